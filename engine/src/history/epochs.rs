@@ -39,7 +39,8 @@ use std::sync::Arc;
 pub const FILE: &str = "epochs";
 
 /// The epoch with which a standalone server becomes a member. Its transactions have epoch 0. But a member with
-/// epoch 0 never had a complete history.
+/// epoch 0 never had a complete history. No leader has established this epoch, so ZooKeeper must not be given it
+/// ([`StoredEpochs::promised_to_leaders`]).
 pub const FIRST_AS_MEMBER: u32 = 1;
 
 /// The contents of the file.
@@ -49,8 +50,8 @@ struct Record {
     current: u32,
     is_lost: bool,
     is_incomplete: bool,
-    /// See [`Epochs::is_founding`].
-    is_founding: bool,
+    /// See [`Epochs::is_founding`]. `None` if the numbers decide ([`Record::is_standalone_history`]).
+    founding: Option<bool>,
     /// The member that made the promises. `None` in files of older versions and from `corral-tool`.
     member: Option<ServerId>,
     /// See [`Epochs::credentials`].
@@ -122,10 +123,11 @@ impl Epochs {
         stored.check_log(last)?;
 
         let first = if last > Zxid::ZERO { last.epoch().max(FIRST_AS_MEMBER) } else { 0 };
+        let was_standalone = first > last.epoch() || (first > 0 && HighWaterMark::is_standalone(dir));
         let mut record = stored.newest().unwrap_or_else(|| Record {
             accepted: first,
             current: first,
-            is_founding: first > last.epoch() || (first > 0 && HighWaterMark::is_standalone(dir)),
+            founding: was_standalone.then_some(true),
             origin: from_backup::origin(dir),
             ..Record::default()
         });
@@ -260,8 +262,8 @@ impl Epochs {
     pub fn mark_standalone(&mut self, last: Zxid) -> Result<(), StorageError> {
         // The log is shorter than before if the operator has accepted a loss.
         let from = self.standalone_from().map_or(last, |earlier| earlier.min(last));
-        let is_founding = self.is_founding() || self.current() == 0;
-        self.replace(Record { standalone_from: Some(from), is_founding, ..self.record.clone() })
+        let founding = if self.current() == 0 { Some(true) } else { self.record.founding };
+        self.replace(Record { standalone_from: Some(from), founding, ..self.record.clone() })
     }
 
     /// Returns true if this member has lost its history.
@@ -294,17 +296,19 @@ impl Epochs {
     /// Returns true if this member has the data of a standalone server, and has not had a leader yet. The numbers do
     /// not show that, because an ensemble that ZooKeeper has founded on such data has the same ones.
     pub fn is_founding(&self) -> bool {
-        self.record.is_founding
+        self.record.founding == Some(true)
     }
 
-    /// Sets the epoch of a founding member whose transactions have epoch 0. Sessions advance the zxid, too, so a
-    /// history without writes must rank like an empty one.
-    pub(super) fn rank_founder(&mut self, has_writes: bool) -> Result<(), StorageError> {
-        assert!(self.is_founding(), "a member that has had a leader keeps its epoch");
+    /// Records that this member is founding, if the history that ends with `last` has never been in an ensemble.
+    /// Sessions advance the zxid, too, so a history without writes gets the epoch of an empty one.
+    pub(super) fn rank_founder(&mut self, last: Zxid, has_writes: impl FnOnce() -> bool) -> Result<(), StorageError> {
+        if !self.record.is_standalone_history(last) {
+            return Ok(());
+        }
 
         let accepted = self.accepted().max(FIRST_AS_MEMBER);
-        let current = if has_writes { FIRST_AS_MEMBER } else { 0 };
-        self.replace(Record { accepted, current, ..self.record.clone() })
+        let current = if has_writes() { FIRST_AS_MEMBER } else { 0 };
+        self.replace(Record { accepted, current, founding: Some(true), ..self.record.clone() })
     }
 
     /// The newest epoch that this member promised.
@@ -335,7 +339,9 @@ impl Epochs {
     pub fn take_over(&mut self, epoch: u32) -> Result<(), StorageError> {
         let is_promised = epoch >= self.current() && epoch <= self.accepted();
         assert!(is_promised, "epoch {epoch} was promised before it is taken over");
-        self.replace(Record { current: epoch, is_lost: false, is_founding: false, ..self.record.clone() })
+
+        let founding = (epoch == FIRST_AS_MEMBER).then_some(false);
+        self.replace(Record { current: epoch, is_lost: false, founding, ..self.record.clone() })
     }
 
     /// Writes the file again if another program has deleted it.
@@ -416,6 +422,16 @@ impl StoredEpochs {
         Some(Promised { accepted, current, is_lost, is_incomplete })
     }
 
+    /// Like [`StoredEpochs::promised`], but with the `currentEpoch` that ZooKeeper has for the history that ends with
+    /// `last`. With [`FIRST_AS_MEMBER`], an older copy of a standalone server would outrank the server itself.
+    pub fn promised_to_leaders(&self, last: Zxid) -> Option<Promised> {
+        let mut promised = self.promised()?;
+        if self.newest()?.is_standalone_history(last) {
+            promised.current = 0;
+        }
+        Some(promised)
+    }
+
     /// The member that made the promises, if the file names it.
     pub fn owner(&self) -> Option<ServerId> {
         self.newest()?.member
@@ -481,7 +497,7 @@ fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
         current: file.required("current", |epoch| epoch.parse().ok().filter(|current| *current <= accepted))?,
         is_lost: file.optional("history", |state| (state == "lost").then_some(()))?.is_some(),
         is_incomplete: file.optional("incomplete", |state| (state == "yes").then_some(()))?.is_some(),
-        is_founding: file.optional("founding", |state| (state == "yes").then_some(()))?.is_some(),
+        founding: file.optional("founding", |state| matches!(state, "yes" | "no").then_some(state == "yes"))?,
         member: file.optional("member", |id| id.parse().ok().map(ServerId))?,
         credentials: file.optional("credentials", |text| Some(text.to_owned()))?,
         origin: Origin::parse(&file)?,
@@ -491,6 +507,16 @@ fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
 }
 
 impl Record {
+    /// Returns true if the history that ends with `last` has never been in an ensemble.
+    ///
+    /// Corral 0.2.0 does not record this. Its numbers are the same in an ensemble that ZooKeeper has founded on such a
+    /// history, until the first transaction. To mistake that for founding costs a snapshot, while the opposite mistake
+    /// loses writes.
+    fn is_standalone_history(&self, last: Zxid) -> bool {
+        let by_numbers = self.current == FIRST_AS_MEMBER || (self.current == 0 && self.standalone_from.is_some());
+        last > Zxid::ZERO && last.epoch() == 0 && self.founding.unwrap_or(by_numbers)
+    }
+
     fn lines(&self) -> String {
         let mut lines = format!("accepted={}\ncurrent={}\n", self.accepted, self.current);
         if self.is_lost {
@@ -499,8 +525,8 @@ impl Record {
         if self.is_incomplete {
             lines += "incomplete=yes\n";
         }
-        if self.is_founding {
-            lines += "founding=yes\n";
+        if let Some(is_founding) = self.founding {
+            lines += if is_founding { "founding=yes\n" } else { "founding=no\n" };
         }
         if let Some(member) = self.member {
             lines += &format!("member={member}\n");
@@ -536,6 +562,36 @@ mod tests {
             numbers(&Epochs::open(real(), dir.path(), last).unwrap())
         };
         assert_eq!([Zxid::ZERO, Zxid::new(0, 1), Zxid::new(3, 9)].map(first), [(0, 0), (1, 1), (3, 3)]);
+    }
+
+    #[test]
+    fn a_member_is_founding_until_it_has_had_a_leader_whichever_release_wrote_the_file() {
+        let standalone = Zxid(9);
+        for (lines, last, is_founding, for_zookeeper) in [
+            ("current=1\nfounding=yes", standalone, true, 0),
+            ("current=1", standalone, true, 0),
+            ("current=0\nstandalone=0", standalone, true, 0),
+            ("current=0", standalone, false, 0),
+            ("current=1\nfounding=no", standalone, false, 1),
+            ("current=1", Zxid::new(1, 1), false, 1),
+            ("current=1", Zxid::ZERO, false, 1),
+            ("current=2", standalone, false, 2),
+        ] {
+            let home = crate::temp_dir();
+            let dir = home.path();
+            let start = || {
+                let mut epochs = Epochs::open(real(), dir, last).unwrap();
+                epochs.rank_founder(last, || true).unwrap();
+                epochs
+            };
+            MetadataFile::write(&*real(), dir, FILE, &format!("accepted=2\n{lines}\n")).unwrap();
+
+            let promised = StoredEpochs::read(dir, dir).unwrap().promised_to_leaders(last).unwrap();
+            assert_eq!(promised.current, for_zookeeper, "{lines}");
+            assert_eq!(start().is_founding(), is_founding, "{lines}");
+            start().take_over(for_zookeeper.max(1)).unwrap();
+            assert!(!start().is_founding(), "{lines}");
+        }
     }
 
     #[test]

@@ -89,7 +89,7 @@ pub mod log_place {
 use crate::disk::files::Files;
 use crate::disk::opened_dir::OpenedDir;
 use crate::error::StorageError;
-use crate::tree::summary::WriteSummary;
+use crate::tree::summary;
 use corral_proto::Zxid;
 use epochs::Epochs;
 use high_water_mark::HighWaterMark;
@@ -129,9 +129,7 @@ impl History {
     pub fn epochs_for(&self, restored: &Restored) -> Result<Epochs, StorageError> {
         let last = restored.recovered.last;
         let mut epochs = self.epochs(last)?;
-        if epochs.is_founding() && last > Zxid::ZERO && last.epoch() == 0 {
-            epochs.rank_founder(!WriteSummary::of(&restored.tree).is_empty())?;
-        }
+        epochs.rank_founder(last, || summary::has_writes(&restored.tree))?;
         Ok(epochs)
     }
 

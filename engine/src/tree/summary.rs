@@ -5,6 +5,7 @@
 //!
 //! **Invariant**: two trees with the same nodes have the same summary, even if digests are disabled.
 
+use super::image::NodeImage;
 use super::{CONFIG, Tree};
 use corral_proto::{Jute, Zxid};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -24,8 +25,7 @@ impl WriteSummary {
         let mut summary = WriteSummary { changed_nodes: 0, fingerprint: 0, newest_persistent: Zxid::ZERO };
         tree.walk(0, usize::MAX, |path, image| {
             let stat = &image.stat;
-            let is_changed = stat.mzxid.max(stat.pzxid) > Zxid::ZERO || stat.aversion > 0;
-            if !is_changed || path == CONFIG {
+            if !is_changed(path, &image) {
                 return true;
             }
 
@@ -50,4 +50,13 @@ impl WriteSummary {
     pub fn newest_persistent(&self) -> Zxid {
         self.newest_persistent
     }
+}
+
+/// Returns true if a client has changed the tree. It stops at the first such node.
+pub(crate) fn has_writes(tree: &Tree) -> bool {
+    tree.walk(0, usize::MAX, |path, image| !is_changed(path, &image)).is_some()
+}
+
+fn is_changed(path: &str, NodeImage { stat, .. }: &NodeImage<'_>) -> bool {
+    path != CONFIG && (stat.mzxid.max(stat.pzxid) > Zxid::ZERO || stat.aversion > 0)
 }

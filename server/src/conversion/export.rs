@@ -65,7 +65,7 @@ impl Export {
         if let Some(config) = config {
             config.discount_evidence(&mut inventory);
         }
-        let promised = inventory.epochs.as_ref().ok().and_then(|epochs| epochs.promised());
+        let epochs = inventory.epochs.clone().unwrap_or_default();
 
         let plan = StartPlan::new(inventory, layout).map_err(StorageError::from)?;
         let recovery = plan.recover(0, progress).map_err(StorageError::from)?;
@@ -77,6 +77,7 @@ impl Export {
         }
 
         let restored = recovery.into_data().ok_or_else(unsynchronized)?;
+        let promised = epochs.promised_to_leaders(restored.recovered.last);
         if promised.is_some_and(|promised| promised.current < restored.tree.last_applied().epoch()) {
             return Err(unsynchronized());
         }

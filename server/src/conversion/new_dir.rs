@@ -89,6 +89,19 @@ fn now_ms() -> i64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }
 
+/// Stores the epochs of a ZooKeeper member whose history ends with `last`.
+fn write_epochs(dir: &Path, EpochPair { accepted, current }: EpochPair, last: Zxid) -> Result<(), StorageError> {
+    // Without a leader so far, it is like any standalone server that becomes a member.
+    let was_standalone = current == 0 && last.epoch() == 0;
+    let mut epochs = Epochs::open(real(), dir, if was_standalone { last } else { Zxid::new(current, 0) })?;
+
+    epochs.promise(accepted.max(epochs.accepted()))?;
+    if current > 0 {
+        epochs.take_over(current)?;
+    }
+    Ok(())
+}
+
 impl NewServer {
     /// Begins with this tree, in empty or new directories.
     ///
@@ -183,9 +196,8 @@ impl NewServer {
         let NewServer { dirs, tree, log, identity, .. } = self;
 
         let data = &dirs[0].path;
-        if let Some(EpochPair { accepted, current }) = epochs {
-            let mut epochs = Epochs::open(real(), data, Zxid::new(current, 0))?;
-            epochs.promise(accepted)?;
+        if let Some(epochs) = epochs {
+            write_epochs(data, epochs, tree.last_applied())?;
         }
         if let Some(id) = id {
             replace_file(&RealFiles, data, "myid", id.as_bytes())?;

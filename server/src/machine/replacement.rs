@@ -24,7 +24,6 @@ use crate::transfer::{SnapshotDecoder, TreeSample};
 use corral_engine::disk::Disk;
 use corral_engine::disk::aligned::release_free_memory;
 use corral_engine::disk::replace_file::sync_dir;
-use corral_engine::history::epochs::FIRST_AS_MEMBER;
 use corral_engine::history::purge::{PurgeOrder, collapse, purge};
 use corral_engine::history::restore::restore;
 use corral_engine::history::{adoption, superseded, truncation};
@@ -34,7 +33,6 @@ use corral_engine::tree::summary::WriteSummary;
 use corral_engine::txnlog::{Recovered, recover_after, segment};
 use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::Zxid;
-use corral_zab::message::MemberEpochs;
 use corral_zab::{LinkId, Loss};
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -213,10 +211,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// Returns true if this member's history is that of a standalone server.
     fn was_standalone(&mut self) -> bool {
-        let MemberEpochs { current, last, .. } = self.replica.epochs();
-        // Corral 0.2.0 has recorded only the epoch.
-        let is_founding = self.peers().epochs.is_founding() || (current == FIRST_AS_MEMBER && last.epoch() == 0);
-        is_founding && last > Zxid::ZERO && !self.peers().epochs.is_incomplete()
+        let has_history = self.replica.epochs().last > Zxid::ZERO;
+        let epochs = &self.peers().epochs;
+        has_history && epochs.is_founding() && !epochs.is_incomplete()
     }
 
     /// Returns true if the leader's `tree` provably has all that this member has written as a standalone server.

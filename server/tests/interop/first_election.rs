@@ -1,7 +1,8 @@
 //! Standalone servers of both kinds become an ensemble.
 
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
-use corral_testkit::{Server, connect, create, eventually, get};
+use corral_testkit::{Server, connect, create, eventually, external, get, succeed};
+use std::process::Command;
 
 const CORRAL: Implementation = Implementation::Corral;
 
@@ -9,6 +10,11 @@ const CORRAL: Implementation = Implementation::Corral;
 fn with_zookeeper_data(observers: usize) -> Ensemble {
     let mut ensemble = Ensemble::new(3 + observers, observers);
     ensemble.set("digest.enabled=false");
+    write_as_standalone_zookeeper(&mut ensemble, &["/first", "/kept"]);
+    ensemble
+}
+
+fn write_as_standalone_zookeeper(ensemble: &mut Ensemble, paths: &[&str]) {
     let path = ensemble.config(1);
     let as_member = std::fs::read(&path).unwrap();
 
@@ -16,13 +22,12 @@ fn with_zookeeper_data(observers: usize) -> Ensemble {
     ensemble.start(1, &ZOOKEEPER);
     ensemble.await_all();
     let mut client = connect(&[ensemble.address(1)]);
-    for path in ["/first", "/kept"] {
+    for path in paths {
         create(&mut client, path, b"").unwrap();
     }
     ensemble.kill(1);
 
     std::fs::write(path, as_member).unwrap();
-    ensemble
 }
 
 /// Regression: both have epoch 0, so the greater zxid won.
@@ -82,5 +87,36 @@ fn zookeeper_does_not_continue_another_standalone_history() {
         write_standalone(&ensemble, id);
         ensemble.start(id, &CORRAL);
         assert_refuses(&mut ensemble, id);
+    }
+}
+
+/// Regression: the import and the revert both gave the copy epoch 1, so ZooKeeper truncated its longer log.
+#[test]
+fn a_converted_copy_that_has_had_no_leader_does_not_outrank_zookeeper() {
+    for is_reverted in [false, true] {
+        let mut ensemble = with_zookeeper_data(0);
+        succeed(external("cp").arg("-a").arg(ensemble.dir(1).join("version-2")).arg(ensemble.dir(3)));
+        write_as_standalone_zookeeper(&mut ensemble, &["/late"]);
+
+        ensemble.start(3, &ZOOKEEPER);
+        eventually("it is a member", || ensemble.dir(3).join("version-2/acceptedEpoch").exists().then_some(()));
+        ensemble.kill(3);
+        for id in [2, 3] {
+            ensemble.start(id, &CORRAL);
+        }
+        ensemble.await_log(3, "and server 1 may have it");
+
+        if is_reverted {
+            for id in [2, 3] {
+                ensemble.kill(id);
+            }
+            succeed(Command::new(&ensemble.corral).arg(ensemble.config(3)).arg("--revert"));
+            ensemble.start(3, &ZOOKEEPER);
+        }
+        ensemble.start(1, &ZOOKEEPER);
+        ensemble.await_all();
+        for id in ensemble.running() {
+            assert!(get(&mut connect(&[ensemble.address(id)]), "/late").is_some(), "server {id}");
+        }
     }
 }

@@ -148,6 +148,11 @@ impl ReceivedVote {
     }
 }
 
+/// Returns true if `vote` has the form in which Corral 0.2.0 votes for a standalone history.
+fn may_be_legacy_standalone(vote: Vote) -> bool {
+    vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0
+}
+
 /// The election state of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Election {
@@ -384,9 +389,7 @@ impl Election {
     /// Returns true if neither this member nor the candidate in `vote` is known to have had a leader. An interrupted
     /// first synchronization can leave a newcomer with transactions, but its `currentEpoch` is still 0.
     fn is_first(&self, vote: Vote) -> bool {
-        // Corral 0.2.0 votes for a standalone history with this epoch, while its transactions have epoch 0.
-        let was_standalone =
-            vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0 && vote.zxid > Zxid::ZERO;
+        let was_standalone = may_be_legacy_standalone(vote) && vote.zxid > Zxid::ZERO;
         vote.epoch <= 0 || (was_standalone && self.own.epoch == 0) || (self.is_founding && vote.epoch == self.own.epoch)
     }
 
@@ -607,12 +610,10 @@ impl Election {
         };
     }
 
-    /// Corral 0.2.0 and a converted directory vote for a standalone history in epoch 1. A founding member with writes
-    /// does the same once it has seen such a vote, so that the zxids decide.
+    /// A founding member with writes votes like Corral 0.2.0 once it has seen such a vote, so that the zxids decide.
     fn match_standalone_epoch(&mut self, vote: Vote) {
         let (stored_epoch, _) = self.history;
-        let is_standalone = vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0;
-        if is_standalone && self.own.epoch == 0 && stored_epoch == vote.epoch {
+        if may_be_legacy_standalone(vote) && self.own.epoch == 0 && stored_epoch == vote.epoch {
             self.own.epoch = stored_epoch;
             if self.should_adopt(self.own) {
                 self.cast(self.own);

@@ -5,7 +5,6 @@
 
 use crate::conversion::error::ConversionError;
 use corral_engine::StorageError;
-use corral_engine::history::epochs::FIRST_AS_MEMBER;
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
 use corral_proto::Zxid;
 use std::fs;
@@ -65,10 +64,6 @@ impl EpochFiles {
             && let Some(unfinished) = self.unfinished
         {
             current = current.max(unfinished);
-        }
-        // A standalone server that became a member has a history. Otherwise epoch 0 means that there never was one.
-        if epoch == 0 && last > Zxid::ZERO {
-            current = current.max(FIRST_AS_MEMBER);
         }
 
         let accepted = self.accepted.unwrap_or(epoch).max(current).max(epoch);
@@ -217,7 +212,7 @@ mod tests {
         assert_eq!([of(Some(7), None, None), of(None, Some(6), None)], [pair(7, 5), pair(6, 6)]);
         assert_eq!([of(Some(5), Some(4), None), of(Some(5), Some(4), Some(5))], [pair(5, 4), pair(5, 5)]);
         let new = EpochFiles { accepted: Some(1), current: Some(0), unfinished: None };
-        assert_eq!([new.of(Zxid::ZERO), new.of(Zxid(9))], [pair(1, 0), pair(1, 1)]);
+        assert_eq!([new.of(Zxid::ZERO), new.of(Zxid(9))], [pair(1, 0); 2], "it has had no leader");
     }
 
     #[test]
