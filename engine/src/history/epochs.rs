@@ -510,8 +510,8 @@ impl Record {
     /// Returns true if the history that ends with `last` has never been in an ensemble.
     ///
     /// Corral 0.2.0 does not record this. Its numbers are the same in an ensemble that ZooKeeper has founded on such a
-    /// history, until the first transaction. To mistake that for founding costs a snapshot, while the opposite mistake
-    /// loses writes.
+    /// history, until the first transaction. To mistake that for founding costs a snapshot or one election with all
+    /// voters, while the opposite mistake loses writes.
     fn is_standalone_history(&self, last: Zxid) -> bool {
         let by_numbers = self.current == FIRST_AS_MEMBER || (self.current == 0 && self.standalone_from.is_some());
         last > Zxid::ZERO && last.epoch() == 0 && self.founding.unwrap_or(by_numbers)

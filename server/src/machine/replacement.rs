@@ -228,7 +228,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     ) -> Result<bool, TurnError> {
         let last = self.replica.epochs().last;
         let is_shorter = self.replica.zab().loss(own.newest_persistent(), tree.last_applied()) == Loss::Committed;
-        if last.epoch() == 0 && (is_unrecognized || is_shorter) {
+        // Once the ensemble has had writes, its clients may have deleted the nodes that are missing.
+        let is_unrelated = is_unrecognized && tree.newest_write().epoch() == 0;
+        if last.epoch() == 0 && (is_unrelated || is_shorter) {
             return Err(TurnError::StandaloneData { log_dir: self.options.log.dir.clone(), last });
         }
         Ok(own.is_empty() || own == WriteSummary::of(tree))

@@ -1,5 +1,7 @@
 //! Standalone servers of both kinds become an ensemble.
 
+use corral_proto::Request;
+use corral_proto::request::PathVersion;
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
 use corral_testkit::{Server, connect, create, eventually, external, get, succeed};
 use std::process::Command;
@@ -119,4 +121,23 @@ fn a_converted_copy_that_has_had_no_leader_does_not_outrank_zookeeper() {
             assert!(get(&mut connect(&[ensemble.address(id)]), "/late").is_some(), "server {id}");
         }
     }
+}
+
+/// Regression: none of its nodes was left, so it took the ensemble for another one, and refused to join.
+#[test]
+fn a_copy_that_was_down_since_the_founding_joins() {
+    let mut ensemble = with_zookeeper_data(0);
+    succeed(external("cp").arg("-a").arg(ensemble.dir(1).join("version-2")).arg(ensemble.dir(3)));
+    for id in [1, 2] {
+        ensemble.start(id, &ZOOKEEPER);
+    }
+    ensemble.await_all();
+    let mut client = connect(&[ensemble.address(1)]);
+    for path in ["/first", "/kept"] {
+        client.request(&Request::Delete(PathVersion { path, version: -1 })).unwrap();
+    }
+
+    ensemble.start(3, &CORRAL);
+    ensemble.await_all();
+    ensemble.await_log(3, "given-up");
 }

@@ -13,7 +13,9 @@
 //! An ensemble's first election needs all voters, because a missing one may have the newest data: when a standalone
 //! server grows into three, the other two are a quorum, and would begin with an empty tree or an older copy. (Apache's
 //! servers do that.) The operator can waive this, with `db.autocreate=true` or an `initialize` file
-//! ([`BootstrapPolicy`]). A member that has had a leader never waits for this reason.
+//! ([`BootstrapPolicy`]). A member that has had a leader never waits for this reason. A vote with a later epoch
+//! than a founder's always counts as that of an existing ensemble, although Corral 0.2.0 also casts one for a
+//! standalone history. The founder then loses, and keeps its data.
 //!
 //! A *newcomer* is a member that has neither synchronized with a leader nor run standalone, so its `currentEpoch` is 0.
 //! It does not help to elect the history of an existing ensemble while a voter is missing. Its disk may have
@@ -42,7 +44,6 @@
 
 use crate::membership::Membership;
 use crate::mutation::{self, Mutation};
-use corral_engine::history::epochs::FIRST_AS_MEMBER;
 use corral_proto::peer::vote::VERSION;
 use corral_proto::peer::{Notification, PeerState, Vote};
 use corral_proto::{ServerId, Zxid};
@@ -146,11 +147,6 @@ impl ReceivedVote {
             PeerState::Following | PeerState::Observing => false,
         }
     }
-}
-
-/// Returns true if `vote` has the form in which Corral 0.2.0 votes for a standalone history.
-fn may_be_legacy_standalone(vote: Vote) -> bool {
-    vote.epoch == i64::from(FIRST_AS_MEMBER) && vote.zxid.epoch() == 0
 }
 
 /// The election state of one member.
@@ -389,8 +385,7 @@ impl Election {
     /// Returns true if neither this member nor the candidate in `vote` is known to have had a leader. An interrupted
     /// first synchronization can leave a newcomer with transactions, but its `currentEpoch` is still 0.
     fn is_first(&self, vote: Vote) -> bool {
-        let was_standalone = may_be_legacy_standalone(vote) && vote.zxid > Zxid::ZERO;
-        vote.epoch <= 0 || (was_standalone && self.own.epoch == 0) || (self.is_founding && vote.epoch == self.own.epoch)
+        vote.epoch <= 0 || (self.is_founding && vote.epoch == self.own.epoch)
     }
 
     /// Returns true unless this is the ensemble's first election, and another voter may have newer data.
@@ -585,7 +580,6 @@ impl Election {
             self.round = ballot.round;
             self.begin();
         }
-        self.match_standalone_epoch(ballot.vote);
         if self.should_adopt(ballot.vote) {
             self.cast(ballot.vote);
         }
@@ -608,17 +602,6 @@ impl Election {
             None if self.is_held_back && is_repeated => None,
             _ => is_decided.then(|| now + self.wait()),
         };
-    }
-
-    /// A founding member with writes votes like Corral 0.2.0 once it has seen such a vote, so that the zxids decide.
-    fn match_standalone_epoch(&mut self, vote: Vote) {
-        let (stored_epoch, _) = self.history;
-        if may_be_legacy_standalone(vote) && self.own.epoch == 0 && stored_epoch == vote.epoch {
-            self.own.epoch = stored_epoch;
-            if self.should_adopt(self.own) {
-                self.cast(self.own);
-            }
-        }
     }
 
     /// Returns true if `vote` is better than the current vote, and this member may support it.

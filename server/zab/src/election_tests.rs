@@ -190,8 +190,10 @@ fn a_member_without_data_does_not_help_an_old_history_while_a_voter_is_missing()
     let old = vote(2, Zxid::new(4, 7).0, 4);
     assert_eq!(elect(old, None), (Some(old), false));
     assert_eq!(elect(old, Some(vote(3, Zxid::new(4, 6).0, 4))), (Some(old), true));
+    let idle = vote(2, 7, 1);
+    assert_eq!(elect(idle, None), (Some(idle), false), "server 2 has stopped before the first transaction of epoch 1");
     // A standalone server has become a member.
-    let standalone = vote(2, 7, 1);
+    let standalone = vote(2, 7, 0);
     assert_eq!(elect(standalone, None).0, None);
     assert_eq!(elect(standalone, Some(vote(3, 0, 0))), (Some(standalone), true));
 }
@@ -209,23 +211,20 @@ fn formerly_standalone_servers_wait_for_all_voters_only_in_their_first_election(
     };
 
     assert!(waits(&[Election::declare_founding], vote(2, 7, 0)));
-    assert!(waits(&[Election::declare_founding], vote(2, 7, 1)), "server 2 runs Corral 0.2.0");
     assert!(!waits(&[Election::declare_founding, Election::end_founding], vote(2, 7, 1)), "it has had a leader");
-    assert!(!waits(&[Election::declare_founding, Election::declare_new], vote(2, 7, 1)));
-    assert!(!waits(&[Election::declare_founding], vote(2, 7, 2)), "server 2 has had a leader");
+    assert!(!waits(&[Election::declare_founding, Election::declare_new], vote(2, 7, 0)));
+    assert!(!waits(&[Election::declare_founding], vote(2, 7, 1)), "server 2 has had a leader");
     assert!(!waits(&[], vote(2, 7, 1)), "ZooKeeper has founded this ensemble, in epoch 1");
 }
 
 #[test]
-fn the_longest_standalone_history_wins_in_either_epoch() {
-    for epoch in [0, 1] {
-        for (zxid, winner) in [(3, vote(1, 5, epoch)), (7, vote(2, 7, epoch))] {
-            let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
-            election.declare_founding();
-            election.start(NOW, Zxid(5), 1, &mut vec![]);
-            deliver(&mut election, 2, notification(Looking, vote(2, zxid, epoch), 1));
-            assert_eq!(election.vote(), winner);
-        }
+fn the_longest_standalone_history_wins_unless_an_epoch_is_established() {
+    for (other, winner) in [(vote(2, 3, 0), 1), (vote(2, 7, 0), 2), (vote(2, 3, 1), 2)] {
+        let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+        election.declare_founding();
+        election.start(NOW, Zxid(5), 1, &mut vec![]);
+        deliver(&mut election, 2, notification(Looking, other, 1));
+        assert_eq!(election.vote().leader, ServerId(winner));
     }
 }
 

@@ -461,9 +461,7 @@ impl ZabPeer {
             learner = learner.with_lost_history();
         }
         let needs_snapshot = self.needs_snapshot_from == Some(self.election.vote().leader);
-        if self.election.vote().epoch == 0
-            && let Some(rank) = self.election.standalone_rank()
-        {
+        if let Some(rank) = self.election.standalone_rank() {
             learner = learner.ranking_as(rank);
         }
         if self.is_diverged || needs_snapshot || self.election.needs_snapshot() {
