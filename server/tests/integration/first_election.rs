@@ -47,8 +47,7 @@ fn assert_the_first_refuses(ensemble: &mut Ensemble) {
     assert!(get(&mut Server::start(ensemble.dir(1), &SMALL_SEGMENTS).client(), "/late").is_some());
 }
 
-/// Lets servers 2 and 3 begin without server 1. Their leader orders a truncation before its first write, and sends a
-/// snapshot after it.
+/// Lets servers 2 and 3 begin without server 1. If it `writes`, their leader's log continues in a later epoch.
 fn initialize_without_the_first(ensemble: &mut Ensemble, writes: bool) {
     for id in [2, 3] {
         fs::write(ensemble.dir(id).join("initialize"), "").unwrap();

@@ -15,7 +15,8 @@
 //!    ([`super::log_range`]).
 //!
 //! `TRUNC` never names the beginning of an epoch. No log holds such a transaction, and Apache's learner keeps
-//! everything behind one that it does not find.
+//! everything behind one that it does not find. Nor does it remove transactions of epoch 0: a standalone server has
+//! acknowledged them, and Apache's learner keeps its log files only after a snapshot.
 //!
 //! **Invariant**: a learner that follows the decision ends with the leader's history, whatever it had before.
 //! This requires that the leader's available transactions have no gap.
@@ -60,7 +61,7 @@ pub fn decide(have: Zxid, available: impl DoubleEndedIterator<Item = Zxid> + Clo
     if have > newest && !is_beginning {
         // No log holds an epoch start, so a learner cannot truncate to it. Apache's learners keep
         // transactions that follow a zxid which they do not find.
-        return if newest.counter() == 0 { Sync::Snap } else { Sync::Trunc { to: newest } };
+        return if newest.counter() == 0 || have.epoch() == 0 { Sync::Snap } else { Sync::Trunc { to: newest } };
     }
     if have < oldest || have > newest {
         return Sync::Snap;
@@ -127,6 +128,12 @@ mod tests {
         check(z(2, 0), &[], z(2, 0), Sync::Diff { have: z(2, 0) });
         check(z(2, 1), &[], z(2, 0), Sync::Snap);
         check(Zxid::ZERO, &[], Zxid::ZERO, Sync::Diff { have: Zxid::ZERO });
+    }
+
+    #[test]
+    fn the_writes_of_a_standalone_server_are_not_truncated() {
+        check(z(0, 6), &[z(0, 2), z(0, 3)], z(2, 0), Sync::Snap);
+        check(z(0, 6), &[z(0, 3), z(2, 1)], z(2, 1), Sync::Snap);
     }
 
     proptest! {
