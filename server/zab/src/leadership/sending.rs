@@ -113,6 +113,14 @@ impl Leadership {
             return (Sync::Snap, None);
         }
 
+        let standalone_end = self.history.iter().map(|(zxid, _)| *zxid).take_while(|zxid| zxid.epoch() == 0).last();
+        if have.epoch() == 0 && standalone_end.is_some_and(|end| end < have) {
+            tracing::warn!(
+                "server {sid} has run standalone up to {have}, but this ensemble began with an older copy; check that \
+                 no writes are missing. If it runs ZooKeeper, move its files away before it restarts and replays them"
+            );
+        }
+
         // A learner without history that still sends a checksum requests a snapshot instead of transactions.
         let wants_all = have == Zxid::ZERO && have_crc.is_some();
         let mode = if wants_all {
