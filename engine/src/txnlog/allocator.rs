@@ -309,6 +309,7 @@ impl SegmentAllocator {
     pub fn poll(&mut self, now: Duration) {
         // The server calls this on every step. The channel is not polled while nothing is ordered.
         if let Some(Order { size: bytes, .. }) = self.order
+            && !self.ready.is_empty()
             && let Ok(result) = self.ready.try_recv()
         {
             self.order = None;

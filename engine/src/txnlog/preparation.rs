@@ -32,6 +32,9 @@ const DUE_MIN: u64 = 64 << 10;
 
 /// How many writes of the log are between two reports of what it has used. The next segment is filled in pieces of
 /// about twice that, so the share of its time that a write may wait for a piece does not depend on the load.
+///
+/// Each report is a futex call. With 16, one client's median latency is a tenth lower, but p99 is 1.3 to 2 times as
+/// high, whether the zeros are written in one piece or in four.
 pub(super) const STEP: u64 = 4;
 
 /// A part of a segment.

@@ -14,6 +14,7 @@ use crate::replica::Now;
 use crate::stages::LoggedBatch;
 use corral_engine::disk::{Disk, LogIo};
 use corral_engine::txnlog::SyncBarrier;
+use corral_proto::Zxid;
 use corral_zab::LogState;
 use std::io::{Read, Write};
 use std::sync::atomic::Ordering;
@@ -102,7 +103,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
         self.timeline.committed(self.replica.committed(), now.uptime);
         self.replica.record_steps(now);
-        self.exchange.durable.store(self.replica.durable_upto().0, Ordering::SeqCst);
+        let Zxid(durable) = self.replica.durable_upto();
+        if self.exchange.durable.load(Ordering::Relaxed) != durable {
+            self.exchange.durable.store(durable, Ordering::SeqCst);
+        }
         Ok(())
     }
 

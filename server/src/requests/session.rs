@@ -196,9 +196,8 @@ impl Sessions {
     pub fn touch(&mut self, id: SessionId, now: Duration) {
         let Some(session) = self.sessions.get(&id).filter(|session| !session.closing) else { return };
         let timeout = if mutation::is_on(Mutation::SessionsEndEarly) { session.timeout / 8 } else { session.timeout };
-        let bucket = self.bucket(now, timeout);
-        if bucket > session.bucket {
-            self.put_into_bucket(id, bucket);
+        if now + timeout >= session.bucket {
+            self.put_into_bucket(id, self.bucket(now, timeout));
         }
     }
 

@@ -189,6 +189,10 @@ impl Timeline {
 
     /// All txns up to `upto` are committed.
     pub fn committed(&mut self, upto: Zxid, now: Duration) {
+        if self.writes.get(self.committed).is_none_or(|next| next.zxid > upto) {
+            return;
+        }
+
         // The other members may have formed the quorum before this server's disk finished. The rest of the
         // disk write then delays nobody, so the `log` stage ends here.
         self.durable(upto, now);

@@ -350,6 +350,10 @@ impl Conns {
 
     /// Sends pending output to all connections that have any.
     pub(crate) fn flush_all(&mut self, worker: &mut Worker, now: Now) {
+        if self.dirty.is_empty() && worker.dirty() == 0 {
+            return;
+        }
+
         let mut dirty = std::mem::take(&mut self.dirty);
         worker.take_dirty(&mut dirty);
         for slot in dirty.drain(..) {

@@ -87,6 +87,11 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
 
     /// The next result. Each result is returned once.
     pub(crate) fn result(&mut self) -> Option<Outcome> {
+        // `core-0` calls this in every turn, and a failed attempt to receive has a memory fence.
+        if !self.has_results() {
+            return None;
+        }
+
         let (outcome, is_last) = self.results.try_recv().ok()?;
         if is_last {
             self.is_busy = false;
