@@ -23,6 +23,8 @@ corral_engine::probes! {
     TreeReloaded,
     /// A write of a client of `core-0` has waited for admission.
     WriteWaitsForAdmission,
+    /// Another core than `core-0` has found the nodes of its clients' writes.
+    ClientsCoreFindsNodes,
     /// A request that a learner had forwarded has waited for admission.
     ForwardedWriteWaitsForAdmission,
     /// A link was closed because too much committed data waited for it.

@@ -27,8 +27,7 @@ pub fn number(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u32 {
         return 0;
     }
 
-    // The path of the root counts as empty.
-    let path = if path == "/" { &[] } else { path.as_bytes() };
+    let path = path_bytes(path);
     let data = data.unwrap_or_default();
     let content = path.len() + data.len();
 
@@ -50,6 +49,34 @@ pub fn number(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u32 {
     bytes[..path.len()].copy_from_slice(path);
     bytes[path.len()..content].copy_from_slice(data);
     crc32fast::hash(bytes)
+}
+
+/// The part of a digest number that does not depend on the order of writes: the checksum of the path and the data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ContentChecksum(u32);
+
+impl ContentChecksum {
+    /// `None` if the node is not part of the digest.
+    pub fn of(path: &str, data: Option<&[u8]>) -> Option<ContentChecksum> {
+        counts(path).then(|| {
+            let mut crc = Hasher::new();
+            crc.update(path_bytes(path));
+            crc.update(data.unwrap_or_default());
+            ContentChecksum(crc.finalize())
+        })
+    }
+
+    /// The [`number`] of the node.
+    pub fn number(self, stat: &StatPersisted) -> u32 {
+        let mut crc = Hasher::new_with_initial(self.0);
+        crc.update(&stat_bytes(stat));
+        crc.finalize()
+    }
+}
+
+/// The path of the root counts as empty.
+fn path_bytes(path: &str) -> &[u8] {
+    if path == "/" { &[] } else { path.as_bytes() }
 }
 
 /// The digest number of the node at `path` after its stat has changed from `before` to `after`. `number` is the one

@@ -182,6 +182,19 @@ impl Heap {
         (head, (stored.tail != StringRef::NULL).then_some(tail))
     }
 
+    /// The lengths of the head and of the tail. This is faster than [`Heap::get`], which divides to find the bytes.
+    #[inline]
+    pub(super) fn lengths(&self, stored: StringRef) -> (usize, usize) {
+        let (head, len) = match stored.short() {
+            Some((_, len)) => (stored.head.into(), len),
+            None => {
+                let long = &self.long[stored.at as usize];
+                (long.head, long.bytes.len())
+            }
+        };
+        (head, len - head)
+    }
+
     /// Prefetches the head of a short string, and up to `tail_bytes` of its tail.
     #[inline]
     pub(super) fn prefetch(&self, stored: StringRef, tail_bytes: usize, lines: &mut CacheLines) {
@@ -214,9 +227,8 @@ impl Heap {
 
     /// Replaces the tail of a string of `owner`. Another string may move.
     pub(super) fn replace(&mut self, owner: u32, old: StringRef, tail: Option<&[u8]>) -> (StringRef, Option<Moved>) {
-        let (head, old_tail) = self.get(old);
-        let head_len = head.len();
-        let old_len = head_len + old_tail.map_or(0, <[u8]>::len);
+        let (head_len, old_tail_len) = self.lengths(old);
+        let old_len = head_len + old_tail_len;
         let rest = tail.unwrap_or_default();
         let len = head_len + rest.len();
 

@@ -192,7 +192,7 @@ impl Tree {
         // Remove children before their parents.
         for &descendant in subtree[1..].iter().rev() {
             let path = self.path(descendant);
-            self.remove(descendant, &path);
+            self.remove(descendant, self.index.hash(path.as_bytes()));
         }
     }
 }

@@ -36,7 +36,7 @@ const EMPTY: Entry = Entry { hash: PathHash(0), id: NodeId::NONE };
 
 /// Hash of a node's path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PathHash(u32);
+pub(super) struct PathHash(pub(super) u32);
 
 impl PathHash {
     fn part(self) -> usize {

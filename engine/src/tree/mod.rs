@@ -14,10 +14,12 @@
 //! watches.
 
 pub mod acl;
+pub mod apply;
 pub mod child_list;
 pub mod child_walk;
 pub mod digest;
 mod heap;
+mod hint;
 pub mod image;
 mod index;
 mod name_cache;
@@ -28,15 +30,16 @@ pub mod prefetch;
 pub mod quota;
 pub mod summary;
 
+pub use hint::Hint;
 pub use node::NodeId;
 
 use acl::AclTable;
 use child_list::Position;
 use corral_proto::jute::StrList;
-use corral_proto::txn::CreateTxn;
-use corral_proto::{AclList, EventType, SessionId, Stat, StatPersisted, TreeDigest, Txn, TxnEntry, TxnHeader, Zxid};
+use corral_proto::{AclList, EventType, SessionId, Stat, StatPersisted, TreeDigest, Zxid};
 use digest::{Difference, DigestHistory};
-use index::Index;
+use hint::TreeId;
+use index::{Index, PathHash};
 use node::NodeImage;
 use nodes::Nodes;
 use quota::Quotas;
@@ -51,9 +54,6 @@ pub const CONFIG: &str = "/zookeeper/config";
 
 /// What a node takes in a snapshot beside its path and its data, in bytes.
 const RECORD_OVERHEAD: u64 = 73;
-
-/// One in this many own writes of data is checked ([`Tree::apply_own`]).
-const CHECKED: i64 = 64;
 
 /// A change that may trigger watches. It owns its data, because it is used after the tree's lock is released.
 #[derive(Clone, Debug)]
@@ -89,6 +89,7 @@ pub enum Applied {
 /// A tree, and the sessions that its transactions opened.
 #[derive(Debug)]
 pub struct Tree {
+    id: TreeId,
     nodes: Nodes,
     index: Index,
     acls: AclTable,
@@ -119,6 +120,7 @@ impl Tree {
     /// names with colliding hashes. It has no other effect.
     pub fn new(seed: u64) -> Tree {
         let mut tree = Tree {
+            id: TreeId::unique(),
             nodes: Nodes::default(),
             index: Index::new(seed),
             acls: AclTable::default(),
@@ -299,10 +301,14 @@ impl Tree {
 
     /// Finds the node at `path`. The empty path is the root, as in Apache's reads. An invalid path has no node.
     pub fn find(&self, path: &str) -> Option<NodeId> {
+        self.find_hashed(path, self.index.hash(path.as_bytes()))
+    }
+
+    fn find_hashed(&self, path: &str, hash: PathHash) -> Option<NodeId> {
         if matches!(path, "" | "/") {
             return Some(NodeId::ROOT);
         }
-        self.index.find(self.index.hash(path.as_bytes()), |id| self.nodes.is_at(id, path))
+        self.index.find(hash, |id| self.nodes.is_at(id, path))
     }
 
     /// The node's stat as clients see it.
@@ -314,6 +320,12 @@ impl Tree {
     #[inline]
     pub fn data(&self, id: NodeId) -> Option<&[u8]> {
         self.nodes.data(id)
+    }
+
+    /// The length of the node's data in bytes.
+    #[inline]
+    pub fn data_len(&self, id: NodeId) -> usize {
+        self.nodes.data_len(id)
     }
 
     /// The encoded access control list of the node, shared so that it can be used after the tree's lock is
@@ -430,233 +442,14 @@ impl Tree {
         path
     }
 
-    /// Applies a committed transaction. Appends its changes to `changes`, if given.
-    pub fn apply(&mut self, entry: &TxnEntry<'_>, mut changes: Option<&mut Vec<Change>>) -> Applied {
-        let header = &entry.header;
-        assert!(header.zxid > self.last_applied, "{} is applied after {}", header.zxid, self.last_applied);
-
-        let applied = match &entry.txn {
-            Txn::Multi(parts) if parts.failed() => Applied::Nothing,
-            Txn::Multi(parts) => {
-                Applied::Multi(parts.iter().map(|part| self.apply_one(header, &part, &mut changes)).collect())
-            }
-            txn => self.apply_one(header, txn, &mut changes),
-        };
-
-        // Only now, so that the name of a snapshot never points into the middle of a multi (ZOOKEEPER-3127).
-        let before = std::mem::replace(&mut self.last_applied, header.zxid);
-        self.last_txn = header.zxid;
-
-        if before < self.fuzzy_until && header.zxid >= self.fuzzy_until {
-            self.find_quotas();
-        }
-        self.compare(entry.digest);
-        applied
-    }
-
-    /// Applies a committed transaction that this member sequenced itself, as the leader, so `entry.digest` is its own.
-    /// A write of data takes the node's number from there, because a second checksum would be a noticeable part of the
-    /// write's cost. One write in `CHECKED` is counted again, as a check. Other members count every write.
-    pub fn apply_own(&mut self, entry: &TxnEntry<'_>, changes: Option<&mut Vec<Change>>) -> Applied {
-        let is_simple = matches!(entry.txn, Txn::SetData { .. }) && entry.header.zxid.0 % CHECKED != 0;
-        let known_digest = if is_simple { entry.digest } else { None };
-
-        self.nodes.set_next_digest(known_digest);
-        let applied = self.apply(entry, changes);
-        self.nodes.set_next_digest(None);
-        applied
-    }
-
-    /// Compares the digest with that of the leader, or with that of the image that the tree was restored from.
-    /// Does nothing while the tree may hold parts of transactions that are yet to be applied.
-    fn compare(&mut self, leaders: Option<TreeDigest>) {
-        let is_known = self.placeholders == 0 && !self.digests.is_fuzzy && self.nodes.is_digest_enabled();
-        if self.last_applied < self.fuzzy_until || !is_known {
-            return;
-        }
-
-        let image_digest = self.at_fuzzy_end.take();
-        let expected = if self.last_applied == self.fuzzy_until { leaders.or(image_digest) } else { leaders };
-        self.digests.record(self.last_applied, self.digest(), expected);
-        if leaders == Some(self.digest()) {
-            self.digests.confirm();
-        }
-    }
-
-    fn apply_one(&mut self, header: &TxnHeader, txn: &Txn<'_>, changes: &mut Option<&mut Vec<Change>>) -> Applied {
-        match txn {
-            Txn::Create(create) | Txn::Create2(create) => {
-                let owner = if create.ephemeral { header.session } else { SessionId::NONE };
-                self.create(header, create, owner, changes)
-            }
-            Txn::CreateContainer(create) => self.create(header, create, SessionId::CONTAINER, changes),
-            Txn::CreateTtl(create, ttl_ms) => {
-                let owner = SessionId::ttl(*ttl_ms).unwrap_or(SessionId::NONE);
-                self.create(header, create, owner, changes)
-            }
-            Txn::Delete { path } | Txn::DeleteContainer { path } => self.delete(header, path, changes),
-            Txn::SetData { path, data, version } | Txn::Reconfig { path, data, version } => {
-                self.set_data(header, path, *data, *version, changes)
-            }
-            Txn::SetAcl { path, acl, version } => self.set_acl(header, path, *acl, *version),
-            Txn::CreateSession { timeout_ms } => {
-                self.sessions.insert(header.session, *timeout_ms);
-                Applied::Done
-            }
-            Txn::CloseSession { paths } => self.close_session(header, paths.unwrap_or(StrList::EMPTY), changes),
-            Txn::Check(_) => Applied::Done,
-            Txn::Error(_) | Txn::Multi(_) => Applied::Nothing,
-        }
-    }
-
-    fn create(
-        &mut self,
-        header: &TxnHeader,
-        txn: &CreateTxn<'_>,
-        owner: SessionId,
-        changes: &mut Option<&mut Vec<Change>>,
-    ) -> Applied {
-        let existing = self.find(txn.path);
-        let Some((parent_path, parent)) = self.parent(txn.path, existing) else { return Applied::Nothing };
-
-        self.nodes.update(parent, parent_path, |parent_fields| {
-            let created =
-                if txn.parent_cversion == -1 { parent_fields.created.wrapping_add(1) } else { txn.parent_cversion };
-            if created > parent_fields.created {
-                parent_fields.created = created;
-                parent_fields.pzxid = header.zxid;
-            } else if created == i32::MAX {
-                // The counter stays at its maximum, but the creation must still be visible.
-                parent_fields.pzxid = header.zxid.max(parent_fields.pzxid);
-            }
-        });
-
-        let mut stat = StatPersisted::new(header.zxid, header.time_ms, owner);
-        if let Some(existing) = existing {
-            if self.nodes.rare(existing).placeholder {
-                stat.created = self.nodes.rare(existing).created;
-                self.overwrite(existing, txn.path, &NodeImage { data: txn.data, acl: txn.acl, stat });
-            } else {
-                self.change_acl(existing, txn.acl);
-            }
-            return Applied::Nothing;
-        }
-
-        let id = self.insert(parent, txn.path, &NodeImage { data: txn.data, acl: txn.acl, stat });
-        self.quota_created(txn.path, txn.data);
-        self.report(changes, header.zxid, EventType::NodeCreated, txn.path, id);
-        self.report(changes, header.zxid, EventType::NodeChildrenChanged, parent_path, parent);
-        Applied::Stat(self.stat(id))
-    }
-
-    fn delete(&mut self, header: &TxnHeader, path: &str, changes: &mut Option<&mut Vec<Change>>) -> Applied {
-        let existing = self.find(path);
-        if existing.is_none() {
-            self.last_repeated = header.zxid;
-        }
-
-        let Some((parent_path, parent)) = self.parent(path, existing) else { return Applied::Nothing };
-        // Do this even if the node is gone already: otherwise the parent would keep an older pzxid
-        // (ZOOKEEPER-3125).
-        self.nodes
-            .update(parent, parent_path, |parent_fields| parent_fields.pzxid = header.zxid.max(parent_fields.pzxid));
-
-        let Some(id) = existing else { return Applied::Nothing };
-        self.report(changes, header.zxid, EventType::NodeDeleted, path, id);
-        if header.zxid <= self.fuzzy_until {
-            // During the replay over a fuzzy image, children found here belong to a later node at this path.
-            // The replay creates that node and its children again.
-            self.remove_children(id);
-        }
-
-        let bytes = self.data(id).map_or(0, <[u8]>::len);
-        self.remove(id, path);
-        self.quota_deleted(path, bytes);
-        self.report(changes, header.zxid, EventType::NodeChildrenChanged, parent_path, parent);
-        Applied::Done
-    }
-
-    fn set_data(
-        &mut self,
-        header: &TxnHeader,
-        path: &str,
-        data: Option<&[u8]>,
-        version: i32,
-        changes: &mut Option<&mut Vec<Change>>,
-    ) -> Applied {
-        let Some(id) = self.find(path) else { return Applied::Nothing };
-        let len = |data: Option<&[u8]>| data.map_or(0, <[u8]>::len) as i64;
-        let growth = len(data) - len(self.data(id));
-
-        self.nodes.set(id, path, data, version, header.zxid, header.time_ms);
-        self.quota_changed(path, 0, growth);
-        self.report(changes, header.zxid, EventType::NodeDataChanged, path, id);
-        Applied::Stat(self.stat(id))
-    }
-
-    fn set_acl(&mut self, header: &TxnHeader, path: &str, acl: AclList<'_>, version: i32) -> Applied {
-        let Some(id) = self.find(path) else { return Applied::Nothing };
-        if self.nodes.persisted(id).aversion >= version {
-            self.last_repeated = header.zxid;
-        }
-
-        self.change_acl(id, acl);
-        self.acl_changes += 1;
-        self.nodes.update(id, path, |node| node.aversion = version);
-        Applied::Stat(self.stat(id))
-    }
-
-    fn change_acl(&mut self, id: NodeId, acl: AclList<'_>) {
-        let acl = self.acls.intern(acl);
-        let old = self.nodes.exchange_acl(id, acl);
-        self.acls.release(old);
-    }
-
-    /// Deletes the nodes that the transaction lists, then all other ephemeral nodes of the session. The list
-    /// gives the parents the right pzxid when a node is gone already (ZOOKEEPER-3145). The second step covers
-    /// transactions without a list.
-    fn close_session(
-        &mut self,
-        header: &TxnHeader,
-        paths: StrList<'_>,
-        changes: &mut Option<&mut Vec<Change>>,
-    ) -> Applied {
-        for path in paths.iter() {
-            self.delete(header, path, changes);
-        }
-        for path in self.ephemerals(header.session) {
-            self.delete(header, &path, changes);
-        }
-        self.sessions.remove(&header.session);
-        Applied::Done
-    }
-
-    fn report(&self, changes: &mut Option<&mut Vec<Change>>, zxid: Zxid, kind: EventType, path: &str, id: NodeId) {
-        if let Some(changes) = changes {
-            let position = Position { id, next_sibling: self.nodes.get(id).next_sibling };
-            changes.push(Change { zxid, kind, path: path.into(), acl: self.acl_shared(id).clone(), position });
-        }
-    }
-
-    /// The path and the node of the parent of `path`, at which there is the node `existing`. `None` if the parent does
-    /// not exist, and for a path with an empty name, whose node could not be found again.
-    fn parent<'a>(&self, path: &'a str, existing: Option<NodeId>) -> Option<(&'a str, NodeId)> {
-        let (parent_path, name) = path::split(path)?;
-        if name.is_empty() || path.starts_with("//") {
-            return None;
-        }
-
-        let parent = match existing {
-            Some(id) => self.nodes.parent(self.nodes.get(id)),
-            None => self.find(parent_path)?,
-        };
-        Some((parent_path, parent))
-    }
-
     fn insert(&mut self, parent: NodeId, path: &str, image: &NodeImage<'_>) -> NodeId {
+        self.insert_hashed(parent, path, self.index.hash(path.as_bytes()), image)
+    }
+
+    fn insert_hashed(&mut self, parent: NodeId, path: &str, hash: PathHash, image: &NodeImage<'_>) -> NodeId {
         let acl = self.acls.intern(image.acl);
         let id = self.nodes.insert(parent, path, image, acl);
-        self.index.insert(self.index.hash(path.as_bytes()), id);
+        self.index.insert(hash, id);
         self.own(id);
         id
     }
@@ -686,13 +479,13 @@ impl Tree {
         }
     }
 
-    fn remove(&mut self, id: NodeId, path: &str) {
+    fn remove(&mut self, id: NodeId, hash: PathHash) {
         self.disown(id);
         if self.nodes.rare(id).placeholder {
             self.placeholders -= 1;
         }
 
-        self.index.remove(self.index.hash(path.as_bytes()), id);
+        self.index.remove(hash, id);
         let acl = self.nodes.remove(id);
         self.acls.release(acl);
     }

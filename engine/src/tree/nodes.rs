@@ -27,17 +27,29 @@ const DATA_PREFETCHED: usize = 128;
 const CHILDREN_PREFETCHED: i32 = 512;
 const EXISTS: &str = "a node's number is used only while the node exists";
 
-/// What an operation accesses beside the path and the stat of a node.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Access {
+/// What an operation accesses in a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Access {
+    /// Only its stat.
     Stat,
+    /// Its stat and its data.
     Data,
-    /// Its deletion relinks them.
+    /// Its creation or deletion relinks its siblings.
     Siblings,
     /// It gets or loses a child.
     Parent,
-    /// Their names are listed.
+    /// The names of its children are listed.
     Children,
+}
+
+/// An upcoming access to a node, which may not exist.
+#[derive(Clone, Copy)]
+pub(super) struct Upcoming {
+    pub(super) id: NodeId,
+    pub(super) access: Access,
+    /// There is no handle, so the lookup compares the node's path.
+    pub(super) compares_path: bool,
 }
 
 /// A list of children that is being prefetched from both ends.
@@ -62,8 +74,8 @@ pub(super) struct Nodes {
     digest: TreeDigest,
     /// The digest is switched off.
     is_digest_disabled: bool,
-    /// The digest after the next change, if the caller knows it ([`Nodes::set_next_digest`]).
-    next_digest: Option<TreeDigest>,
+    /// See [`Nodes::knowing`].
+    next_number: Option<u32>,
 }
 
 impl Nodes {
@@ -92,10 +104,10 @@ impl Nodes {
         self.digest = TreeDigest::default();
     }
 
-    /// Gives the digest that the tree will have after the next change of a node's data. The node's number then follows
-    /// from it and needs no checksum. `None` takes it back.
-    pub(super) fn set_next_digest(&mut self, digest: Option<TreeDigest>) {
-        self.next_digest = digest;
+    /// Gives the digest number that the next change of a node results in, which then needs no checksum.
+    pub(super) fn knowing(&mut self, number: Option<u32>) -> &mut Nodes {
+        self.next_number = number;
+        self
     }
 
     pub(super) fn is_digest_enabled(&self) -> bool {
@@ -189,9 +201,9 @@ impl Nodes {
     }
 
     /// Loads what these operations access into the cache, in one loop for each dependent step.
-    pub(super) fn prefetch(&self, operations: &[(NodeId, Access)]) {
+    pub(super) fn prefetch(&self, operations: &[Upcoming]) {
         CacheLines::prefetch(|lines| {
-            for (id, _) in operations {
+            for Upcoming { id, .. } in operations {
                 self.slots.prefetch(id.0, lines);
             }
         });
@@ -207,12 +219,17 @@ impl Nodes {
     }
 
     /// Prefetches what the nodes point to: names, data, rare fields and siblings.
-    fn prefetch_from_nodes(&self, operations: &[(NodeId, Access)], lines: &mut CacheLines) {
-        for &(id, access) in operations {
-            let node = self.get(id);
-            let data_bytes = if access == Access::Data { DATA_PREFETCHED } else { 0 };
-            self.heap.prefetch(node.stored, data_bytes, lines);
-            self.rare.prefetch(node.parent.0, lines);
+    fn prefetch_from_nodes(&self, operations: &[Upcoming], lines: &mut CacheLines) {
+        for &Upcoming { id, access, compares_path } in operations {
+            let Some(node) = self.find(id) else { continue };
+            if matches!(access, Access::Data | Access::Siblings) {
+                self.heap.prefetch(node.stored, DATA_PREFETCHED, lines);
+            } else if compares_path {
+                self.heap.prefetch(node.stored, 0, lines);
+            }
+            if compares_path || access == Access::Parent {
+                self.rare.prefetch(node.parent.0, lines);
+            }
             self.rare.prefetch(node.extra.rare().0, lines);
 
             if access == Access::Siblings {
@@ -223,16 +240,15 @@ impl Nodes {
     }
 
     /// Prefetches what the rare fields point to. Collects the `lists` of children whose names are not cached.
-    fn prefetch_from_rare_fields(
-        &self,
-        operations: &[(NodeId, Access)],
-        lists: &mut Vec<ListCursor>,
-        lines: &mut CacheLines,
-    ) {
-        for &(id, access) in operations {
-            let node = self.get(id);
+    fn prefetch_from_rare_fields(&self, operations: &[Upcoming], lists: &mut Vec<ListCursor>, lines: &mut CacheLines) {
+        for &Upcoming { id, access, compares_path } in operations {
+            if !compares_path && !matches!(access, Access::Parent | Access::Children) {
+                continue;
+            }
+            let Some(node) = self.find(id) else { continue };
+
             let parent = self.rare.get(node.parent.0);
-            if let Some(prefix) = parent.and_then(|parent| parent.prefix) {
+            if compares_path && let Some(prefix) = parent.and_then(|parent| parent.prefix) {
                 self.prefixes.prefetch(prefix, 0, lines);
             }
 
@@ -358,6 +374,11 @@ impl Nodes {
         self.heap.get(self.get(id).stored).1
     }
 
+    #[inline]
+    pub(super) fn data_len(&self, id: NodeId) -> usize {
+        self.heap.lengths(self.get(id).stored).1
+    }
+
     /// The stored part of a node's stat.
     #[inline]
     pub(super) fn persisted(&self, id: NodeId) -> StatPersisted {
@@ -378,21 +399,18 @@ impl Nodes {
 
     /// Updates the digest after a change of the node at `path`.
     fn update_digest(&mut self, id: NodeId, path: &str) {
+        self.set_number(id, |nodes| digest::number(path, nodes.data(id), &nodes.persisted(id)));
+    }
+
+    fn set_number(&mut self, id: NodeId, compute: impl Fn(&Nodes) -> u32) {
         if self.is_digest_disabled {
             return;
         }
 
-        let number = match self.next_digest.take() {
-            Some(after) => {
-                let others = self.digest.exchange(self.get(id).number, 0);
-                u32::try_from(after.0.wrapping_sub(others.0)).expect("a digest number has 32 bits")
-            }
-            None => digest::number(path, self.data(id), &self.persisted(id)),
-        };
-        self.set_number(id, number);
-    }
+        let known = self.next_number.take();
+        debug_assert!(known.is_none_or(|known| known == compute(self)), "the plan has the node's digest number");
+        let number = known.unwrap_or_else(|| compute(self));
 
-    fn set_number(&mut self, id: NodeId, number: u32) {
         let before = std::mem::replace(&mut self.get_mut(id).number, number);
         self.digest = self.digest.exchange(before, number);
     }
@@ -404,10 +422,7 @@ impl Nodes {
         let rare = self.rare_id(id);
         update(self.rare_mut(rare));
 
-        if !self.is_digest_disabled {
-            let number = digest::number_after(path, self.get(id).number, &before, &self.persisted(id));
-            self.set_number(id, number);
-        }
+        self.set_number(id, |nodes| digest::number_after(path, nodes.get(id).number, &before, &nodes.persisted(id)));
     }
 
     /// Sets the node's access control list and returns the previous one.
@@ -467,7 +482,7 @@ impl Nodes {
             aversion: rare.aversion,
             // Clients do not see the owner of a container or TTL node.
             ephemeral_owner: if rare.owner.is_session() { rare.owner } else { SessionId::NONE },
-            data_length: self.heap.get(node.stored).1.map_or(0, <[u8]>::len) as i32,
+            data_length: self.heap.lengths(node.stored).1 as i32,
             num_children: rare.num_children,
             pzxid: rare.pzxid,
         }
@@ -569,8 +584,9 @@ impl Nodes {
         let RareFields { num_children, prefix, acl, .. } = self.rare(id);
         assert!(num_children == 0, "only a node without children is deleted");
 
-        self.prefix_bytes -= self.path_parts(id)[0].len() as u64;
         let node = self.slots.remove(id.0);
+        let parents_prefix = self.rare_mut(node.parent).prefix.expect("a parent has a prefix");
+        self.prefix_bytes -= self.prefixes.lengths(parents_prefix).0 as u64;
         self.names.remove(node.parent, self.heap.get(node.stored).0);
         self.digest = self.digest.exchange(node.number, 0);
 

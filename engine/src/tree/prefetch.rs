@@ -8,10 +8,11 @@
 //!
 //! **Not here**: which requests are upcoming (the server).
 
-use super::Tree;
 use super::index::PathHash;
 use super::node::NodeId;
-use super::nodes::Access;
+pub use super::nodes::Access;
+use super::nodes::Upcoming;
+use super::{Hint, Tree};
 use crate::chunk::CacheLines;
 use corral_proto::{OpCode, TxnEntry};
 
@@ -27,7 +28,7 @@ pub const BATCH: usize = 16;
 /// A batch of lookups.
 pub struct Prefetch<'a> {
     tree: &'a Tree,
-    lookups: Vec<(PathHash, Access)>,
+    lookups: Vec<(PathHash, Upcoming)>,
 }
 
 impl Prefetch<'_> {
@@ -58,9 +59,20 @@ impl Prefetch<'_> {
         self.add(path, Access::Children);
     }
 
+    /// Adds a node whose path this tree has [hashed](Tree::hashed).
+    #[inline]
+    pub fn hinted(&mut self, hint: Hint, access: Access) {
+        self.push(hint.hash, hint.node, access);
+    }
+
     fn add(&mut self, path: &[u8], access: Access) {
+        self.push(self.tree.index.hash(path), NodeId::NONE, access);
+    }
+
+    #[inline]
+    fn push(&mut self, hash: PathHash, id: NodeId, access: Access) {
         if self.lookups.len() < LOOKUPS_MAX {
-            self.lookups.push((self.tree.index.hash(path), access));
+            self.lookups.push((hash, Upcoming { id, access, compares_path: id == NodeId::NONE }));
         }
     }
 
@@ -76,14 +88,19 @@ impl Prefetch<'_> {
     fn run(self) {
         let Tree { index, nodes, .. } = self.tree;
         CacheLines::prefetch(|lines| {
-            for (hash, _) in &self.lookups {
-                index.prefetch(*hash, lines);
+            for (hash, upcoming) in &self.lookups {
+                if upcoming.compares_path || upcoming.access == Access::Siblings {
+                    index.prefetch(*hash, lines);
+                }
             }
         });
 
         // A node with the same hash is almost always the right one.
-        let find = |(hash, access): (PathHash, Access)| Some((index.find(hash, |_| true)?, access));
-        let found: Vec<(NodeId, Access)> = self.lookups.into_iter().filter_map(find).collect();
+        let find = |(hash, upcoming): (PathHash, Upcoming)| {
+            let id = if upcoming.compares_path { index.find(hash, |_| true)? } else { upcoming.id };
+            Some(Upcoming { id, ..upcoming })
+        };
+        let found: Vec<Upcoming> = self.lookups.into_iter().filter_map(find).collect();
         nodes.prefetch(&found);
     }
 }

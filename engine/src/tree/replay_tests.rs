@@ -5,8 +5,8 @@
 use super::image::{Builder, NodeImage};
 use super::tests::{apply, create, ephemeral, stat};
 use super::*;
-use corral_proto::SubTxns;
 use corral_proto::jute::put_string;
+use corral_proto::{SubTxns, Txn, TxnEntry, TxnHeader};
 
 const OWNER: SessionId = SessionId(7);
 

@@ -1,8 +1,10 @@
 //! Compares the tree with a simple model, and tests Apache's rules for replayed transactions by name.
 
+use super::apply::{self, CHECKED};
 use super::*;
 use corral_proto::jute::put_string;
-use corral_proto::{SubTxns, Xid};
+use corral_proto::txn::CreateTxn;
+use corral_proto::{SubTxns, Txn, TxnEntry, TxnHeader, Xid};
 use proptest::prelude::*;
 
 pub(super) fn header(zxid: i64) -> TxnHeader {
@@ -97,25 +99,51 @@ fn cversion_counts_both_and_the_sequence_only_creations() {
     assert_eq!(stat(&tree, "/q").pzxid, Zxid(20));
 }
 
-/// A tree that counts everything, and one that takes over the digests of the first, stay equal. A wrong digest is
-/// noticed by the first write that is checked.
 #[test]
-fn a_leader_takes_over_its_own_digests_and_checks_some() {
-    let mut counted = Tree::new(1);
-    let mut taken = Tree::new(1);
-    let set = |path| Txn::SetData { path, data: Some(b"y"), version: 1 };
-    for zxid in 1..=CHECKED + 1 {
-        let txn =
-            if zxid == 1 { create("/a", 1) } else { set(["/a", "/missing", "/zookeeper/quota"][zxid as usize % 3]) };
-        apply(&mut counted, zxid, txn);
-        taken.apply_own(&TxnEntry { header: header(zxid), txn, digest: Some(counted.digest()) }, None);
-        assert_eq!((taken.digest(), taken.difference()), (counted.digest(), None));
+fn some_plans_are_ignored_so_that_a_wrong_prediction_is_noticed() {
+    let mut tree = Tree::new(1);
+    apply(&mut tree, 1, create("/a", 1));
+    let wrong = tree.digest().exchange(tree.node_digest(tree.find("/a").unwrap()), 7);
+
+    let txn = Txn::SetData { path: "/a", data: Some(b"y"), version: 1 };
+    let plan = std::iter::once(apply::Step { hint: Hint::NONE, number: Some(7) });
+    tree.apply_planned(&TxnEntry { header: header(CHECKED), txn, digest: Some(wrong) }, &[], plan, None);
+    assert!(tree.difference().is_some());
+}
+
+fn hint_for(tree: &Tree, path: &str) -> Hint {
+    let mut hint = Hint::NONE;
+    tree.locate(path, &mut hint);
+    hint
+}
+
+#[test]
+fn a_stale_hint_does_not_find_the_node_that_has_reused_its_number() {
+    let mut tree = Tree::new(1);
+    let of_nothing = hint_for(&tree, "/a");
+    apply(&mut tree, 1, create("/a", 1));
+    let of_deleted = hint_for(&tree, "/a");
+
+    apply(&mut tree, 2, Txn::Delete { path: "/a" });
+    apply(&mut tree, 3, create("/b", 2));
+    assert_eq!(tree.find("/b"), Some(of_deleted.node));
+    assert_eq!(tree.locate("/a", &mut { of_deleted }), None);
+
+    apply(&mut tree, 4, create("/a", 3));
+    for mut hint in [of_nothing, of_deleted] {
+        assert_eq!(tree.locate("/a", &mut hint), tree.find("/a"));
     }
-    let wrong = counted.digest().exchange(0, 1);
-    for zxid in CHECKED + 2..=2 * CHECKED {
-        taken.apply_own(&TxnEntry { header: header(zxid), txn: set("/a"), digest: Some(wrong) }, None);
-        assert_eq!(taken.difference().is_some(), zxid == 2 * CHECKED);
-    }
+}
+
+/// A member that reloads its tree numbers the nodes of one multi in another order.
+#[test]
+fn the_hint_of_another_tree_is_ignored() {
+    let [before, after] = ["/a", "/b"].map(|path| {
+        let mut tree = Tree::new(1);
+        apply(&mut tree, 1, create(path, 1));
+        tree
+    });
+    assert_eq!(after.locate("/a", &mut hint_for(&before, "/a")), None);
 }
 
 /// Writers wait while a snapshot looks at the tree, also if almost all of its nodes were deleted.

@@ -238,6 +238,14 @@ impl<'a, T: Operation<'a>> Batch<'a, T> {
     /// # Errors
     /// An operation is invalid or not of the type `T`, or the end marker is missing.
     pub fn decode(body: &'a [u8]) -> Result<Batch<'a, T>, JuteError> {
+        Batch::decode_with(body, |_| ())
+    }
+
+    /// Validates a body, and passes each operation to `each`, so that it need not be decoded again.
+    ///
+    /// # Errors
+    /// As for [`Batch::decode`]. The operations before the error have been passed on.
+    pub fn decode_with(body: &'a [u8], mut each: impl FnMut(T)) -> Result<Batch<'a, T>, JuteError> {
         let mut d = Decoder::new(body);
         let mut count = 0;
         loop {
@@ -245,7 +253,7 @@ impl<'a, T: Operation<'a>> Batch<'a, T> {
             if header.done {
                 return Ok(Batch { count, raw: body, operations: PhantomData });
             }
-            T::decode(header.op, &mut d)?;
+            each(T::decode(header.op, &mut d)?);
             count += 1;
         }
     }

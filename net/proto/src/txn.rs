@@ -144,6 +144,7 @@ impl<'a> Txn<'a> {
         }
     }
 
+    /// Decodes any txn but a multi.
     fn decode(op: i32, d: &mut Decoder<'a>) -> Result<Txn<'a>, JuteError> {
         let create = |d: &mut Decoder<'a>, has_ephemeral_flag: bool| {
             Ok(CreateTxn {
@@ -179,7 +180,6 @@ impl<'a> Txn<'a> {
             Some(OpCode::CloseSession) => Txn::CloseSession { paths: StrList::decode(d)? },
             Some(OpCode::Check) => Txn::Check(PathVersion::decode(d)?),
             Some(OpCode::Error) => Txn::Error(d.int()?),
-            Some(OpCode::Multi) => Txn::Multi(SubTxns::decode(d)?),
             _ => return Err(JuteError::Unknown { what: "txn type", value: op }),
         })
     }
@@ -243,6 +243,9 @@ impl Jute for Txn<'_> {
     }
 }
 
+/// The count in front of the parts of a multi is unchecked, so memory is reserved for no more than this.
+const RESERVED_PARTS_MAX: u32 = 128;
+
 /// The parts of a multi, still encoded: type and length-prefixed body of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SubTxns<'a> {
@@ -251,11 +254,18 @@ pub struct SubTxns<'a> {
 }
 
 impl<'a> SubTxns<'a> {
-    fn decode(d: &mut Decoder<'a>) -> Result<SubTxns<'a>, JuteError> {
+    fn decode(d: &mut Decoder<'a>, mut parts: Option<&mut Vec<Txn<'a>>>) -> Result<SubTxns<'a>, JuteError> {
         let count = d.count()?.unwrap_or(0);
+        if let Some(parts) = &mut parts {
+            parts.reserve(count.min(RESERVED_PARTS_MAX) as usize);
+        }
+
         let start = d.rest();
         for _ in 0..count {
-            SubTxns::one(d)?;
+            let part = SubTxns::one(d)?;
+            if let Some(parts) = &mut parts {
+                parts.push(part);
+            }
         }
         Ok(SubTxns { count, raw: &start[..start.len() - d.rest().len()] })
     }
@@ -332,11 +342,22 @@ const DIGEST_LEN: usize = 12;
 impl<'a> TxnEntry<'a> {
     /// Decodes an entry. A digest of another version is ignored.
     pub fn decode(bytes: &'a [u8]) -> Result<TxnEntry<'a>, JuteError> {
+        TxnEntry::decode_into(bytes, None)
+    }
+
+    /// Decodes an entry. Also returns the parts of a multi, so that they need not be decoded again.
+    pub fn decode_with_parts(bytes: &'a [u8]) -> Result<(TxnEntry<'a>, Vec<Txn<'a>>), JuteError> {
+        let mut parts = Vec::new();
+        Ok((TxnEntry::decode_into(bytes, Some(&mut parts))?, parts))
+    }
+
+    #[inline]
+    fn decode_into(bytes: &'a [u8], parts: Option<&mut Vec<Txn<'a>>>) -> Result<TxnEntry<'a>, JuteError> {
         let d = &mut Decoder::new(bytes);
         let header =
             TxnHeader { session: SessionId(d.long()?), cxid: Xid(d.int()?), zxid: Zxid(d.long()?), time_ms: d.long()? };
         let op = d.int()?;
-        let txn = Txn::decode(op, d)?;
+        let txn = if op == OpCode::Multi.code() { Txn::Multi(SubTxns::decode(d, parts)?) } else { Txn::decode(op, d)? };
         Ok(TxnEntry { header, txn, digest: digest(d.rest()) })
     }
 

@@ -16,8 +16,10 @@ use super::{CoreEnvironment, PeerEvent, StreamChunk, TransferRequest, TurnError,
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
+use crate::requests::prefetch;
 use bytes::Buf;
 use corral_engine::disk::Disk;
+use corral_engine::tree::prefetch::BATCH;
 use corral_proto::Zxid;
 use corral_proto::peer::{Notification, PacketKind, PeerState};
 use corral_zab::Action;
@@ -155,6 +157,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             self.execute_actions(now, environment)?;
         }
 
+        let mut requests = 0;
         loop {
             if self.must_disconnect_readers(link) {
                 // The next turn continues here.
@@ -187,7 +190,15 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             match event {
                 None => return Ok(()),
                 Some(LinkEvent::Message(message)) if self.must_wait(link, &message) => self.defer(now, link, message),
-                Some(LinkEvent::Message(message)) => self.on_message(now, link, message, environment)?,
+                Some(LinkEvent::Message(message)) => {
+                    if message.kind == PacketKind::Request {
+                        if requests % BATCH == 0 {
+                            self.prefetch_forwarded(link);
+                        }
+                        requests += 1;
+                    }
+                    self.on_message(now, link, message, environment)?;
+                }
                 Some(LinkEvent::End(why)) => {
                     self.replica.lost(now.uptime, link, &why);
                     return self.execute_actions(now, environment);
@@ -197,6 +208,16 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                     return self.execute_actions(now, environment);
                 }
             }
+        }
+    }
+
+    /// Prefetches the nodes of the next writes that have arrived on `link`. To prepare them on another core would add
+    /// two hand-overs to their latency.
+    fn prefetch_forwarded(&self, link: LinkId) {
+        if let Some(peers) = &self.peers
+            && self.exchange.leads()
+        {
+            prefetch::forwarded(&self.exchange.tree.read(), peers.links.upcoming(link));
         }
     }
 

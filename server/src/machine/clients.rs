@@ -13,11 +13,15 @@ use crate::budget::BudgetState;
 use crate::clients::delivery::Delivery;
 use crate::clients::watch_filter::FilterEntries;
 use crate::clients::worker::{Worker, WorkerOptions};
+use crate::coverage::Probe;
 use crate::replica::Now;
 use crate::stages::Stages;
 use corral_proto::SessionId;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Fewer operations, such as a lone write, are handed over without a look at the tree or its lock.
+const FOUND_OPERATIONS_MIN: usize = 8;
 
 /// The clients of one core, with the way to the replica.
 pub struct Clients {
@@ -90,8 +94,23 @@ impl Clients {
         run.release();
         drop(run);
 
+        self.find_nodes();
         self.hand_over();
         result
+    }
+
+    /// Finds the nodes of the collected writes, if they are many and the tree is free. This core never waits for that.
+    fn find_nodes(&mut self) {
+        let prepared = &mut self.request_batch.prepared;
+        if prepared.without_nodes() < FOUND_OPERATIONS_MIN {
+            return;
+        }
+        let Some(tree) = self.exchange.tree.try_read() else { return };
+
+        Probe::ClientsCoreFindsNodes.hit();
+        while prepared.without_nodes() > 0 && !self.exchange.has_waiting_writer() {
+            prepared.find_nodes(&tree);
+        }
     }
 
     /// Disconnects the clients of this core when the member's lease has ended. The replica does that for all cores, but
@@ -288,7 +307,26 @@ mod tests {
 
         let reply = ReplyHeader { xid: Xid::PING, zxid: Zxid(5), error: 0 }.to_vec();
         assert!(clients.worker.output(conn.slot).unwrap().0.rest().ends_with(&reply));
-        assert_eq!(exchange.inbox.pop(&Nowhere).unwrap().writes().count(), 2);
+        assert_eq!(exchange.inbox.pop(&Nowhere).unwrap().messages.len(), 3, "the new session and both writes");
+    }
+
+    #[test]
+    fn the_nodes_of_many_writes_are_found_only_if_the_tree_is_free() {
+        let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
+        let body = SetDataRequest { path: "/a", data: None, version: -1 }.to_vec();
+        let mut left_after = |writes| {
+            for _ in 0..writes {
+                clients.request_batch.prepared.push(OpCode::SetData, &body, usize::MAX);
+            }
+            clients.find_nodes();
+            clients.request_batch.prepared.without_nodes()
+        };
+
+        assert_eq!(left_after(1), 1);
+        let writer = exchange.tree.write();
+        assert_eq!(left_after(99), 100);
+        drop(writer);
+        assert_eq!(left_after(0), 0);
     }
 
     /// Without this backpressure, a core with many watchers never empties its queue, and its sessions expire.

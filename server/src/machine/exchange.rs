@@ -46,6 +46,8 @@ pub struct CoreExchange {
     pub(super) durable: CachePadded<AtomicI64>,
     /// The uptime in µs from which no core may serve, because `core-0` has not renewed the member's lease.
     lease_end: AtomicI64,
+    /// Whether the member leads, so that it pays to prepare writes. No result depends on it.
+    leads: AtomicBool,
     /// Writes and new sessions.
     pub(super) inbox: Inbox,
     /// Requests that write nothing: resumed sessions and session activity.
@@ -80,6 +82,7 @@ impl CoreExchange {
             host,
             durable: AtomicI64::new(tree.last_applied().0).into(),
             lease_end: AtomicI64::new(i64::MAX),
+            leads: AtomicBool::new(false),
             tree: RwLock::new(tree).into(),
             reader_gate: CachePadded::default(),
             delivered: AtomicI64::new(DELIVERING).into(),
@@ -128,6 +131,16 @@ impl CoreExchange {
         // A store in every turn would take the cache line away from the other cores.
         if self.lease_end.load(Ordering::Relaxed) != us {
             self.lease_end.store(us, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.leads.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_leads(&self, leads: bool) {
+        if self.leads() != leads {
+            self.leads.store(leads, Ordering::Relaxed);
         }
     }
 

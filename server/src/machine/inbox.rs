@@ -14,6 +14,7 @@ use crate::budget::{Budget, BudgetState};
 use crate::mutation::{self, Mutation};
 use crate::requests::WriteRequest;
 use crate::requests::identity::Identities;
+use crate::requests::prepared::{PreparedWrites, Shape};
 use crate::requests::session::ConnId;
 use crate::sync::{Mutex, NO_PANIC, SegQueue};
 use corral_proto::{OpCode, SessionId, Xid, Zxid};
@@ -96,13 +97,20 @@ pub(super) struct RequestBatch {
     pub(super) bytes: Vec<u8>,
     /// How many of these belong to requests that the replica has taken.
     pub(super) taken: usize,
+    pub(super) prepared: PreparedWrites,
     held: Budget,
 }
 
 impl RequestBatch {
     /// An empty batch that counts as full at `max` bytes.
     pub(super) fn new(max: usize) -> RequestBatch {
-        RequestBatch { messages: VecDeque::new(), bytes: Vec::new(), taken: 0, held: Budget::new(max) }
+        RequestBatch {
+            messages: VecDeque::new(),
+            bytes: Vec::new(),
+            taken: 0,
+            prepared: PreparedWrites::default(),
+            held: Budget::new(max),
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -119,17 +127,6 @@ impl RequestBatch {
         self.held.of("request batch")
     }
 
-    /// The operation and the body of each write that the replica has not taken yet.
-    pub(super) fn writes(&self) -> impl Iterator<Item = (OpCode, &[u8])> {
-        let mut at = self.taken;
-        self.messages.iter().filter_map(move |message| {
-            let ReplicaRequest::Write { op, body, reads, .. } = message else { return None };
-            let start = at;
-            at += body + reads;
-            Some((*op, &self.bytes[start..start + body]))
-        })
-    }
-
     /// Returns true if the requests of both batches fit into one.
     fn has_capacity_for(&self, later: &RequestBatch) -> bool {
         self.held().bytes + later.held().bytes <= self.held.max()
@@ -139,6 +136,7 @@ impl RequestBatch {
     fn append(&mut self, later: &mut RequestBatch) {
         self.messages.append(&mut later.messages);
         self.bytes.append(&mut later.bytes);
+        self.prepared.append(&mut later.prepared);
 
         let bytes = later.held().bytes;
         later.held.release(bytes);
@@ -150,8 +148,19 @@ impl RequestBatch {
         self.messages.push_back(message);
     }
 
-    pub(super) fn write(&mut self, request: &WriteRequest<'_>, handed: HandOverTiming) {
-        let WriteRequest { conn, session, identities, xid, op, body, received_at, reads } = *request;
+    /// Prepares a write if the result fits into this batch. Otherwise the sequencer will do that.
+    fn prepare(&mut self, op: OpCode, body: &[u8]) -> Option<Shape> {
+        let before = self.prepared.bytes();
+        let shape = self.prepared.push(op, body, self.held.max().saturating_sub(self.held.held()));
+        self.held.hold(self.prepared.bytes() - before);
+        shape
+    }
+
+    /// Adds a write. It is prepared only for a replica that `sequences` it.
+    pub(super) fn write(&mut self, request: &WriteRequest<'_>, handed: HandOverTiming, sequences: bool) {
+        let WriteRequest { conn, session, identities, xid, op, body, received_at, reads, .. } = *request;
+        let shape = if sequences { self.prepare(op, body) } else { None };
+
         self.bytes.extend_from_slice(body);
         self.bytes.extend_from_slice(reads);
         self.held.hold(body.len() + reads.len());
@@ -165,6 +174,7 @@ impl RequestBatch {
             received_at,
             body: body.len(),
             reads: reads.len(),
+            shape,
             handed,
         });
     }
@@ -182,6 +192,8 @@ pub(super) enum ReplicaRequest {
         /// Lengths in [`RequestBatch::bytes`] of the body and of the reads behind it, in bytes.
         body: usize,
         reads: usize,
+        /// `None` unless the write is in [`RequestBatch::prepared`].
+        shape: Option<Shape>,
         handed: HandOverTiming,
     },
     Open {

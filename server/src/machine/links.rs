@@ -420,6 +420,16 @@ impl<S: Read + Write> Links<S> {
         Some(LinkEvent::Message(Message { auth, ..Message::new(kind, zxid, data) }))
     }
 
+    /// The complete packets that have arrived on a link. They stay there.
+    pub(super) fn upcoming(&self, id: LinkId) -> impl Iterator<Item = Packet<'_>> {
+        let mut rest = self.links.get(&id).map_or(&[][..], |link| &link.inbound);
+        std::iter::from_fn(move || {
+            let Ok(Parsed::Complete(packet, len)) = Packet::parse(rest, self.data_max) else { return None };
+            rest = &rest[len..];
+            Some(packet)
+        })
+    }
+
     /// Discards what has arrived of a request that is too large. Returns its substitute after its last byte.
     fn discard_oversized(&mut self, id: LinkId) -> Option<LinkEvent> {
         let link = self.links.get_mut(&id)?;

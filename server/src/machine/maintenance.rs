@@ -191,8 +191,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             self.maintenance.schedule.hasten(now.uptime);
         }
 
-        let serves = self.replica.state().is_some();
-        if serves
+        if self.replica.is_serving()
             && self.disk_space.is_idle()
             && !self.is_ahead_of_blocked_log()
             && self.maintenance.schedule.is_due(now.uptime)

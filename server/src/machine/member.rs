@@ -218,7 +218,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// Returns true on a leader that serves.
     pub(super) fn leads(&self) -> bool {
-        matches!(self.replica.state(), Some((PeerState::Leading, _)))
+        self.replica.is_serving() && self.replica.zab().state() == PeerState::Leading
     }
 
     /// Makes the disk start on submitted writes now, because this core is about to do something slow.
@@ -259,9 +259,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         };
 
         let mut session_requests = 0;
-        while let Some(batch) = pop(&exchange.session_inbox, &mut session_requests) {
+        while let Some(mut batch) = pop(&exchange.session_inbox, &mut session_requests) {
             for request in batch.messages {
-                direct.deliver(exchange, &tree, request, &mut &[][..], at);
+                direct.deliver(exchange, &tree, request, &mut &[][..], &mut batch.prepared, at);
             }
         }
 
@@ -294,9 +294,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
-    /// Tells all cores until when they may serve if this one hangs. A lease that has ended stays published until they
-    /// have been told to close their connections.
-    pub(super) fn publish_lease(&self) {
+    /// Tells all cores whether this member leads, and until when they may serve if this core hangs. A lease that has
+    /// ended stays published until they have been told to close their connections.
+    pub(super) fn publish_role(&self) {
+        self.exchange.set_leads(self.replica.zab().leadership().is_some());
         if !self.replica.has_deliveries() {
             self.exchange.set_lease_end(self.replica.lease_end());
         }
@@ -362,19 +363,19 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Vec<Delivery> {
         let mut local_deliveries = Vec::new();
-        let exchange = self.exchange.clone();
         if let Some(upto) = self.replica.lags() {
-            self.replica.catch_up(&mut exchange.tree.write(), upto, now.uptime);
+            self.replica.catch_up(&mut self.exchange.tree.write(), upto, now.uptime);
         }
 
         loop {
             let has_work = self.replica.has_committed() || self.replica.has_deliveries();
             // One core with a full queue holds up all cores: queues are bounded, and a delivery must not be
             // lost.
-            if !has_work || !exchange.has_delivery_capacity() {
+            if !has_work || !self.exchange.has_delivery_capacity() {
                 return local_deliveries;
             }
 
+            let exchange = self.exchange.clone();
             let mut tree = exchange.tree.write();
             let wants_changes = (0..exchange.cores()).any(|core| self.is_watching(core, own_watches));
             let mut changes = Vec::new();

@@ -283,7 +283,10 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
     ) -> Result<(), TurnError> {
         // A session that was active during this turn must not expire in it, however long the previous turn took.
         let is_due = is_activity_due || driver.replica.next_expiry().is_some_and(|at| at <= now.uptime);
-        driver.replica.touch(&clients.take_active_sessions(is_due), now.uptime);
+        let active = clients.take_active_sessions(is_due);
+        if !active.is_empty() {
+            driver.replica.touch(&active, now.uptime);
+        }
 
         driver.admit(now);
         driver.expire(now);
@@ -308,7 +311,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         // The worker needs the list of tree changes only if it has watches or long reads in progress. The result
         // is the *deliveries* for this core: the replies and watch events that `core-0` produces for a worker.
         let local_deliveries = driver.apply(clients.worker.wants_changes(), later, environment);
-        driver.publish_lease();
+        driver.publish_role();
         clients.deliver(driver.direct_port(later), &local_deliveries, later);
 
         // A few replies leave before the learners hear of the commit. Many replies would delay the

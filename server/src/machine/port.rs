@@ -8,12 +8,12 @@ use super::inbox::{HandOverTiming, ReplicaRequest, RequestBatch};
 use crate::clients::worker::Port;
 use crate::coverage::Probe;
 use crate::replica::{Now, Replica};
+use crate::requests::WriteRequest;
+use crate::requests::prepared::PreparedWrites;
 use crate::requests::session::ConnId;
-use crate::requests::{WriteRequest, prefetch};
 use crate::stages::background_work::SideWorks;
 use crate::stages::{LoggedBatch, Stage, Stages, TimedWrite, Timeline};
 use corral_engine::Tree;
-use corral_engine::tree::prefetch::BATCH;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::{SessionId, Zxid};
 use std::time::Duration;
@@ -42,40 +42,39 @@ impl DirectPort<'_> {
     /// before it was done, and so is the result.
     pub(super) fn admit_next(&mut self, exchange: &CoreExchange, tree: &Tree, now: Duration) -> Duration {
         let current = &mut self.admission.current;
-        let left = current.messages.len();
-        if left > 1 && (current.taken == 0 || left.is_multiple_of(BATCH)) {
-            prefetch::requests(tree, current.writes().take((left - 1) % BATCH + 1));
-        }
-
         let Some(request) = current.messages.pop_front() else { return now };
         let bytes = std::mem::take(&mut current.bytes);
         let mut rest = &bytes[current.taken..];
-        let done = self.deliver(exchange, tree, request, &mut rest, now);
+        let mut prepared = std::mem::take(&mut current.prepared);
+        let done = self.deliver(exchange, tree, request, &mut rest, &mut prepared, now);
 
         let current = &mut self.admission.current;
         current.taken = bytes.len() - rest.len();
         if !current.is_empty() {
             current.bytes = bytes;
+            current.prepared = prepared;
         }
         done
     }
 
-    /// Gives the replica a request of another core, whose bytes are at the front of `bytes`.
+    /// Gives the replica a request of another core, which is at the front of `bytes` and of `prepared`.
     pub(super) fn deliver(
         &mut self,
         exchange: &CoreExchange,
         tree: &Tree,
         request: ReplicaRequest,
         bytes: &mut &[u8],
+        prepared: &mut PreparedWrites,
         now: Duration,
     ) -> Duration {
         match request {
-            ReplicaRequest::Write { conn, session, identities, xid, op, received_at, body, reads, handed } => {
+            ReplicaRequest::Write { conn, session, identities, xid, op, received_at, body, reads, shape, handed } => {
                 let waited = handed.waited + now.saturating_sub(handed.at);
                 let body = bytes.split_off(..body).expect("the batch holds the body of each write");
                 let reads = bytes.split_off(..reads).expect("the batch holds the reads of each write");
-                let request =
-                    WriteRequest { conn, session, identities: &identities, xid, op, body, received_at, reads };
+                let prepared = shape.map(|shape| prepared.take(shape, body));
+                let identities = &identities;
+                let request = WriteRequest { conn, session, identities, xid, op, body, prepared, received_at, reads };
                 return self.write(exchange, tree, &request, HandOverTiming { at: now, waited, ..handed });
             }
             ReplicaRequest::Open { conn, timeout_ms } => {
@@ -159,11 +158,6 @@ impl<'a> ReplicaPort<'a> {
         ReplicaPort { exchange, stages, route, began, mark: began, frames: 0, writes: 0 }
     }
 
-    /// When the newest write of this run was handed over, or when the run began.
-    pub fn mark(&self) -> Duration {
-        self.mark
-    }
-
     /// Counts the next frame of the run.
     pub fn next_frame(&mut self) {
         self.frames += 1;
@@ -188,9 +182,9 @@ impl<'a> ReplicaPort<'a> {
         match &mut self.route {
             Route::Direct(direct) => {
                 Probe::WriteWaitsForAdmission.hit();
-                direct.admission.local_writes.write(request, handed);
+                direct.admission.local_writes.write(request, handed, self.exchange.leads());
             }
-            Route::Queue { writes, .. } => writes.write(request, handed),
+            Route::Queue { writes, .. } => writes.write(request, handed, self.exchange.leads()),
         }
         self.mark = self.exchange.host.uptime();
     }

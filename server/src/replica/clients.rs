@@ -14,6 +14,7 @@ use super::reconfig::check_reconfig;
 use super::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource, WaitingSync, charge};
 use crate::mutation::{self, Mutation};
 use crate::requests::identity::Identities;
+use crate::requests::prepared::PreparedWrite;
 use crate::requests::sequencer::TxnContext;
 use crate::requests::session::Owner;
 use crate::requests::{ReadsWithWrite, WriteRequest, is_write};
@@ -34,6 +35,7 @@ pub(super) struct Ordered<'a> {
     pub(super) identities: &'a Identities,
     pub(super) op: OpCode,
     pub(super) body: &'a [u8],
+    pub(super) prepared: Option<PreparedWrite<'a>>,
 }
 
 /// How a request goes on.
@@ -100,7 +102,7 @@ impl Replica {
         if client.is_refused {
             self.append_error(log, now, source, ErrorCode::SessionExpired);
         } else {
-            self.order(tree, log, now, Ordered { source, identities, op, body });
+            self.order(tree, log, now, Ordered { source, identities, op, body, prepared: request.prepared });
         }
     }
 
@@ -171,7 +173,7 @@ impl Replica {
             return self.reconfigure(tree, log, now, request);
         }
 
-        let Ordered { source, identities, op, body } = request;
+        let Ordered { source, identities, op, body, prepared } = request;
         let session = source.session;
         if op == OpCode::CloseSession && !self.delete_excess_ephemerals(tree, log, now, session) {
             return;
@@ -182,7 +184,10 @@ impl Replica {
                 leading.sessions.start_closing(session);
             }
             let context = TxnContext { zxid, time_ms: now.wall_ms, session, identities };
-            leading.sequencer.prepare(tree, context, op, body, append);
+            match prepared {
+                Some(write) => leading.sequencer.sequence(tree, context, write, append),
+                None => leading.sequencer.prepare(tree, context, op, body, append),
+            }
         });
     }
 
@@ -298,7 +303,7 @@ impl Replica {
         let Some(id) = leading.reaper.step(tree, now.uptime, now.wall_ms) else { return };
 
         let path = tree.path(id);
-        if leading.sequencer.is_settled(&path) {
+        if leading.sequencer.is_settled(tree, &path) {
             self.append_txn(log, now, TxnSource::LEADER, |leading, zxid, append| {
                 let txn = leading.sequencer.delete_container(tree, zxid, &path);
                 append(txn, leading.sequencer.digest(tree, &txn));
@@ -366,7 +371,7 @@ impl Replica {
                     return self.append_error(log, now, source, error);
                 }
                 let identities = Identities::from_encoded(message.auth.clone());
-                self.order(tree, log, now, Ordered { source, identities: &identities, op, body });
+                self.order(tree, log, now, Ordered { source, identities: &identities, op, body, prepared: None });
             }
             // What is left of a write that was shed while it waited for admission.
             Some(OpCode::Error) => self.append_error(log, now, source, ErrorCode::ThrottledOp),

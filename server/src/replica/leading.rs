@@ -55,7 +55,7 @@ impl LeaderState {
         LeaderState {
             sessions: Sessions::new(options.peer.tick),
             closed_sessions: ClosedSessions::new(&options.peer),
-            sequencer: Sequencer::new(options.seed, options.access.clone(), options.rules),
+            sequencer: Sequencer::new(options.access.clone(), options.rules),
             reaper: Reaper::new(options.reaping, now),
             was_stale: false,
             handshakes: Vec::new(),

@@ -65,6 +65,7 @@ use crate::mutation::{self, Mutation};
 use crate::options::{AccessOptions, ReaperOptions, SequencerOptions};
 use crate::requests::answer::build_reply;
 use crate::requests::audit::log_ephemerals;
+use crate::requests::outstanding::Outstanding;
 use crate::requests::session::{ConnId, Sessions};
 use crate::requests::throttle::{Throttle, ThrottleOptions};
 use crate::requests::{ReadsWithWrite, WriteRequest};
@@ -121,8 +122,7 @@ pub struct ReplicaOptions {
     pub local_sessions: LocalSessions,
     /// The first session id to assign ([`crate::requests::session::first_id`]).
     pub first_session: SessionId,
-    /// A random seed for hashing, so that clients cannot choose paths that collide
-    /// ([`crate::requests::sequencer::Sequencer::new`]).
+    /// A random seed, for the throttle and for the numbers of forwarded requests.
     pub seed: u64,
     /// Authentication and access control.
     pub access: AccessOptions,
@@ -302,6 +302,11 @@ impl Replica {
         self.zab.committed()
     }
 
+    /// Returns true while clients are served. Read-only clients do not count.
+    pub fn is_serving(&self) -> bool {
+        self.serving
+    }
+
     /// Returns true if a committed transaction waits to be applied.
     pub fn has_committed(&self) -> bool {
         self.serving && self.proposals.can_apply(&self.zab)
@@ -329,7 +334,7 @@ impl Replica {
             }
 
             if prefetched == 0 {
-                prefetched = self.proposals.prefetch(tree);
+                prefetched = self.proposals.prefetch(tree, self.outstanding_txns());
             }
             prefetched -= 1;
 
@@ -406,10 +411,18 @@ impl Replica {
         while self.proposals.front().is_some_and(|proposal| proposal.zxid <= upto) {
             tree.set_tentative(true);
             if prefetched == 0 {
-                prefetched = self.proposals.prefetch(tree);
+                prefetched = self.proposals.prefetch(tree, self.outstanding_txns());
             }
             prefetched -= 1;
             self.apply_one(tree, now, None);
+        }
+    }
+
+    /// What the sequencer knows about the proposals, if this member has sequenced them.
+    fn outstanding_txns(&self) -> Option<&Outstanding> {
+        match &self.role {
+            Role::Leading(leading) if self.serving => Some(leading.sequencer.outstanding()),
+            _ => None,
         }
     }
 
@@ -423,7 +436,8 @@ impl Replica {
         assert!(leads || zxid <= self.durable_upto(), "committed transactions are in the log");
         debug_assert!(!self.serving || zxid <= self.committed(), "clients see only committed transactions");
 
-        let entry = TxnEntry::decode(&record).expect("it was checked when received, or encoded here");
+        let (entry, parts) =
+            TxnEntry::decode_with_parts(&record).expect("it was checked when received, or encoded here");
         assert!(entry.header.zxid == zxid, "the record has the zxid of its proposal");
         if matches!(from, TxnOrigin::Nobody) {
             self.stats.count_remote_txn();
@@ -441,7 +455,10 @@ impl Replica {
         }
 
         let is_own = leads && self.serving;
-        let applied = if is_own { tree.apply_own(&entry, changes) } else { tree.apply(&entry, changes) };
+        let applied = match self.outstanding_txns() {
+            Some(outstanding) => tree.apply_planned(&entry, &parts, outstanding.plan(zxid), changes),
+            None => tree.apply_planned(&entry, &parts, std::iter::empty(), changes),
+        };
         assert!(
             !is_own || entry.digest.is_none_or(|digest| digest == tree.digest()),
             "after {zxid} the tree has the digest that the leader predicted"
@@ -453,7 +470,7 @@ impl Replica {
             self.outbox.answer_reads(tree, &self.options.access, reads);
         }
         debug_assert!(tree.last_applied() >= zxid, "a transaction is in the tree before it is answered");
-        self.complete_request(&entry, &applied, from, now);
+        self.complete_request(&entry, &parts, &applied, from, now);
 
         if let Role::Leading(leading) = &mut self.role {
             leading.sequencer.applied(zxid);
@@ -463,7 +480,14 @@ impl Replica {
     }
 
     /// Updates the sessions after a transaction was applied, and replies to the local client that requested it.
-    fn complete_request(&mut self, entry: &TxnEntry<'_>, applied: &Applied, from: TxnOrigin, now: Duration) {
+    fn complete_request(
+        &mut self,
+        entry: &TxnEntry<'_>,
+        parts: &[Txn<'_>],
+        applied: &Applied,
+        from: TxnOrigin,
+        now: Duration,
+    ) {
         let session = entry.header.session;
         let zxid = entry.header.zxid;
         if let Txn::CreateSession { timeout_ms } = entry.txn {
@@ -489,7 +513,7 @@ impl Replica {
         } else if matches!(entry.txn, Txn::Error(code) if ends_connection(code)) {
             self.outbox.close(client.conn);
         } else {
-            let (error, body) = build_reply(&entry.txn, applied);
+            let (error, body) = build_reply(&entry.txn, parts, applied);
             self.outbox.reply(client, zxid, error, &body, closes_session);
         }
     }

@@ -9,6 +9,7 @@
 //! **Not here**: when a proposal is committed ([`corral_zab`]), and applying it ([`super::Replica::apply`]).
 
 use super::TxnOrigin;
+use crate::requests::outstanding::Outstanding;
 use crate::requests::session::ConnId;
 use crate::requests::{ReadsWithWrite, prefetch};
 use bytes::Bytes;
@@ -110,13 +111,16 @@ impl Proposals {
     }
 
     /// Prefetches the nodes of the next few proposals. Returns how many can be applied before the next call, which is
-    /// at least one. The queue must not be empty.
-    pub(super) fn prefetch(&self, tree: &Tree) -> usize {
+    /// at least one. The queue must not be empty. A leader knows the nodes from its `outstanding` txns.
+    pub(super) fn prefetch(&self, tree: &Tree, outstanding: Option<&Outstanding>) -> usize {
         if self.queue.len() == 1 && self.queue[0].record.len() < LONE_PREFETCH_BYTES_MIN {
             return 1;
         }
 
-        let covered = tree.prefetch_txns(self.queue.iter().map(|proposal| &proposal.record[..]));
+        let covered = match outstanding.and_then(|outstanding| outstanding.prefetch(tree)) {
+            Some(last) => self.queue.iter().take_while(|proposal| proposal.zxid <= last).count(),
+            None => tree.prefetch_txns(self.queue.iter().map(|proposal| &proposal.record[..])),
+        };
         let reads = self.queue.iter().take(covered).filter_map(|proposal| proposal.reads.as_ref());
         prefetch::piggybacked(tree, reads.map(|reads| &reads.frames[..]));
         covered

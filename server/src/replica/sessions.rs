@@ -260,7 +260,13 @@ impl Replica {
         for session in &expired {
             if matches!(self.role, Role::Leading(_)) {
                 let source = TxnSource::of_session(*session, TxnOrigin::Nobody);
-                let request = Ordered { source, identities: &Identities::NOBODY, op: OpCode::CloseSession, body: &[] };
+                let request = Ordered {
+                    source,
+                    identities: &Identities::NOBODY,
+                    op: OpCode::CloseSession,
+                    body: &[],
+                    prepared: None,
+                };
                 self.order(tree, log, now, request);
             }
         }

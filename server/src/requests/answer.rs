@@ -4,12 +4,13 @@ use corral_engine::tree::Applied;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, MultiResult, Txn};
 
-/// Returns the error code for the reply header, and the reply body, for the client that requested `txn`.
+/// Returns the error code for the reply header, and the reply body, for the client that requested `txn`. `parts` are
+/// those of a multi.
 ///
 /// # Panics
 /// If the result of the tree does not fit the txn. Then the sequencer worked with another state than the tree
 /// has, and no reply of this server can be trusted.
-pub fn build_reply<'a>(txn: &Txn<'a>, applied: &Applied) -> (i32, Response<'a>) {
+pub fn build_reply<'a>(txn: &Txn<'a>, parts: &[Txn<'a>], applied: &Applied) -> (i32, Response<'a>) {
     match (txn, applied) {
         (Txn::Error(code), _) => (*code, Response::Empty),
         (Txn::Create(create), Applied::Stat(_)) => (0, Response::Path(create.path)),
@@ -21,13 +22,13 @@ pub fn build_reply<'a>(txn: &Txn<'a>, applied: &Applied) -> (i32, Response<'a>) 
         (Txn::Delete { .. } | Txn::CloseSession { .. } | Txn::CreateSession { .. }, Applied::Done) => {
             (0, Response::Empty)
         }
-        (Txn::Multi(parts), Applied::Multi(applied)) => {
-            let results = parts.iter().zip(applied).map(|(part, applied)| part_result(&part, applied));
+        (Txn::Multi(_), Applied::Multi(applied)) => {
+            let results = parts.iter().zip(applied).map(|(part, applied)| part_result(part, applied));
             (0, Response::Multi(results.collect()))
         }
-        (Txn::Multi(parts), Applied::Nothing) => {
+        (Txn::Multi(_), Applied::Nothing) => {
             let codes = parts.iter().map(|part| match part {
-                Txn::Error(code) => MultiResult::Error(ErrorCode::from_code(code)),
+                Txn::Error(code) => MultiResult::Error(ErrorCode::from_code(*code)),
                 _ => MultiResult::Error(None),
             });
             (0, Response::Multi(codes.collect()))

@@ -1,6 +1,7 @@
 //! The path of a write request: checks, txn and reply.
 //!
-//! The [`sequencer`] checks a write against the tree and all [`outstanding`] txns, and turns it into a txn.
+//! A write is first decoded and [`prepared`], if possible on its client's core.
+//! The [`sequencer`] checks it against the tree and all [`outstanding`] txns, and turns it into a txn.
 //! When the txn is committed and applied, [`answer`] builds the reply. [`session`] tracks the sessions.
 //! [`identity`] holds the identities of a client, a [`scheme`] verifies them, and [`acl`] checks permissions.
 //! A member of an ensemble may check a write before the leader does ([`early_check`]).
@@ -18,6 +19,7 @@ pub mod identity;
 pub mod keeper;
 pub mod outstanding;
 pub mod prefetch;
+pub mod prepared;
 pub mod reaper;
 pub mod scheme;
 pub mod sequencer;
@@ -26,6 +28,7 @@ mod subtree;
 pub mod throttle;
 
 use crate::requests::identity::Identities;
+use crate::requests::prepared::PreparedWrite;
 use crate::requests::session::ConnId;
 use bytes::{Bytes, BytesMut};
 use corral_proto::{SessionId, Xid};
@@ -44,8 +47,10 @@ pub struct WriteRequest<'a> {
     pub xid: Xid,
     /// The operation. [`goes_to_replica`] returns true for it.
     pub op: corral_proto::OpCode,
-    /// The encoded request body. Nothing has decoded it yet.
+    /// The encoded request body.
     pub body: &'a [u8],
+    /// The decoded body, if the write was prepared on its way to a leader's replica.
+    pub prepared: Option<PreparedWrite<'a>>,
     /// When the worker read the request from its socket, as time since the start of the server.
     pub received_at: Duration,
     /// Reads of the same connection that are answered right before this write is applied. One frame for each

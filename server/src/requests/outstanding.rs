@@ -6,7 +6,8 @@
 //! changes of a failed multi are undone, so that later txns do not see them (ZOOKEEPER-1624, ZOOKEEPER-2052).
 //!
 //! This module also knows the digest that the tree will have after all outstanding txns. It starts with the
-//! digest of the tree and updates it with each change.
+//! digest of the tree and updates it with each change. The changes of a txn are also the plan with which the tree
+//! applies it ([`corral_engine::tree::apply`]).
 //!
 //! The changes and their paths are two queues, and a hash table refers to changes by number, so a change allocates
 //! nothing. The creations below a node are linked by their numbers, so that its children can be listed without a
@@ -18,15 +19,16 @@
 //!
 //! **Not here**: the checks of requests ([`super::sequencer`]).
 
+use super::prepared::{Content, Target};
 use corral_engine::Tree;
+use corral_engine::tree::apply::Step;
 use corral_engine::tree::child_walk::ChildWalk;
-use corral_engine::tree::digest;
+use corral_engine::tree::prefetch::{Access, BATCH};
+use corral_engine::tree::{Hint, digest};
 use corral_proto::{AclList, SessionId, StatPersisted, TreeDigest, Zxid};
-use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use std::collections::{BTreeSet, VecDeque};
-use std::hash::BuildHasher;
 use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::Arc;
@@ -47,12 +49,13 @@ pub struct NodeState {
     digest: u32,
     /// The number of the newest change that created a child. That change may be applied by now.
     newest_creation: Option<NonZeroUsize>,
+    hint: Hint,
 }
 
 impl NodeState {
     /// The state of a new node, which has neither children nor data yet.
-    pub fn new(acl: Arc<[u8]>, stat: StatPersisted) -> NodeState {
-        NodeState { acl, stat, num_children: 0, data_len: 0, digest: 0, newest_creation: None }
+    pub fn new(acl: Arc<[u8]>, stat: StatPersisted, hint: Hint) -> NodeState {
+        NodeState { acl, stat, num_children: 0, data_len: 0, digest: 0, newest_creation: None, hint }
     }
 
     /// The decoded ACL.
@@ -77,13 +80,35 @@ const RETAINED_PATH_BYTES: usize = 2 << 20;
 /// The state in which a txn leaves a node.
 struct Change {
     zxid: Zxid,
-    /// The position of the path among the paths of all changes so far, and its hash.
+    /// The position of the path among the paths of all changes so far.
     path: Range<usize>,
-    hash: u64,
-    /// None if the txn deletes the node.
-    state: Option<NodeState>,
+    /// If the txn deletes the node, this is its last state.
+    state: NodeState,
+    kind: ChangeKind,
+    /// No later change is about the same node, so the table has this one.
+    is_newest: bool,
     /// If it creates the node: the number of the previous creation below the same parent.
     previous_creation: Option<NonZeroUsize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ChangeKind {
+    Creation,
+    Deletion,
+    Data,
+    /// The node gets or loses a child, or gets another ACL.
+    Stat,
+}
+
+impl Change {
+    /// `None` if the txn deletes the node.
+    fn result(&self) -> Option<&NodeState> {
+        (self.kind != ChangeKind::Deletion).then_some(&self.state)
+    }
+
+    fn hash(&self) -> u64 {
+        self.state.hint.path_hash()
+    }
 }
 
 /// The changes of all outstanding txns, oldest first. They are numbered consecutively.
@@ -107,6 +132,11 @@ impl Changes {
         &self.queue[number - self.first]
     }
 
+    fn get_mut(&mut self, number: usize) -> &mut Change {
+        &mut self.queue[number - self.first]
+    }
+
+    #[inline]
     fn path(&self, number: usize) -> &str {
         let Range { start, end } = self.get(number).path;
         &self.paths[start - self.dropped_bytes..end - self.dropped_bytes]
@@ -114,13 +144,14 @@ impl Changes {
 
     /// The session whose ephemeral node exists after this change.
     fn owner(&self, number: usize) -> Option<SessionId> {
-        self.get(number).state.as_ref().map(|state| state.stat.owner).filter(|owner| owner.is_session())
+        self.get(number).result().map(|state| state.stat.owner).filter(|owner| owner.is_session())
     }
 
-    fn push(&mut self, zxid: Zxid, path: &str, hash: u64, state: Option<NodeState>) {
+    fn push(&mut self, zxid: Zxid, path: &str, state: NodeState, kind: ChangeKind) {
         let start = self.dropped_bytes + self.paths.len();
         self.paths.push_str(path);
-        self.queue.push_back(Change { zxid, path: start..start + path.len(), hash, state, previous_creation: None });
+        let path = start..start + path.len();
+        self.queue.push_back(Change { zxid, path, state, kind, is_newest: true, previous_creation: None });
     }
 
     fn pop_newest(&mut self) {
@@ -128,13 +159,14 @@ impl Changes {
         self.paths.truncate(newest.path.start - self.dropped_bytes);
     }
 
-    fn pop_oldest(&mut self) {
-        let oldest = self.queue.pop_front().expect("there is a change");
-        self.first += 1;
+    /// Drops the changes before the one with the number `end`.
+    fn drop_before(&mut self, end: usize) {
+        self.queue.drain(..end - self.first);
+        self.first = end;
 
         // Moving the remaining paths takes less time than it took to append those before them.
-        let unused = oldest.path.end - self.dropped_bytes;
-        if unused * 2 >= self.paths.len() {
+        let unused = self.queue.front().map_or(self.paths.len(), |oldest| oldest.path.start - self.dropped_bytes);
+        if unused * 4 >= self.paths.len() * 3 {
             self.paths.drain(..unused);
             self.dropped_bytes += unused;
         }
@@ -146,7 +178,6 @@ pub struct Outstanding {
     changes: Changes,
     /// The number of the newest change of each node.
     newest: HashTable<usize>,
-    hasher: FixedState,
     /// Those of these changes that leave an ephemeral node, by session.
     owned: BTreeSet<(SessionId, usize)>,
     /// The current multi's changes that superseded an older one, and that older one.
@@ -167,13 +198,12 @@ struct Undo {
 }
 
 impl Outstanding {
-    /// Creates an empty set. `seed` is for the hash table: clients cannot choose paths that collide. Digests
-    /// are computed only if `digests_enabled`.
-    pub fn new(seed: u64, digests_enabled: bool) -> Outstanding {
+    /// Creates an empty set, which must always be used with the same tree. Digests are computed only if
+    /// `digests_enabled`.
+    pub fn new(digests_enabled: bool) -> Outstanding {
         Outstanding {
             changes: Changes::default(),
             newest: HashTable::new(),
-            hasher: FixedState::with_seed(seed),
             owned: BTreeSet::new(),
             superseded: Vec::new(),
             undo: None,
@@ -188,20 +218,24 @@ impl Outstanding {
         if is_unchanged { tree.digest() } else { self.digest }
     }
 
-    /// The state of the node at `path` after all outstanding txns. None if there is no such node.
-    pub fn get(&self, tree: &Tree, path: &str) -> Option<NodeState> {
-        if let Some(change) = self.newest_change(path) {
-            return change.state.clone();
+    /// The state of a node after all outstanding txns. None if there is no such node.
+    #[inline]
+    pub(super) fn get<'a>(&self, tree: &Tree, node: impl Into<Target<'a>>) -> Option<NodeState> {
+        let Target { path, hint } = node.into();
+        let mut hint = tree.hashed(path, hint);
+        if let Some(change) = self.newest_change(path, hint) {
+            return change.result().cloned();
         }
 
-        let id = tree.find(path)?;
+        let id = tree.locate(path, &mut hint)?;
         Some(NodeState {
             acl: tree.acl_shared(id).clone(),
             stat: tree.persisted(id),
             num_children: tree.num_children(id),
-            data_len: tree.data(id).map_or(0, <[u8]>::len),
+            data_len: tree.data_len(id),
             digest: tree.node_digest(id),
             newest_creation: None,
+            hint,
         })
     }
 
@@ -221,29 +255,33 @@ impl Outstanding {
     }
 
     /// Returns true if an outstanding txn changes the node.
-    pub fn has(&self, path: &str) -> bool {
-        self.newest_change(path).is_some()
+    pub fn has(&self, tree: &Tree, path: &str) -> bool {
+        self.newest_change(path, tree.hashed(path, Hint::NONE)).is_some()
     }
 
-    fn newest_change(&self, path: &str) -> Option<&Change> {
-        let number = self.newest.find(self.hasher.hash_one(path), |number| self.changes.path(*number) == path)?;
+    fn newest_change(&self, path: &str, hint: Hint) -> Option<&Change> {
+        let number = self.newest.find(hint.path_hash(), |number| self.changes.path(*number) == path)?;
         Some(self.changes.get(*number))
     }
 
     /// Records the state in which txn `zxid` leaves a node with new data. `state` is based on a result of
     /// [`Outstanding::get`], or new.
-    pub fn set_data(&mut self, tree: &Tree, zxid: Zxid, path: &str, mut state: NodeState, data: Option<&[u8]>) {
-        state.data_len = data.map_or(0, <[u8]>::len);
-        let number = if self.digests_enabled { digest::number(path, data, &state.stat) } else { 0 };
-        self.set(tree, zxid, path, state, number);
+    pub(super) fn set_data(&mut self, tree: &Tree, zxid: Zxid, path: &str, mut state: NodeState, content: Content<'_>) {
+        state.data_len = content.data.map_or(0, <[u8]>::len);
+        let number = match content.checksum {
+            _ if !self.digests_enabled => 0,
+            Some(checksum) => checksum.number(&state.stat),
+            None => digest::number(path, content.data, &state.stat),
+        };
+        self.put(tree, zxid, path, state, number, ChangeKind::Data);
     }
 
     /// Records the state in which txn `zxid` leaves a node that keeps its data. `state` is based on a result of
     /// [`Outstanding::get`], whose stat was `before`.
-    pub fn set_stat(&mut self, tree: &Tree, zxid: Zxid, path: &str, state: NodeState, before: &StatPersisted) {
+    pub(super) fn set_stat(&mut self, tree: &Tree, zxid: Zxid, path: &str, state: NodeState, before: &StatPersisted) {
         let number =
             if self.digests_enabled { digest::number_after(path, state.digest, before, &state.stat) } else { 0 };
-        self.set(tree, zxid, path, state, number);
+        self.put(tree, zxid, path, state, number, ChangeKind::Stat);
     }
 
     /// Records that txn `zxid` creates a node. The parent is given as for [`Outstanding::set_stat`], and the node as
@@ -255,38 +293,38 @@ impl Outstanding {
         mut parent: ParentUpdate<'_>,
         path: &str,
         node: NodeState,
-        data: Option<&[u8]>,
+        content: Content<'_>,
     ) {
         // The node's change follows that of its parent.
         let previous = parent.state.newest_creation;
         parent.state.newest_creation = NonZeroUsize::new(self.changes.end() + 1);
         self.set_stat(tree, zxid, parent.path, parent.state, parent.stat_before);
 
-        self.set_data(tree, zxid, path, node, data);
-        self.changes.queue.back_mut().expect("a change was just recorded").previous_creation = previous;
-    }
-
-    fn set(&mut self, tree: &Tree, zxid: Zxid, path: &str, mut state: NodeState, number: u32) {
-        self.digest = self.digest(tree).exchange(state.digest, number);
-        state.digest = number;
-        self.put(zxid, path, Some(state));
+        self.set_data(tree, zxid, path, node, content);
+        let change = self.changes.queue.back_mut().expect("a change was just recorded");
+        change.kind = ChangeKind::Creation;
+        change.previous_creation = previous;
     }
 
     /// Records that txn `zxid` deletes the node. `state` is the result of [`Outstanding::get`] before the
     /// deletion.
-    pub fn remove(&mut self, tree: &Tree, zxid: Zxid, path: &str, state: &NodeState) {
-        self.digest = self.digest(tree).exchange(state.digest, 0);
-        self.put(zxid, path, None);
+    pub(super) fn remove(&mut self, tree: &Tree, zxid: Zxid, path: &str, state: NodeState) {
+        self.put(tree, zxid, path, state, 0, ChangeKind::Deletion);
     }
 
-    fn put(&mut self, zxid: Zxid, path: &str, state: Option<NodeState>) {
-        let hash = self.hasher.hash_one(path);
+    /// Records a change after which the node adds `digest` to that of the tree.
+    fn put(&mut self, tree: &Tree, zxid: Zxid, path: &str, mut state: NodeState, digest: u32, kind: ChangeKind) {
+        self.digest = self.digest(tree).exchange(state.digest, digest);
+        state.digest = digest;
+        state.hint = tree.hashed(path, state.hint);
+
+        let hash = state.hint.path_hash();
         let number = self.changes.end();
-        self.changes.push(zxid, path, hash, state);
+        self.changes.push(zxid, path, state, kind);
         self.index_owner(number);
 
         let changes = &self.changes;
-        match self.newest.entry(hash, |other| changes.path(*other) == path, |other| changes.get(*other).hash) {
+        match self.newest.entry(hash, |other| changes.path(*other) == path, |other| changes.get(*other).hash()) {
             Entry::Vacant(entry) => {
                 entry.insert(number);
             }
@@ -295,6 +333,7 @@ impl Outstanding {
                 if self.undo.is_some() {
                     self.superseded.push((number, older));
                 }
+                self.changes.get_mut(older).is_newest = false;
                 self.unindex_owner(older);
             }
         }
@@ -316,12 +355,16 @@ impl Outstanding {
     /// If this is the newest change of its node, makes the change `older` the newest one, or leaves the node without
     /// one.
     fn withdraw(&mut self, number: usize, older: Option<usize>) {
-        let Ok(mut entry) = self.newest.find_entry(self.changes.get(number).hash, |other| *other == number) else {
+        let change = self.changes.get(number);
+        if !change.is_newest {
             return;
-        };
+        }
 
+        let found = self.newest.find_entry(change.hash(), |other| *other == number);
+        let mut entry = found.expect("the table has the newest change of each node");
         if let Some(older) = older {
             *entry.get_mut() = older;
+            self.changes.get_mut(older).is_newest = true;
             self.index_owner(older);
         } else {
             entry.remove();
@@ -351,12 +394,39 @@ impl Outstanding {
         self.superseded.clear();
     }
 
+    /// The plan of txn `zxid`. It is empty unless that is the oldest outstanding txn.
+    pub fn plan(&self, zxid: Zxid) -> impl Iterator<Item = Step> {
+        let changes = self.changes.queue.iter().take_while(move |change| change.zxid == zxid);
+        changes
+            .map(|Change { state, .. }| Step { hint: state.hint, number: self.digests_enabled.then_some(state.digest) })
+    }
+
+    /// Prefetches the nodes that the oldest few txns change, and returns the last of these txns.
+    pub fn prefetch(&self, tree: &Tree) -> Option<Zxid> {
+        let queue = &self.changes.queue;
+        let last = queue.get(2 * BATCH - 1).or(queue.back())?.zxid;
+
+        tree.prefetch(|batch| {
+            for change in queue.iter().take_while(|change| change.zxid <= last) {
+                let access = match change.kind {
+                    ChangeKind::Creation | ChangeKind::Deletion => Access::Siblings,
+                    ChangeKind::Data => Access::Data,
+                    ChangeKind::Stat => Access::Parent,
+                };
+                batch.hinted(change.state.hint, access);
+            }
+        });
+        Some(last)
+    }
+
     /// Drops the states of all txns up to `zxid`, which are now in the tree.
     pub fn applied(&mut self, zxid: Zxid) {
-        while self.changes.queue.front().is_some_and(|oldest| oldest.zxid <= zxid) {
-            self.withdraw(self.changes.first, None);
-            self.changes.pop_oldest();
+        let mut number = self.changes.first;
+        while number < self.changes.end() && self.changes.get(number).zxid <= zxid {
+            self.withdraw(number, None);
+            number += 1;
         }
+        self.changes.drop_before(number);
 
         if self.changes.queue.is_empty() {
             assert!(self.newest.is_empty(), "no node has a change when no txn is outstanding");
@@ -367,7 +437,7 @@ impl Outstanding {
 
     /// The paths of the session's ephemeral nodes after all outstanding txns, sorted.
     pub fn ephemerals(&self, tree: &Tree, session: SessionId) -> Vec<String> {
-        let unchanged = |path: &String| !self.has(path);
+        let unchanged = |path: &String| !self.has(tree, path);
         let mut paths: Vec<String> = tree.ephemerals(session).into_iter().filter(unchanged).collect();
         let owned = self.owned.range((session, 0)..=(session, usize::MAX));
         paths.extend(owned.map(|(_, number)| self.changes.path(*number).to_owned()));
@@ -382,7 +452,7 @@ mod tests {
 
     fn state(version: i32) -> NodeState {
         let stat = StatPersisted { version, ..StatPersisted::new(Zxid(1), 0, SessionId(5)) };
-        NodeState::new(AclList::OPEN.encoded().into(), stat)
+        NodeState::new(AclList::OPEN.encoded().into(), stat, Hint::NONE)
     }
 
     fn version(outstanding: &Outstanding, tree: &Tree, path: &str) -> Option<i32> {
@@ -392,13 +462,13 @@ mod tests {
     #[test]
     fn the_newest_change_is_seen_until_its_own_txn_is_applied() {
         let tree = Tree::new(1);
-        let mut outstanding = Outstanding::new(1, true);
-        outstanding.set_data(&tree, Zxid(1), "/a", state(1), None);
-        outstanding.set_data(&tree, Zxid(2), "/a", state(2), None);
+        let mut outstanding = Outstanding::new(true);
+        outstanding.set_data(&tree, Zxid(1), "/a", state(1), Content::default());
+        outstanding.set_data(&tree, Zxid(2), "/a", state(2), Content::default());
         outstanding.applied(Zxid(1));
         assert_eq!(version(&outstanding, &tree, "/a"), Some(2));
         assert_eq!(outstanding.ephemerals(&tree, SessionId(5)), ["/a"]);
-        outstanding.remove(&tree, Zxid(3), "/a", &state(2));
+        outstanding.remove(&tree, Zxid(3), "/a", state(2));
         assert!(outstanding.ephemerals(&tree, SessionId(5)).is_empty());
         outstanding.applied(Zxid(3));
         assert_eq!(outstanding.get(&tree, "/a"), None);
@@ -408,16 +478,16 @@ mod tests {
     #[test]
     fn the_changes_of_a_failed_multi_are_undone() {
         let tree = Tree::new(1);
-        let mut outstanding = Outstanding::new(1, true);
-        outstanding.set_data(&tree, Zxid(1), "/a", state(1), None);
+        let mut outstanding = Outstanding::new(true);
+        outstanding.set_data(&tree, Zxid(1), "/a", state(1), Content::default());
         outstanding.begin(&tree);
-        outstanding.remove(&tree, Zxid(2), "/a", &state(1));
-        outstanding.set_data(&tree, Zxid(2), "/a", state(7), None);
-        outstanding.set_data(&tree, Zxid(2), "/b", state(7), None);
+        outstanding.remove(&tree, Zxid(2), "/a", state(1));
+        outstanding.set_data(&tree, Zxid(2), "/a", state(7), Content::default());
+        outstanding.set_data(&tree, Zxid(2), "/b", state(7), Content::default());
         outstanding.end(Zxid(2), false);
         assert_eq!((version(&outstanding, &tree, "/a"), version(&outstanding, &tree, "/b")), (Some(1), None));
         outstanding.begin(&tree);
-        outstanding.set_data(&tree, Zxid(3), "/a", state(3), None);
+        outstanding.set_data(&tree, Zxid(3), "/a", state(3), Content::default());
         outstanding.end(Zxid(3), true);
         outstanding.applied(Zxid(2));
         assert_eq!(version(&outstanding, &tree, "/a"), Some(3));

@@ -8,17 +8,17 @@
 use corral_engine::Tree;
 use corral_engine::tree::prefetch::{BATCH, Prefetch};
 use corral_net::split_frames;
-use corral_proto::{Decoder, MultiOp, OpCode, RequestHeader};
+use corral_proto::peer::learner::ForwardedRequest;
+use corral_proto::peer::{Packet, PacketKind};
+use corral_proto::{Decoder, OpCode, RequestHeader};
 
 /// A longer path is not prefetched, because hashing it a second time takes longer than its cache misses.
 const PATH_MAX: usize = 1024;
-/// The operations at the beginning of a multi that are prefetched.
-pub(super) const MULTI_OPS: usize = 8 * BATCH;
 
-/// Prefetches for the first [`BATCH`] requests, each given as its operation and its body.
-pub fn requests<'a>(tree: &Tree, requests: impl Iterator<Item = (OpCode, &'a [u8])>) {
+/// Prefetches for the first few requests, each given as its operation and its body.
+fn requests<'a>(tree: &Tree, requests: impl Iterator<Item = (OpCode, &'a [u8])>) {
     tree.prefetch(|batch| {
-        for (op, body) in requests.take(BATCH) {
+        for (op, body) in requests.take(2 * BATCH) {
             add(batch, op, body);
         }
     });
@@ -42,21 +42,17 @@ pub fn piggybacked<'a>(tree: &Tree, reads: impl Iterator<Item = &'a [u8]>) {
     }
 }
 
-/// Prefetches for the operations of a multi.
-pub(super) fn multi<'a>(tree: &Tree, ops: impl Iterator<Item = MultiOp<'a>>) {
-    tree.prefetch(|batch| {
-        for op in ops {
-            match op {
-                MultiOp::Create(create)
-                | MultiOp::Create2(create)
-                | MultiOp::CreateContainer(create)
-                | MultiOp::CreateTtl(create, _) => batch.stat_and_parent(create.path.as_bytes()),
-                MultiOp::Delete(delete) => batch.stat_and_parent(delete.path.as_bytes()),
-                MultiOp::SetData(set) => batch.stat(set.path.as_bytes()),
-                MultiOp::Check(check) => batch.stat(check.path.as_bytes()),
-            }
-        }
+/// Prefetches for the requests among the next few `packets` of a learner.
+pub fn forwarded<'a>(tree: &Tree, packets: impl Iterator<Item = Packet<'a>>) {
+    let forwarded = packets.take(2 * BATCH).filter(|packet| packet.kind == PacketKind::Request).filter_map(|packet| {
+        let request = ForwardedRequest::decode(packet.data?).ok()?;
+        Some((OpCode::from_code(request.op)?, request.body))
     });
+
+    let mut forwarded = forwarded.take(BATCH).peekable();
+    if forwarded.peek().is_some() {
+        requests(tree, forwarded);
+    }
 }
 
 fn request(frame: &[u8]) -> Option<(OpCode, &[u8])> {

@@ -13,7 +13,7 @@
 
 use super::keeper::NO_CHANGE;
 use super::outstanding::{NodeState, Outstanding, ParentUpdate};
-use super::prefetch;
+use super::prepared::{Action, Content, CreateOptions, Operation, PreparedWrite, PreparedWrites, Shape, Target};
 use super::subtree::{self, DELETE_LEN, SearchBudget};
 use crate::mutation::{self, Mutation};
 use crate::options::AccessOptions;
@@ -21,15 +21,12 @@ pub use crate::options::SequencerOptions;
 use crate::requests::identity::Identities;
 use corral_engine::Tree;
 use corral_engine::tree::quota::Quota;
-use corral_engine::tree::{BUILT_IN, CONFIG, path};
+use corral_engine::tree::{BUILT_IN, CONFIG, Hint, path};
 use corral_proto::acl::perms;
 use corral_proto::jute::{StrList, put_string};
-use corral_proto::keeper::{Batch, Write};
-use corral_proto::request::{CreateRequest, Lifetime, PathVersion, SetAclRequest, SetDataRequest};
+use corral_proto::request::{Lifetime, PathVersion};
 use corral_proto::txn::CreateTxn;
-use corral_proto::{
-    AclList, CreateMode, ErrorCode, MultiOp, OpCode, Request, SessionId, StatPersisted, SubTxns, TreeDigest, Txn, Zxid,
-};
+use corral_proto::{AclList, CreateMode, ErrorCode, OpCode, SessionId, StatPersisted, SubTxns, TreeDigest, Txn, Zxid};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -44,9 +41,6 @@ const MULTI_OVERHEAD: usize = 64;
 /// client's identities. It keeps the txn small enough for learners.
 pub(super) const ACL_GROWTH_MAX: usize = 1 << 20;
 
-/// The TTL of a create request that has none.
-const NO_TTL: i64 = -1;
-
 /// Turns write requests into txns.
 pub struct Sequencer {
     outstanding: Outstanding,
@@ -60,6 +54,8 @@ pub struct Sequencer {
     acl_growth_left: usize,
     /// See [`Sequencer::take_search_work`].
     search_work: usize,
+    /// Memory for [`Sequencer::prepare`], which is empty between its calls.
+    scratch: PreparedWrites,
 }
 
 /// An ACL check that has passed.
@@ -104,6 +100,26 @@ pub struct TxnContext<'a> {
     pub identities: &'a Identities,
 }
 
+/// An operation that passed all checks, with whatever its txn cannot borrow from the request.
+enum Decision<'a> {
+    Ready(Txn<'a>),
+    Create(CheckedCreate<'a>),
+    SetAcl { path: &'a str, acl: Cow<'a, [u8]>, version: i32 },
+}
+
+impl Decision<'_> {
+    fn txn(&self) -> Txn<'_> {
+        match self {
+            Decision::Ready(txn) => *txn,
+            Decision::Create(creation) => creation.txn(),
+            Decision::SetAcl { path, acl, version } => {
+                let acl = AclList::from_encoded(acl).expect("the ACL was normalized before");
+                Txn::SetAcl { path, acl, version: *version }
+            }
+        }
+    }
+}
+
 /// A create request that passed all checks.
 struct CheckedCreate<'a> {
     path: Cow<'a, str>,
@@ -134,15 +150,16 @@ impl CheckedCreate<'_> {
 }
 
 impl Sequencer {
-    /// A sequencer without outstanding txns. `seed` is for the hash table of node states.
-    pub fn new(seed: u64, access: AccessOptions, options: SequencerOptions) -> Sequencer {
+    /// A sequencer without outstanding txns. It must always be used with the same tree.
+    pub fn new(access: AccessOptions, options: SequencerOptions) -> Sequencer {
         Sequencer {
-            outstanding: Outstanding::new(seed, options.digests),
+            outstanding: Outstanding::new(options.digests),
             access,
             options,
             last_allowed: None,
             acl_growth_left: ACL_GROWTH_MAX,
             search_work: 0,
+            scratch: PreparedWrites::default(),
         }
     }
 
@@ -164,7 +181,12 @@ impl Sequencer {
         self.outstanding.applied(zxid);
     }
 
-    /// Checks a client's request and passes the resulting txn, with its digest, to `then`.
+    /// The txns that were sequenced, and are not applied yet.
+    pub fn outstanding(&self) -> &Outstanding {
+        &self.outstanding
+    }
+
+    /// Like [`Sequencer::sequence`], for a request that no other core has prepared.
     pub fn prepare<R>(
         &mut self,
         tree: &Tree,
@@ -173,52 +195,65 @@ impl Sequencer {
         body: &[u8],
         then: impl FnOnce(Txn<'_>, Option<TreeDigest>) -> R,
     ) -> R {
-        self.limit_acl_growth(body.len());
+        let mut scratch = std::mem::take(&mut self.scratch);
+        let result = self.sequence(tree, context, scratch.prepare_here(op, body), then);
+
+        scratch.clear();
+        self.scratch = scratch;
+        result
+    }
+
+    /// Checks a client's request and passes the resulting txn, with its digest, to `then`.
+    pub fn sequence<R>(
+        &mut self,
+        tree: &Tree,
+        context: TxnContext<'_>,
+        write: PreparedWrite<'_>,
+        then: impl FnOnce(Txn<'_>, Option<TreeDigest>) -> R,
+    ) -> R {
         let then = |sequencer: &Sequencer, txn: Txn<'_>| then(txn, sequencer.digest(tree, &txn));
 
-        let decided = match Request::decode(op, body) {
-            Err(_)
-                if op == OpCode::Multi
-                    && self.options.keeper_extensions
-                    && let Ok(writes) = Batch::<Write<'_>>::decode(body) =>
-            {
-                let (count, parts) = self.multi(tree, context, writes.iter(), writes.iter().len(), body.len());
-                return then(self, Txn::Multi(SubTxns::from_encoded(count, &parts)));
-            }
-            Err(_) => Err(ErrorCode::MarshallingError),
-            Ok(Request::Create(request) | Request::Create2(request) | Request::CreateContainer(request)) => {
-                match self.create(tree, context, op, &request, NO_TTL) {
-                    Ok(creation) => return then(self, creation.txn()),
-                    Err(error) => Err(error),
+        match write.shape {
+            Shape::Single => {
+                self.limit_acl_growth(write.body.len());
+                match self.decide(tree, context, &write.operation(tree, 0)) {
+                    Ok(decision) => then(self, decision.txn()),
+                    Err(error) => then(self, Txn::Error(error.code())),
                 }
             }
-            Ok(Request::CreateTtl(request, ttl_ms)) => match self.create(tree, context, op, &request, ttl_ms) {
-                Ok(creation) => return then(self, creation.txn()),
-                Err(error) => Err(error),
-            },
-            Ok(Request::Delete(request)) => self.delete(tree, context, request),
-            Ok(Request::SetData(request)) => self.set_data(tree, context, request),
-            Ok(Request::SetAcl(request)) => match self.set_acl(tree, context, request) {
-                Ok((acl, version)) => {
-                    let acl = AclList::from_encoded(&acl).expect("the ACL was normalized before");
-                    return then(self, Txn::SetAcl { path: request.path, acl, version });
-                }
-                Err(error) => Err(error),
-            },
-            Ok(Request::Multi(request)) => {
-                let writes = request.iter().map(Write::Standard);
-                let (count, parts) = self.multi(tree, context, writes, request.len(), body.len());
-                return then(self, Txn::Multi(SubTxns::from_encoded(count, &parts)));
+            Shape::Multi { count, has_extensions } if !has_extensions || self.options.keeper_extensions => {
+                let (count, parts) = self.multi(tree, context, write, count as usize);
+                then(self, Txn::Multi(SubTxns::from_encoded(count, &parts)))
             }
-            Ok(Request::CloseSession) => {
+            Shape::CloseSession => {
                 let (count, paths) = self.close_session(tree, context);
-                return then(self, Txn::CloseSession { paths: Some(StrList::from_encoded(count, &paths)) });
+                then(self, Txn::CloseSession { paths: Some(StrList::from_encoded(count, &paths)) })
             }
-            Ok(_) => unreachable!("{op:?} does not go through the log"),
-        };
+            Shape::Multi { .. } | Shape::Malformed => then(self, Txn::Error(ErrorCode::MarshallingError.code())),
+        }
+    }
 
-        let txn = decided.unwrap_or_else(|error| Txn::Error(error.code()));
-        then(self, txn)
+    /// Checks an operation that results in one txn, and records its changes.
+    fn decide<'a>(
+        &mut self,
+        tree: &Tree,
+        context: TxnContext<'_>,
+        request: &Operation<'a>,
+    ) -> Result<Decision<'a>, ErrorCode> {
+        match request.action {
+            Action::Create(options) => self.create(tree, context, request, options),
+            Action::CreateIfNotExists(options) => self.create_if_not_exists(tree, context, request, options),
+            Action::Delete { version } => self.delete(tree, context, request, version),
+            Action::SetData { version } => self.set_data(tree, context, request, version),
+            Action::SetAcl { version } => self.set_acl(tree, context, request, version),
+            Action::CheckNotExists { version } => self.check_not_exists(tree, context, request, version),
+            Action::Check { version } => {
+                let node = self.existing(tree, context.identities, request, perms::READ)?;
+                check_version(node.stat.version, version)?;
+                Ok(Decision::Ready(Txn::Check(PathVersion { path: request.node.path, version })))
+            }
+            Action::RemoveRecursive { .. } => unreachable!("its multi expands a recursive removal"),
+        }
     }
 
     /// Checks that a client may reconfigure the ensemble, and returns the txn that writes this `configuration`.
@@ -231,10 +266,10 @@ impl Sequencer {
         context: TxnContext<'_>,
         configuration: &'a str,
     ) -> Result<Txn<'a>, ErrorCode> {
-        let mut node = self.existing(tree, context.identities, CONFIG, perms::WRITE)?;
+        let mut node = self.accessible(tree, context.identities, CONFIG.into(), perms::WRITE)?;
         let data = Some(configuration.as_bytes());
         node.stat = StatPersisted { version: -1, mzxid: context.zxid, mtime: context.time_ms, ..node.stat };
-        self.outstanding.set_data(tree, context.zxid, CONFIG, node, data);
+        self.outstanding.set_data(tree, context.zxid, CONFIG, node, Content { data, checksum: None });
         Ok(Txn::Reconfig { path: CONFIG, data, version: -1 })
     }
 
@@ -295,7 +330,7 @@ impl Sequencer {
         let node = self.outstanding.get(tree, path).expect("the node and its parent exist");
 
         self.unlink(tree, zxid, parent_path, parent);
-        self.outstanding.remove(tree, zxid, path, &node);
+        self.outstanding.remove(tree, zxid, path, node);
     }
 
     /// Removes one child from the state of the node at `path`.
@@ -311,36 +346,37 @@ impl Sequencer {
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        op: OpCode,
-        request: &CreateRequest<'a>,
-        ttl_ms: i64,
-    ) -> Result<CheckedCreate<'a>, ErrorCode> {
-        let CreateMode { lifetime, sequential } = self.mode(op, request.flags, ttl_ms)?;
-        let (parent_path, _) = split(request.path)?;
-        let acl = self.normalize_acl(context.identities, request.acl)?;
-        let mut parent = self.outstanding.get(tree, parent_path).ok_or(ErrorCode::NoNode)?;
-        self.check(context.identities, &parent, perms::CREATE)?;
+        request: &Operation<'a>,
+        options: CreateOptions,
+    ) -> Result<Decision<'a>, ErrorCode> {
+        let CreateOptions { op, ttl_ms, .. } = options;
+        let CreateMode { lifetime, sequential } = self.mode(options)?;
+        let parent_target = request.parent.ok_or(ErrorCode::BadArguments)?;
+        let acl = self.normalize_acl(context.identities, request.acl())?;
+        let mut parent = self.accessible(tree, context.identities, parent_target, perms::CREATE)?;
 
         let path = if sequential {
             // The last sequence number is used up. Refuse the request, so that no name is given twice.
             if parent.stat.created == i32::MAX {
                 return Err(ErrorCode::BadArguments);
             }
-            Cow::Owned(format!("{}{:010}", request.path, parent.stat.created))
+            Cow::Owned(format!("{}{:010}", request.node.path, parent.stat.created))
         } else {
-            Cow::Borrowed(request.path)
+            Cow::Borrowed(request.node.path)
         };
 
-        if !path::is_valid(&path) {
+        let is_valid = if sequential { path::is_valid(&path) } else { request.has_valid_path };
+        if !is_valid {
             return Err(ErrorCode::BadArguments);
         }
-        if self.outstanding.get(tree, &path).is_some() {
+        let hint = tree.hashed(&path, if sequential { Hint::NONE } else { request.node.hint });
+        if self.outstanding.get(tree, Target { path: &path, hint }).is_some() {
             return Err(ErrorCode::NodeExists);
         }
         if parent.stat.owner.is_session() {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
-        self.check_quota(tree, &path, 1, request.data.map_or(0, <[u8]>::len) as i64)?;
+        self.check_quota(tree, &path, 1, request.content.data.map_or(0, <[u8]>::len) as i64)?;
 
         let before = parent.stat;
         parent.stat.created = parent.stat.created.saturating_add(1);
@@ -357,17 +393,18 @@ impl Sequencer {
         };
         let stat = StatPersisted::new(context.zxid, context.time_ms, owner);
         let shared_acl = if *parent.acl == *acl { parent.acl.clone() } else { (&*acl).into() };
-        let node = NodeState::new(shared_acl, stat);
+        let node = NodeState::new(shared_acl, stat, hint);
 
-        let parent = ParentUpdate { path: parent_path, state: parent, stat_before: &before };
-        self.outstanding.create(tree, context.zxid, parent, &path, node, request.data);
-        Ok(CheckedCreate { path, data: request.data, acl, op, lifetime, ttl_ms, parent_cversion })
+        let parent = ParentUpdate { path: parent_target.path, state: parent, stat_before: &before };
+        self.outstanding.create(tree, context.zxid, parent, &path, node, request.content);
+        let data = request.content.data;
+        Ok(Decision::Create(CheckedCreate { path, data, acl, op, lifetime, ttl_ms, parent_cversion }))
     }
 
-    /// Decodes the flags of a create request and checks that the operation and the TTL match them. (Apache
+    /// Checks that the flags of a create request are known, and that the operation and the TTL match them. (Apache
     /// accepts some combinations that do not match.)
-    fn mode(&self, op: OpCode, flags: i32, ttl_ms: i64) -> Result<CreateMode, ErrorCode> {
-        let mode = CreateMode::from_flags(flags).ok_or(ErrorCode::BadArguments)?;
+    fn mode(&self, CreateOptions { op, mode, ttl_ms }: CreateOptions) -> Result<CreateMode, ErrorCode> {
+        let mode = mode.ok_or(ErrorCode::BadArguments)?;
         let fits = match mode.lifetime {
             Lifetime::Persistent | Lifetime::Ephemeral => matches!(op, OpCode::Create | OpCode::Create2),
             Lifetime::Container => op == OpCode::CreateContainer,
@@ -378,8 +415,8 @@ impl Sequencer {
     }
 
     /// Returns true if no outstanding txn changes the node.
-    pub fn is_settled(&self, path: &str) -> bool {
-        !self.outstanding.has(path)
+    pub fn is_settled(&self, tree: &Tree, path: &str) -> bool {
+        !self.outstanding.has(tree, path)
     }
 
     /// Deletes a container or TTL node that is no longer needed. The node must be
@@ -393,89 +430,82 @@ impl Sequencer {
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        request: PathVersion<'a>,
-    ) -> Result<Txn<'a>, ErrorCode> {
-        let (parent_path, _) = split(request.path)?;
-        if BUILT_IN.contains(&request.path) {
+        request: &Operation<'a>,
+        expected: i32,
+    ) -> Result<Decision<'a>, ErrorCode> {
+        let parent_target = request.parent.ok_or(ErrorCode::BadArguments)?;
+        if BUILT_IN.contains(&request.node.path) {
             return Err(ErrorCode::BadArguments);
         }
 
-        let parent = self.outstanding.get(tree, parent_path).ok_or(ErrorCode::NoNode)?;
-        self.check(context.identities, &parent, perms::DELETE)?;
-        let node = self.outstanding.get(tree, request.path).ok_or(ErrorCode::NoNode)?;
-        check_version(node.stat.version, request.version)?;
+        let parent = self.accessible(tree, context.identities, parent_target, perms::DELETE)?;
+        let node = self.outstanding.get(tree, request.node).ok_or(ErrorCode::NoNode)?;
+        check_version(node.stat.version, expected)?;
         if node.num_children > 0 {
             return Err(ErrorCode::NotEmpty);
         }
 
-        self.unlink(tree, context.zxid, parent_path, parent);
-        self.outstanding.remove(tree, context.zxid, request.path, &node);
-        Ok(Txn::Delete { path: request.path })
+        self.unlink(tree, context.zxid, parent_target.path, parent);
+        self.outstanding.remove(tree, context.zxid, request.node.path, node);
+        Ok(Decision::Ready(Txn::Delete { path: request.node.path }))
     }
 
     fn set_data<'a>(
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        request: SetDataRequest<'a>,
-    ) -> Result<Txn<'a>, ErrorCode> {
-        let mut node = self.existing(tree, context.identities, request.path, perms::WRITE)?;
-        let data_len = request.data.map_or(0, <[u8]>::len);
-        self.check_quota(tree, request.path, 0, data_len as i64 - node.data_len as i64)?;
-        check_version(node.stat.version, request.version)?;
+        request: &Operation<'a>,
+        expected: i32,
+    ) -> Result<Decision<'a>, ErrorCode> {
+        let mut node = self.existing(tree, context.identities, request, perms::WRITE)?;
+        let data_len = request.content.data.map_or(0, <[u8]>::len);
+        self.check_quota(tree, request.node.path, 0, data_len as i64 - node.data_len as i64)?;
+        check_version(node.stat.version, expected)?;
 
         let version = node.stat.version.wrapping_add(1);
         node.stat = StatPersisted { version, mzxid: context.zxid, mtime: context.time_ms, ..node.stat };
-        self.outstanding.set_data(tree, context.zxid, request.path, node, request.data);
-        Ok(Txn::SetData { path: request.path, data: request.data, version })
+        self.outstanding.set_data(tree, context.zxid, request.node.path, node, request.content);
+        Ok(Decision::Ready(Txn::SetData { path: request.node.path, data: request.content.data, version }))
     }
 
     fn set_acl<'a>(
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        request: SetAclRequest<'a>,
-    ) -> Result<(Cow<'a, [u8]>, i32), ErrorCode> {
-        if !path::is_valid(request.path) {
+        request: &Operation<'a>,
+        expected: i32,
+    ) -> Result<Decision<'a>, ErrorCode> {
+        if !request.has_valid_path {
             return Err(ErrorCode::BadArguments);
         }
-        let acl = self.normalize_acl(context.identities, request.acl)?;
-        let mut node = self.existing(tree, context.identities, request.path, perms::ADMIN)?;
-        check_version(node.stat.aversion, request.version)?;
+        let acl = self.normalize_acl(context.identities, request.acl())?;
+        let mut node = self.existing(tree, context.identities, request, perms::ADMIN)?;
+        check_version(node.stat.aversion, expected)?;
 
         let before = node.stat;
         let version = before.aversion.wrapping_add(1);
         node.stat.aversion = version;
         node.acl = (&*acl).into();
-        self.outstanding.set_stat(tree, context.zxid, request.path, node, &before);
-        Ok((acl, version))
+        self.outstanding.set_stat(tree, context.zxid, request.node.path, node, &before);
+        Ok(Decision::SetAcl { path: request.node.path, acl, version })
     }
 
     /// Returns the number of a multi's parts, and their encoding. If one operation fails, each becomes one error: code
     /// 0 before the failed one, its own code for the failed one, and RuntimeInconsistency after it.
-    fn multi<'a>(
+    fn multi(
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        mut writes: impl Iterator<Item = Write<'a>>,
+        request: PreparedWrite<'_>,
         write_count: usize,
-        request_bytes: usize,
     ) -> (u32, Vec<u8>) {
         // A part of the txn is at most a few bytes longer than that of the request, unless it is expanded.
-        let unexpanded_bytes = request_bytes + 16 * write_count;
+        let unexpanded_bytes = request.body.len() + 16 * write_count;
         self.limit_acl_growth(unexpanded_bytes);
         let mut parts = Vec::with_capacity(unexpanded_bytes);
         let mut budget = SearchBudget::new(self.removal_bytes_max());
 
-        // The operations that are prefetched are decoded only once.
-        let prefetched: Vec<Write<'_>> = writes.by_ref().take(prefetch::MULTI_OPS).collect();
-        let standard_ops = prefetched.iter().filter_map(|write| match write {
-            Write::Standard(op) => Some(*op),
-            _ => None,
-        });
-        prefetch::multi(tree, standard_ops);
-        let writes = prefetched.into_iter().chain(writes);
-
+        let writes = (0..write_count).map(|index| request.operation(tree, index));
         self.outstanding.begin(tree);
         let result = self.sequence_writes(tree, context, writes, &mut budget, &mut parts);
         self.search_work += budget.spent();
@@ -493,7 +523,7 @@ impl Sequencer {
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        writes: impl Iterator<Item = Write<'a>>,
+        writes: impl Iterator<Item = Operation<'a>>,
         budget: &mut SearchBudget,
         parts: &mut Vec<u8>,
     ) -> Result<usize, MultiFailure> {
@@ -501,16 +531,11 @@ impl Sequencer {
         let mut removed = 0;
         for (index, write) in writes.enumerate() {
             let failure = |error| MultiFailure { index, error };
-            match write {
-                Write::Standard(op) => self.part(tree, context, op, parts).map_err(failure)?,
-                Write::CheckNotExists(check) => self.check_not_exists(tree, context, check, parts).map_err(failure)?,
-                Write::CreateIfNotExists(create) => {
-                    self.create_if_not_exists(tree, context, &create, parts).map_err(failure)?;
-                }
-                Write::RemoveRecursive { path, limit } => {
-                    last_removal = Some(index);
-                    removed += self.remove_recursive(tree, context, path, limit, budget, parts).map_err(failure)?;
-                }
+            if let Action::RemoveRecursive { limit } = write.action {
+                last_removal = Some(index);
+                removed += self.remove_recursive(tree, context, &write, limit, budget, parts).map_err(failure)?;
+            } else {
+                SubTxns::push(parts, &self.decide(tree, context, &write).map_err(failure)?.txn());
             }
         }
 
@@ -527,47 +552,42 @@ impl Sequencer {
         self.options.removal_bytes_max.saturating_sub(MULTI_OVERHEAD)
     }
 
-    fn check_not_exists(
+    fn check_not_exists<'a>(
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        request: PathVersion<'_>,
-        parts: &mut Vec<u8>,
-    ) -> Result<(), ErrorCode> {
-        match self.existing(tree, context.identities, request.path, perms::READ) {
-            Ok(node) if check_version(node.stat.version, request.version).is_ok() => return Err(ErrorCode::NodeExists),
-            Ok(_) | Err(ErrorCode::NoNode) => SubTxns::push(parts, &NO_CHANGE),
+        request: &Operation<'a>,
+        expected: i32,
+    ) -> Result<Decision<'a>, ErrorCode> {
+        match self.existing(tree, context.identities, request, perms::READ) {
+            Ok(node) if check_version(node.stat.version, expected).is_ok() => Err(ErrorCode::NodeExists),
+            Ok(_) | Err(ErrorCode::NoNode) => Ok(Decision::Ready(NO_CHANGE)),
             // Only the version needs the permission.
-            Err(ErrorCode::NoAuth) if request.version == -1 => return Err(ErrorCode::NodeExists),
-            Err(error) => return Err(error),
+            Err(ErrorCode::NoAuth) if expected == -1 => Err(ErrorCode::NodeExists),
+            Err(error) => Err(error),
         }
-        Ok(())
     }
 
-    fn create_if_not_exists(
+    fn create_if_not_exists<'a>(
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        request: &CreateRequest<'_>,
-        parts: &mut Vec<u8>,
-    ) -> Result<(), ErrorCode> {
-        if CreateMode::from_flags(request.flags).is_some_and(|mode| mode.sequential) {
+        request: &Operation<'a>,
+        options: CreateOptions,
+    ) -> Result<Decision<'a>, ErrorCode> {
+        if options.mode.is_some_and(|mode| mode.sequential) {
             return Err(ErrorCode::BadArguments);
         }
 
-        match self.create(tree, context, OpCode::Create, request, NO_TTL) {
-            Ok(creation) => SubTxns::push(parts, &creation.txn()),
-            Err(ErrorCode::NodeExists) => SubTxns::push(parts, &NO_CHANGE),
+        match self.create(tree, context, request, options) {
+            Err(ErrorCode::NodeExists) => Ok(Decision::Ready(NO_CHANGE)),
             // ClickHouse sends this for every ancestor of its root path, which it would not touch otherwise. `exists`
             // reveals as much.
-            Err(ErrorCode::NoAuth)
-                if self.outstanding.get(tree, request.path).is_some() && path::is_valid(request.path) =>
-            {
-                SubTxns::push(parts, &NO_CHANGE)
+            Err(ErrorCode::NoAuth) if self.outstanding.get(tree, request.node).is_some() && request.has_valid_path => {
+                Ok(Decision::Ready(NO_CHANGE))
             }
-            Err(error) => return Err(error),
+            decided => decided,
         }
-        Ok(())
     }
 
     /// Returns the number of deleted nodes. As with single deletions, the client needs DELETE on the parent of each.
@@ -575,18 +595,19 @@ impl Sequencer {
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
-        root: &str,
+        request: &Operation<'_>,
         limit: u32,
         budget: &mut SearchBudget,
         parts: &mut Vec<u8>,
     ) -> Result<usize, ErrorCode> {
-        if !path::is_valid(root) || BUILT_IN.contains(&root) {
+        let root = request.node.path;
+        if !request.has_valid_path || BUILT_IN.contains(&root) {
             return Err(ErrorCode::BadArguments);
         }
 
         let authorize = |node: &NodeState| self.access.check(context.identities, node.acl(), perms::DELETE);
-        let (parent_path, _) = split(root)?;
-        if let Some(parent) = self.outstanding.get(tree, parent_path) {
+        let parent = request.parent.expect("a valid path has a slash");
+        if let Some(parent) = self.outstanding.get(tree, parent) {
             budget.spend_on_acl(&parent)?;
             authorize(&parent)?;
         }
@@ -598,33 +619,6 @@ impl Sequencer {
         }
         SubTxns::push(parts, &NO_CHANGE);
         Ok(paths.len())
-    }
-
-    fn part(
-        &mut self,
-        tree: &Tree,
-        context: TxnContext<'_>,
-        op: MultiOp<'_>,
-        parts: &mut Vec<u8>,
-    ) -> Result<(), ErrorCode> {
-        match op {
-            MultiOp::Create(request) | MultiOp::Create2(request) | MultiOp::CreateContainer(request) => {
-                let creation = self.create(tree, context, op.op(), &request, NO_TTL)?;
-                SubTxns::push(parts, &creation.txn());
-            }
-            MultiOp::CreateTtl(request, ttl_ms) => {
-                let creation = self.create(tree, context, op.op(), &request, ttl_ms)?;
-                SubTxns::push(parts, &creation.txn());
-            }
-            MultiOp::Delete(request) => SubTxns::push(parts, &self.delete(tree, context, request)?),
-            MultiOp::SetData(request) => SubTxns::push(parts, &self.set_data(tree, context, request)?),
-            MultiOp::Check(request) => {
-                let node = self.existing(tree, context.identities, request.path, perms::READ)?;
-                check_version(node.stat.version, request.version)?;
-                SubTxns::push(parts, &Txn::Check(request));
-            }
-        }
-        Ok(())
     }
 
     /// Checks that the client has the permission `wanted` on a node.
@@ -671,11 +665,29 @@ impl Sequencer {
         Ok(fixed)
     }
 
-    fn existing(&mut self, tree: &Tree, who: &Identities, path: &str, wanted: i32) -> Result<NodeState, ErrorCode> {
-        if !path::is_valid(path) {
+    /// The node of an operation that needs a valid path.
+    fn existing(
+        &mut self,
+        tree: &Tree,
+        who: &Identities,
+        request: &Operation<'_>,
+        wanted: i32,
+    ) -> Result<NodeState, ErrorCode> {
+        if !request.has_valid_path {
             return Err(ErrorCode::BadArguments);
         }
-        let node = self.outstanding.get(tree, path).ok_or(ErrorCode::NoNode)?;
+        self.accessible(tree, who, request.node, wanted)
+    }
+
+    /// A node on which the client has the permission `wanted`.
+    fn accessible(
+        &mut self,
+        tree: &Tree,
+        who: &Identities,
+        node: Target<'_>,
+        wanted: i32,
+    ) -> Result<NodeState, ErrorCode> {
+        let node = self.outstanding.get(tree, node).ok_or(ErrorCode::NoNode)?;
         self.check(who, &node, wanted)?;
         Ok(node)
     }
@@ -697,13 +709,6 @@ fn check_quota_limit(path: &str, unit: &str, usage: i64, increase: i64, soft: i6
         tracing::warn!("{path} exceeds its soft quota: {total} {unit}, limit {limit}; delete data or raise the quota");
     }
     Ok(())
-}
-
-fn split(path: &str) -> Result<(&str, &str), ErrorCode> {
-    if path.contains('\0') {
-        return Err(ErrorCode::BadArguments);
-    }
-    path::split(path).ok_or(ErrorCode::BadArguments)
 }
 
 fn check_version(actual: i32, expected: i32) -> Result<(), ErrorCode> {

@@ -97,7 +97,7 @@ impl<F: Fn(&NodeState) -> Result<(), ErrorCode>> Search<'_, F> {
     /// Adds the node at `path`, unless it does not exist or was found before.
     fn visit(&mut self, path: String) -> Result<(), ErrorCode> {
         spend(&mut self.budget.work, LOOKUP_COST + path.len())?;
-        let Some(node) = self.outstanding.get(self.tree, &path) else { return Ok(()) };
+        let Some(node) = self.outstanding.get(self.tree, path.as_str()) else { return Ok(()) };
         if self.found.contains(&path) {
             return Ok(());
         }

@@ -397,6 +397,7 @@ impl Worker {
             xid,
             op,
             body,
+            prepared: None,
             received_at: since,
             reads,
         });

@@ -93,6 +93,7 @@ fn a_learner_forwards_the_identities_of_its_client() {
             xid: Xid(1),
             op: request.op(),
             body: &body,
+            prepared: None,
             received_at: Duration::ZERO,
             reads: &[],
         };
@@ -134,6 +135,7 @@ fn reads_answered_with_a_write_use_the_identities_of_their_client() {
             xid,
             op,
             body: &body,
+            prepared: None,
             received_at: Duration::ZERO,
             reads,
         };
@@ -170,6 +172,7 @@ fn after_a_renewal_on_a_learner_the_old_connection_cannot_use_the_session() {
             xid: Xid(1),
             op,
             body: &body,
+            prepared: None,
             received_at: Duration::ZERO,
             reads: &[],
         };

@@ -139,6 +139,7 @@ impl Rig {
             xid: Xid(xid),
             op: request.op(),
             body: &body,
+            prepared: None,
             received_at: Duration::ZERO,
             reads: &[],
         };
@@ -518,8 +519,17 @@ fn only_the_newest_connection_can_use_a_session() {
     let who = &Identities::NOBODY;
     let xid = Xid(9);
     let op = OpCode::Create;
-    let request =
-        WriteRequest { conn, session, identities: who, xid, op, body: &body, received_at: Duration::ZERO, reads: &[] };
+    let request = WriteRequest {
+        conn,
+        session,
+        identities: who,
+        xid,
+        op,
+        body: &body,
+        prepared: None,
+        received_at: Duration::ZERO,
+        reads: &[],
+    };
     rig.replica.request(&rig.tree, &mut rig.log.group, rig.now, &request);
     assert_eq!(rig.replica.outstanding(), 0);
 }

@@ -50,6 +50,7 @@ fn a_learner_does_not_take_an_earlier_request_for_its_own() {
         xid: Xid(1),
         op: OpCode::Create,
         body: &body,
+        prepared: None,
         received_at: Duration::ZERO,
         reads: &[],
     };

@@ -40,6 +40,7 @@ fn send_request(member: &mut TestMember, conn: u32, session: SessionId, xid: i32
         xid: Xid(xid),
         op: request.op(),
         body: &body,
+        prepared: None,
         received_at: Duration::ZERO,
         reads: &[],
     };

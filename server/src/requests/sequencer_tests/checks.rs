@@ -110,7 +110,7 @@ fn the_flags_of_a_create_must_match_its_operation_and_ttl() {
     });
     // If TTL nodes are off, this is checked before the TTL itself.
     let mut rig =
-        Rig { sequencer: Sequencer::new(1, AccessOptions::default(), SequencerOptions::default()), ..Rig::new() };
+        Rig { sequencer: Sequencer::new(AccessOptions::default(), SequencerOptions::default()), ..Rig::new() };
     for (op, flags) in [(CreateTtl, 5), (CreateTtl, 6), (Create, 5), (Create2, 6)] {
         assert_eq!(rig.request(create_request(op, flags, 0)), "Unimplemented", "{op:?} {flags}");
     }
@@ -141,16 +141,16 @@ fn containers_and_ttl_nodes_are_created_alone_and_in_a_multi() {
 fn a_node_with_outstanding_changes_is_not_reaped() {
     let mut rig = Rig::new();
     rig.request(Request::CreateContainer(creation("/c", AclList::OPEN, 4)));
-    assert!(!rig.sequencer.is_settled("/c"), "its own create is outstanding");
+    assert!(!rig.sequencer.is_settled(&rig.tree, "/c"), "its own create is outstanding");
     rig.apply();
-    assert!(rig.sequencer.is_settled("/c"));
+    assert!(rig.sequencer.is_settled(&rig.tree, "/c"));
     rig.request(create("/c/kid", 0));
-    assert!(!rig.sequencer.is_settled("/c"));
+    assert!(!rig.sequencer.is_settled(&rig.tree, "/c"));
     rig.apply();
     rig.request(delete("/c/kid", -1));
-    assert!(!rig.sequencer.is_settled("/c"));
+    assert!(!rig.sequencer.is_settled(&rig.tree, "/c"));
     rig.apply();
-    assert!(rig.sequencer.is_settled("/c"));
+    assert!(rig.sequencer.is_settled(&rig.tree, "/c"));
     let reaped = rig.sequencer.delete_container(&rig.tree, Zxid(99), "/c");
     assert_eq!(line(&reaped), "reap /c");
     assert_eq!(rig.request(create("/c/late", 0)), "NoNode", "the container is already deleted");
@@ -397,7 +397,7 @@ fn expanded_acls_do_not_make_a_txn_too_large_for_apaches_learners() {
     assert!(rig.entry(US, OpCode::Multi, &request).len() <= 2 * TTL.removal_bytes_max);
 
     let lowered = SequencerOptions { removal_bytes_max: 256 << 10, ..TTL };
-    let mut rig = Rig { sequencer: Sequencer::new(1, AccessOptions::default(), lowered), who: rig.who, ..Rig::new() };
+    let mut rig = Rig { sequencer: Sequencer::new(AccessOptions::default(), lowered), who: rig.who, ..Rig::new() };
     assert!(rig.multi(&ops[..800]).contains("InvalidAcl"));
 }
 
@@ -422,7 +422,7 @@ fn writes_over_a_hard_quota_fail_if_quotas_are_enforced() {
     let mut lenient = Rig::new();
     quota(&mut lenient);
     let rules = SequencerOptions { enforces_quotas: true, ..TTL };
-    let mut rig = Rig { sequencer: Sequencer::new(1, AccessOptions::default(), rules), ..Rig::new() };
+    let mut rig = Rig { sequencer: Sequencer::new(AccessOptions::default(), rules), ..Rig::new() };
     quota(&mut rig);
     let data = |path, bytes, version| Request::SetData(SetDataRequest { path, data: Some(bytes), version });
     for (request, expected) in [

@@ -92,7 +92,7 @@ fn a_removal_sees_outstanding_txns_and_the_earlier_operations_of_its_multi() {
 /// A sequencer with this bound for a txn, and a tree with the node `/a` and this number of children.
 fn with_children(removal_bytes_max: usize, children: usize) -> Rig {
     let options = SequencerOptions { removal_bytes_max, ..TTL };
-    let mut rig = Rig { sequencer: Sequencer::new(1, AccessOptions::default(), options), ..Rig::new() };
+    let mut rig = Rig { sequencer: Sequencer::new(AccessOptions::default(), options), ..Rig::new() };
     rig.request(create("/a", 0));
     for _ in 0..children {
         rig.request(create("/a/", 2));
@@ -142,7 +142,7 @@ fn checking_an_acl_counts_as_work() {
 #[test]
 fn quotas_limit_only_real_creations_and_count_removals() {
     let options = SequencerOptions { enforces_quotas: true, ..TTL };
-    let mut rig = Rig { sequencer: Sequencer::new(1, AccessOptions::default(), options), ..Rig::new() };
+    let mut rig = Rig { sequencer: Sequencer::new(AccessOptions::default(), options), ..Rig::new() };
     for (path, data) in [
         ("/q", ""),
         ("/q/a", ""),
@@ -167,6 +167,6 @@ fn quotas_limit_only_real_creations_and_count_removals() {
 
 #[test]
 fn a_leader_without_the_extensions_cannot_decode_them() {
-    let sequencer = Sequencer::new(1, AccessOptions::default(), SequencerOptions { keeper_extensions: false, ..TTL });
+    let sequencer = Sequencer::new(AccessOptions::default(), SequencerOptions { keeper_extensions: false, ..TTL });
     assert_eq!(Rig { sequencer, ..Rig::new() }.extended(&[ensure("/a", 0)]), "MarshallingError");
 }

@@ -13,7 +13,8 @@ use super::*;
 use crate::requests::answer::build_reply;
 use corral_engine::tree::NodeId;
 use corral_proto::acl::encode_acls;
-use corral_proto::{Acl, Jute, MultiRequest, Stat, TxnEntry, TxnHeader, Xid};
+use corral_proto::request::{CreateRequest, SetAclRequest, SetDataRequest};
+use corral_proto::{Acl, Jute, MultiOp, MultiRequest, Request, Stat, TxnEntry, TxnHeader, Xid};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use std::collections::VecDeque;
@@ -51,7 +52,7 @@ impl Rig {
     fn new() -> Rig {
         Rig {
             tree: Tree::new(1),
-            sequencer: Sequencer::new(1, AccessOptions::default(), TTL),
+            sequencer: Sequencer::new(AccessOptions::default(), TTL),
             who: Identities::NOBODY,
             decided: 0,
             outstanding: VecDeque::new(),
@@ -60,6 +61,10 @@ impl Rig {
 
     /// Sequences a request from its encoded body and returns the log entry.
     fn entry(&mut self, session: SessionId, op: OpCode, body: &[u8]) -> Vec<u8> {
+        self.sequence(session, PreparedWrites::default().prepare_here(op, body))
+    }
+
+    fn sequence(&mut self, session: SessionId, write: PreparedWrite<'_>) -> Vec<u8> {
         self.decided += 1;
         let zxid = Zxid(self.decided);
         let header = TxnHeader { session, cxid: Xid(1), zxid, time_ms: 1000 + self.decided };
@@ -67,7 +72,7 @@ impl Rig {
 
         let entry = self
             .sequencer
-            .prepare(&self.tree, context, op, body, |txn, digest| TxnEntry { header, txn, digest }.to_vec());
+            .sequence(&self.tree, context, write, |txn, digest| TxnEntry { header, txn, digest }.to_vec());
         self.outstanding.push_back(entry.clone());
         entry
     }
@@ -94,8 +99,9 @@ impl Rig {
     /// Applies the oldest outstanding txn. Returns the error code and the reply body for its client.
     fn apply_one(&mut self) -> Option<(i32, Vec<u8>)> {
         let bytes = self.outstanding.pop_front()?;
-        let entry = TxnEntry::decode(&bytes).unwrap();
-        let applied = self.tree.apply(&entry, None);
+        let (entry, parts) = TxnEntry::decode_with_parts(&bytes).unwrap();
+        let plan = self.sequencer.outstanding().plan(entry.header.zxid);
+        let applied = self.tree.apply_planned(&entry, &parts, plan, None);
         self.sequencer.applied(entry.header.zxid);
 
         assert_eq!(
@@ -106,7 +112,7 @@ impl Rig {
         assert!(entry.digest.is_none_or(|digest| digest == self.tree.digest()), "the sequencer knew the digest");
 
         // Panics if the result of the tree does not fit the txn.
-        let (error, body) = build_reply(&entry.txn, &applied);
+        let (error, body) = build_reply(&entry.txn, &parts, &applied);
         Some((error, body.to_vec()))
     }
 

@@ -1,4 +1,4 @@
-//! Property test: results do not depend on the number of outstanding txns.
+//! Property test: results depend neither on the number of outstanding txns, nor on when a write was prepared.
 
 use super::*;
 use corral_proto::keeper::{CHECK_NOT_EXISTS, CREATE_IF_NOT_EXISTS, REMOVE_RECURSIVE};
@@ -140,6 +140,7 @@ proptest! {
     fn results_do_not_depend_on_the_number_of_outstanding_txns(
         operations in prop::collection::vec((0..3i64, operation()), 1..80),
         lags in prop::collection::vec(prop_oneof![3 => Just(0usize), 2 => 1..3usize, 1 => Just(9usize)], 1..80),
+        batch in 1..20usize,
     ) {
         let mut at_once = Rig::new();
         let mut known = vec!["/".to_owned()];
@@ -163,9 +164,25 @@ proptest! {
         let mut late = Rig::new();
         let mut late_entries = Vec::new();
         let mut late_answers = Vec::new();
-        for ((session, op, body), lag) in stream.iter().zip(lags.iter().cycle()) {
-            late_entries.push(late.entry(*session, *op, body));
-            late_answers.extend((0..*lag).map_while(|_| late.apply_one()));
+        let mut lags = lags.iter().cycle();
+        for requests in stream.chunks(batch) {
+            // Another core prepares them ahead, so many of its hints are stale when they are used.
+            let mut mailbox = PreparedWrites::default();
+            let mut own = PreparedWrites::default();
+            let mut shapes = Vec::new();
+            for (_, op, body) in requests {
+                shapes.push(own.push(*op, body, 400));
+                own.find_nodes(&late.tree);
+                mailbox.append(&mut own);
+            }
+
+            for ((session, op, body), shape) in requests.iter().zip(shapes) {
+                late_entries.push(match shape {
+                    Some(shape) => late.sequence(*session, mailbox.take(shape, body)),
+                    None => late.entry(*session, *op, body),
+                });
+                late_answers.extend((0..*lags.next().unwrap()).map_while(|_| late.apply_one()));
+            }
         }
         late_answers.extend(std::iter::from_fn(|| late.apply_one()));
         for (index, (late, at_once)) in late_entries.iter().zip(&entries).enumerate() {

@@ -118,14 +118,14 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         // Clients reconnect all the time, and the requests of their old connections reach the leader late.
         Mutation::RequestsKeepTheirClientsNumbers => {
             let late = |count| vec![(Kind::OneWay(member(count), 2), 40), (Kind::SlowNetwork, 25)];
-            let plain = Settings {
-                reconfig: None,
-                has_observer_masters: false,
-                has_local_sessions: false,
-                drill: None,
-                ..Plan::new(seed, SIZE).settings
+            // On a narrow link, a large proposal arrives long after the revalidation in front of it.
+            let settings = Settings {
+                client_moves: 3 + seed as u32 % 20,
+                client_retries: true,
+                value_max: 8 << 10,
+                bandwidth: Some((1 + seed % 3) << 20),
+                ..Settings::PLAIN
             };
-            let settings = Settings { client_moves: 3 + seed as u32 % 20, ..plain };
             Plan { settings, ..in_rounds(seed, Size { clients: 8, steps: 16_000, ..SIZE }, 50, late) }
         }
         Mutation::TruncationNeedsNoProof => {

@@ -254,7 +254,7 @@ impl Rig {
 
     fn throttled(outstanding_max: usize, access: AccessOptions, throttled_after: Option<Duration>) -> Rig {
         let sequencer =
-            Sequencer::new(1, access.clone(), SequencerOptions { ttl_nodes: true, ..SequencerOptions::default() });
+            Sequencer::new(access.clone(), SequencerOptions { ttl_nodes: true, ..SequencerOptions::default() });
         let options = WorkerOptions {
             core: 3,
             seed: 1,
@@ -350,11 +350,11 @@ impl Rig {
             .sequencer
             .prepare(&self.tree, context, op, body, |txn, digest| TxnEntry { header, txn, digest }.to_vec());
 
-        let entry = TxnEntry::decode(&bytes).expect("encoded here");
+        let (entry, parts) = TxnEntry::decode_with_parts(&bytes).expect("encoded here");
         let applied = self.tree.apply(&entry, Some(&mut self.changes));
         self.sequencer.applied(zxid);
 
-        let (error, response) = build_reply(&entry.txn, &applied);
+        let (error, response) = build_reply(&entry.txn, &parts, &applied);
         let mut reply = Vec::new();
         put_frame(&mut reply, |out| {
             ReplyHeader { xid, zxid, error }.encode(out);
