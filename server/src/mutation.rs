@@ -136,6 +136,7 @@ mutations! {
         EditsNeedOnlyAQuorum,
         ForeignListsAreUsed,
         FilesOutrunAnUnsyncedLog,
+        FuzzyEndsAreNotSent,
     ]
 }
 

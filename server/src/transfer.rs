@@ -10,6 +10,8 @@
 //! follows anyway. The node's access control list may also be missing in the stream, because the table of
 //! lists comes before the nodes. An older node whose list is missing has [`AclList::UNKNOWN`] until the replay sets it.
 //!
+//! A Corral learner is told where the fuzzy range ends, by a last node with that zxid, which it skips for this reason.
+//!
 //! **Invariants**: memory is bounded by the number of nodes on the path from the root to the current one, with their
 //! siblings. A received snapshot is used only when it is complete.
 //!
@@ -23,11 +25,14 @@ use corral_engine::tree::image::{Builder, NodeImage};
 use corral_engine::txnlog::LiveLogReader;
 use corral_proto::peer::snapshot::{OPEN_ACL, Parser, SnapshotRecord};
 use corral_proto::peer::{Packet, PacketKind, Parsed};
-use corral_proto::{AclList, Jute, StatPersisted, Zxid};
+use corral_proto::{AclList, Jute, SessionId, StatPersisted, Zxid};
 use corral_zab::log_range::{LogRange, LogRangeWalk};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::Break;
 use std::path::Path;
+
+/// The path of the node whose `czxid` is the end of the fuzzy range. No client can create it.
+const FUZZY_END: &str = "fuzzy-end";
 
 /// Why a range of the log was not sent completely.
 #[derive(Debug)]
@@ -99,6 +104,7 @@ pub struct SnapshotEncoder {
     /// The nodes on the path to the current one, each with the walk over its children.
     ancestors: Vec<(String, ChildWalk)>,
     begun: bool,
+    names_fuzzy_end: bool,
 }
 
 impl SnapshotEncoder {
@@ -118,7 +124,12 @@ impl SnapshotEncoder {
             SnapshotRecord::Acl(*number, AclList::from_encoded(list).expect("the tree's own list")).encode(out);
         }
 
-        SnapshotEncoder { start, acls, ancestors: Vec::new(), begun: false }
+        SnapshotEncoder { start, acls, ancestors: Vec::new(), begun: false, names_fuzzy_end: false }
+    }
+
+    /// Sets whether the stream names the end of its fuzzy range. ZooKeeper could not load it then.
+    pub fn with_fuzzy_end(self, names_fuzzy_end: bool) -> SnapshotEncoder {
+        SnapshotEncoder { names_fuzzy_end, ..self }
     }
 
     /// Appends up to `limit` nodes, or about `bytes` bytes, to `out`. Returns false after the last node.
@@ -134,6 +145,10 @@ impl SnapshotEncoder {
                 return true;
             }
             let Some((parent, children)) = self.ancestors.last_mut() else {
+                if self.names_fuzzy_end && tree.last_txn() > self.start {
+                    let stat = StatPersisted::new(tree.last_txn(), 0, SessionId::NONE);
+                    SnapshotRecord::Node { path: FUZZY_END, data: None, acl: OPEN_ACL, stat }.encode(out);
+                }
                 SnapshotRecord::NodesEnd.encode(out);
                 SnapshotRecord::Signature.encode(out);
                 return false;
@@ -175,13 +190,20 @@ pub struct SnapshotDecoder {
     parser: Parser,
     acls: BTreeMap<i64, Vec<u8>>,
     builder: Builder,
+    fuzzy_end: Option<Zxid>,
 }
 
 impl SnapshotDecoder {
     /// Starts to receive the snapshot of transaction `start`. A piece larger than `piece_max` bytes is an
     /// error. For the seed see [`Tree::new`].
     pub fn new(start: Zxid, piece_max: usize, seed: u64) -> SnapshotDecoder {
-        SnapshotDecoder { start, parser: Parser::new(piece_max), acls: BTreeMap::new(), builder: Builder::new(seed) }
+        SnapshotDecoder {
+            start,
+            parser: Parser::new(piece_max),
+            acls: BTreeMap::new(),
+            builder: Builder::new(seed),
+            fuzzy_end: None,
+        }
     }
 
     /// Decodes as much of `bytes` as possible and returns the number of bytes used. Pass the rest again, with
@@ -217,6 +239,7 @@ impl SnapshotDecoder {
                 SnapshotRecord::Node { path, data, acl, stat } if stat.czxid <= self.start => {
                     restore_node(&mut self.builder, &self.acls, path, data, acl, stat)?;
                 }
+                SnapshotRecord::Node { path: FUZZY_END, stat, .. } => self.fuzzy_end = Some(stat.czxid),
                 _ => {}
             }
         }
@@ -231,6 +254,11 @@ impl SnapshotDecoder {
     /// Returns true if all nodes were received.
     pub fn has_all_nodes(&self) -> bool {
         self.parser.has_all_nodes()
+    }
+
+    /// The last transaction of which the tree may hold parts. `None` if there is none, or the sender has not said so.
+    pub fn fuzzy_end(&self) -> Option<Zxid> {
+        self.fuzzy_end
     }
 
     /// The tree. Call this only when all nodes were received.
@@ -315,7 +343,7 @@ pub fn restore_node(
 mod tests {
     use super::*;
     use corral_proto::txn::CreateTxn;
-    use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid};
+    use corral_proto::{Txn, TxnEntry, TxnHeader, Xid};
 
     fn apply(tree: &mut Tree, zxid: i64, txn: Txn<'_>) {
         let header = TxnHeader { session: SessionId(7), cxid: Xid(0), zxid: Zxid(zxid), time_ms: 1000 + zxid };
@@ -371,7 +399,7 @@ mod tests {
     fn changes_during_the_transfer_follow_as_transactions() {
         let mut tree = small();
         let mut bytes = Vec::new();
-        let mut departure = SnapshotEncoder::new(&tree, Zxid(4), &mut bytes);
+        let mut departure = SnapshotEncoder::new(&tree, Zxid(4), &mut bytes).with_fuzzy_end(true);
         departure.step(&tree, 2, 1 << 20, &mut bytes);
         let later = [
             (5, Txn::Delete { path: "/b" }),
@@ -386,6 +414,7 @@ mod tests {
         while departure.step(&tree, 1, 1 << 20, &mut bytes) {}
         let mut arrival = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
         assert_eq!(arrival.take(&bytes), Ok(bytes.len()));
+        assert_eq!(arrival.fuzzy_end(), Some(Zxid(9)));
         let mut arrived = arrival.finish();
         for (zxid, txn) in later.iter() {
             apply(&mut arrived, *zxid, *txn);

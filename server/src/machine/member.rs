@@ -135,7 +135,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         history: History,
         epochs: Option<Epochs>,
     ) -> Result<ReplicaDriver<D, S>, String> {
-        if epochs.as_ref().is_some_and(Epochs::is_incomplete) {
+        if let Some(epochs) = &epochs
+            && epochs.is_incomplete()
+        {
+            replica.tell(Duration::ZERO, |peer, _| peer.set_fuzzy_ends(epochs.fuzzy_ends()));
             replica.withhold_tree();
         } else {
             replica.check_restored(&exchange.tree.read(), exchange.host.uptime());

@@ -137,8 +137,15 @@ pub enum TurnEvent<'a> {
 
 /// The data that a leader streams to a learner in order to synchronize it.
 pub enum TransferRequest {
-    /// A snapshot of the tree over this link, as the tree is at this zxid or a little later.
-    Tree(LinkId, Zxid),
+    /// A snapshot of the tree.
+    Tree {
+        /// The link to the learner.
+        link: LinkId,
+        /// The tree is sent as it is at this zxid or a little later.
+        zxid: Zxid,
+        /// See [`crate::transfer::SnapshotEncoder::with_fuzzy_end`].
+        names_fuzzy_end: bool,
+    },
     /// A range of the log on the disk.
     Log(LogRange),
 }

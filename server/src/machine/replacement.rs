@@ -244,6 +244,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     ) -> Result<(), TurnError> {
         let Arrival { link, decoder, replaced, standalone } =
             self.peers().arrival.take().expect("called only when a snapshot is complete");
+        let fuzzy_end = decoder.fuzzy_end();
         let tree = decoder.finish();
         let zxid = tree.last_applied();
         tracing::info!("the leader's snapshot of {zxid} has arrived: {} nodes", tree.len());
@@ -273,7 +274,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
         self.history.release()?;
 
-        retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete(true)))?;
+        // A crash leaves either the old history or the new one.
+        let either: Vec<_> = self.replica.zab().missing_fuzzy_end().into_iter().chain(fuzzy_end).collect();
+        retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete_until(&either)))?;
         *self.exchange.tree.write() = tree;
         self.served = Zxid::ZERO;
 
@@ -292,8 +295,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             recover_after(&log, zxid, |_| ())
         })?;
 
+        retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete_until(fuzzy_end.as_slice())))?;
         self.open_log(&recovered, environment)?;
         self.replica.loaded();
+        self.replica.tell(now.uptime, |peer, _| peer.set_fuzzy_ends(fuzzy_end.as_slice()));
         environment.observe(TurnEvent::Loaded(link, zxid));
         Ok(())
     }

@@ -211,10 +211,21 @@ fn formerly_standalone_servers_wait_for_all_voters_only_in_their_first_election(
     };
 
     assert!(waits(&[Election::declare_founding], vote(2, 7, 0)));
-    assert!(!waits(&[Election::declare_founding, Election::end_founding], vote(2, 7, 1)), "it has had a leader");
     assert!(!waits(&[Election::declare_founding, Election::declare_new], vote(2, 7, 0)));
     assert!(!waits(&[Election::declare_founding], vote(2, 7, 1)), "server 2 has had a leader");
     assert!(!waits(&[], vote(2, 7, 1)), "ZooKeeper has founded this ensemble, in epoch 1");
+}
+
+#[test]
+fn a_founder_that_has_had_a_leader_votes_with_its_epoch() {
+    let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+    election.declare_founding();
+    election.start(NOW, Zxid(5), 1, &mut vec![]);
+    assert_eq!(election.vote(), vote(1, 5, 0));
+
+    election.end_founding();
+    election.start(NOW, Zxid(5), 1, &mut vec![]);
+    assert_eq!(election.vote(), vote(1, 5, 1));
 }
 
 #[test]

@@ -388,7 +388,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for Outside {
     }
 
     fn send(&mut self, request: TransferRequest, pieces: Sender<StreamChunk>, _: Weak<()>) -> Result<(), String> {
-        let TransferRequest::Tree(_, zxid) = request else { unreachable!("no learner falls behind") };
+        let TransferRequest::Tree { zxid, .. } = request else { unreachable!("no learner falls behind") };
         let tree = self.exchange.tree.read();
         let mut bytes = Vec::new();
         let mut encoder = SnapshotEncoder::new(&tree, zxid, &mut bytes);

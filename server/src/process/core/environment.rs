@@ -379,7 +379,9 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
     fn send(&mut self, what: TransferRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String> {
         let shared = self.shared.clone();
         self.start_thread("transfer", move || match what {
-            TransferRequest::Tree(_, zxid) => transfers::send_tree(&shared, zxid, &chunks, &wanted),
+            TransferRequest::Tree { zxid, names_fuzzy_end, .. } => {
+                transfers::send_tree(&shared, zxid, names_fuzzy_end, &chunks, &wanted)
+            }
             TransferRequest::Log(log_range) => {
                 transfers::send_log(&shared, &shared.info().segment_dir, log_range, &chunks)
             }

@@ -37,7 +37,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sends the tree as it is at `zxid` or a little later. Stops early if the link is gone or the server stops.
-pub(crate) fn send_tree(shared: &ServerState, zxid: Zxid, chunks: &Sender<StreamChunk>, wanted: &Weak<()>) {
+pub(crate) fn send_tree(
+    shared: &ServerState,
+    zxid: Zxid,
+    names_fuzzy_end: bool,
+    chunks: &Sender<StreamChunk>,
+    wanted: &Weak<()>,
+) {
     let tree = &shared.exchange.tree;
     while tree.read().last_applied() < zxid {
         if shared.stopping() || wanted.strong_count() == 0 {
@@ -47,7 +53,7 @@ pub(crate) fn send_tree(shared: &ServerState, zxid: Zxid, chunks: &Sender<Stream
     }
 
     let mut chunk = Vec::with_capacity(2 * CHUNK_BYTES);
-    let mut encoder = SnapshotEncoder::new(&tree.read(), zxid, &mut chunk);
+    let mut encoder = SnapshotEncoder::new(&tree.read(), zxid, &mut chunk).with_fuzzy_end(names_fuzzy_end);
     let mut more = true;
     let mut sent = 0;
     let mut timer = ProgressTimer::start(PROGRESS_INTERVAL);

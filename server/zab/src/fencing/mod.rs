@@ -205,6 +205,11 @@ impl Fencing {
         self.addresses.contains_key(&link)
     }
 
+    /// Returns true if the learner on `link` has sent credentials.
+    pub(crate) fn has_claim(&self, link: LinkId) -> bool {
+        self.applicants.get(&link).is_some_and(|applicant| applicant.claim.is_some())
+    }
+
     /// Returns true if the learner on `link` came empty or as a replacement, so that it could not help to elect a
     /// leader.
     pub(crate) fn lacks_history(&self, link: LinkId) -> bool {

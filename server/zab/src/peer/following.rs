@@ -5,6 +5,7 @@
 //!
 //! **Not here**: the protocol on the link ([`Learner`]), and how stale the tree may be ([`super::lease`]).
 
+use super::fuzzy_snapshot::FuzzySnapshot;
 use super::identity::Exchange;
 use super::leading::Leading;
 use super::lease::Lease;
@@ -172,6 +173,7 @@ impl ZabPeer {
             LearnerAction::Promise(epoch) => self.promise(epoch, out),
             LearnerAction::AdoptEpoch(epoch) => {
                 following.lease.acknowledged(now);
+                self.check_fuzzy_end(None)?;
                 self.adopt_leaders_membership(out);
                 self.record_synchronization(out);
                 self.adopt_epoch(epoch, out);
@@ -181,7 +183,10 @@ impl ZabPeer {
                 following.exchange.is_replaced = true;
                 out.push(Action::Load(link, zxid));
             }
-            LearnerAction::Verify(upto, digest) => out.push(Action::Verify(link, upto, digest)),
+            LearnerAction::Verify(upto, digest) => {
+                self.check_fuzzy_end(None)?;
+                out.push(Action::Verify(link, upto, digest));
+            }
             LearnerAction::Append(zxid, record) => self.append_proposal(zxid, record, out)?,
             LearnerAction::Commit(upto) => {
                 assert!(!self.serving || upto >= self.committed, "what clients have seen stays committed");
@@ -220,6 +225,7 @@ impl ZabPeer {
         if entry.header.zxid != zxid {
             return Err(format!("proposal {zxid} contains transaction {}", entry.header.zxid));
         }
+        self.check_fuzzy_end(Some(zxid))?;
         if let Txn::Reconfig { data, .. } = entry.txn {
             self.reconfiguration_proposed(zxid, data.unwrap_or_default(), out)?;
         }
@@ -269,6 +275,7 @@ impl ZabPeer {
         let end = following.learner.applicable();
 
         self.is_diverged = false;
+        self.fuzzy = FuzzySnapshot::default();
         self.needs_snapshot_from = None;
         self.unapplied.clear();
         self.history.forget();

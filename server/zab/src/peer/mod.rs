@@ -11,6 +11,7 @@
 //! **Not here**: what a transaction means, sessions, and any I/O.
 
 mod following;
+mod fuzzy_snapshot;
 mod identity;
 mod leading;
 mod lease;
@@ -34,6 +35,7 @@ use corral_engine::txnlog::Durable;
 use corral_proto::peer::PeerState;
 use corral_proto::{ServerId, Zxid};
 use following::Following;
+use fuzzy_snapshot::FuzzySnapshot;
 use leading::Leading;
 use reconfiguration::Handover;
 use std::collections::VecDeque;
@@ -166,6 +168,7 @@ pub struct ZabPeer {
     /// The leader whose `TRUNC` this member could not carry out. Only this leader is asked for a snapshot, because the
     /// request hides the end of the log, and any other leader has yet to compare that with its own.
     needs_snapshot_from: Option<ServerId>,
+    fuzzy: FuzzySnapshot,
     log_state: LogState,
     commits_early: bool,
     /// The newest applied transactions. While this member serves learners, its leadership has them instead.
@@ -212,6 +215,7 @@ impl ZabPeer {
             is_lost: (options.is_lost || may_be_lost) && !mutation::is_on(Mutation::LostHistoriesVote),
             is_diverged: false,
             needs_snapshot_from: None,
+            fuzzy: FuzzySnapshot::default(),
             log_state: LogState::default(),
             commits_early: false,
             history,

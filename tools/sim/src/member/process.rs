@@ -105,7 +105,7 @@ pub(in super::super) struct Transfer {
 }
 
 pub(in super::super) enum TransferSource {
-    Tree(Zxid, Option<SnapshotEncoder>),
+    Tree { zxid: Zxid, names_fuzzy_end: bool, encoder: Option<SnapshotEncoder> },
     Log(LogRange),
     Done,
 }

@@ -285,7 +285,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
     fn send(&mut self, what: TransferRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String> {
         let _simulator = Scope::unmetered();
         let (learner, source) = match what {
-            TransferRequest::Tree(link, zxid) => {
+            TransferRequest::Tree { link, zxid, names_fuzzy_end } => {
                 let member = &self.world.members[self.index()];
                 let history = member.entries[..member.count_upto(zxid)].to_vec();
                 let mut learner = self.index();
@@ -296,7 +296,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
 
                 self.world.counts.snapshots += 1;
                 self.world.trace(Some(self.index()), || format!("sends a snapshot of {zxid}"));
-                (learner, TransferSource::Tree(zxid, None))
+                (learner, TransferSource::Tree { zxid, names_fuzzy_end, encoder: None })
             }
             TransferRequest::Log(log_range) => (self.recipient_of(&log_range), TransferSource::Log(log_range)),
         };

@@ -23,10 +23,23 @@ impl World {
 
         for _ in 0..CUTS {
             self.run_for_ticks(&[0, 1, 2, 4]);
-            self.precede_cut();
-            self.run_for_ticks(&[0, 0, 1]);
+            if self.random.random_ratio(1, 3) {
+                self.rejoin_until_snapshot();
+            } else {
+                self.precede_cut();
+                self.run_for_ticks(&[0, 0, 1]);
+            }
             self.cut_all_power();
         }
+    }
+
+    /// Lets a server fall behind and return. If it needs a snapshot, this ends when it has stored that, and lacks the
+    /// transactions that complete it.
+    fn rejoin_until_snapshot(&mut self) {
+        let tick = self.plan.settings.tick();
+        let victim = self.random.random_range(0..self.members.len());
+        self.die(victim, false, self.now + tick);
+        self.wait_for(3 * tick, |world| world.members[victim].is_incomplete);
     }
 
     /// Begins something that the next cut may interrupt: a change of the members, or a synchronization.
@@ -67,8 +80,10 @@ impl World {
     }
 
     fn forget_lost_commits(&mut self) {
+        // A leader's snapshot is worthless without the transactions that complete it.
+        let complete = || self.members.iter().filter(|member| !member.is_incomplete);
         let is_on_quorum = |zxid| {
-            let has_it = |voter| self.members.iter().any(|member| member.id == voter && member.counts_for(zxid));
+            let has_it = |voter| complete().any(|member| member.id == voter && member.counts_for(zxid));
             self.configurations.is_quorum_for(zxid, has_it)
         };
         let last_kept = self.history.committed.iter().rposition(|(zxid, _)| is_on_quorum(*zxid));

@@ -83,14 +83,16 @@ impl World {
         let ready = &mut transfer.ready;
 
         match &mut transfer.what {
-            TransferSource::Tree(zxid, encoder) => {
+            TransferSource::Tree { zxid, names_fuzzy_end, encoder } => {
                 let tree = &*process.exchange.tree.read();
                 if tree.last_applied() < *zxid {
                     return;
                 }
 
                 let mut bytes = Vec::new();
-                let encoder = encoder.get_or_insert_with(|| SnapshotEncoder::new(tree, *zxid, &mut bytes));
+                let encoder = encoder.get_or_insert_with(|| {
+                    SnapshotEncoder::new(tree, *zxid, &mut bytes).with_fuzzy_end(*names_fuzzy_end)
+                });
                 let has_more = encoder.step(tree, 8, chunk_bytes, &mut bytes);
                 ready.push_back(StreamChunk::Bytes(bytes.into()));
                 if !has_more {

@@ -95,6 +95,19 @@ fn power_cuts_without_syncs_cost_only_the_last_writes() {
     assert!(!coverage.unreached().contains(&"UnsyncedCommitsLost"));
 }
 
+/// Regression: a member led with a snapshot that held parts of transactions which no log had any more.
+#[test]
+fn a_snapshot_whose_fuzzy_range_a_power_cut_has_taken_is_replaced() {
+    let scratch = scratch();
+    let run = |seed| {
+        catch_unwind(|| simulate(plans::with_power_cuts_after_snapshots(seed), scratch.path(), false))
+            .unwrap_or_else(|_| panic!("seed {seed} fails"))
+    };
+    let seeds = number("CORRAL_SIM_SEEDS", 12);
+    let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
+    assert!(counts.snapshots > seeds, "{counts:?}");
+}
+
 /// A crash interrupts the activation of a third voter. The plan then asks that one of the two old voters loses its log,
 /// which the simulator must refuse. A unit test in `world/faults.rs` reaches that decision without depending on a seed.
 #[test]

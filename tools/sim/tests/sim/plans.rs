@@ -91,6 +91,14 @@ pub(crate) fn with_drill(seed: u64, drill: Drill) -> Plan {
     }
 }
 
+/// Power cuts in an ensemble whose returning members always need a snapshot, which takes long enough to be fuzzy.
+pub(crate) fn with_power_cuts_after_snapshots(seed: u64) -> Plan {
+    let plan = with_drill(seed, Drill::PowerCuts);
+    let settings =
+        Settings { reconfig: None, committed_log: 1, snapshot_size_factor: None, weight: 8, ..plan.settings };
+    Plan { settings, size: Size { clients: 6, observers: 0, ..plan.size }, ..plan }
+}
+
 /// The plan of a seed for a mutation. Random plans notice some mutations only once in hundreds of seeds, which would
 /// make this test slow, so these get only the kinds of faults that they need.
 #[expect(clippy::too_many_lines, reason = "it is a table with one arm for each mutation")]
@@ -288,6 +296,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
             })
         }
         Mutation::FilesOutrunAnUnsyncedLog => with_drill(seed, Drill::PowerCuts),
+        Mutation::FuzzyEndsAreNotSent => with_power_cuts_after_snapshots(seed),
         Mutation::ClusterIdsAreIgnored => with_drill(seed, Drill::Foreign),
         Mutation::LeadersResignForForeignHistories => with_drill(seed, Drill::Fork),
         Mutation::AnyServerMayUseAnId => with_drill(seed, Drill::Predecessor),
