@@ -136,7 +136,7 @@ mutations! {
         EditsNeedOnlyAQuorum,
         ForeignListsAreUsed,
         FilesOutrunAnUnsyncedLog,
-        FuzzyEndsAreNotSent,
+        FuzzyRangesAreIgnored,
     ]
 }
 

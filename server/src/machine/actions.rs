@@ -418,7 +418,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
         self.stats.snapshot_syncs += 1;
         self.send_on(link, Message::about(PacketKind::Snap, zxid));
-        let names_fuzzy_end = self.replica.zab().is_identified(link) && !mutation::is_on(Mutation::FuzzyEndsAreNotSent);
+        let names_fuzzy_end = self.replica.zab().is_identified(link);
         let request = TransferRequest::Tree { link, zxid, names_fuzzy_end };
         self.stream(link, |chunks, wanted| environment.send(request, chunks, wanted))
     }

@@ -28,7 +28,6 @@ use corral_engine::history::purge::{PurgeOrder, collapse, purge};
 use corral_engine::history::restore::restore;
 use corral_engine::history::{adoption, superseded, truncation};
 use corral_engine::snapshot::fuzzy_range;
-use corral_engine::tree::image::PartialTree;
 use corral_engine::tree::summary::WriteSummary;
 use corral_engine::txnlog::{Recovered, recover_after, segment};
 use corral_engine::{StorageError, Tree, snapshot};
@@ -41,6 +40,9 @@ use std::time::Duration;
 /// The pauses before work is tried again for which the disk had no space. Each is twice as long as the one before.
 const DISK_FULL_BACKOFF_MIN: Duration = Duration::from_secs(1);
 const DISK_FULL_BACKOFF_MAX: Duration = Duration::from_secs(32);
+
+/// Bounds the epochs file of a member that crashes in every installation of a snapshot.
+const FUZZY_ENDS_MAX: usize = 16;
 
 /// Does slow work on the history outside of this core's thread.
 fn off_thread<D: Disk, S, R: Send>(
@@ -275,7 +277,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.history.release()?;
 
         // A crash leaves either the old history or the new one.
-        let either: Vec<_> = self.replica.zab().missing_fuzzy_end().into_iter().chain(fuzzy_end).collect();
+        let either: Vec<_> = self.replica.zab().missing_fuzzy_ends().take(FUZZY_ENDS_MAX).chain(fuzzy_end).collect();
         retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete_until(&either)))?;
         *self.exchange.tree.write() = tree;
         self.served = Zxid::ZERO;
@@ -298,7 +300,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete_until(fuzzy_end.as_slice())))?;
         self.open_log(&recovered, environment)?;
         self.replica.loaded();
-        self.replica.tell(now.uptime, |peer, _| peer.set_fuzzy_ends(fuzzy_end.as_slice()));
+        self.replica.set_fuzzy_range(fuzzy_end.as_slice(), &self.exchange.tree.read());
         environment.observe(TurnEvent::Loaded(link, zxid));
         Ok(())
     }
@@ -312,9 +314,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let tree = self.exchange.tree.read();
         let snapshots = &self.options.snapshots;
         let partial = |missing| TurnError::PartialSnapshot { snapshot_dir: snapshots.dir.clone(), missing };
-        if !self.replica.follows() && tree.newest_write() > tree.last_applied() {
-            return Err(partial(PartialTree::ShortLog { needed: tree.newest_write(), last: tree.last_applied() }));
-        }
         tree.check_whole().map_err(partial)?;
 
         let end = tree.last_txn().min(self.replica.durable_upto());

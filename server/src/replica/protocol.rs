@@ -180,6 +180,13 @@ impl Replica {
         self.read_only.disable();
     }
 
+    /// See [`ZabPeer::set_fuzzy_range`].
+    pub fn set_fuzzy_range(&mut self, ends: &[Zxid], tree: &Tree) {
+        if !mutation::is_on(Mutation::FuzzyRangesAreIgnored) {
+            self.zab.set_fuzzy_range(ends, tree.newest_write());
+        }
+    }
+
     /// Ends read-only mode if this packet, which is the next one on `link`, begins a synchronization.
     pub fn prepare_for_packet(&mut self, link: LinkId, kind: PacketKind, data: &[u8]) {
         if self.zab.begins_synchronization(link, kind, data) {

@@ -114,7 +114,7 @@ pub struct Learner {
     has_history: bool,
     /// True if the learner requests a snapshot whatever its log has.
     wants_all: bool,
-    /// The zxid with which a standalone history or an orphaned tree has ranked in the election.
+    /// The zxid with which its standalone history has ranked in the ensemble's first election.
     rank: Option<Zxid>,
     /// The CRC-32C of its last transaction. `None` if unknown.
     last_crc: Option<u32>,

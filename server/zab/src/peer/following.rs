@@ -199,6 +199,7 @@ impl ZabPeer {
             LearnerAction::Activate(zxid, designated) => self.reconfiguration_committed(now, zxid, designated, out)?,
             LearnerAction::Serve => {
                 self.election.established(following.learner.epoch().into());
+                self.fuzzy = FuzzySnapshot::default();
                 self.committed = following.learner.applicable();
                 following.lease.begin(now);
                 if self.check_lease(now, out) {

@@ -1,14 +1,14 @@
 //! A member whose log has not reached the end of the fuzzy range of a leader's snapshot.
 //!
 //! Its tree may hold parts of the transactions up to that end. A quorum has committed them without this member, so
-//! every later leader has them, unless a power cut with `forceSync=no` has taken them from that quorum. The member
-//! finds that out when it is elected, or when its leader's history skips the end. Its tree is then *orphaned*: no log
-//! completes it. The member requests another snapshot, and ranks last in its epoch until it has one. That loses nothing
-//! more, because each member of that quorum had all that this one has acknowledged.
+//! every later leader has them, unless a member of that quorum has lost data, as in a power cut with `forceSync=no`.
+//! This member finds that out when it is elected, or when its leader's history skips the end. Its tree then counts as
+//! diverged. So it votes for no older history than its own, which another member may still complete, and that quorum
+//! can elect a leader without it.
 //!
 //! **Invariant**: a learner neither logs a later transaction nor acknowledges `NEWLEADER` before it has logged the end.
 //!
-//! **Not here**: how the end is sent and stored (the server). ZooKeeper and Corral 0.2.0 do not send it.
+//! **Not here**: how the end is sent and stored (the server).
 
 use super::{Role, ZabPeer};
 use crate::leadership::LinkId;
@@ -18,19 +18,23 @@ use corral_proto::Zxid;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct FuzzySnapshot {
     ends: Vec<Zxid>,
-    pub(super) is_orphaned: bool,
+    newest_write: Zxid,
 }
 
 impl ZabPeer {
-    /// Tells this peer where the fuzzy range of its snapshot ends, after [`ZabPeer::new`] or [`ZabPeer::loaded`]. There
-    /// are two `ends` if a crash has left it open which of two snapshots the member has.
-    pub fn set_fuzzy_ends(&mut self, ends: &[Zxid]) {
-        self.fuzzy.ends = ends.to_vec();
+    /// Describes the fuzzy range of this peer's snapshot, after [`ZabPeer::new`] or [`ZabPeer::loaded`]. There are
+    /// several `ends` if crashes have left it open which snapshot it has. ZooKeeper and Corral 0.2.0 name none, but the
+    /// `newest_write` in the tree is a lower bound. That is not checked during a synchronization, because ZooKeeper
+    /// sends it after `NEWLEADER`.
+    pub fn set_fuzzy_range(&mut self, ends: &[Zxid], newest_write: Zxid) {
+        // Imported nodes may have zxids that no leader of this ensemble has assigned.
+        let newest_write = if newest_write.epoch() <= self.epochs.accepted { newest_write } else { Zxid::ZERO };
+        self.fuzzy = FuzzySnapshot { ends: ends.to_vec(), newest_write };
     }
 
-    /// The first end of a fuzzy range that the log has not reached.
-    pub fn missing_fuzzy_end(&self) -> Option<Zxid> {
-        self.fuzzy.ends.iter().copied().filter(|end| *end > self.epochs.last).min()
+    /// The ends of fuzzy ranges that the log has not reached.
+    pub fn missing_fuzzy_ends(&self) -> impl Iterator<Item = Zxid> {
+        self.fuzzy.ends.iter().copied().filter(|end| *end > self.epochs.last)
     }
 
     /// Returns true if the learner on `link` has shown credentials, so that it is no ZooKeeper server.
@@ -43,28 +47,28 @@ impl ZabPeer {
         leading.is_some_and(|leading| leading.fencing.has_claim(link))
     }
 
-    /// The end of the history with which this member votes.
-    pub(super) fn ranked_last(&self) -> Zxid {
-        if self.fuzzy.is_orphaned { Zxid::ZERO } else { self.epochs.last }
-    }
-
     /// Checks that a history which continues this log with `next`, or ends here, does not skip the end of the range.
     pub(super) fn check_fuzzy_end(&mut self, next: Option<Zxid>) -> Result<(), String> {
-        let Some(end) = self.missing_fuzzy_end() else { return Ok(()) };
-        if next.is_some_and(|next| next <= end) {
-            return Ok(());
+        match self.missing_fuzzy_ends().min() {
+            Some(end) if next.is_none_or(|next| next > end) => Err(self.reject_partial_tree(end)),
+            _ => Ok(()),
         }
-
-        self.fuzzy.is_orphaned = true;
-        Err(format!(
-            "this server's snapshot holds parts of the transactions up to {end}, which the other members lack, as \
-             after a power cut with forceSync=no. It asks for a new snapshot"
-        ))
     }
 
-    /// Checks that this member may accept its election. It does if it has won although it ranked last, because then
-    /// nobody has a better history.
+    /// Checks that this member may accept its election.
     pub(super) fn check_fuzzy_end_as_leader(&mut self) -> Result<(), String> {
-        if std::mem::take(&mut self.fuzzy.is_orphaned) { Ok(()) } else { self.check_fuzzy_end(None) }
+        let end = self.missing_fuzzy_ends().fold(self.fuzzy.newest_write, Zxid::max);
+        if end > self.epochs.last && self.has_rivals() { Err(self.reject_partial_tree(end)) } else { Ok(()) }
+    }
+
+    fn reject_partial_tree(&mut self, end: Zxid) -> String {
+        self.is_diverged = true;
+        tracing::error!(
+            "this server's snapshot holds parts of the committed transactions up to {end}, but the elected history \
+             lacks them, as after a restore or a power cut with forceSync=no. It will not lead, and needs a new \
+             snapshot. Start all other voters; if one is lost, give this server empty directories and a file named \
+             initialize in dataDir"
+        );
+        "its snapshot cannot be completed".to_owned()
     }
 }

@@ -135,7 +135,7 @@ impl ZabPeer {
         Some(Claim {
             credentials: self.credentials.clone()?,
             // A member that has lost its history votes without one.
-            history: if self.is_lost { Default::default() } else { (self.epochs.current, self.ranked_last()) },
+            history: if self.is_lost { Default::default() } else { (self.epochs.current, self.epochs.last) },
             is_declared_new: is_new || self.is_seeded,
         })
     }

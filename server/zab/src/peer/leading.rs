@@ -91,7 +91,6 @@ impl ZabPeer {
                 LeaderAction::Serve(epoch) => {
                     self.election.established(epoch.into());
                     self.record_established(epoch, out);
-                    self.set_fuzzy_ends(&[]);
                     self.committed = self.epochs.last;
                     self.serving = true;
                     if let Some(leading) = self.leading() {

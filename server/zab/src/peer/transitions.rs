@@ -126,7 +126,7 @@ impl ZabPeer {
         self.election.set_candidate(is_candidate && !passed_over.contains(&self.options.me));
         self.election.pass_over(passed_over);
 
-        let last = if self.is_lost { LOST_HISTORY } else { self.ranked_last() };
+        let last = if self.is_lost { LOST_HISTORY } else { self.epochs.last };
         let mut votes = Outbox::new();
         self.election.start(now, last, self.epochs.current.into(), &mut votes);
         self.log_election_start();
@@ -467,10 +467,10 @@ impl ZabPeer {
             learner = learner.with_lost_history();
         }
         let needs_snapshot = self.needs_snapshot_from == Some(self.election.vote().leader);
-        if let Some(rank) = self.election.standalone_rank().or(self.fuzzy.is_orphaned.then_some(Zxid::ZERO)) {
+        if let Some(rank) = self.election.standalone_rank() {
             learner = learner.ranking_as(rank);
         }
-        if self.is_diverged || self.fuzzy.is_orphaned || needs_snapshot || self.election.needs_snapshot() {
+        if self.is_diverged || needs_snapshot || self.election.needs_snapshot() {
             learner = learner.requesting_snapshot();
         } else if !is_excluded_from_quorum
             && let Some((zxid, record)) = self.history.iter().next_back()

@@ -80,10 +80,13 @@ impl World {
     }
 
     fn forget_lost_commits(&mut self) {
-        // A leader's snapshot is worthless without the transactions that complete it.
-        let complete = || self.members.iter().filter(|member| !member.is_incomplete);
-        let is_on_quorum = |zxid| {
-            let has_it = |voter| complete().any(|member| member.id == voter && member.counts_for(zxid));
+        let is_on_quorum = |zxid: Zxid| {
+            // A member that was still being synchronized votes with its former epoch, so it would not defend this one.
+            let defends = |member: &SimulatedMember| {
+                let (_, current) = member.epochs;
+                member.counts_for(zxid) && current >= zxid.epoch()
+            };
+            let has_it = |voter| self.members.iter().any(|member| member.id == voter && defends(member));
             self.configurations.is_quorum_for(zxid, has_it)
         };
         let last_kept = self.history.committed.iter().rposition(|(zxid, _)| is_on_quorum(*zxid));

@@ -296,7 +296,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
             })
         }
         Mutation::FilesOutrunAnUnsyncedLog => with_drill(seed, Drill::PowerCuts),
-        Mutation::FuzzyEndsAreNotSent => with_power_cuts_after_snapshots(seed),
+        Mutation::FuzzyRangesAreIgnored => with_power_cuts_after_snapshots(seed),
         Mutation::ClusterIdsAreIgnored => with_drill(seed, Drill::Foreign),
         Mutation::LeadersResignForForeignHistories => with_drill(seed, Drill::Fork),
         Mutation::AnyServerMayUseAnId => with_drill(seed, Drill::Predecessor),
