@@ -256,9 +256,9 @@ impl SnapshotDecoder {
         self.parser.has_all_nodes()
     }
 
-    /// The last transaction of which the tree may hold parts. `None` if there is none, or the sender has not said so.
-    pub fn fuzzy_end(&self) -> Option<Zxid> {
-        self.fuzzy_end
+    /// The start and the end of the fuzzy range. `None` if that is empty, or the sender has not named it.
+    pub fn fuzzy_range(&self) -> Option<(Zxid, Zxid)> {
+        self.fuzzy_end.map(|end| (self.start, end))
     }
 
     /// The tree. Call this only when all nodes were received.
@@ -414,7 +414,7 @@ mod tests {
         while departure.step(&tree, 1, 1 << 20, &mut bytes) {}
         let mut arrival = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
         assert_eq!(arrival.take(&bytes), Ok(bytes.len()));
-        assert_eq!(arrival.fuzzy_end(), Some(Zxid(9)));
+        assert_eq!(arrival.fuzzy_range(), Some((Zxid(4), Zxid(9))));
         let mut arrived = arrival.finish();
         for (zxid, txn) in later.iter() {
             apply(&mut arrived, *zxid, *txn);

@@ -50,8 +50,8 @@ struct Record {
     current: u32,
     is_lost: bool,
     is_incomplete: bool,
-    /// See [`Epochs::fuzzy_ends`].
-    fuzzy_ends: Vec<Zxid>,
+    /// See [`Epochs::fuzzy_ranges`].
+    fuzzy_ranges: Vec<(Zxid, Zxid)>,
     /// See [`Epochs::is_founding`]. `None` if the numbers decide ([`Record::is_standalone_history`]).
     founding: Option<bool>,
     /// The member that made the promises. `None` in files of older versions and from `corral-tool`.
@@ -297,22 +297,22 @@ impl Epochs {
     /// # Errors
     /// [`StorageError::Io`].
     pub fn set_incomplete(&mut self, is_incomplete: bool) -> Result<(), StorageError> {
-        let fuzzy_ends = if is_incomplete { self.record.fuzzy_ends.clone() } else { Vec::new() };
-        self.replace(Record { is_incomplete, fuzzy_ends, ..self.record.clone() })
+        let fuzzy_ranges = if is_incomplete { self.record.fuzzy_ranges.clone() } else { Vec::new() };
+        self.replace(Record { is_incomplete, fuzzy_ranges, ..self.record.clone() })
     }
 
-    /// The last transaction of which an incomplete history may hold parts, if its leader has named one. While one
-    /// snapshot replaces another, there is one for each.
-    pub fn fuzzy_ends(&self) -> &[Zxid] {
-        &self.record.fuzzy_ends
+    /// The start and the end of the fuzzy range of an incomplete history, if its leader has named them. While one
+    /// snapshot replaces another, there is a range for each.
+    pub fn fuzzy_ranges(&self) -> &[(Zxid, Zxid)] {
+        &self.record.fuzzy_ranges
     }
 
-    /// Records that the history is incomplete, with these [`Epochs::fuzzy_ends`].
+    /// Records that the history is incomplete, with these [`Epochs::fuzzy_ranges`].
     ///
     /// # Errors
     /// [`StorageError::Io`].
-    pub fn set_incomplete_until(&mut self, ends: &[Zxid]) -> Result<(), StorageError> {
-        self.replace(Record { is_incomplete: true, fuzzy_ends: ends.to_vec(), ..self.record.clone() })
+    pub fn set_fuzzy_ranges(&mut self, ranges: &[(Zxid, Zxid)]) -> Result<(), StorageError> {
+        self.replace(Record { is_incomplete: true, fuzzy_ranges: ranges.to_vec(), ..self.record.clone() })
     }
 
     /// Returns true if this member has the data of a standalone server, and has not had a leader yet. The numbers do
@@ -514,13 +514,14 @@ fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
     let Some(file) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
     let accepted = file.required("accepted", |epoch| epoch.parse::<u32>().ok())?;
     let zxid = |digits: &str| i64::from_str_radix(digits, 16).ok().map(Zxid);
+    let range = |text: &str| text.split_once('-').and_then(|(start, end)| zxid(start).zip(zxid(end)));
 
     Ok(Some(Record {
         accepted,
         current: file.required("current", |epoch| epoch.parse().ok().filter(|current| *current <= accepted))?,
         is_lost: file.optional("history", |state| (state == "lost").then_some(()))?.is_some(),
         is_incomplete: file.optional("incomplete", |state| (state == "yes").then_some(()))?.is_some(),
-        fuzzy_ends: file.optional("fuzzy", |ends| ends.split(' ').map(zxid).collect())?.unwrap_or_default(),
+        fuzzy_ranges: file.optional("fuzzy", |ranges| ranges.split(' ').map(range).collect())?.unwrap_or_default(),
         founding: file.optional("founding", |state| matches!(state, "yes" | "no").then_some(state == "yes"))?,
         member: file.optional("member", |id| id.parse().ok().map(ServerId))?,
         credentials: file.optional("credentials", |text| Some(text.to_owned()))?,
@@ -549,9 +550,10 @@ impl Record {
         if self.is_incomplete {
             lines += "incomplete=yes\n";
         }
-        if !self.fuzzy_ends.is_empty() {
-            let ends: Vec<_> = self.fuzzy_ends.iter().map(|Zxid(end)| format!("{end:016x}")).collect();
-            lines += &format!("fuzzy={}\n", ends.join(" "));
+        if !self.fuzzy_ranges.is_empty() {
+            let ranges: Vec<_> =
+                self.fuzzy_ranges.iter().map(|(Zxid(start), Zxid(end))| format!("{start:x}-{end:x}")).collect();
+            lines += &format!("fuzzy={}\n", ranges.join(" "));
         }
         if let Some(is_founding) = self.founding {
             lines += if is_founding { "founding=yes\n" } else { "founding=no\n" };
@@ -645,14 +647,14 @@ mod tests {
     fn a_history_stays_incomplete_until_it_is_marked_as_complete() {
         let dir = crate::temp_dir();
         let open = || Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap();
-        open().set_incomplete_until(&[Zxid(7), Zxid(26)]).unwrap();
+        open().set_fuzzy_ranges(&[(Zxid(3), Zxid(7)), (Zxid(20), Zxid(26))]).unwrap();
         let mut epochs = open();
         epochs.promise(4).unwrap();
         epochs.take_over(4).unwrap();
         assert!(open().is_incomplete(), "the transactions that complete it may not be there yet");
-        assert_eq!(open().fuzzy_ends(), [Zxid(7), Zxid(26)]);
+        assert_eq!(open().fuzzy_ranges(), [(Zxid(3), Zxid(7)), (Zxid(20), Zxid(26))]);
         epochs.set_incomplete(false).unwrap();
-        assert_eq!(open().fuzzy_ends(), []);
+        assert_eq!(open().fuzzy_ranges(), []);
         assert!(!open().is_incomplete());
     }
 

@@ -42,7 +42,7 @@ const DISK_FULL_BACKOFF_MIN: Duration = Duration::from_secs(1);
 const DISK_FULL_BACKOFF_MAX: Duration = Duration::from_secs(32);
 
 /// Bounds the epochs file of a member that crashes in every installation of a snapshot.
-const FUZZY_ENDS_MAX: usize = 16;
+const FUZZY_RANGES_MAX: usize = 16;
 
 /// Does slow work on the history outside of this core's thread.
 fn off_thread<D: Disk, S, R: Send>(
@@ -246,7 +246,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     ) -> Result<(), TurnError> {
         let Arrival { link, decoder, replaced, standalone } =
             self.peers().arrival.take().expect("called only when a snapshot is complete");
-        let fuzzy_end = decoder.fuzzy_end();
+        let fuzzy_range = decoder.fuzzy_range();
         let tree = decoder.finish();
         let zxid = tree.last_applied();
         tracing::info!("the leader's snapshot of {zxid} has arrived: {} nodes", tree.len());
@@ -277,8 +277,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.history.release()?;
 
         // A crash leaves either the old history or the new one.
-        let either: Vec<_> = self.replica.zab().missing_fuzzy_ends().take(FUZZY_ENDS_MAX).chain(fuzzy_end).collect();
-        retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete_until(&either)))?;
+        let either: Vec<_> =
+            self.replica.zab().fuzzy_ranges().iter().copied().take(FUZZY_RANGES_MAX).chain(fuzzy_range).collect();
+        retry_while_full(environment, |_| Ok(self.peers().epochs.set_fuzzy_ranges(&either)))?;
         *self.exchange.tree.write() = tree;
         self.served = Zxid::ZERO;
 
@@ -297,10 +298,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             recover_after(&log, zxid, |_| ())
         })?;
 
-        retry_while_full(environment, |_| Ok(self.peers().epochs.set_incomplete_until(fuzzy_end.as_slice())))?;
+        retry_while_full(environment, |_| Ok(self.peers().epochs.set_fuzzy_ranges(fuzzy_range.as_slice())))?;
         self.open_log(&recovered, environment)?;
         self.replica.loaded();
-        self.replica.set_fuzzy_range(fuzzy_end.as_slice(), &self.exchange.tree.read());
+        self.replica.set_fuzzy_range(fuzzy_range.as_slice(), &self.exchange.tree.read());
         environment.observe(TurnEvent::Loaded(link, zxid));
         Ok(())
     }
@@ -328,9 +329,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// The newest transaction that this member knows to be committed.
     fn known_committed(&mut self) -> Result<Zxid, TurnError> {
-        // A leader's snapshot is known to be committed only when this member has served with it.
+        // A leader's snapshot is known to be committed only if it has a fuzzy range, or this member has served with it.
         if self.peers().epochs.is_incomplete() {
-            return Ok(self.served);
+            return Ok(self.replica.zab().fuzzy_ranges().iter().map(|(start, _)| *start).fold(self.served, Zxid::max));
         }
         let snapshots = snapshot::list(&self.options.snapshots.dir)?;
         Ok(snapshots.first().map_or(self.served, |(start, _)| self.served.max(*start)))

@@ -181,9 +181,9 @@ impl Replica {
     }
 
     /// See [`ZabPeer::set_fuzzy_range`].
-    pub fn set_fuzzy_range(&mut self, ends: &[Zxid], tree: &Tree) {
+    pub fn set_fuzzy_range(&mut self, ranges: &[(Zxid, Zxid)], tree: &Tree) {
         if !mutation::is_on(Mutation::FuzzyRangesAreIgnored) {
-            self.zab.set_fuzzy_range(ends, tree.newest_write());
+            self.zab.set_fuzzy_range(ranges, tree.newest_write());
         }
     }
 

@@ -17,24 +17,30 @@ use corral_proto::Zxid;
 /// What a leader's snapshot still needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct FuzzySnapshot {
-    ends: Vec<Zxid>,
+    /// Each has the zxid of a snapshot, and the last transaction of which that may hold parts.
+    ranges: Vec<(Zxid, Zxid)>,
     newest_write: Zxid,
 }
 
 impl ZabPeer {
     /// Describes the fuzzy range of this peer's snapshot, after [`ZabPeer::new`] or [`ZabPeer::loaded`]. There are
-    /// several `ends` if crashes have left it open which snapshot it has. ZooKeeper and Corral 0.2.0 name none, but the
+    /// several `ranges` if a crash has interrupted an installation. ZooKeeper and Corral 0.2.0 name none, but the
     /// `newest_write` in the tree is a lower bound. That is not checked during a synchronization, because ZooKeeper
     /// sends it after `NEWLEADER`.
-    pub fn set_fuzzy_range(&mut self, ends: &[Zxid], newest_write: Zxid) {
+    pub fn set_fuzzy_range(&mut self, ranges: &[(Zxid, Zxid)], newest_write: Zxid) {
         // Imported nodes may have zxids that no leader of this ensemble has assigned.
         let newest_write = if newest_write.epoch() <= self.epochs.accepted { newest_write } else { Zxid::ZERO };
-        self.fuzzy = FuzzySnapshot { ends: ends.to_vec(), newest_write };
+        let installed = ranges.iter().filter(|(start, _)| *start <= self.epochs.last);
+        self.fuzzy = FuzzySnapshot { ranges: installed.copied().collect(), newest_write };
     }
 
-    /// The ends of fuzzy ranges that the log has not reached.
-    pub fn missing_fuzzy_ends(&self) -> impl Iterator<Item = Zxid> {
-        self.fuzzy.ends.iter().copied().filter(|end| *end > self.epochs.last)
+    /// The ranges of the snapshots that this member may have. Their transactions are committed.
+    pub fn fuzzy_ranges(&self) -> &[(Zxid, Zxid)] {
+        &self.fuzzy.ranges
+    }
+
+    fn missing_fuzzy_ends(&self) -> impl Iterator<Item = Zxid> {
+        self.fuzzy.ranges.iter().map(|(_, end)| *end).filter(|end| *end > self.epochs.last)
     }
 
     /// Returns true if the learner on `link` has shown credentials, so that it is no ZooKeeper server.
@@ -49,10 +55,15 @@ impl ZabPeer {
 
     /// Checks that a history which continues this log with `next`, or ends here, does not skip the end of the range.
     pub(super) fn check_fuzzy_end(&mut self, next: Option<Zxid>) -> Result<(), String> {
-        match self.missing_fuzzy_ends().min() {
-            Some(end) if next.is_none_or(|next| next > end) => Err(self.reject_partial_tree(end)),
-            _ => Ok(()),
+        let Some(end) = self.missing_fuzzy_ends().min() else { return Ok(()) };
+        if next.is_some_and(|next| next <= end) {
+            return Ok(());
         }
+
+        if self.learner().is_some_and(|(_, learner)| learner.is_observer() && learner.epoch() == end.epoch()) {
+            return Err(format!("its observer master has not reached {end} yet, which completes its snapshot"));
+        }
+        Err(self.reject_partial_tree(end))
     }
 
     /// Checks that this member may accept its election.
@@ -66,8 +77,8 @@ impl ZabPeer {
         tracing::error!(
             "this server's snapshot holds parts of the committed transactions up to {end}, but the elected history \
              lacks them, as after a restore or a power cut with forceSync=no. It will not lead, and needs a new \
-             snapshot. Start all other voters; if one is lost, give this server empty directories and a file named \
-             initialize in dataDir"
+             snapshot. Start all other voters. If one is lost, the ensemble can only return to the others' older \
+             data: move this server's data aside, keep myid, and create a file named initialize in dataDir"
         );
         "its snapshot cannot be completed".to_owned()
     }
