@@ -7,6 +7,10 @@ corral_engine::probes! {
     HistoryGivenUp,
     /// A change of the history or the epochs has waited for free space.
     HistoryWaitsForSpace,
+    /// A member has accepted a checked `TRUNC`.
+    TruncatedAcrossEpochs,
+    /// A member has truncated its log without restoring its tree.
+    TruncationKeptTheTree,
     /// A snapshot has failed.
     SnapshotFailed,
     /// A running member has replaced a corrupt file.

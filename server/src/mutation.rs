@@ -137,6 +137,7 @@ mutations! {
         ForeignListsAreUsed,
         FilesOutrunAnUnsyncedLog,
         FuzzyRangesAreIgnored,
+        TruncationKeepsAnAppliedTail,
     ]
 }
 

@@ -18,14 +18,14 @@
 //! **Not here**: threads and sockets ([`crate::process`]); which learner needs this
 //! ([`corral_zab::sync`]).
 
-use corral_engine::Tree;
 use corral_engine::tree::NodeId;
 use corral_engine::tree::child_walk::ChildWalk;
 use corral_engine::tree::image::{Builder, NodeImage};
 use corral_engine::txnlog::LiveLogReader;
+use corral_engine::{StorageError, Tree};
 use corral_proto::peer::snapshot::{OPEN_ACL, Parser, SnapshotRecord};
 use corral_proto::peer::{Packet, PacketKind, Parsed};
-use corral_proto::{AclList, Jute, SessionId, StatPersisted, Zxid};
+use corral_proto::{AclList, IdList, Jute, SessionId, StatPersisted, Zxid};
 use corral_zab::log_range::{LogRange, LogRangeWalk};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::Break;
@@ -51,11 +51,15 @@ pub enum TransferError<E> {
 pub fn read_log_range<E>(
     dir: &Path,
     log_range: LogRange,
+    checks_trunc: bool,
     mut send: impl FnMut(Packet<'_>) -> Result<(), E>,
 ) -> Result<LogRangeWalk, TransferError<E>> {
-    let failed = |error: corral_engine::StorageError| TransferError::Lacking(error.to_string());
+    let failed = |error: StorageError| TransferError::Lacking(error.to_string());
     let mut excerpt = LiveLogReader::open(dir, log_range.have).map_err(failed)?;
-    let mut walk = LogRangeWalk::new(log_range, excerpt.last());
+    if checks_trunc && !log_range.continues && excerpt.last() < log_range.have {
+        excerpt = reopen_for_trunc(dir, log_range.have, excerpt).map_err(failed)?;
+    }
+    let mut walk = LogRangeWalk::new(log_range, excerpt.last()).with_checked_trunc(checks_trunc);
 
     while !walk.is_complete() {
         let mut result = Ok(());
@@ -78,6 +82,22 @@ pub fn read_log_range<E>(
     Ok(walk)
 }
 
+/// A checked `TRUNC` needs the last record up to `have`. If the segment of `reader` begins after that, as it does after
+/// a restart, this returns a reader of the segment before it.
+fn reopen_for_trunc(dir: &Path, have: Zxid, mut reader: LiveLogReader) -> Result<LiveLogReader, StorageError> {
+    let previous = reader.last();
+    let mut has_record = false;
+    let _ = reader.next_batch(|record| has_record |= record.entry.header.zxid <= have)?;
+
+    if !has_record
+        && have.counter() > 0
+        && let Ok(earlier) = LiveLogReader::open_at(dir, previous)
+    {
+        return Ok(earlier);
+    }
+    LiveLogReader::open(dir, have)
+}
+
 /// Advances the walk by one record of the log, and sends the packets that the learner needs for it.
 fn send_record<E>(
     walk: &mut LogRangeWalk,
@@ -88,7 +108,8 @@ fn send_record<E>(
     let step = walk.next(zxid, record).map_err(TransferError::Lacking)?;
 
     if let Some(first) = step.first {
-        send(Packet::without_data(first.kind, first.zxid)).map_err(TransferError::Unsent)?;
+        let auth = first.auth.as_deref().map(|fields| IdList::from_encoded(fields).expect("the walk has encoded them"));
+        send(Packet { auth, ..Packet::without_data(first.kind, first.zxid) }).map_err(TransferError::Unsent)?;
     }
     if step.send {
         send(Packet::with_data(PacketKind::Proposal, zxid, record)).map_err(TransferError::Unsent)?;

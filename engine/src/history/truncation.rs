@@ -19,12 +19,12 @@
 //! **Invariants**: a crash at any moment leaves the old history or the truncated one; dropped transactions
 //! never come back; a restore afterwards ends at the last transaction up to the requested zxid.
 //!
-//! **Not here**: the decision to truncate, and the tree, which must be restored again.
+//! **Not here**: the decision to truncate, and the tree, which must be restored if it has a dropped transaction.
 
 use crate::coverage::Probe;
 use crate::disk::replace_file::sync_dir;
 use crate::disk::{removal, round_up};
-use crate::error::StorageError;
+use crate::error::{Corruption, StorageError};
 use crate::history::adoption;
 use crate::history::base_snapshot::{Snapshots, is_before};
 use crate::mutation::{self, Mutation};
@@ -37,7 +37,7 @@ use crate::tree::{CONFIG, Tree};
 use crate::txnlog::format::FIRST_BATCH;
 use crate::txnlog::recovery::follow;
 use crate::txnlog::segment_factory::SegmentFactory;
-use crate::txnlog::{GroupCommit, LogOptions, Position, Recovered};
+use crate::txnlog::{GroupCommit, LogOptions, Position, Recovered, recover_after, segment};
 use corral_proto::Zxid;
 use parking_lot::RwLock;
 use rand::SeedableRng;
@@ -144,6 +144,45 @@ pub fn truncate_preserving(
         SegmentFactory::new(options, SmallRng::from_os_rng()).adopt(&Recovered { unused: Vec::new(), ..recovered })?;
     }
     Ok(Truncated { records: beyond, snapshots: dropped, base })
+}
+
+/// Truncates a log whose transactions after `upto` were never applied, so that no snapshot has a part of them. It reads
+/// only the last segments, and no snapshot. Returns the number of dropped transactions and the remaining log, or `None`
+/// if nothing was changed because this case needs [`truncate`].
+///
+/// # Errors
+/// [`StorageError::Io`] and [`StorageError::Newer`].
+pub fn truncate_unapplied(
+    snapshots: &Path,
+    options: &LogOptions,
+    upto: Zxid,
+) -> Result<Option<(u64, Recovered)>, StorageError> {
+    let has_later_snapshot = snapshot::list(snapshots)?.first().is_some_and(|(start, _)| *start > upto);
+    if upto.counter() == 0 || has_later_snapshot || adoption::is_unfinished(snapshots) {
+        return Ok(None);
+    }
+
+    let Ok(LogScan { recovered, cut: Some(cut), beyond }) =
+        Corruption::catch(scan_log(&options.dir, Zxid(upto.0 - 1), upto))?
+    else {
+        return Ok(None);
+    };
+    if cut.last() != Some(upto) || beyond == 0 || !recovered.covered.is_empty() {
+        return Ok(None);
+    }
+
+    let bypassed = cut.prev.segment + 1..recovered.next_segment;
+    rewrite_kept_records(options, &recovered, cut)?;
+
+    // A recovery that begins with the new segment would take these for a part of the chain.
+    for (_, path) in segment::list(&options.dir)?.iter().filter(|(number, _)| bypassed.contains(number)) {
+        removal::remove(&*options.files, path).map_err(StorageError::io("delete the unused segment", path))?;
+    }
+    sync_dir(&*options.files, &options.dir)?;
+
+    let remaining = recover_after(&options.dir, upto, |_| ())?;
+    assert_eq!(remaining.log_last, upto, "the log ends where it was truncated");
+    Ok(Some((beyond, remaining)))
 }
 
 /// Reads the log in `dir` after the snapshot of `base`, and finds the batch at which it is truncated.

@@ -128,6 +128,29 @@ impl LiveLogReader {
         Ok(LiveLogReader::new(dir, segments, firsts, corrupt_headers, BatchRef::default(), Zxid::ZERO))
     }
 
+    /// Opens the log at the segment that holds the transaction `zxid`, if there is such a transaction.
+    ///
+    /// # Errors
+    /// As for [`LiveLogReader::open`].
+    pub fn open_at(dir: &Path, Zxid(zxid): Zxid) -> Result<LiveLogReader, StorageError> {
+        LiveLogReader::open(dir, Zxid(zxid.saturating_sub(1)))
+    }
+
+    /// The record of transaction `zxid` in the log in `dir`. `None` if it is missing or cannot be read.
+    pub fn find(dir: &Path, zxid: Zxid) -> Option<Vec<u8>> {
+        let mut reader = LiveLogReader::open_at(dir, zxid).ok()?;
+        let mut found = None;
+        while reader.last() < zxid {
+            let read = reader.next_batch(|record| {
+                if record.entry.header.zxid == zxid {
+                    found = Some(record.bytes.to_vec());
+                }
+            });
+            read.ok()?.continue_value()?;
+        }
+        found
+    }
+
     /// Takes the segments from the newest to the oldest, and the batch and the transaction before the oldest.
     fn new(
         dir: &Path,

@@ -380,7 +380,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 if !log_range.continues {
                     self.stats.diff_syncs += 1;
                 }
-                self.stream(link, |chunks, wanted| environment.send(TransferRequest::Log(log_range), chunks, wanted))?;
+                let checks_trunc = self.replica.zab().learner_master().is_some_and(|master| master.checks_trunc(link));
+                let request = TransferRequest::Log { range: log_range, checks_trunc };
+                self.stream(link, |chunks, wanted| environment.send(request, chunks, wanted))?;
             }
             Action::Load(link, zxid) => self.expect_snapshot(link, zxid, environment)?,
             Action::Verify(link, upto, digest) => {

@@ -373,6 +373,11 @@ impl<S: Read + Write> Links<S> {
         self.links.get_mut(&id).is_some_and(|link| link.outbound.take_start_failure())
     }
 
+    /// The bytes that were sent on a link.
+    pub(super) fn sent_bytes(&self, id: LinkId) -> u64 {
+        self.links.get(&id).map_or(0, |link| link.outbound.sent)
+    }
+
     /// Returns true once after a stream was sent completely.
     pub(super) fn has_streamed(&mut self, id: LinkId) -> bool {
         self.links.get_mut(&id).is_some_and(|link| std::mem::take(&mut link.outbound.has_streamed))

@@ -49,6 +49,7 @@ mod run;
 mod scrubbing;
 mod send_queue;
 mod shutdown;
+mod truncation;
 // Tracks unreachable members, in order to warn about them.
 mod unreached;
 mod vote_addresses;
@@ -147,7 +148,12 @@ pub enum TransferRequest {
         names_fuzzy_end: bool,
     },
     /// A range of the log on the disk.
-    Log(LogRange),
+    Log {
+        /// The range.
+        range: LogRange,
+        /// The learner may be sent a checked `TRUNC` ([`corral_zab::sync`]).
+        checks_trunc: bool,
+    },
 }
 
 /// Everything that a machine needs from its environment. `D` is the log's disk, `S` a stream to another member.

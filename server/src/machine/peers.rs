@@ -46,6 +46,7 @@ impl<S: Read + Write> Peers<S> {
             FlushProgress::All(bytes) => replica.tell(now.uptime, |peer, _| peer.sent(now.uptime, link, Some(bytes))),
         }
         if self.links.has_streamed(link) {
+            replica.tell(now.uptime, |peer, _| peer.allow_for_storing(now.uptime, link, self.links.sent_bytes(link)));
             replica.tell(now.uptime, |peer, out| peer.streamed(now.uptime, link, out));
         }
     }

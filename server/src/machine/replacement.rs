@@ -1,5 +1,4 @@
-//! Truncates this member's log, or replaces its log and snapshots with the leader's snapshot, when the leader orders
-//! it.
+//! Replaces this member's log and snapshots with the leader's snapshot, and has the steps that a truncation shares.
 //!
 //! What the leader lacks decides what is kept ([`Loss`]). A history with committed transactions that it lacks is kept
 //! for good, with an error. One that it may lack in part is [`superseded`], and is purged like any other old file.
@@ -26,7 +25,7 @@ use corral_engine::disk::aligned::release_free_memory;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::history::purge::{PurgeOrder, collapse, purge};
 use corral_engine::history::restore::restore;
-use corral_engine::history::{adoption, superseded, truncation};
+use corral_engine::history::{adoption, superseded};
 use corral_engine::snapshot::fuzzy_range;
 use corral_engine::tree::summary::WriteSummary;
 use corral_engine::txnlog::{Recovered, recover_after, segment};
@@ -45,7 +44,7 @@ const DISK_FULL_BACKOFF_MAX: Duration = Duration::from_secs(32);
 const FUZZY_RANGES_MAX: usize = 16;
 
 /// Does slow work on the history outside of this core's thread.
-fn off_thread<D: Disk, S, R: Send>(
+pub(super) fn off_thread<D: Disk, S, R: Send>(
     environment: &mut dyn CoreEnvironment<D, S>,
     mut work: impl FnMut() -> Result<R, StorageError> + Send,
 ) -> Result<R, TurnError> {
@@ -75,66 +74,8 @@ pub(super) fn retry_while_full<D: Disk, S, R>(
 }
 
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
-    /// Truncates the log and rebuilds the tree from what remains. If that would not reach `upto`, this member keeps
-    /// everything and requests a snapshot instead. It must not end: the leader may need it for its quorum, and would
-    /// send the same `TRUNC` after every restart.
-    pub(super) fn truncate(
-        &mut self,
-        upto: Zxid,
-        now: Now,
-        environment: &mut dyn CoreEnvironment<D, S>,
-    ) -> Result<(), TurnError> {
-        let discards = upto < self.replica.epochs().last;
-        let segments = self.segment_paths();
-        self.close_log(environment)?;
-
-        if discards && self.was_standalone() {
-            let end = self.restore_tree(environment)?;
-            let why = "the leader may have used the zxids of this formerly standalone server for other transactions";
-            self.replica.truncation_refused(now.uptime, end, why);
-            return Ok(());
-        }
-
-        let committed = self.known_committed()?;
-        if self.replica.zab().loss(committed, upto) == Loss::Committed {
-            environment.observe(TurnEvent::LosesCommitted(upto));
-            let log = retry_while_full(environment, |_| Ok(self.history.keep_copy()))?;
-            tracing::error!(
-                "the leader wants the log truncated to {upto}, but more was committed: the other members have lost \
-                 it. A copy of the log and snapshots is quarantined as {}; read it with `corral-tool log`",
-                log.display()
-            );
-        } else if discards {
-            self.supersede(&segments, environment)?;
-        }
-        self.history.release()?;
-
-        let MemberOptions { snapshots, log, .. } = &self.options;
-        let cut = off_thread(environment, || match truncation::truncate(&snapshots.dir, log, upto) {
-            Err(refused @ StorageError::Refused { .. }) => Ok(Err(refused)),
-            cut => cut.map(Ok),
-        })?;
-        let end = self.restore_tree(environment)?;
-
-        match cut {
-            Ok(cut) => {
-                tracing::info!(
-                    "the log was truncated to {upto}: the leader does not have the later transactions. {} transactions \
-                     were removed",
-                    cut.records
-                );
-                self.served = self.served.min(upto);
-                self.replica.truncated(end);
-                self.replica.check_position(&self.exchange.tree.read());
-                environment.observe(TurnEvent::Truncated(end));
-            }
-            Err(refused) => self.replica.truncation_refused(now.uptime, end, &refused.to_string()),
-        }
-        Ok(())
-    }
-
     /// Builds the tree from the history on the disk, and opens the log again. Returns the end of the log.
-    fn restore_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<Zxid, TurnError> {
+    pub(super) fn restore_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<Zxid, TurnError> {
         self.free_tree(environment)?;
 
         let MemberOptions { snapshots, log, seed, .. } = &self.options;
@@ -212,7 +153,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     }
 
     /// Returns true if this member's history is that of a standalone server.
-    fn was_standalone(&mut self) -> bool {
+    pub(super) fn was_standalone(&mut self) -> bool {
         let has_history = self.replica.epochs().last > Zxid::ZERO;
         let epochs = &self.peers().epochs;
         has_history && epochs.is_founding() && !epochs.is_incomplete()
@@ -328,7 +269,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     }
 
     /// The newest transaction that this member knows to be committed.
-    fn known_committed(&mut self) -> Result<Zxid, TurnError> {
+    pub(super) fn known_committed(&mut self) -> Result<Zxid, TurnError> {
         // A leader's snapshot is known to be committed only if it has a fuzzy range, or this member has served with it.
         if self.peers().epochs.is_incomplete() {
             return Ok(self.replica.zab().fuzzy_ranges().iter().map(|(start, _)| *start).fold(self.served, Zxid::max));
@@ -402,7 +343,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     }
 
     /// Keeps hard links to the closed history until they are purged.
-    fn supersede(
+    pub(super) fn supersede(
         &mut self,
         segments: &[PathBuf],
         environment: &mut dyn CoreEnvironment<D, S>,
@@ -426,12 +367,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         Ok(())
     }
 
-    fn segment_paths(&self) -> Vec<PathBuf> {
+    pub(super) fn segment_paths(&self) -> Vec<PathBuf> {
         self.log().durable_parts().into_iter().map(|part| part.path).collect()
     }
 
     /// Closes the log before the history on the disk is truncated or replaced.
-    fn close_log(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
+    pub(super) fn close_log(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         self.barrier().sync()?;
         self.log = None;
         self.maintenance.forget_high_water_mark();
@@ -440,7 +381,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.history.check_directories().map_err(TurnError::Storage)
     }
 
-    fn open_log(
+    pub(super) fn open_log(
         &mut self,
         recovered: &Recovered,
         environment: &mut dyn CoreEnvironment<D, S>,

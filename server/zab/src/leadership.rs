@@ -30,7 +30,7 @@ use super::committed_log::CommittedLog;
 use super::learner::{crc_in, epoch_in};
 use super::log_range::LogRange;
 use super::membership::Membership;
-use super::message::{EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, Record};
+use super::message::{CHECKS_TRUNC, EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, Record};
 use super::quorum::AckTracker;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
@@ -120,6 +120,8 @@ struct LearnerHandler {
     streams_to: Option<Zxid>,
     /// The CRC-32C of transaction `have`. `None` if the learner did not send it.
     have_crc: Option<u32>,
+    /// It verifies a checked `TRUNC`.
+    checks_trunc: bool,
     /// It was sent a part of the history, so it can only be sent what follows.
     has_begun: bool,
     /// It is synchronized with a snapshot, not with transactions.
@@ -433,6 +435,7 @@ impl Leadership {
             have: Zxid::ZERO,
             streams_to: None,
             have_crc: None,
+            checks_trunc: false,
             has_begun: false,
             gets_snapshot: false,
             history_end: Zxid::ZERO,
@@ -558,6 +561,7 @@ impl Leadership {
         let learner = self.learners.get_mut(&link).expect("the learner is connected");
         learner.have = message.zxid;
         learner.have_crc = crc_in(message);
+        learner.checks_trunc = message.field(CHECKS_TRUNC).is_some();
         learner.stage = Stage::Promised;
         let sid = learner.sid;
 

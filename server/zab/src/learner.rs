@@ -27,7 +27,9 @@
 
 mod invariants;
 
-use super::message::{EARLY_COMMIT, EPOCH_MAX, Extension, INTACT_LOG, MemberEpochs, Message, SERVE_FROM};
+use super::message::{
+    CHECKS_TRUNC, EARLY_COMMIT, EPOCH_MAX, Extension, INTACT_LOG, MemberEpochs, Message, PREFIX_CRC, SERVE_FROM,
+};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use bytes::Bytes;
@@ -118,6 +120,10 @@ pub struct Learner {
     rank: Option<Zxid>,
     /// The CRC-32C of its last transaction. `None` if unknown.
     last_crc: Option<u32>,
+    /// It offers to verify a checked `TRUNC`.
+    pub(crate) checks_trunc: bool,
+    /// The checksum in such a packet.
+    pub(crate) prefix_crc: Option<u64>,
     epochs: MemberEpochs,
     /// The epoch of its leader. Before the leader has named it, the newest epoch that this member has
     /// promised.
@@ -163,6 +169,8 @@ impl Learner {
             wants_all: false,
             rank: None,
             last_crc: None,
+            checks_trunc: false,
+            prefix_crc: None,
             epochs,
             epoch: epochs.accepted,
             phase: Phase::Discovery,
@@ -283,6 +291,7 @@ impl Learner {
                 self.phase = Phase::Collecting;
             }
             (Phase::Choosing, PacketKind::Trunc) => {
+                self.prefix_crc = message.number(PREFIX_CRC);
                 out.push(LearnerAction::Truncate(zxid));
                 self.begin_at(zxid.min(self.epochs.last));
             }
@@ -478,6 +487,7 @@ impl Learner {
         } else {
             Message::with(PacketKind::AckEpoch, last, data)
         };
+        let ack = if self.checks_trunc && self.has_history { ack.with_field(CHECKS_TRUNC, "1") } else { ack };
         out.push(LearnerAction::Send(ack));
         self.phase = Phase::Choosing;
         Ok(())

@@ -13,7 +13,7 @@
 //! memory.
 
 use super::message::Message;
-use super::sync::Sync;
+use super::sync::{Sync, checked_trunc};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 
@@ -52,6 +52,9 @@ pub struct LogRangeWalk {
     /// True if `at` was itself read. False if it is only known as the predecessor of the first transaction
     /// read.
     has_read_any: bool,
+    /// The learner verifies a checked `TRUNC`, which needs the checksum of the record `at`.
+    checks_trunc: bool,
+    crc: Option<u32>,
     sync_mode: Option<Sync>,
     sent: u64,
 }
@@ -60,7 +63,20 @@ impl LogRangeWalk {
     /// Starts with a log that is read from the transaction after `after` on. `after` must not be newer than
     /// the learner's last transaction.
     pub fn new(log_range: LogRange, after: Zxid) -> LogRangeWalk {
-        LogRangeWalk { log_range, at: after, has_read_any: false, sync_mode: None, sent: 0 }
+        LogRangeWalk {
+            log_range,
+            at: after,
+            has_read_any: false,
+            checks_trunc: false,
+            crc: None,
+            sync_mode: None,
+            sent: 0,
+        }
+    }
+
+    /// Sets whether the learner may be sent a checked `TRUNC` ([`crate::leadership::Leadership::checks_trunc`]).
+    pub fn with_checked_trunc(self, checks_trunc: bool) -> LogRangeWalk {
+        LogRangeWalk { checks_trunc, ..self }
     }
 
     /// Takes the next transaction of the log.
@@ -85,6 +101,7 @@ impl LogRangeWalk {
         if zxid <= have {
             self.at = zxid;
             self.has_read_any = true;
+            self.crc = self.checks_trunc.then(|| crc32c::crc32c(record));
             return Ok(Step { first: None, send: false });
         }
 
@@ -150,6 +167,10 @@ impl LogRangeWalk {
             assert!(self.at < have, "TRUNC names a transaction before the last one of the learner");
             self.sync_mode = Some(Sync::Trunc { to: self.at });
             return Ok(Some(Message::about(PacketKind::Trunc, self.at)));
+        }
+        if !continues && let Some(trunc) = self.crc.and_then(|crc| checked_trunc(have, self.at, crc)) {
+            self.sync_mode = Some(Sync::Trunc { to: self.at });
+            return Ok(Some(trunc));
         }
         Err(format!("transaction {have} is not in the log, where {next} follows {}", self.at))
     }

@@ -60,6 +60,12 @@ pub(crate) const SERVE_FROM: &str = "corral-serve-from";
 /// [`SERVE_FROM`].
 pub(crate) const HELD_STAMP: &str = "corral-held-stamp";
 
+/// The field in the `ACKEPOCH` of a learner that verifies a [`PREFIX_CRC`].
+pub(crate) const CHECKS_TRUNC: &str = "corral-checks-trunc";
+
+/// The field in a `TRUNC` across epochs, with the CRC-32C of the last record to keep.
+pub(crate) const PREFIX_CRC: &str = "corral-prefix-crc";
+
 impl Extension {
     fn scheme(self) -> &'static str {
         match self {

@@ -14,6 +14,10 @@
 //! 5. Everything else: the leader sends a snapshot, unless its log on disk has what is missing
 //!    ([`super::log_range`]).
 //!
+//! Rule 4 stops at the end of an epoch, because the leader cannot tell whether the learner has its last transaction
+//! before the tail. Between Corral members the learner can tell: a *checked* `TRUNC` carries that record's checksum.
+//! Two logs with the same record are equal up to it. A learner without it changes nothing, and requests a snapshot.
+//!
 //! `TRUNC` never names the beginning of an epoch. No log holds such a transaction, and Apache's learner keeps
 //! everything behind one that it does not find. Nor does it remove transactions of epoch 0: a standalone server has
 //! acknowledged them, and Apache's learner keeps its log files only after a snapshot.
@@ -23,8 +27,10 @@
 //!
 //! **Not here**: where the available transactions come from (memory or the log on disk), and sending them.
 
+use crate::message::{Message, PREFIX_CRC};
 use crate::mutation::{self, Mutation};
 use corral_proto::Zxid;
+use corral_proto::peer::PacketKind;
 
 /// How a learner must begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +93,13 @@ pub fn decide(have: Zxid, available: impl DoubleEndedIterator<Item = Zxid> + Clo
     Sync::Diff { have }
 }
 
+/// The checked `TRUNC` for a learner whose log ends with `have`, which the leader's log skips. `before` is the leader's
+/// last transaction before it, and `crc` the checksum of that record.
+pub(crate) fn checked_trunc(have: Zxid, before: Zxid, crc: u32) -> Option<Message> {
+    let is_uncommitted_tail = before < have && have.counter() > 0 && before.epoch() > 0;
+    is_uncommitted_tail.then(|| Message::about(PacketKind::Trunc, before).with_number(PREFIX_CRC, crc.into()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -134,6 +147,8 @@ mod tests {
     fn the_writes_of_a_standalone_server_are_not_truncated() {
         check(z(0, 6), &[z(0, 2), z(0, 3)], z(2, 0), Sync::Snap);
         check(z(0, 6), &[z(0, 3), z(2, 1)], z(2, 1), Sync::Snap);
+        assert_eq!(checked_trunc(z(0, 6), z(0, 3), 7), None);
+        assert_eq!(checked_trunc(z(1, 1), z(0, 3), 7), None);
     }
 
     proptest! {

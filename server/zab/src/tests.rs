@@ -9,7 +9,7 @@
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
 use crate::election::{BootstrapPolicy, ElectionTimeouts};
-use crate::harness::{Cluster, End, RECONFIG, Run, Step, TICK, configuration, text};
+use crate::harness::{Cluster, End, Member, RECONFIG, Run, Step, TICK, configuration, text};
 use crate::{Action, PeerOptions, PeerPort, Transition};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -54,7 +54,12 @@ impl Simulation {
         // In some ensembles, a part of the servers runs ZooKeeper or an earlier release.
         let share = [0.0, 0.5, 1.0, 1.0][seed as usize % 4];
         for id in Vec::from_iter(cluster.members.keys().copied()) {
-            if random.random_bool(share) { cluster.identify(id) } else { cluster.member(id).commits_early = false }
+            if random.random_bool(share) {
+                cluster.identify(id);
+            } else {
+                cluster.member(id).commits_early = false;
+                cluster.member(id).checks_trunc = false;
+            }
         }
 
         let fault_interval = [20, 60, 200].choose(&mut random).copied();
@@ -412,4 +417,74 @@ fn early_commit_does_not_shorten_the_leases_on_slow_links() {
         }
         assert!(cluster.peers().all(|(_, peer)| peer.serves() && !peer.is_stale()));
     }
+}
+
+/// Server 3 logs 1.2 alone, and returns after the others have committed 2.1 and 2.2. Returns true if it was truncated
+/// without a snapshot. `prepare` changes it while it is down.
+fn rejoins_by_truncation(leaders_memory: usize, prepare: impl FnOnce(&mut Member)) -> bool {
+    let [one, two, deposed] = [1, 2, 3].map(ServerId);
+    let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], PeerOptions::new(ServerId(0), TICK));
+    let run = &mut Run { log_reach: Some(Zxid::ZERO), ..Run::default() };
+    let mut play = |cluster: &mut Cluster, steps: &[Step]| {
+        run.actions.clear();
+        for step in steps {
+            cluster.take(*step, run);
+        }
+        cluster.stabilize(TICK * 8, |_, _| true, |cluster, step| cluster.take(step, run));
+        !run.actions.iter().any(|(_, action)| matches!(action, Action::Load(..)))
+    };
+
+    play(cluster, &[one, two, deposed].map(|id| Step::Start(id, 9)));
+    play(cluster, &[Step::Propose(deposed)]);
+    play(cluster, &[Step::Propose(deposed), Step::Crash(deposed, 2), Step::Crash(one, 1), Step::Crash(two, 1)]);
+    play(cluster, &[Step::Start(one, 9), Step::Start(two, 9)]);
+    play(cluster, &[Step::Propose(two), Step::Propose(two)]);
+    play(cluster, &[Step::Crash(one, 3), Step::Crash(two, 3), Step::Start(one, 9), Step::Start(two, leaders_memory)]);
+
+    prepare(cluster.member(deposed));
+    let is_truncated = play(cluster, &[Step::Start(deposed, 1)]);
+    assert!(cluster.peers().all(|(_, peer)| peer.serves()));
+    assert_eq!(cluster.members[&deposed].disk.log, cluster.members[&two].disk.log);
+    is_truncated
+}
+
+#[test]
+fn a_tail_is_truncated_across_epochs_only_if_the_learner_verifies_the_common_prefix() {
+    for leaders_memory in [9, 1, 0] {
+        assert!(rejoins_by_truncation(leaders_memory, |_| ()));
+        assert!(!rejoins_by_truncation(leaders_memory, |member| member.checks_trunc = false));
+        assert!(!rejoins_by_truncation(leaders_memory, |member| member.disk.log[0].1 = member.disk.log[1].1.clone()));
+        assert!(!rejoins_by_truncation(leaders_memory, |member| {
+            member.disk.log.remove(0);
+            member.disk.durable = 1;
+        }));
+    }
+}
+
+/// Regression: under writes, the log that follows a snapshot stalled in the socket, so this time was never granted.
+#[test]
+fn a_learner_gets_time_to_store_a_snapshot_when_its_stream_ends() {
+    let [joiner, follower, leader] = [1, 2, 3].map(ServerId);
+    let options = PeerOptions { newcomer: BootstrapPolicy::IsNew, ..PeerOptions::new(ServerId(0), TICK) };
+    let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], options);
+    let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
+    take(cluster, Step::Start(follower, 9));
+    take(cluster, Step::Start(leader, 9));
+    cluster.stabilize(TICK * 4, |_, _| true, take);
+    take(cluster, Step::Propose(leader));
+    cluster.stabilize(TICK, |_, _| true, take);
+
+    take(cluster, Step::Start(joiner, 9));
+    let stalls =
+        |_: &Cluster, step| !matches!(step, Step::Transferred(_) | Step::Close(..)) && step != Step::Tick(joiner);
+    cluster.stabilize(TICK, stalls, take);
+    let (link, _) = cluster.peer(joiner).unwrap().learner().unwrap();
+    let is_kept = |cluster: &Cluster| cluster.peer(leader).unwrap().leadership().unwrap().synchronizing(link).is_some();
+
+    let now = cluster.now;
+    cluster.member(leader).peer.as_mut().unwrap().allow_for_storing(now, link, 64 << 20);
+    cluster.stabilize(TICK * 34, stalls, take);
+    assert!(is_kept(cluster));
+    cluster.stabilize(TICK * 2, stalls, take);
+    assert!(!is_kept(cluster));
 }

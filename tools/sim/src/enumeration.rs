@@ -32,7 +32,7 @@ pub struct Case {
 /// Lists all cases. Each setup uses the first seed from `first_seed` on that leads to its synchronization.
 pub fn cases(first_seed: u64, scratch: &Path) -> Vec<Case> {
     let mut cases = Vec::new();
-    for kind in [SyncKind::Diff, SyncKind::Trunc, SyncKind::Snap, SyncKind::Log] {
+    for kind in [SyncKind::Diff, SyncKind::Trunc, SyncKind::Snap, SyncKind::Log, SyncKind::CheckedTrunc] {
         for is_established in [false, true] {
             let setup = Setup { kind, is_established };
             let (seed, points) = find_seed(setup, first_seed, scratch);

@@ -344,7 +344,7 @@ mod tests {
             let newest = Zxid(11);
             LogRange { sid, have, have_crc: None, upto, newest, continues: false }
         };
-        let sent = |upto| read_log_range(dir.path(), range(upto), |_| Ok::<_, ()>(())).map(|walk| walk.sent());
+        let sent = |upto| read_log_range(dir.path(), range(upto), false, |_| Ok::<_, ()>(())).map(|walk| walk.sent());
         assert_eq!(changes(dir.path(), Zxid(3), Zxid(9)).unwrap().len(), 6);
         assert!(matches!(sent(Zxid(9)), Ok(6)));
         let (_, path) = segment::list(dir.path()).unwrap().remove(0);

@@ -382,8 +382,8 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
             TransferRequest::Tree { zxid, names_fuzzy_end, .. } => {
                 transfers::send_tree(&shared, zxid, names_fuzzy_end, &chunks, &wanted)
             }
-            TransferRequest::Log(log_range) => {
-                transfers::send_log(&shared, &shared.info().segment_dir, log_range, &chunks)
+            TransferRequest::Log { range, checks_trunc } => {
+                transfers::send_log(&shared, &shared.info().segment_dir, range, checks_trunc, &chunks)
             }
         })
     }

@@ -81,11 +81,17 @@ pub(crate) fn send_tree(
 }
 
 /// Sends a range of the log in `dir`. Stops early if the link is gone.
-pub(crate) fn send_log(shared: &ServerState, dir: &Path, log_range: LogRange, chunks: &Sender<StreamChunk>) {
+pub(crate) fn send_log(
+    shared: &ServerState,
+    dir: &Path,
+    log_range: LogRange,
+    checks_trunc: bool,
+    chunks: &Sender<StreamChunk>,
+) {
     let mut out =
         ChunkWriter { chunk: Vec::with_capacity(2 * CHUNK_BYTES), shared, chunks, yielder: Yielder::default() };
     let LogRange { sid, have, upto, .. } = log_range;
-    let read = read_log_range(dir, log_range, |packet| out.packet(packet));
+    let read = read_log_range(dir, log_range, checks_trunc, |packet| out.packet(packet));
     let flushed = read.and_then(|walk| {
         out.flush().map_err(TransferError::Unsent)?;
         Ok(walk)

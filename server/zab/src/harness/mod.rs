@@ -57,6 +57,21 @@ impl Disk {
         self.log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid).max(self.snapshot)
     }
 
+    fn truncate(&mut self, peer: &mut ZabPeer, now: Duration, to: Zxid, out: &mut Vec<Action>) {
+        let record = self.log.iter().find(|(zxid, _)| *zxid == to).map(|(_, record)| record.to_vec());
+        if let Err(why) = peer.check_truncation(to, Zxid::ZERO, || record.clone()) {
+            return peer.request_snapshot(now, &why, out);
+        }
+        if record.is_none() {
+            return peer.truncation_refused(now, self.last(), "the log lacks that transaction", out);
+        }
+
+        self.log.truncate(self.upto(to).len());
+        self.durable = self.log.len();
+        self.snapshot = self.snapshot.min(to);
+        peer.truncated(to);
+    }
+
     fn upto(&self, upto: Zxid) -> &[Entry] {
         &self.log[..self.log.partition_point(|(zxid, _)| *zxid <= upto)]
     }
@@ -66,6 +81,7 @@ impl Disk {
 pub(crate) struct Member {
     pub(crate) options: PeerOptions,
     pub(crate) commits_early: bool,
+    pub(crate) checks_trunc: bool,
     pub(crate) disk: Disk,
     /// `None` while the member is down.
     pub(crate) peer: Option<ZabPeer>,
@@ -210,7 +226,15 @@ impl Cluster {
                 credentials: None,
             };
             let options = PeerOptions { me: ServerId(*id), ..options };
-            let member = Member { options, commits_early: true, disk, peer: None, listens: None, dials: None };
+            let member = Member {
+                options,
+                commits_early: true,
+                checks_trunc: true,
+                disk,
+                peer: None,
+                listens: None,
+                dials: None,
+            };
             (options.me, Arc::new(member))
         };
 
@@ -352,7 +376,7 @@ impl Cluster {
 
     fn start(&mut self, id: ServerId, in_memory: usize, run: &mut Run) {
         let now = self.now;
-        let Member { options, commits_early, disk, peer, .. } = self.member(id);
+        let Member { options, commits_early, checks_trunc, disk, peer, .. } = self.member(id);
 
         let mut history = CommittedLog::keeping(4, BYTES_MAX);
         for (zxid, record) in &disk.log[disk.log.len().saturating_sub(in_memory)..] {
@@ -367,6 +391,9 @@ impl Cluster {
         let peer = peer.insert(ZabPeer::new(*options, disk.membership.clone(), epochs, history, now, &mut out));
         if let Some(stored) = &disk.credentials {
             peer.identify(stored.clone());
+        }
+        if *checks_trunc {
+            peer.enable_checked_trunc();
         }
         if *commits_early {
             peer.enable_early_commit();
@@ -560,7 +587,8 @@ impl Cluster {
             }
             Action::SendLogRange(link, range) => {
                 let mut packets = vec![];
-                let transfer = match read_log(&disk.log[..disk.durable], range, run, &mut packets) {
+                let checks_trunc = peer.learner_master().is_some_and(|leadership| leadership.checks_trunc(link));
+                let transfer = match read_log(&disk.log[..disk.durable], range, checks_trunc, run, &mut packets) {
                     Ok(()) => Transfer::Complete,
                     Err(_) if packets.is_empty() => Transfer::FailedAtOnce,
                     Err(_) => Transfer::FailedMidway,
@@ -578,13 +606,7 @@ impl Cluster {
                 disk.log.push((zxid, record.clone()));
                 peer.logged(zxid, record.into(), out);
             }
-            Action::Truncate(to) if disk.log.iter().any(|(zxid, _)| *zxid == to) => {
-                disk.log.truncate(disk.upto(to).len());
-                disk.durable = disk.log.len();
-                disk.snapshot = disk.snapshot.min(to);
-                peer.truncated(to);
-            }
-            Action::Truncate(_) => peer.truncation_refused(now, disk.last(), "the log lacks that transaction", out),
+            Action::Truncate(to) => disk.truncate(peer, now, to, out),
             Action::Load(link, zxid) => {
                 let snapshot = self.links.get_mut(&link).and_then(|link| Arc::make_mut(link).snapshot.take());
                 let (log, configuration) = snapshot.expect("a snapshot is in flight");
@@ -647,9 +669,16 @@ impl Cluster {
 }
 
 /// Appends the packets for a range of `log` to `packets`.
-fn read_log(log: &[Entry], range: LogRange, run: &Run, packets: &mut Vec<Message>) -> Result<(), String> {
+fn read_log(
+    log: &[Entry],
+    range: LogRange,
+    checks_trunc: bool,
+    run: &Run,
+    packets: &mut Vec<Message>,
+) -> Result<(), String> {
     let purged = run.purged.min(log.partition_point(|(zxid, _)| *zxid <= range.have));
-    let mut walk = LogRangeWalk::new(range, log[..purged].last().map_or(Zxid::ZERO, |(zxid, _)| *zxid));
+    let mut walk = LogRangeWalk::new(range, log[..purged].last().map_or(Zxid::ZERO, |(zxid, _)| *zxid))
+        .with_checked_trunc(checks_trunc);
 
     for (zxid, record) in log.iter().take(run.unreadable.unwrap_or(usize::MAX)).skip(purged) {
         let step = walk.next(*zxid, record)?;

@@ -24,7 +24,7 @@ use crate::coverage::Probe;
 use crate::log_range::LogRange;
 use crate::message::Message;
 use crate::mutation::{self, Mutation};
-use crate::sync::{Sync, decide};
+use crate::sync::{Sync, checked_trunc, decide};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 
@@ -132,6 +132,22 @@ impl Leadership {
         (mode, log_range)
     }
 
+    /// Returns true if the learner on `link` may be sent a checked `TRUNC` ([`crate::sync`]).
+    pub fn checks_trunc(&self, link: LinkId) -> bool {
+        self.learners.get(&link).is_some_and(|learner| learner.checks_trunc)
+    }
+
+    /// The checked `TRUNC` that spares a learner the snapshot, if its tail begins among the transactions in memory.
+    fn checked_trunc_from_memory(&self, link: LinkId) -> Option<Message> {
+        let LearnerHandler { have, checks_trunc, .. } = self.learners[&link];
+        if !checks_trunc {
+            return None;
+        }
+
+        let (before, record) = self.history.iter().rfind(|(zxid, _)| *zxid <= have)?;
+        checked_trunc(have, *before, crc32c::crc32c(record))
+    }
+
     /// Sends a learner everything that it lacks, or a snapshot or a range of the log to begin with. An observer may
     /// have to wait instead.
     pub(super) fn send_history(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
@@ -146,6 +162,8 @@ impl Leadership {
         }
 
         let (mode, log_range) = self.choose_sync(link);
+        let checked = if mode == Sync::Snap { self.checked_trunc_from_memory(link) } else { None };
+        let mode = checked.as_ref().map_or(mode, |trunc| Sync::Trunc { to: trunc.zxid });
         let gets_snapshot = mode == Sync::Snap && log_range.is_none();
         if is_observer && !self.has_capacity(gets_snapshot) {
             Probe::SyncThrottled.hit();
@@ -165,7 +183,7 @@ impl Leadership {
             }
             (Sync::Trunc { to }, _) => {
                 Probe::SyncByTrunc.hit();
-                out.push(LeaderAction::Send(link, Message::about(PacketKind::Trunc, to)));
+                out.push(LeaderAction::Send(link, checked.unwrap_or(Message::about(PacketKind::Trunc, to))));
                 format!("TRUNC to {to}")
             }
             (Sync::Snap, Some(log_range)) => {

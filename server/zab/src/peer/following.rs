@@ -319,6 +319,11 @@ impl ZabPeer {
     /// the tree was restored from it.
     pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str, out: &mut Vec<Action>) {
         self.truncated(end);
+        self.request_snapshot(now, why, out);
+    }
+
+    /// Leaves the leader for this reason, to ask it for a snapshot instead of a truncation.
+    pub fn request_snapshot(&mut self, now: Duration, why: &str, out: &mut Vec<Action>) {
         self.needs_snapshot_from = Some(self.election.vote().leader);
         self.start_election(
             now,

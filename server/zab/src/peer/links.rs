@@ -89,6 +89,13 @@ impl ZabPeer {
         }
     }
 
+    /// A stream has ended on a link, after `total` bytes on it. The learner may read nothing until it has stored them.
+    pub fn allow_for_storing(&mut self, now: Duration, link: LinkId, total: u64) {
+        if let Some(leading) = self.leading() {
+            leading.timeouts.allow_for_storing(&leading.leadership, link, now, total);
+        }
+    }
+
     /// A link is closed. `why` is for the server's log.
     pub fn lost(&mut self, now: Duration, link: LinkId, why: &str, out: &mut Vec<Action>) {
         if !self.is_link_to_leader(link) {

@@ -10,6 +10,7 @@
 //!
 //! **Not here**: what a transaction means, sessions, and any I/O.
 
+mod checked_trunc;
 mod following;
 mod fuzzy_snapshot;
 mod identity;
@@ -171,6 +172,7 @@ pub struct ZabPeer {
     fuzzy: FuzzySnapshot,
     log_state: LogState,
     commits_early: bool,
+    checks_trunc: bool,
     /// The newest applied transactions. While this member serves learners, its leadership has them instead.
     history: CommittedLog,
     /// The transactions in the log after `history`, unless this member leads.
@@ -218,6 +220,7 @@ impl ZabPeer {
             fuzzy: FuzzySnapshot::default(),
             log_state: LogState::default(),
             commits_early: false,
+            checks_trunc: false,
             history,
             unapplied: VecDeque::new(),
             durable: epochs.last,

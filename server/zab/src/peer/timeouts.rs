@@ -5,8 +5,8 @@
 //! `LearnerHandler`). It also gives up if its own disk has not completed a write for `syncLimit` ticks, because a
 //! quorum of the others may have working disks, or if its disk was much slower than theirs for that long.
 //!
-//! A learner that is being synchronized is not late as long as it reads what it is sent. When everything is
-//! sent, it has `initLimit` plus `syncLimit` to make it durable, and more in proportion to its size. This time doubles
+//! A learner that is being synchronized is not late as long as it reads what it is sent. When a stream has
+//! ended, it has `initLimit` plus `syncLimit` to make it durable, and more in proportion to its size. This time doubles
 //! after each attempt that was too slow. A synchronized learner answers nothing until the epoch is established, so
 //! until then it is never late. The leader waits for its first quorum as long as a voter makes progress.
 //!
@@ -173,15 +173,23 @@ impl LearnerTimeouts {
     /// sent. After it has read everything, this has no effect: later pings and proposals that fit into its
     /// socket buffer prove nothing.
     pub(super) fn sent(&mut self, leadership: &Leadership, link: LinkId, now: Duration, total: Option<u64>) {
-        if let Some(sid) = leadership.synchronizing(link)
+        if leadership.synchronizing(link).is_some()
             && let Some(timeouts) = self.links.get_mut(&link)
             && !timeouts.has_taken_all
         {
             let total = if leadership.is_sent_all(link) { total } else { None };
             timeouts.has_taken_all = total.is_some();
             timeouts.last_read = now;
+            self.allow_for_storing(leadership, link, now, total.unwrap_or(0));
+        }
+    }
 
-            let writing = Duration::from_secs(total.unwrap_or(0) / WRITTEN_BYTES_PER_S);
+    /// Gives a learner that is being synchronized its timeout, and the time to make `bytes` durable.
+    pub(super) fn allow_for_storing(&mut self, leadership: &Leadership, link: LinkId, now: Duration, bytes: u64) {
+        if let Some(sid) = leadership.synchronizing(link)
+            && let Some(timeouts) = self.links.get_mut(&link)
+        {
+            let writing = Duration::from_secs(bytes / WRITTEN_BYTES_PER_S);
             let tries = self.late.get(&sid).copied().unwrap_or_default();
             timeouts.silent_until = timeouts.silent_until.max(now + (self.catch_up_timeout + writing) * (1 << tries));
             self.first_quorum = self.first_quorum.max(self.catch_up_timeout + writing);

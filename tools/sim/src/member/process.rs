@@ -106,7 +106,7 @@ pub(in super::super) struct Transfer {
 
 pub(in super::super) enum TransferSource {
     Tree { zxid: Zxid, names_fuzzy_end: bool, encoder: Option<SnapshotEncoder> },
-    Log(LogRange),
+    Log { range: LogRange, checks_trunc: bool },
     Done,
 }
 

@@ -298,7 +298,9 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 self.world.trace(Some(self.index()), || format!("sends a snapshot of {zxid}"));
                 (learner, TransferSource::Tree { zxid, names_fuzzy_end, encoder: None })
             }
-            TransferRequest::Log(log_range) => (self.recipient_of(&log_range), TransferSource::Log(log_range)),
+            TransferRequest::Log { range, checks_trunc } => {
+                (self.recipient_of(&range), TransferSource::Log { range, checks_trunc })
+            }
         };
         self.begin_transfer(learner, source, chunks, wanted);
         Ok(())

@@ -27,6 +27,8 @@ pub enum SyncKind {
     Snap,
     /// `DIFF` from the leader's on-disk log.
     Log,
+    /// A checked `TRUNC` and the transactions of a later epoch, for a leader that was only cut off and keeps its tree.
+    CheckedTrunc,
 }
 
 /// The synchronization that a script leads to.
@@ -59,6 +61,7 @@ impl Setup {
             SyncKind::Trunc => "SyncByTrunc",
             SyncKind::Snap => "SyncBySnap",
             SyncKind::Log => "SyncFromLog",
+            SyncKind::CheckedTrunc => "TruncationKeptTheTree",
         }
     }
 }
@@ -125,6 +128,10 @@ impl World {
         self.is_undisturbed = false;
         self.run_until(|world| world.is_complete() && world.history.committed.len() >= 12)?;
         let learner = self.members.iter().position(SimulatedMember::leads)?;
+        if setup.kind == SyncKind::CheckedTrunc {
+            return self.depose(learner, setup);
+        }
+
         let truncates = setup.kind == SyncKind::Trunc;
         if truncates {
             self.isolate(learner, FOREVER);
@@ -152,6 +159,23 @@ impl World {
         }
 
         self.release(learner, self.now);
+        Some(learner)
+    }
+
+    /// Cuts a leader off with an uncommitted tail, until the others have committed transactions of a later epoch.
+    fn depose(&mut self, learner: usize, setup: Setup) -> Option<usize> {
+        self.isolate(learner, FOREVER);
+        self.run_until(|world| world.is_alone_ahead(learner))?;
+        self.run_until(|world| !world.members[learner].serves() && world.members.iter().any(SimulatedMember::leads))?;
+        let committed = self.history.committed.len();
+        self.run_until(|world| world.history.committed.len() >= committed + 3)?;
+
+        if !setup.is_established {
+            let leader = self.members.iter().position(SimulatedMember::leads)?;
+            self.stop(3 - leader - learner);
+            self.die(leader, false, self.now);
+        }
+        self.network.heal();
         Some(learner)
     }
 

@@ -100,13 +100,14 @@ impl World {
                     transfer.what = TransferSource::Done;
                 }
             }
-            TransferSource::Log(log_range) => {
-                let log_range = *log_range;
+            TransferSource::Log { range, checks_trunc } => {
+                let log_range = *range;
                 let mut bytes = Vec::new();
-                let read = read_log_range(&process.log_dir, log_range, |packet| -> Result<(), Infallible> {
-                    packet.encode(&mut bytes);
-                    Ok(())
-                });
+                let read =
+                    read_log_range(&process.log_dir, log_range, *checks_trunc, |packet| -> Result<(), Infallible> {
+                        packet.encode(&mut bytes);
+                        Ok(())
+                    });
 
                 let bytes = Bytes::from(bytes);
                 for start in (0..bytes.len()).step_by(chunk_bytes) {
