@@ -11,8 +11,10 @@
 
 #![expect(unsafe_code, reason = "the allocator cannot request huge pages; each block says why it is sound")]
 
+use crossbeam::channel::{Receiver, bounded};
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
 use std::alloc::{Layout, handle_alloc_error};
+use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 use std::ptr::{NonNull, null_mut};
 
@@ -21,6 +23,7 @@ const BYTES: usize = 2 << 20;
 /// A small chunk keeps at least this capacity, in bytes.
 const KEPT_BYTES: usize = 4096;
 const CACHE_LINE: usize = 64;
+const PAGE_BYTES_MIN: usize = 4096;
 
 /// A vector of at most [`Chunk::CAPACITY`] elements.
 #[derive(Debug)]
@@ -43,7 +46,7 @@ impl<T> Chunk<T> {
         if std::mem::needs_drop::<T>() {
             Chunk::Small(Vec::with_capacity(Self::CAPACITY))
         } else {
-            Chunk::Huge(HugePage::map())
+            Chunk::Huge(HugePage::take_prefaulted().unwrap_or_else(HugePage::map))
         }
     }
 
@@ -178,7 +181,41 @@ unsafe impl<T: Send> Send for HugePage<T> {}
 // SAFETY: shared access only reads.
 unsafe impl<T: Sync> Sync for HugePage<T> {}
 
+thread_local! {
+    static PREFAULTED: RefCell<Option<Receiver<HugePage<u8>>>> = const { RefCell::new(None) };
+}
+
+/// Runs `build` while another thread faults in its next few huge chunks. The kernel clears each new page, which would
+/// take a third of the time of a thread that builds a tree.
+pub(crate) fn with_prefaulting<R>(build: impl FnOnce() -> R) -> R {
+    let (supply, pages) = bounded(4);
+    let prefault = move || {
+        loop {
+            let page = HugePage::<u8>::map();
+            for at in (0..BYTES).step_by(PAGE_BYTES_MIN) {
+                // SAFETY: the offset is inside the mapping, to which nothing else refers.
+                unsafe { page.memory.add(at).write_volatile(0) };
+            }
+            if supply.send(page).is_err() {
+                return;
+            }
+        }
+    };
+    // Without the thread, chunks are mapped as usual.
+    let _ = std::thread::Builder::new().name("prefault".to_owned()).spawn(prefault);
+
+    let outer = PREFAULTED.replace(Some(pages));
+    let built = build();
+    PREFAULTED.set(outer);
+    built
+}
+
 impl<T> HugePage<T> {
+    fn take_prefaulted() -> Option<HugePage<T>> {
+        let page = PREFAULTED.with_borrow(|pages| pages.as_ref()?.recv().ok())?;
+        Some(HugePage { memory: std::mem::ManuallyDrop::new(page).memory.cast(), len: 0 })
+    }
+
     fn map() -> HugePage<T> {
         let access = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: the kernel chooses an unused address.

@@ -18,9 +18,10 @@
 //! **Not here**: threads and sockets ([`crate::process`]); which learner needs this
 //! ([`corral_zab::sync`]).
 
+use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::tree::NodeId;
 use corral_engine::tree::child_walk::ChildWalk;
-use corral_engine::tree::image::{Builder, NodeImage};
+use corral_engine::tree::image::{Builder, NodeBatch, NodeImage};
 use corral_engine::txnlog::LiveLogReader;
 use corral_engine::{StorageError, Tree};
 use corral_proto::peer::snapshot::{OPEN_ACL, Parser, SnapshotRecord};
@@ -33,6 +34,9 @@ use std::path::Path;
 
 /// The path of the node whose `czxid` is the end of the fuzzy range. No client can create it.
 const FUZZY_END: &str = "fuzzy-end";
+
+/// Received nodes are inserted in batches of this many, so that their cache misses overlap.
+const BATCH_NODES: usize = 64;
 
 /// Why a range of the log was not sent completely.
 #[derive(Debug)]
@@ -122,8 +126,10 @@ fn send_record<E>(
 pub struct SnapshotEncoder {
     start: Zxid,
     acls: BTreeMap<Vec<u8>, i64>,
-    /// The nodes on the path to the current one, each with the walk over its children.
-    ancestors: Vec<(String, ChildWalk)>,
+    /// The path of the current node. That of the root is empty.
+    path: String,
+    /// Its ancestors, each with the length of its path and the walk over its children.
+    ancestors: Vec<(usize, ChildWalk)>,
     begun: bool,
     names_fuzzy_end: bool,
 }
@@ -145,7 +151,14 @@ impl SnapshotEncoder {
             SnapshotRecord::Acl(*number, AclList::from_encoded(list).expect("the tree's own list")).encode(out);
         }
 
-        SnapshotEncoder { start, acls, ancestors: Vec::new(), begun: false, names_fuzzy_end: false }
+        SnapshotEncoder {
+            start,
+            acls,
+            path: String::new(),
+            ancestors: Vec::new(),
+            begun: false,
+            names_fuzzy_end: false,
+        }
     }
 
     /// Sets whether the stream names the end of its fuzzy range. ZooKeeper could not load it then.
@@ -158,14 +171,14 @@ impl SnapshotEncoder {
         let full = out.len() + bytes;
         if !self.begun {
             self.begun = true;
-            self.visit(tree, NodeId::ROOT, "/".to_owned(), out);
+            self.visit(tree, NodeId::ROOT, out);
         }
 
         for _ in 0..limit {
             if out.len() >= full {
                 return true;
             }
-            let Some((parent, children)) = self.ancestors.last_mut() else {
+            let Some((parent_len, children)) = self.ancestors.last_mut() else {
                 if self.names_fuzzy_end && tree.last_txn() > self.start {
                     let stat = StatPersisted::new(tree.last_txn(), 0, SessionId::NONE);
                     SnapshotRecord::Node { path: FUZZY_END, data: None, acl: OPEN_ACL, stat }.encode(out);
@@ -176,8 +189,10 @@ impl SnapshotEncoder {
             };
 
             if let Some((id, name)) = children.next(tree) {
-                let path = format!("{}/{name}", if parent == "/" { "" } else { parent });
-                self.visit(tree, id, path, out);
+                self.path.truncate(*parent_len);
+                self.path.push('/');
+                self.path.push_str(name);
+                self.visit(tree, id, out);
             } else {
                 self.ancestors.pop();
             }
@@ -185,22 +200,21 @@ impl SnapshotEncoder {
         true
     }
 
-    fn visit(&mut self, tree: &Tree, id: NodeId, path: String, out: &mut Vec<u8>) {
-        let image = tree.image(id);
-        if image.stat.czxid > self.start {
+    fn visit(&mut self, tree: &Tree, id: NodeId, out: &mut Vec<u8>) {
+        let stat = tree.persisted(id);
+        if stat.czxid > self.start {
             return;
         }
 
         // If the list was set after the table was sent, the transaction that sets it follows.
-        let acl = match image.acl.encoded() {
+        let acl = match &tree.acl_shared(id)[..] {
             list if list == AclList::OPEN.encoded() => OPEN_ACL,
             list => self.acls.get(list).copied().unwrap_or_else(|| self.acls[AclList::UNKNOWN.encoded()]),
         };
-        let written = if path == "/" { "" } else { &path };
-        SnapshotRecord::Node { path: written, data: image.data, acl, stat: image.stat }.encode(out);
+        SnapshotRecord::Node { path: &self.path, data: tree.data(id), acl, stat }.encode(out);
 
         if tree.num_children(id) > 0 {
-            self.ancestors.push((path, ChildWalk::new(tree, id)));
+            self.ancestors.push((self.path.len(), ChildWalk::new(tree, id)));
         }
     }
 }
@@ -209,8 +223,10 @@ impl SnapshotEncoder {
 pub struct SnapshotDecoder {
     start: Zxid,
     parser: Parser,
-    acls: BTreeMap<i64, Vec<u8>>,
+    /// The builder's number for each list of the stream.
+    acls: BTreeMap<i64, u32>,
     builder: Builder,
+    batch: NodeBatch,
     fuzzy_end: Option<Zxid>,
 }
 
@@ -223,6 +239,7 @@ impl SnapshotDecoder {
             parser: Parser::new(piece_max),
             acls: BTreeMap::new(),
             builder: Builder::new(seed),
+            batch: NodeBatch::new(seed),
             fuzzy_end: None,
         }
     }
@@ -233,7 +250,15 @@ impl SnapshotDecoder {
     /// # Errors
     /// One line: the data is not a valid snapshot.
     pub fn take(&mut self, bytes: &[u8]) -> Result<usize, String> {
-        self.take_until(Parser::is_done, bytes)
+        self.take_until(Parser::is_done, bytes, None)
+    }
+
+    /// The same as [`SnapshotDecoder::take`], and appends the records to `file`, which must get all of them.
+    ///
+    /// # Errors
+    /// As [`SnapshotDecoder::take`].
+    pub fn take_into(&mut self, bytes: &[u8], file: &mut ReceivedSnapshot) -> Result<usize, String> {
+        self.take_until(Parser::is_done, bytes, Some(file))
     }
 
     /// The same as [`SnapshotDecoder::take`], but stops after the last node. In Apache's snapshot files other
@@ -242,10 +267,15 @@ impl SnapshotDecoder {
     /// # Errors
     /// As [`SnapshotDecoder::take`].
     pub fn take_nodes(&mut self, bytes: &[u8]) -> Result<usize, String> {
-        self.take_until(Parser::has_all_nodes, bytes)
+        self.take_until(Parser::has_all_nodes, bytes, None)
     }
 
-    fn take_until(&mut self, is_end: fn(&Parser) -> bool, bytes: &[u8]) -> Result<usize, String> {
+    fn take_until(
+        &mut self,
+        is_end: fn(&Parser) -> bool,
+        bytes: &[u8],
+        mut file: Option<&mut ReceivedSnapshot>,
+    ) -> Result<usize, String> {
         let mut used = 0;
         while !is_end(&self.parser) {
             let parsed = self.parser.next(&bytes[used..]).map_err(|error| error.to_string())?;
@@ -253,18 +283,52 @@ impl SnapshotDecoder {
             used += len;
 
             match record {
-                SnapshotRecord::Session(id, timeout_ms) => self.builder.session(id, timeout_ms),
+                SnapshotRecord::Session(id, timeout_ms) => {
+                    self.builder.session(id, timeout_ms);
+                    if let Some(file) = &mut file {
+                        file.session(id, timeout_ms);
+                    }
+                }
                 SnapshotRecord::Acl(number, list) => {
-                    self.acls.insert(number, list.encoded().to_vec());
+                    self.add_acl(number, list, &mut file);
                 }
                 SnapshotRecord::Node { path, data, acl, stat } if stat.czxid <= self.start => {
-                    restore_node(&mut self.builder, &self.acls, path, data, acl, stat)?;
+                    let path = if path.is_empty() { "/" } else { path };
+                    let acl = match self.acls.get(&acl) {
+                        Some(known) => *known,
+                        None => self.add_acl(acl, implied_acl(acl), &mut file),
+                    };
+
+                    self.batch.push(path, data, acl, stat).map_err(|why| format!("{path:?}: {why}"))?;
+                    if let Some(file) = &mut file {
+                        file.node(path, data, acl, stat);
+                    }
+                    if self.batch.len() == BATCH_NODES {
+                        self.insert_batch();
+                    }
                 }
                 SnapshotRecord::Node { path: FUZZY_END, stat, .. } => self.fuzzy_end = Some(stat.czxid),
                 _ => {}
             }
         }
+
+        self.insert_batch();
         Ok(used)
+    }
+
+    /// Registers the list that has this `number` in the stream, and returns the builder's number for it.
+    fn add_acl(&mut self, number: i64, list: AclList<'_>, file: &mut Option<&mut ReceivedSnapshot>) -> u32 {
+        if let Some(file) = file {
+            file.acl(list);
+        }
+        let own = self.builder.acl(list);
+        self.acls.insert(number, own);
+        own
+    }
+
+    fn insert_batch(&mut self) {
+        self.builder.batch(&self.batch);
+        self.batch.clear();
     }
 
     /// Returns true if the whole snapshot was received.
@@ -339,6 +403,11 @@ impl TreeSample {
     }
 }
 
+/// The list for a number that the stream's table lacks.
+fn implied_acl(number: i64) -> AclList<'static> {
+    if number == OPEN_ACL { AclList::OPEN } else { AclList::UNKNOWN }
+}
+
 /// Adds a node of the stream to a tree. `acls` are the access control lists that came before the nodes.
 ///
 /// # Errors
@@ -353,8 +422,7 @@ pub fn restore_node(
 ) -> Result<(), String> {
     let acl = match acls.get(&acl) {
         Some(list) => AclList::from_encoded(list).expect("checked when it was received"),
-        None if acl == OPEN_ACL => AclList::OPEN,
-        None => AclList::UNKNOWN,
+        None => implied_acl(acl),
     };
     let path = if path.is_empty() { "/" } else { path };
     builder.node(path, &NodeImage { data, acl, stat }).map_err(|why| format!("{path:?}: {why}"))

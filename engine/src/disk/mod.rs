@@ -51,6 +51,7 @@ pub mod filesystem;
 pub mod in_place;
 #[cfg(feature = "simulated-disk")]
 mod inode_pin;
+pub(crate) mod lease;
 pub(crate) mod metadata_file;
 #[cfg(feature = "simulated-disk")]
 pub mod metered;

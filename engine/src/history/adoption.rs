@@ -16,6 +16,7 @@ use crate::disk::removal;
 use crate::disk::replace_file::{make_dir, sync_dir};
 use crate::error::StorageError;
 use crate::snapshot;
+use crate::snapshot::received::ReceivedSnapshot;
 use crate::snapshot::writer::{SnapshotOptions, take};
 use crate::tree::Tree;
 use crate::txnlog::format::FIRST_BATCH;
@@ -38,6 +39,30 @@ pub fn staging_dir(snapshots: &Path) -> PathBuf {
 /// # Errors
 /// [`StorageError::Io`]. The history is then either the old one or the new one.
 pub fn adopt(options: &SnapshotOptions, log: &Path, tree: &RwLock<Tree>, wall_ms: i64) -> Result<(), StorageError> {
+    adopt_file(options, log, tree, wall_ms, None)
+}
+
+/// Like [`adopt`], but uses the file that was written while `tree` was `received`, if that has succeeded.
+///
+/// # Errors
+/// As for [`adopt`].
+pub fn adopt_received(
+    options: &SnapshotOptions,
+    log: &Path,
+    tree: &RwLock<Tree>,
+    wall_ms: i64,
+    received: &ReceivedSnapshot,
+) -> Result<(), StorageError> {
+    adopt_file(options, log, tree, wall_ms, received.durable_file())
+}
+
+fn adopt_file(
+    options: &SnapshotOptions,
+    log: &Path,
+    tree: &RwLock<Tree>,
+    wall_ms: i64,
+    written: Option<PathBuf>,
+) -> Result<(), StorageError> {
     // The next start would complete an adoption that an error has interrupted, and delete everything that was logged
     // since.
     finish(&*options.files, &options.dir, log)?;
@@ -49,9 +74,14 @@ pub fn adopt(options: &SnapshotOptions, log: &Path, tree: &RwLock<Tree>, wall_ms
 
     let staging = staging_dir(&options.dir);
     make_dir(&*options.files, &staging)?;
-    // No clients are served meanwhile, so no rate limit is needed.
-    let staged = SnapshotOptions { dir: staging, rate_limit: 0, ..options.clone() };
-    take(&staged, tree, wall_ms, &AtomicBool::new(false))?.expect("a tree that has just arrived is not tentative");
+    if let Some(written) = written {
+        let staged = staging.join(snapshot::file_name(tree.read().last_applied()));
+        options.files.rename(&written, &staged).map_err(StorageError::io("rename the snapshot to", &staged))?;
+    } else {
+        // No clients are served meanwhile, so no rate limit is needed.
+        let staged = SnapshotOptions { dir: staging, rate_limit: 0, ..options.clone() };
+        take(&staged, tree, wall_ms, &AtomicBool::new(false))?.expect("a tree that has just arrived is not tentative");
+    }
 
     finish(&*options.files, &options.dir, log).map(drop)
 }

@@ -61,7 +61,7 @@ pub const ENTRIES: &[Entry] = &[
         names: &["*.new"],
         locations: &[DataDir, LogHome, Log, Snapshots, Membership],
         class: Class::Disposable,
-        purpose: "A file that is being written, compacted or deleted, or the log of an unfinished restore or import",
+        purpose: "A file that is being written, compacted, recycled or deleted, or an unfinished restore or import",
     },
     Entry {
         names: &["*.tmp"],

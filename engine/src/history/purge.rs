@@ -114,9 +114,11 @@ pub fn purge(options: &SnapshotOptions, order: &PurgeOrder) -> Result<Purged, St
     let needed = Space { snapshots: order.snapshot_bytes.max(failed_with), log: order.log_bytes };
     let is_short = balance(free, Space { snapshots: 0, log: 0 }, needed, is_shared).deficit() > 0;
 
-    // Superseded histories go first. They may share files with this one, so the free space is measured again.
+    // The spare and superseded histories go first. They may share files, so the free space is measured again.
     let copies_kept = if is_short { 0 } else { order.keep };
-    if superseded::expire(&*options.files, &options.dir, &order.log_dir, copies_kept) {
+    if is_short && snapshot::spare::delete(&*options.files, &options.dir)
+        || superseded::expire(&*options.files, &options.dir, &order.log_dir, copies_kept)
+    {
         return purge(options, &PurgeOrder { snapshot_bytes: needed.snapshots, lacked_space: false, ..order.clone() });
     }
 
@@ -154,6 +156,7 @@ pub fn purge(options: &SnapshotOptions, order: &PurgeOrder) -> Result<Purged, St
     }
 
     let headroom = balance(free, freed, needed, is_shared).log.clamp(0, u64::MAX.into()) as u64;
+    let headroom = headroom.saturating_add(if is_shared { snapshot::spare::bytes(&options.dir) } else { 0 });
     let fits_snapshot = free.snapshots.saturating_add(freed.snapshots) >= order.snapshot_bytes;
     let needs_spares = is_shared && headroom < spare + freed.log;
     Ok(Purged {

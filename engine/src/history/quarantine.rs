@@ -57,6 +57,7 @@ pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageE
 /// Any [`StorageError`]; after the next start the member does not vote.
 pub fn diverged(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
     epochs.mark_history_lost()?;
+    snapshot::spare::delete(files, &layout.snapshot_dir());
     move_to_quarantine(files, &layout.snapshot_dir(), GIVEN_UP)?;
     move_to_quarantine(files, &layout.log_dir(), GIVEN_UP)
 }
@@ -107,7 +108,9 @@ fn link_to_quarantine(files: &dyn Files, dir: &Path) -> Result<PathBuf, StorageE
     for entry in fs::read_dir(dir).map_err(io)? {
         let entry = entry.map_err(io)?;
         // Directories are not part of the history: the one in which a leader's snapshot was adopted, or `lost+found`.
-        if entry.file_type().map_err(io)?.is_file() {
+        if entry.file_type().map_err(io)?.is_file()
+            && entry.path().extension().is_none_or(|extension| extension != "new")
+        {
             paths.push(entry.path());
         }
     }

@@ -110,6 +110,9 @@ fn delete_replaced(
     let (old, release_log_upto) = retain(&snapshots, &corrupt, keep);
     let old = old.iter().map(|(_, path)| path).filter(|path| !corrupt.contains(path));
     for path in corrupt.iter().chain(old) {
+        if !corrupt.contains(path) && snapshot::spare::keep(&*options.files, path) {
+            continue;
+        }
         if let Err(error) = removal::remove_gently(&*options.files, path, cancel) {
             tracing::warn!("cannot delete the snapshot {}: {error}", path.display());
         }

@@ -251,18 +251,15 @@ pub fn put_node(out: &mut Vec<u8>, path: &str, image: &NodeImage<'_>, acl: u32) 
     out.put_u8(1);
     put_string(out, path);
     put_buffer(out, image.data);
-    out.put_u32(acl);
 
+    // The rest has a fixed size, so it needs only one check of the capacity.
+    let mut fixed = [0; 64];
     let stat = &image.stat;
-    out.put_i64(stat.czxid.0);
-    out.put_i64(stat.mzxid.0);
-    out.put_i64(stat.pzxid.0);
-    out.put_i64(stat.ctime);
-    out.put_i64(stat.mtime);
-    out.put_i64(stat.owner.0);
-    out.put_i32(stat.version);
-    out.put_i32(stat.created);
-    out.put_i32(stat.aversion);
+    fixed[..4].copy_from_slice(&acl.to_be_bytes());
+    let longs = [stat.czxid.0, stat.mzxid.0, stat.pzxid.0, stat.ctime, stat.mtime, stat.owner.0];
+    fixed[4..52].copy_from_slice(longs.map(i64::to_be_bytes).as_flattened());
+    fixed[52..].copy_from_slice([stat.version, stat.created, stat.aversion].map(i32::to_be_bytes).as_flattened());
+    out.extend_from_slice(&fixed);
 }
 
 /// Why bytes are not a valid record.

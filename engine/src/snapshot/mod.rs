@@ -5,6 +5,7 @@
 //! - [`fuzzy_range`]: the end of that range for a snapshot that came from another server.
 //! - [`schedule`]: decides when to take the next snapshot.
 //! - [`writer`]: walks the tree while it is in use and writes to a temporary name.
+//! - [`received`]: writes a leader's snapshot while it arrives.
 //! - [`reader`]: checks a file and builds a tree from it.
 //!
 //! **Invariants**: a file gets its final name only when its contents are durable, and counts only when that
@@ -13,10 +14,14 @@
 //! **Not here**: the rules that make a fuzzy image exact ([`crate::tree::image`]); which snapshots and segments
 //! may be deleted ([`crate::history::restore`]).
 
+mod block_writer;
+mod blocks;
 pub mod format;
 pub mod fuzzy_range;
 pub mod reader;
+pub mod received;
 pub mod schedule;
+pub(crate) mod spare;
 pub mod writer;
 
 use crate::error::StorageError;

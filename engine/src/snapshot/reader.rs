@@ -1,19 +1,21 @@
 //! Reads a snapshot back. Every block is checked, and the snapshot counts as valid only after the last one.
 //!
-//! **Invariants**: a length is compared with the rest of the file before memory is allocated for it; the footer
-//! is the last block and nothing follows it; every error names the file and an offset.
+//! **Invariants**: the footer is the last block and matches the others; every error names the file and an offset.
+//!
+//! **Not here**: checksums, compression and threads (`blocks`).
 
-use super::format::{BlockHeader, Compression, Footer, Header, Kind, NodeRecord, RecordError, decode_record};
+use super::blocks::{Block, Blocks, REUSED_BYTES_MAX, SnapshotFile, corrupt};
+use super::format::{Footer, Header, Kind, NodeRecord, RecordError, decode_record};
 use super::fuzzy_range;
+use crate::chunk::with_prefaulting;
 use crate::error::StorageError;
-use crate::tree::Tree;
-use crate::tree::image::{Builder, NodeImage};
+use crate::tree::image::{Builder, NodeBatch, NodeImage};
+use crate::tree::{RECORD_OVERHEAD, Tree};
 use corral_proto::jute::Decoder;
 use corral_proto::{AclList, JuteError, SessionId};
-use crossbeam::channel::{Sender, bounded};
 use std::fs::File;
-use std::io::{BufReader, Read};
-use std::path::{Path, PathBuf};
+use std::io::Read;
+use std::path::Path;
 
 /// A part of a snapshot, as [`read`] returns it.
 #[derive(Clone, Copy, Debug)]
@@ -50,14 +52,10 @@ pub struct ReadProgress {
     pub nodes: u64,
 }
 
-/// Upper bound for the number of nodes that memory is reserved for. The estimate comes from the first block,
-/// and a block that compresses well leads to any number.
-const RESERVE_MAX: u128 = 1 << 20;
+/// A smaller tree has too few huge pages to be worth a thread that faults them in.
+const PREFAULTED_NODES_MIN: u64 = 200_000;
 
-/// Number of blocks that the reader thread may be ahead.
-const AHEAD: usize = 8;
-
-/// Reads the snapshot at `path` and passes every part to `each`. Another thread reads and checks the next
+/// Reads the snapshot at `path` and passes every part to `each`. Other threads read and check the next
 /// blocks meanwhile. The parts belong to a valid snapshot only if this function returns without an error.
 ///
 /// # Errors
@@ -68,32 +66,25 @@ pub fn read(
     path: &Path,
     mut each: impl FnMut(SnapshotItem<'_>) -> Result<(), String>,
 ) -> Result<Summary, StorageError> {
+    let (file, size) = open(path)?;
+    let blocks = Blocks::open(path, size, &file)?;
+    let mut contents = Contents::new(blocks.file);
+
+    blocks.for_each_prepared(
+        |_, ()| (),
+        |block, ()| {
+            contents.take(block, &mut each).map_err(|error| corrupt(path, block.begins, error))?;
+            let Some(done) = contents.progress(block) else { return Ok(()) };
+            each(SnapshotItem::Progress(done)).map_err(|why| corrupt(path, block.begins, why))
+        },
+    )?;
+    contents.summary()
+}
+
+fn open(path: &Path) -> Result<(File, u64), StorageError> {
     let file = File::open(path).map_err(StorageError::io("open the snapshot", path))?;
     let size = file.metadata().map_err(StorageError::io("read the size of the snapshot", path))?.len();
-    let mut source = Source { reader: BufReader::with_capacity(1 << 20, file), path: path.to_owned(), at: 0, size };
-    let (header, crc) = source.header()?;
-
-    let corrupt = |offset: u64, why: String| StorageError::Corrupt { file: path.to_owned(), offset, why };
-    std::thread::scope(|scope| {
-        let (sender, blocks) = bounded(AHEAD);
-        std::thread::Builder::new()
-            .name("replay".to_owned())
-            .spawn_scoped(scope, move || source.check_all(header, crc, &sender))
-            .map_err(StorageError::io("start the reader thread for", path))?;
-
-        let mut state = Contents { header, acls: Vec::new(), blocks: 0, nodes: 0, raw_bytes: 0 };
-        loop {
-            let block = blocks.recv().expect("the last message is an error or the footer")?;
-            let footer = state.take(&block, &mut each).map_err(|error| corrupt(block.begins, error.to_string()))?;
-            if let Some(footer) = footer {
-                let footer = fuzzy_range::widen(path, &header, footer)?;
-                return Ok(Summary { header, footer, blocks: state.blocks, file_bytes: size });
-            }
-
-            let done = ReadProgress { bytes: block.ends, of: size, nodes: state.nodes };
-            each(SnapshotItem::Progress(done)).map_err(|why| corrupt(block.begins, why))?;
-        }
-    })
+    Ok((file, size))
 }
 
 /// Checks the blocks of a snapshot of `size` bytes that comes from `reader`, without looking at the nodes. `path` is
@@ -102,10 +93,7 @@ pub fn read(
 /// # Errors
 /// As [`read`].
 pub fn check(path: &Path, size: u64, reader: impl Read) -> Result<(), StorageError> {
-    let mut source = Source { reader, path: path.to_owned(), at: 0, size };
-    let (header, mut crc) = source.header()?;
-    while source.block(header.compression, &mut crc)?.kind != Kind::Footer {}
-    Ok(())
+    Blocks::open(path, size, reader)?.for_each(|_| Ok(()))
 }
 
 /// Why the contents of a block with a valid checksum cannot be used.
@@ -128,44 +116,112 @@ enum BlockError {
     Rejected(String),
 }
 
-/// A checked block, with its payload uncompressed.
-struct Block {
-    begins: u64,
-    ends: u64,
-    kind: Kind,
-    count: u32,
-    payload: Vec<u8>,
+/// A block of nodes, as a worker has decoded it.
+struct PreparedBlock {
+    nodes: NodeBatch,
+    acls: Vec<Vec<u8>>,
+    /// How many access control lists the earlier blocks must have.
+    earlier_acls: usize,
+}
+
+impl PreparedBlock {
+    /// Returns `None` unless this is a flawless block of nodes of the usual size. [`Contents::take`] handles the others,
+    /// and words all errors.
+    fn new(block: &Block, mut nodes: NodeBatch) -> Option<PreparedBlock> {
+        if block.header.kind != Kind::Nodes || block.payload.len() > REUSED_BYTES_MAX {
+            return None;
+        }
+
+        nodes.clear();
+        let mut acls = Vec::new();
+        let mut earlier_acls = 0;
+        let d = &mut Decoder::new(&block.payload);
+        for _ in 0..block.header.count {
+            match decode_record(d).ok()? {
+                NodeRecord::Acl(acl) => acls.push(acl.encoded().to_vec()),
+                NodeRecord::Node { path, image, acl } => {
+                    earlier_acls = earlier_acls.max((acl as usize + 1).saturating_sub(acls.len()));
+                    nodes.push(path, image.data, acl, image.stat).ok()?;
+                }
+            }
+        }
+        d.is_empty().then_some(PreparedBlock { nodes, acls, earlier_acls })
+    }
 }
 
 /// Totals of the blocks so far, to compare with the footer.
-struct Contents {
-    header: Header,
+struct Contents<'a> {
+    file: SnapshotFile<'a>,
     acls: Vec<Vec<u8>>,
+    /// How many of these lists a builder has been given.
+    registered_acls: usize,
     blocks: u64,
     nodes: u64,
     raw_bytes: u64,
+    footer: Option<Footer>,
 }
 
-impl Contents {
-    /// Passes the parts of a block to `each`. Returns the footer if the block is that.
+impl Contents<'_> {
+    fn new(file: SnapshotFile<'_>) -> Contents<'_> {
+        Contents { file, acls: Vec::new(), registered_acls: 0, blocks: 0, nodes: 0, raw_bytes: 0, footer: None }
+    }
+
+    /// The progress after `block`, unless that is the footer.
+    fn progress(&self, block: &Block) -> Option<ReadProgress> {
+        self.footer.is_none().then(|| ReadProgress { bytes: block.ends(), of: self.file.size, nodes: self.nodes })
+    }
+
+    fn summary(&self) -> Result<Summary, StorageError> {
+        let SnapshotFile { path, size, header } = self.file;
+        let footer = fuzzy_range::widen(path, &header, self.footer.expect("the last block is the footer"))?;
+        Ok(Summary { header, footer, blocks: self.blocks, file_bytes: size })
+    }
+
+    /// Adds the parts of a block to `tree`.
+    fn build(&mut self, block: &Block, prepared: Option<&PreparedBlock>, tree: &mut Builder) -> Result<(), BlockError> {
+        let Some(prepared) = prepared.filter(|prepared| prepared.earlier_acls <= self.acls.len()) else {
+            return self.take(block, &mut |item| {
+                match item {
+                    SnapshotItem::Session(id, timeout_ms) => tree.session(id, timeout_ms),
+                    SnapshotItem::Node(path, image) => tree.node(path, &image)?,
+                    SnapshotItem::Progress(_) => {}
+                }
+                Ok(())
+            });
+        };
+
+        self.acls.extend_from_slice(&prepared.acls);
+        for list in &self.acls[self.registered_acls..] {
+            tree.acl(AclList::from_encoded(list).expect("checked when it was read"));
+        }
+        self.registered_acls = self.acls.len();
+        tree.batch(&prepared.nodes);
+
+        self.blocks += 1;
+        self.nodes += prepared.nodes.len() as u64;
+        self.raw_bytes += block.payload.len() as u64;
+        Ok(())
+    }
+
+    /// Passes the parts of a block to `each`.
     fn take(
         &mut self,
         block: &Block,
         each: &mut impl FnMut(SnapshotItem<'_>) -> Result<(), String>,
-    ) -> Result<Option<Footer>, BlockError> {
+    ) -> Result<(), BlockError> {
         self.blocks += 1;
 
         let d = &mut Decoder::new(&block.payload);
-        match block.kind {
+        match block.header.kind {
             Kind::Sessions => {
-                for _ in 0..block.count {
+                for _ in 0..block.header.count {
                     let id = d.long()?;
                     let timeout_ms = d.int()?;
                     each(SnapshotItem::Session(SessionId(id), timeout_ms)).map_err(BlockError::Rejected)?;
                 }
             }
             Kind::Nodes => {
-                for _ in 0..block.count {
+                for _ in 0..block.header.count {
                     match decode_record(d)? {
                         NodeRecord::Acl(acl) => self.acls.push(acl.encoded().to_vec()),
                         NodeRecord::Node { path, image, acl } => {
@@ -179,16 +235,19 @@ impl Contents {
             }
             Kind::Footer => {
                 let footer = Footer::parse(&block.payload).map_err(BlockError::InvalidFooter)?;
-                if footer.start != self.header.start || footer.nodes != self.nodes || footer.raw_bytes != self.raw_bytes
+                if footer.start != self.file.header.start
+                    || footer.nodes != self.nodes
+                    || footer.raw_bytes != self.raw_bytes
                 {
                     return Err(BlockError::FooterMismatch);
                 }
-                return Ok(Some(footer));
+                self.footer = Some(footer);
+                return Ok(());
             }
         }
 
         self.raw_bytes += block.payload.len() as u64;
-        if d.is_empty() { Ok(None) } else { Err(BlockError::TrailingBytes) }
+        if d.is_empty() { Ok(()) } else { Err(BlockError::TrailingBytes) }
     }
 }
 
@@ -198,101 +257,40 @@ impl Contents {
 /// # Errors
 /// As [`read`].
 pub fn load(path: &Path, seed: u64, mut progress: impl FnMut(ReadProgress)) -> Result<(Tree, Summary), StorageError> {
+    let (file, size) = open(path)?;
+    let blocks = Blocks::open(path, size, &file)?;
+    let mut contents = Contents::new(blocks.file);
+
+    // The footer may be corrupt, so its count must be plausible.
+    let footer = blocks.file.unchecked_footer(&file);
+    let nodes = footer.map_or(0, |footer| footer.nodes.min(footer.raw_bytes / RECORD_OVERHEAD).min(size / 2));
     let mut tree = Builder::new(seed);
-    let mut reserved = false;
-    let summary = read(path, |item| {
-        match item {
-            SnapshotItem::Session(id, timeout_ms) => tree.session(id, timeout_ms),
-            SnapshotItem::Node(path, image) => tree.node(path, &image)?,
-            SnapshotItem::Progress(done) => {
-                // Estimate the number of nodes from the size of the first ones.
-                if done.nodes > 0 && !reserved {
-                    let nodes = u128::from(done.nodes) * u128::from(done.of) / u128::from(done.bytes);
-                    tree.reserve(nodes.min(RESERVE_MAX) as usize);
-                    reserved = true;
-                }
+    tree.reserve(nodes as usize);
+
+    let prepare = |block: &Block, prepared: &mut Option<PreparedBlock>| {
+        let nodes = prepared.take().map_or_else(|| NodeBatch::new(seed), |earlier| earlier.nodes);
+        *prepared = PreparedBlock::new(block, nodes);
+    };
+    let build = || {
+        blocks.for_each_prepared(prepare, |block, prepared| {
+            contents.build(block, prepared.as_ref(), &mut tree).map_err(|error| corrupt(path, block.begins, error))?;
+            if let Some(done) = contents.progress(block) {
                 progress(done);
             }
-        }
-        Ok(())
-    })?;
+            Ok(())
+        })
+    };
+    if nodes >= PREFAULTED_NODES_MIN {
+        with_prefaulting(build)?
+    } else {
+        build()?
+    }
 
+    let summary = contents.summary()?;
     let Footer { start, end, digest, .. } = summary.footer;
     if end < start {
         let why = "the footer's range ends before it begins".to_owned();
         return Err(StorageError::Corrupt { file: path.to_owned(), offset: summary.file_bytes, why });
     }
     Ok((tree.finish(start, end, digest), summary))
-}
-
-struct Source<R> {
-    reader: R,
-    path: PathBuf,
-    at: u64,
-    size: u64,
-}
-
-impl<R: Read> Source<R> {
-    /// Reads the header. Also returns its checksum, with which the chain of blocks begins.
-    fn header(&mut self) -> Result<(Header, u32), StorageError> {
-        let header = self.take(Header::LEN as u64)?;
-        if let Some(version) = Header::other_version(&header) {
-            return Err(StorageError::Newer { file: self.path.clone(), version });
-        }
-        Header::decode(&header).map_err(|why| self.corrupt(0, why))
-    }
-
-    /// Sends all blocks up to the footer or the first corrupt one. Stops early if the receiver is gone.
-    fn check_all(&mut self, header: Header, mut crc: u32, sender: &Sender<Result<Block, StorageError>>) {
-        loop {
-            let block = self.block(header.compression, &mut crc);
-            let has_more = block.as_ref().is_ok_and(|block| block.kind != Kind::Footer);
-            if sender.send(block).is_err() || !has_more {
-                return;
-            }
-        }
-    }
-
-    fn block(&mut self, compression: Compression, crc: &mut u32) -> Result<Block, StorageError> {
-        let begins = self.at;
-        let bytes = self.take(BlockHeader::LEN as u64)?;
-        let bytes: &[u8; BlockHeader::LEN] = bytes.as_slice().try_into().expect("take returns the requested length");
-        let block = BlockHeader::parse(bytes).map_err(|why| self.corrupt(begins, why))?;
-
-        let stored = self.take(block.stored_len.into())?;
-        if block.checksum(&stored, *crc) != block.crc {
-            return Err(self.corrupt(begins, "the checksum of a block is wrong"));
-        }
-        *crc = block.crc;
-
-        let len = block.raw_len as usize;
-        let payload = match compression {
-            Compression::None => stored,
-            Compression::Zstd => zstd::bulk::decompress(&stored, len).map_err(|why| self.corrupt(begins, why))?,
-            Compression::Lz4 => lz4_flex::block::decompress(&stored, len).map_err(|why| self.corrupt(begins, why))?,
-        };
-        if payload.len() != len {
-            return Err(self.corrupt(begins, "the size of a block does not match its header"));
-        }
-
-        if block.kind == Kind::Footer && self.at != self.size {
-            return Err(self.corrupt(self.at, "unexpected data follows the footer"));
-        }
-        Ok(Block { begins, ends: self.at, kind: block.kind, count: block.count, payload })
-    }
-
-    fn take(&mut self, len: u64) -> Result<Vec<u8>, StorageError> {
-        if self.size - self.at < len {
-            return Err(self.corrupt(self.at, "the file ends before its footer"));
-        }
-
-        let mut bytes = vec![0; len as usize];
-        self.reader.read_exact(&mut bytes).map_err(StorageError::io("read the snapshot", &self.path))?;
-        self.at += len;
-        Ok(bytes)
-    }
-
-    fn corrupt(&self, offset: u64, why: impl ToString) -> StorageError {
-        StorageError::Corrupt { file: self.path.clone(), offset, why: why.to_string() }
-    }
 }

@@ -28,10 +28,12 @@ pub struct Schedule {
     random: SmallRng,
     count_due: u64,
     bytes_due: u64,
-    /// The rule for transactions applies only once the log has this many bytes.
+    /// The rule for transactions applies only once the records have this many bytes.
     bytes_min: u64,
     count: u64,
     bytes: u64,
+    /// The same without padding.
+    record_bytes: u64,
     /// Failures since the last successful snapshot.
     failures: u32,
     retry_at: Option<Duration>,
@@ -51,6 +53,7 @@ impl Schedule {
             bytes_min: 0,
             count: 0,
             bytes: 0,
+            record_bytes: 0,
             failures: 0,
             retry_at: None,
         };
@@ -58,7 +61,7 @@ impl Schedule {
         schedule
     }
 
-    /// Lets the number of transactions make a snapshot due only once the log has grown by a random half to all of
+    /// Lets the number of transactions make a snapshot due only once their records take a random half to all of
     /// `snapshot_bytes`. The cost of snapshots is then proportional to that of the log, for a tree of any size.
     pub fn wait_for_log(&mut self, snapshot_bytes: u64) {
         self.bytes_min = self.random.random_range(snapshot_bytes / 2..=snapshot_bytes);
@@ -66,8 +69,25 @@ impl Schedule {
 
     /// Counts logged transactions and their bytes.
     pub fn logged(&mut self, records: u64, bytes: u64) {
+        self.logged_padded(records, bytes, bytes);
+    }
+
+    /// Counts logged transactions, their own bytes, and the bytes that they take in the log.
+    pub fn logged_padded(&mut self, records: u64, record_bytes: u64, log_bytes: u64) {
         self.count += records;
-        self.bytes += bytes;
+        self.record_bytes += record_bytes;
+        self.bytes += log_bytes;
+    }
+
+    /// Changes the limit for the bytes of log, also for the current interval.
+    pub fn set_bytes_max(&mut self, snap_bytes: u64) {
+        if std::mem::replace(&mut self.bytes_max, snap_bytes) != snap_bytes {
+            self.draw_bytes_due();
+        }
+    }
+
+    fn draw_bytes_due(&mut self) {
+        self.bytes_due = self.bytes_max / 2 + self.random.random_range(0..=self.bytes_max / 2);
     }
 
     /// Returns true if a snapshot should be taken now.
@@ -75,7 +95,7 @@ impl Schedule {
         match self.retry_at {
             Some(at) => at <= now,
             None => {
-                let has_count = self.count > self.count_due && self.bytes >= self.bytes_min;
+                let has_count = self.count > self.count_due && self.record_bytes >= self.bytes_min;
                 has_count || (self.bytes_max > 0 && self.bytes > self.bytes_due)
             }
         }
@@ -100,10 +120,11 @@ impl Schedule {
     pub fn restart(&mut self) {
         self.count = 0;
         self.bytes = 0;
+        self.record_bytes = 0;
         self.retry_at = None;
 
         self.count_due = self.count_max / 2 + self.random.random_range(0..self.count_max.div_ceil(2));
-        self.bytes_due = self.bytes_max / 2 + self.random.random_range(0..=self.bytes_max / 2);
+        self.draw_bytes_due();
     }
 
     /// Call this when the snapshot has succeeded.
@@ -170,6 +191,18 @@ mod tests {
             assert!(intervals.iter().all(|interval| txns.contains(interval)), "{intervals:?}");
             assert!(intervals.iter().any(|interval| *interval != intervals[0]), "they differ: {intervals:?}");
         }
+    }
+
+    /// Regression: a write of 100 bytes counted as a whole block against the size of the tree.
+    #[test]
+    fn padding_counts_only_for_the_limit_in_bytes() {
+        let mut schedule = Schedule::new(2, 4096, 1);
+        schedule.wait_for_log(10_000);
+        schedule.set_bytes_max(400_000);
+        schedule.logged_padded(40, 4000, 200_000);
+        assert!(!schedule.is_due(NOW));
+        schedule.logged_padded(1, 100, 200_001);
+        assert!(schedule.is_due(NOW));
     }
 
     #[test]

@@ -13,25 +13,19 @@
 
 #![expect(clippy::disallowed_methods, reason = "the report needs a clock, and the log may not be durable yet")]
 
+use super::block_writer::BlockWriter;
 use super::file_name;
-use super::format::{BLOCK_BYTES, BlockHeader, Compression, Footer, Header, Kind, put_acl, put_node};
-use crate::compressor::Compressor;
-use crate::disk::aligned::AlignedBuf;
-use crate::disk::bulk::BulkFile;
+use super::format::{BLOCK_BYTES, Compression, Footer, Header, Kind, put_acl, put_node};
 use crate::disk::files::Files;
-use crate::disk::pace::Pace;
 use crate::disk::replace_file::sync_dir;
-use crate::disk::round_up;
 use crate::error::StorageError;
 use crate::tree::Tree;
 use crate::tree::image::SiblingWalk;
 use crate::txnlog::SyncBarrier;
-use crate::yielding::Yielder;
 use bytes::BufMut;
 use corral_proto::{SessionId, Zxid};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -262,140 +256,3 @@ fn write_nodes(
         }
     }
 }
-
-/// Writes blocks to a file through one aligned buffer.
-struct BlockWriter {
-    files: Arc<dyn Files>,
-    file: BulkFile,
-    path: PathBuf,
-    compression: Compression,
-    crc: u32,
-    buf: AlignedBuf,
-    filled: usize,
-    written: u64,
-    raw_bytes: u64,
-    pace: Pace,
-    compressor: Compressor,
-    yielder: Yielder,
-}
-
-impl BlockWriter {
-    fn create(
-        files: Arc<dyn Files>,
-        path: &Path,
-        header: &Header,
-        rate_limit: u64,
-    ) -> Result<BlockWriter, StorageError> {
-        let file = BulkFile::create(&*files, path).map_err(StorageError::io("create the snapshot", path))?;
-        let (bytes, crc) = header.encode();
-        let mut writer = BlockWriter {
-            files,
-            file,
-            path: path.to_owned(),
-            compression: header.compression,
-            crc,
-            buf: AlignedBuf::zeroed(chunk(rate_limit)),
-            filled: 0,
-            written: 0,
-            raw_bytes: 0,
-            pace: Pace::new(rate_limit),
-            compressor: Compressor::default(),
-            yielder: Yielder::default(),
-        };
-        writer.put(&bytes)?;
-        Ok(writer)
-    }
-
-    /// The size of the payload at which a block is written. An LZ4 block is compressed in one step, so it is only as
-    /// large as LZ4's window.
-    fn block_bytes(&self) -> usize {
-        match self.compression {
-            Compression::None | Compression::Zstd => BLOCK_BYTES,
-            Compression::Lz4 => 64 << 10,
-        }
-    }
-
-    /// Writes `payload` as one block and clears it.
-    fn block(&mut self, kind: Kind, count: u32, payload: &mut Vec<u8>) -> Result<(), StorageError> {
-        let compressed;
-        let stored = match self.compression {
-            Compression::None => &payload[..],
-            Compression::Zstd => {
-                let result = self.compressor.compress(payload, &mut self.yielder);
-                compressed = result.map_err(StorageError::io("compress the snapshot", &self.path))?;
-                &compressed
-            }
-            Compression::Lz4 => {
-                compressed = lz4_flex::block::compress(payload);
-                &compressed
-            }
-        };
-
-        let Some(header) = BlockHeader::new(kind, count, payload.len(), stored, self.crc) else {
-            let why = format!("a node is too large for a snapshot: {} MiB; store less in it", payload.len() >> 20);
-            return Err(StorageError::Refused { path: self.path.clone(), why });
-        };
-        self.crc = header.crc;
-        self.raw_bytes += payload.len() as u64;
-
-        self.put(&header.encode())?;
-        // `stored` may borrow from `payload`, so clear `payload` only after this.
-        self.put(stored)?;
-        payload.clear();
-        Ok(())
-    }
-
-    fn put(&mut self, mut bytes: &[u8]) -> Result<(), StorageError> {
-        while !bytes.is_empty() {
-            let free_space = self.buf.len() - self.filled;
-            let (part, rest) = bytes.split_at(free_space.min(bytes.len()));
-            self.buf.as_mut_slice()[self.filled..self.filled + part.len()].copy_from_slice(part);
-            self.filled += part.len();
-            bytes = rest;
-
-            if self.filled == self.buf.len() {
-                self.flush(self.filled)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn flush(&mut self, len: usize) -> Result<(), StorageError> {
-        let io = StorageError::io("write the snapshot", &self.path);
-        self.file.write(&*self.files, &self.buf.as_slice()[..len], self.written).map_err(io)?;
-        self.written += len as u64;
-        self.filled = 0;
-        self.pace.after(len as u64);
-        Ok(())
-    }
-
-    /// Writes the rest, makes the file durable, and returns its size in bytes.
-    fn finish(mut self) -> Result<u64, StorageError> {
-        let size = self.written + self.filled as u64;
-
-        // Direct writes are whole blocks. The file is cut to its real length afterwards.
-        let len = round_up(self.filled);
-        self.buf.as_mut_slice()[self.filled..len].fill(0);
-        if len > 0 {
-            self.flush(len)?;
-        }
-
-        self.files
-            .set_len(self.file.file(), size)
-            .map_err(StorageError::io("set the length of the snapshot", &self.path))?;
-        self.files.sync(self.file.file()).map_err(StorageError::io("sync the snapshot", &self.path))?;
-        Ok(size)
-    }
-}
-
-/// Size of a write in bytes. With a rate limit, writes are small and the pauses between them short: a commit
-/// that waits for the disk behind a write waits for all of it.
-fn chunk(rate_limit: u64) -> usize {
-    let wanted = if rate_limit == 0 { *CHUNK.end() } else { rate_limit / WRITES_PER_S };
-    wanted.next_power_of_two().clamp(*CHUNK.start(), *CHUNK.end()) as usize
-}
-
-/// Bounds for the size of a write, in bytes.
-const CHUNK: RangeInclusive<u64> = 64 << 10..=1 << 20;
-/// Intended number of writes per second with a rate limit. [`CHUNK`] bounds the resulting size.
-const WRITES_PER_S: u64 = 512;

@@ -55,6 +55,11 @@ impl AclTable {
         id
     }
 
+    /// Adds one user to a list that has one.
+    pub(super) fn retain(&mut self, id: AclId) {
+        self.lists[id.slot()].as_mut().expect("has users").users += 1;
+    }
+
     /// Removes one user. The list is deleted with its last user.
     pub fn release(&mut self, id: AclId) {
         let slot = &mut self.lists[id.slot()];

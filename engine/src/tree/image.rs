@@ -18,9 +18,10 @@
 //!
 //! **Not here**: files and checksums ([`crate::snapshot`]), the log.
 
-use super::{CONFIG, NodeId, SessionId, Tree, Zxid, path};
-use corral_proto::{AclList, StatPersisted, TreeDigest};
+use super::{CONFIG, NodeId, SessionId, Tree, Zxid};
+use corral_proto::{AclList, StatPersisted};
 
+pub use super::builder::{Builder, NodeBatch};
 pub use super::node::NodeImage;
 
 /// Why a replay has not completed a fuzzy image.
@@ -156,7 +157,7 @@ impl Tree {
     }
 
     /// Finds the node at a valid `path`. If it is missing, creates it and its missing ancestors as placeholders.
-    fn node_or_placeholder(&mut self, path: &str) -> NodeId {
+    pub(super) fn node_or_placeholder(&mut self, path: &str) -> NodeId {
         if let Some(id) = self.find(path) {
             return id;
         }
@@ -228,6 +229,10 @@ impl SiblingWalk {
     /// walk. Like [`Tree::walk`], it may return earlier, and without a node.
     pub fn step(&mut self, tree: &Tree, limit: usize, mut each: impl FnMut(&str, NodeImage<'_>) -> bool) -> bool {
         let mut work_left = limit.saturating_mul(SLOTS_PER_NODE);
+        // Siblings share the prefix of their paths, and most nodes their access control list.
+        let mut last_parent = None;
+        let mut last_acl = None;
+
         while work_left > 0 {
             work_left -= 1;
 
@@ -245,9 +250,27 @@ impl SiblingWalk {
 
             let Some(node) = tree.nodes.find(id) else { continue };
             self.sibling = node.prev_sibling;
-            tree.nodes.copy_path(id, &mut self.path);
+            tree.nodes.prefetch_for_walk(self.sibling);
+
+            let name = tree.nodes.name(id);
+            match last_parent {
+                Some((parent, prefix_len)) if parent == node.parent => {
+                    self.path.truncate(prefix_len);
+                    self.path.push_str(name);
+                }
+                _ => {
+                    tree.nodes.copy_path(id, &mut self.path);
+                    last_parent = Some((node.parent, self.path.len() - name.len()));
+                }
+            }
+
+            let acl_id = tree.nodes.rare(id).acl;
+            last_acl.take_if(|(last, _)| *last != acl_id);
+            let (_, acl) = *last_acl.get_or_insert_with(|| (acl_id, tree.acls.get(acl_id)));
+            let image = NodeImage { data: tree.nodes.data(id), acl, stat: tree.nodes.persisted(id) };
+
             work_left = work_left.saturating_sub(SLOTS_PER_NODE - 1);
-            if !each(&self.path, tree.image(id)) {
+            if !each(&self.path, image) {
                 break;
             }
         }
@@ -264,88 +287,13 @@ impl SiblingWalk {
     }
 }
 
-/// Builds a tree from an image. The tree is not served before [`Builder::finish`].
-#[derive(Debug)]
-pub struct Builder {
-    tree: Tree,
-    /// The parent of the previous node: the next node usually has the same one. It stays valid, because the
-    /// builder removes nothing.
-    last_parent: NodeId,
-    last_parent_path: String,
-}
-
-impl Builder {
-    /// Starts with the built-in nodes. For the seed see [`Tree::new`].
-    pub fn new(seed: u64) -> Builder {
-        Builder { tree: Tree::new(seed), last_parent: NodeId::ROOT, last_parent_path: "/".to_owned() }
-    }
-
-    /// Reserves memory for `nodes` nodes. Growing step by step would move the index again and again.
-    pub fn reserve(&mut self, nodes: usize) {
-        self.tree.index.reserve(nodes);
-    }
-
-    /// Adds a node of the image. Missing parents become placeholders.
-    ///
-    /// # Errors
-    /// What is wrong with the path.
-    pub fn node(&mut self, path: &str, image: &NodeImage<'_>) -> Result<(), &'static str> {
-        if !path::is_valid(path) {
-            return Err("a node has an invalid path");
-        }
-
-        let (parent, name) = path::split(path).expect("a valid path begins with a slash");
-        if name.is_empty() {
-            self.tree.overwrite(NodeId::ROOT, path, image);
-            return Ok(());
-        }
-
-        if self.last_parent_path != parent {
-            self.last_parent = self.tree.node_or_placeholder(parent);
-            parent.clone_into(&mut self.last_parent_path);
-        }
-
-        if let Some(id) = self.tree.find(path) {
-            self.tree.overwrite(id, path, image);
-        } else {
-            self.tree.insert(self.last_parent, path, image);
-        }
-        Ok(())
-    }
-
-    /// Adds an open session of the image, with its timeout in ms.
-    pub fn session(&mut self, session: SessionId, timeout_ms: i32) {
-        self.tree.sessions.insert(session, timeout_ms);
-    }
-
-    /// Ends an image that may hold parts of transactions after `last`, up to an unknown one ([`Tree::set_fuzzy`]).
-    pub fn finish_fuzzy(mut self, last: Zxid) -> Tree {
-        self.tree.set_fuzzy(true);
-        self.finish(last, last, None)
-    }
-
-    /// Ends the image. It holds the transactions up to `start` completely, and parts of those up to `end`.
-    /// `digest` is the tree's digest at `end`, if known. Serve the tree only when [`Tree::check_whole`] succeeds.
-    pub fn finish(mut self, start: Zxid, end: Zxid, digest: Option<TreeDigest>) -> Tree {
-        assert!(start <= end, "a walk does not end before it begins");
-        self.tree.last_applied = start;
-        self.tree.fuzzy_until = end;
-        self.tree.at_fuzzy_end = super::digest::of_image(digest);
-        self.tree.digests.is_unconfirmed = start == end;
-
-        self.tree.find_quotas();
-        self.tree.compare(None);
-        self.tree
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::digest::number;
     use super::*;
     use corral_proto::jute::put_string;
     use corral_proto::txn::CreateTxn;
-    use corral_proto::{Jute, SubTxns, Txn, TxnEntry, TxnHeader, Xid};
+    use corral_proto::{Jute, SubTxns, TreeDigest, Txn, TxnEntry, TxnHeader, Xid};
     use proptest::prelude::*;
 
     /// Everything observable about a tree, in an order that does not depend on the slots.
@@ -526,7 +474,7 @@ mod tests {
         /// The property that all rules above serve: any interleaving of a walk and transactions, restored and
         /// replayed, gives the original tree.
         #[test]
-        fn a_fuzzy_image_and_a_replay_give_the_exact_tree(wishes in wishes(), begin in 0..40usize, by_siblings: bool) {
+        fn a_fuzzy_image_and_a_replay_give_the_exact_tree(wishes in wishes(), begin in 0..40usize, by_siblings: bool, batch_len in 0..40usize) {
             let mut tree = Tree::new(1);
             let mut log: Vec<Vec<u8>> = Vec::new();
             let mut walk: Option<Walk> = None;
@@ -571,11 +519,21 @@ mod tests {
             }
             let mut restored = Builder::new(2);
             for (id, timeout) in &walk.sessions { restored.session(*id, *timeout); }
+            let mut batch = NodeBatch::new(2);
             for (path, owned) in &walk.nodes {
                 let acl = AclList::from_encoded(&owned.acl).unwrap();
                 let image = NodeImage { data: owned.data.as_deref(), acl, ..owned.image };
-                restored.node(path, &image).unwrap();
+                if batch_len == 0 {
+                    restored.node(path, &image).unwrap();
+                } else {
+                    batch.push(path, image.data, restored.acl(acl), image.stat).unwrap();
+                }
+                if batch.len() == batch_len {
+                    restored.batch(&batch);
+                    batch.clear();
+                }
             }
+            restored.batch(&batch);
             let mut restored = restored.finish(walk.start, tree.last_applied(), Some(tree.digest()));
             for bytes in &log[walk.start.0 as usize..] {
                 restored.apply(&TxnEntry::decode(bytes).unwrap(), None);

@@ -21,7 +21,18 @@ const KEPT_SLOTS: usize = 256;
 #[derive(Debug)]
 pub(super) struct Index {
     parts: Vec<Part>,
-    hasher: FixedState,
+    pub(super) hasher: PathHasher,
+}
+
+/// The hash function of an index, which other threads can use, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PathHasher(pub(super) u64);
+
+impl PathHasher {
+    #[inline]
+    pub(super) fn hash(self, path: &[u8]) -> PathHash {
+        PathHash((FixedState::with_seed(self.0).hash_one(path) >> 32) as u32)
+    }
 }
 
 /// An entry keeps its hash, because a part that grows needs the hashes of all its entries. Computing them from
@@ -115,12 +126,12 @@ impl Part {
 
 impl Index {
     pub(super) fn new(seed: u64) -> Index {
-        Index { parts: (0..PARTS).map(|_| Part::default()).collect(), hasher: FixedState::with_seed(seed) }
+        Index { parts: (0..PARTS).map(|_| Part::default()).collect(), hasher: PathHasher(seed) }
     }
 
     #[inline]
     pub(super) fn hash(&self, path: &[u8]) -> PathHash {
-        PathHash((self.hasher.hash_one(path) >> 32) as u32)
+        self.hasher.hash(path)
     }
 
     /// Prefetches the home slot of a hash.

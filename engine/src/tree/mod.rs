@@ -15,6 +15,7 @@
 
 pub mod acl;
 pub mod apply;
+mod builder;
 pub mod child_list;
 pub mod child_walk;
 pub mod digest;
@@ -53,7 +54,7 @@ pub const BUILT_IN: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", CONFIG];
 pub const CONFIG: &str = "/zookeeper/config";
 
 /// What a node takes in a snapshot beside its path and its data, in bytes.
-const RECORD_OVERHEAD: u64 = 73;
+pub(crate) const RECORD_OVERHEAD: u64 = 73;
 
 /// A change that may trigger watches. It owns its data, because it is used after the tree's lock is released.
 #[derive(Clone, Debug)]

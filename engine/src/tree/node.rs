@@ -123,6 +123,11 @@ pub(super) struct RareFields {
 }
 
 impl RareFields {
+    /// Returns true if a new node with this stat needs no rare fields.
+    pub(super) fn are_implied_by(stat: &StatPersisted) -> bool {
+        stat.created == 0 && stat.aversion == 0 && stat.pzxid == stat.czxid && stat.owner == SessionId::NONE
+    }
+
     /// The values for a node that has only an access control list.
     pub(super) fn implied(id: NodeId, node: &Node, acl: AclId) -> RareFields {
         RareFields {

@@ -286,6 +286,17 @@ impl Nodes {
         });
     }
 
+    /// Prefetches the name and the data of a node that a walk visits next, and both of its siblings.
+    #[inline]
+    pub(super) fn prefetch_for_walk(&self, id: NodeId) {
+        let Some(node) = self.find(id) else { return };
+        CacheLines::prefetch(|lines| {
+            self.slots.prefetch(node.prev_sibling.0, lines);
+            self.slots.prefetch(node.next_sibling.0, lines);
+            self.heap.prefetch(node.stored, DATA_PREFETCHED, lines);
+        });
+    }
+
     /// The node with this number; `None` if it was deleted.
     #[inline]
     pub(super) fn find(&self, id: NodeId) -> Option<&Node> {
@@ -312,7 +323,7 @@ impl Nodes {
     }
 
     /// The index of the node's rare fields. Creates them if the node has none.
-    fn rare_id(&mut self, id: NodeId) -> RareId {
+    pub(super) fn rare_id(&mut self, id: NodeId) -> RareId {
         let node = self.slots.get_mut(id.0).expect(EXISTS);
         match node.extra.unpack() {
             Extra::Acl(acl) => {
@@ -491,13 +502,29 @@ impl Nodes {
     /// Creates the root from `image`, with the access control list `acl`.
     pub(super) fn root(&mut self, image: &NodeImage<'_>, acl: AclId) {
         assert!(self.len() == 0, "the root is the first node");
-        self.put(RareId::NONE, "/", image, acl);
+        self.put(RareId::NONE, "/", 1, image, acl);
     }
 
     /// Creates a node at `path` as the newest child of `parent`.
     pub(super) fn insert(&mut self, parent: NodeId, path: &str, image: &NodeImage<'_>, acl: AclId) -> NodeId {
+        let (_, name) = path::split(path).expect("a path begins with a slash");
         let parent = self.rare_id(parent);
-        let id = self.put(parent, path, image, acl);
+        let id = self.insert_uncounted(parent, path, path.len() - name.len(), image, acl);
+        self.count_below(parent, 1);
+        id
+    }
+
+    /// The same for a node whose name begins at `name_at`. The caller must count it with [`Nodes::count_below`].
+    #[inline]
+    pub(super) fn insert_uncounted(
+        &mut self,
+        parent: RareId,
+        path: &str,
+        name_at: usize,
+        image: &NodeImage<'_>,
+        acl: AclId,
+    ) -> NodeId {
+        let id = self.put(parent, path, name_at, image, acl);
 
         let parent_fields = self.rare_mut(parent);
         parent_fields.num_children += 1;
@@ -508,25 +535,22 @@ impl Nodes {
                 self.get_mut(id).next_sibling = older;
             }
         }
-
-        self.count_below(parent, 1);
         id
     }
 
     /// Adds `change` to the number of nodes below this node and all its ancestors.
-    fn count_below(&mut self, mut ancestor: RareId, change: i32) {
+    pub(super) fn count_below(&mut self, mut ancestor: RareId, change: i32) {
         while let Some(fields) = self.rare.get_mut(ancestor.0) {
             fields.below = fields.below.wrapping_add_signed(change);
             ancestor = fields.parent;
         }
     }
 
-    fn put(&mut self, parent: RareId, path: &str, image: &NodeImage<'_>, acl: AclId) -> NodeId {
-        let (_, name) = path::split(path).expect("a path begins with a slash");
-        let prefix = &path.as_bytes()[..path.len() - name.len()];
+    fn put(&mut self, parent: RareId, path: &str, name_at: usize, image: &NodeImage<'_>, acl: AclId) -> NodeId {
+        let (prefix, name) = path.as_bytes().split_at(name_at);
         if let Some(parent_fields) = self.rare.get_mut(parent.0) {
             parent_fields.prefix.get_or_insert_with(|| self.prefixes.put(parent.0, prefix, None));
-            self.names.insert(parent, name.as_bytes());
+            self.names.insert(parent, name);
         }
         self.prefix_bytes += prefix.len() as u64;
         self.track_longest_data(image.data);
@@ -543,10 +567,12 @@ impl Nodes {
             mtime: stat.mtime,
             version: stat.version,
             number: 0,
-            stored: self.heap.put(id, name.as_bytes(), image.data),
+            stored: self.heap.put(id, name, image.data),
         }));
 
-        self.set_rare(id, stat);
+        if !RareFields::are_implied_by(stat) {
+            self.set_rare(id, stat);
+        }
         self.update_digest(id, path);
         id
     }

@@ -557,6 +557,11 @@ impl<D: Disk> Log<D> {
         self.full.bytes_after(after)
     }
 
+    /// About the bytes of the transactions after `after`, without padding as far as that is known.
+    pub fn record_bytes_after(&self, after: Zxid) -> u64 {
+        self.sync_horizon.bytes_after(after).unwrap_or_else(|| self.bytes_after(after))
+    }
+
     /// Returns true if the segment at `path` is full and holds nothing after `upto`.
     pub fn is_covered(&self, path: &Path, upto: Zxid) -> bool {
         self.full.last_in(path).is_some_and(|last| last <= upto)

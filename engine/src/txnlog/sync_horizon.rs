@@ -58,6 +58,12 @@ impl SyncHorizon {
         self.checkpoints.clear();
     }
 
+    /// At least the bytes of the transactions after `after`. `None` if the checkpoints do not reach back that far.
+    pub(super) fn bytes_after(&self, after: Zxid) -> Option<u64> {
+        let checkpoint = self.checkpoints.iter().rfind(|checkpoint| checkpoint.after <= after)?;
+        Some(self.bytes - checkpoint.before)
+    }
+
     /// The oldest transaction after which there are at most `limit` bytes. `None` if there is no such checkpoint.
     pub(super) fn oldest_within(&self, limit: u64) -> Option<Zxid> {
         let first = self.checkpoints.partition_point(|checkpoint| self.bytes - checkpoint.before > limit);

@@ -414,7 +414,7 @@ pub const KEYS: &[Key] = &[
         "maximum number of transactions between snapshots; the actual number is random, at least half of this; if \
          it is not set, a large tree waits longer"),
     supported("snapSizeLimitInKb", Kind::Int(i32::MIN as i64, i32::MAX as i64), "4194304",
-        "like snapCount, in KiB of log; 0 or less is unlimited; the default is at most 1/8 of the log's volume"),
+        "like snapCount, in KiB of log; 0 or less is unlimited; the default grows to twice the tree, within 1/8 of the log's volume"),
     ignored("txnLogSizeLimitInKb", INT, "a log segment never grows beyond preAllocSize"),
     ignored("flushDelay", INT, BATCHES), ignored("maxWriteQueuePollTime", INT, BATCHES),
     ignored("maxBatchSize", INT, BATCHES),

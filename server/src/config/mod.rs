@@ -271,6 +271,11 @@ impl VolumeShare {
         let most = volume.zip(self.part).map_or(u64::MAX, |(volume, part)| volume / part);
         self.bytes.min(most)
     }
+
+    /// The size to which a default may grow on that volume. A configured size does not grow.
+    pub(crate) fn largest_of(self, volume: Option<u64>) -> u64 {
+        volume.zip(self.part).map_or(self.bytes, |(volume, part)| volume / part)
+    }
 }
 
 /// How the txn log is written.

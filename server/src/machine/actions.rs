@@ -167,9 +167,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
             let peers = self.peers();
             let event = match &mut peers.arrival {
-                Some(Arrival { link: from, decoder, .. }) if *from == link => {
+                Some(Arrival { link: from, decoder, file, .. }) if *from == link => {
                     let Some(bytes) = peers.links.raw(link) else { return Ok(()) };
-                    match decoder.take(bytes) {
+                    match decoder.take_into(bytes, file) {
                         Ok(used) => {
                             bytes.advance(used);
                             if decoder.is_complete() {

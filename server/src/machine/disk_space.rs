@@ -104,7 +104,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
         if is_due
             && self.disk_space.is_idle()
-            && self.peers.as_ref().is_none_or(|peers| peers.arrival.is_none())
+            && !self.receives_snapshot()
             && let Some(keep) = environment.retained_snapshots()
             && environment.begin(Job::Purge(self.history.snapshots().clone(), self.purge_order(keep)))
         {

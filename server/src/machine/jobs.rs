@@ -10,6 +10,7 @@ use corral_engine::history::restore::Progress;
 use corral_engine::history::retention::SnapshotOutcome;
 use corral_engine::history::scrub::ScrubOrder;
 use corral_engine::history::{History, SnapshotDir};
+use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::txnlog::SyncBarrier;
 use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
@@ -112,6 +113,8 @@ pub trait Jobs {
         work();
         Ok(())
     }
+    /// Gives the file of a leader's snapshot its own thread. Without one, it is written during the turns.
+    fn write_in_background(&mut self, _file: &mut ReceivedSnapshot) {}
     /// Returns what reports the progress of a restore from the log in this directory.
     fn restore_observer(&self, _log_dir: &Path) -> RestoreObserver {
         Box::new(|_| ())

@@ -128,13 +128,14 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         // grow without bound.
         let records = self.log().replayed();
         let bytes = self.log().bytes_after(start.unwrap_or(Zxid::ZERO));
+        let record_bytes = self.log().record_bytes_after(start.unwrap_or(Zxid::ZERO));
 
         let maintenance = &mut self.maintenance;
         maintenance.stop_timer(self.exchange.host.uptime());
         maintenance.newest = start;
         maintenance.newest_bytes = newest.and_then(|(_, path)| Some(path.metadata().ok()?.len()));
         maintenance.schedule.restart();
-        maintenance.schedule.logged(records, bytes);
+        maintenance.schedule.logged_padded(records, record_bytes, bytes);
         maintenance.counted = LogCounters::default();
         maintenance.restart_compaction(Duration::ZERO);
         self.record_snapshot_size();
@@ -145,8 +146,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     fn record_snapshot_size(&mut self) {
         let bytes = if self.maintenance.newest.is_some() { self.exchange.tree.read().snapshot_bytes() } else { 0 };
         self.maintenance.uncompressed_bytes = bytes;
+
+        // The schedule draws half to all of these, so the log between two snapshots is larger than a snapshot.
+        let limits = &self.options.snapshot_after_bytes;
+        self.maintenance.schedule.set_bytes_max((2 * bytes).clamp(*limits.start(), *limits.end()));
         if self.options.snapshots_follow_size {
-            self.maintenance.schedule.wait_for_log(bytes);
+            self.maintenance.schedule.wait_for_log(bytes.max(2 * self.maintenance.newest_bytes.unwrap_or(0)));
         }
     }
 
@@ -167,7 +172,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let counters = self.log().counters();
         let maintenance = &mut self.maintenance;
         let bytes = counters.written_bytes - maintenance.counted.written_bytes;
-        maintenance.schedule.logged(counters.records - maintenance.counted.records, bytes);
+        let record_bytes = counters.record_bytes - maintenance.counted.record_bytes;
+        maintenance.schedule.logged_padded(counters.records - maintenance.counted.records, record_bytes, bytes);
         maintenance.counted = counters;
 
         while let Some(event) = environment.next_job_event() {

@@ -41,6 +41,7 @@ use corral_proto::Zxid;
 use corral_proto::peer::PeerState;
 use corral_zab::roster::Credentials;
 use std::io::{Read, Write};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -63,8 +64,8 @@ pub struct MemberOptions {
     pub snapshots: SnapshotOptions,
     /// The upper bound for the transactions between two snapshots.
     pub snapshot_after_txns: u64,
-    /// The upper bound for the log bytes between two snapshots.
-    pub snapshot_after_bytes: u64,
+    /// The limit for the bytes of log between two snapshots, which grows with the tree within this range. 0 is none.
+    pub snapshot_after_bytes: RangeInclusive<u64>,
     /// The bound for transactions also waits for a log of about the snapshot's size ([`Schedule::wait_for_log`]).
     pub snapshots_follow_size: bool,
     /// When the files of the history are checked.
@@ -151,7 +152,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             exchange,
             maintenance: Maintenance::new(Schedule::new(
                 options.snapshot_after_txns,
-                options.snapshot_after_bytes,
+                *options.snapshot_after_bytes.start(),
                 options.seed,
             )),
             scrubbing: Scrubbing::new(options.scrub, options.seed),

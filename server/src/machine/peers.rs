@@ -7,6 +7,7 @@ use super::links::{FlushProgress, Links};
 use crate::replica::{Now, Replica};
 use crate::transfer::{SnapshotDecoder, TreeSample};
 use corral_engine::history::epochs::Epochs;
+use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::tree::summary::WriteSummary;
 use corral_zab::LinkId;
 use std::io::{Read, Write};
@@ -15,6 +16,7 @@ use std::io::{Read, Write};
 pub(super) struct Arrival {
     pub(super) link: LinkId,
     pub(super) decoder: SnapshotDecoder,
+    pub(super) file: ReceivedSnapshot,
     /// What is left of the tree that the snapshot replaces, if this member has no cluster id.
     pub(super) replaced: Option<TreeSample>,
     /// The summary of that tree, if it is the data of a standalone server.

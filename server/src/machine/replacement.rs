@@ -27,6 +27,7 @@ use corral_engine::history::purge::{PurgeOrder, collapse, purge};
 use corral_engine::history::restore::restore;
 use corral_engine::history::{adoption, superseded};
 use corral_engine::snapshot::fuzzy_range;
+use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::tree::summary::WriteSummary;
 use corral_engine::txnlog::{Recovered, recover_after, segment};
 use corral_engine::{StorageError, Tree, snapshot};
@@ -124,8 +125,15 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         environment.cancel_jobs(&mut self.history);
         self.free_tree(environment)?;
         let decoder = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
-        self.peers().arrival = Some(Arrival { link, decoder, replaced, standalone });
+        let mut file = ReceivedSnapshot::new(&self.options.snapshots, zxid, environment.now().wall_ms);
+        environment.write_in_background(&mut file);
+        self.peers().arrival = Some(Arrival { link, decoder, file, replaced, standalone });
         Ok(())
+    }
+
+    /// Returns true while a leader's snapshot arrives.
+    pub fn receives_snapshot(&self) -> bool {
+        self.peers.as_ref().is_some_and(|peers| peers.arrival.is_some())
     }
 
     /// Restores this member's own tree if `link` has ended in the middle of a snapshot.
@@ -185,7 +193,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
-        let Arrival { link, decoder, replaced, standalone } =
+        let Arrival { link, decoder, mut file, replaced, standalone } =
             self.peers().arrival.take().expect("called only when a snapshot is complete");
         let fuzzy_range = decoder.fuzzy_range();
         let tree = decoder.finish();
@@ -210,10 +218,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             ..self.purge_order(keep)
         });
         self.close_log(environment)?;
+        environment.run_blocking(&mut || file.finish(tree.digest())).map_err(TurnError::BlockingJob)?;
         match leader_has_writes {
             Some(true) => self.supersede(&segments, environment)?,
             Some(false) => self.keep_standalone_history(environment)?,
-            None => self.keep_replaced_history(zxid, is_unrecognized, &segments, environment)?,
+            None => self.keep_replaced_history(zxid, is_unrecognized, &segments, &mut file, environment)?,
         }
         self.history.release()?;
 
@@ -228,7 +237,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let snapshots = &self.options.snapshots;
         let tree = &self.exchange.tree;
         let recovered = off_thread(environment, || {
-            let adopted = adoption::adopt(snapshots, &log, tree, now.wall_ms);
+            let adopted = adoption::adopt_received(snapshots, &log, tree, now.wall_ms, &file);
             if let Err(StorageError::Full { .. }) = &adopted
                 && let Some(order) = &order
                 && purge(snapshots, order).is_ok_and(|purged| purged.freed == 0)
@@ -285,6 +294,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         zxid: Zxid,
         is_unrecognized: bool,
         segments: &[PathBuf],
+        received: &mut ReceivedSnapshot,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         let last = self.replica.epochs().last;
@@ -318,6 +328,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             }
         };
 
+        // The file would move to the quarantine with its directory.
+        received.discard();
         Probe::HistoryGivenUp.hit();
         environment.observe(TurnEvent::GivesUpHistory);
         let epochs = &mut self.peers.as_mut().expect("a snapshot comes from a leader").epochs;

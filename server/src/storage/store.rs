@@ -31,6 +31,8 @@ pub struct Store {
     pub segment_bytes: u64,
     /// Upper bound in bytes for the log between two snapshots. 0 means no bound.
     pub snapshot_after_bytes: u64,
+    /// How far that bound may grow with the tree.
+    pub(crate) snapshot_after_bytes_max: u64,
     /// The locks of the directories. They must be held as long as the server runs.
     pub(crate) locks: Vec<DirectoryLock>,
 }
@@ -59,6 +61,7 @@ impl Store {
             mode: chosen.mode,
             segment_bytes: config.log.segment_bytes.of(volume),
             snapshot_after_bytes: config.snapshots.log_bytes.of(volume),
+            snapshot_after_bytes_max: config.snapshots.log_bytes.largest_of(volume),
             locks,
         })
     }

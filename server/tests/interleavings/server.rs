@@ -256,7 +256,7 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> ReplicaDriver<Pwrite, Emp
         log: log.clone(),
         snapshots,
         snapshot_after_txns: u64::MAX,
-        snapshot_after_bytes: 0,
+        snapshot_after_bytes: 0..=0,
         snapshots_follow_size: false,
         scrub: ScrubOptions::default(),
         snapshot_size_factor: None,

@@ -303,7 +303,7 @@ fn member_options(
             rate_limit: 0,
         },
         snapshot_after_txns: RELEASE_AFTER,
-        snapshot_after_bytes: 0,
+        snapshot_after_bytes: 0..=0,
         snapshots_follow_size: false,
         scrub: ScrubOptions::default(),
         snapshot_size_factor: None,

@@ -36,6 +36,7 @@ use corral_engine::disk::device::Device;
 use corral_engine::disk::pwrite::Pwrite;
 use corral_engine::history::History;
 use corral_engine::history::epochs::Epochs;
+use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_engine::{Corruption, StorageError};
@@ -235,7 +236,7 @@ fn member_options(config: &Config, store: &Store, activity: &Arc<BackgroundActiv
             rate_limit: snapshots.rate_limit,
         },
         snapshot_after_txns: snapshots.count,
-        snapshot_after_bytes: store.snapshot_after_bytes,
+        snapshot_after_bytes: store.snapshot_after_bytes..=store.snapshot_after_bytes_max,
         snapshots_follow_size: snapshots.follows_size,
         scrub: ScrubOptions { every: config.scrub.every, deletes: snapshots.retain.is_some() },
         snapshot_size_factor: config.snapshot_size_factor,
@@ -441,6 +442,10 @@ impl Jobs for ThreadEnvironment {
             }
             Ok(())
         })
+    }
+
+    fn write_in_background(&mut self, file: &mut ReceivedSnapshot) {
+        self.shared.pinning.starting_threads(|| file.start_thread());
     }
 
     fn restore_observer(&self, log_dir: &Path) -> RestoreObserver {

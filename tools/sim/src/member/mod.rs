@@ -450,7 +450,7 @@ impl SimulatedMember {
             log: log.clone(),
             snapshots: snapshots.clone(),
             snapshot_after_txns: self.settings.snapshot_after,
-            snapshot_after_bytes: 0,
+            snapshot_after_bytes: 0..=0,
             snapshots_follow_size: false,
             scrub: ScrubOptions { every: Some(scrub_ticks * tick), deletes: true },
             snapshot_size_factor: self.settings.snapshot_size_factor,

@@ -117,7 +117,10 @@ impl World {
 
         let calls = self.members[index].sim_disk.file_calls() - calls_before - elsewhere;
         let syncs_a_change = self.members[index].is_unsynced && machine.driver.as_ref().is_some_and(is_reconfiguring);
-        let has_reason = changes_history || syncs_a_change || machine.driver.as_ref().map(epochs) != epochs_before;
+        // In production, another thread writes a snapshot that arrives.
+        let receives = machine.driver.as_ref().is_some_and(|driver| driver.receives_snapshot());
+        let has_reason =
+            changes_history || receives || syncs_a_change || machine.driver.as_ref().map(epochs) != epochs_before;
         assert!(calls == 0 || has_reason, "waiting: a core makes {calls} calls on files, and has nothing new to store");
         if calls > 0 {
             process.busy_until[core] = self.now + FILE_TIME * calls as u32;

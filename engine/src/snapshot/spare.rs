@@ -1,0 +1,57 @@
+//! Recycles the file of a purged snapshot for the next one.
+//!
+//! To free the blocks of a large file stalls the log on a file system that discards them. To overwrite them does not.
+//! The spare takes the space that the next snapshot needs anyway. Its name ends in `.new`, so every start deletes it.
+//!
+//! **Invariants**: only a snapshot that would be deleted becomes the spare. It is overwritten only when it has durably
+//! lost its name, has no other, and is not open anywhere.
+
+use crate::disk::bulk::BulkFile;
+use crate::disk::files::Files;
+use crate::disk::lease;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::{fs, io};
+
+const NAME: &str = "spare.new";
+
+/// A smaller file is freed without a stall.
+const BYTES_MIN: u64 = 1 << 20;
+
+/// Makes a purged snapshot the spare. Returns false if the caller must delete it instead.
+pub(crate) fn keep(files: &dyn Files, snapshot: &Path) -> bool {
+    let spare = snapshot.with_file_name(NAME);
+    is_reusable(snapshot) && !spare.exists() && files.rename(snapshot, &spare).is_ok()
+}
+
+fn is_reusable(path: &Path) -> bool {
+    let is_own =
+        fs::symlink_metadata(path).is_ok_and(|file| file.is_file() && file.nlink() == 1 && file.len() >= BYTES_MIN);
+    is_own && lease::is_open_elsewhere(path).is_ok()
+}
+
+/// Opens the file for a new snapshot at `path`: the spare if it may be overwritten, or else a new one.
+pub(super) fn reuse_or_create(files: &dyn Files, path: &Path) -> io::Result<BulkFile> {
+    let spare = path.with_file_name(NAME);
+    if !spare.exists() || files.rename(&spare, path).is_err() {
+        return BulkFile::create(files, path);
+    }
+
+    let is_renamed = files.sync_dir(path.parent().unwrap_or(path)).is_ok();
+    if is_renamed && is_reusable(path) && matches!(lease::is_open_elsewhere(path), Ok(false)) {
+        return BulkFile::open(files, path);
+    }
+    // A reader keeps the contents of an unlinked file.
+    files.remove(path)?;
+    BulkFile::create(files, path)
+}
+
+/// The size of the spare in `dir`. Zero if there is none.
+pub(crate) fn bytes(dir: &Path) -> u64 {
+    fs::metadata(dir.join(NAME)).map_or(0, |file| file.len())
+}
+
+/// Frees the space of the spare in `dir`. Returns true if there was one.
+pub(crate) fn delete(files: &dyn Files, dir: &Path) -> bool {
+    bytes(dir) > 0 && files.remove(&dir.join(NAME)).is_ok()
+}
