@@ -186,7 +186,7 @@ thread_local! {
 }
 
 /// Runs `build` while another thread faults in its next few huge chunks. The kernel clears each new page, which would
-/// take a third of the time of a thread that builds a tree.
+/// take a quarter of the time of a thread that builds a tree.
 pub(crate) fn with_prefaulting<R>(build: impl FnOnce() -> R) -> R {
     let (supply, pages) = bounded(4);
     let prefault = move || {

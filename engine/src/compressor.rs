@@ -20,8 +20,6 @@ impl Compressor {
         encoder.set_parameter(CParameter::CompressionLevel(1))?;
         // A window that holds a whole snapshot block never wraps around, which would select a slower search.
         encoder.set_parameter(CParameter::WindowLog(21))?;
-        // This table fits into the first-level cache, and similar records are close to each other.
-        encoder.set_parameter(CParameter::HashLog(12))?;
         encoder.set_pledged_src_size(Some(input.len() as u64))?;
 
         for (number, step) in input.chunks(STEP_BYTES).enumerate() {

@@ -6,6 +6,7 @@
 //! - [`schedule`]: decides when to take the next snapshot.
 //! - [`writer`]: walks the tree while it is in use and writes to a temporary name.
 //! - [`received`]: writes a leader's snapshot while it arrives.
+//! - [`spare`]: recycles the file of a purged snapshot.
 //! - [`reader`]: checks a file and builds a tree from it.
 //!
 //! **Invariants**: a file gets its final name only when its contents are durable, and counts only when that
@@ -21,7 +22,7 @@ pub mod fuzzy_range;
 pub mod reader;
 pub mod received;
 pub mod schedule;
-pub(crate) mod spare;
+pub mod spare;
 pub mod writer;
 
 use crate::error::StorageError;

@@ -125,7 +125,7 @@ struct PreparedBlock {
 }
 
 impl PreparedBlock {
-    /// Returns `None` unless this is a flawless block of nodes of the usual size. [`Contents::take`] handles the others,
+    /// Returns `None` unless this is a flawless block of nodes of the usual size. [`Contents::take`] handles the rest,
     /// and words all errors.
     fn new(block: &Block, mut nodes: NodeBatch) -> Option<PreparedBlock> {
         if block.header.kind != Kind::Nodes || block.payload.len() > REUSED_BYTES_MAX {

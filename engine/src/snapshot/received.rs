@@ -38,7 +38,14 @@ struct FileWriter {
 }
 
 impl FileWriter {
-    fn write(&mut self, mut block: Block) -> Result<(), StorageError> {
+    /// Frees the file at once after an error, because the member may be waiting for its space.
+    fn write(&mut self, block: Block) -> Result<(), StorageError> {
+        self.append(block).inspect_err(|_| {
+            let _ = self.options.files.remove(&self.options.dir.join(NAME));
+        })
+    }
+
+    fn append(&mut self, mut block: Block) -> Result<(), StorageError> {
         let SnapshotOptions { files, dir, .. } = &self.options;
         let mut out = match self.out.take() {
             Some(out) => out,

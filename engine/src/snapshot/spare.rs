@@ -32,18 +32,29 @@ fn is_reusable(path: &Path) -> bool {
 
 /// Opens the file for a new snapshot at `path`: the spare if it may be overwritten, or else a new one.
 pub(super) fn reuse_or_create(files: &dyn Files, path: &Path) -> io::Result<BulkFile> {
+    let created = BulkFile::create(files, path)?;
     let spare = path.with_file_name(NAME);
-    if !spare.exists() || files.rename(&spare, path).is_err() {
-        return BulkFile::create(files, path);
+    if !spare.exists() {
+        return Ok(created);
     }
 
-    let is_renamed = files.sync_dir(path.parent().unwrap_or(path)).is_ok();
-    if is_renamed && is_reusable(path) && matches!(lease::is_open_elsewhere(path), Ok(false)) {
+    files.sync_dir(path.parent().unwrap_or(path))?;
+    let is_unused = is_reusable(&spare) && matches!(lease::is_open_elsewhere(&spare), Ok(false));
+    if is_unused && permissions(&spare) == permissions(path) && files.rename(&spare, path).is_ok() {
         return BulkFile::open(files, path);
     }
+
     // A reader keeps the contents of an unlinked file.
-    files.remove(path)?;
-    BulkFile::create(files, path)
+    let _ = files.remove(&spare);
+    Ok(created)
+}
+
+/// Who may read a file. What an operator has granted for one snapshot must not extend to later ones.
+fn permissions(path: &Path) -> Option<impl PartialEq> {
+    let file = fs::metadata(path).ok()?;
+    let mut acl = [0; 1024];
+    let acl_len = rustix::fs::getxattr(path, "system.posix_acl_access", &mut acl[..]);
+    Some((file.mode(), file.uid(), file.gid(), acl_len, acl))
 }
 
 /// The size of the spare in `dir`. Zero if there is none.
@@ -52,6 +63,6 @@ pub(crate) fn bytes(dir: &Path) -> u64 {
 }
 
 /// Frees the space of the spare in `dir`. Returns true if there was one.
-pub(crate) fn delete(files: &dyn Files, dir: &Path) -> bool {
+pub fn delete(files: &dyn Files, dir: &Path) -> bool {
     bytes(dir) > 0 && files.remove(&dir.join(NAME)).is_ok()
 }

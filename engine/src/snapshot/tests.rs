@@ -1,15 +1,20 @@
 //! Tests of snapshots: written, read back, truncated and corrupted.
 
 use super::format::{BLOCK_BYTES, BLOCK_BYTES_MAX, BlockHeader, Compression, Kind};
+use super::received::ReceivedSnapshot;
 use super::writer::{SnapshotOptions, take, write_when_durable};
-use super::{file_name, list, reader};
+use super::{file_name, list, reader, spare};
+use crate::disk::lease;
 use crate::error::StorageError;
+use crate::history::retention::take_snapshot;
 use crate::tree::Tree;
 use crate::tree::image::SiblingWalk;
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use parking_lot::RwLock;
 use std::fs;
+use std::io::Read;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::sync::atomic::AtomicBool;
 
 fn apply(tree: &mut Tree, zxid: i64, txn: Txn<'_>) {
@@ -220,4 +225,116 @@ fn a_walk_ends_although_the_tree_grows_faster() {
             apply(&mut tree, zxid, Txn::Create(create));
         }
     }
+}
+
+#[test]
+fn the_workers_report_the_first_error_in_the_file() {
+    let dir = crate::temp_dir();
+    let path = take(&options(&dir, Compression::None), &RwLock::new(grown(40_000)), 0, &AtomicBool::new(false))
+        .unwrap()
+        .unwrap()
+        .path;
+    let mut bytes = fs::read(&path).unwrap();
+    assert!(bytes.len() > 10 * BLOCK_BYTES, "there are more blocks than may be in flight");
+
+    bytes.pop();
+    for at in (0..bytes.len()).step_by(2 * BLOCK_BYTES).rev() {
+        fs::write(&path, &bytes).unwrap();
+        let sequential = reader::check(&path, bytes.len() as u64, &bytes[..]).unwrap_err().to_string();
+        assert_eq!(reader::load(&path, 1, |_| ()).unwrap_err().to_string(), sequential);
+        bytes[at] ^= 1;
+    }
+}
+
+/// Writes `tree` as if it arrived from a leader.
+fn receive(tree: &Tree, file: &mut ReceivedSnapshot) {
+    for (id, timeout_ms) in tree.sessions() {
+        file.session(*id, *timeout_ms);
+    }
+    file.acl(AclList::OPEN);
+    file.acl(AclList::READ_ONLY);
+    tree.walk(0, usize::MAX, |path, image| {
+        file.node(path, image.data, (image.acl == AclList::READ_ONLY).into(), image.stat);
+        true
+    });
+}
+
+#[test]
+fn a_received_snapshot_has_the_tree_once_it_is_finished_and_is_deleted_unless_it_is_adopted() {
+    let tree = grown(6000);
+    for has_thread in [false, true] {
+        let dir = crate::temp_dir();
+        let mut file = ReceivedSnapshot::new(&options(&dir, Compression::Zstd), tree.last_applied(), 0);
+        if has_thread {
+            file.start_thread();
+        }
+        receive(&tree, &mut file);
+        assert_eq!(file.durable_file(), None);
+
+        file.finish(tree.digest());
+        let (back, summary) = reader::load(&file.durable_file().unwrap(), 2, |_| ()).unwrap();
+        assert_eq!((dump(&back), back.sessions()), (dump(&tree), tree.sessions()));
+        assert_eq!((summary.footer.digest, back.last_applied()), (Some(back.digest()), tree.last_applied()));
+
+        drop(file);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+}
+
+#[test]
+fn a_prepared_block_with_an_invalid_record_is_corrupt() {
+    let tree = grown(10);
+    let stat = tree.persisted(tree.find("/n1").unwrap());
+    for (path, acl, why) in [("/a//b", 0, "a node has an invalid path"), ("/a", 2, "a missing access control list")] {
+        let dir = crate::temp_dir();
+        let mut file = ReceivedSnapshot::new(&options(&dir, Compression::None), tree.last_applied(), 0);
+        receive(&tree, &mut file);
+        file.node(path, None, acl, stat);
+        file.acl(AclList::UNKNOWN);
+        file.finish(tree.digest());
+
+        let error = reader::load(&file.durable_file().unwrap(), 1, |_| ()).unwrap_err().to_string();
+        assert!(error.contains(why), "{error}");
+    }
+}
+
+#[test]
+fn a_purged_snapshot_is_overwritten_unless_it_has_a_reader_or_another_name() {
+    let dir = crate::temp_dir();
+    let options = options(&dir, Compression::None);
+    let mut zxid = 10_000;
+    // Each snapshot is smaller than the file that it may overwrite.
+    let mut next = || {
+        zxid += 100;
+        let mut tree = grown(15_000 - zxid);
+        apply(&mut tree, zxid, Txn::Error(-1));
+        let digest = tree.digest();
+        take_snapshot(&options, &RwLock::new(tree), |_| true, &[], Some(1), 0, &AtomicBool::new(false));
+
+        let [(_, path)] = list(dir.path()).unwrap().try_into().unwrap();
+        assert_eq!(reader::load(&path, 1, |_| ()).unwrap().0.digest(), digest);
+        path
+    };
+
+    let first = next();
+    let has_leases = lease::is_open_elsewhere(&first).is_ok();
+    let inode = fs::metadata(first).unwrap().ino();
+    next();
+    assert_eq!(spare::bytes(dir.path()) > 0, has_leases);
+    let third = next();
+    assert!(!has_leases || fs::metadata(&third).unwrap().ino() == inode);
+
+    let expected = fs::read(&third).unwrap();
+    let mut reader = fs::File::open(&third).unwrap();
+    let link = dir.path().join("link");
+    fs::hard_link(next(), &link).unwrap();
+    let linked = fs::read(&link).unwrap();
+    fs::set_permissions(next(), fs::Permissions::from_mode(0o777)).unwrap();
+    for _ in 0..3 {
+        assert_eq!(fs::metadata(next()).unwrap().mode() & 0o111, 0, "permissions are not inherited");
+    }
+
+    let mut read = Vec::new();
+    reader.read_to_end(&mut read).unwrap();
+    assert!(read == expected && fs::read(&link).unwrap() == linked);
 }

@@ -54,7 +54,6 @@ impl ChildWalk {
             return None;
         }
 
-        tree.nodes.prefetch_for_walk(tree.nodes.get(next).next_sibling);
         self.passed.push(Seen::now(tree, next));
         Some((next, tree.nodes.name(next)))
     }

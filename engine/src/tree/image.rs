@@ -229,10 +229,6 @@ impl SiblingWalk {
     /// walk. Like [`Tree::walk`], it may return earlier, and without a node.
     pub fn step(&mut self, tree: &Tree, limit: usize, mut each: impl FnMut(&str, NodeImage<'_>) -> bool) -> bool {
         let mut work_left = limit.saturating_mul(SLOTS_PER_NODE);
-        // Siblings share the prefix of their paths, and most nodes their access control list.
-        let mut last_parent = None;
-        let mut last_acl = None;
-
         while work_left > 0 {
             work_left -= 1;
 
@@ -250,27 +246,9 @@ impl SiblingWalk {
 
             let Some(node) = tree.nodes.find(id) else { continue };
             self.sibling = node.prev_sibling;
-            tree.nodes.prefetch_for_walk(self.sibling);
-
-            let name = tree.nodes.name(id);
-            match last_parent {
-                Some((parent, prefix_len)) if parent == node.parent => {
-                    self.path.truncate(prefix_len);
-                    self.path.push_str(name);
-                }
-                _ => {
-                    tree.nodes.copy_path(id, &mut self.path);
-                    last_parent = Some((node.parent, self.path.len() - name.len()));
-                }
-            }
-
-            let acl_id = tree.nodes.rare(id).acl;
-            last_acl.take_if(|(last, _)| *last != acl_id);
-            let (_, acl) = *last_acl.get_or_insert_with(|| (acl_id, tree.acls.get(acl_id)));
-            let image = NodeImage { data: tree.nodes.data(id), acl, stat: tree.nodes.persisted(id) };
-
+            tree.nodes.copy_path(id, &mut self.path);
             work_left = work_left.saturating_sub(SLOTS_PER_NODE - 1);
-            if !each(&self.path, image) {
+            if !each(&self.path, tree.image(id)) {
                 break;
             }
         }

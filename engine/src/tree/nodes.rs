@@ -286,17 +286,6 @@ impl Nodes {
         });
     }
 
-    /// Prefetches the name and the data of a node that a walk visits next, and both of its siblings.
-    #[inline]
-    pub(super) fn prefetch_for_walk(&self, id: NodeId) {
-        let Some(node) = self.find(id) else { return };
-        CacheLines::prefetch(|lines| {
-            self.slots.prefetch(node.prev_sibling.0, lines);
-            self.slots.prefetch(node.next_sibling.0, lines);
-            self.heap.prefetch(node.stored, DATA_PREFETCHED, lines);
-        });
-    }
-
     /// The node with this number; `None` if it was deleted.
     #[inline]
     pub(super) fn find(&self, id: NodeId) -> Option<&Node> {

@@ -8,7 +8,7 @@ use corral_engine::disk::device::Device;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::adoption::adopt;
 use corral_engine::history::restore::restore;
-use corral_engine::history::truncation::truncate;
+use corral_engine::history::truncation::{truncate, truncate_unapplied};
 use corral_engine::snapshot::writer::take;
 use corral_engine::txnlog::{Log, LogOptions, recover_after, segment};
 use corral_engine::{StorageError, Tree, snapshot};
@@ -122,6 +122,32 @@ fn zookeeper_1489_a_cut_in_a_batch_between_batches_and_between_segments_is_exact
         let before = contents(store.log.path());
         store.truncate(upto);
         assert_eq!(contents(store.log.path()), before);
+        store.write(&[(2, 100); 3]);
+        store.check();
+    }
+}
+
+#[test]
+fn an_unapplied_tail_is_cut_as_a_full_recovery_would_find_it() {
+    for upto in 0..=24 {
+        let mut store = Store::new();
+        store.write(&[(3, 4000); 8]);
+        let before = contents(store.log.path());
+        let Some((records, rest)) = truncate_unapplied(store.snapshots.path(), &store.options(), Zxid(upto)).unwrap()
+        else {
+            assert!(matches!(upto, 0 | 24), "{upto}");
+            assert_eq!(contents(store.log.path()), before);
+            continue;
+        };
+
+        let whole = recover_after(store.log.path(), Zxid::ZERO, |_| ()).unwrap();
+        assert_eq!((records as i64, rest.last), (24 - upto, Zxid(upto)));
+        assert_eq!(
+            (rest.end, rest.end_crc, rest.extents, rest.unused),
+            (whole.end, whole.end_crc, whole.extents, whole.unused)
+        );
+
+        store.history.truncate(upto as usize);
         store.write(&[(2, 100); 3]);
         store.check();
     }

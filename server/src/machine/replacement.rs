@@ -209,6 +209,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             None => None,
         };
 
+        environment.run_blocking(&mut || file.finish(tree.digest())).map_err(TurnError::BlockingJob)?;
         self.replica.snapshot_arrived(now, &tree);
         self.store_membership(now, environment)?;
         let segments = self.segment_paths();
@@ -218,7 +219,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             ..self.purge_order(keep)
         });
         self.close_log(environment)?;
-        environment.run_blocking(&mut || file.finish(tree.digest())).map_err(TurnError::BlockingJob)?;
         match leader_has_writes {
             Some(true) => self.supersede(&segments, environment)?,
             Some(false) => self.keep_standalone_history(environment)?,

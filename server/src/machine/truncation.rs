@@ -63,6 +63,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 log.display()
             );
         } else if discards {
+            tracing::warn!(
+                "the leader lacks this server's transactions after {upto}. That is normal after a failover; if writes \
+                 are missing, save the superseded copy"
+            );
             self.supersede(&segments, environment)?;
         }
         self.history.release()?;

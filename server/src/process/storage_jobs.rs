@@ -14,6 +14,7 @@ use corral_engine::history::compaction::compact;
 use corral_engine::history::purge::purge;
 use corral_engine::history::retention::{SnapshotOutcome, take_snapshot_after};
 use corral_engine::history::scrub::{ScrubOrder, check};
+use corral_engine::snapshot::spare;
 use corral_engine::snapshot::writer::{LogDependency, SnapshotOptions};
 use rustix::process::setpriority_process;
 use std::path::{Path, PathBuf};
@@ -24,6 +25,7 @@ const NICE: i32 = 19;
 
 /// The way to the threads.
 pub(crate) struct HistoryThreads {
+    snapshot_dir: PathBuf,
     snapshots: Background<Job, Option<JobEvent>>,
     scrubber: Background<ScrubOrder, ScrubEvent>,
     compactor: Option<Background<Vec<PathBuf>, Option<JobEvent>>>,
@@ -35,6 +37,7 @@ impl HistoryThreads {
         let keeps_everything = shared.config.snapshots.retain.is_none();
         let compactor = if keeps_everything { Some(Background::start(shared, "compact", compact_all)?) } else { None };
 
+        let snapshot_dir = options.dir.clone();
         let dir = options.dir.clone();
         let state = shared.clone();
         let snapshots = Background::start(shared, "snapshot", move |job, run| snapshot(&state, &options, job, run))?;
@@ -49,7 +52,7 @@ impl HistoryThreads {
             ScrubEvent::Ended
         })?;
 
-        Ok(HistoryThreads { snapshots, scrubber, compactor })
+        Ok(HistoryThreads { snapshot_dir, snapshots, scrubber, compactor })
     }
 
     /// Begins a job. False if another one of its kind still runs.
@@ -76,6 +79,11 @@ impl HistoryThreads {
 
         let compacted = self.compactor.as_mut().and_then(Background::result).flatten();
         compacted.or_else(|| self.scrubber.result().map(JobEvent::Scrub))
+    }
+
+    /// Frees the file that the next snapshot would recycle. Returns true if there was one.
+    pub(crate) fn delete_spare_snapshot(&self) -> bool {
+        spare::delete(&RealFiles, &self.snapshot_dir)
     }
 
     pub(crate) fn interrupt_snapshot(&mut self) {

@@ -562,6 +562,52 @@ fn a_learner_reconnects_and_is_sent_a_snapshot_if_its_leaders_log_is_damaged() {
 /// With this setting, a leader keeps its role while its followers or the whole machine are paused.
 const STABLE_LEADER: &str = "syncLimit=120";
 
+/// The others restart, so the common prefix ends with a segment, which their leader must read for its checksum.
+#[test]
+fn a_deposed_leader_rejoins_a_later_epoch_without_a_snapshot() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set(&format!("{STABLE_LEADER}\ncommitLogCount=1"));
+    ensemble.start_all(&CORRAL);
+    let deposed = ensemble.leader();
+    let others = [deposed % 3 + 1, (deposed + 1) % 3 + 1];
+    let mut client = connect(&[ensemble.address(deposed)]);
+    create(&mut client, "/before", b"").unwrap();
+    for id in 1..=3 {
+        eventually("it has a cluster id", || ensemble.log_text(id).contains("the cluster id is").then_some(()));
+    }
+
+    for id in others {
+        ensemble.pause(id);
+    }
+    let earlier = ensemble.log_text(deposed).len();
+    std::thread::scope(|scope| {
+        scope.spawn(|| create(&mut client, "/never", b"").expect_err("no quorum has the write"));
+        eventually("the write is in the leader's log", || is_logged(ensemble.dir(deposed), b"/never").then_some(()));
+        ensemble.pause(deposed);
+        for id in others {
+            ensemble.kill(id);
+            ensemble.start(id, &CORRAL);
+        }
+        ensemble.await_serving(others[0]);
+        let mut later = connect(&[ensemble.address(others[0])]);
+        for path in ["/a", "/b", "/after"] {
+            create(&mut later, path, b"").unwrap();
+        }
+        ensemble.resume(deposed);
+    });
+
+    eventually("it follows", || (ensemble.await_serving(deposed) == "follower").then_some(()));
+    let log = &ensemble.log_text(deposed)[earlier..];
+    assert!(log.contains("the log was truncated to") && !log.contains("receiving a snapshot"), "{log}");
+    for _ in 0..2 {
+        let tree = dump(ensemble.address(deposed));
+        assert_eq!(["/before", "/never", "/after"].map(|path| tree.contains_key(path)), [true, false, true]);
+        ensemble.kill(deposed);
+        ensemble.start(deposed, &CORRAL);
+        ensemble.await_serving(deposed);
+    }
+}
+
 /// A txn that only a leader has logged was never acknowledged. When that leader comes back, it truncates the txn.
 #[test]
 fn a_tail_that_no_quorum_has_is_truncated() {

@@ -453,6 +453,10 @@ impl Jobs for ThreadEnvironment {
     }
 
     fn wait_for_space(&mut self, error: &StorageError, pause: Duration) -> bool {
+        if self.core_zero_io().jobs.delete_spare_snapshot() {
+            return true;
+        }
+
         tracing::error!(
             "this server is blocked and takes no part in the ensemble: {error} (retrying in {} s, nothing is lost)",
             pause.as_secs()

@@ -16,6 +16,11 @@ impl ZabPeer {
         self.checks_trunc = true;
     }
 
+    /// Without a cluster id, only the leader's snapshot can show that the two histories are related.
+    pub(super) fn offers_checked_trunc(&self) -> bool {
+        self.checks_trunc && self.credentials.as_ref().is_none_or(|own| own.cluster_id().is_some())
+    }
+
     /// Checks the leader's order to truncate the log to `upto`. The driver knows that it is `committed` up to that
     /// zxid. `read` returns the record `upto` from the log, in case it is not in memory. Returns true if this has been
     /// a checked `TRUNC`.
@@ -30,8 +35,8 @@ impl ZabPeer {
     ) -> Result<bool, String> {
         let Some(leaders_crc) = self.learner().and_then(|(_, learner)| learner.prefix_crc) else { return Ok(false) };
 
-        let has_cluster_id = self.credentials.as_ref().is_some_and(|own| own.cluster_id().is_some());
-        if self.loss(committed, upto) == Loss::Committed || has_cluster_id && !self.shares_cluster_id_with_leader() {
+        let is_unrecognized = self.credentials.is_some() && !self.shares_cluster_id_with_leader();
+        if is_unrecognized || self.loss(committed, upto) == Loss::Committed {
             return Err(format!("the leader lacks the transactions after {upto}, which may have been committed"));
         }
 

@@ -456,7 +456,7 @@ impl ZabPeer {
         let is_observer = self.election.state() == PeerState::Observing;
         Probe::PromotedObserverFollows.hit_if(!is_observer && self.membership.is_observer(me));
         let mut learner = Learner::new(is_observer, self.epochs);
-        learner.checks_trunc = self.checks_trunc;
+        learner.checks_trunc = self.offers_checked_trunc();
         if self.commits_early {
             learner.enable_early_commit();
         }
