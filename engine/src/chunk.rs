@@ -187,6 +187,7 @@ thread_local! {
 
 /// Runs `build` while another thread faults in its next few huge chunks. The kernel clears each new page, which would
 /// take a quarter of the time of a thread that builds a tree.
+#[expect(clippy::disallowed_methods, reason = "the thread only supplies memory, and decides nothing")]
 pub(crate) fn with_prefaulting<R>(build: impl FnOnce() -> R) -> R {
     let (supply, pages) = bounded(4);
     let prefault = move || {

@@ -93,6 +93,7 @@ impl ReceivedSnapshot {
     }
 
     /// Moves the compression and the writes to a new thread.
+    #[expect(clippy::disallowed_methods, reason = "simulations do without this thread")]
     pub fn start_thread(&mut self) {
         let State::Inline(mut writer, earlier) = std::mem::replace(&mut self.state, State::Failed) else { return };
         let (queue, blocks) = bounded(QUEUED_BLOCKS);

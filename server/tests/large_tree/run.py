@@ -209,7 +209,8 @@ class Run:
         self.backup(follower, joiner)
 
     def backup(self, source, target):
-        expected = source.state()
+        nodes, _ = source.state()
+        zxid = source.zxid()
         copy = source.data.with_name("backup")
         began = time.monotonic()
         subprocess.run([self.programs / "corral-tool", "backup", source.data, copy], check=True, stdout=subprocess.DEVNULL)
@@ -219,11 +220,13 @@ class Run:
             server.kill()
             shutil.rmtree(server.data)
         began = time.monotonic()
-        subprocess.run([self.programs / "corral-tool", "restore", copy, target.data], check=True, stdout=subprocess.DEVNULL)
+        restore = subprocess.run([self.programs / "corral-tool", "restore", copy, target.data], capture_output=True, text=True)
+        assert restore.returncode == 0 and "corrupted" not in restore.stderr, restore.stderr
         target.start()
         wait_for("the restored server", target.mode)
         self.report("restore and start", time.monotonic() - began, target)
-        self.assert_state(target, expected)
+        # The restore has compared the digests. It writes one snapshot, so the server knows no earlier ones.
+        assert target.state()[0] == nodes and target.zxid() >= zxid
 
 
 def key_count(text):
