@@ -116,9 +116,8 @@ pub fn purge(options: &SnapshotOptions, order: &PurgeOrder) -> Result<Purged, St
 
     // The spare and superseded histories go first. They may share files, so the free space is measured again.
     let copies_kept = if is_short { 0 } else { order.keep };
-    if is_short && snapshot::spare::delete(&*options.files, &options.dir)
-        || superseded::expire(&*options.files, &options.dir, &order.log_dir, copies_kept)
-    {
+    let deleted_spare = if is_short { snapshot::spare::delete(&*options.files, &options.dir) } else { false };
+    if deleted_spare || superseded::expire(&*options.files, &options.dir, &order.log_dir, copies_kept) {
         return purge(options, &PurgeOrder { snapshot_bytes: needed.snapshots, lacked_space: false, ..order.clone() });
     }
 

@@ -174,7 +174,7 @@ impl<'a, R: Read> Blocks<'a, R> {
     }
 
     /// Passes each checked block to `each`, up to the footer. Everything happens on this thread.
-    pub(super) fn for_each(
+    pub(super) fn check_each(
         mut self,
         mut each: impl FnMut(&Block) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
@@ -187,8 +187,8 @@ impl<'a, R: Read> Blocks<'a, R> {
         Ok(())
     }
 
-    /// Like [`Blocks::for_each`], but workers check the blocks and `prepare` them. A `T` is reused for later blocks.
-    pub(super) fn for_each_prepared<T: Default + Send>(
+    /// Like [`Blocks::check_each`], but workers check the blocks and `prepare` them. A `T` is reused for later blocks.
+    pub(super) fn prepare_each<T: Default + Send>(
         self,
         prepare: impl Fn(&Block, &mut T) + Sync,
         mut each: impl FnMut(&Block, &T) -> Result<(), StorageError>,
@@ -199,7 +199,7 @@ impl<'a, R: Read> Blocks<'a, R> {
         let file = self.file;
         if file.size < THREADED_BYTES_MIN {
             let mut prepared = T::default();
-            return self.for_each(|block| {
+            return self.check_each(|block| {
                 prepare(block, &mut prepared);
                 each(block, &prepared)
             });

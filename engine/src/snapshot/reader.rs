@@ -70,7 +70,7 @@ pub fn read(
     let blocks = Blocks::open(path, size, &file)?;
     let mut contents = Contents::new(blocks.file);
 
-    blocks.for_each_prepared(
+    blocks.prepare_each(
         |_, ()| (),
         |block, ()| {
             contents.take(block, &mut each).map_err(|error| corrupt(path, block.begins, error))?;
@@ -93,7 +93,7 @@ fn open(path: &Path) -> Result<(File, u64), StorageError> {
 /// # Errors
 /// As [`read`].
 pub fn check(path: &Path, size: u64, reader: impl Read) -> Result<(), StorageError> {
-    Blocks::open(path, size, reader)?.for_each(|_| Ok(()))
+    Blocks::open(path, size, reader)?.check_each(|_| Ok(()))
 }
 
 /// Why the contents of a block with a valid checksum cannot be used.
@@ -272,7 +272,7 @@ pub fn load(path: &Path, seed: u64, mut progress: impl FnMut(ReadProgress)) -> R
         *prepared = PreparedBlock::new(block, nodes);
     };
     let build = || {
-        blocks.for_each_prepared(prepare, |block, prepared| {
+        blocks.prepare_each(prepare, |block, prepared| {
             contents.build(block, prepared.as_ref(), &mut tree).map_err(|error| corrupt(path, block.begins, error))?;
             if let Some(done) = contents.progress(block) {
                 progress(done);

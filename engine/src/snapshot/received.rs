@@ -2,8 +2,8 @@
 //!
 //! This only saves time. After any error the file is deleted, and the caller writes the tree that it has built.
 //!
-//! **Invariants**: the file has a temporary name, and is deleted unless it is adopted. At most `QUEUED_BLOCKS` blocks
-//! wait for the disk; then the caller waits, and with it the sender.
+//! **Invariants**: the file has a temporary name, and is deleted unless it is adopted. At most `QUEUED_BYTES` and one
+//! block wait for the disk; then the caller waits, and with it the sender.
 //!
 //! **Not here**: making the file the history ([`crate::history::adoption`]).
 
@@ -14,13 +14,13 @@ use crate::error::StorageError;
 use crate::tree::image::NodeImage;
 use bytes::BufMut;
 use corral_proto::{AclList, SessionId, StatPersisted, TreeDigest, Zxid};
-use crossbeam::channel::{Sender, bounded};
+use crossbeam::channel::{Receiver, Sender, unbounded};
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 
 const NAME: &str = "received.new";
 const BLOCK_BYTES: usize = 256 << 10;
-const QUEUED_BLOCKS: usize = 16;
+const QUEUED_BYTES: usize = 4 << 20;
 /// The file must leave this much space for the small files that are written before its adoption.
 const FREE_BYTES_MIN: u64 = 1 << 20;
 
@@ -40,9 +40,17 @@ struct FileWriter {
 impl FileWriter {
     /// Frees the file at once after an error, because the member may be waiting for its space.
     fn write(&mut self, block: Block) -> Result<(), StorageError> {
-        self.append(block).inspect_err(|_| {
+        self.append(block).inspect_err(|error| {
+            tracing::warn!("{error}; the leader's snapshot is written again when all of it has arrived");
             let _ = self.options.files.remove(&self.options.dir.join(NAME));
         })
+    }
+
+    fn write_all(&mut self, blocks: &mut Vec<Block>) -> Result<(), StorageError> {
+        for block in blocks.drain(..) {
+            self.write(block)?;
+        }
+        Ok(())
     }
 
     fn append(&mut self, mut block: Block) -> Result<(), StorageError> {
@@ -63,10 +71,31 @@ impl FileWriter {
     }
 }
 
+/// The blocks on their way to the writer's thread.
+struct Queue {
+    blocks: Sender<Block>,
+    /// The size of each block that was written.
+    written: Receiver<usize>,
+    bytes: usize,
+}
+
+impl Queue {
+    /// Waits for space, and adds `block`. Returns false if the writer has failed.
+    fn push(&mut self, block: Block) -> bool {
+        while self.bytes > QUEUED_BYTES {
+            let Ok(written) = self.written.recv() else { return false };
+            self.bytes -= written;
+        }
+
+        self.bytes += block.payload.len();
+        self.blocks.send(block).is_ok()
+    }
+}
+
 enum State {
     /// The blocks are written by the caller's thread, when enough have collected.
     Inline(Box<FileWriter>, Vec<Block>),
-    Threaded(Sender<Block>, JoinHandle<Result<(), StorageError>>),
+    Threaded(Queue, JoinHandle<Result<(), StorageError>>),
     Durable,
     Failed,
 }
@@ -95,11 +124,21 @@ impl ReceivedSnapshot {
     /// Moves the compression and the writes to a new thread.
     #[expect(clippy::disallowed_methods, reason = "simulations do without this thread")]
     pub fn start_thread(&mut self) {
-        let State::Inline(mut writer, earlier) = std::mem::replace(&mut self.state, State::Failed) else { return };
-        let (queue, blocks) = bounded(QUEUED_BLOCKS);
-        let write = move || earlier.into_iter().chain(blocks).try_for_each(|block| writer.write(block));
+        let State::Inline(mut writer, mut earlier) = std::mem::replace(&mut self.state, State::Failed) else { return };
+        let (blocks, queued) = unbounded::<Block>();
+        let (report, written) = unbounded();
+        let write = move || {
+            writer.write_all(&mut earlier)?;
+            for block in queued {
+                let bytes = block.payload.len();
+                writer.write(block)?;
+                let _ = report.send(bytes);
+            }
+            Ok(())
+        };
+
         if let Ok(thread) = std::thread::Builder::new().name("history".to_owned()).spawn(write) {
-            self.state = State::Threaded(queue, thread);
+            self.state = State::Threaded(Queue { blocks, written, bytes: 0 }, thread);
         }
     }
 
@@ -139,9 +178,12 @@ impl ReceivedSnapshot {
         let has_failed = match &mut self.state {
             State::Inline(writer, blocks) => {
                 blocks.push(block);
-                is_due && blocks.drain(..).try_for_each(|block| writer.write(block)).is_err()
+                if !is_due {
+                    return;
+                }
+                writer.write_all(blocks).is_err()
             }
-            State::Threaded(queue, _) => queue.send(block).is_err(),
+            State::Threaded(queue, _) => !queue.push(block),
             State::Durable | State::Failed => false,
         };
         if has_failed {
