@@ -18,6 +18,7 @@
 //! **Not here**: threads and sockets ([`crate::process`]); which learner needs this
 //! ([`corral_zab::sync`]).
 
+use corral_engine::snapshot::fuzzy_range::{FuzzyEnd, FuzzyRange};
 use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::tree::NodeId;
 use corral_engine::tree::child_walk::ChildWalk;
@@ -32,7 +33,8 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow::Break;
 use std::path::Path;
 
-/// The path of the node whose `czxid` is the end of the fuzzy range. No client can create it.
+/// The path of the node whose `mzxid` is the end of the fuzzy range. No client can create it, and Corral 0.2.0 skips it
+/// because of its `czxid`.
 const FUZZY_END: &str = "fuzzy-end";
 
 /// Received nodes are inserted in batches of this many, so that their cache misses overlap.
@@ -179,8 +181,9 @@ impl SnapshotEncoder {
                 return true;
             }
             let Some((parent_len, children)) = self.ancestors.last_mut() else {
-                if self.names_fuzzy_end && tree.last_txn() > self.start {
-                    let stat = StatPersisted::new(tree.last_txn(), 0, SessionId::NONE);
+                if self.names_fuzzy_end {
+                    let mut stat = StatPersisted::new(tree.last_txn(), 0, SessionId::NONE);
+                    stat.czxid = Zxid(i64::MAX);
                     SnapshotRecord::Node { path: FUZZY_END, data: None, acl: OPEN_ACL, stat }.encode(out);
                 }
                 SnapshotRecord::NodesEnd.encode(out);
@@ -307,7 +310,7 @@ impl SnapshotDecoder {
                         self.insert_batch();
                     }
                 }
-                SnapshotRecord::Node { path: FUZZY_END, stat, .. } => self.fuzzy_end = Some(stat.czxid),
+                SnapshotRecord::Node { path: FUZZY_END, stat, .. } => self.fuzzy_end = Some(stat.mzxid),
                 _ => {}
             }
         }
@@ -341,9 +344,14 @@ impl SnapshotDecoder {
         self.parser.has_all_nodes()
     }
 
-    /// The start and the end of the fuzzy range. `None` if that is empty, or the sender has not named it.
-    pub fn fuzzy_range(&self) -> Option<(Zxid, Zxid)> {
-        self.fuzzy_end.map(|end| (self.start, end))
+    /// The fuzzy range of this snapshot from the leader of `epoch`. `None` if it is known to be empty.
+    pub fn fuzzy_range(&self, epoch: u32) -> Option<FuzzyRange> {
+        let end = match self.fuzzy_end {
+            Some(end) if end <= self.start => return None,
+            Some(end) => FuzzyEnd::At(end),
+            None => FuzzyEnd::InEpoch(epoch),
+        };
+        Some(FuzzyRange { start: self.start, end })
     }
 
     /// The tree. Call this only when all nodes were received.
@@ -485,6 +493,20 @@ mod tests {
     }
 
     #[test]
+    fn an_empty_fuzzy_range_differs_from_one_without_a_named_end() {
+        let tree = small();
+        for (is_named, end) in [(true, None), (false, Some(FuzzyEnd::InEpoch(3)))] {
+            let mut bytes = Vec::new();
+            let mut encoder = SnapshotEncoder::new(&tree, Zxid(4), &mut bytes).with_fuzzy_end(is_named);
+            while encoder.step(&tree, 100, 1 << 20, &mut bytes) {}
+
+            let mut decoder = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
+            decoder.take(&bytes).unwrap();
+            assert_eq!(decoder.fuzzy_range(3).map(|range| range.end), end);
+        }
+    }
+
+    #[test]
     fn changes_during_the_transfer_follow_as_transactions() {
         let mut tree = small();
         let mut bytes = Vec::new();
@@ -503,7 +525,7 @@ mod tests {
         while departure.step(&tree, 1, 1 << 20, &mut bytes) {}
         let mut arrival = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
         assert_eq!(arrival.take(&bytes), Ok(bytes.len()));
-        assert_eq!(arrival.fuzzy_range(), Some((Zxid(4), Zxid(9))));
+        assert_eq!(arrival.fuzzy_range(1), Some(FuzzyRange { start: Zxid(4), end: FuzzyEnd::At(Zxid(9)) }));
         let mut arrived = arrival.finish();
         for (zxid, txn) in later.iter() {
             apply(&mut arrived, *zxid, *txn);

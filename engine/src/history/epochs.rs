@@ -31,6 +31,7 @@ use crate::disk::metadata_file::MetadataFile;
 use crate::disk::opened_dir::OpenedDir;
 use crate::disk::replace_file::sync_dir;
 use crate::error::{Corruption, StorageError};
+use crate::snapshot::fuzzy_range::FuzzyRange;
 use corral_proto::{ServerId, Zxid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -51,7 +52,7 @@ struct Record {
     is_lost: bool,
     is_incomplete: bool,
     /// See [`Epochs::fuzzy_ranges`].
-    fuzzy_ranges: Vec<(Zxid, Zxid)>,
+    fuzzy_ranges: Vec<FuzzyRange>,
     /// See [`Epochs::is_founding`]. `None` if the numbers decide ([`Record::is_standalone_history`]).
     founding: Option<bool>,
     /// The member that made the promises. `None` in files of older versions and from `corral-tool`.
@@ -301,9 +302,9 @@ impl Epochs {
         self.replace(Record { is_incomplete, fuzzy_ranges, ..self.record.clone() })
     }
 
-    /// The start and the end of the fuzzy range of an incomplete history, if its leader has named them. While one
-    /// snapshot replaces another, there is a range for each.
-    pub fn fuzzy_ranges(&self) -> &[(Zxid, Zxid)] {
+    /// The fuzzy range of an incomplete history, unless it is empty. While one snapshot replaces another, there is a
+    /// range for each.
+    pub fn fuzzy_ranges(&self) -> &[FuzzyRange] {
         &self.record.fuzzy_ranges
     }
 
@@ -311,7 +312,7 @@ impl Epochs {
     ///
     /// # Errors
     /// [`StorageError::Io`].
-    pub fn set_fuzzy_ranges(&mut self, ranges: &[(Zxid, Zxid)]) -> Result<(), StorageError> {
+    pub fn set_fuzzy_ranges(&mut self, ranges: &[FuzzyRange]) -> Result<(), StorageError> {
         self.replace(Record { is_incomplete: true, fuzzy_ranges: ranges.to_vec(), ..self.record.clone() })
     }
 
@@ -514,14 +515,14 @@ fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
     let Some(file) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
     let accepted = file.required("accepted", |epoch| epoch.parse::<u32>().ok())?;
     let zxid = |digits: &str| i64::from_str_radix(digits, 16).ok().map(Zxid);
-    let range = |text: &str| text.split_once('-').and_then(|(start, end)| zxid(start).zip(zxid(end)));
+    let ranges = |text: &str| text.split(' ').map(FuzzyRange::parse).collect();
 
     Ok(Some(Record {
         accepted,
         current: file.required("current", |epoch| epoch.parse().ok().filter(|current| *current <= accepted))?,
         is_lost: file.optional("history", |state| (state == "lost").then_some(()))?.is_some(),
         is_incomplete: file.optional("incomplete", |state| (state == "yes").then_some(()))?.is_some(),
-        fuzzy_ranges: file.optional("fuzzy", |ranges| ranges.split(' ').map(range).collect())?.unwrap_or_default(),
+        fuzzy_ranges: file.optional("fuzzy", ranges)?.unwrap_or_default(),
         founding: file.optional("founding", |state| matches!(state, "yes" | "no").then_some(state == "yes"))?,
         member: file.optional("member", |id| id.parse().ok().map(ServerId))?,
         credentials: file.optional("credentials", |text| Some(text.to_owned()))?,
@@ -551,8 +552,7 @@ impl Record {
             lines += "incomplete=yes\n";
         }
         if !self.fuzzy_ranges.is_empty() {
-            let ranges: Vec<_> =
-                self.fuzzy_ranges.iter().map(|(Zxid(start), Zxid(end))| format!("{start:x}-{end:x}")).collect();
+            let ranges: Vec<_> = self.fuzzy_ranges.iter().map(FuzzyRange::encode).collect();
             lines += &format!("fuzzy={}\n", ranges.join(" "));
         }
         if let Some(is_founding) = self.founding {
@@ -579,6 +579,7 @@ impl Record {
 mod tests {
     use super::*;
     use crate::disk::files::real;
+    use crate::snapshot::fuzzy_range::FuzzyEnd;
     use std::fs;
 
     fn numbers(epochs: &Epochs) -> (u32, u32) {
@@ -647,12 +648,13 @@ mod tests {
     fn a_history_stays_incomplete_until_it_is_marked_as_complete() {
         let dir = crate::temp_dir();
         let open = || Epochs::open(real(), dir.path(), Zxid::new(3, 9)).unwrap();
-        open().set_fuzzy_ranges(&[(Zxid(3), Zxid(7)), (Zxid(20), Zxid(26))]).unwrap();
+        let ranges = [FuzzyEnd::At(Zxid(26)), FuzzyEnd::InEpoch(12)].map(|end| FuzzyRange { start: Zxid(20), end });
+        open().set_fuzzy_ranges(&ranges).unwrap();
         let mut epochs = open();
         epochs.promise(4).unwrap();
         epochs.take_over(4).unwrap();
         assert!(open().is_incomplete(), "the transactions that complete it may not be there yet");
-        assert_eq!(open().fuzzy_ranges(), [(Zxid(3), Zxid(7)), (Zxid(20), Zxid(26))]);
+        assert_eq!(open().fuzzy_ranges(), ranges);
         epochs.set_incomplete(false).unwrap();
         assert_eq!(open().fuzzy_ranges(), []);
         assert!(!open().is_incomplete());

@@ -21,6 +21,55 @@ use std::path::Path;
 /// The name of the record in the directory of the snapshots.
 pub const FILE: &str = "fuzzy-range";
 
+/// What a member knows about the fuzzy range of a leader's snapshot until it has served with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct FuzzyRange {
+    /// The zxid of the snapshot.
+    pub start: Zxid,
+    /// The last transaction of which it may hold parts.
+    pub end: FuzzyEnd,
+}
+
+/// The end of a [`FuzzyRange`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum FuzzyEnd {
+    /// The leader has named this transaction, which is committed.
+    At(Zxid),
+    /// The leader of this epoch has named none, because it is ZooKeeper or Corral 0.2.0.
+    InEpoch(u32),
+}
+
+impl FuzzyRange {
+    /// The end, if the leader has named it.
+    pub fn named_end(&self) -> Option<Zxid> {
+        match self.end {
+            FuzzyEnd::At(end) => Some(end),
+            FuzzyEnd::InEpoch(_) => None,
+        }
+    }
+
+    /// The text in the epochs file.
+    pub(crate) fn encode(&self) -> String {
+        match self.end {
+            FuzzyEnd::At(end) => format!("{:x}-{:x}", self.start.0, end.0),
+            FuzzyEnd::InEpoch(epoch) => format!("{:x}-epoch{epoch}", self.start.0),
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<FuzzyRange> {
+        let (start, end) = text.split_once('-')?;
+        let end = match end.strip_prefix("epoch") {
+            Some(epoch) => FuzzyEnd::InEpoch(epoch.parse().ok()?),
+            None => FuzzyEnd::At(parse_zxid(end)?),
+        };
+        Some(FuzzyRange { start: parse_zxid(start)?, end })
+    }
+}
+
+fn parse_zxid(digits: &str) -> Option<Zxid> {
+    i64::from_str_radix(digits, 16).ok().map(Zxid)
+}
+
 fn key(header: &Header) -> String {
     format!("{:016x}-{}", header.start.0, header.wall_ms)
 }
@@ -42,9 +91,8 @@ pub fn record(files: &dyn Files, dir: &Path, end: Zxid) -> Result<(), StorageErr
 
 /// Widens the range in the footer of the snapshot at `path` to the recorded one.
 pub(super) fn widen(path: &Path, header: &Header, footer: Footer) -> Result<Footer, StorageError> {
-    let parse = |digits: &str| i64::from_str_radix(digits, 16).ok().map(Zxid);
     let end = match MetadataFile::read(path.parent().unwrap_or(path), FILE) {
-        Ok(Some(file)) => file.optional(&key(header), parse)?,
+        Ok(Some(file)) => file.optional(&key(header), parse_zxid)?,
         Ok(None) | Err(StorageError::Corrupt { .. }) => None,
         Err(error) => return Err(error),
     };

@@ -260,6 +260,12 @@ impl Tree {
         self.digests.difference()
     }
 
+    /// Returns true until a tree from a leader's snapshot has had the digest that a later transaction carries. That
+    /// proves that it holds no parts of further ones.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.digests.is_unconfirmed
+    }
+
     /// Sets whether the tree may hold parts of transactions that are yet to be applied. While it may, its
     /// digest is not compared. Clearing the flag recounts the quotas, and makes the count of differences final.
     pub fn set_fuzzy(&mut self, is_fuzzy: bool) {

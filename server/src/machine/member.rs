@@ -139,8 +139,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         if let Some(epochs) = &epochs
             && epochs.is_incomplete()
         {
-            replica.set_fuzzy_range(epochs.fuzzy_ranges(), &exchange.tree.read());
-            replica.withhold_tree();
+            replica.resume_incomplete(epochs.fuzzy_ranges(), &exchange.tree.read(), exchange.host.uptime());
         } else {
             replica.check_restored(&exchange.tree.read(), exchange.host.uptime());
         }

@@ -123,6 +123,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let standalone = self.was_standalone().then(|| WriteSummary::of(&self.exchange.tree.read()));
 
         environment.cancel_jobs(&mut self.history);
+        self.history.check_directories()?;
         self.free_tree(environment)?;
         let decoder = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
         let mut file = ReceivedSnapshot::new(&self.options.snapshots, zxid, environment.now().wall_ms);
@@ -195,7 +196,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     ) -> Result<(), TurnError> {
         let Arrival { link, decoder, mut file, replaced, standalone } =
             self.peers().arrival.take().expect("called only when a snapshot is complete");
-        let fuzzy_range = decoder.fuzzy_range();
+        let zab = self.replica.zab();
+        let fuzzy_range = decoder.fuzzy_range(zab.learner().map_or(zab.epochs().accepted, |(_, own)| own.epoch()));
         let tree = decoder.finish();
         let zxid = tree.last_applied();
         tracing::info!("the leader's snapshot of {zxid} has arrived: {} nodes", tree.len());
@@ -251,7 +253,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         retry_while_full(environment, |_| Ok(self.peers().epochs.set_fuzzy_ranges(fuzzy_range.as_slice())))?;
         self.open_log(&recovered, environment)?;
         self.replica.loaded();
-        self.replica.set_fuzzy_range(fuzzy_range.as_slice(), &self.exchange.tree.read());
+        if let Some(range) = fuzzy_range {
+            self.replica.set_fuzzy_range(&[range], &self.exchange.tree.read());
+        }
         environment.observe(TurnEvent::Loaded(link, zxid));
         Ok(())
     }
@@ -279,9 +283,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// The newest transaction that this member knows to be committed.
     pub(super) fn known_committed(&mut self) -> Result<Zxid, TurnError> {
-        // A leader's snapshot is known to be committed only if it has a fuzzy range, or this member has served with it.
+        // A leader's snapshot is known to be committed only if it has a named end, or this member has served with it.
         if self.peers().epochs.is_incomplete() {
-            return Ok(self.replica.zab().fuzzy_ranges().iter().map(|(start, _)| *start).fold(self.served, Zxid::max));
+            let named = self.replica.zab().fuzzy_ranges().iter().filter(|range| range.named_end().is_some());
+            return Ok(named.map(|range| range.start).fold(self.served, Zxid::max));
         }
         let snapshots = snapshot::list(&self.options.snapshots.dir)?;
         Ok(snapshots.first().map_or(self.served, |(start, _)| self.served.max(*start)))

@@ -14,6 +14,7 @@ use super::{Now, Replica, Role, TxnOrigin};
 use crate::mutation::{self, Mutation};
 use crate::requests::session::Sessions;
 use corral_engine::Tree;
+use corral_engine::snapshot::fuzzy_range::FuzzyRange;
 use corral_engine::txnlog::{Durable, GroupCommit};
 use corral_proto::peer::{Notification, PacketKind, PeerState};
 use corral_proto::{ServerId, SessionId, TxnHeader, Zxid};
@@ -181,9 +182,26 @@ impl Replica {
     }
 
     /// See [`ZabPeer::set_fuzzy_range`].
-    pub fn set_fuzzy_range(&mut self, ranges: &[(Zxid, Zxid)], tree: &Tree) {
-        if !mutation::is_on(Mutation::FuzzyRangesAreIgnored) {
-            self.zab.set_fuzzy_range(ranges, tree.newest_write());
+    pub fn set_fuzzy_range(&mut self, ranges: &[FuzzyRange], tree: &Tree) {
+        if mutation::is_on(Mutation::FuzzyRangesAreIgnored) {
+            return;
+        }
+
+        let is_named = matches!(ranges, [range] if range.named_end().is_some());
+        self.zab.set_fuzzy_range(ranges, if is_named { Zxid::ZERO } else { tree.newest_write() });
+    }
+
+    /// The `tree` that startup has restored is from a snapshot with which this member has not served. Call this before
+    /// the first actions are carried out.
+    pub fn resume_incomplete(&mut self, ranges: &[FuzzyRange], tree: &Tree, now: Duration) {
+        let mut ranges = ranges.to_vec();
+        ranges.retain(|range| range.named_end().is_some() || tree.is_unconfirmed());
+        self.set_fuzzy_range(&ranges, tree);
+        self.withhold_tree();
+
+        if self.zab.epoch_of_unnamed_end().is_some() && self.zab.has_rivals() {
+            self.actions.discard_notifications();
+            self.step(now, |zab, out| zab.start_election(now, "its last synchronization was interrupted", out));
         }
     }
 

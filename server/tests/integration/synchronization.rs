@@ -1,11 +1,13 @@
 //! Members that synchronize with a leader from an awkward state: they must end with the leader's tree, and must never
 //! hand on another one.
 
+use corral_engine::Tree;
 use corral_engine::disk::files;
 use corral_engine::history::adoption::adopt;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::restore;
 use corral_engine::snapshot::format::Compression;
+use corral_engine::snapshot::fuzzy_range::{FuzzyEnd, FuzzyRange};
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_testkit::ensemble::{Ensemble, Implementation};
@@ -53,6 +55,61 @@ fn a_truncation_below_the_only_snapshot_loses_nothing() {
     assert!(log.contains("cannot be truncated"), "{log}");
     assert!(!log.contains("was committed"), "{log}");
     assert_eq!(get(&mut connect(&[ensemble.address(1)]), "/kept").as_deref(), Some(&b"acknowledged"[..]));
+}
+
+/// Stops a new ensemble, and leaves member 3 as a crash does after it has acknowledged a snapshot from ZooKeeper. A
+/// later deletion of `/kept`, which the others have lost, is part of it. `choose_start` gets their epoch and last zxid.
+fn with_partial_snapshot(choose_start: fn(u32, Zxid) -> Zxid) -> Ensemble {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start_each(&[&CORRAL; 3]);
+    let mut client = connect(&[ensemble.address(1)]);
+    create(&mut client, "/kept", b"acknowledged").unwrap();
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
+    ensemble.start_each(&[&CORRAL; 3]);
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
+
+    let dir = ensemble.dir(3).join("corral-snapshots");
+    let log = ensemble.dir(3).join("corral-log");
+    let last = restore(&dir, &log, 1, |_| ()).unwrap().tree.last_applied();
+    let mut epochs = Epochs::open(files::real(), ensemble.dir(3), last).unwrap();
+    let start = choose_start(epochs.current(), last);
+    epochs.set_fuzzy_ranges(&[FuzzyRange { start, end: FuzzyEnd::InEpoch(epochs.current()) }]).unwrap();
+
+    let mut tree = Tree::new(1);
+    let header = TxnHeader { session: SessionId(7), cxid: Xid(0), zxid: start, time_ms: 1 };
+    tree.apply(&TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 4000 }, digest: None }, None);
+    let options = SnapshotOptions { files: files::real(), dir, compression: Compression::None, rate_limit: 0 };
+    adopt(&options, &log, &RwLock::new(tree), 0).unwrap();
+    ensemble
+}
+
+/// Regression: the member was elected, and handed on a tree that had never existed.
+#[test]
+fn a_member_that_may_have_a_partial_tree_is_no_candidate() {
+    let mut ensemble = with_partial_snapshot(|epoch, _| Zxid::new(epoch, 100));
+    ensemble.start(3, &CORRAL);
+    ensemble.start(1, &CORRAL);
+    eventually("the warning", || ensemble.log_text(3).contains("is no candidate").then_some(()));
+
+    ensemble.start(2, &CORRAL);
+    ensemble.await_all();
+    assert_eq!(get(&mut connect(&[ensemble.address(3)]), "/kept").as_deref(), Some(&b"acknowledged"[..]));
+}
+
+#[test]
+fn a_snapshot_from_the_start_of_an_epoch_loses_against_any_member_in_that_epoch() {
+    let starts: [fn(u32, Zxid) -> Zxid; 2] = [|_, last| last, |epoch, last| last.max(Zxid::new(epoch, 0))];
+    for choose_start in starts {
+        let mut ensemble = with_partial_snapshot(choose_start);
+        ensemble.start(3, &CORRAL);
+        ensemble.start(1, &CORRAL);
+        ensemble.await_all();
+        assert_eq!(get(&mut connect(&[ensemble.address(3)]), "/kept").as_deref(), Some(&b"acknowledged"[..]));
+    }
 }
 
 /// Regression: the difference showed only at the next write, and until then the member served its own tree.

@@ -118,6 +118,8 @@ pub struct Learner {
     wants_all: bool,
     /// The zxid with which its standalone history has ranked in the ensemble's first election.
     rank: Option<Zxid>,
+    /// The epoch with which it has voted. It reports the same one, so that it is not ahead of the winner.
+    pub(crate) voted_epoch: u32,
     /// The CRC-32C of its last transaction. `None` if unknown.
     last_crc: Option<u32>,
     /// It offers to verify a checked `TRUNC`.
@@ -168,6 +170,7 @@ impl Learner {
             has_history: true,
             wants_all: false,
             rank: None,
+            voted_epoch: epochs.current,
             last_crc: None,
             checks_trunc: false,
             prefix_crc: None,
@@ -234,7 +237,7 @@ impl Learner {
     /// The learner reports epoch 0, and `rank` as the end of a log that a snapshot will replace. It is then not ahead
     /// of the leader for which it has voted.
     pub(crate) fn ranking_as(self, rank: Zxid) -> Learner {
-        Learner { rank: Some(rank), ..self }
+        Learner { rank: Some(rank), voted_epoch: 0, ..self }
     }
 
     /// The epoch of its leader. Before the leader has named it, the newest epoch that this member has
@@ -470,8 +473,7 @@ impl Learner {
         self.epoch = epoch;
 
         let counts = epoch > accepted && self.has_history;
-        let voted_epoch = if self.rank.is_some() { 0 } else { current };
-        let reported_epoch = if counts { voted_epoch as i32 } else { ALREADY_PROMISED };
+        let reported_epoch = if counts { self.voted_epoch as i32 } else { ALREADY_PROMISED };
         // Apache's leaders read only the first four bytes.
         let mut data = reported_epoch.to_be_bytes().to_vec();
         if let Some(crc) = self.last_crc {

@@ -65,6 +65,8 @@ pub struct Settings {
     pub has_production_timeouts: bool,
     /// What happens after the faults of the plan.
     pub drill: Option<Drill>,
+    /// Leaders name the end of a snapshot's fuzzy range, which ZooKeeper does not.
+    pub names_fuzzy_ends: bool,
 }
 
 /// An operation or an outage that spans many timeouts.
@@ -136,6 +138,7 @@ impl Settings {
         has_keeper_extensions: false,
         has_production_timeouts: false,
         drill: None,
+        names_fuzzy_ends: true,
     };
 
     /// A time that is given for short ticks, in proportion to the ticks of this run.

@@ -6,41 +6,88 @@
 //! diverged. So it votes for no older history than its own, which another member may still complete, and that quorum
 //! can elect a leader without it.
 //!
+//! ZooKeeper and Corral 0.2.0 name no end, so this member cannot tell whether it has reached it. But it has
+//! acknowledged no proposal yet, so the others have all that their leader has committed, and one of them can lead:
+//!
+//! | Its history has | So that it wins only with an exact tree, it |
+//! |---|---|
+//! | transactions of that leader | is no candidate |
+//! | none | ranks below all members in that leader's epoch. If a quorum has none of them, nothing was committed in it |
+//!
+//! When it follows another leader, the digests show whether its tree is right.
+//!
 //! **Invariant**: a learner neither logs a later transaction nor acknowledges `NEWLEADER` before it has logged the end.
 //!
 //! **Not here**: how the end is sent and stored (the server).
 
 use super::{Role, ZabPeer};
 use crate::leadership::LinkId;
+use corral_engine::snapshot::fuzzy_range::{FuzzyEnd, FuzzyRange};
 use corral_proto::Zxid;
+
+const WITHOUT_A_VOTER: &str = "If one is lost, the ensemble can only return to the others' older data: move this \
+                               server's data aside, keep myid, and create a file named initialize in dataDir";
 
 /// What a leader's snapshot still needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct FuzzySnapshot {
-    /// Each has the zxid of a snapshot, and the last transaction of which that may hold parts.
-    ranges: Vec<(Zxid, Zxid)>,
+    ranges: Vec<FuzzyRange>,
     newest_write: Zxid,
 }
 
 impl ZabPeer {
     /// Describes the fuzzy range of this peer's snapshot, after [`ZabPeer::new`] or [`ZabPeer::loaded`]. There are
-    /// several `ranges` if a crash has interrupted an installation. ZooKeeper and Corral 0.2.0 name none, but the
+    /// several `ranges` if a crash has interrupted an installation. If no end is known, the
     /// `newest_write` in the tree is a lower bound. That is not checked during a synchronization, because ZooKeeper
     /// sends it after `NEWLEADER`.
-    pub fn set_fuzzy_range(&mut self, ranges: &[(Zxid, Zxid)], newest_write: Zxid) {
+    pub fn set_fuzzy_range(&mut self, ranges: &[FuzzyRange], newest_write: Zxid) {
         // Imported nodes may have zxids that no leader of this ensemble has assigned.
         let newest_write = if newest_write.epoch() <= self.epochs.accepted { newest_write } else { Zxid::ZERO };
-        let installed = ranges.iter().filter(|(start, _)| *start <= self.epochs.last);
+        let installed = ranges.iter().filter(|range| range.start <= self.epochs.last);
         self.fuzzy = FuzzySnapshot { ranges: installed.copied().collect(), newest_write };
     }
 
-    /// The ranges of the snapshots that this member may have. Their transactions are committed.
-    pub fn fuzzy_ranges(&self) -> &[(Zxid, Zxid)] {
+    /// The ranges of the snapshots that this member may have.
+    pub fn fuzzy_ranges(&self) -> &[FuzzyRange] {
         &self.fuzzy.ranges
     }
 
     fn missing_fuzzy_ends(&self) -> impl Iterator<Item = Zxid> {
-        self.fuzzy.ranges.iter().map(|(_, end)| *end).filter(|end| *end > self.epochs.last)
+        self.fuzzy.ranges.iter().filter_map(FuzzyRange::named_end).filter(|end| *end > self.epochs.last)
+    }
+
+    /// The epoch of a leader that has named no end, until this member has synchronized with a later one.
+    pub fn epoch_of_unnamed_end(&self) -> Option<u32> {
+        let epochs = self.fuzzy.ranges.iter().filter_map(|range| match range.end {
+            FuzzyEnd::InEpoch(epoch) if epoch >= self.epochs.current => Some(epoch),
+            _ => None,
+        });
+        epochs.min()
+    }
+
+    /// Returns true if the leader that has named no end was committing transactions without this member.
+    pub(super) fn may_have_partial_tree(&self) -> bool {
+        self.epoch_of_unnamed_end().is_some_and(|epoch| self.epochs.last > Zxid::new(epoch, 0))
+    }
+
+    /// The epoch and the zxid with which this member's history ranks in an election.
+    pub(super) fn rank(&self) -> (u32, Zxid) {
+        let current = self.epochs.current;
+        // In epoch 0 it would also rank below a standalone server's history, which may vote in epoch 1.
+        if self.epoch_of_unnamed_end() == Some(current) && current > 1 && !self.may_have_partial_tree() {
+            (current - 1, Zxid::new(current, 0))
+        } else {
+            (current, self.epochs.last)
+        }
+    }
+
+    pub(super) fn warn_of_partial_tree(&self) {
+        if self.may_have_partial_tree() && self.has_rivals() {
+            tracing::warn!(
+                "this server is no candidate, because its synchronization was interrupted and its snapshot may hold \
+                 parts of later transactions. If no leader is elected, start all other voters. {WITHOUT_A_VOTER}"
+            );
+        }
     }
 
     /// Returns true if the learner on `link` has shown credentials, so that it is no ZooKeeper server.
@@ -77,8 +124,7 @@ impl ZabPeer {
         tracing::error!(
             "this server's snapshot holds parts of the committed transactions up to {end}, but the elected history \
              lacks them, as after a restore or a power cut with forceSync=no. It will not lead, and needs a new \
-             snapshot. Start all other voters. If one is lost, the ensemble can only return to the others' older \
-             data: move this server's data aside, keep myid, and create a file named initialize in dataDir"
+             snapshot. Start all other voters. {WITHOUT_A_VOTER}"
         );
         "its snapshot cannot be completed".to_owned()
     }

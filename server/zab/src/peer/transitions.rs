@@ -92,7 +92,8 @@ impl ZabPeer {
             return;
         }
 
-        let is_candidate = !self.is_diverged || !self.has_rivals();
+        let is_exact = !self.is_diverged && !self.may_have_partial_tree();
+        let is_candidate = is_exact || !self.has_rivals();
         if let Role::AwaitingLog(Some(leader)) = self.role
             && (leader != self.options.me || is_candidate && !self.is_lost)
         {
@@ -126,10 +127,11 @@ impl ZabPeer {
         self.election.set_candidate(is_candidate && !passed_over.contains(&self.options.me));
         self.election.pass_over(passed_over);
 
-        let last = if self.is_lost { LOST_HISTORY } else { self.epochs.last };
+        let (epoch, last) = if self.is_lost { (self.epochs.current, LOST_HISTORY) } else { self.rank() };
         let mut votes = Outbox::new();
-        self.election.start(now, last, self.epochs.current.into(), &mut votes);
+        self.election.start(now, last, epoch.into(), &mut votes);
         self.log_election_start();
+        self.warn_of_partial_tree();
         notify(votes, out);
     }
 
@@ -456,6 +458,7 @@ impl ZabPeer {
         let is_observer = self.election.state() == PeerState::Observing;
         Probe::PromotedObserverFollows.hit_if(!is_observer && self.membership.is_observer(me));
         let mut learner = Learner::new(is_observer, self.epochs);
+        (learner.voted_epoch, _) = self.rank();
         learner.checks_trunc = self.offers_checked_trunc();
         if self.commits_early {
             learner.enable_early_commit();

@@ -296,6 +296,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
 
                 self.world.counts.snapshots += 1;
                 self.world.trace(Some(self.index()), || format!("sends a snapshot of {zxid}"));
+                let names_fuzzy_end = names_fuzzy_end && self.world.plan.settings.names_fuzzy_ends;
                 (learner, TransferSource::Tree { zxid, names_fuzzy_end, encoder: None })
             }
             TransferRequest::Log { range, checks_trunc } => {

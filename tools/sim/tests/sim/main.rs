@@ -108,6 +108,19 @@ fn a_snapshot_whose_fuzzy_range_a_power_cut_has_taken_is_replaced() {
     assert!(counts.snapshots > seeds, "{counts:?}");
 }
 
+#[test]
+fn snapshots_without_a_named_end_cost_neither_data_nor_service() {
+    let scratch = scratch();
+    let run = |seed| {
+        let mut plan = if seed % 2 == 0 { plans::with_power_cuts_after_snapshots(seed) } else { default_plan(seed) };
+        plan.settings.names_fuzzy_ends = false;
+        catch_unwind(|| simulate(plan, scratch.path(), false)).unwrap_or_else(|_| panic!("seed {seed} fails"))
+    };
+    let seeds = number("CORRAL_SIM_SEEDS", 8);
+    let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
+    assert!(counts.snapshots > seeds, "{counts:?}");
+}
+
 /// A crash interrupts the activation of a third voter. The plan then asks that one of the two old voters loses its log,
 /// which the simulator must refuse. A unit test in `world/faults.rs` reaches that decision without depending on a seed.
 #[test]
