@@ -48,6 +48,14 @@ impl FuzzyRange {
         }
     }
 
+    /// Returns true if the leader was established, so that the start is committed.
+    pub fn is_committed(&self) -> bool {
+        match self.end {
+            FuzzyEnd::At(_) => true,
+            FuzzyEnd::InEpoch(epoch) => self.start > Zxid::new(epoch, 0),
+        }
+    }
+
     /// The text in the epochs file.
     pub(crate) fn encode(&self) -> String {
         match self.end {

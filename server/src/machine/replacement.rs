@@ -283,10 +283,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// The newest transaction that this member knows to be committed.
     pub(super) fn known_committed(&mut self) -> Result<Zxid, TurnError> {
-        // A leader's snapshot is known to be committed only if it has a named end, or this member has served with it.
+        // A leader's snapshot is known to be committed only if its range says so, or this member has served with it.
         if self.peers().epochs.is_incomplete() {
-            let named = self.replica.zab().fuzzy_ranges().iter().filter(|range| range.named_end().is_some());
-            return Ok(named.map(|range| range.start).fold(self.served, Zxid::max));
+            let committed = self.replica.zab().fuzzy_ranges().iter().filter(|range| range.is_committed());
+            return Ok(committed.map(|range| range.start).fold(self.served, Zxid::max));
         }
         let snapshots = snapshot::list(&self.options.snapshots.dir)?;
         Ok(snapshots.first().map_or(self.served, |(start, _)| self.served.max(*start)))

@@ -199,6 +199,10 @@ impl Replica {
         self.set_fuzzy_range(&ranges, tree);
         self.withhold_tree();
 
+        // Only a digest that differs shows that the transactions after the snapshot are inside its fuzzy range.
+        if tree.difference().is_none() && ranges.iter().all(|range| range.start < tree.last_txn()) {
+            self.zab.assume_uncommitted_tail();
+        }
         if self.zab.epoch_of_unnamed_end().is_some() && self.zab.has_rivals() {
             self.actions.discard_notifications();
             self.step(now, |zab, out| zab.start_election(now, "its last synchronization was interrupted", out));

@@ -120,6 +120,8 @@ pub struct Learner {
     rank: Option<Zxid>,
     /// The epoch with which it has voted. It reports the same one, so that it is not ahead of the winner.
     pub(crate) voted_epoch: u32,
+    /// It requests a snapshot from the leader of any other epoch.
+    pub(crate) completing_epoch: Option<u32>,
     /// The CRC-32C of its last transaction. `None` if unknown.
     last_crc: Option<u32>,
     /// It offers to verify a checked `TRUNC`.
@@ -171,6 +173,7 @@ impl Learner {
             wants_all: false,
             rank: None,
             voted_epoch: epochs.current,
+            completing_epoch: None,
             last_crc: None,
             checks_trunc: false,
             prefix_crc: None,
@@ -471,6 +474,9 @@ impl Learner {
             self.epochs.accepted = epoch;
         }
         self.epoch = epoch;
+        if self.completing_epoch.is_some_and(|completing| completing != epoch) {
+            *self = self.clone().requesting_snapshot();
+        }
 
         let counts = epoch > accepted && self.has_history;
         let reported_epoch = if counts { self.voted_epoch as i32 } else { ALREADY_PROMISED };

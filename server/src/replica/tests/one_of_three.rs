@@ -3,6 +3,7 @@
 
 use super::*;
 use corral_engine::disk::BlockSize;
+use corral_engine::snapshot::fuzzy_range::{FuzzyEnd, FuzzyRange};
 use corral_engine::tree::image::Builder;
 use corral_engine::txnlog::{Durable, GroupCommit, Position};
 use corral_proto::peer::vote::VERSION;
@@ -370,6 +371,52 @@ fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
     assert!(member.is_connected(link), "it stays connected and logs an error");
     assert!(member.replica.state().is_some(), "it stays connected and logs an error");
     assert_eq!(member.tree.difference().map(|difference| difference.zxid), Some(Zxid::new(2, 2)));
+}
+
+/// The member loads a snapshot without a named end from the leader of `epoch`.
+fn load_unnamed(member: &mut TestMember, epoch: u32) -> LinkId {
+    let start = Zxid::new(epoch, 1);
+    let link = member.follow(epoch, Message::about(PacketKind::Snap, start));
+    member.tree = Builder::new(1).finish_fuzzy(start);
+    member.log = GroupCommit::new(start, BlockSize::MAX, Duration::ZERO);
+    member.replica.loaded();
+    member.replica.set_fuzzy_range(&[FuzzyRange { start, end: FuzzyEnd::InEpoch(epoch) }], &member.tree);
+    link
+}
+
+/// Regression: the member was no candidate although it was ahead of all others, so no leader was elected.
+#[test]
+fn after_a_snapshot_without_a_named_end_a_member_is_a_candidate_only_with_an_uncommitted_proposal() {
+    for is_committed in [false, true] {
+        let mut member = TestMember::new();
+        // A member whose history is replaced at its own request logs proposals before they are committed.
+        member.replica.tell(member.now, |zab, out| zab.diverged(Duration::ZERO, out));
+        let link = load_unnamed(&mut member, 2);
+        member.on_message(link, Message::with(PacketKind::Proposal, PROPOSED[1], record(PROPOSED[1])));
+        member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
+        if is_committed {
+            member.on_message(link, Message::about(PacketKind::Commit, PROPOSED[1]));
+        }
+
+        member.replica.lost(member.now, link, "the leader has crashed");
+        assert_eq!(member.replica.epochs().last, PROPOSED[1]);
+        assert_eq!(member.replica.zab().election().vote().zxid, if is_committed { Zxid::ZERO } else { PROPOSED[1] });
+    }
+}
+
+/// Regression: a ZooKeeper leader that had lost the fuzzy range sent an empty `DIFF`, and the member served.
+#[test]
+fn a_later_leader_replaces_a_snapshot_without_a_named_end_once() {
+    let mut member = TestMember::new();
+    for epoch in 2..=4 {
+        let link = load_unnamed(&mut member, epoch);
+        member.replica.lost(member.now, link, "the leader has crashed");
+        // By then it votes for that leader again.
+        member.pass(Duration::from_millis(TICK_MS));
+    }
+
+    let reported = member.sent.iter().filter(|message| message.kind == PacketKind::AckEpoch).map(|ack| ack.zxid);
+    assert_eq!(reported.collect::<Vec<_>>(), [START, Zxid::ZERO, Zxid::new(3, 1)]);
 }
 
 fn votes(commands: &[Action]) -> bool {

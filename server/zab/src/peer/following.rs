@@ -276,7 +276,7 @@ impl ZabPeer {
         let end = following.learner.applicable();
 
         self.is_diverged = false;
-        self.fuzzy = FuzzySnapshot::default();
+        self.fuzzy = self.fuzzy.successor();
         self.needs_snapshot_from = None;
         self.unapplied.clear();
         self.history.forget();

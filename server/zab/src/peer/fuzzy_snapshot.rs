@@ -6,15 +6,14 @@
 //! diverged. So it votes for no older history than its own, which another member may still complete, and that quorum
 //! can elect a leader without it.
 //!
-//! ZooKeeper and Corral 0.2.0 name no end, so this member cannot tell whether it has reached it. But it has
-//! acknowledged no proposal yet, so the others have all that their leader has committed, and one of them can lead:
+//! ZooKeeper and Corral 0.2.0 name no end, so this member cannot tell whether it has reached it. It leaves the lead to
+//! the others whenever they must have all of its history, and asks the leader of a later epoch for a new snapshot.
 //!
-//! | Its history has | So that it wins only with an exact tree, it |
+//! | Its history ends with | In an election it |
 //! |---|---|
-//! | transactions of that leader | is no candidate |
-//! | none | ranks below all members in that leader's epoch. If a quorum has none of them, nothing was committed in it |
-//!
-//! When it follows another leader, the digests show whether its tree is right.
+//! | no transaction of that leader | ranks below all members in that leader's epoch. If a quorum has none of them, nothing was committed in it |
+//! | one that was committed without this member | is no candidate |
+//! | a proposal that is not known to be committed | takes part as usual. It may be needed, and no snapshot has parts of uncommitted proposals |
 //!
 //! **Invariant**: a learner neither logs a later transaction nor acknowledges `NEWLEADER` before it has logged the end.
 //!
@@ -33,6 +32,18 @@ const WITHOUT_A_VOTER: &str = "If one is lost, the ensemble can only return to t
 pub(super) struct FuzzySnapshot {
     ranges: Vec<FuzzyRange>,
     newest_write: Zxid,
+    has_uncommitted_tail: bool,
+    /// It has replaced one without a named end. A third is not requested, because the leader may need this member for
+    /// its quorum, and time out during every transfer.
+    is_replacement: bool,
+}
+
+impl FuzzySnapshot {
+    /// The state after another snapshot was loaded.
+    pub(super) fn successor(&self) -> FuzzySnapshot {
+        let is_replacement = self.ranges.iter().any(|range| range.named_end().is_none());
+        FuzzySnapshot { is_replacement, ..FuzzySnapshot::default() }
+    }
 }
 
 impl ZabPeer {
@@ -44,7 +55,17 @@ impl ZabPeer {
         // Imported nodes may have zxids that no leader of this ensemble has assigned.
         let newest_write = if newest_write.epoch() <= self.epochs.accepted { newest_write } else { Zxid::ZERO };
         let installed = ranges.iter().filter(|range| range.start <= self.epochs.last);
-        self.fuzzy = FuzzySnapshot { ranges: installed.copied().collect(), newest_write };
+        self.fuzzy = FuzzySnapshot { ranges: installed.copied().collect(), newest_write, ..self.fuzzy };
+    }
+
+    /// The log may end with a proposal that no other member has.
+    pub fn assume_uncommitted_tail(&mut self) {
+        self.fuzzy.has_uncommitted_tail = true;
+    }
+
+    /// The only epoch whose leader can complete this member's snapshot. `None` if any can.
+    pub(super) fn completing_epoch(&self) -> Option<u32> {
+        if self.fuzzy.is_replacement { None } else { self.epoch_of_unnamed_end() }
     }
 
     /// The ranges of the snapshots that this member may have.
@@ -65,16 +86,17 @@ impl ZabPeer {
         epochs.min()
     }
 
-    /// Returns true if the leader that has named no end was committing transactions without this member.
+    /// Returns true if the leader that has named no end has committed the end of this log without this member.
     pub(super) fn may_have_partial_tree(&self) -> bool {
-        self.epoch_of_unnamed_end().is_some_and(|epoch| self.epochs.last > Zxid::new(epoch, 0))
+        !self.fuzzy.has_uncommitted_tail
+            && self.epoch_of_unnamed_end().is_some_and(|epoch| self.epochs.last > Zxid::new(epoch, 0))
     }
 
     /// The epoch and the zxid with which this member's history ranks in an election.
     pub(super) fn rank(&self) -> (u32, Zxid) {
         let current = self.epochs.current;
         // In epoch 0 it would also rank below a standalone server's history, which may vote in epoch 1.
-        if self.epoch_of_unnamed_end() == Some(current) && current > 1 && !self.may_have_partial_tree() {
+        if self.epoch_of_unnamed_end() == Some(current) && current > 1 && self.epochs.last <= Zxid::new(current, 0) {
             (current - 1, Zxid::new(current, 0))
         } else {
             (current, self.epochs.last)

@@ -65,6 +65,9 @@ impl ZabPeer {
         let learner_master = match std::mem::replace(&mut self.role, Role::AwaitingLog(designated)) {
             Role::Leading(leading) => Some(leading),
             Role::Following(following) => {
+                if self.may_have_partial_tree() && following.learner.committed() < self.epochs.last {
+                    self.assume_uncommitted_tail();
+                }
                 out.push(Action::Drop(following.link, why.to_owned()));
                 following.observers
             }
@@ -459,6 +462,7 @@ impl ZabPeer {
         Probe::PromotedObserverFollows.hit_if(!is_observer && self.membership.is_observer(me));
         let mut learner = Learner::new(is_observer, self.epochs);
         (learner.voted_epoch, _) = self.rank();
+        learner.completing_epoch = self.completing_epoch();
         learner.checks_trunc = self.offers_checked_trunc();
         if self.commits_early {
             learner.enable_early_commit();
