@@ -249,6 +249,11 @@ impl Learner {
         self.epoch
     }
 
+    /// Returns true if this leader is not the one that can complete the learner's snapshot.
+    pub(crate) fn needs_replacement(&self) -> bool {
+        self.completing_epoch.is_some_and(|completing| completing != self.epoch)
+    }
+
     /// Returns true until the leader has named its epoch.
     pub(crate) fn is_in_discovery(&self) -> bool {
         self.phase == Phase::Discovery
@@ -474,7 +479,7 @@ impl Learner {
             self.epochs.accepted = epoch;
         }
         self.epoch = epoch;
-        if self.completing_epoch.is_some_and(|completing| completing != epoch) {
+        if self.needs_replacement() {
             *self = self.clone().requesting_snapshot();
         }
 

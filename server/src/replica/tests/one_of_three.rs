@@ -409,14 +409,16 @@ fn after_a_snapshot_without_a_named_end_a_member_is_a_candidate_only_with_an_unc
 fn a_later_leader_replaces_a_snapshot_without_a_named_end_once() {
     let mut member = TestMember::new();
     for epoch in 2..=4 {
-        let link = load_unnamed(&mut member, epoch);
+        // The later transfers break off.
+        let begin = Message::about(PacketKind::Snap, Zxid::new(epoch, 1));
+        let link = if epoch == 2 { load_unnamed(&mut member, epoch) } else { member.follow(epoch, begin) };
         member.replica.lost(member.now, link, "the leader has crashed");
         // By then it votes for that leader again.
         member.pass(Duration::from_millis(TICK_MS));
     }
 
     let reported = member.sent.iter().filter(|message| message.kind == PacketKind::AckEpoch).map(|ack| ack.zxid);
-    assert_eq!(reported.collect::<Vec<_>>(), [START, Zxid::ZERO, Zxid::new(3, 1)]);
+    assert_eq!(reported.collect::<Vec<_>>(), [START, Zxid::ZERO, Zxid::new(2, 1)]);
 }
 
 fn votes(commands: &[Action]) -> bool {

@@ -181,6 +181,7 @@ impl ZabPeer {
             LearnerAction::Truncate(upto) => out.push(Action::Truncate(upto)),
             LearnerAction::Load(zxid) => {
                 following.exchange.is_replaced = true;
+                self.fuzzy.has_requested_replacement |= following.learner.needs_replacement();
                 out.push(Action::Load(link, zxid));
             }
             LearnerAction::Verify(upto, digest) => {

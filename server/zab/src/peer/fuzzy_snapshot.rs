@@ -13,7 +13,9 @@
 //! |---|---|
 //! | no transaction of that leader | ranks below all members in that leader's epoch. If a quorum has none of them, nothing was committed in it |
 //! | one that was committed without this member | is no candidate |
-//! | a proposal that is not known to be committed | takes part as usual. It may be needed, and no snapshot has parts of uncommitted proposals |
+//! | a proposal that is not known to be committed | takes part as usual, because no other member may be able to lead |
+//!
+//! Where a refusal could stop an ensemble that has lost nothing, it serves as a ZooKeeper server would.
 //!
 //! **Invariant**: a learner neither logs a later transaction nor acknowledges `NEWLEADER` before it has logged the end.
 //!
@@ -33,16 +35,15 @@ pub(super) struct FuzzySnapshot {
     ranges: Vec<FuzzyRange>,
     newest_write: Zxid,
     has_uncommitted_tail: bool,
-    /// It has replaced one without a named end. A third is not requested, because the leader may need this member for
-    /// its quorum, and time out during every transfer.
-    is_replacement: bool,
+    /// A replacement was requested since this member last served. It asks only once, because a leader that needs it for
+    /// its quorum may time out during every transfer.
+    pub(super) has_requested_replacement: bool,
 }
 
 impl FuzzySnapshot {
     /// The state after another snapshot was loaded.
     pub(super) fn successor(&self) -> FuzzySnapshot {
-        let is_replacement = self.ranges.iter().any(|range| range.named_end().is_none());
-        FuzzySnapshot { is_replacement, ..FuzzySnapshot::default() }
+        FuzzySnapshot { has_requested_replacement: self.has_requested_replacement, ..FuzzySnapshot::default() }
     }
 }
 
@@ -65,7 +66,7 @@ impl ZabPeer {
 
     /// The only epoch whose leader can complete this member's snapshot. `None` if any can.
     pub(super) fn completing_epoch(&self) -> Option<u32> {
-        if self.fuzzy.is_replacement { None } else { self.epoch_of_unnamed_end() }
+        if self.fuzzy.has_requested_replacement { None } else { self.epoch_of_unnamed_end() }
     }
 
     /// The ranges of the snapshots that this member may have.
