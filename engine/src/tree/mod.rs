@@ -30,6 +30,7 @@ pub mod path;
 pub mod prefetch;
 pub mod quota;
 pub mod summary;
+pub mod usage;
 
 pub use hint::Hint;
 pub use node::NodeId;
@@ -427,6 +428,12 @@ impl Tree {
     /// All sessions with ephemeral nodes, and the paths of these nodes.
     pub fn all_ephemerals(&self) -> impl Iterator<Item = (SessionId, Vec<String>)> {
         self.ephemerals.keys().map(|session| (*session, self.ephemerals(*session)))
+    }
+
+    /// The sessions after `after` that have ephemeral nodes, in order, and how many.
+    pub fn ephemeral_counts_after(&self, after: Option<SessionId>) -> impl Iterator<Item = (SessionId, u64)> {
+        let sessions = self.ephemerals.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        sessions.map(|(session, ids)| (*session, ids.len() as u64))
     }
 
     /// The ephemeral nodes after `after`, with their sessions, in a stable order in which those of a session stand

@@ -12,6 +12,7 @@
 use super::{NodeId, Tree};
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Bound;
 
 /// Parent of all quota nodes.
 pub const ROOT: &str = "/zookeeper/quota";
@@ -86,12 +87,26 @@ pub struct Quota<'a> {
 pub(super) type Quotas = BTreeSet<Box<str>>;
 
 /// Splits the path of a quota node into the path that has the quota and the name of the quota node.
+#[inline]
 fn split_quota_node(path: &str) -> Option<(&str, &str)> {
     // A quota of the root has no effect.
     path.strip_prefix(ROOT)?.rsplit_once('/').filter(|(subtree, _)| !subtree.is_empty())
 }
 
+/// The path that gets a hard limit when `data` is written to the node at `path`.
+#[inline]
+pub fn hard_limited_by<'a>(path: &'a str, data: &[u8]) -> Option<&'a str> {
+    let (subtree, LIMITS) = split_quota_node(path)? else { return None };
+    let limits = QuotaNumbers::parse(data)?;
+    (limits.count_hard >= 0 || limits.bytes_hard >= 0).then_some(subtree)
+}
+
 impl Tree {
+    /// The paths after `after` that have a quota, in order.
+    pub fn quota_paths_after(&self, after: &str) -> impl Iterator<Item = &str> + use<'_> {
+        self.quotas.range::<str, _>((Bound::Excluded(after), Bound::Unbounded)).map(|path| &**path)
+    }
+
     /// The quota that a node at `path` counts for. `None` if there is none, or if one of its two nodes is
     /// missing or invalid.
     pub fn quota<'a>(&self, path: &'a str) -> Option<Quota<'a>> {
