@@ -35,6 +35,7 @@
 //! - [`options`], [`config`]: the configuration;
 //! - `transfer`: the snapshots and log ranges that a leader sends to a learner; the protocol itself is in
 //!   [`corral_zab`];
+//! - `traffic`: the attribution of requests to clients and paths;
 //! - `requests`: processing of one request: validation, access control, sessions, transactions, replies;
 //! - `clients`: client connections, the order of their requests, and their watches;
 //! - `replica`: one member of the ensemble: it votes, orders, logs, applies and replies;
@@ -74,6 +75,9 @@ pub mod consensus {
     pub use crate::transfer;
     pub use corral_zab::*;
 }
+
+#[doc(hidden)]
+pub mod traffic;
 
 #[doc(hidden)]
 pub mod requests;

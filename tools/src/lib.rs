@@ -7,6 +7,7 @@
 //! - [`migrate`] says what must change before Corral replaces the servers of a running ensemble.
 //! - [`backup`] copies the log and snapshots of a running server, and restores them to a point in time.
 //! - [`ensemble`] runs several servers on this machine, and restarts or changes the members of any ensemble.
+//! - [`top`] shows the health, the load and the tree of a running ensemble, and ends a session.
 //! - [`sim`] runs the simulator, [`corral_sim`].
 //! - [`notices`] prints the licences of all linked libraries, for packages.
 //!
@@ -30,6 +31,7 @@ pub mod log;
 pub mod shell;
 pub mod sim;
 pub mod snapshot;
+pub mod top;
 
 pub mod notices;
 

@@ -6,7 +6,7 @@
 use clap::{CommandFactory, Parser, Subcommand};
 use corral_engine::disk::metered::Metered;
 use corral_server::cli::{manuals, usage};
-use corral_tools::{backup, ensemble, export, import, log, migrate, notices, sim, snapshot};
+use corral_tools::{backup, ensemble, export, import, log, migrate, notices, sim, snapshot, top};
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;
 
@@ -14,7 +14,7 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: Metered = Metered;
 
-/// Back up, restore, migrate and inspect a server's data, or run and simulate ensembles
+/// Back up, restore, migrate and inspect a server's data, or run, watch and simulate ensembles
 #[derive(Debug, Parser)]
 #[command(name = "corral-tool", version, long_version = corral_server::cli::version::long_version())]
 struct Cli {
@@ -48,6 +48,8 @@ enum Tool {
     Sim(sim::Options),
     /// List, print, check and compare snapshots
     Snapshot(snapshot::Options),
+    /// Show which member is slow, who causes the load and what grows, or end a session
+    Top(top::Options),
 }
 
 fn main() -> ExitCode {
@@ -74,6 +76,7 @@ fn main() -> ExitCode {
         Tool::Restore(options) => backup::restore::run(&options, &mut out, &mut warn),
         Tool::Sim(options) => sim::run(&options, &mut out),
         Tool::Snapshot(options) => snapshot::run(&options, &mut out, &mut warn),
+        Tool::Top(options) => top::run(&options, &mut out, &mut warn),
     };
 
     let flushed = out.flush().map_err(Into::into);

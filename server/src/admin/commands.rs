@@ -3,26 +3,31 @@
 //! **Not here**: HTTP ([`super::http`]), the metrics of `monitor` ([`super::metrics`]).
 
 use super::environment::memory;
-use super::json;
+use super::json::{self, JsonWriter};
+use super::listings::{Listing, ListingSource, WatchSummary, begins_group};
 use super::metrics::{average_ms, lines};
-use super::report::{ConnReport, Extra, READ_ONLY, ReplicaReport, ServerInfo, ServerReport, VERSION};
-use super::words::{NOT_SERVING, TRACE_MASK, watched};
+use super::overview::Overview;
+use super::report::{ConnReport, READ_ONLY, ReplicaReport, ServerInfo, ServerReport, VERSION};
+use super::words::{NOT_SERVING, TRACE_MASK};
 use crate::stages::{Stage, TimedWrite, slowest};
 use corral_proto::{OpCode, ServerId, TreeDigest, Zxid};
 use corral_zab::server_spec::{Endpoint, ServerSpec};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
 
 /// The names of the commands, each with its short names. The first short name is the four-letter word that
 /// says the same, if there is one.
-const COMMANDS: [(&str, &[&str]); 30] = [
+const COMMANDS: [(&str, &[&str]); 33] = [
+    ("close_connection", &[]),
     ("configuration", &["conf", "config"]),
     ("connection_stat_reset", &["crst"]),
     ("connections", &["cons"]),
     ("dirs", &[]),
     ("dump", &[]),
+    ("end_session", &[]),
     ("environment", &["envi", "env"]),
     ("get_trace_mask", &["gtmk"]),
     ("hash", &[]),
@@ -43,6 +48,7 @@ const COMMANDS: [(&str, &[&str]); 30] = [
     ("stat_reset", &["srst"]),
     ("stats", &["stat"]),
     ("system_properties", &["sysp"]),
+    ("top", &["tops"]),
     ("voting_view", &[]),
     ("watch_summary", &["wchs"]),
     ("watches", &["wchc"]),
@@ -77,12 +83,59 @@ fn find(requested: &str) -> Option<(&'static str, &'static [&'static str])> {
     COMMANDS.into_iter().find(|(name, short)| *name == requested || short.contains(&requested))
 }
 
-/// What must be requested together with the reports for the command `requested`.
-pub(super) fn extras(requested: &str) -> &'static [Extra] {
-    find(requested).map_or(&[], |(name, short)| Extra::of(short.first().unwrap_or(&name)))
+/// The four-letter word that says the same as the command `requested`, or else its name.
+pub(super) fn word_of(requested: &str) -> Option<&'static str> {
+    find(requested).map(|(name, short)| *short.first().unwrap_or(&name))
 }
 
-/// The response to the command `requested`, which may be a short name or unknown.
+/// The response to `top`.
+pub fn top(overview: &Overview) -> String {
+    let Ok(Value::Object(all)) = serde_json::to_value(overview) else { unreachable!("it is a struct") };
+    success("top", fields(all))
+}
+
+/// Writes the response to the command `requested`, which is this `listing`.
+///
+/// # Errors
+/// Those of `source` and `out`.
+pub fn write_listing(
+    requested: &str,
+    listing: Listing,
+    report: &ServerReport,
+    source: &dyn ListingSource,
+    out: &mut dyn io::Write,
+) -> io::Result<()> {
+    let Some(mode) = report.replica().mode() else {
+        return write!(out, "{}", outcome(&[], requested, Some(NOT_SERVING.trim_end())));
+    };
+
+    let json = &mut JsonWriter::new(out);
+    json.begin_object()?;
+    match listing {
+        Listing::Connections => connections(json, source, full)?,
+        Listing::Stats => {
+            json.fields(&server_stats(mode, report, report.replica()))?;
+            connections(json, source, brief)?;
+        }
+        Listing::Dump => dump(json, source)?,
+        Listing::WatchSummary => {
+            let WatchSummary { connections, paths, watches } = source.watch_summary()?;
+            let numbers = [("num_connections", connections), ("num_paths", paths), ("num_total_watches", watches)];
+            json.fields(&fields(numbers.map(|(key, number)| (key, number.into()))))?;
+        }
+        Listing::WatchesBySession => grouped(json, "session_id_to_watched_paths", |add| {
+            source.watches_by_session(&mut |session, path| add(session.0.to_string(), path.into()))
+        })?,
+        Listing::WatchesByPath => grouped(json, "path_to_session_ids", |add| {
+            source.watches_by_path(&mut |session, path| add(path.to_owned(), session.0.into()))
+        })?,
+    }
+
+    json.fields(&fields([("command", full_name(requested).into()), ("error", Value::Null)]))?;
+    json.end()
+}
+
+/// The response to any other command `requested`, which may be a short name or unknown.
 pub(super) fn answer(requested: &str, info: &ServerInfo, report: &ServerReport) -> String {
     let Some(name) = full_name(requested) else {
         return outcome(&[], requested, Some(&format!("Unknown command: {requested}")));
@@ -139,12 +192,10 @@ fn answer_in(
             let conf = |key: &str| info.conf.iter().find(|(known, _)| *known == key).map_or("", |(_, value)| value);
             fields(CONFIGURATION.map(|(name, key)| (name, number(conf(key)))))
         }
-        "connections" => connections(report, full),
         "dirs" => {
             let storage = &report.storage;
             fields([("datadir_size", storage.data.size.into()), ("logdir_size", storage.log.size.into())])
         }
-        "dump" => dump(report),
         "hash" => fields([("digests", replica.digests.iter().map(|(zxid, value)| digest(*zxid, value)).collect())]),
         "initial_configuration" => {
             let lines = info.settings.iter().filter(|setting| setting.is_from_file());
@@ -165,44 +216,23 @@ fn answer_in(
             let writes = report.slowest_writes().into_iter().take(slowest::COUNT);
             fields([("slowest_writes", writes.map(|write| slow_write(&write, report)).collect())])
         }
-        "stats" => {
-            let mut all = server_stats(mode, report, replica);
-            all.extend(connections(report, brief));
-            all
-        }
         "voting_view" => fields([("current_config", voting_view(info))]),
-        "watch_summary" => {
-            let [conns, paths, watches] = report.watch_summary();
-            fields([
-                ("num_connections", conns.into()),
-                ("num_paths", paths.into()),
-                ("num_total_watches", watches.into()),
-            ])
-        }
-        "watches" => {
-            let paths = watched(report).map(|(id, path)| (id.0.to_string(), path.into()));
-            fields([("session_id_to_watched_paths", grouped(paths))])
-        }
-        "watches_by_path" => {
-            let sessions = watched(report).map(|(id, path)| (path.to_owned(), id.0.into()));
-            fields([("path_to_session_ids", grouped(sessions))])
-        }
         name => unreachable!("{name} is not a command"),
     })
 }
 
-fn dump(report: &ServerReport) -> Fields {
-    let lists = report.session_lists();
-    let expiries = lists.expiries.iter().map(|(at, sessions)| {
-        let ids: Vec<i64> = sessions.iter().map(|session| session.0).collect();
-        (at.as_millis().to_string(), ids)
-    });
-    let ephemerals = lists.ephemerals.iter().map(|(session, paths)| (session.0.to_string(), paths.clone()));
-
-    fields([
-        ("expiry_time_to_session_ids", expiries.collect::<Value>()),
-        ("session_id_to_ephemeral_paths", ephemerals.collect::<Value>()),
-    ])
+fn dump(json: &mut JsonWriter<'_>, source: &dyn ListingSource) -> io::Result<()> {
+    grouped(json, "expiry_time_to_session_ids", |add| {
+        for (at, sessions) in source.sessions()?.expiries {
+            for session in sessions {
+                add(at.as_millis().to_string(), session.0.into())?;
+            }
+        }
+        Ok(())
+    })?;
+    grouped(json, "session_id_to_ephemeral_paths", |add| {
+        source.ephemerals(&mut |session, path| add(session.0.to_string(), path.into()))
+    })
 }
 
 fn digest(zxid: Zxid, digest: &TreeDigest) -> Value {
@@ -250,6 +280,8 @@ fn slow_write(write: &TimedWrite, report: &ServerReport) -> Value {
         "batch_txns": write.batch.txns,
         "batch_bytes": write.batch.bytes,
         "beside": write.beside.to_string(),
+        "path": write.origin.as_ref().map(|origin| &*origin.path),
+        "client": write.origin.as_ref().map(|origin| &*origin.client),
     })
 }
 
@@ -271,18 +303,42 @@ fn number(text: &str) -> Value {
     serde_json::from_str(text).ok().filter(Value::is_number).unwrap_or_else(|| text.into())
 }
 
-/// Collects the second values for each first value.
-fn grouped(pairs: impl Iterator<Item = (String, Value)>) -> Value {
-    let mut lists: BTreeMap<String, Vec<Value>> = BTreeMap::new();
-    for (key, value) in pairs {
-        lists.entry(key).or_default().push(value);
-    }
-    lists.into_iter().collect()
+/// Writes the field `name`, an object of arrays. `list` adds each item with its key, those of one key together.
+fn grouped(
+    json: &mut JsonWriter<'_>,
+    name: &str,
+    list: impl FnOnce(&mut dyn FnMut(String, Value) -> io::Result<()>) -> io::Result<()>,
+) -> io::Result<()> {
+    json.key(name)?;
+    json.begin_object()?;
+
+    let mut last = None;
+    list(&mut |key, item| {
+        if begins_group(&mut last, key.clone()) {
+            json.end_array()?;
+            json.key(&key)?;
+            json.begin_array()?;
+        }
+        json.value(&item)
+    })?;
+
+    json.end_array()?;
+    json.end()
 }
 
-fn connections(report: &ServerReport, describe: fn(&ConnReport) -> Value) -> Fields {
-    let all = |is_secure: bool| report.conns().filter(|conn| conn.is_secure == is_secure).map(describe).collect();
-    fields([("connections", all(false)), ("secure_connections", all(true))])
+fn connections(
+    json: &mut JsonWriter<'_>,
+    source: &dyn ListingSource,
+    describe: fn(&ConnReport) -> Value,
+) -> io::Result<()> {
+    for (key, is_secure) in [("connections", false), ("secure_connections", true)] {
+        json.key(key)?;
+        json.begin_array()?;
+        source
+            .connections(&mut |conn| if conn.is_secure == is_secure { json.value(&describe(conn)) } else { Ok(()) })?;
+        json.end()?;
+    }
+    Ok(())
 }
 
 fn brief(conn: &ConnReport) -> Value {

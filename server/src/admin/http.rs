@@ -47,8 +47,8 @@ pub struct Response {
     pub headers: Vec<(&'static str, String)>,
     /// The content.
     pub body: String,
-    /// The size of a file that is sent after the body.
-    pub file_bytes: u64,
+    /// The bytes that are sent after the body. `None` if they end with the connection.
+    pub rest_bytes: Option<u64>,
 }
 
 impl Request {
@@ -96,7 +96,7 @@ impl Request {
 impl Response {
     /// A successful response.
     pub fn ok(content_type: &'static str, body: String) -> Response {
-        Response { status: "200 OK", content_type, headers: Vec::new(), body, file_bytes: 0 }
+        Response { status: "200 OK", content_type, headers: Vec::new(), body, rest_bytes: Some(0) }
     }
 
     /// A response in plain text.
@@ -111,15 +111,11 @@ impl Response {
 
     /// The bytes to send. After `HEAD`, the body is left out.
     pub fn encode(self, is_head: bool) -> Vec<u8> {
-        let mut out = String::new();
-        let _ = write!(
-            out,
-            "HTTP/1.1 {}\r\nContent-Type: {}\r\nContent-Length: {}\r\nCache-Control: no-store\r\n\
-             X-Content-Type-Options: nosniff\r\nConnection: close\r\n",
-            self.status,
-            self.content_type,
-            self.body.len() as u64 + self.file_bytes
-        );
+        let mut out = format!("HTTP/1.1 {}\r\nContent-Type: {}\r\n", self.status, self.content_type);
+        if let Some(rest) = self.rest_bytes {
+            let _ = write!(out, "Content-Length: {}\r\n", self.body.len() as u64 + rest);
+        }
+        out.push_str("Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\nConnection: close\r\n");
         for (name, value) in &self.headers {
             let _ = write!(out, "{name}: {value}\r\n");
         }

@@ -4,45 +4,106 @@
 
 use serde_json::Value;
 use std::borrow::Cow;
-use std::fmt::Write;
+use std::io::{self, Write};
 
 /// An object with these fields, indented.
 pub(super) fn object(fields: &[(Cow<'_, str>, Value)]) -> String {
-    let mut out = String::new();
-    object_into(&mut out, 0, fields.iter().map(|(key, value)| (&**key, value)));
-    out.push('\n');
-    out
+    let mut out = Vec::new();
+    let mut json = JsonWriter::new(&mut out);
+    let written = json.begin_object().and_then(|()| json.fields(fields)).and_then(|()| json.end());
+    written.expect("a vector takes everything");
+    String::from_utf8(out).expect("JSON is text")
 }
 
-fn object_into<'a>(out: &mut String, depth: usize, fields: impl Iterator<Item = (&'a str, &'a Value)>) {
-    out.push('{');
-    let mut separator = "\n";
-    for (key, value) in fields {
-        let _ = write!(out, "{separator}{:1$}{2} : ", "", 2 * depth + 2, Value::from(key));
-        value_into(out, depth + 1, value);
-        separator = ",\n";
+/// An object or an array that is not complete.
+struct Open {
+    is_object: bool,
+    is_empty: bool,
+}
+
+/// Writes JSON piece by piece.
+pub(super) struct JsonWriter<'a> {
+    out: &'a mut dyn Write,
+    open: Vec<Open>,
+}
+
+impl<'a> JsonWriter<'a> {
+    pub(super) fn new(out: &'a mut dyn Write) -> JsonWriter<'a> {
+        JsonWriter { out, open: Vec::new() }
     }
 
-    let _ = match separator {
-        "\n" => write!(out, " }}"),
-        _ => write!(out, "\n{:1$}}}", "", 2 * depth),
-    };
-}
+    pub(super) fn begin_object(&mut self) -> io::Result<()> {
+        self.separate_item()?;
+        self.open.push(Open { is_object: true, is_empty: true });
+        write!(self.out, "{{")
+    }
 
-fn value_into(out: &mut String, depth: usize, value: &Value) {
-    match value {
-        Value::Object(fields) => object_into(out, depth, fields.iter().map(|(key, value)| (&**key, value))),
-        Value::Array(items) => {
-            out.push_str("[ ");
-            for (nth, item) in items.iter().enumerate() {
-                if nth > 0 {
-                    out.push_str(", ");
-                }
-                value_into(out, depth, item);
-            }
-            out.push_str(if items.is_empty() { "]" } else { " ]" });
+    pub(super) fn begin_array(&mut self) -> io::Result<()> {
+        self.separate_item()?;
+        self.open.push(Open { is_object: false, is_empty: true });
+        write!(self.out, "[")
+    }
+
+    /// Ends the innermost object or array.
+    pub(super) fn end(&mut self) -> io::Result<()> {
+        match self.open.pop().expect("something was begun") {
+            Open { is_object: false, .. } => write!(self.out, " ]")?,
+            Open { is_empty: true, .. } => write!(self.out, " }}")?,
+            _ => write!(self.out, "\n{:1$}}}", "", self.indentation())?,
         }
-        _ => _ = write!(out, "{value}"),
+        if self.open.is_empty() { writeln!(self.out) } else { Ok(()) }
+    }
+
+    /// Ends the array that the previous field of an object has left open, if it has.
+    pub(super) fn end_array(&mut self) -> io::Result<()> {
+        if self.open.last().is_some_and(|open| !open.is_object) { self.end() } else { Ok(()) }
+    }
+
+    pub(super) fn key(&mut self, key: &str) -> io::Result<()> {
+        let object = self.open.last_mut().expect("an object was begun");
+        let comma = if std::mem::take(&mut object.is_empty) { "" } else { "," };
+        write!(self.out, "{comma}\n{:1$}{2} : ", "", self.indentation(), Value::from(key))
+    }
+
+    pub(super) fn fields(&mut self, fields: &[(Cow<'_, str>, Value)]) -> io::Result<()> {
+        for (key, value) in fields {
+            self.key(key)?;
+            self.value(value)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn value(&mut self, value: &Value) -> io::Result<()> {
+        match value {
+            Value::Object(fields) => {
+                self.begin_object()?;
+                for (key, value) in fields {
+                    self.key(key)?;
+                    self.value(value)?;
+                }
+                self.end()
+            }
+            Value::Array(items) => {
+                self.begin_array()?;
+                for item in items {
+                    self.value(item)?;
+                }
+                self.end()
+            }
+            _ => {
+                self.separate_item()?;
+                write!(self.out, "{value}")
+            }
+        }
+    }
+
+    fn separate_item(&mut self) -> io::Result<()> {
+        let Some(Open { is_object: false, is_empty }) = self.open.last_mut() else { return Ok(()) };
+        self.out.write_all(if std::mem::take(is_empty) { b" " } else { b", " })
+    }
+
+    fn indentation(&self) -> usize {
+        2 * self.open.iter().filter(|open| open.is_object).count()
     }
 }
 

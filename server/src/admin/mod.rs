@@ -3,12 +3,15 @@
 //!
 //! **Not here**: collecting the numbers from the cores, and sockets ([`crate::process`]).
 
-mod commands;
+pub mod commands;
 pub mod environment;
 pub mod exact_snapshot;
+pub mod health;
 pub mod http;
 mod json;
+pub mod listings;
 pub mod metrics;
+pub mod overview;
 pub mod pages;
 mod prometheus;
 pub mod protected;
@@ -16,6 +19,8 @@ pub mod report;
 pub mod slow;
 mod status;
 pub mod storage;
+mod units;
+pub mod usage;
 pub mod words;
 
 pub use report::{ConnReport, CoreReport, ServerReport};

@@ -3,6 +3,7 @@
 //! **Not here**: the output of the commands (`super::commands`), HTTP ([`super::http`]).
 
 use super::http::Response;
+use super::overview::Overview;
 use super::report::{Extra, ServerInfo, ServerReport};
 use super::status::{self, Readings};
 use super::{commands, prometheus};
@@ -38,20 +39,28 @@ impl Page {
         }
     }
 
-    /// What the page needs besides the reports.
-    pub fn extras(&self) -> &'static [Extra] {
-        match self {
-            Page::Command(name) => commands::extras(name),
-            Page::Commands(_) | Page::Metrics | Page::Status => &[],
-        }
+    /// The four-letter word that says the same, if there is one.
+    pub fn word(&self) -> Option<&'static str> {
+        if let Page::Command(name) = self { commands::word_of(name) } else { None }
     }
 
-    /// The page as a response. `readings` are kept from one status page to the next.
-    pub fn response(&self, info: &ServerInfo, report: &ServerReport, readings: &mut Readings) -> Response {
+    /// What the page orders together with the reports.
+    pub fn extras(&self) -> &'static [Extra] {
+        self.word().map_or(&[], Extra::of)
+    }
+
+    /// The response for a page that is not streamed. `readings` are kept from one status page to the next.
+    pub fn response(
+        &self,
+        info: &ServerInfo,
+        report: &ServerReport,
+        overview: &Overview,
+        readings: &mut Readings,
+    ) -> Response {
         match self {
             Page::Command(name) => Response::ok("application/json", commands::answer(name, info, report)),
             Page::Metrics => Response::ok(prometheus::CONTENT_TYPE, prometheus::exposition(info, report)),
-            Page::Status => Response::ok(HTML, status::page(info, report, readings)),
+            Page::Status => Response::ok(HTML, status::page(info, report, overview, readings)),
             Page::Commands(path) => {
                 let links = html! { @for name in commands::names() { a href={ (path) "/" (name) } { (name) } br; } };
                 Response::ok(HTML, links.into_string())

@@ -26,8 +26,8 @@ pub(super) fn exposition(info: &ServerInfo, report: &ServerReport) -> String {
     let mut last = String::new();
     for Metric { name, help, value } in metrics(info, report) {
         let (name, kind) = match &value {
-            Value::Text(_) | Value::Gauge(_) | Value::Each(..) => (name.to_owned(), "gauge"),
-            Value::Counter(_) => (name.to_owned(), "counter"),
+            Value::Text(_) | Value::Gauge(_) | Value::GaugeOf(_) | Value::Each(..) => (name.to_owned(), "gauge"),
+            Value::Counter(_) | Value::CounterOf(_) => (name.to_owned(), "counter"),
             Value::Summary(_) | Value::Percentiles(_) | Value::PercentilesOf(_) => (name.to_owned(), "summary"),
             Value::Histogram(unit, _) => (format!("{name}_{}", unit.suffixes().prometheus), "histogram"),
             Value::Stage(..) => (format!("{name}_seconds"), "histogram"),
@@ -47,6 +47,7 @@ fn samples(out: &mut String, name: &str, value: Value) -> std::fmt::Result {
     match value {
         Value::Text(text) => writeln!(out, "{name}{{value=\"{text}\"}} 1")?,
         Value::Gauge(value) | Value::Counter(value) => writeln!(out, "{name} {value}")?,
+        Value::GaugeOf(values) | Value::CounterOf(values) => samples(out, name, Value::Each("key", values))?,
         Value::Each(label, values) => {
             for (key, value) in values {
                 writeln!(out, "{name}{{{label}=\"{key}\"}} {value}")?;

@@ -1,4 +1,4 @@
-//! The commands that require authentication: `snapshot`, `restore` and `shed_connections`.
+//! The commands that require authentication: `snapshot`, `restore`, and those that disconnect clients.
 //!
 //! As with Apache, the header `Authorization` has a scheme and its data, like `digest user:password`, or `x509` for the
 //! certificate of an HTTPS connection. The identity needs all permissions on the root node.
@@ -9,10 +9,11 @@ use super::commands;
 use super::http::{Method, Request, Response};
 use super::words::NOT_SERVING;
 use crate::options::AccessOptions;
+use crate::replica::Intervention;
 use crate::requests::identity::Identities;
 use corral_engine::Tree;
-use corral_proto::Zxid;
 use corral_proto::acl::perms;
+use corral_proto::{SessionId, Zxid};
 use serde_json::Value;
 use std::net::IpAddr;
 
@@ -28,6 +29,8 @@ pub enum Protected {
     Restore,
     /// Closes a share of the client connections. The sessions live on.
     ShedConnections,
+    /// Ends one session, or closes its connection.
+    Intervene(Intervention),
 }
 
 /// Why no connection is closed.
@@ -53,6 +56,8 @@ impl Protected {
             }
             "restore" => Some(Protected::Restore),
             "shed_connections" => Some(Protected::ShedConnections),
+            "end_session" => Some(Protected::Intervene(Intervention::EndSession)),
+            "close_connection" => Some(Protected::Intervene(Intervention::CloseConnection)),
             _ => None,
         }
     }
@@ -63,6 +68,8 @@ impl Protected {
             Protected::Snapshot { .. } => "snapshot",
             Protected::Restore => "restore",
             Protected::ShedConnections => "shed_connections",
+            Protected::Intervene(Intervention::EndSession) => "end_session",
+            Protected::Intervene(Intervention::CloseConnection) => "close_connection",
         }
     }
 
@@ -77,11 +84,11 @@ impl Protected {
         access: &AccessOptions,
         tree: &Tree,
     ) -> Result<(), Response> {
-        self.check_sender(authorization, &Identities::from_address(remote), access, tree)
+        self.check_sender(authorization, &Identities::from_address(remote), access, tree).map(drop)
     }
 
     /// The same for a sender whose connection has given it these identities: its address, and the subject of its
-    /// certificate.
+    /// certificate. Returns all its identities.
     ///
     /// # Errors
     /// The response.
@@ -91,7 +98,7 @@ impl Protected {
         sender: &Identities,
         access: &AccessOptions,
         tree: &Tree,
-    ) -> Result<(), Response> {
+    ) -> Result<Identities, Response> {
         let refused = |status, why| Err(self.failed(status, why));
         let Some(authorization) = authorization else {
             return refused("401 Unauthorized", "Auth info is missing for the command");
@@ -106,7 +113,7 @@ impl Protected {
         if !owns_root(&identities, access, tree) {
             return refused("403 Forbidden", "Not authorized");
         }
-        Ok(())
+        Ok(identities)
     }
 
     /// The response while the server does not serve clients.
@@ -119,11 +126,8 @@ impl Protected {
         Response { status, ..Response::ok("application/json", commands::outcome(&[], self.name(), Some(why))) }
     }
 
-    /// The share of the connections to close, in percent.
-    ///
-    /// # Errors
-    /// The response.
-    pub fn percentage(self, request: &Request) -> Result<u8, Response> {
+    /// A field in the body of the request.
+    fn parameter(self, request: &Request, name: &str) -> Result<Value, Response> {
         let invalid = |why: &str| self.failed("400 Bad Request", why);
         if request.method != Method::Post {
             return Err(self.failed("405 Method Not Allowed", "this command needs POST"));
@@ -134,13 +138,39 @@ impl Protected {
 
         let body: Value = serde_json::from_slice(&request.body)
             .map_err(|error| invalid(&format!("Invalid JSON or failed to read request body: {error}")))?;
-        let percentage = body.get("percentage").ok_or_else(|| invalid("Missing required field: percentage"))?;
+        body.get(name).cloned().ok_or_else(|| invalid(&format!("Missing required field: {name}")))
+    }
+
+    /// The session that the command is about, in the notation of any listing.
+    ///
+    /// # Errors
+    /// The response.
+    pub fn session(self, request: &Request) -> Result<SessionId, Response> {
+        let id = self.parameter(request, "session")?;
+        let session = id.as_i64().map(SessionId).or_else(|| parse_session(id.as_str()?));
+        session.ok_or_else(|| self.failed("400 Bad Request", "session must be an id such as \"0x100000b07320000\""))
+    }
+
+    /// The response to a command about `session` that has succeeded.
+    pub fn done(self, session: SessionId) -> Response {
+        Response::ok(
+            "application/json",
+            commands::outcome(&[("session", session.to_string().into())], self.name(), None),
+        )
+    }
+
+    /// The share of the connections to close, in percent.
+    ///
+    /// # Errors
+    /// The response.
+    pub fn percentage(self, request: &Request) -> Result<u8, Response> {
+        let percentage = self.parameter(request, "percentage")?;
 
         // Apache takes numbers in quotes, too.
         let number = percentage.as_u64().or_else(|| percentage.as_str()?.parse().ok());
         match number {
             Some(number @ 0..=100) => Ok(number as u8),
-            _ => Err(invalid("Percentage must be between 0 and 100")),
+            _ => Err(self.failed("400 Bad Request", "Percentage must be between 0 and 100")),
         }
     }
 
@@ -161,10 +191,19 @@ impl Protected {
     pub fn snapshot(zxid: Zxid, bytes: u64, is_sent: bool) -> Response {
         let headers = vec![("last_zxid", zxid.to_string()), ("snapshot_size", bytes.to_string())];
         if is_sent {
-            Response { headers, file_bytes: bytes, ..Response::ok("application/octet-stream", String::new()) }
+            Response { headers, rest_bytes: Some(bytes), ..Response::ok("application/octet-stream", String::new()) }
         } else {
             Response { headers, ..Response::ok("application/json", commands::outcome(&[], "snapshot", None)) }
         }
+    }
+}
+
+/// Parses a session id: hexadecimal with `0x`, or decimal.
+pub fn parse_session(text: &str) -> Option<SessionId> {
+    let text = text.trim().to_ascii_lowercase();
+    match text.strip_prefix("0x") {
+        Some(digits) => u64::from_str_radix(digits, 16).ok().map(|id| SessionId(id.cast_signed())),
+        None => text.parse().ok().map(SessionId),
     }
 }
 

@@ -1,5 +1,6 @@
 //! The state of a running server as plain numbers. Each core fills in its own part on request.
 
+use super::health::MemberStatus;
 use super::storage::StorageStats;
 use crate::budget::BudgetState;
 use crate::clients::worker::{ConnCounters, WorkerCounters, WorkerStats};
@@ -8,14 +9,15 @@ use crate::replica::{ElectionCounters, ReplicaCounters};
 use crate::requests::throttle::ThrottleState;
 use crate::stages::distribution::Distribution;
 use crate::stages::{Stages, TimedWrite, slowest};
+use crate::traffic::namespaces::{Namespaces, QuotaTotals};
 use corral_engine::histogram::Histogram;
 use corral_engine::txnlog::log::{LogCounters, LogHistograms};
 use corral_proto::peer::PeerState;
 use corral_proto::{ServerId, SessionId, TreeDigest, Zxid};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// The version that the server reports. It starts with the release of Apache ZooKeeper whose protocol this
@@ -29,14 +31,6 @@ pub const READ_ONLY: &str = "read-only";
 /// Something that can be requested together with reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extra {
-    /// Add lists of sessions and ephemeral nodes to the reports.
-    Sessions,
-    /// Add each connection.
-    Connections,
-    /// Add the paths that each session watches.
-    Watches,
-    /// Add how much is watched.
-    WatchSummary,
     /// Reset the counters of each connection.
     ResetConnections,
     /// Reset the counters over all requests.
@@ -49,19 +43,9 @@ impl Extra {
     /// The number of extras.
     pub const COUNT: usize = Extra::Snapshot as usize + 1;
 
-    /// Returns true if it adds to [`CoreLists`]. The others are orders.
-    pub fn is_list(self) -> bool {
-        matches!(self, Extra::Sessions | Extra::Connections | Extra::Watches | Extra::WatchSummary)
-    }
-
-    /// What the reply to a four-letter word needs. Words that print only numbers need nothing that grows with the
-    /// clients.
+    /// What a four-letter word orders.
     pub fn of(word: &str) -> &'static [Extra] {
         match word {
-            "dump" => &[Extra::Sessions, Extra::Connections],
-            "cons" | "stat" => &[Extra::Connections],
-            "wchc" | "wchp" => &[Extra::Watches],
-            "wchs" => &[Extra::WatchSummary],
             "crst" => &[Extra::ResetConnections],
             "srst" => &[Extra::ResetCounters],
             _ => &[],
@@ -74,7 +58,7 @@ impl Extra {
 pub struct CoreReport {
     /// Latencies of writes in the stages that run on this core.
     pub stages: Stages,
-    /// The slowest writes of this core's clients. Only on the leader or a standalone server.
+    /// The slowest writes of this core's clients.
     pub slowest_writes: Vec<TimedWrite>,
     /// Counters, summed over the connections of this core.
     pub workers: WorkerCounters,
@@ -86,8 +70,8 @@ pub struct CoreReport {
     pub watches: usize,
     /// Number of connections of this core.
     pub conn_count: usize,
-    /// What is only there if it was requested.
-    pub lists: CoreLists,
+    /// The reads of its clients in each namespace.
+    pub namespace_reads: Namespaces,
     /// The memory that this core holds for others. Of several clients or learners, the one that holds most.
     pub held: Vec<BudgetState>,
     /// Number of connections that this core refused because there were too many.
@@ -117,6 +101,10 @@ pub struct ReplicaReport {
     pub elections: ElectionCounters,
     /// From a leader: its learners.
     pub learners: Vec<LearnerReport>,
+    /// The members whose status this one knows, including itself.
+    pub members: Vec<MemberStatus>,
+    /// From a leader: the writes that it has refused because of a quota.
+    pub quota_refusals: Namespaces,
     /// Whether this is a standalone server.
     pub is_standalone: bool,
     /// Whether the server has no quorum and serves read-only clients.
@@ -239,32 +227,6 @@ pub struct LearnerReport {
     pub lag: Option<u64>,
 }
 
-/// A session, and a node whose data it watches. Child watches are not included, as in Apache.
-pub type Watched = (SessionId, Box<str>);
-
-/// How much data is watched.
-#[derive(Clone, Debug, Default)]
-pub struct WatchSummary {
-    /// Number of connections that watch data.
-    pub conns: usize,
-    /// A hash of the path of each watch, with one watch for each connection and path. Equal paths have equal hashes on
-    /// all cores.
-    pub paths: Vec<u64>,
-}
-
-/// The parts of a core's report that grow with its clients. Each is empty unless it was requested, and is never copied.
-#[derive(Clone, Debug, Default)]
-pub struct CoreLists {
-    /// From `core-0`: the sessions.
-    pub sessions: Arc<SessionLists>,
-    /// The connections of this core.
-    pub conns: Arc<Vec<ConnReport>>,
-    /// What they watch.
-    pub watched: Arc<Vec<Watched>>,
-    /// The numbers of these watches.
-    pub watch_summary: Arc<WatchSummary>,
-}
-
 /// The sessions that a member knows.
 #[derive(Clone, Debug, Default)]
 pub struct SessionLists {
@@ -273,8 +235,6 @@ pub struct SessionLists {
     /// From a leader or standalone server: the sessions that expire at each time. The time counts from the
     /// start of the server.
     pub expiries: Vec<(Duration, Vec<SessionId>)>,
-    /// The paths of the ephemeral nodes of each session that has any.
-    pub ephemerals: Vec<(SessionId, Vec<String>)>,
 }
 
 /// The report of one connection.
@@ -330,6 +290,10 @@ pub struct ServerInfo {
     pub tick: Duration,
     /// The lines of `envi` that do not change.
     pub environment: Vec<(&'static str, String)>,
+    /// `enforceQuota`.
+    pub enforces_quotas: bool,
+    /// The whitelist of four-letter words lets anybody see paths and clients.
+    pub words_show_clients: bool,
     /// What the host grants of the settings for it.
     pub host: HostConfig,
 }
@@ -371,6 +335,10 @@ pub struct ServerReport {
     pub descriptors_max: u64,
     /// Requests for a snapshot over HTTP that failed, and those that came too early.
     pub downloads_failed: [u64; 2],
+    /// The quotas of each namespace.
+    pub quotas: QuotaTotals,
+    /// The memory of the samples of the load.
+    pub sample_bytes: usize,
     /// TLS for clients. `None` if there is none.
     pub tls: Option<TlsReport>,
     /// The certificate for other servers and for operators. `None` without TLS for them.
@@ -435,6 +403,7 @@ impl ReplicaReport {
         self.takes_clients = false;
         self.phase = "synchronization";
         self.learners.clear();
+        self.members.clear();
     }
 
     /// Sizes in bytes of the leader's proposals as Apache prints them: last, smallest, largest, and -1 for
@@ -540,25 +509,6 @@ impl ServerReport {
     /// Number of connections on all cores.
     pub fn conn_count(&self) -> usize {
         self.cores.iter().map(|core| core.conn_count).sum()
-    }
-
-    /// How many connections watch data, how many paths they watch, and the number of these watches.
-    pub fn watch_summary(&self) -> [usize; 3] {
-        let summaries = || self.cores.iter().map(|core| &core.lists.watch_summary);
-        let conns = summaries().map(|summary| summary.conns).sum();
-        let paths: BTreeSet<u64> = summaries().flat_map(|summary| summary.paths.iter().copied()).collect();
-        let watches = summaries().map(|summary| summary.paths.len()).sum();
-        [conns, paths.len(), watches]
-    }
-
-    /// The connections of all cores.
-    pub fn conns(&self) -> impl Iterator<Item = &ConnReport> {
-        self.cores.iter().flat_map(|core| core.lists.conns.iter())
-    }
-
-    /// The sessions, if they were requested.
-    pub fn session_lists(&self) -> &SessionLists {
-        &self.cores[0].lists.sessions
     }
 }
 

@@ -9,15 +9,22 @@
 //! **Not here**: which writes are remembered ([`crate::stages::slowest`]).
 
 use super::report::ServerReport;
-use crate::stages::{Stage, TimedWrite};
+use crate::requests::audit::on_one_line;
+use crate::stages::{Stage, TimedWrite, WriteOrigin};
 use jiff::Timestamp;
+use std::fmt::Write;
 
-/// The output of `slow`.
-pub(super) fn slow(report: &ServerReport) -> String {
+/// The output of `slow`. The last columns are empty unless it `shows_clients`.
+pub(super) fn slow(report: &ServerReport, shows_clients: bool) -> String {
     let stages = Stage::ALL.map(|stage| format!("{}_us", stage.name())).join("\t");
-    let mut out = format!("answered\ttotal_us\t{stages}\top\tbytes\tzxid\tbatch_txns\tbatch_bytes\tbeside\n");
+    let mut out = format!(
+        "answered\ttotal_us\t{stages}\top\tbytes\tzxid\tbatch_txns\tbatch_bytes\tbeside\tsession\taddress\tpath\n"
+    );
     for write in &report.slowest_writes() {
-        out.push_str(&line(write, report));
+        let WriteOrigin { client, path } =
+            if shows_clients { write.origin.clone().unwrap_or_default() } else { Default::default() };
+        let _ =
+            writeln!(out, "{}\t{}\t{}\t{}", line(write, report), client.session, client.address, on_one_line(&path));
     }
     out
 }
@@ -29,5 +36,5 @@ fn line(write: &TimedWrite, report: &ServerReport) -> String {
     let stages = write.times.map(us).join("\t");
 
     let TimedWrite { zxid, op, bytes, batch, beside, .. } = write;
-    format!("{answered:.3}\t{total}\t{stages}\t{op:?}\t{bytes}\t{zxid}\t{}\t{}\t{beside}\n", batch.txns, batch.bytes)
+    format!("{answered:.3}\t{total}\t{stages}\t{op:?}\t{bytes}\t{zxid}\t{}\t{}\t{beside}", batch.txns, batch.bytes)
 }

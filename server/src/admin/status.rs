@@ -9,16 +9,18 @@
 //! **Not here**: when readings and samples are taken ([`crate::process`]).
 
 mod chart;
+mod tables;
 mod time_series;
 
-use super::report::{LearnerReport, READ_ONLY, ReplicaReport, ServerInfo, ServerReport};
+use super::environment::process;
+use super::overview::Overview;
+use super::report::{READ_ONLY, ServerInfo, ServerReport};
+use super::units::{bytes, duration, short, time};
 use crate::stages::{Stage, Stages, TimedWrite};
 use corral_engine::histogram::{Histogram, Summary};
 use corral_net::tls::date;
-use corral_proto::ServerId;
 use jiff::Timestamp;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use time_series::TimeSeries;
 
@@ -112,7 +114,7 @@ impl Readings {
 }
 
 /// The whole page.
-pub(super) fn page(info: &ServerInfo, report: &ServerReport, readings: &mut Readings) -> String {
+pub(super) fn page(info: &ServerInfo, report: &ServerReport, overview: &Overview, readings: &mut Readings) -> String {
     let title = headline(info, report);
     let policy = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'";
 
@@ -128,7 +130,7 @@ pub(super) fn page(info: &ServerInfo, report: &ServerReport, readings: &mut Read
                 style { (PreEscaped(STYLE)) }
             }
             body {
-                main { (content(&title, info, report, readings)) }
+                main { (content(&title, info, report, overview, readings)) }
                 footer {
                     a href="/metrics" { "Metrics" }
                     @if !info.command_path.is_empty() { ", " a href=(info.command_path) { "commands" } }
@@ -155,7 +157,7 @@ fn headline(info: &ServerInfo, report: &ServerReport) -> String {
 }
 
 /// What needs the operator's attention.
-fn warnings(info: &ServerInfo, report: &ServerReport) -> Vec<String> {
+fn warnings(report: &ServerReport) -> Vec<String> {
     let replica = report.replica();
     let mut all = Vec::new();
     if replica.oldest_batch_wait_ms > 1000 {
@@ -166,12 +168,6 @@ fn warnings(info: &ServerInfo, report: &ServerReport) -> Vec<String> {
         && let Some((dir, _)) = &report.storage.reading
     {
         all.push(format!("{} has been unresponsive for {}.", dir.display(), duration(waits)));
-    }
-
-    if replica.mode() == Some("leader")
-        && let Some(missing) = missing_voters(info, replica)
-    {
-        all.push(missing);
     }
 
     let of_clients = report.tls.as_ref().map(|tls| ("clients", &tls.certificate));
@@ -197,23 +193,15 @@ fn warnings(info: &ServerInfo, report: &ServerReport) -> Vec<String> {
     all
 }
 
-/// Says which voters do not follow this leader. `None` if all do.
-fn missing_voters(info: &ServerInfo, replica: &ReplicaReport) -> Option<String> {
-    let members = info.members.as_ref()?;
-    let follows = |id: &ServerId| replica.learners.iter().any(|learner| learner.is_synchronized && learner.sid == *id);
-    let voters = members.all.iter().filter(|(id, member)| !member.is_observer && **id != members.me);
-    let missing = voters.filter(|(id, _)| !follows(id)).map(|(id, _)| id.to_string()).collect::<Vec<_>>();
-
-    match &missing[..] {
-        [] => None,
-        [one] => Some(format!("Server {one} is not following.")),
-        [others @ .., last] => Some(format!("Servers {} and {last} are not following.", others.join(", "))),
-    }
-}
-
-fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut Readings) -> Markup {
+fn content(
+    title: &str,
+    info: &ServerInfo,
+    report: &ServerReport,
+    overview: &Overview,
+    readings: &mut Readings,
+) -> Markup {
     let replica = report.replica();
-    let warnings = warnings(info, report);
+    let warnings = warnings(report);
 
     let now = Reading::new(report);
     let earlier = readings.next(&now);
@@ -240,17 +228,29 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
 
     html! {
         header {
-            p.origin { "Corral " (env!("CARGO_PKG_VERSION")) " at " (client_address) ", up for " (duration(report.uptime_ms / 1000)) }
-            h1 { (title) }
+            p.origin {
+                (title) " · Corral " (env!("CARGO_PKG_VERSION")) " at " (client_address) ", up for "
+                (duration(report.uptime_ms / 1000))
+            }
+            h1.problem[overview.verdict.is_healthy == Some(false)] { (overview.verdict.text) }
             @if !warnings.is_empty() { ul.warnings aria-label="Warnings" { @for text in &warnings { li { (text) } } } }
+        }
+        @if info.members.is_some() {
+            (tables::members(&overview.member_table()))
+            p.about {
+                "The lag counts proposals. Elections since startup: " (replica.elections.count) ". The longest took "
+                (time(replica.elections.times.summary().max as f64)) "."
+            }
         }
         dl.figures {
             (key_metric("writes per second", &per_second(grown(|reading| reading.writes))))
             (key_metric("reads per second", &per_second(grown(|reading| reading.reads))))
             (key_metric("mean write latency", &mean_latency))
             (key_metric("connections", &short(report.conn_count() as f64)))
+            (key_metric("memory", &bytes(process().resident_bytes)))
             (key_metric("nodes", &short(replica.nodes as f64)))
         }
+        @for section in overview.sections("This server's clients") { (tables::section(&section)) }
         (chart::last_hour(&readings.time_series, report))
         section aria-labelledby="stages" {
             h2 id="stages" { "Write latency by stage" }
@@ -264,6 +264,9 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
                         @else { "Means" }
                         " of " (short(last.count() as f64)) " writes" @if writes.count() > 0 { " " (when) }
                         ", and the p99 of each stage."
+                        @if matches!(replica.mode(), Some("follower" | "observer")) {
+                            " Here, sequence lasts until the leader's proposal arrives, and quorum until its commit."
+                        }
                     }
                     (stage_table(&last))
                 }
@@ -272,7 +275,6 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, readings: &mut
         (slowest_writes_section(report))
         (disks_section(info, report, &device, txns_per_batch, &when))
         (tls_sections(report))
-        @if info.members.is_some() { (ensemble_section(replica)) }
     }
 }
 
@@ -283,7 +285,6 @@ fn slowest_writes_section(report: &ServerReport) -> Markup {
             section aria-labelledby="slowest" {
                 h2 id="slowest" { "Slowest writes of the last hour" }
                 p.about {
-                    code { "corral-tool log dump" } " shows who wrote what for a given zxid. "
                     "Background I/O is the server's own disk work during the write: segment, deletion or snapshot."
                 }
                 table.slow {
@@ -360,46 +361,6 @@ fn tls_sections(report: &ServerReport) -> Markup {
     }
 }
 
-fn ensemble_section(replica: &ReplicaReport) -> Markup {
-    let elections = &replica.elections;
-    let learners = BTreeMap::from_iter(replica.learners.iter().map(|learner| (learner.sid, learner)));
-
-    html! {
-        section aria-labelledby="members" {
-            h2 id="members" { "Ensemble" }
-            p.about {
-                "Elections since startup: " (elections.count) ". The longest took "
-                (time(elections.times.summary().max as f64)) "."
-            }
-            @if !learners.is_empty() {
-                table {
-                    thead { tr { th { "server" } th { "role" } th { "lag (proposals)" } th { "send queue" } } }
-                    tbody { @for learner in learners.values() { (learner_row(learner)) } }
-                }
-            }
-        }
-    }
-}
-
-fn learner_row(learner: &LearnerReport) -> Markup {
-    let role = if !learner.is_synchronized {
-        "synchronizing"
-    } else if learner.is_observer {
-        "observer"
-    } else {
-        "follower"
-    };
-
-    html! {
-        tr {
-            th scope="row" { (learner.sid.0) }
-            td { (role) }
-            td { (learner.lag.map_or("–".to_owned(), |lag| short(lag as f64))) }
-            td { (bytes(learner.queued_bytes)) }
-        }
-    }
-}
-
 fn stage_table(writes: &StageTimes) -> Markup {
     html! {
         table {
@@ -410,8 +371,11 @@ fn stage_table(writes: &StageTimes) -> Markup {
                     tr {
                         th scope="row" { (stage.name()) }
                         td.bar { span style={ "width:" (format_args!("{:.1}", 100.0 * mean / writes.whole())) "%" } {} }
-                        td { (time(mean)) }
-                        td { (time(all.p99 as f64)) }
+                        @match (all.count, all.max) {
+                            (0, _) => td colspan="2" { "not measured" },
+                            (_, 0) => td colspan="2" { "no wait" },
+                            _ => { td { (time(mean)) } td { (time(all.p99 as f64)) } }
+                        }
                     }
                 }
             }
@@ -438,7 +402,13 @@ fn slow_write(write: &TimedWrite, report: &ServerReport) -> Markup {
             td { (time(write.total().as_nanos() as f64)) }
             td title={ (write.batch.txns) " transactions in its log write" } { (stage.name()) " " (time(longest.as_nanos() as f64)) }
             td { (write.zxid) }
-            td.note { (format!("{:?}", write.op)) ", " (bytes(write.bytes as u64)) }
+            td.note {
+                (format!("{:?}", write.op)) ", " (bytes(write.bytes as u64))
+                @if let Some(origin) = &write.origin {
+                    " " bdi { (origin.path) } br;
+                    bdi.detail { (origin.client.session) " " (origin.client.address) " " (origin.client.identity) }
+                }
+            }
             td.note { (write.beside.names().collect::<Vec<_>>().join(", ")) }
         }
     }
@@ -448,59 +418,10 @@ fn key_metric(name: &str, value: &str) -> Markup {
     html! { div { dt { (name) } dd { (value) } } }
 }
 
-/// A time in ns, such as `148 µs`.
-fn time(ns: f64) -> String {
-    let units = [(1e3, "µs"), (1e6, "ms"), (1e9, "s")];
-    let (size, unit) = units.into_iter().rev().find(|(size, _)| ns >= *size).unwrap_or(units[0]);
-    format!("{} {unit}", short(ns / size))
-}
-
-fn bytes(bytes: u64) -> String {
-    let units = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let power = (bytes.max(1).ilog2() / 10).min(4);
-    format!("{} {}", short(bytes as f64 / f64::from(2).powi(10 * power as i32)), units[power as usize])
-}
-
-fn duration(seconds: u64) -> String {
-    let units = [(86_400, "d"), (3600, "h"), (60, "min")];
-    let (size, unit) = units.into_iter().find(|(size, _)| seconds >= 2 * size).unwrap_or((1, "s"));
-    format!("{} {unit}", seconds / size)
-}
-
-/// Three significant digits, or a whole number with a thin space between thousands.
-fn short(value: f64) -> String {
-    if value < 99.95 {
-        let text = format!("{value:.*}", if value < 9.995 { 2 } else { 1 });
-        return text.trim_end_matches('0').trim_end_matches('.').to_owned();
-    }
-
-    let digits = format!("{value:.0}");
-    let mut out = String::new();
-    for (nth, digit) in digits.chars().enumerate() {
-        if nth > 0 && (digits.len() - nth).is_multiple_of(3) {
-            out.push('\u{202f}');
-        }
-        out.push(digit);
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::admin::report::{CertificateReport, TlsReport};
-
-    #[test]
-    fn numbers_are_short() {
-        assert_eq!([0.0, 0.126, 9.996, 42.0, 148.3].map(short), ["0", "0.13", "10", "42", "148"]);
-        assert_eq!(short(1_234_567.0), "1\u{202f}234\u{202f}567");
-        assert_eq!([83.0, 148_300.0, 2.5e9].map(time), ["0.08 µs", "148 µs", "2.5 s"]);
-        assert_eq!(
-            [0, 1023, 1 << 30, 1 << 62].map(bytes),
-            ["0 B", "1\u{202f}023 B", "1 GiB", "4\u{202f}194\u{202f}304 TiB"]
-        );
-        assert_eq!([1, 119, 121, 7200, 200_000].map(duration), ["1 s", "119 s", "2 min", "2 h", "2 d"]);
-    }
 
     #[test]
     fn a_certificate_that_expires_soon_is_a_warning() {
@@ -508,7 +429,7 @@ mod tests {
             let certificate = CertificateReport { not_after: days * 86_400 + 1, ..CertificateReport::default() };
             let tls = TlsReport { certificate, ..TlsReport::default() };
             let report = ServerReport { tls: Some(tls), ..ServerReport::default() };
-            warnings(&ServerInfo::default(), &report)
+            warnings(&report)
         };
         assert_eq!(warned(14), [""; 0]);
         assert_eq!(warned(13), ["The certificate for clients expires in 13 days."]);
@@ -516,7 +437,7 @@ mod tests {
         assert_eq!(warned(-1), ["The certificate for clients has expired."]);
         let certificate = CertificateReport { not_after: 86_401, ..CertificateReport::default() };
         let report = ServerReport { peer_certificate: Some(certificate), ..ServerReport::default() };
-        let reported = warnings(&ServerInfo::default(), &report);
+        let reported = warnings(&report);
         assert_eq!(reported, ["The certificate for other servers expires in 1 days."]);
     }
 
@@ -538,10 +459,10 @@ mod tests {
                 descriptors_max: 0,
                 downloads_failed: [0; 2],
                 tls: None,
-                peer_certificate: None,
+                ..ServerReport::default()
             };
             readings.sample(&report);
-            page(&info, &report, &mut readings)
+            page(&info, &report, &Overview::default(), &mut readings)
         };
         assert!(at(1000, &core).contains("No writes from this server's clients since startup."));
         core.stages.record(Stage::Log, Duration::from_millis(3), 500);
@@ -558,32 +479,6 @@ mod tests {
     }
 
     #[test]
-    fn missing_voters_are_named() {
-        use crate::admin::report::LearnerReport;
-        let text: String =
-            (1..=5).map(|id| format!("server.{id}=h:1:2{}\n", if id == 5 { ":observer" } else { "" })).collect();
-        let membership = corral_zab::Membership::new(corral_zab::Configuration::parse(&text).unwrap().into(), None);
-        let own = membership.server(ServerId(1)).unwrap().clone();
-        let members = crate::config::Members::new(ServerId(1), membership, own);
-        let info = ServerInfo { members: Some(members), ..ServerInfo::default() };
-        let warning_for = |following: &[i64]| {
-            let learner = |id: &i64| LearnerReport {
-                sid: ServerId(*id),
-                remote: ([127, 0, 0, 1], 1).into(),
-                is_observer: false,
-                is_synchronized: true,
-                queued_bytes: 0,
-                lag: None,
-            };
-            let learners = following.iter().map(learner).collect();
-            missing_voters(&info, &ReplicaReport { learners, ..ReplicaReport::default() })
-        };
-        assert_eq!(warning_for(&[2, 3, 4]), None);
-        assert_eq!(warning_for(&[2, 4]).as_deref(), Some("Server 3 is not following."));
-        assert_eq!(warning_for(&[]).as_deref(), Some("Servers 2, 3 and 4 are not following."));
-    }
-
-    #[test]
     fn the_page_compares_with_a_reading_of_the_last_seconds() {
         let mut readings = Readings::default();
         let mut next = |at_ms| {
@@ -596,7 +491,7 @@ mod tests {
                 descriptors_max: 0,
                 downloads_failed: [0; 2],
                 tls: None,
-                peer_certificate: None,
+                ..ServerReport::default()
             };
             readings.next(&Reading::new(&report)).map(|earlier| earlier.at_ms)
         };

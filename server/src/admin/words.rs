@@ -4,21 +4,24 @@
 //! **Not here**: `mntr` and `hist` ([`super::metrics`]), `slow` ([`super::slow`]).
 
 use super::environment::memory;
+use super::listings::{Listing, ListingSource, WatchSummary, begins_group};
 use super::metrics::{average_ms, hist, mntr};
 use super::report::{ConnReport, READ_ONLY, ServerInfo, ServerReport, VERSION};
 use super::slow::slow;
 use crate::config::FourLetterWords;
+use crate::requests::audit::on_one_line;
 use crate::requests::session::round_up;
-use corral_proto::{OpCode, SessionId};
+use corral_proto::OpCode;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
+use std::collections::BTreeMap;
+use std::fmt::{Display, Write};
+use std::io;
 use std::time::Duration;
 
 /// The four-letter word in the first four bytes of a connection. `None` if there is no such word.
 pub fn parse(bytes: [u8; 4]) -> Option<&'static str> {
-    FourLetterWords::KNOWN.into_iter().find(|word| word.as_bytes() == bytes)
+    FourLetterWords::all().find(|word| word.as_bytes() == bytes)
 }
 
 /// The reply to a word that is not in the whitelist.
@@ -32,7 +35,7 @@ pub(super) const TRACE_MASK: &str = "306";
 /// Apache's reply while it looks for a leader.
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
-/// The reply to a four-letter word.
+/// The reply to a four-letter word, other than a [`Listing`] and `tops`.
 pub fn answer(word: &str, info: &ServerInfo, report: &ServerReport) -> String {
     match (word, report.replica().mode()) {
         ("ruok", _) => "imok".to_owned(),
@@ -51,20 +54,14 @@ pub fn answer(word: &str, info: &ServerInfo, report: &ServerReport) -> String {
 /// The reply to a word while the server serves clients. `mode` is its role.
 fn answer_in(mode: &str, word: &str, info: &ServerInfo, report: &ServerReport) -> String {
     match word {
-        "srvr" => srvr(report, mode, false),
-        "stat" => srvr(report, mode, true),
-        "cons" => report.conns().map(full_line).collect::<String>() + "\n",
+        "srvr" => version_lines(mode) + &statistics(report, mode),
         "conf" => conf(info, report),
         "mntr" => mntr(info, report),
         "hist" => hist(info, report),
-        "slow" => slow(report),
+        "slow" => slow(report, info.words_show_clients),
         "crst" => "Connection stats reset.\n".to_owned(),
         "srst" => "Server stats reset.\n".to_owned(),
-        "dump" => dump(info, report, mode),
         "hash" => hash(report),
-        "wchs" => watch_summary(report),
-        "wchc" => listed(watched(report).map(|(session, path)| (session.to_string(), path.to_owned()))),
-        "wchp" => listed(watched(report).map(|(session, path)| (path.to_owned(), session.to_string()))),
         "dirs" => {
             format!("datadir_size: {}\nlogdir_size: {}\n", report.storage.data.size, report.storage.log.size)
         }
@@ -72,23 +69,70 @@ fn answer_in(mode: &str, word: &str, info: &ServerInfo, report: &ServerReport) -
     }
 }
 
-fn srvr(report: &ServerReport, mode: &str, clients: bool) -> String {
+/// Writes the reply to a word that is a listing.
+///
+/// # Errors
+/// Those of `source` and `out`.
+pub fn write_listing(
+    listing: Listing,
+    info: &ServerInfo,
+    report: &ServerReport,
+    source: &dyn ListingSource,
+    out: &mut dyn io::Write,
+) -> io::Result<()> {
+    let Some(mode) = report.replica().mode() else { return write!(out, "{NOT_SERVING}") };
+    match listing {
+        Listing::Connections => {
+            source.connections(&mut |conn| write!(out, "{}", full_line(conn)))?;
+            writeln!(out)
+        }
+        Listing::Stats => {
+            writeln!(out, "{}Clients:", version_lines(mode))?;
+            source.connections(&mut |conn| write!(out, "{}", brief_line(conn)))?;
+            write!(out, "\n{}", statistics(report, mode))
+        }
+        Listing::Dump => dump(info, report, source, out),
+        Listing::WatchSummary => {
+            let WatchSummary { connections, paths, watches } = source.watch_summary()?;
+            writeln!(out, "{connections} connections watching {paths} paths\nTotal watches:{watches}")
+        }
+        Listing::WatchesBySession => {
+            let mut last = None;
+            source.watches_by_session(&mut |session, path| grouped(out, &mut last, session, on_one_line(path)))?;
+            writeln!(out)
+        }
+        Listing::WatchesByPath => {
+            let mut last = None;
+            source.watches_by_path(&mut |session, path| grouped(out, &mut last, on_one_line(path), session))?;
+            writeln!(out)
+        }
+    }
+}
+
+/// Writes `item` indented, below its `heading` if that differs from the `last` one.
+fn grouped<K: Clone + Display + PartialEq>(
+    out: &mut dyn io::Write,
+    last: &mut Option<K>,
+    heading: K,
+    item: impl Display,
+) -> io::Result<()> {
+    if begins_group(last, heading.clone()) {
+        writeln!(out, "{heading}")?;
+    }
+    writeln!(out, "\t{item}")
+}
+
+fn version_lines(mode: &str) -> String {
+    let read_only = if mode == READ_ONLY { "READ-ONLY mode; serving only read-only clients\n" } else { "" };
+    format!("Zookeeper version: {VERSION}\n{read_only}")
+}
+
+fn statistics(report: &ServerReport, mode: &str) -> String {
     let totals = report.totals();
     let replica = report.replica();
     let latency = totals.latency();
 
-    let mut out = format!("Zookeeper version: {VERSION}\n");
-    if mode == READ_ONLY {
-        out.push_str("READ-ONLY mode; serving only read-only clients\n");
-    }
-    if clients {
-        out.push_str("Clients:\n");
-        for conn in report.conns() {
-            out.push_str(&brief_line(conn));
-        }
-        out.push('\n');
-    }
-
+    let mut out = String::new();
     let _ = write!(
         out,
         "Latency min/avg/max: {}/{}/{}\nReceived: {}\nSent: {}\nConnections: {}\nOutstanding: {}\nZxid: {}\n\
@@ -117,77 +161,56 @@ fn hash(report: &ServerReport) -> String {
     report.replica().digests.iter().map(|(zxid, digest)| format!("{:x}: {digest}\n", zxid.0)).collect()
 }
 
-fn dump(info: &ServerInfo, report: &ServerReport, mode: &str) -> String {
-    let lists = report.session_lists();
-    let mut out = "SessionTracker dump:\n".to_owned();
-    if matches!(mode, "leader" | "standalone") {
-        let sets = lists.expiries.iter().map(|(at, ids)| (*at, ids.iter().map(SessionId::to_string).collect()));
-        out += &expiries("Session", report, sets.collect());
+fn dump(
+    info: &ServerInfo,
+    report: &ServerReport,
+    source: &dyn ListingSource,
+    out: &mut dyn io::Write,
+) -> io::Result<()> {
+    let lists = source.sessions()?;
+    writeln!(out, "SessionTracker dump:")?;
+    if matches!(report.replica().mode(), Some("leader" | "standalone")) {
+        expiries("Session", report, lists.expiries.into_iter().collect(), out)?;
     } else {
-        let _ = writeln!(out, "Global Sessions({}):", lists.sessions.len());
+        writeln!(out, "Global Sessions({}):", lists.sessions.len())?;
         for (session, timeout_ms) in &lists.sessions {
-            let _ = writeln!(out, "{session}\t{timeout_ms}ms");
+            writeln!(out, "{session}\t{timeout_ms}ms")?;
         }
     }
 
-    let _ = writeln!(out, "ephemeral nodes dump:\nSessions with Ephemerals ({}):", lists.ephemerals.len());
-    for (session, paths) in &lists.ephemerals {
-        let _ = writeln!(out, "{session}:");
-        for path in paths {
-            let _ = writeln!(out, "\t{path}");
-        }
-    }
+    writeln!(out, "ephemeral nodes dump:\nSessions with Ephemerals ({}):", source.ephemeral_counts().len())?;
+    let mut last = None;
+    source.ephemerals(&mut |session, path| grouped(out, &mut last, format!("{session}:"), path))?;
 
     let mut sets: BTreeMap<Duration, Vec<String>> = BTreeMap::new();
-    for conn in report.conns() {
-        let Some((session, timeout_ms)) = conn.session else { continue };
-        let at = round_up(conn.counters.active_at + Duration::from_millis(timeout_ms.max(0) as u64), info.tick);
-        sets.entry(at).or_default().push(format!("ip: /{} sessionId: {session}", conn.remote));
-    }
-    out + "Connections dump:\n" + &expiries("Connections", report, sets)
+    source.connections(&mut |conn| {
+        if let Some((session, timeout_ms)) = conn.session {
+            let at = round_up(conn.counters.active_at + Duration::from_millis(timeout_ms.max(0) as u64), info.tick);
+            sets.entry(at).or_default().push(format!("ip: /{} sessionId: {session}", conn.remote));
+        }
+        Ok(())
+    })?;
+    writeln!(out, "Connections dump:")?;
+    expiries("Connections", report, sets, out)
 }
 
 /// What expires at which time, in the format of Apache's `ExpiryQueue`. The times in `sets` count from the
 /// start of the server.
-fn expiries(what: &str, report: &ServerReport, sets: BTreeMap<Duration, Vec<String>>) -> String {
-    let mut out = format!("{what} Sets ({})/({}):\n", sets.len(), sets.values().map(Vec::len).sum::<usize>());
+fn expiries(
+    what: &str,
+    report: &ServerReport,
+    sets: BTreeMap<Duration, Vec<impl Display>>,
+    out: &mut dyn io::Write,
+) -> io::Result<()> {
+    writeln!(out, "{what} Sets ({})/({}):", sets.len(), sets.values().map(Vec::len).sum::<usize>())?;
     for (at, all) in &sets {
         let date = Timestamp::from_millisecond(report.wall_ms_of(*at)).unwrap_or_default().to_zoned(TimeZone::UTC);
-        let _ = writeln!(out, "{} expire at {}:", all.len(), date.strftime("%a %b %d %H:%M:%S UTC %Y"));
+        writeln!(out, "{} expire at {}:", all.len(), date.strftime("%a %b %d %H:%M:%S UTC %Y"))?;
         for entry in all {
-            let _ = writeln!(out, "\t{entry}");
+            writeln!(out, "\t{entry}")?;
         }
     }
-    out
-}
-
-/// The sessions that watch the data of nodes, with the paths of the nodes.
-pub(super) fn watched(report: &ServerReport) -> impl Iterator<Item = (SessionId, &str)> {
-    let all = report.cores.iter().flat_map(|core| core.lists.watched.iter());
-    all.map(|(session, path)| (*session, &**path))
-}
-
-fn watch_summary(report: &ServerReport) -> String {
-    let [conns, paths, watches] = report.watch_summary();
-    format!("{conns} connections watching {paths} paths\nTotal watches:{watches}\n")
-}
-
-/// Groups the pairs by their first value. Prints each first value once, with its second values indented below
-/// it.
-fn listed(pairs: impl Iterator<Item = (String, String)>) -> String {
-    let mut lists: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (key, value) in pairs {
-        lists.entry(key).or_default().insert(value);
-    }
-
-    let mut out = String::new();
-    for (key, values) in lists {
-        let _ = writeln!(out, "{key}");
-        for value in values {
-            let _ = writeln!(out, "\t{value}");
-        }
-    }
-    out + "\n"
+    Ok(())
 }
 
 fn envi(info: &ServerInfo) -> String {
@@ -271,7 +294,7 @@ mod tests {
                 descriptors_max: 0,
                 downloads_failed,
                 tls: None,
-                peer_certificate: None,
+                ..ServerReport::default()
             };
             answer("isro", &ServerInfo::default(), &report)
         };

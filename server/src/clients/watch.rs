@@ -17,6 +17,8 @@
 //! **Not here**: whether the connection may read the node (the worker checks the access control list in the
 //! change), encoding.
 
+mod listing;
+
 use super::watch_filter::{FilterEntries, Scope};
 use super::watch_index::WatchIndex;
 use crate::mutation::{self, Mutation};
@@ -86,6 +88,8 @@ struct Watcher {
     older: Number,
     kind: WatchKind,
     modes: u8,
+    /// The newest listing that has passed it, or that began before it.
+    listed: u16,
 }
 
 // With a path of up to 23 bytes, a watch takes less than 100 bytes: these two structures, 32 bytes for the path, and
@@ -120,6 +124,12 @@ pub struct Watches {
     /// The newest watcher of each connection.
     by_conn: BTreeMap<u32, Number>,
     count: usize,
+    /// The number of watches of each connection.
+    counts: Vec<u32>,
+    /// The number of the newest listing.
+    listing: u16,
+    /// The watcher of a connection that is listed next.
+    cursor: Number,
     /// The number of recursive watches. If it is 0, the ancestors of a changed node need no search.
     recursive: usize,
     /// Length in bytes of the longest path that ever had a recursive watch. Longer ancestors need no search either.
@@ -138,6 +148,9 @@ impl Watches {
             hasher: FixedState::with_seed(seed),
             by_conn: BTreeMap::new(),
             count: 0,
+            counts: Vec::new(),
+            listing: 0,
+            cursor: NONE,
             recursive: 0,
             longest_recursive: 0,
             filter: None,
@@ -183,14 +196,24 @@ impl Watches {
         let before = self.watchers[number].modes;
         let after = before | mode as u8;
         self.watchers[number].modes = after;
-        self.count_change(watched, before, after);
+        self.count_change(slot, watched, before, after);
     }
 
     /// Inserts a watcher without modes at the head of the lists of its path and of its connection.
     fn link(&mut self, watched: Number, kind: WatchKind, path: &str, slot: u32) -> Number {
         let older_here = self.watched[watched].first[kind as usize];
         let older = self.by_conn.get(&slot).copied().unwrap_or(NONE);
-        let watcher = Watcher { slot, watched, newer_here: NONE, older_here, newer: NONE, older, kind, modes: 0 };
+        let watcher = Watcher {
+            slot,
+            watched,
+            newer_here: NONE,
+            older_here,
+            newer: NONE,
+            older,
+            kind,
+            modes: 0,
+            listed: self.listing,
+        };
         let number = self.watchers.insert(|_| watcher);
 
         self.watched[watched].first[kind as usize] = number;
@@ -208,6 +231,9 @@ impl Watches {
             self.watchers[older].newer = number;
         }
         self.by_conn.insert(slot, number);
+        if self.counts.len() <= slot as usize {
+            self.counts.resize(slot as usize + 1, 0);
+        }
         number
     }
 
@@ -255,9 +281,11 @@ impl Watches {
     }
 
     /// Accounts for a change of the modes of one watcher of a path.
-    fn count_change(&mut self, watched: Number, before: u8, after: u8) {
+    fn count_change(&mut self, slot: u32, watched: Number, before: u8, after: u8) {
         let recursive = |modes: u8| usize::from(modes & WatchMode::Recursive as u8 != 0);
         self.count = self.count + after.count_ones() as usize - before.count_ones() as usize;
+        let own = &mut self.counts[slot as usize];
+        *own = *own + after.count_ones() - before.count_ones();
         self.recursive = self.recursive + recursive(after) - recursive(before);
 
         if let Some(filter) = &mut self.filter {
@@ -345,11 +373,11 @@ impl Watches {
 
     /// Takes `modes` from a watcher, and removes it if none is left.
     fn clear(&mut self, number: Number, modes: u8) {
-        let Watcher { watched, modes: before, .. } = self.watchers[number];
+        let Watcher { slot, watched, modes: before, .. } = self.watchers[number];
         let after = before & !modes;
         self.watchers[number].modes = after;
 
-        self.count_change(watched, before, after);
+        self.count_change(slot, watched, before, after);
         if after == 0 {
             self.unlink(number);
         }
@@ -359,6 +387,9 @@ impl Watches {
     fn unlink(&mut self, number: Number) {
         let watcher = self.watchers.remove(number);
         let Watcher { slot, watched, newer_here, older_here, newer, older, kind, .. } = watcher;
+        if self.cursor == number {
+            self.cursor = older;
+        }
 
         match newer_here {
             NONE => self.watched[watched].first[kind as usize] = older_here,
@@ -453,6 +484,11 @@ impl Watches {
     /// The number of watches.
     pub fn len(&self) -> usize {
         self.count
+    }
+
+    /// The number of watches of a connection.
+    pub fn count_of(&self, slot: u32) -> u32 {
+        self.counts.get(slot as usize).copied().unwrap_or(0)
     }
 
     /// Returns true if there are no watches.

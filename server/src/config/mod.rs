@@ -381,11 +381,19 @@ pub enum FourLetterWords {
 }
 
 impl FourLetterWords {
-    /// All four-letter words: those of ZooKeeper 3.9, `hist` and `slow`.
+    /// The word with the data of `corral-tool top`.
+    pub const TOP: &str = "tops";
+
+    /// The four-letter words of ZooKeeper 3.9, `hist` and `slow`.
     pub const KNOWN: [&str; 20] = [
         "conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "hash", "hist", "isro", "mntr", "ruok", "slow", "srst",
         "srvr", "stat", "stmk", "wchc", "wchp", "wchs",
     ];
+
+    /// All four-letter words.
+    pub fn all() -> impl Iterator<Item = &'static str> {
+        FourLetterWords::KNOWN.into_iter().chain([FourLetterWords::TOP])
+    }
 
     /// Returns true if the server may answer `word`. `srvr` is always allowed, because Apache's own scripts
     /// need it.

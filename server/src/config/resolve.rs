@@ -451,7 +451,7 @@ fn words(list: &str, read_only: bool, warnings: &mut Vec<String>) -> FourLetterW
         return FourLetterWords::All;
     }
 
-    for word in listed.iter().filter(|word| !FourLetterWords::KNOWN.contains(word)) {
+    for word in listed.iter().filter(|word| !FourLetterWords::all().any(|known| known == **word)) {
         warnings.push(format!("4lw.commands.whitelist: unknown four-letter word {word:?}"));
     }
 

@@ -240,6 +240,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         message: Message,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
+        if message.kind == PacketKind::Ping && self.take_notice(now, link, &message) {
+            return self.execute_actions(now, environment);
+        }
+
         // A snapshot or a truncation before it may have taken long.
         let now = if message.kind == PacketKind::NewLeader { environment.now() } else { now };
         if message.kind == PacketKind::AckEpoch {
@@ -250,6 +254,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let exchange = self.exchange.clone();
         let direct = self.direct_port(now);
         direct.replica.on_message(&exchange.tree.read(), direct.log, now, link, message);
+        for (number, zxid) in direct.replica.take_proposed() {
+            direct.timeline.proposed(number, zxid, now.uptime);
+        }
         self.execute_actions(now, environment)
     }
 
@@ -276,7 +283,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
-    fn send_on(&mut self, link: LinkId, message: Message) {
+    pub(super) fn send_on(&mut self, link: LinkId, message: Message) {
         let in_flight = if mutation::is_on(Mutation::BurstsCloseLinks) { 0 } else { self.replica.in_flight_bytes() };
         self.peers().links.send(link, message, in_flight);
     }
@@ -334,6 +341,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         match action {
+            Action::Send(link, ping) if ping.kind == PacketKind::Ping && ping.zxid != Message::NO_HEARTBEAT => {
+                self.send_heartbeat(link, ping);
+            }
             Action::Send(link, message) => {
                 if matches!(message.kind, PacketKind::Diff | PacketKind::Trunc) {
                     self.stats.diff_syncs += 1;

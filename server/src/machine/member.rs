@@ -17,6 +17,7 @@ use super::exchange::CoreExchange;
 use super::inbox::{Inbox, ReplicaRequest};
 use super::links::Links;
 use super::maintenance::Maintenance;
+use super::notices::Notices;
 use super::peers::Peers;
 use super::port::DirectPort;
 use super::relay::FIRST_FAN_OUT;
@@ -102,6 +103,7 @@ pub struct ReplicaDriver<D: Disk, S> {
     pub(super) maintenance: Maintenance,
     pub(super) scrubbing: Scrubbing,
     pub(super) alarm: Alarm,
+    pub(super) notices: Notices,
     /// The newest transaction of this history that is known to be committed and was applied.
     pub(super) served: Zxid,
     last_turn: Duration,
@@ -162,6 +164,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             log: Some(log),
             history,
             timeline: Timeline::default(),
+            notices: Notices::default(),
             peers: epochs.map(|epochs| Peers::new(links, epochs)),
             alarm: Alarm::default(),
             served,

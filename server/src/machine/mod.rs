@@ -37,11 +37,13 @@ mod jobs;
 mod links;
 mod maintenance;
 mod member;
+mod notices;
 mod peers;
 mod port;
 pub(crate) mod reader_gate;
 pub(crate) mod relay;
 // Truncates the log (`TRUNC`), or replaces the log and snapshots with the leader's snapshot (`SNAP`).
+mod recent_latency;
 mod replacement;
 mod report;
 mod retention;

@@ -8,9 +8,9 @@ use super::inbox::{HandOverTiming, ReplicaRequest, RequestBatch};
 use crate::clients::worker::Port;
 use crate::coverage::Probe;
 use crate::replica::{Now, Replica};
-use crate::requests::WriteRequest;
 use crate::requests::prepared::PreparedWrites;
 use crate::requests::session::ConnId;
+use crate::requests::{WriteRequest, is_write};
 use crate::stages::background_work::SideWorks;
 use crate::stages::{LoggedBatch, Stage, Stages, TimedWrite, Timeline};
 use corral_engine::Tree;
@@ -98,23 +98,28 @@ impl DirectPort<'_> {
         handed: HandOverTiming,
     ) -> Duration {
         let before = self.log.last();
+        let number_before = self.replica.last_forwarded();
         self.replica.request(tree, self.log, self.now, request);
         let done = exchange.host.uptime();
 
+        let [sequence, log, quorum, apply, reply] = [Duration::ZERO; 5];
+        let mut write = TimedWrite {
+            zxid: self.log.last(),
+            op: request.op,
+            bytes: request.body.len(),
+            core: request.conn.core,
+            batch: LoggedBatch::default(),
+            times: [handed.decode, handed.waited, sequence, log, quorum, apply, reply],
+            received: request.received_at,
+            until: handed.at,
+            beside: SideWorks::default(),
+            origin: None,
+        };
         if self.log.last() > before {
-            let sequence = done.saturating_sub(handed.at);
-            let [log, quorum, apply, reply] = [Duration::ZERO; 4];
-            self.timeline.sequenced(TimedWrite {
-                zxid: self.log.last(),
-                op: request.op,
-                bytes: request.body.len(),
-                core: request.conn.core,
-                batch: LoggedBatch::default(),
-                times: [handed.decode, handed.waited, sequence, log, quorum, apply, reply],
-                received: request.received_at,
-                until: done,
-                beside: SideWorks::default(),
-            });
+            write.end(Stage::Sequence, done);
+            self.timeline.sequenced(write);
+        } else if self.replica.last_forwarded() != number_before && is_write(request.op) {
+            self.timeline.forwarded(self.replica.last_forwarded(), write);
         }
         done
     }

@@ -5,7 +5,8 @@
 use super::ReplicaDriver;
 use crate::admin::report::{LearnerReport, ReplicaReport, SessionLists};
 use corral_engine::disk::{Disk, LogIo};
-use corral_proto::Zxid;
+use corral_proto::{SessionId, Zxid};
+use corral_zab::LinkId;
 use std::io::{Read, Write};
 
 /// The number of proposals of the current epoch that a learner has not acknowledged.
@@ -27,20 +28,29 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         for (link, sid, is_observer, is_synchronized) in leadership.learners() {
             let Some(remote) = peers.links.remote(link) else { continue };
             let queued_bytes = peers.links.queued(link) as u64;
-            let proposed = leadership.proposed();
-            let lag = leadership.acknowledged(link).map(|acknowledged| replication_lag(proposed, acknowledged).into());
+            let lag = self.lag(link);
             learners.push(LearnerReport { sid, remote, is_observer, is_synchronized, queued_bytes, lag });
         }
         learners
     }
 
-    /// All sessions, with their expiry times, and without their ephemeral nodes.
+    /// See [`LearnerReport::lag`].
+    pub(super) fn lag(&self, link: LinkId) -> Option<u64> {
+        let leadership = self.replica.zab().learner_master()?;
+        Some(replication_lag(leadership.proposed(), leadership.acknowledged(link)?).into())
+    }
+
+    /// Whether the tree has this session. `None` unless this member serves, because its tree proves nothing then.
+    pub fn has_global_session(&self, session: SessionId) -> Option<bool> {
+        self.replica.is_serving().then(|| self.exchange.tree.read().sessions().contains_key(&session))
+    }
+
+    /// All sessions, with their expiry times.
     pub fn sessions(&self) -> SessionLists {
         let tree = self.exchange.tree.read();
         SessionLists {
             sessions: tree.sessions().iter().map(|(id, timeout_ms)| (*id, *timeout_ms)).collect(),
             expiries: self.replica.expiries(),
-            ephemerals: Vec::new(),
         }
     }
 
@@ -51,6 +61,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             elections: self.replica.elections().clone(),
             counters: self.replica.counters().clone(),
             digests,
+            members: self.member_status(self.exchange.host.uptime()),
+            quota_refusals: self.replica.quota_refusals(),
             histograms: self.log().histograms().clone(),
             waited: self.timeline.waited().clone(),
             syncs: self.stats.syncs.clone(),

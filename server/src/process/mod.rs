@@ -32,7 +32,8 @@
 //! | `login-N` | the results of SASL steps with Kerberos, which block on file I/O | |
 //! | `certificates` | the TLS configuration for new connections (hot reload) | key and trust stores, every two seconds |
 //! | `admin` | nothing; it serves HTTP | the statistics that each core publishes (its *report*) |
-//! | `words`, `lists` | nothing; they answer four-letter words, `lists` those with long listings such as `cons` | the reports |
+//! | `words`, `lists`, `dumps`, `interventions` | nothing; they answer operators' commands that take long | the reports, the cores |
+//! | `usage` | the sizes of the subtrees at its last walk | the tree |
 //! | `download` | the snapshot that an operator requests | the tree (like `snapshot`), and the log |
 //! | `election`, `handshake` | votes, and new connections between members until both sides are authenticated | |
 //! | `resolve` | nothing | one host name |

@@ -13,10 +13,12 @@ use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;
 use super::pinning::Pinning;
 use super::state::background_activity::BackgroundActivity;
+use super::state::core_calls::QUEUED_CALLS;
+use super::state::lanes::Lane;
 use super::state::login_threads::Logins;
 use super::state::reports::{Reports, Wanted};
 use super::state::tls_state::TlsState;
-use super::state::word_replies::Lane;
+use super::state::tree_surveys::TreeSurveys;
 use super::state::{CoreHandle, ServerState, WAKE_UP};
 use crate::admin::report::ServerInfo;
 use crate::admin::storage::{DirectoryStats, StorageStats, newest_snapshot};
@@ -29,6 +31,7 @@ use crate::machine::{CoreExchange, Host};
 use crate::os::{descriptors_max, open_descriptors, spawn};
 use crate::requests::audit::log_server;
 use crate::storage::store::Store;
+use crate::traffic::sampler::Samples;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::Restored;
 use corral_net::WakeUp;
@@ -112,6 +115,7 @@ fn open_polls(cores: usize) -> Result<(Vec<Poll>, Vec<CoreHandle>), String> {
             utilization: AtomicUsize::new(0),
             logins: SegQueue::new(),
             shedding: ArrayQueue::new(1),
+            calls: ArrayQueue::new(QUEUED_CALLS),
         });
         polls.push(poll);
     }
@@ -228,7 +232,11 @@ impl Server {
             peer_certificates,
             logins: Logins::new(logins),
             session_passwords,
-            word_queues: Default::default(),
+            lanes: Default::default(),
+            samples: Samples::new(Samples::CAPACITY),
+            namespaces: Default::default(),
+            surveys: Default::default(),
+            overview: Default::default(),
             info: Mutex::new(Arc::new(info)),
         });
         Logins::start_threads(&shared)?;
@@ -258,6 +266,7 @@ impl Server {
         for lane in Lane::ALL {
             server.threads.push(lane.start_thread(server.shared.clone())?);
         }
+        server.threads.push(TreeSurveys::start_thread(server.shared.clone())?);
         if let Some(http) = http {
             server.threads.push(http.start(server.shared.clone())?);
         }

@@ -22,6 +22,7 @@ use crate::cli::logging;
 use crate::clients::session_passwords::SessionPasswords;
 use crate::clients::worker::LoginOptions;
 use crate::config::Config;
+use crate::config::FourLetterWords;
 use crate::config::processors::listed;
 use crate::requests::audit::log_server;
 use crate::storage::directories::nearest_existing;
@@ -327,6 +328,8 @@ fn info(config: &Config, store: &Store) -> ServerInfo {
     let write_mode = format!("{}/{}", store.mode.io, store.mode.sync);
     ServerInfo {
         conf,
+        enforces_quotas: config.rules.enforces_quotas,
+        words_show_clients: config.words.allows(FourLetterWords::TOP),
         settings: config.settings.clone(),
         members: config.members.clone(),
         snapshot_dir: store.history.layout().snapshot_dir(),

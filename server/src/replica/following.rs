@@ -134,6 +134,11 @@ impl FollowerState {
         self.clients.insert(session, client);
     }
 
+    /// The connection that has last owned a session here.
+    pub(super) fn connection(&self, session: SessionId) -> Option<ConnId> {
+        self.clients.get(&session).map(|client| client.conn)
+    }
+
     /// Takes a session from the connection that owns it, and returns that connection.
     pub(super) fn detach_client(&mut self, session: SessionId) -> Option<ConnId> {
         self.clients.remove(&session).map(|client| client.conn)
@@ -409,6 +414,10 @@ impl RequestNumbers {
     /// Never 0, which is the number of the transactions that the leader itself makes for a session.
     pub(super) fn next(&mut self) -> Xid {
         self.last = self.last % (NUMBERS - 1) + 1;
+        self.last()
+    }
+
+    pub(super) fn last(&self) -> Xid {
         Xid(self.me * NUMBERS + self.last)
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! - `protocol` drives ZAB and follows its changes of role;
 //! - `clients` orders or forwards requests;
-//! - `sessions` opens, resumes and expires sessions.
+//! - `sessions` opens, resumes and expires sessions, and `intervention` ends one for an operator.
 //!
 //! They coordinate parts that own their state:
 //!
@@ -42,6 +42,7 @@
 mod actions;
 mod clients;
 mod following;
+mod intervention;
 mod keeper;
 mod leading;
 mod outbox;
@@ -56,6 +57,7 @@ mod verification;
 
 pub use crate::options::LocalSessions;
 pub use following::failing_substitute;
+pub use intervention::Intervention;
 pub use reconfig::with_logged_change;
 pub use stats::{ElectionCounters, ReplicaCounters};
 pub use txn_ages::TxnTimes;
@@ -72,11 +74,11 @@ use crate::requests::{ReadsWithWrite, WriteRequest};
 use actions::ActionQueue;
 use bytes::BytesMut;
 use corral_engine::Tree;
-use corral_engine::tree::{Applied, Change};
+use corral_engine::tree::{Applied, Change, quota};
 use corral_engine::txnlog::GroupCommit;
 use corral_engine::txnlog::group::RecordSlice;
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, OpCode, SessionId, Txn, TxnEntry, Xid, Zxid};
+use corral_proto::{ErrorCode, OpCode, ServerId, SessionId, Txn, TxnEntry, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::{MemberEpochs, Record};
 use corral_zab::roster::Credentials;
@@ -164,6 +166,8 @@ pub struct Replica {
     session_gate: SessionGate,
     local_sessions: Sessions,
     request_numbers: RequestNumbers,
+    /// See [`Replica::take_proposed`].
+    proposed: Vec<(Xid, Zxid)>,
     /// For [`ReadsWithWrite::of`].
     reads_buffer: BytesMut,
     proposals: Proposals,
@@ -254,6 +258,7 @@ impl Replica {
             session_gate: SessionGate::new(options.first_session, throttle),
             local_sessions: Sessions::new(options.peer.tick),
             request_numbers: RequestNumbers::new(options.peer.me, options.seed),
+            proposed: Vec::new(),
             reads_buffer: BytesMut::new(),
             proposals: Proposals::default(),
             verifier: Verifier::new(tree),
@@ -465,6 +470,11 @@ impl Replica {
             "after {zxid} the tree has the digest that the leader predicted"
         );
         self.verifier.on_applied(tree);
+        if !matches!(applied, Applied::Nothing) {
+            for txn in parts.iter().chain([&entry.txn]) {
+                self.on_node_written(txn);
+            }
+        }
 
         // Only the mutation leaves reads unanswered until now.
         if let Some(reads) = reads {
@@ -478,6 +488,28 @@ impl Replica {
         }
         self.step(now, |zab, out| zab.applied(now, zxid, out));
         record.len()
+    }
+
+    /// Counts an applied transaction, or a part of a multi, and warns if it sets a quota that has no effect.
+    fn on_node_written(&mut self, txn: &Txn<'_>) {
+        let (path, data) = match *txn {
+            Txn::Create(node) | Txn::Create2(node) | Txn::CreateContainer(node) | Txn::CreateTtl(node, _) => {
+                (node.path, node.data.unwrap_or_default())
+            }
+            Txn::SetData { path, data, .. } => (path, data.unwrap_or_default()),
+            Txn::Delete { path } | Txn::DeleteContainer { path } => (path, &[][..]),
+            _ => return,
+        };
+        self.stats.count_write(path, data.len());
+
+        if !self.options.rules.enforces_quotas
+            && let Some(subtree) = quota::hard_limited_by(path, data)
+        {
+            tracing::warn!(
+                "the hard quota of {subtree:?} is not enforced while this server leads; set enforceQuota=true on all \
+                 servers"
+            );
+        }
     }
 
     /// Updates the sessions after a transaction was applied, and replies to the local client that requested it.
@@ -538,6 +570,16 @@ impl Replica {
         }
     }
 
+    /// The number of the request that was last forwarded to the leader.
+    pub fn last_forwarded(&self) -> Xid {
+        self.request_numbers.last()
+    }
+
+    /// Takes the numbers and zxids of the forwarded requests whose proposals have arrived.
+    pub fn take_proposed(&mut self) -> impl Iterator<Item = (Xid, Zxid)> {
+        self.proposed.drain(..)
+    }
+
     /// Returns true if there are actions to carry out.
     pub fn has_actions(&self) -> bool {
         !self.actions.is_empty()
@@ -579,6 +621,11 @@ impl Replica {
     /// Returns true if there is a delivery for worker `core`.
     pub fn has_delivery(&self, core: usize) -> bool {
         !self.outbox.items(core).is_empty()
+    }
+
+    /// This member's server id.
+    pub fn id(&self) -> ServerId {
+        self.options.peer.me
     }
 
     /// The state machine of the protocol.

@@ -17,7 +17,7 @@ use corral_engine::Tree;
 use corral_engine::snapshot::fuzzy_range::FuzzyRange;
 use corral_engine::txnlog::{Durable, GroupCommit};
 use corral_proto::peer::{Notification, PacketKind, PeerState};
-use corral_proto::{ServerId, SessionId, TxnHeader, Zxid};
+use corral_proto::{OpCode, ServerId, SessionId, TxnHeader, Zxid};
 use corral_zab::message::{Extension, Message};
 use corral_zab::{Action, LinkId, LogState, Transition, ZabPeer};
 use std::time::Duration;
@@ -96,7 +96,12 @@ impl Replica {
 
         log.append_encoded(zxid, record, now);
         match request {
-            Some((client, reads)) => self.logged(log, header.time_ms, TxnOrigin::Client(client), reads),
+            Some((client, reads)) => {
+                if client.op != OpCode::CreateSession {
+                    self.proposed.push((header.cxid, zxid));
+                }
+                self.logged(log, header.time_ms, TxnOrigin::Client(client), reads);
+            }
             None => self.logged(log, header.time_ms, TxnOrigin::Nobody, None),
         }
     }

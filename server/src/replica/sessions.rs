@@ -259,18 +259,17 @@ impl Replica {
         let expired = leading.sessions.expired(now.uptime, limit);
         for session in &expired {
             if matches!(self.role, Role::Leading(_)) {
-                let source = TxnSource::of_session(*session, TxnOrigin::Nobody);
-                let request = Ordered {
-                    source,
-                    identities: &Identities::NOBODY,
-                    op: OpCode::CloseSession,
-                    body: &[],
-                    prepared: None,
-                };
-                self.order(tree, log, now, request);
+                self.order_expiry(tree, log, now, *session);
             }
         }
         [local, expired].concat()
+    }
+
+    pub(super) fn order_expiry(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, session: SessionId) {
+        let source = TxnSource::of_session(session, TxnOrigin::Nobody);
+        let request =
+            Ordered { source, identities: &Identities::NOBODY, op: OpCode::CloseSession, body: &[], prepared: None };
+        self.order(tree, log, now, request);
     }
 
     /// The earliest time at which [`Replica::expire`] has something to do. `None` while too many sessions are

@@ -9,6 +9,7 @@ use super::txn_ages::{LogPosition, TxnAges, TxnTimes};
 use super::{Now, Replica, Role};
 use crate::requests::throttle::ThrottleState;
 use crate::stages::distribution::Tally;
+use crate::traffic::namespaces::Namespaces;
 use corral_engine::histogram::Histogram;
 use corral_proto::peer::PeerState;
 use corral_proto::{SessionId, Zxid};
@@ -20,6 +21,8 @@ use std::time::Duration;
 pub struct ReplicaCounters {
     /// Transactions handed to the log.
     pub logged: u64,
+    /// The bytes of path and data of the applied writes in each namespace.
+    pub namespace_writes: Namespaces,
     /// The times of transactions.
     pub times: TxnTimes,
     /// How long this member did not serve, each time.
@@ -121,6 +124,11 @@ impl StatsRecorder {
         }
     }
 
+    #[inline]
+    pub(super) fn count_write(&mut self, path: &str, data_bytes: usize) {
+        self.counters.namespace_writes.record(path.as_bytes(), (path.len() + data_bytes) as u64);
+    }
+
     /// Records the ages of the transactions that were logged, became durable or were committed since the last call.
     fn record_ages(&mut self, zab: &ZabPeer, now: Now) {
         let position =
@@ -210,6 +218,14 @@ impl Replica {
         match &self.role {
             Role::Leading(leading) => leading.sessions.buckets().collect(),
             _ => Vec::new(),
+        }
+    }
+
+    /// The writes that this leader has refused because of a quota.
+    pub fn quota_refusals(&self) -> Namespaces {
+        match &self.role {
+            Role::Leading(leading) => leading.sequencer.quota_refusals().clone(),
+            _ => Namespaces::default(),
         }
     }
 

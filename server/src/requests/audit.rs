@@ -58,7 +58,7 @@ impl Change<'_> {
 
     fn line(&self, client: &str, result: &str) -> String {
         let Change { operation, path, details } = self;
-        let path = path.map(|path| format!("\tznode={}", clean(path))).unwrap_or_default();
+        let path = path.map(|path| format!("\tznode={}", on_one_line(path))).unwrap_or_default();
         format!("{client}\toperation={operation}{path}{details}\tresult={result}")
     }
 }
@@ -66,7 +66,7 @@ impl Change<'_> {
 impl AuditedRequest<'_> {
     /// Logs what happened. `reply` has the header and the body of the reply. `None`: the request was refused.
     pub fn log(&self, access: &AccessOptions, reply: Option<&[u8]>) {
-        let client = self.client_fields(access);
+        let client = client_fields(self.session, self.who, access);
         let request = Request::decode(self.op, self.body).ok();
         let is_extended = self.op == OpCode::Multi && request.is_none();
         let extended = if is_extended { Batch::decode(self.body).ok() } else { None };
@@ -89,15 +89,28 @@ impl AuditedRequest<'_> {
             _ => change(self.op, request.as_ref(), None).log_success(&client),
         }
     }
+}
 
-    /// The fields of a line that identify the client.
-    fn client_fields(&self, access: &AccessOptions) -> String {
-        let infos = access.client_infos(self.who);
-        let infos = IdList::from_encoded(&infos).expect("encoded by the previous line");
-        let users: Vec<&str> = infos.iter().map(|(_, user)| user).filter(|user| !user.is_empty()).collect();
-        let ip = infos.iter().find(|(scheme, _)| *scheme == "ip").map_or("", |(_, ip)| ip);
-        format!("session={}\tuser={}\tip={ip}", self.session, clean(&users.join(",")))
-    }
+/// The fields of a line that identify the client.
+fn client_fields(session: SessionId, who: &Identities, access: &AccessOptions) -> String {
+    let infos = access.client_infos(who);
+    let infos = IdList::from_encoded(&infos).expect("encoded by the previous line");
+    let users: Vec<&str> = infos.iter().map(|(_, user)| user).filter(|user| !user.is_empty()).collect();
+    let ip = infos.iter().find(|(scheme, _)| *scheme == "ip").map_or("", |(_, ip)| ip);
+    format!("session={session}\tuser={}\tip={ip}", on_one_line(&users.join(",")))
+}
+
+/// Logs what the operator `who` has done to a `session`.
+pub fn log_intervention(
+    access: &AccessOptions,
+    who: &Identities,
+    operation: &'static str,
+    session: SessionId,
+    is_done: bool,
+) {
+    let change = Change { operation, path: None, details: String::new() };
+    let fields = client_fields(session, who, access);
+    if is_done { change.log_success(&fields) } else { change.log_failure(&fields) }
 }
 
 /// Logs each change of a successful multi.
@@ -240,10 +253,10 @@ fn describe(acl: AclList<'_>) -> String {
 
     let masked = mask_hashes(acl);
     let acl = AclList::from_encoded(&masked).expect("encoded by the previous line");
-    clean(&acl.iter().map(entry).collect::<Vec<_>>().join(","))
+    on_one_line(&acl.iter().map(entry).collect::<Vec<_>>().join(","))
 }
 
 /// Replaces control characters, which could fake fields and lines.
-fn clean(text: &str) -> String {
+pub(crate) fn on_one_line(text: &str) -> String {
     text.replace(char::is_control, "?")
 }

@@ -19,6 +19,7 @@ use crate::mutation::{self, Mutation};
 use crate::options::AccessOptions;
 pub use crate::options::SequencerOptions;
 use crate::requests::identity::Identities;
+use crate::traffic::namespaces::Namespaces;
 use corral_engine::Tree;
 use corral_engine::tree::quota::Quota;
 use corral_engine::tree::{BUILT_IN, CONFIG, Hint, path};
@@ -54,6 +55,7 @@ pub struct Sequencer {
     acl_growth_left: usize,
     /// See [`Sequencer::take_search_work`].
     search_work: usize,
+    quota_refusals: Namespaces,
     /// Memory for [`Sequencer::prepare`], which is empty between its calls.
     scratch: PreparedWrites,
 }
@@ -157,6 +159,7 @@ impl Sequencer {
             access,
             options,
             last_allowed: None,
+            quota_refusals: Namespaces::default(),
             acl_growth_left: ACL_GROWTH_MAX,
             search_work: 0,
             scratch: PreparedWrites::default(),
@@ -642,14 +645,23 @@ impl Sequencer {
     /// Checks that `count` more nodes and `bytes` more bytes fit into the quota of `path`, if quotas are
     /// enforced. A write over a hard limit fails. If only a soft limit is set, a write that crosses it logs a
     /// warning. As in Apache, outstanding txns do not count yet.
-    fn check_quota(&self, tree: &Tree, path: &str, count: i64, bytes: i64) -> Result<(), ErrorCode> {
+    fn check_quota(&mut self, tree: &Tree, path: &str, count: i64, bytes: i64) -> Result<(), ErrorCode> {
         if !self.options.enforces_quotas {
             return Ok(());
         }
         let Some(Quota { path, limits, stats }) = tree.quota(path) else { return Ok(()) };
 
-        check_quota_limit(path, "nodes", stats.count, count, limits.count, limits.count_hard)?;
-        check_quota_limit(path, "bytes", stats.bytes, bytes, limits.bytes, limits.bytes_hard)
+        let checked = check_quota_limit(path, "nodes", stats.count, count, limits.count, limits.count_hard)
+            .and_then(|()| check_quota_limit(path, "bytes", stats.bytes, bytes, limits.bytes, limits.bytes_hard));
+        if checked.is_err() {
+            self.quota_refusals.record(path.as_bytes(), 1);
+        }
+        checked
+    }
+
+    /// The writes that were refused because of a hard quota.
+    pub fn quota_refusals(&self) -> &Namespaces {
+        &self.quota_refusals
     }
 
     /// Sets how much the ACLs may grow in a txn that otherwise has this size. Apache's learners close the link on a txn

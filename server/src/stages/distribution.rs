@@ -26,8 +26,12 @@ pub struct Tally {
 
 impl Tally {
     /// Adds one value.
+    #[inline]
     pub fn add(&mut self, value: u64) {
-        self.add_n(value, 1);
+        self.min = if self.count == 0 { value } else { self.min.min(value) };
+        self.max = self.max.max(value);
+        self.sum = self.sum.saturating_add(value);
+        self.count += 1;
     }
 
     /// Adds a duration, in µs.

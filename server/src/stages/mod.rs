@@ -7,9 +7,9 @@
 //! |---|---|
 //! | `decode` | the end of the previous request, or of the socket read → frame and header are decoded. The body is decoded in `sequence`. Not recorded if the request had to wait or follows reads in the same chunk: this time is then part of `queue` |
 //! | `queue` | waiting behind earlier requests of its chunk or connection, and the way to `core-0` |
-//! | `sequence` | checked against the tree and the outstanding txns, turned into a txn, encoded into the open batch |
+//! | `sequence` | checked against the tree and the outstanding txns, turned into a txn, encoded into the open batch. On a learner: until the leader's proposal arrives |
 //! | `log` | waiting until the batch is closed and written, and until it and everything before it is durable on this server |
-//! | `quorum` | until a quorum has it (nothing in an ensemble of one) |
+//! | `quorum` | until a quorum has it (nothing in an ensemble of one). On a learner: until it knows that |
 //! | `apply` | until it is in the tree, together with the other txns applied under the same lock |
 //! | `reply` | until the system call that wrote the reply has returned |
 //!
@@ -23,14 +23,17 @@
 //! ([`corral_engine::txnlog::log::LogHistograms`]), output ([`crate::admin`]).
 
 pub mod background_work;
+pub mod client;
 pub mod distribution;
 pub mod slowest;
 
 use background_work::SideWorks;
+use client::Client;
 use corral_engine::histogram::{Histogram, nanos};
-use corral_proto::{OpCode, Zxid};
+use corral_proto::{OpCode, Xid, Zxid};
 use distribution::Distribution;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The stages of a write, in order.
@@ -109,6 +112,17 @@ pub struct TimedWrite {
     pub until: Duration,
     /// What else the server did meanwhile. Known when the write is answered.
     pub beside: SideWorks,
+    /// Known when its reply has reached its connection.
+    pub origin: Option<WriteOrigin>,
+}
+
+/// Who has requested a write, and for what.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct WriteOrigin {
+    /// The client.
+    pub client: Arc<Client>,
+    /// The path, or the first one of a multi.
+    pub path: Arc<str>,
 }
 
 /// A batch of the log.
@@ -141,6 +155,8 @@ impl TimedWrite {
 #[derive(Debug, Default)]
 pub struct Timeline {
     stages: Stages,
+    /// On a learner, the writes that wait for their proposal, each with its number on the link.
+    forwarded: VecDeque<(Xid, TimedWrite)>,
     writes: VecDeque<TimedWrite>,
     /// How many writes at the front of `writes` are durable on this server, and how many are committed.
     durable: usize,
@@ -160,6 +176,20 @@ impl Timeline {
             self.stages.record(stage, write.times[stage as usize], 1);
         }
         self.writes.push_back(write);
+    }
+
+    /// A write was forwarded to the leader with this `number`. Its stage `sequence` has begun.
+    pub fn forwarded(&mut self, number: Xid, write: TimedWrite) {
+        self.forwarded.push_back((number, write));
+    }
+
+    /// The leader has proposed that write. Earlier ones that it has left out are not measured.
+    pub fn proposed(&mut self, number: Xid, zxid: Zxid, now: Duration) {
+        let Some(index) = self.forwarded.iter().position(|(waiting, _)| *waiting == number) else { return };
+        let (_, mut write) = self.forwarded.drain(..=index).next_back().expect("it was found");
+        write.zxid = zxid;
+        write.end(Stage::Sequence, now.max(write.until));
+        self.sequenced(write);
     }
 
     /// A batch was submitted to the disk at `now`.
@@ -250,6 +280,7 @@ impl Timeline {
     /// Drops all writes in flight. Called when this member stops leading or following: nobody waits for these
     /// writes any more.
     pub fn clear(&mut self) {
+        self.forwarded.clear();
         self.writes.clear();
         self.batches.clear();
         self.durable = 0;
@@ -305,7 +336,18 @@ mod tests {
         (times[Stage::Queue as usize], times[Stage::Sequence as usize]) = (queue, sequence);
         let op = OpCode::SetData;
         let batch = LoggedBatch::default();
-        TimedWrite { zxid, op, bytes: 100, core: 0, batch, times, received, until, beside: SideWorks::default() }
+        TimedWrite {
+            zxid,
+            op,
+            bytes: 100,
+            core: 0,
+            batch,
+            times,
+            received,
+            until,
+            beside: SideWorks::default(),
+            origin: None,
+        }
     }
 
     #[test]
@@ -325,6 +367,22 @@ mod tests {
         assert!((sum(Stage::Quorum) - 179.0).abs() < 2.0);
         assert!(timeline.writes.is_empty());
         assert_eq!((timeline.durable, timeline.committed), (0, 0));
+    }
+
+    #[test]
+    fn a_forwarded_write_is_in_the_stage_sequence_until_its_proposal_arrives() {
+        let mut timeline = Timeline::default();
+        for number in [7, 8] {
+            timeline.forwarded(Xid(number), write(Zxid::ZERO, us(3), us(0), us(10)));
+        }
+        timeline.proposed(Xid(0), Zxid(1), us(20));
+        timeline.proposed(Xid(8), Zxid(2), us(50));
+        timeline.durable(Zxid(2), us(150));
+        timeline.committed(Zxid(2), us(170));
+        timeline.applied(Zxid(2), us(171));
+
+        assert_eq!(timeline.take_slowest(0).unwrap().times, [0, 3, 40, 100, 20, 1, 0].map(us));
+        assert!(timeline.forwarded.is_empty());
     }
 
     #[test]

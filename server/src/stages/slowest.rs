@@ -110,6 +110,7 @@ mod tests {
             received: until.saturating_sub(total),
             until,
             beside: SideWorks::default(),
+            origin: None,
         }
     }
 

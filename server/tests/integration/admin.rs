@@ -6,7 +6,7 @@ use corral_proto::request::{CreateRequest, PathWatch, Request};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::http::{exchange, get};
 use corral_testkit::tls::Ca;
-use corral_testkit::{Server, WAIT_MAX, create, eventually, free_address, temp_dir};
+use corral_testkit::{Server, WAIT_MAX, connect, create, eventually, free_address, temp_dir};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -41,7 +41,10 @@ fn commands_say_what_the_four_letter_words_say() {
     let names: Vec<&str> = list.split("href=\"/commands/").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     assert!(names.len() > 20, "{list}");
     // These need an identity.
-    for name in names.into_iter().filter(|name| !["restore", "shed_connections", "snapshot"].contains(name)) {
+    for name in names
+        .into_iter()
+        .filter(|name| !["close_connection", "end_session", "restore", "shed_connections", "snapshot"].contains(name))
+    {
         let reply = command(admin, name);
         let error = if name == "leader" { json!("server is not initialized") } else { Value::Null };
         assert_eq!((&reply["command"], &reply["error"]), (&json!(name), &error), "{reply}");
@@ -345,6 +348,9 @@ fn the_dashboard_and_the_alerts_name_metrics_that_a_leader_has() {
     }
     ensemble.start_all(&Implementation::Corral);
     let leader = admins[ensemble.leader() - 1];
+    let mut client = connect(&[ensemble.address(ensemble.leader())]);
+    create(&mut client, "/namespace", b"").unwrap();
+    client.request(&Request::Exists(PathWatch { path: "/namespace", watch: false })).unwrap();
     let known: BTreeSet<String> = eventually("both followers are synchronized", || {
         let metrics = parse_metrics(&get(leader, "/metrics").1);
         let samples = metrics.values().flat_map(|(_, samples)| samples.keys());

@@ -26,6 +26,7 @@ mod missing_disks;
 mod model;
 mod multi_read;
 mod old_package;
+mod on_call;
 mod packaging;
 mod peer_addresses;
 mod pipeline;

@@ -9,6 +9,7 @@ use corral_proto::request::{CreateRequest, SetDataRequest};
 use corral_proto::{AclList, ErrorCode, MultiOp, MultiRequest, Request};
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, ZOOKEEPER_3_8, rounds};
 use corral_testkit::identities::{self, check_identities};
+use corral_testkit::operator::{check_that_sessions_end, enable_admin};
 use corral_testkit::writers::Writers;
 use corral_testkit::{StopGuard, connect, create, dump, eventually, http, is_logged};
 use std::collections::BTreeSet;
@@ -18,7 +19,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const CORRAL: Implementation = Implementation::Corral;
 
 /// What only one of the admin servers has. A star stands for the rest.
-const DIFFERENCES: [&str; 16] = [
+const DIFFERENCES: [&str; 20] = [
+    "command close_connection",
+    "command end_session",
+    "command top",
+    "top*",
     "command restore",
     "command shed_connections",
     "command slowest_writes",
@@ -36,6 +41,15 @@ const DIFFERENCES: [&str; 16] = [
     "zabstate election_address*",
     "zabstate quorum_address*",
 ];
+
+#[test]
+fn a_corral_member_ends_any_session_under_a_zookeeper_leader() {
+    let mut ensemble = Ensemble::new(3, 0);
+    enable_admin(&ensemble);
+    ensemble.start_each(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER]);
+    assert_ne!(ensemble.leader(), 1);
+    check_that_sessions_end(&ensemble, 1);
+}
 
 /// Compares the names of all commands and fields, for followers and for leaders.
 #[test]
@@ -77,8 +91,16 @@ fn assert_same_fields(ours: &BTreeSet<String>, theirs: &BTreeSet<String>) {
 }
 
 /// The first two have other fields in each release, and the others need arguments.
-const NOT_COMPARED: [&str; 6] =
-    ["monitor", "system_properties", "snapshot", "restore", "set_trace_mask", "shed_connections"];
+const NOT_COMPARED: [&str; 8] = [
+    "monitor",
+    "system_properties",
+    "snapshot",
+    "restore",
+    "set_trace_mask",
+    "shed_connections",
+    "end_session",
+    "close_connection",
+];
 
 /// The names of all commands of an admin server, and of their fields.
 fn fields(admin: SocketAddr) -> BTreeSet<String> {

@@ -115,7 +115,7 @@ impl Message {
     }
 
     /// The same packet with one more entry in its list of identities.
-    pub(crate) fn with_field(self, name: &str, value: &str) -> Message {
+    pub fn with_field(self, name: &str, value: &str) -> Message {
         let mut fields = Vec::new();
         if let Some(encoded) = &self.auth
             && let Ok(existing) = IdList::from_encoded(encoded)
@@ -139,7 +139,7 @@ impl Message {
     }
 
     /// The value that [`Message::with_field`] has added.
-    pub(crate) fn field(&self, name: &str) -> Option<&str> {
+    pub fn field(&self, name: &str) -> Option<&str> {
         let mut ids = IdList::from_encoded(self.auth.as_deref()?).ok()?.iter();
         Some(ids.find(|(scheme, _)| *scheme == name)?.1)
     }

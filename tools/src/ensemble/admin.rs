@@ -1,29 +1,33 @@
-//! A client for a member's admin server, which closes client connections on request (`shed_connections`).
+//! A client for a member's admin server.
 //!
-//! **Not here**: which member closes how many ([`super::spread`]).
+//! **Not here**: which member closes how many connections ([`super::spread`]).
 
 use crate::http::{Response, Route};
 use std::time::Duration;
 
 /// The admin server of a member.
 #[derive(Clone, Debug)]
-pub(super) struct Admin {
-    pub(super) route: Route,
+pub(crate) struct Admin {
+    pub(crate) route: Route,
     /// The header `Authorization`.
     pub(super) identity: String,
 }
 
 impl Admin {
+    /// Sends a protected command. The error is a phrase that follows the name of the member.
+    pub(crate) fn post(&self, command: &str, body: &str, timeout: Duration) -> Result<Response, String> {
+        let headers = [("Authorization", &*self.identity), ("Content-Type", "application/json")];
+        let response = self.route.send(&format!("POST /commands/{command}"), &headers, body, timeout);
+        response.map_err(|error| format!("has an admin server that does not answer: {error}"))
+    }
+
     /// Closes a share of the member's client connections, and returns when that is done. Returns their number.
     ///
     /// # Errors
     /// A phrase that follows the name of the member.
     pub(super) fn shed(&self, percentage: u64, timeout: Duration) -> Result<u64, String> {
         let body = format!("{{\"percentage\": {percentage}}}");
-        let headers = [("Authorization", &*self.identity), ("Content-Type", "application/json")];
-        let response = self.route.send("POST /commands/shed_connections", &headers, &body, timeout);
-        let Response { status_line, fields } =
-            response.map_err(|error| format!("has an admin server that does not answer: {error}"))?;
+        let Response { status_line, fields } = self.post("shed_connections", &body, timeout)?;
 
         match (fields["connections_shed"].as_u64(), fields["error"].as_str()) {
             (Some(closed), None) => Ok(closed),

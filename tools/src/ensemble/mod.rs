@@ -9,12 +9,12 @@
 
 #![expect(clippy::disallowed_methods, reason = "waiting for processes needs a clock")]
 
-mod admin;
+pub(crate) mod admin;
 mod change;
 mod deployment;
 mod local;
 mod probe;
-mod remote;
+pub(crate) mod remote;
 mod roll;
 mod spread;
 mod view;
@@ -199,9 +199,9 @@ struct Spread {
     admin: AdminOptions,
 }
 
-/// How to reach the admin servers, which close the connections.
+/// How to reach the admin servers.
 #[derive(Debug, Args)]
-struct AdminOptions {
+pub(crate) struct AdminOptions {
     /// The port of the admin servers of --hosts
     #[arg(long, value_name = "PORT", default_value_t = 8080)]
     admin_port: u16,
@@ -215,7 +215,7 @@ struct AdminOptions {
 }
 
 impl AdminOptions {
-    fn endpoint(&self) -> AdminEndpoint {
+    pub(crate) fn endpoint(&self) -> AdminEndpoint {
         // Everybody has an address, and the admin server wants to be told an identity.
         let identity = self.auth.as_ref().map_or("ip".to_owned(), |auth| format!("digest {auth}"));
         AdminEndpoint { port: self.admin_port, via: self.admin_via.clone(), identity }

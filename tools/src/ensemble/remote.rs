@@ -21,11 +21,11 @@ use std::time::{Duration, Instant};
 
 /// The client address of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Host {
+pub(crate) struct Host {
     /// `host:port`, with an IPv6 address in brackets.
-    pub(super) name: String,
+    pub(crate) name: String,
     host: String,
-    pub(super) port: u16,
+    pub(crate) port: u16,
 }
 
 impl FromStr for Host {
@@ -79,11 +79,26 @@ pub(super) struct Remote {
 
 /// Where the admin server of a member is, and who queries it.
 #[derive(Clone, Debug)]
-pub(super) struct AdminEndpoint {
+pub(crate) struct AdminEndpoint {
     pub(super) port: u16,
     /// A command that connects its standard input and output with it.
     pub(super) via: Option<String>,
     pub(super) identity: String,
+}
+
+impl AdminEndpoint {
+    /// The admin server of `host`.
+    pub(crate) fn of(&self, host: &Host) -> Result<Admin, String> {
+        let route = match &self.via {
+            Some(command) => Route::Command(host.insert_into(command)),
+            None => {
+                let addresses = resolve(&host.name).map_err(|error| format!("cannot be queried: {error}"))?;
+                let admin = |address: SocketAddr| SocketAddr::new(address.ip(), self.port);
+                Route::Direct(addresses.into_iter().map(admin).collect())
+            }
+        };
+        Ok(Admin { route, identity: self.identity.clone() })
+    }
 }
 
 impl Remote {
@@ -130,15 +145,7 @@ impl Target for Remote {
     }
 
     fn admin(&self) -> Result<Admin, String> {
-        let route = match &self.admin.via {
-            Some(command) => Route::Command(self.host.insert_into(command)),
-            None => {
-                let addresses = resolve(&self.host.name).map_err(|error| format!("cannot be queried: {error}"))?;
-                let admin = |address: SocketAddr| SocketAddr::new(address.ip(), self.admin.port);
-                Route::Direct(addresses.into_iter().map(admin).collect())
-            }
-        };
-        Ok(Admin { route, identity: self.admin.identity.clone() })
+        self.admin.of(&self.host)
     }
 
     fn begin(&mut self) -> Result<(), String> {

@@ -83,6 +83,11 @@ impl Output {
         format!("\nWATCHER::\n\n{style}{text}{style:#}\n")
     }
 
+    /// Prints a warning on stderr.
+    pub fn warning(&self, text: &str) {
+        if self.json { eprintln!("{}", json!({ "warning": text })) } else { eprintln!("[Warning]: {text}") }
+    }
+
     /// Prints an error on stderr. In text, `prefix` is in front of it.
     pub fn error(&self, prefix: &str, error: &Error) {
         if self.json {

@@ -18,7 +18,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "setquota",
         usage: "-n|-b|-N|-B val path",
-        about: "Limit the nodes (-n) or bytes (-b) of a subtree; -N, -B: hard limits, which the server enforces",
+        about: "Limit the nodes (-n) or bytes (-b) of a subtree; -N, -B: hard limits, which need enforceQuota=true",
         flags: &["n:", "b:", "N:", "B:"],
         words: 1..=1,
         run: Some(set_quota),
@@ -83,6 +83,10 @@ fn set_quota(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(),
 
     let node = quota_node(remote, path)?;
     let quota = store_limit(remote, &node, flag, value)?;
+    if matches!(flag, "N" | "B") {
+        warn_unless_enforced(remote, out);
+    }
+
     let usage = numbers(remote, &node, STATS)?;
     warn_if_exceeded("count", usage.count, &[quota.count, quota.count_hard], out)?;
     warn_if_exceeded("bytes", usage.bytes, &[quota.bytes, quota.bytes_hard], out)
@@ -106,6 +110,17 @@ fn store_limit(remote: &Remote, node: &str, flag: &str, value: i64) -> Result<Qu
         ensure(remote, &child(node, STATS), Some("count=0,bytes=0"))?;
     }
     Ok(quota)
+}
+
+/// The protocol does not say whether a server enforces quotas. Corral's `mntr` does, where that is enabled.
+fn warn_unless_enforced(remote: &Remote, out: &Output) {
+    let metrics = remote.session.four_letter_word("mntr").unwrap_or_default();
+    match metrics.lines().find_map(|line| line.strip_prefix("zk_quota_enforced\t")) {
+        Some("1") => {}
+        Some(_) => out.warning("this server does not enforce hard quotas; set enforceQuota=true on all servers"),
+        None => out
+            .warning("a hard quota has no effect unless the servers have enforceQuota=true, which is not the default"),
+    }
 }
 
 fn warn_if_exceeded(what: &str, current: i64, limits: &[i64], out: &Output) -> Result<(), Error> {

@@ -15,7 +15,9 @@ use crate::log::source::log_dir;
 use crate::notation::plain;
 use corral_engine::Tree;
 use corral_engine::snapshot::reader::load;
+use corral_engine::tree::usage::UsageWalk;
 use corral_proto::SessionId;
+use corral_server::admin::usage::{Growth, ROWS, most_specific};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -36,7 +38,13 @@ pub struct Options {
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
+    /// Print every difference, instead of the first 50 and the subtrees that have changed most
+    #[arg(long)]
+    all: bool,
 }
+
+/// More differences are summarized.
+const LISTED_MAX: u64 = 50;
 
 /// Compares the snapshots and prints the differences, by path.
 ///
@@ -48,7 +56,8 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
         other => other,
     };
     let log = options.log.as_deref().map(log_dir).transpose().map_err(map_failure)?;
-    let (a, b) = states(options, log.as_deref(), warn).map_err(map_failure)?;
+    let trees = trees(options, log.as_deref(), warn).map_err(map_failure)?;
+    let [a, b] = trees.each_ref().map(collect);
 
     let mut names: Vec<&String> = a.keys().chain(b.keys().filter(|name| !a.contains_key(*name))).collect();
     names.sort();
@@ -56,22 +65,23 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     let mut only_a = 0_u64;
     let mut only_b = 0_u64;
     let mut changed = 0_u64;
+    let listed_max = if options.json || options.all { u64::MAX } else { LISTED_MAX };
     for name in names {
-        match (a.get(name), b.get(name)) {
-            (Some(_), None) => {
-                only_a += 1;
-                print(out, options.json, "onlyA", name, &Map::new())?;
-            }
-            (None, Some(_)) => {
-                only_b += 1;
-                print(out, options.json, "onlyB", name, &Map::new())?;
-            }
-            (Some(a), Some(b)) if a != b => {
-                changed += 1;
-                print(out, options.json, "changed", name, &changed_fields(a, b))?;
-            }
-            _ => {}
+        let (count, kind, fields) = match (a.get(name), b.get(name)) {
+            (Some(_), None) => (&mut only_a, "onlyA", Map::new()),
+            (None, Some(_)) => (&mut only_b, "onlyB", Map::new()),
+            (Some(a), Some(b)) if a != b => (&mut changed, "changed", changed_fields(a, b)),
+            _ => continue,
+        };
+        *count += 1;
+        if only_a + only_b + changed <= listed_max {
+            print(out, options.json, kind, name, &fields)?;
         }
+    }
+
+    if let Some(unlisted @ 1..) = (only_a + only_b + changed).checked_sub(listed_max) {
+        writeln!(out, "{unlisted} more differences, which --all lists")?;
+        print_summary(&trees, out)?;
     }
     out.flush()?;
 
@@ -79,6 +89,32 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
         return Ok(());
     }
     Err(Failure::Failed(format!("they differ: {only_a} only in A, {only_b} only in B, {changed} changed")))
+}
+
+/// Prints the subtrees whose size has changed most.
+fn print_summary(trees: &[Tree; 2], out: &mut dyn Write) -> Result<(), Failure> {
+    let mut changes: BTreeMap<String, Growth> = BTreeMap::new();
+    for (tree, sign) in trees.iter().zip([-1, 1]) {
+        UsageWalk::new(tree, 0).step(tree, usize::MAX, |path, usage| {
+            let change = changes.entry(path.to_owned()).or_default();
+            change.nodes += sign * usage.total.nodes as i64;
+            change.bytes += sign * usage.total.bytes as i64;
+        });
+    }
+
+    let root = changes["/"];
+    let changes = Vec::from_iter(changes);
+    let nodes: fn(&Growth) -> i64 = |change| change.nodes.abs();
+    writeln!(out, "\n{:>+12} {:>+14}  nodes and bytes in the whole tree", root.nodes, root.bytes)?;
+    for (title, value) in [("NODES", nodes), ("BYTES", |change| change.bytes.abs())] {
+        writeln!(out, "\n{:>12} {:>14}  LARGEST CHANGES BY {title}", "NODES", "BYTES")?;
+        let largest = most_specific(&changes, ROWS, |(path, _)| path, |(_, change)| value(change));
+        let notable = largest.first().map_or(0, |(_, change)| value(change) / 100);
+        for (path, change) in largest.iter().filter(|(_, change)| value(change) > notable) {
+            writeln!(out, "{:>+12} {:>+14}  {}", change.nodes, change.bytes, plain(path))?;
+        }
+    }
+    Ok(())
 }
 
 /// The fields that differ, each with both values.
@@ -112,7 +148,7 @@ fn print(out: &mut dyn Write, json: bool, kind: &str, name: &str, fields: &Map<S
 type State = BTreeMap<String, Map<String, Value>>;
 
 /// Loads both snapshots and replays the log onto both, if there is one.
-fn states(options: &Options, log: Option<&Path>, warn: &mut dyn FnMut(&str)) -> Result<(State, State), Failure> {
+fn trees(options: &Options, log: Option<&Path>, warn: &mut dyn FnMut(&str)) -> Result<[Tree; 2], Failure> {
     let mut read = |path: &Path| -> Result<Tree, Failure> {
         let (tree, summary) = load(&source::file(path)?, 0, |_| ())?;
         if log.is_none()
@@ -132,7 +168,7 @@ fn states(options: &Options, log: Option<&Path>, warn: &mut dyn FnMut(&str)) -> 
             tree.is_whole().map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))?;
         }
     }
-    Ok((collect(&a), collect(&b)))
+    Ok([a, b])
 }
 
 fn collect(tree: &Tree) -> State {

@@ -7,6 +7,7 @@ use super::source;
 use crate::failure::Failure;
 use crate::notation::plain;
 use corral_engine::snapshot::reader::{SnapshotItem, read};
+use corral_server::admin::usage::most_specific;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::PathBuf;
@@ -20,7 +21,7 @@ pub struct Options {
     /// Count subtrees down to this depth below the root
     #[arg(long, value_name = "N", default_value = "2")]
     depth: usize,
-    /// How many subtrees with the most bytes, and how many of the largest nodes, to print
+    /// How many subtrees and nodes each ranking lists
     #[arg(long, value_name = "N", default_value = "20", value_parser = clap::value_parser!(u16).range(1..))]
     top: u16,
 }
@@ -89,18 +90,31 @@ fn subtree_roots(path: &str, depth: usize) -> impl Iterator<Item = &str> {
     std::iter::once(1).chain(ends).map(|end| &path[..end])
 }
 
-/// Prints the `top` subtrees with the most data.
+/// Prints the `top` subtrees with the most data, and those with the most nodes.
 fn print_subtrees(subtrees: BTreeMap<String, Count>, top: usize, out: &mut dyn Write) -> Result<(), Failure> {
     let mut subtrees: Vec<(String, Count)> = subtrees.into_iter().collect();
     subtrees.sort_by_key(|(_, count)| std::cmp::Reverse((count.data_bytes, count.nodes)));
-
-    writeln!(out, "{:>12} {:>12} {:>14} {:>14}  SUBTREE", "NODES", "EPHEMERAL", "DATA BYTES", "PATH BYTES")?;
-    for (path, count) in subtrees.iter().take(top) {
-        let Count { nodes, ephemerals, data_bytes, path_bytes } = count;
-        writeln!(out, "{nodes:>12} {ephemerals:>12} {data_bytes:>14} {path_bytes:>14}  {}", plain(path))?;
-    }
+    print_table("SUBTREE", subtrees.iter().take(top), out)?;
     if subtrees.len() > top {
         writeln!(out, "{:>12} more subtrees with less data", subtrees.len() - top)?;
+    }
+
+    let most_nodes = most_specific(&subtrees, top, |(path, _)| path, |(_, count)| count.nodes as i64 - 1);
+    if !most_nodes.is_empty() {
+        writeln!(out)?;
+        print_table("SUBTREES WITH THE MOST NODES", most_nodes.into_iter(), out)?;
+    }
+    Ok(())
+}
+
+fn print_table<'a>(
+    title: &str,
+    subtrees: impl Iterator<Item = &'a (String, Count)>,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    writeln!(out, "{:>12} {:>12} {:>14} {:>14}  {title}", "NODES", "EPHEMERAL", "DATA BYTES", "PATH BYTES")?;
+    for (path, Count { nodes, ephemerals, data_bytes, path_bytes }) in subtrees {
+        writeln!(out, "{nodes:>12} {ephemerals:>12} {data_bytes:>14} {path_bytes:>14}  {}", plain(path))?;
     }
     Ok(())
 }

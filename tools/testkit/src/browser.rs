@@ -5,6 +5,7 @@
 
 use crate::external;
 use crate::namespaces::isolate_network;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::MetadataExt;
@@ -100,6 +101,12 @@ impl Browser {
     pub fn evaluate(&mut self, expression: &str) -> Value {
         let answer = self.call("Runtime.evaluate", json!({"expression": expression, "returnByValue": true}));
         answer["result"]["value"].clone()
+    }
+
+    /// Saves the whole page as a PNG file.
+    pub fn screenshot(&mut self, file: &std::path::Path) {
+        let answer = self.call("Page.captureScreenshot", json!({"captureBeyondViewport": true}));
+        std::fs::write(file, BASE64_STANDARD.decode(answer["data"].as_str().unwrap()).unwrap()).unwrap();
     }
 
     /// Sends a command and returns its result.

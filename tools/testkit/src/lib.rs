@@ -61,6 +61,7 @@ pub mod member_changes;
 pub mod membership;
 pub mod namespaces;
 pub mod network;
+pub mod operator;
 pub mod output;
 pub mod own_certificate;
 pub mod pages;

@@ -32,3 +32,4 @@ mod sim;
 mod snapshot;
 mod startup;
 mod tidy;
+mod top;

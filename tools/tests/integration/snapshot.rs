@@ -129,6 +129,31 @@ fn stat_counts_by_subtree_and_lists_the_largest_nodes() {
     assert_eq!(largest.lines().count(), 4, "{out}");
 }
 
+/// Regression: `stat` ranked only by bytes, and `diff` printed a line for each lock.
+#[test]
+fn stat_and_diff_name_a_leak_of_empty_nodes() {
+    let dir = temp_dir();
+    let mut leaked = history();
+    leaked.extend([create(6, "/app", b"", false, 3), create(7, "/app/locks", b"", false, 1)]);
+    leaked
+        .extend((1..=500).map(|count| create(7 + i64::from(count), &format!("/app/locks/{count}"), b"", false, count)));
+    let old = write(dir.path(), &history(), Compression::None);
+    let new = write(dir.path(), &leaked, Compression::None);
+    let row_below = |out: &str, title: &str| {
+        let row: Vec<&str> = out.split(title).nth(1).unwrap().lines().nth(1).unwrap().split_whitespace().collect();
+        format!("{} {}", row[0], row[row.len() - 1])
+    };
+
+    let stat = snapshot(&["stat", text(&new), "--top", "1"]).expect_success();
+    assert_eq!(row_below(&stat, "THE MOST NODES"), "501 /app/locks");
+    let diff = snapshot(&["diff", text(&old), text(&new)]).out;
+    assert_eq!(row_below(&diff, "CHANGES BY NODES"), "+501 /app/locks");
+    assert!(diff.lines().count() < 70, "{diff}");
+    for option in ["--all", "--json"] {
+        assert_eq!(snapshot(&["diff", option, text(&old), text(&new)]).out.lines().count(), 503);
+    }
+}
+
 #[test]
 fn containers_and_ttl_nodes_are_not_ephemeral() {
     let dir = temp_dir();

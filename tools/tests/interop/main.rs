@@ -2,6 +2,7 @@
 
 mod apache;
 mod guides;
+mod incidents;
 mod members;
 mod packages;
 mod reconfigured;

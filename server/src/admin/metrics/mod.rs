@@ -11,6 +11,7 @@
 //! use the same names ([`Stage::name`]).
 
 mod apache;
+mod namespaces;
 
 use super::environment::process;
 use super::report::{ReplicaReport, ServerInfo, ServerReport, TlsReport, VERSION};
@@ -37,6 +38,10 @@ pub(super) enum Value {
     Gauge(String),
     /// A number that only grows.
     Counter(String),
+    /// A gauge for each value of the label `key`.
+    GaugeOf(Vec<(String, u64)>),
+    /// A counter for each value of the label `key`.
+    CounterOf(Vec<(String, u64)>),
     /// Times in ms, or numbers.
     Summary(Aggregate),
     /// The same. `mntr` also has the percentiles.
@@ -214,6 +219,9 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport) -> Vec<Metric> {
         help: "Write latency by stage of the request pipeline.",
         value: Value::Stage(stage, stages.of(stage).clone()),
     }));
+
+    // These come last, because some monitoring agents read only the first 500 lines.
+    all.extend(namespaces::all(info, report));
     all
 }
 
@@ -506,6 +514,11 @@ pub(super) fn lines(info: &ServerInfo, report: &ServerReport) -> Vec<(String, St
         let mut put = |name: String, value: &dyn Display| out.push((name, value.to_string()));
         match value {
             Value::Text(value) | Value::Gauge(value) | Value::Counter(value) => put(name.to_owned(), &value),
+            Value::GaugeOf(each) | Value::CounterOf(each) => {
+                for (key, value) in each {
+                    put(format!("{key}_{name}"), &value);
+                }
+            }
             Value::Each(_, all) => put(name.to_owned(), &all.iter().map(|(_, value)| *value).max().unwrap_or(0)),
             Value::Summary(all) => aggregate(name, &Aggregate { quantiles: None, ..all }, &mut put),
             Value::Percentiles(all) => aggregate(name, &all, &mut put),

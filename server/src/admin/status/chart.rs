@@ -231,7 +231,7 @@ mod tests {
             descriptors_max: 0,
             downloads_failed: [0; 2],
             tls: None,
-            peer_certificate: None,
+            ..ServerReport::default()
         };
         let axis = Axis::new(&report);
         let samples: Vec<Sample> = (0..6).map(|nth| sample(15_000 + nth * 5000, None)).collect();

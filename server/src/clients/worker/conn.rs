@@ -1,5 +1,6 @@
 //! The state of one client connection.
 
+use super::attribution::Requester;
 use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
 use super::piggyback::{WritesInFlight, has_small_reply};
@@ -8,12 +9,14 @@ use crate::budget::{Bounds, Budget, BudgetState};
 use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;
 use crate::stages::TimedWrite;
+use crate::stages::client::Client;
 use corral_engine::Tree;
 use corral_net::sasl::Acceptor;
 use corral_net::split_frames;
 use corral_proto::{OpCode, SessionId, Xid, Zxid};
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Upper bound for the reads that go along with one write.
@@ -266,6 +269,10 @@ pub(super) struct Conn {
     /// How many requests in `waiting` were sent, and how many of those are reads.
     pub(super) sent: usize,
     pub(super) reads_sent: usize,
+    /// A frame for each sent request, with the beginning of its first path.
+    pub(super) sent_paths: ByteQueue,
+    /// See [`Requester::cached`].
+    pub(super) described: Option<(usize, Arc<Client>)>,
     /// The sent requests that are not reads.
     pub(super) writes_in_flight: WritesInFlight,
     /// For the audit log, the client's identities and the body of each sent write.
@@ -305,6 +312,8 @@ impl Conn {
             waiting: VecDeque::new(),
             sent: 0,
             reads_sent: 0,
+            sent_paths: ByteQueue::default(),
+            described: None,
             writes_in_flight: WritesInFlight::default(),
             audited: VecDeque::new(),
             extended_writes: VecDeque::new(),
@@ -323,6 +332,11 @@ impl Conn {
     /// The id by which the replica addresses this connection.
     pub(super) fn id(&self, core: u16, slot: u32) -> ConnId {
         ConnId { core, slot, generation: self.generation }
+    }
+
+    pub(super) fn requester(&mut self) -> Requester<'_> {
+        let session = self.session.map_or(SessionId::NONE, |(session, _)| session);
+        Requester { session, identities: &self.identities, cached: &mut self.described }
     }
 
     /// The index and kind of the first held request for the replica. `None` if too many reads are before it.
@@ -436,13 +450,14 @@ impl Conn {
         }
 
         let requests = bytes(&self.waiting) + bytes(&self.audited) + bytes(&self.extended_writes);
-        Some(requests + self.out.capacity() + self.frames.capacity())
+        Some(requests + self.out.capacity() + self.frames.capacity() + self.sent_paths.capacity())
     }
 
     /// Frees the unused capacity of its queues.
     pub(super) fn shrink(&mut self) {
         self.out.shrink();
         self.frames.shrink();
+        self.sent_paths.shrink();
         self.waiting.shrink_to_fit();
         self.audited.shrink_to_fit();
         self.extended_writes.shrink_to_fit();

@@ -12,6 +12,7 @@
 //! **Not here**: when a request is executed ([`super::dispatch`]), when a socket is closed ([`crate::process`]), the
 //! end of its session ([`crate::replica`]).
 
+use super::attribution::Attribution;
 use super::conn::{Conn, Latencies, PendingRequest, Phase, RequestKind};
 use super::incoming::Incoming;
 use super::queue::{ByteQueue, SpareBuffers};
@@ -23,6 +24,7 @@ use crate::requests::identity::Identities;
 use crate::requests::is_write;
 use crate::requests::session::ConnId;
 use crate::stages::distribution::{Distribution, Tally};
+use crate::traffic::ranking::Measure;
 use corral_proto::response::Response;
 use corral_proto::{Jute, OpCode, ReplyHeader, Xid, Zxid};
 use slab::Slab;
@@ -45,6 +47,7 @@ pub(super) struct Connections {
     spare_buffers: SpareBuffers,
     counters: WorkerCounters,
     stats: WorkerStats,
+    pub(super) attribution: Attribution,
 }
 
 /// Opening, finding and closing connections.
@@ -60,6 +63,7 @@ impl Connections {
             spare_buffers: SpareBuffers::new(spare_bytes_max),
             counters: WorkerCounters::default(),
             stats: WorkerStats::default(),
+            attribution: Attribution::default(),
         }
     }
 
@@ -281,6 +285,12 @@ impl Connections {
         (&mut self.slots[slot as usize], &mut self.spare_buffers)
     }
 
+    /// The same with the attribution of its load.
+    #[inline]
+    pub(super) fn with_attribution(&mut self, slot: u32) -> (&mut Conn, &mut SpareBuffers, &mut Attribution) {
+        (&mut self.slots[slot as usize], &mut self.spare_buffers, &mut self.attribution)
+    }
+
     /// Records that a connection has output, or may be read again.
     #[inline]
     pub(super) fn mark_dirty(&mut self, slot: u32) {
@@ -348,6 +358,17 @@ impl Connections {
 
 /// Metrics.
 impl Connections {
+    /// See [`Attribution::read`].
+    #[inline]
+    pub(super) fn attribute_read(&mut self, now: Duration, slot: u32, op: OpCode, path: &[u8], result_bytes: usize) {
+        self.attribution.read(now, &mut self.slots[slot as usize].requester(), op, path, result_bytes);
+    }
+
+    /// Records other load that a connection causes.
+    pub(super) fn attribute(&mut self, now: Duration, slot: u32, measure: Measure, path: &[u8], weight: usize) {
+        self.attribution.record(now, &mut self.slots[slot as usize].requester(), measure, path, weight);
+    }
+
     pub(super) fn stats(&self) -> &WorkerStats {
         &self.stats
     }

@@ -6,6 +6,7 @@
 //! ([`Worker::retry`]).
 
 use super::Worker;
+use super::attribution::{Attribution, REPLY_HEADER_BYTES};
 use super::conn::{Conn, PendingRequest, Phase, RequestKind, UnsentReplies};
 use super::queue::ByteQueue;
 use crate::clients::delivery::{Delivery, Item};
@@ -13,7 +14,11 @@ use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
 use crate::requests::{goes_to_replica, is_write};
+use crate::stages::WriteOrigin;
+use crate::traffic::ranking::Measure;
+use crate::traffic::sampler::shortened;
 use corral_engine::tree::Change;
+use corral_net::split_frames;
 use corral_proto::acl::perms;
 use corral_proto::{AclList, Jute, OpCode, ReplyHeader, WatcherEvent, Xid, Zxid};
 use std::time::Duration;
@@ -50,14 +55,14 @@ impl Worker {
                 while let Some(change) = changes.next_if(|change| change.zxid <= *zxid) {
                     assert!(change.zxid >= last_zxid, "the change {} comes after {last_zxid}", change.zxid);
                     last_zxid = change.zxid;
-                    self.notify(change);
+                    self.notify(now, change);
                 }
             }
             self.deliver_item(now, delivery, item);
         }
 
         for change in changes {
-            self.notify(change);
+            self.notify(now, change);
         }
     }
 
@@ -112,7 +117,8 @@ impl Worker {
         let Some(PendingRequest::Sent { xid, since, bytes, kind }) = self.conns.pop_request(slot) else {
             panic!("a reply without a request");
         };
-        let (conn, spare_buffers) = self.conns.with_spare_buffers(slot);
+        let (conn, spare_buffers, attribution) = self.conns.with_attribution(slot);
+        measure_reply(conn, attribution, now, delivery, reply);
         conn.on_reply(kind, bytes);
         self.in_flight.on_reply(kind, bytes);
         let extended = if kind == RequestKind::ExtendedWrite { conn.extended_writes.pop_front() } else { None };
@@ -146,9 +152,6 @@ impl Worker {
             conn.out.extend(reply.frame);
         }
 
-        if goes_to_replica(reply.op) {
-            record_unsent(conn, delivery, reply);
-        }
         if reply.is_last {
             conn.phase = Phase::Closing;
         }
@@ -173,7 +176,7 @@ impl Worker {
     }
 
     /// Passes a change to the long reads, and sends an event to each connection whose watch it fires.
-    fn notify(&mut self, change: &Change) {
+    fn notify(&mut self, now: Duration, change: &Change) {
         self.long_lists.on_change(change);
         self.long_reads.on_change(change);
 
@@ -209,18 +212,44 @@ impl Worker {
             let counters = self.conns.counters_mut();
             counters.sent += 1;
             counters.event_bytes += bytes as u64;
+            self.conns.attribute(now, slot, Measure::Bytes, change.path.as_bytes(), bytes);
             self.conns.mark_dirty(slot);
         }
     }
 }
 
+/// Takes the path of the oldest sent request, and uses it for the measurements of its reply.
+fn measure_reply(
+    conn: &mut Conn,
+    attribution: &mut Attribution,
+    now: Duration,
+    delivery: &Delivery,
+    reply: &Reply<'_>,
+) {
+    let mut paths = std::mem::take(&mut conn.sent_paths);
+    let path = split_frames(paths.rest()).next().expect("each sent request has a path");
+    if !goes_to_replica(reply.op) {
+        attribution.read(now, &mut conn.requester(), reply.op, path, reply.frame.len() - REPLY_HEADER_BYTES);
+    } else if matches!(conn.phase, Phase::Open(_)) {
+        record_unsent(conn, delivery, reply, path);
+    }
+
+    paths.advance_and_shrink(4 + path.len());
+    conn.sent_paths = paths;
+}
+
 /// Records a reply for the latency of the `reply` stage, which ends when the socket has taken it.
-fn record_unsent(conn: &mut Conn, delivery: &Delivery, reply: &Reply<'_>) {
+fn record_unsent(conn: &mut Conn, delivery: &Delivery, reply: &Reply<'_>, path: &[u8]) {
+    // A `sync` has the zxid of the write before it.
+    let mut slowest = delivery.slowest.as_ref().filter(|write| write.zxid == reply.zxid && is_write(reply.op)).cloned();
+    if let Some(write) = &mut slowest {
+        write.origin = Some(WriteOrigin { client: conn.requester().client().clone(), path: shortened(path).into() });
+    }
+
     let unsent = conn.unsent.get_or_insert(UnsentReplies { applied: delivery.applied, count: 0, slowest: None });
     unsent.count += 1;
-
-    // The first one has waited longest. A `sync` has the zxid of the write before it.
-    if unsent.slowest.is_none() && is_write(reply.op) {
-        unsent.slowest = delivery.slowest.as_ref().filter(|write| write.zxid == reply.zxid).cloned();
+    // The first one has waited longest.
+    if unsent.slowest.is_none() {
+        unsent.slowest = slowest;
     }
 }

@@ -8,6 +8,7 @@
 //!
 //! **Not here**: the content of replies ([`super::reads`]), the replica's results ([`super::deliver`]).
 
+use super::attribution::{REPLY_HEADER_BYTES, Requester, first_path};
 use super::conn::{Conn, PendingRequest, Phase, RequestKind};
 use super::ephemerals::EphemeralScan;
 use super::extended_writes::{ExtendedWrite, is_extended_write};
@@ -20,8 +21,10 @@ use super::{HELD_MAX, Port, Worker, keeper, login, piggyback};
 use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
 use crate::requests::early_check::early_refusal;
-use crate::requests::{WriteRequest, goes_to_replica};
+use crate::requests::{WriteRequest, goes_to_replica, is_write};
+use crate::traffic::ranking::Measure;
 use corral_engine::Tree;
+use corral_net::split_frames;
 use corral_proto::keeper::Features;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, JuteError, OpCode, ReplyHeader, Request, Xid, Zxid};
@@ -312,6 +315,11 @@ impl Worker {
             audited.log(&self.options.access, None);
         }
 
+        let measure = if is_write(op) { Measure::Writes } else { Measure::Reads };
+        let path = if request.keeper_op().is_some() { &[] } else { first_path(op, request.body()) };
+        self.conns.attribute(now, slot, measure, path, 1);
+        self.conns.attribute(now, slot, Measure::Bytes, path, request.frame.len());
+
         let header = ReplyHeader { xid: request.xid, zxid, error: error.code() };
         self.conns.answer(now, since, slot, op, header, &Response::Empty);
     }
@@ -327,12 +335,14 @@ impl Worker {
 
         let zxid = tree.last_applied();
         let xid = if op == OpCode::Ping { Xid::PING } else { request.xid };
-        let (conn, spare_buffers) = self.conns.with_spare_buffers(slot);
+        let (conn, spare_buffers, attribution) = self.conns.with_attribution(slot);
         let Phase::Open(session) = conn.phase else { return };
         let view = View { tree, access: &self.options.access, who: &conn.identities, session };
 
         let unsent_before = conn.out.rest().len();
-        let reply = reads::ReplyTarget { xid, zxid, out: &mut conn.out, spare_buffers };
+        let mut requester = Requester { session, identities: &conn.identities, cached: &mut conn.described };
+        let mut on_part = |op, path: &str, bytes| attribution.read(now, &mut requester, op, path.as_bytes(), bytes);
+        let reply = reads::ReplyTarget { xid, zxid, out: &mut conn.out, spare_buffers, on_part: &mut on_part };
         let is_answered =
             reads::answer(&view, self.slice.limits(), &self.multi_read_limits, &mut self.watches, slot, decoded, reply);
 
@@ -342,6 +352,16 @@ impl Worker {
             self.conns.defer(slot, request, since);
         } else {
             let reply_bytes = conn.out.rest().len() - unsent_before;
+            let result_bytes = reply_bytes - REPLY_HEADER_BYTES;
+            match op {
+                OpCode::Ping => {}
+                OpCode::MultiRead if result_bytes > 0 => {}
+                OpCode::SetWatches | OpCode::SetWatches2 => {
+                    attribution.read(now, &mut requester, op, &[], body.len() + result_bytes);
+                }
+                _ => attribution.read(now, &mut requester, op, first_path(op, body), result_bytes),
+            }
+
             self.slice.charge(LOOKUP_COST + body.len() + reply_bytes);
             self.conns.count_answer(now, since, slot, op, xid, zxid);
         }
@@ -368,7 +388,7 @@ impl Worker {
 
     fn submit(&mut self, slot: u32, outgoing: Outgoing<'_>, submit: impl FnOnce(&WriteRequest<'_>)) {
         let Outgoing { index, kind, since, request } = outgoing;
-        let conn = &mut self.conns[slot];
+        let (conn, _, attribution) = self.conns.with_attribution(slot);
         let Phase::Open(session) = conn.phase else { return };
 
         let read_count = index - conn.sent;
@@ -388,6 +408,14 @@ impl Worker {
         if self.options.access.audited_by.is_some() && is_audited(op) {
             conn.audited.push_back((conn.identities.clone(), body.into()));
         }
+
+        for read in split_frames(reads).filter_map(Incoming::read) {
+            conn.sent_paths.put_frame(|out| out.extend_from_slice(first_path(OpCode::GetData, read.body())));
+        }
+        let path = first_path(op, body);
+        conn.sent_paths.put_frame(|out| out.extend_from_slice(path));
+        let mut requester = Requester { session, identities: &conn.identities, cached: &mut conn.described };
+        attribution.write(since, &mut requester, op, path, body);
 
         let id = conn.id(self.options.core, slot);
         submit(&WriteRequest {

@@ -14,6 +14,7 @@ use super::conn::{Phase, RequestKind};
 use super::incoming::Incoming;
 use super::{Port, Worker, login};
 use crate::mutation::{self, Mutation};
+use crate::traffic::ranking::Measure;
 use corral_engine::Tree;
 use corral_proto::{ConnectRequest, ConnectResponse, Jute, SessionId};
 use std::time::Duration;
@@ -131,5 +132,6 @@ impl Worker {
 
         conn.out.put_frame(|out| response.encode(out));
         self.conns.mark_dirty(slot);
+        self.conns.attribute(now, slot, Measure::Writes, &[], 1);
     }
 }

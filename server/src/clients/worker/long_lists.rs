@@ -11,6 +11,7 @@
 //! **Not here**: which names belong into the list ([`corral_engine::tree::child_list`]), shorter lists
 //! ([`super::reads`]), and those in a multiRead ([`super::multi_read`]).
 
+use super::attribution::REPLY_HEADER_BYTES;
 use super::conn::Phase;
 use super::connections::Connections;
 use super::queue::ByteQueue;
@@ -232,6 +233,13 @@ impl LongLists {
         if is_oversized {
             self.oversized = Some(slot);
         }
+        conns.attribute_read(
+            now,
+            slot,
+            request.op,
+            request.path.as_bytes(),
+            frame.len() - headroom - REPLY_HEADER_BYTES,
+        );
         conns[slot].out.append(frame, headroom);
         conns.count_answer(now, since, slot, request.op, xid, zxid);
         conns[slot].out.extend(events.rest());

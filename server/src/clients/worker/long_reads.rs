@@ -80,6 +80,11 @@ impl Query {
             }
         });
         conns.count_answer(now, since, slot, self.op(), header.xid, header.zxid);
+
+        let Query::Multi(multi) = self else { return conns.attribute_read(now, slot, self.op(), &[], bytes) };
+        for (op, path, result_bytes) in multi.parts() {
+            conns.attribute_read(now, slot, op, path.as_bytes(), result_bytes);
+        }
     }
 }
 
@@ -239,6 +244,7 @@ impl LongReads {
             Ok(_) => conns.hang_up(slot),
             Err(error) => {
                 let header = ReplyHeader { error: error.code(), ..header };
+                conns.attribute_read(now, slot, query.op(), &[], 0);
                 conns.answer(now, since, slot, query.op(), header, &Response::Empty);
             }
         }

@@ -25,6 +25,7 @@
 //! **Not here**: sockets and frame limits ([`crate::process`]), how writes are carried out
 //! ([`crate::replica`]), four-letter words.
 
+mod attribution;
 mod conn;
 mod connections;
 mod deliver;
@@ -67,6 +68,10 @@ use crate::options::{AccessOptions, MultiReadLimits};
 use crate::requests::WriteRequest;
 use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;
+use crate::stages::client::Client;
+use crate::traffic::namespaces::{Names, Namespaces};
+use crate::traffic::sampler::Samples;
+use attribution::Attribution;
 use conn::Phase;
 use connections::Connections;
 use corral_engine::Tree;
@@ -213,6 +218,12 @@ impl Worker {
         self.large_reads.set_budgets(budgets);
     }
 
+    /// Records the load together with the other workers. Call it before the first request.
+    pub fn share_load(&mut self, samples: Samples, names: Names) {
+        let seed = self.options.seed.wrapping_add(self.options.core.into());
+        self.conns.attribution = Attribution::new(samples, names, seed);
+    }
+
     /// Adds a connection from this address.
     pub fn open(&mut self, remote: IpAddr) -> ConnId {
         self.open_as(Identities::from_address(remote))
@@ -227,6 +238,14 @@ impl Worker {
     /// Sends no more on this connection and closes it when all output is sent.
     pub fn hang_up(&mut self, slot: u32) {
         self.conns.hang_up(slot);
+    }
+
+    /// Hangs up on a client. Returns false if that connection is closed or closing already.
+    pub fn disconnect(&mut self, conn: ConnId) -> bool {
+        let open = self.conns.slot(conn).filter(|slot| matches!(self.conns[*slot].phase, Phase::Open(_)));
+        let Some(slot) = open else { return false };
+        self.hang_up(slot);
+        true
     }
 
     /// Closes all connections that have or request a session.
@@ -277,6 +296,24 @@ impl Worker {
     /// gone.
     pub fn output(&mut self, slot: u32) -> Option<(&mut ByteQueue, bool)> {
         self.conns.output(slot)
+    }
+
+    /// Appends the text of a four-letter word to the output of a connection. Returns false if that is closing.
+    pub fn send_text(&mut self, slot: u32, text: &[u8]) -> bool {
+        let (conn, spare_buffers) = self.conns.with_spare_buffers(slot);
+        if matches!(conn.phase, Phase::Closing) {
+            return false;
+        }
+
+        spare_buffers.lend(&mut conn.out, text.len());
+        conn.out.extend(text);
+        self.conns.mark_dirty(slot);
+        true
+    }
+
+    /// Returns true if the socket has not taken all output of a connection.
+    pub fn has_output(&self, slot: u32) -> bool {
+        !self.conns[slot].out.rest().is_empty()
     }
 
     /// Called after the socket has taken output. Requests that waited for that continue with the next
@@ -400,6 +437,34 @@ impl Worker {
     /// The watches of this worker's connections.
     pub fn watches(&self) -> &Watches {
         &self.watches
+    }
+
+    /// The same, for a listing.
+    pub fn watches_mut(&mut self) -> &mut Watches {
+        &mut self.watches
+    }
+
+    /// The client of a connection that has a session.
+    pub fn client(&mut self, slot: u32) -> Client {
+        Client::clone(self.conns[slot].requester().client())
+    }
+
+    /// The session of a connection. `None` if it has none, or if the slot is free.
+    pub fn session(&self, slot: u32) -> Option<SessionId> {
+        if !self.conns.contains(slot) {
+            return None;
+        }
+        self.conns[slot].session.map(|(session, _)| session)
+    }
+
+    /// Hands the latest samples of the load over to the shared ones.
+    pub fn flush_samples(&mut self) {
+        self.conns.attribution.sampler.flush();
+    }
+
+    /// The bytes of the successful reads in each namespace.
+    pub fn namespace_reads(&self) -> &Namespaces {
+        &self.conns.attribution.namespace_reads
     }
 
     /// The statistics for operators.

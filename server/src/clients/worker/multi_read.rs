@@ -186,6 +186,14 @@ impl MultiRead {
         self.payload_max = frame_max.min(KEEPER_BYTES_MAX + tree_bytes as usize);
     }
 
+    /// Each operation with its path and the bytes of its result.
+    pub(super) fn parts(&self) -> impl Iterator<Item = (OpCode, &str, usize)> {
+        self.reads.iter().map(|read| {
+            let bytes = if read.error.is_some() { 0 } else { read.result.len() };
+            (read.kind.result_op(), &self.paths[read.path.clone()], bytes)
+        })
+    }
+
     /// Discards all results.
     pub(super) fn restart(&mut self) {
         self.invalidate(0..=u64::MAX);

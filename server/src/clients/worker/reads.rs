@@ -18,7 +18,7 @@ use corral_proto::multi::{MultiReadRequest, MultiResult, ReadOp};
 use corral_proto::request::{AddWatchMode, SetWatchesRequest};
 use corral_proto::response::Response;
 use corral_proto::{
-    AclList, ErrorCode, EventType, IdList, Jute, ReplyHeader, Request, SessionId, WatcherEvent, Xid, Zxid,
+    AclList, ErrorCode, EventType, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, WatcherEvent, Xid, Zxid,
 };
 
 /// Upper bound in bytes for the names in the reply to a piggybacked read. They were few when it was sent, but the
@@ -66,6 +66,8 @@ pub(super) struct ReplyTarget<'a> {
     pub(super) zxid: Zxid,
     pub(super) out: &'a mut ByteQueue,
     pub(super) spare_buffers: &'a mut SpareBuffers,
+    /// Gets each operation of a multiRead with its path and the bytes of its result.
+    pub(super) on_part: &'a mut dyn FnMut(OpCode, &str, usize),
 }
 
 /// Answers one request. Returns false, and has no effect, if the request exceeds one slice.
@@ -78,7 +80,7 @@ pub(super) fn answer(
     request: Result<Request<'_>, ErrorCode>,
     reply: ReplyTarget<'_>,
 ) -> bool {
-    let ReplyTarget { xid, zxid, out, spare_buffers } = reply;
+    let ReplyTarget { xid, zxid, out, spare_buffers, on_part } = reply;
     let mut scratch = Vec::new();
     let response = match request {
         Ok(Request::SetWatches(request) | Request::SetWatches2(request)) => {
@@ -86,7 +88,19 @@ pub(super) fn answer(
             Ok(Response::Empty)
         }
         Ok(Request::MultiRead(request)) => {
-            read_all(view, limits, multi_limits, &request, &mut scratch).map(Response::Multi)
+            let results = read_all(view, limits, multi_limits, &request, &mut scratch);
+            for (ReadOp::GetData(path) | ReadOp::GetChildren(path), result) in
+                request.iter().zip(results.iter().flatten())
+            {
+                match result {
+                    MultiResult::Data { data, stat } => {
+                        on_part(OpCode::GetData, path, Response::Data(*data, *stat).encoded_len());
+                    }
+                    MultiResult::Children(names) => on_part(OpCode::GetChildren, path, names.encoded_len()),
+                    _ => on_part(OpCode::Error, path, 0),
+                }
+            }
+            results.map(Response::Multi)
         }
         Ok(request) => read(view, limits, watches, slot, request, &mut scratch),
         Err(error) => Err(error),

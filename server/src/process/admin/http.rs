@@ -12,12 +12,15 @@
 //! (`downloads`), how connections are closed for an operator (`shedding`).
 
 use super::downloads::{Download, DownloadError, Downloads, FinishedSnapshot};
+use super::intervention::{self, Order};
 use crate::admin::http::{Method, Request, Response};
+use crate::admin::listings::Listing;
 use crate::admin::pages::Page;
 use crate::admin::protected::Protected;
-use crate::admin::{Readings, SAMPLE_EVERY};
-use crate::config::{HttpConfig, Https};
+use crate::admin::{Readings, SAMPLE_EVERY, commands};
+use crate::config::{FourLetterWords, HttpConfig, Https};
 use crate::os::spawn;
+use crate::process::state::lanes::{Chunk, Lane, StreamedReply};
 use crate::process::state::reports::Wanted;
 use crate::process::state::shedding::Shedding;
 use crate::process::state::{ServerState, WAKE_UP};
@@ -41,6 +44,8 @@ const CONNS_MAX: usize = 32;
 const UNSENT_MAX: usize = 64 << 20;
 /// How long the cores may take to report. They answer at once, unless one is stuck.
 const REPORTS_WITHIN: Duration = Duration::from_secs(5);
+/// How long a job may wait for those before it.
+const JOB_WITHIN: Duration = Duration::from_secs(60);
 /// How long a closing connection is read. With unread bytes, the kernel would send a reset, and the client could
 /// lose the response.
 const DRAIN: Duration = Duration::from_secs(1);
@@ -101,9 +106,28 @@ enum State {
     },
     /// Client connections are being closed.
     Shedding(Shedding),
-    /// The next bytes of the response, and how many of them are sent. The file follows.
-    Sending(Vec<u8>, usize, Option<FileBody>),
+    /// The next bytes of the response, and how many of them are sent. The rest follows.
+    Sending(Vec<u8>, usize, Option<Rest>),
+    /// The next chunk of a job is not there yet.
+    Awaiting(StreamedReply, JobOutput),
     Draining,
+}
+
+/// The part of a response that is not in memory.
+enum Rest {
+    File(FileBody),
+    Job(StreamedReply),
+}
+
+/// What the next chunk of a job means.
+#[derive(Clone, Copy)]
+enum JobOutput {
+    /// It is sent as it is.
+    Bytes,
+    /// It begins the body of a response.
+    Json { is_head: bool },
+    /// The overview for the status page is ready.
+    Overview { is_head: bool },
 }
 
 /// A snapshot that is being sent.
@@ -330,7 +354,7 @@ impl Conn {
     }
 
     fn is_download(&self) -> bool {
-        matches!(self.state, State::Making { .. } | State::Sending(_, _, Some(_)))
+        matches!(self.state, State::Making { .. } | State::Sending(_, _, Some(Rest::File(_))))
     }
 
     /// When the connection is closed if nothing moves.
@@ -338,6 +362,8 @@ impl Conn {
         let timeout = match self.state {
             State::Arriving | State::Receiving(_) | State::Sending(..) => config.idle_timeout,
             State::Waiting { .. } => REPORTS_WITHIN,
+            State::Awaiting(_, JobOutput::Overview { .. }) => 2 * REPORTS_WITHIN,
+            State::Awaiting(..) => JOB_WITHIN,
             // A large snapshot takes as long as it takes.
             State::Making { .. } => Duration::from_secs(u32::MAX.into()),
             // So do many connections, unless a core is stuck.
@@ -352,6 +378,7 @@ impl Conn {
         match &self.state {
             State::Waiting { wanted, .. } => shared.reported(wanted),
             State::Making { download, .. } => download.is_ready(),
+            State::Awaiting(reply, _) => reply.is_ready(),
             State::Shedding(shedding) => shedding.is_ready(shared),
             State::Sending(part, sent, Some(_)) => *sent == part.len(),
             _ => false,
@@ -386,7 +413,8 @@ impl Conn {
                 }
                 State::Waiting { page, is_head, wanted } => {
                     let response = if shared.reported(wanted) {
-                        page.response(&shared.info(), &shared.report(wanted), readings)
+                        let overview = shared.overview.lock().clone();
+                        page.response(&shared.info(), &shared.report(wanted), &overview, readings)
                     } else if is_late {
                         Response::text("503 Service Unavailable", STUCK)
                     } else {
@@ -410,8 +438,18 @@ impl Conn {
                     self.state = sending(response, false, config);
                     continue;
                 }
+                State::Awaiting(reply, _) => {
+                    let Some(chunk) = reply.take().or(is_late.then_some(Chunk::Failed)) else { return true };
+                    self.last_activity = now;
+                    self.on_chunk(chunk, shared, config);
+                    continue;
+                }
                 State::Sending(bytes, sent, rest) => {
                     if *sent == bytes.len() {
+                        if let Some(Rest::Job(reply)) = rest.take_if(|rest| matches!(rest, Rest::Job(_))) {
+                            self.state = State::Awaiting(reply, JobOutput::Bytes);
+                            continue;
+                        }
                         if !refill(bytes, rest) {
                             self.shut();
                             continue;
@@ -424,7 +462,7 @@ impl Conn {
                         *sent += len;
                     }
                     if *sent == bytes.len() && rest.is_some() {
-                        // The other connections take turns with the parts of a file.
+                        // The other connections take turns with the parts of a long response.
                         self.last_activity = now;
                         return true;
                     }
@@ -446,6 +484,34 @@ impl Conn {
                 Err(error) => return error.kind() == ErrorKind::WouldBlock && !is_late,
             }
         }
+    }
+
+    /// Continues with the chunk that this connection has awaited.
+    fn on_chunk(&mut self, chunk: Chunk, shared: &ServerState, config: &HttpConfig) {
+        let State::Awaiting(reply, output) = std::mem::replace(&mut self.state, State::Draining) else { return };
+        let (bytes, rest) = match (chunk, output) {
+            (Chunk::More(bytes), _) => (bytes, Some(Rest::Job(reply))),
+            (Chunk::Last(bytes), _) => (bytes, None),
+            // The JSON stays incomplete, so the client knows that something is missing.
+            (Chunk::Failed, JobOutput::Bytes) => return self.shut(),
+            (Chunk::Failed, JobOutput::Json { is_head } | JobOutput::Overview { is_head }) => {
+                self.state = sending(Response::text("503 Service Unavailable", STUCK), is_head, config);
+                return;
+            }
+        };
+
+        self.state = match output {
+            JobOutput::Bytes => State::Sending(bytes, 0, rest),
+            JobOutput::Overview { is_head } => {
+                State::Waiting { page: Page::Status, is_head, wanted: shared.want_reports(&[]) }
+            }
+            JobOutput::Json { is_head } => {
+                let rest_bytes = rest.is_none().then_some(bytes.len() as u64);
+                let head =
+                    encoded(Response { rest_bytes, ..Response::ok("application/json", String::new()) }, true, config);
+                if is_head { State::Sending(head, 0, None) } else { State::Sending([head, bytes].concat(), 0, rest) }
+            }
+        };
     }
 
     /// Begins to answer a request.
@@ -476,8 +542,8 @@ impl Conn {
         if !self.only_metrics
             && let Some(command) = Protected::find(request, &config.command_path)
         {
-            self.authorize(command, request, shared)?;
-            return begin_command(command, request, shared, config, downloads);
+            let operator = self.authorize(command, request, shared)?;
+            return begin_command(command, request, operator, self.remote, shared, config, downloads);
         }
         if request.method == Method::Post {
             return Err(Response::not_allowed());
@@ -487,12 +553,11 @@ impl Conn {
             Some(page) if !self.only_metrics || page == Page::Metrics => page,
             _ => return Err(Response::text("404 Not Found", "there is no such page\n")),
         };
-        let wanted = shared.want_reports(page.extras());
-        Ok(State::Waiting { page, is_head: request.method == Method::Head, wanted })
+        Ok(begin_page(page, request.method == Method::Head, shared))
     }
 
-    /// Checks that the client may run a protected command, and logs a refusal.
-    fn authorize(&self, command: Protected, request: &Request, shared: &ServerState) -> Result<(), Response> {
+    /// Checks that the client may run a protected command, and logs a refusal. Returns its identities.
+    fn authorize(&self, command: Protected, request: &Request, shared: &ServerState) -> Result<Identities, Response> {
         let remote = self.remote;
         let access = &shared.config.access;
         let subject = self.stream.certificate().and_then(Certificate::parse).map(|certificate| certificate.subject);
@@ -500,16 +565,21 @@ impl Conn {
         let sender = subject.as_ref().and_then(|subject| access.certify(&sender, subject)).unwrap_or(sender);
 
         let authorization = request.authorization.as_deref();
-        if let Err(response) = command.check_sender(authorization, &sender, access, &shared.exchange.tree.read()) {
+        let checked = command.check_sender(authorization, &sender, access, &shared.exchange.tree.read());
+        if let Err(response) = &checked {
             let subject = subject.as_ref().map_or(String::new(), |subject| format!(" ({subject:.200})"));
             tracing::warn!(
                 "the admin command {} from {remote}{subject} is refused: {}",
                 command.name(),
                 response.status
             );
-            return Err(response);
+            if let Protected::Intervene(what) = command
+                && let Ok(session) = command.session(request)
+            {
+                intervention::audit(shared, what, &sender, session, false);
+            }
         }
-        Ok(())
+        checked
     }
 
     /// Ends the stream to the client.
@@ -549,8 +619,8 @@ fn encoded(mut response: Response, is_head: bool, config: &HttpConfig) -> Vec<u8
 }
 
 /// Reads the next part of a file that is sent. Returns false after its end.
-fn refill(bytes: &mut Vec<u8>, rest: &mut Option<FileBody>) -> bool {
-    let Some(FileBody { file, .. }) = rest else { return false };
+fn refill(bytes: &mut Vec<u8>, rest: &mut Option<Rest>) -> bool {
+    let Some(Rest::File(FileBody { file, .. })) = rest else { return false };
     bytes.clear();
     // After an error the client gets less than the announced length, and so knows that something is missing.
     match file.take(FILE_PART).read_to_end(bytes) {
@@ -562,6 +632,35 @@ fn refill(bytes: &mut Vec<u8>, rest: &mut Option<FileBody>) -> bool {
     }
 }
 
+fn own_wake_up(shared: &ServerState) -> Arc<WakeUp> {
+    shared.http.clone().expect("this is the admin thread")
+}
+
+/// Starts the work that a page needs.
+fn begin_page(page: Page, is_head: bool, shared: &ServerState) -> State {
+    let reader = own_wake_up(shared);
+    let word = page.word().unwrap_or_default();
+    match page {
+        Page::Status => {
+            let reply = Lane::Lists.run(shared, reader, |shared, _| shared.refresh_overview().map(drop));
+            State::Awaiting(reply, JobOutput::Overview { is_head })
+        }
+        Page::Command(_) if word == FourLetterWords::TOP => {
+            let reply = Lane::Lists.run(shared, reader, |shared, out| {
+                out.write_all(commands::top(&*shared.refresh_overview()?).as_bytes())
+            });
+            State::Awaiting(reply, JobOutput::Json { is_head })
+        }
+        Page::Command(name) if let Some(listing) = Listing::of_word(word) => {
+            let reply = Lane::of(listing).run(shared, reader, move |shared, out| {
+                commands::write_listing(&name, listing, &shared.wait_for_report()?, shared, out)
+            });
+            State::Awaiting(reply, JobOutput::Json { is_head })
+        }
+        page => State::Waiting { wanted: shared.want_reports(page.extras()), page, is_head },
+    }
+}
+
 /// Begins a protected command that has been authorized.
 ///
 /// # Errors
@@ -569,6 +668,8 @@ fn refill(bytes: &mut Vec<u8>, rest: &mut Option<FileBody>) -> bool {
 fn begin_command(
     command: Protected,
     request: &Request,
+    operator: Identities,
+    remote: IpAddr,
     shared: &Arc<ServerState>,
     config: &HttpConfig,
     downloads: &mut Downloads,
@@ -578,6 +679,14 @@ fn begin_command(
         Protected::ShedConnections => {
             let percentage = command.percentage(request)?;
             return Ok(State::Shedding(Shedding::new(shared, percentage)));
+        }
+        Protected::Intervene(what) => {
+            let order = Order { what, session: command.session(request)?, operator, remote };
+            let config = config.clone();
+            let reply = Lane::Interventions.run(shared, own_wake_up(shared), move |shared, out| {
+                out.write_all(&encoded(order.execute(shared), false, &config))
+            });
+            return Ok(State::Awaiting(reply, JobOutput::Bytes));
         }
         Protected::Restore => return Err(command.failed("501 Not Implemented", NO_RESTORE)),
     };
@@ -609,7 +718,7 @@ fn send_download(
         Ok(FinishedSnapshot { zxid, bytes, file }) => {
             let response = Protected::snapshot(zxid, bytes, file.is_some());
             let rest = match file {
-                Some(file) if !is_head => Some(FileBody { file, _hold: hold.clone() }),
+                Some(file) if !is_head => Some(Rest::File(FileBody { file, _hold: hold.clone() })),
                 _ => None,
             };
             return Some(State::Sending(encoded(response, is_head, config), 0, rest));

@@ -2,3 +2,4 @@
 
 mod downloads;
 pub(super) mod http;
+mod intervention;

@@ -17,6 +17,7 @@ use crate::process::peers::socket::PeerSocket;
 use crate::process::state::DRAIN;
 use crate::process::state::ServerState;
 use crate::process::state::arrivals::Arrival;
+use crate::process::state::lanes::Chunk;
 use crate::process::state::shedding::{Candidate, Part};
 use crate::process::state::word_replies::WordReply;
 use crate::replica::Now;
@@ -244,12 +245,12 @@ impl Conns {
     }
 
     /// Returns true if there is work that no event announces.
-    pub(crate) fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self, worker: &Worker) -> bool {
         // The last report may have come while this core was not asleep yet, so no wake-up was sent.
         !self.pending_reads.is_empty()
             || self.has_long_replies()
             || !self.shared.cores[self.core].shedding.is_empty()
-            || self.replies.iter().any(|(_, reply)| reply.is_ready(&self.shared))
+            || self.replies.iter().any(|(slot, reply)| !worker.has_output(*slot) && reply.is_ready(&self.shared))
     }
 
     /// Returns true if a socket has taken only a chunk of its output, and may take more.
@@ -427,7 +428,8 @@ impl Conns {
 
     fn word(&mut self, worker: &mut Worker, slot: u32, word: &'static str) {
         if !self.shared.config.words.allows(word) {
-            return send_text(worker, slot, &words::not_allowed(word));
+            send_chunk(worker, slot, Chunk::Last(words::not_allowed(word).into()));
+            return;
         }
         self.replies.push((slot, WordReply::begin(&self.shared, self.core, word)));
     }
@@ -439,9 +441,18 @@ impl Conns {
         }
 
         self.replies.retain(|(slot, reply)| {
-            let Some(text) = reply.take(&self.shared) else { return true };
-            send_text(worker, *slot, &text);
-            false
+            if worker.has_output(*slot) {
+                return true;
+            }
+            // The client's timeout runs only while it has something to read.
+            if let Some(socket) = &mut self.sockets[*slot as usize]
+                && matches!(reply, WordReply::Streamed(_))
+            {
+                socket.since = now.uptime;
+            }
+
+            let Some(chunk) = reply.take(&self.shared) else { return true };
+            send_chunk(worker, *slot, chunk)
         });
         self.flush_all(worker, now);
     }
@@ -556,10 +567,18 @@ impl Conns {
     }
 }
 
-fn send_text(worker: &mut Worker, slot: u32, text: &str) {
+/// Queues a part of the reply to a four-letter word. Returns true if more follows.
+fn send_chunk(worker: &mut Worker, slot: u32, chunk: Chunk) -> bool {
+    let text: &[u8] = match &chunk {
+        Chunk::More(bytes) | Chunk::Last(bytes) => bytes,
+        Chunk::Failed => b"\nThis reply is incomplete; the server's log says why.\n",
+    };
     // A shutdown may have closed the connection while its reply was being made.
-    if let Some((out, false)) = worker.output(slot) {
-        out.extend(text.as_bytes());
+    let is_open = worker.send_text(slot, text);
+
+    let has_more = is_open && matches!(chunk, Chunk::More(_));
+    if !has_more {
         worker.hang_up(slot);
     }
+    has_more
 }

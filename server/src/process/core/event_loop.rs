@@ -10,10 +10,10 @@
 //! ([`super::poller`]).
 
 use super::environment::{CoreZeroIo, StartupState, ThreadEnvironment};
-use super::lists::ListingBuilder;
+use super::inspected::Inspected;
 use super::poller::Poller;
 use super::ring_watches::RingWatches;
-use crate::admin::report::{CoreLists, CoreReport, Extra, largest};
+use crate::admin::report::{CoreReport, Extra, largest};
 use crate::budget::Bounds;
 use crate::clients::worker::WorkerOptions;
 use crate::machine::{CoreMachine, ReplicaDriver, half_tick};
@@ -23,6 +23,7 @@ use crate::process::state::arrivals::Arrival;
 use crate::process::state::placement::UtilizationMeter;
 use crate::process::state::{LINKS, LISTENER, ServerState, WAKE_UP};
 use crate::replica::Now;
+use crate::stages::background_work::BackgroundWork;
 use corral_engine::disk::ring::SocketEvent;
 use corral_engine::yielding::Yielder;
 use corral_net::listener::Listener;
@@ -49,8 +50,6 @@ pub(crate) struct Core {
     /// report. That one is published unrequested, so that a cached report always exists if the core does not answer in
     /// time.
     reported: Option<u64>,
-    /// Incrementally builds the session, connection and watch listings for commands such as `dump`, `cons` and `wchs`.
-    lists: ListingBuilder,
     /// The interval between calls of [`Core::housekeeping_step`].
     housekeeping: Duration,
     next_housekeeping: Duration,
@@ -109,6 +108,7 @@ impl Core {
         // `exchange` holds the shared tree and the queues between the cores.
         let mut machine = CoreMachine::new(shared.exchange.clone(), options, driver, tick);
         machine.clients.worker.set_session_passwords(shared.session_passwords.clone());
+        machine.clients.worker.share_load(shared.samples.clone(), shared.namespaces.clone());
         machine.clients.worker.set_multi_read_limits(config.multi_read_limits());
 
         let wake_up = &shared.cores[index].wake_up;
@@ -124,7 +124,6 @@ impl Core {
             shared,
             listener,
             reported: None,
-            lists: ListingBuilder::default(),
             next_housekeeping: Duration::ZERO,
             utilization: UtilizationMeter::default(),
             is_finished: false,
@@ -157,6 +156,7 @@ impl Core {
             self.adopt_connections(now);
             self.environment.conns.resume_reads(&mut self.machine, now);
             self.advance_logins(now);
+            self.run_call(now);
 
             self.machine.run_turn(now, &mut self.environment).map_err(|error| error.to_string())?;
 
@@ -232,10 +232,24 @@ impl Core {
         }
     }
 
-    /// Advances the work that operators have requested: reports, listings, four-letter words and connection shedding.
+    /// Runs the next call of another thread, such as for a page of a listing.
+    fn run_call(&mut self, now: Now) {
+        let calls = &self.shared.cores[self.index].calls;
+        // A failed attempt to pop has a memory fence.
+        if !calls.is_empty()
+            && let Some(call) = calls.pop()
+        {
+            let mut core = Inspected { machine: &mut self.machine, conns: &self.environment.conns, now };
+            self.shared.background_activity.track(BackgroundWork::LongReply, || call(&mut core));
+        }
+    }
+
+    /// Advances the work that operators have requested: reports, four-letter words and closing connections.
     fn serve_admin_requests(&mut self, now: Now) {
-        let reported = self.report();
-        self.lists.advance(&self.shared, self.index, reported, &self.machine, &self.environment.conns);
+        self.report();
+        if let Some((session, conn)) = self.machine.driver.as_mut().and_then(ReplicaDriver::take_disconnection) {
+            self.shared.disconnect(session, conn);
+        }
         self.environment.conns.send_four_letter_replies(&mut self.machine.clients.worker, now);
         self.environment.conns.shed_next(&mut self.machine.clients.worker, now);
     }
@@ -259,10 +273,7 @@ impl Core {
     }
 
     fn wait(&mut self, events: &mut Events) -> std::io::Result<()> {
-        if self.machine.clients.worker.has_long_work()
-            || self.lists.is_begun()
-            || self.environment.conns.has_long_replies()
-        {
+        if self.machine.clients.worker.has_long_work() || self.environment.conns.has_long_replies() {
             // A core does not sleep during time-sliced work, such as a huge getChildren reply.
             self.yielder.yield_if_due();
         }
@@ -303,13 +314,14 @@ impl Core {
         let core_zero_io = self.environment.core_zero_io.as_ref();
 
         self.machine.has_work(&self.environment)
-            || self.environment.conns.has_work()
+            || self.environment.conns.has_work(&self.machine.clients.worker)
             || core_zero_io.is_some_and(|io| io.has_directory_status() || io.has_pending_learners())
             || !queues.handed_over.is_empty()
             || self.machine.clients.worker.has_login_steps()
             || !queues.logins.is_empty()
             || !queues.new_listener.is_empty()
-            || self.reported.is_none_or(|last| last != self.shared.reports.wanted() || self.lists.has_work(last))
+            || !queues.calls.is_empty()
+            || self.reported != Some(self.shared.reports.wanted())
     }
 
     fn accept(&mut self, now: Now) {
@@ -347,11 +359,11 @@ impl Core {
     }
 
     /// Publishes this core's statistics if a new report was requested, and first runs the commands attached to the
-    /// request ([`Extra`]). Returns the sequence number of the last request that has been answered.
-    fn report(&mut self) -> u64 {
+    /// request ([`Extra`]).
+    fn report(&mut self) {
         let wanted = self.shared.reports.wanted();
         if Some(wanted) == self.reported {
-            return wanted;
+            return;
         }
 
         let before = self.reported.replace(wanted);
@@ -360,7 +372,6 @@ impl Core {
         let wants_full = before.is_none_or(|before| self.shared.reports.is_full_wanted(before));
         let full = wants_full.then(|| self.collect_report());
         self.shared.publish_report(self.index, wanted, self.collect_brief_report(), full);
-        wanted
     }
 
     /// Runs the commands that are attached to the requests after number `before`.
@@ -396,6 +407,7 @@ impl Core {
     }
 
     fn collect_report(&mut self) -> CoreReport {
+        self.machine.clients.worker.flush_samples();
         let slowest_writes = self.environment.conns.slowest_writes();
         let clients = &self.machine.clients;
         let driver = self.machine.driver.as_ref();
@@ -415,7 +427,7 @@ impl Core {
             stats: clients.worker.stats().clone(),
             outstanding: clients.worker.outstanding(),
             watches: clients.worker.watches().len(),
-            lists: CoreLists::default(),
+            namespace_reads: clients.worker.namespace_reads().clone(),
             conn_count: self.environment.conns.open_count(),
             // Report memory usage per kind of limit. Where each client or learner has its own limit, report the largest
             // user.
@@ -438,9 +450,11 @@ impl Core {
         let utilization = self.utilization.sample(now.uptime, cpu_time);
         self.shared.cores[self.index].utilization.store(utilization, Ordering::Relaxed);
 
-        if let Some(driver) = &self.machine.driver
+        if let Some(driver) = &mut self.machine.driver
             && let Some(core_zero_io) = &mut self.environment.core_zero_io
         {
+            let clients = self.shared.cores.iter().map(|core| core.conns.load(Ordering::Relaxed) as u64).sum();
+            driver.refresh_status(now.uptime, clients);
             core_zero_io.start_housekeeping(driver, now);
         }
         self.environment.conns.close_late(&mut self.machine.clients.worker, now);

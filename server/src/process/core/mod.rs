@@ -4,7 +4,7 @@ mod busy_poll;
 pub(super) mod environment;
 pub(super) mod event_loop;
 mod heap_trimmer;
-mod lists;
+mod inspected;
 mod peer_sockets;
 mod poller;
 mod ring_watches;

@@ -6,14 +6,20 @@
 pub(super) mod arrivals;
 pub(super) mod background;
 pub(super) mod background_activity;
+pub(super) mod core_calls;
+pub(super) mod lanes;
 mod listeners;
+mod listing_source;
 pub(super) mod login_threads;
+mod overview;
 pub(super) mod placement;
 pub(super) mod reports;
 pub(super) mod shedding;
 pub(super) mod tls_state;
+pub(super) mod tree_surveys;
 pub(super) mod word_replies;
 
+use crate::admin::overview::Overview;
 use crate::admin::report::ServerInfo;
 use crate::admin::storage::StorageStats;
 use crate::auth::certificates::Certificates;
@@ -24,12 +30,16 @@ use crate::config::Config;
 use crate::machine::CoreExchange;
 use crate::process::pinning::Pinning;
 use crate::replica::Now;
+use crate::traffic::namespaces::Names;
+use crate::traffic::sampler::Samples;
 use arrivals::Arrival;
 use background_activity::BackgroundActivity;
+use core_calls::CoreCall;
 use corral_net::WakeUp;
 use corral_net::listener::Listener;
 use corral_net::tls::PeerOptions;
 use crossbeam::queue::{ArrayQueue, SegQueue};
+use lanes::{Lane, LaneQueue};
 use login_threads::Logins;
 use mio::Token;
 use parking_lot::Mutex;
@@ -41,7 +51,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant, SystemTime};
 use tls_state::TlsState;
-use word_replies::{Lane, WordQueue};
+use tree_surveys::TreeSurveys;
 
 pub(super) const WAKE_UP: Token = Token(usize::MAX);
 pub(super) const LISTENER: Token = Token(usize::MAX - 1);
@@ -90,7 +100,12 @@ pub(super) struct ServerState {
     pub(super) peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
     pub(super) logins: Logins,
     pub(super) session_passwords: SessionPasswords,
-    pub(super) word_queues: [WordQueue; Lane::ALL.len()],
+    pub(super) lanes: [LaneQueue; Lane::ALL.len()],
+    pub(super) samples: Samples,
+    pub(super) namespaces: Names,
+    pub(super) surveys: TreeSurveys,
+    /// The newest one.
+    pub(super) overview: Mutex<Arc<Overview>>,
     pub(super) info: Mutex<Arc<ServerInfo>>,
 }
 
@@ -108,6 +123,7 @@ pub(super) struct CoreHandle {
     pub(super) logins: SegQueue<LoginStepDone>,
     /// An order to close connections that the core has not taken yet.
     pub(super) shedding: ArrayQueue<Arc<Order>>,
+    pub(super) calls: ArrayQueue<CoreCall>,
 }
 
 impl ServerState {
@@ -145,7 +161,8 @@ impl ServerState {
             }
         }
         self.logins.stop();
-        for queue in &self.word_queues {
+        self.surveys.wake();
+        for queue in &self.lanes {
             queue.wake();
         }
     }

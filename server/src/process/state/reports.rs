@@ -1,21 +1,26 @@
 //! Collects metrics from all cores: a thread makes a numbered request, and each core publishes a report between two
-//! turns. Listings take several turns and are published later. A core that answers a health check needs only a *brief*
-//! report, which has no histograms.
+//! turns. A core that answers a health check needs only a *brief* report, which has no histograms.
 //!
-//! **Invariants**: one report answers all earlier requests. Listings belong to the request that included them, and are
-//! kept only until it has read them. Only the core that answers a request last wakes the requesters.
+//! **Invariants**: one report answers all earlier requests. Only the core that answers a request last wakes the
+//! requesters.
 //!
 //! **Not here**: what a report has ([`crate::admin::report`]), and how a core makes it
-//! ([`crate::process::core::event_loop`], [`crate::process::core::lists`]).
+//! ([`crate::process::core::event_loop`]).
 
 use super::ServerState;
-use crate::admin::report::{CoreLists, CoreReport, Extra, ServerReport};
+use crate::admin::report::{CoreReport, Extra, ServerReport};
 use crate::os::{descriptors_max, open_descriptors};
 use crate::replica::Now;
+use crate::traffic::namespaces::QuotaTotals;
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The quotas that are read while the tree's lock is held once.
+const QUOTAS_PER_LOCK: usize = 32;
+const TREE_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The requests, and the newest answers.
 pub(crate) struct Reports {
@@ -44,7 +49,6 @@ struct Requests {
     extras: [u64; Extra::COUNT],
     /// The number of the last request for full reports.
     last_full: u64,
-    with_lists: Vec<(u64, Weak<Lists>)>,
     /// For each core, the number of the last request that it has answered.
     answered: Vec<u64>,
     /// The cores that wait for reports themselves, each with the number of its newest request.
@@ -64,14 +68,10 @@ impl Requests {
     }
 }
 
-/// Those of each core, once it has made them.
-type Lists = Mutex<Vec<Option<CoreLists>>>;
-
 /// A request for reports.
 pub(crate) struct Wanted {
     number: u64,
     is_brief: bool,
-    lists: Option<Arc<Lists>>,
 }
 
 impl Reports {
@@ -114,18 +114,11 @@ impl Reports {
             requests.extras[*extra as usize] = number;
         }
 
-        let has_lists = extras.iter().any(|extra| extra.is_list());
-        let lists = has_lists.then(|| Arc::new(Mutex::new(vec![None; self.newest.len()])));
-        requests.with_lists.retain(|(_, lists)| lists.strong_count() > 0);
-        if let Some(lists) = &lists {
-            requests.with_lists.push((number, Arc::downgrade(lists)));
-        }
-
         self.wanted.store(number, Ordering::SeqCst);
-        Wanted { number, is_brief: by_core.is_some(), lists }
+        Wanted { number, is_brief: by_core.is_some() }
     }
 
-    /// Answers the requests up to number `upto`, except for their lists. See [`Requests::answer`] for the result.
+    /// Answers the requests up to number `upto`. See [`Requests::answer`] for the result.
     fn publish(&self, core: usize, upto: u64, brief: CoreReport, full: Option<CoreReport>) -> Option<Vec<usize>> {
         let mut newest = self.newest[core].lock();
         newest.upto = upto;
@@ -138,35 +131,13 @@ impl Reports {
         self.requests.lock().answer(core, upto)
     }
 
-    /// Gives a core's lists to the requests after number `before`, up to `upto`, that have none of it yet. Returns true
-    /// if one of these requests has the lists of all cores now.
-    fn publish_lists(&self, core: usize, before: u64, upto: u64, made: &CoreLists) -> bool {
-        let requests = self.requests.lock();
-        let mut is_last = false;
-        let answered = requests.with_lists.iter().filter(|(number, _)| (before + 1..=upto).contains(number));
-        for lists in answered.filter_map(|(_, lists)| lists.upgrade()) {
-            let mut lists = lists.lock();
-            lists[core].get_or_insert_with(|| made.clone());
-            is_last |= lists.iter().all(Option::is_some);
-        }
-        is_last
-    }
-
     fn are_complete(&self, wanted: &Wanted) -> bool {
         self.newest.iter().all(|newest| newest.lock().upto >= wanted.number)
-            && wanted.lists.as_ref().is_none_or(|lists| lists.lock().iter().all(Option::is_some))
     }
 
     fn read(&self, wanted: &Wanted) -> Vec<CoreReport> {
         let copy = |newest: &Published| if wanted.is_brief { newest.brief.clone() } else { newest.full.clone() };
-        let mut cores: Vec<CoreReport> = self.newest.iter().map(|newest| copy(&newest.lock())).collect();
-        if let Some(lists) = &wanted.lists {
-            let lists = lists.lock().clone();
-            for (core, lists) in cores.iter_mut().zip(lists) {
-                core.lists = lists.unwrap_or_default();
-            }
-        }
-        cores
+        self.newest.iter().map(|newest| copy(&newest.lock())).collect()
     }
 }
 
@@ -178,7 +149,7 @@ impl ServerState {
         wanted
     }
 
-    /// Requests brief reports for a core, which is woken when all have answered. It must not request lists.
+    /// Requests brief reports for a core, which is woken when all have answered.
     pub(crate) fn want_reports_on(&self, core: usize, extras: &[Extra]) -> Wanted {
         let wanted = self.reports.want(extras, Some(core));
         self.exchange.wake_all();
@@ -195,24 +166,17 @@ impl ServerState {
         }
     }
 
-    /// Publishes a core's lists for the requests after number `before`, up to `upto`.
-    pub(crate) fn publish_lists(&self, core: usize, before: u64, upto: u64, made: &CoreLists) {
-        if self.reports.publish_lists(core, before, upto, made) {
-            self.wake_requesting_threads();
-        }
-    }
-
     /// Returns true if all cores have answered.
     pub(crate) fn reported(&self, wanted: &Wanted) -> bool {
         self.reports.are_complete(wanted)
     }
 
-    /// Requests reports and waits for them, so it is not for a core. `None` if the server stops.
-    pub(crate) fn wait_for_report(&self, extras: &[Extra]) -> Option<ServerReport> {
-        let wanted = self.want_reports(extras);
+    /// Requests reports and waits for them, so it is not for a core. It fails if the server stops.
+    pub(crate) fn wait_for_report(&self) -> io::Result<ServerReport> {
+        let wanted = self.want_reports(&[]);
         let Reports { requests, published, .. } = &self.reports;
         published.wait_while(&mut requests.lock(), |_| !self.reported(&wanted) && !self.stopping());
-        self.reported(&wanted).then(|| self.report(&wanted))
+        self.reported(&wanted).then(|| self.report(&wanted)).ok_or_else(|| io::Error::other("the server is stopping"))
     }
 
     /// Repeats the last report of `core-0` while it waits for slow work, so that monitoring does not wait, too.
@@ -227,11 +191,25 @@ impl ServerState {
         drop(newest);
 
         self.reports.requests.lock().answer(0, upto);
-        self.reports.publish_lists(0, 0, upto, &CoreLists::default());
         self.wake_all();
     }
 
-    /// The newest reports of all cores, with the lists that were `wanted`.
+    /// The quotas of each namespace. `None` while the tree is locked for long, because monitoring must not wait.
+    fn quota_totals(&self) -> Option<QuotaTotals> {
+        let mut totals = QuotaTotals::default();
+        let mut after = String::new();
+        loop {
+            let tree = self.exchange.tree.try_read_for(TREE_LOCK_TIMEOUT)?;
+            let paths: Vec<&str> = tree.quota_paths_after(&after).take(QUOTAS_PER_LOCK).collect();
+            let Some(last) = paths.last() else { return Some(totals) };
+            for quota in paths.iter().filter_map(|path| tree.quota(path)) {
+                totals.add(quota);
+            }
+            after = last.to_string();
+        }
+    }
+
+    /// The newest reports of all cores.
     pub(crate) fn report(&self, wanted: &Wanted) -> ServerReport {
         let cores = self.reports.read(wanted);
         let Now { uptime, wall_ms } = self.now();
@@ -239,6 +217,8 @@ impl ServerState {
             cores,
             uptime_ms: uptime.as_millis() as u64,
             wall_ms,
+            quotas: if wanted.is_brief { QuotaTotals::default() } else { self.quota_totals().unwrap_or_default() },
+            sample_bytes: if wanted.is_brief { 0 } else { self.samples.bytes() },
             storage: self.storage.lock().clone(),
             open_descriptors: open_descriptors(),
             descriptors_max: descriptors_max(),
@@ -252,7 +232,6 @@ impl ServerState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use corral_proto::SessionId;
 
     #[test]
     fn only_the_last_answer_to_a_request_wakes_the_requesters() {
@@ -279,28 +258,5 @@ mod tests {
         assert!(!reports.is_full_wanted(scrape.number));
         reports.publish(0, health_check.number, report(2), None);
         assert_eq!([scrape, health_check].map(|wanted| reports.read(&wanted)[0].conn_count), [1, 2]);
-    }
-
-    /// Regression: while one core made a long list, health checks replaced the list of the other one.
-    #[test]
-    fn lists_stay_until_they_are_read_and_no_longer() {
-        let reports = Reports::new(2);
-        let watched = Arc::new(vec![(SessionId::NONE, "/a".into())]);
-        let lists = || CoreLists { watched: watched.clone(), ..CoreLists::default() };
-        let wanted = reports.want(&[Extra::Watches], None);
-        assert!(!reports.publish_lists(0, 0, 1, &lists()));
-        for _ in 1..100 {
-            let health_check = reports.want(&[], None);
-            for core in 0..2 {
-                _ = reports.publish(core, health_check.number, CoreReport::default(), None);
-            }
-            assert!(reports.are_complete(&health_check), "it does not wait for a list");
-        }
-        assert!(!reports.are_complete(&wanted));
-        assert!(reports.publish_lists(1, 0, 100, &lists()));
-        assert!(reports.are_complete(&wanted));
-        assert_eq!(reports.read(&wanted).iter().map(|core| core.lists.watched.len()).collect::<Vec<_>>(), [1, 1]);
-        drop(wanted);
-        assert_eq!(Arc::strong_count(&watched), 1);
     }
 }

@@ -20,7 +20,7 @@ pub mod watches;
 
 use super::error::Error;
 use corral_net::ClientSecurity;
-use corral_net::client::{Connection, Session};
+use corral_net::client::{Connection, Session, endpoints, four_letter_word};
 use corral_proto::response::Response;
 use corral_proto::{Decoder, OpCode, Request, Xid};
 use crossbeam::channel::Sender;
@@ -106,6 +106,7 @@ impl Reply {
 pub struct LiveSession {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
+    target: Target,
 }
 
 struct Shared {
@@ -150,9 +151,16 @@ impl LiveSession {
         };
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new(), waker });
 
-        let io_thread = IoThread::new(Arc::clone(&shared), poll, target, events);
+        let io_thread = IoThread::new(Arc::clone(&shared), poll, target.clone(), events);
         let thread = std::thread::Builder::new().name("session".to_owned()).spawn(|| io_thread.run())?;
-        Ok(LiveSession { shared, thread: Some(thread) })
+        Ok(LiveSession { shared, thread: Some(thread), target })
+    }
+
+    /// The reply of the session's server to a four-letter word. `None` if there is none.
+    pub fn four_letter_word(&self, word: &str) -> Option<String> {
+        let (_, address) = self.connection()?;
+        let mut all = self.target.hosts.iter().filter_map(|host| endpoints(host, &self.target.security).ok()).flatten();
+        four_letter_word(all.find(|endpoint| endpoint.address == address)?, word, self.target.timeout).ok()
     }
 
     /// The current status.

@@ -5,16 +5,17 @@
 use corral_server::config::keys::{KEYS, KeySupport};
 use corral_testkit::json_fields::fields;
 use corral_testkit::local_ensemble::{Kind, LocalEnsemble};
+use corral_testkit::operator::query;
 use corral_testkit::own_certificate::certify;
 use corral_testkit::pinned::{Names, assert_pinned, names_in};
-use corral_testkit::{Server, built, connect, create_many, http, metric, temp_dir, wait_until};
+use corral_testkit::{Server, built, connect, create, create_many, get, http, metric, temp_dir, wait_until};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
 /// These keys are pinned and have no effect, because the server always does what they ask for.
 const ALWAYS_ON: [&str; 2] = ["client.certReload", "sslQuorumReloadCertFiles"];
 /// These routes are actions that need credentials or a request body.
-const ACTIONS: [&str; 3] = ["restore", "shed_connections", "snapshot"];
+const ACTIONS: [&str; 5] = ["close_connection", "end_session", "restore", "shed_connections", "snapshot"];
 
 #[test]
 fn configuration_keys_are_pinned() {
@@ -27,9 +28,9 @@ fn configuration_keys_are_pinned() {
     assert_pinned("keys", &working.map(|key| key.name.to_owned()).collect());
 }
 
-/// Replaces the server id in the name of a per-member metric with `*`.
+/// Replaces the server id or the namespace in the name of a metric with `*`.
 fn without_id(name: String) -> String {
-    ["_1_", "_2_"].iter().fold(name, |name, id| name.replace(id, "_*_"))
+    ["_1_", "_2_", "_app_", "_zookeeper_"].iter().fold(name, |name, id| name.replace(id, "_*_"))
 }
 
 #[test]
@@ -58,7 +59,10 @@ fn metrics_and_routes_are_pinned() {
     for (number, (address, admin)) in members.chain([(standalone.address, standalone.admin.unwrap())]).enumerate() {
         // The session and its ephemeral nodes fill the lists of connections, slow writes and digests.
         let mut client = connect(&[address]);
-        create_many(&mut client, &(0..300).map(|node| format!("/{number}-{node}")).collect::<Vec<_>>(), 1);
+        if get(&mut client, "/app").is_none() {
+            create(&mut client, "/app", b"").unwrap();
+        }
+        create_many(&mut client, &(0..300).map(|node| format!("/app/{number}-{node}")).collect::<Vec<_>>(), 1);
         mntr.extend(names_in(address, "mntr").into_iter().map(without_id));
         let (_, page) = http::get(admin, "/metrics");
         let samples = page.lines().filter(|line| !line.starts_with('#'));
@@ -69,8 +73,11 @@ fn metrics_and_routes_are_pinned() {
             if ACTIONS.contains(&route) || route == "system_properties" && address != standalone.address {
                 continue;
             }
-            let (_, body) = http::get(admin, &format!("/commands/{route}"));
-            let json = serde_json::from_str(&body).unwrap_or_else(|error| panic!("{route}: {error}: {body}"));
+            let mut json = query(admin, route);
+            if route == "top" {
+                // What it has depends on how far the walks of the tree have come.
+                json["tree"].take();
+            }
             let has_data_keys = |path: &str| path.contains("_to_") || path == "voting_view.current_config";
             route_fields.extend(fields(&json, route, &has_data_keys).into_iter().map(without_id));
         }

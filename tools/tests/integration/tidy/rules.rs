@@ -81,6 +81,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
             "config",
             "budget",
             "stages",
+            "traffic",
             "transfer",
             "requests",
             "clients",

@@ -1,0 +1,288 @@
+//! What the operator on call needs to know: the members, the load and the tree. `/commands/top` has it as JSON, and the
+//! status page and `corral-tool top` draw the same [`Section`]s from it.
+//!
+//! **Invariant**: cells hold users' text unchanged, so whoever draws them escapes it.
+//!
+//! **Not here**: collecting it ([`crate::process`]).
+
+use super::health::{MemberStatus, Verdict};
+use super::units::{bytes, duration, short, time};
+use super::usage::{EXPLAINED, ROWS, Subtree, TreeUsage, is_below};
+use crate::stages::client::Client;
+use crate::traffic::ranking::{Busy, Load, Rates};
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// Whatever has this share is shown. It is a fifth below 2 %, for the error of the estimate.
+const SHOWN_SHARE: f64 = 0.016;
+/// The rows of a ranking that are shown whatever their share.
+const SHOWN_MIN: usize = 2;
+/// A directory with so few children is not shown as a wide one.
+const NARROW: u64 = 10;
+const NOT_MEASURED: &str = "–";
+
+/// A session with many watches or ephemeral nodes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Holder {
+    /// Only the member that it is connected to knows its address and its identity.
+    pub client: Client,
+    /// The same holds for its watches.
+    pub watches: Option<u64>,
+    /// Its ephemeral nodes.
+    pub ephemerals: u64,
+}
+
+/// The state of one member, or of several together.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Overview {
+    /// The member that has made it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server_id: Option<i64>,
+    /// Its ports for clients.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub client_ports: Vec<u16>,
+    /// The verdict about `members`.
+    pub verdict: Verdict,
+    /// All members of the ensemble.
+    pub members: Vec<MemberStatus>,
+    /// The load of its own clients. `None` if no member has reported any.
+    pub load: Option<Load>,
+    /// `None` until the first walk is complete.
+    pub tree: Option<TreeUsage>,
+    /// The sessions with the most watches, and those with the most ephemeral nodes.
+    pub holders: Vec<Holder>,
+}
+
+/// A heading with a sentence and some tables.
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Section {
+    pub title: &'static str,
+    pub about: String,
+    pub tables: Vec<Table>,
+}
+
+/// The first column has names, and the others numbers.
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Table {
+    pub columns: &'static [&'static str],
+    pub rows: Vec<Row>,
+}
+
+/// A row of a [`Table`].
+#[derive(Default)]
+pub struct Row {
+    /// The first cell.
+    pub name: String,
+    /// What follows the name in that cell.
+    pub detail: String,
+    /// The other cells.
+    pub cells: Vec<String>,
+    /// Its share of the whole, for a bar.
+    pub share: Option<f64>,
+    /// The verdict names it.
+    pub is_problem: bool,
+}
+
+impl Overview {
+    /// Adds sessions, and keeps those that lead either ranking.
+    pub fn add_holders(&mut self, more: impl IntoIterator<Item = Holder>) {
+        let mut by_session: BTreeMap<String, Holder> = BTreeMap::new();
+        for Holder { client, watches, ephemerals } in self.holders.drain(..).chain(more) {
+            let known = by_session.entry(client.session.clone()).or_default();
+            known.client = client.max(std::mem::take(&mut known.client));
+            known.watches = known.watches.max(watches);
+            known.ephemerals = known.ephemerals.max(ephemerals);
+        }
+
+        let mut all: Vec<Holder> = by_session.into_values().collect();
+        all.sort_by_key(|holder| Reverse(holder.watches));
+        let watching = all.partition_point(|holder| holder.watches > Some(0)).min(ROWS);
+        all[watching..].sort_by_key(|holder| Reverse(holder.ephemerals));
+        all.truncate(watching + all[watching..].partition_point(|holder| holder.ephemerals > 0).min(ROWS));
+        all.sort_by_key(|holder| Reverse(holder.watches.max(Some(holder.ephemerals))));
+        self.holders = all;
+    }
+
+    /// The table of the members.
+    pub fn member_table(&self) -> Table {
+        let row = |member: &MemberStatus| Row {
+            name: member.id.map(|id| id.to_string()).unwrap_or_default(),
+            detail: member.host.clone(),
+            cells: vec![
+                member.role.name(),
+                count(member.lag),
+                member.log_latency_us.map_or(NOT_MEASURED.to_owned(), |us| time(us as f64 * 1e3)),
+                count(member.clients),
+            ],
+            share: None,
+            is_problem: member.problem(&self.members).is_some(),
+        };
+        Table {
+            columns: &["server", "role", "lag", "log latency", "clients"],
+            rows: self.members.iter().map(row).collect(),
+        }
+    }
+
+    /// The load and the tree. `whose` describes the clients that the load covers.
+    pub fn sections(&self, whose: &str) -> Vec<Section> {
+        let Some(load) = &self.load else { return Vec::new() };
+        let mut sections = vec![load_section(load, whose), self.tree_section()];
+        for section in &mut sections {
+            section.tables.retain(|table| !table.rows.is_empty());
+        }
+        sections
+    }
+
+    fn tree_section(&self) -> Section {
+        let holder = |holder: &Holder| Row {
+            cells: vec![count(holder.watches), short(holder.ephemerals as f64)],
+            ..client_row(&holder.client)
+        };
+        let holders =
+            Table { columns: &["session", "watches", "ephemerals"], rows: self.holders.iter().map(holder).collect() };
+        let Some(tree) = &self.tree else {
+            return Section { title: "Tree", about: "It has not been measured yet.".to_owned(), tables: vec![holders] };
+        };
+
+        let root = &tree.root;
+        let large = |subtree: &Subtree| Row {
+            name: subtree.path.clone(),
+            cells: vec![short(subtree.nodes as f64), bytes(subtree.bytes), short(subtree.children as f64)],
+            share: Some(f64::max(subtree.nodes as f64 / root.nodes as f64, subtree.bytes as f64 / root.bytes as f64)),
+            ..Row::default()
+        };
+        let growing = |subtree: &Subtree| {
+            let growth = subtree.growth.unwrap_or_default();
+            let cells = vec![signed(growth.nodes, |nodes| short(nodes as f64)), signed(growth.bytes, bytes)];
+            Row { name: subtree.path.clone(), cells, ..Row::default() }
+        };
+        let largest = interleaved(&[
+            notable(&tree.most_nodes, |subtree| subtree.nodes as f64),
+            notable(&tree.most_bytes, |subtree| subtree.bytes as f64),
+            notable(&tree.most_children, |subtree| subtree.children.saturating_sub(NARROW) as f64),
+        ]);
+        let fastest = interleaved(&[
+            notable(&tree.fastest_by_nodes, |subtree| subtree.growth.unwrap_or_default().nodes as f64),
+            notable(&tree.fastest_by_bytes, |subtree| subtree.growth.unwrap_or_default().bytes as f64),
+        ]);
+
+        let growth = match root.growth {
+            None => " Its growth is being measured.",
+            Some(_) if fastest.is_empty() => " No subtree grows.",
+            Some(_) => "",
+        };
+        let about = format!(
+            "{} nodes with {} of names and data, {} ago.{growth}",
+            short(root.nodes as f64),
+            bytes(root.bytes),
+            duration(tree.age_seconds)
+        );
+        let tables = vec![
+            Table {
+                columns: &["large or wide subtree", "nodes", "bytes", "children"],
+                rows: largest.into_iter().map(large).collect(),
+            },
+            Table {
+                columns: &["growing subtree", "nodes/min", "bytes/min"],
+                rows: fastest.into_iter().map(growing).collect(),
+            },
+            holders,
+        ];
+        Section { title: "Tree", about, tables }
+    }
+}
+
+fn load_section(load: &Load, whose: &str) -> Section {
+    let total = &load.per_second;
+    let about = format!(
+        "{whose} in the last {}: {} reads, {} writes and {} per second.",
+        duration(load.seconds.round() as u64),
+        short(total.reads),
+        short(total.writes),
+        bytes(total.bytes as u64)
+    );
+
+    let named = |name: &String| Row { name: name.clone(), ..Row::default() };
+    let tables = vec![
+        Table { columns: &["session", "reads", "writes", "bytes"], rows: busiest(&load.sessions, total, client_row) },
+        Table { columns: &["address", "reads", "writes", "bytes"], rows: busiest(&load.addresses, total, named) },
+        Table {
+            columns: &["path", "reads", "writes", "bytes"],
+            rows: busiest(&paths_and_subtrees(load), total, named),
+        },
+    ];
+    Section { title: "Load", about, tables }
+}
+
+/// The paths, and the subtrees that do not just repeat something inside them.
+fn paths_and_subtrees(load: &Load) -> Vec<Busy<String>> {
+    let total = &load.per_second;
+    let explains = |inner: &Busy<String>, outer: &Busy<String>| {
+        let shares = || inner.per_second.shares(total).into_iter().zip(outer.per_second.shares(total));
+        is_below(&inner.name, &outer.name)
+            && inner.per_second.largest_share(total) >= SHOWN_SHARE
+            && shares().all(|(inner, outer)| inner >= EXPLAINED * outer || outer < SHOWN_SHARE)
+    };
+
+    let mut rows = load.paths.clone();
+    for subtree in load.subtrees.iter().filter(|subtree| subtree.per_second.largest_share(total) >= SHOWN_SHARE) {
+        if !load.paths.iter().chain(&load.subtrees).any(|inner| explains(inner, subtree)) {
+            rows.push(Busy { name: format!("{}/**", subtree.name), ..*subtree });
+        }
+    }
+    rows.sort_by(|one, other| other.per_second.largest_share(total).total_cmp(&one.per_second.largest_share(total)));
+    rows
+}
+
+fn busiest<K>(ranked: &[Busy<K>], total: &Rates, name: impl Fn(&K) -> Row) -> Vec<Row> {
+    let percent = |share: f64| match 100.0 * share {
+        0.0 => String::new(),
+        ..0.1 => "<0.1 %".to_owned(),
+        percent @ ..9.95 => format!("{percent:.1} %"),
+        percent => format!("{percent:.0} %"),
+    };
+    let row = |busy: &Busy<K>| Row {
+        cells: busy.per_second.shares(total).map(percent).into(),
+        share: Some(busy.per_second.overall_share(total)),
+        ..name(&busy.name)
+    };
+
+    let shown = ranked.partition_point(|busy| busy.per_second.largest_share(total) >= SHOWN_SHARE);
+    let mut shown: Vec<&Busy<K>> = ranked.iter().take(shown.max(SHOWN_MIN)).collect();
+    shown.sort_by(|one, other| other.per_second.overall_share(total).total_cmp(&one.per_second.overall_share(total)));
+    shown.into_iter().map(row).collect()
+}
+
+fn client_row(client: &Client) -> Row {
+    let detail = format!("{} {}", client.address, client.identity).trim().to_owned();
+    Row { name: client.session.clone(), detail, ..Row::default() }
+}
+
+/// The beginning of a ranking, without the subtrees that are negligible beside the first one.
+fn notable(ranking: &[Subtree], value: fn(&Subtree) -> f64) -> &[Subtree] {
+    let least = ranking.first().map_or(0.0, value) * SHOWN_SHARE;
+    &ranking[..ranking.partition_point(|subtree| value(subtree) > least)]
+}
+
+/// The first subtree of each ranking, then the second one of each, and so on, without repetitions.
+fn interleaved<'a>(rankings: &[&'a [Subtree]]) -> Vec<&'a Subtree> {
+    let mut all = Vec::new();
+    for rank in 0..ROWS {
+        for subtree in rankings.iter().filter_map(|ranking| ranking.get(rank)) {
+            if !all.contains(&subtree) {
+                all.push(subtree);
+            }
+        }
+    }
+    all
+}
+
+fn count(value: Option<u64>) -> String {
+    value.map_or(NOT_MEASURED.to_owned(), |value| short(value as f64))
+}
+
+fn signed(value: i64, format: fn(u64) -> String) -> String {
+    format!("{}{}", if value < 0 { '−' } else { '+' }, format(value.unsigned_abs()))
+}

@@ -1,0 +1,54 @@
+//! A core as the calls of other threads see it ([`crate::process::state::core_calls`]).
+
+use crate::admin::report::{ConnReport, SessionLists};
+use crate::clients::worker::Worker;
+use crate::machine::ReplicaDriver;
+use crate::process::clients::conns::{Conns, ProductionMachine};
+use crate::process::state::core_calls::CalledCore;
+use crate::replica::{Intervention, Now};
+use corral_proto::SessionId;
+use std::ops::Range;
+
+pub(super) struct Inspected<'a> {
+    pub(super) machine: &'a mut ProductionMachine,
+    pub(super) conns: &'a Conns,
+    pub(super) now: Now,
+}
+
+impl CalledCore for Inspected<'_> {
+    fn worker(&mut self) -> &mut Worker {
+        &mut self.machine.clients.worker
+    }
+
+    fn slots(&self) -> usize {
+        self.conns.slots()
+    }
+
+    fn connections(&self, slots: Range<usize>) -> Vec<ConnReport> {
+        self.conns.list(&self.machine.clients.worker, slots).collect()
+    }
+
+    fn sessions(&self) -> SessionLists {
+        self.machine.driver.as_ref().map(ReplicaDriver::sessions).unwrap_or_default()
+    }
+
+    fn intervene(&mut self, what: Intervention, session: SessionId) {
+        if let Some(driver) = &mut self.machine.driver {
+            driver.intervene(self.now, what, session);
+        }
+    }
+
+    fn confirm_disconnection(&mut self, session: SessionId) {
+        if let Some(driver) = &mut self.machine.driver {
+            driver.confirm_disconnection(session);
+        }
+    }
+
+    fn is_intervention_confirmed(&self) -> bool {
+        self.machine.driver.as_ref().is_some_and(ReplicaDriver::is_intervention_confirmed)
+    }
+
+    fn has_global_session(&self, session: SessionId) -> Option<bool> {
+        self.machine.driver.as_ref()?.has_global_session(session)
+    }
+}

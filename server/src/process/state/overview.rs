@@ -1,0 +1,104 @@
+//! Collects an [`Overview`] from the cores, the samples of the load and the newest walk of the tree.
+
+use super::ServerState;
+use super::core_calls::CalledCore;
+use crate::admin::health::{MemberStatus, Role, Verdict};
+use crate::admin::listings::ListingSource;
+use crate::admin::overview::{Holder, Overview};
+use crate::admin::report::{ReplicaReport, ServerInfo};
+use crate::admin::usage::ROWS;
+use crate::stages::client::Client;
+use corral_proto::SessionId;
+use std::cmp::Reverse;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+impl ServerState {
+    /// Makes a new overview, and keeps it for the status page. This waits for the cores.
+    pub(crate) fn refresh_overview(&self) -> io::Result<Arc<Overview>> {
+        let report = self.wait_for_report()?;
+        let info = self.info();
+        let members = members(&info, report.replica());
+        let ports = info.conf.iter().filter(|(key, _)| matches!(*key, "clientPort" | "secureClientPort"));
+
+        let mut overview = Overview {
+            server_id: info.members.as_ref().map(|members| members.me.0),
+            client_ports: ports
+                .filter_map(|(_, port)| port.parse().ok())
+                .chain(info.client_address.map(|at| at.port()))
+                .collect(),
+            verdict: Verdict::of(&members),
+            members,
+            load: Some(self.samples.load(self.uptime())),
+            ..Overview::default()
+        };
+        overview.client_ports.sort_unstable();
+        overview.client_ports.dedup();
+        if report.replica().mode().is_some() {
+            overview.tree = self.surveys.request(self);
+            self.add_holders(&mut overview)?;
+        }
+
+        let overview = Arc::new(overview);
+        *self.overview.lock() = overview.clone();
+        Ok(overview)
+    }
+
+    fn add_holders(&self, overview: &mut Overview) -> io::Result<()> {
+        let ephemerals = self.ephemeral_counts();
+        let mut most = ephemerals.clone();
+        most.sort_by_key(|(_, count)| Reverse(*count));
+        let owners: Vec<SessionId> = most.iter().take(ROWS).map(|(session, _)| *session).collect();
+
+        let holder = |(session, client, watches)| {
+            let index = ephemerals.binary_search_by_key(&session, |(session, _)| *session);
+            Holder { client, watches, ephemerals: index.map_or(0, |index| ephemerals[index].1) }
+        };
+        overview.add_holders(owners.iter().map(|session| holder((*session, Client::new(*session, []), None))));
+        let add = |page: Vec<_>| {
+            overview.add_holders(page.into_iter().map(holder));
+            Ok(())
+        };
+        self.read_pages(|core| core.slots(), move |core, slots| notable_clients(core, slots, &owners), add)
+    }
+}
+
+/// The clients in these slots that have the most watches or are among `owners`, with the number of their watches.
+fn notable_clients(
+    core: &mut dyn CalledCore,
+    slots: Range<usize>,
+    owners: &[SessionId],
+) -> Vec<(SessionId, Client, Option<u64>)> {
+    let worker = core.worker();
+    let slots = slots.map(|slot| slot as u32);
+    let mut all: Vec<_> =
+        slots.filter_map(|slot| Some((worker.watches().count_of(slot), worker.session(slot)?, slot))).collect();
+    all.sort_unstable_by_key(|(watches, ..)| Reverse(*watches));
+
+    let mut notable = Vec::new();
+    for (rank, (watches, session, slot)) in all.into_iter().enumerate() {
+        if rank < ROWS || owners.contains(&session) {
+            notable.push((session, worker.client(slot), Some(watches.into())));
+        }
+    }
+    notable
+}
+
+/// All configured members, with what this one knows about them.
+fn members(info: &ServerInfo, replica: &ReplicaReport) -> Vec<MemberStatus> {
+    let Some(members) = &info.members else {
+        let host = info.client_address.map(|address| address.to_string()).unwrap_or_default();
+        return vec![MemberStatus { host, ..replica.members.first().cloned().unwrap_or_default() }];
+    };
+
+    let mut all = Vec::new();
+    for (id, server) in &members.all {
+        let known = replica.members.iter().find(|member| member.id == Some(id.0)).cloned();
+        // A member reports nothing while it replaces its history.
+        let role = if *id == members.me { Role::Synchronizing } else { Role::Unknown };
+        let status = known.unwrap_or(MemberStatus { id: Some(id.0), role, ..MemberStatus::default() });
+        all.push(MemberStatus { host: server.host.to_string(), ..status });
+    }
+    all
+}

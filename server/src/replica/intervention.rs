@@ -1,0 +1,60 @@
+//! What an operator can do to one session.
+//!
+//! **Invariant**: a global session ends with the same transaction as one that expires.
+//!
+//! **Not here**: how the order reaches the member that can carry it out ([`crate::machine`]).
+
+use super::{Now, Replica, Role};
+use crate::requests::session::{ConnId, Owner};
+use corral_engine::Tree;
+use corral_engine::txnlog::GroupCommit;
+use corral_proto::peer::learner::ForwardedRequest;
+use corral_proto::{OpCode, SessionId, Xid};
+use serde::{Deserialize, Serialize};
+
+/// An operator's order about a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Intervention {
+    /// It ends as if it had expired.
+    EndSession,
+    /// It lives on, and its client reconnects.
+    CloseConnection,
+}
+
+impl Replica {
+    /// Ends a session if this member can. Returns true if it was a local one. The end of a global session shows in the
+    /// tree instead.
+    pub fn end_session(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, session: SessionId) -> bool {
+        if let Some(Owner::Client(conn)) = self.local_sessions.close(session) {
+            self.outbox.close(conn);
+            return true;
+        }
+
+        let is_open = matches!(&self.role, Role::Leading(leading) if leading.sessions.timeout(session).is_some());
+        if is_open && !self.is_closing(session) && self.can_propose() {
+            self.order_expiry(tree, log, now, session);
+        }
+        false
+    }
+
+    /// The connection that has last owned a session here. Only its worker knows whether it is still open.
+    pub fn last_connection(&self, session: SessionId) -> Option<ConnId> {
+        let global = match &self.role {
+            Role::Leading(leading) => leading.sessions.connection(session),
+            Role::Following(following) => following.connection(session),
+            Role::Idle => None,
+        };
+        global.or_else(|| self.local_sessions.connection(session))
+    }
+
+    /// Asks a leader that takes no orders to end a global session. ZooKeeper does that for any learner, and Corral
+    /// 0.2.0 for the one to which the client is connected.
+    pub fn forward_end_of_session(&mut self, session: SessionId) {
+        if let Role::Following(following) = &self.role
+            && self.serving
+        {
+            let request = ForwardedRequest { session, xid: Xid(0), op: OpCode::CloseSession.code(), body: &[] };
+            following.send_request(request, None, &mut self.actions);
+        }
+    }
+}

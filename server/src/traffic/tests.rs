@@ -1,0 +1,118 @@
+//! Compares the estimates with exact counts.
+
+use super::namespaces::{NAMED_MAX, Names, Namespaces, OTHER};
+use super::ranking::{Busy, Load, Measure};
+use super::sampler::{PATH_BYTES_MAX, Sampler, Samples};
+use crate::stages::client::Client;
+use corral_proto::SessionId;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const SECONDS: u64 = 100;
+/// The window that ends with the run begins here.
+const WINDOW_FROM: u64 = 40;
+
+/// Runs reads on two members with two cores each. `draw` gets the second, and returns the number of a subtree with a
+/// million nodes. Returns the largest relative error among the shares of at least 2 %.
+fn worst_error(rate: impl Fn(u64) -> usize, draw: impl Fn(u64, &mut SmallRng) -> u64) -> f64 {
+    let members = [Samples::new(Samples::CAPACITY), Samples::new(Samples::CAPACITY)];
+    let mut cores: Vec<_> = (0..4).map(|core| Sampler::new(members[core / 2].clone(), core as u64)).collect();
+    let mut random = SmallRng::seed_from_u64(7);
+    let mut exact: [BTreeMap<u64, usize>; 3] = Default::default();
+
+    for second in 0..SECONDS {
+        for _ in 0..rate(second) {
+            let subtree = draw(second, &mut random);
+            // Nearly all clients are on the first member, so that the second one adds little accuracy.
+            let core = &mut cores[random.random_range(0..2) + 2 * usize::from(random.random_ratio(1, 20))];
+            for (measure, weight) in [(Measure::Reads, 1), (Measure::Bytes, 100 << (subtree % 3))] {
+                if second >= WINDOW_FROM {
+                    *exact[measure as usize].entry(subtree).or_default() += weight;
+                }
+                if let Some(selected) = core.select(Duration::from_secs(second), measure, weight) {
+                    let client = Client::new(SessionId(random.random()), [("ip", &*subtree.to_string())]);
+                    let path = format!("/a/b/c/{subtree}/{}", random.random_range(0..1_000_000));
+                    core.offer(selected, weight, &Arc::new(client), path.as_bytes());
+                }
+            }
+        }
+    }
+
+    let mut load = Load::default();
+    for samples in &members {
+        assert!(samples.bytes() < 2 * Samples::CAPACITY * 80, "{}", samples.bytes());
+        load.merge(&samples.load(Duration::from_millis(SECONDS * 1000 - 1)));
+    }
+
+    let mut errors = Vec::new();
+    for (measure, counts) in exact.iter().enumerate() {
+        let total = counts.values().sum::<usize>() as f64;
+        for (subtree, count) in counts.iter().filter(|(_, count)| **count as f64 >= 0.02 * total) {
+            let error = |rows: &[Busy<String>], name: String| {
+                let row = rows.iter().find(|row| row.name == name).unwrap_or_else(|| panic!("{name} is not named"));
+                (row.per_second.shares(&load.per_second)[measure] * total / *count as f64 - 1.0).abs()
+            };
+            errors.push(error(&load.subtrees, format!("/a/b/c/{subtree}")));
+            errors.push(error(&load.addresses, subtree.to_string()));
+        }
+    }
+    errors.into_iter().reduce(f64::max).expect("something has 2 %")
+}
+
+#[test]
+fn a_share_of_two_percent_is_right_to_within_a_fifth() {
+    let zipf = |random: &mut SmallRng| 1e4_f64.powf(random.random()) as u64;
+    let after_a_burst = |second| if second == WINDOW_FROM - 1 { 500_000 } else { 1000 };
+    let errors = [
+        ("uniform", worst_error(|_| 10_000, |_, random| random.random_range(0..48))),
+        ("Zipf", worst_error(|_| 10_000, |_, random| zipf(random))),
+        ("shifting", worst_error(|second| 2000 << (second / 7 % 4), |second, random| second / 15 * 10 + zipf(random))),
+        ("after a burst", worst_error(after_a_burst, |second, random| second / WINDOW_FROM * 10 + zipf(random))),
+    ];
+
+    println!("the largest relative errors: {errors:.3?}");
+    assert!(errors.iter().all(|(_, error)| *error < 0.2));
+}
+
+#[test]
+fn a_light_load_is_exact_whatever_its_paths_and_is_forgotten_after_a_minute() {
+    let samples = Samples::new(100);
+    let mut sampler = Sampler::new(samples.clone(), 1);
+    let now = Duration::from_secs(1);
+    let slashes = [b'/'; 100_000];
+    for (user, path) in [("", &b"/a/b"[..]), ("bob", b"/a/b"), ("bob", b"\xff/\xff"), ("bob", b""), ("bob", &slashes)] {
+        let client = Arc::new(Client::new(SessionId(1), [("ip", "::1"), ("digest", user)]));
+        let selected = sampler.select(now, Measure::Writes, 1).unwrap();
+        sampler.offer(selected, 1, &client, path);
+    }
+
+    let load = samples.load(now);
+    assert_eq!(load.sessions.len(), 1);
+    assert_eq!((&*load.sessions[0].name.identity, load.sessions[0].per_second.writes), ("digest:bob", 5.0));
+    assert_eq!((&*load.paths[0].name, load.paths[0].per_second.writes), ("/a/b", 2.0));
+    assert!(load.paths.iter().all(|path| path.name.len() <= PATH_BYTES_MAX + "…".len()));
+    assert_eq!(samples.load(Duration::from_secs(61)).per_second.writes, 0.0);
+}
+
+#[test]
+fn the_cores_agree_on_a_bounded_set_of_namespaces() {
+    let names = Names::default();
+    let mut first = Namespaces::sharing(names.clone());
+    let mut second = Namespaces::sharing(names);
+    for path in
+        ["/", "", "/a", "/a/a-rather-long-path", "/a/another-long-path", "/ab/a-rather-long-path", "/\"}\n", "/_other"]
+    {
+        first.record(path.as_bytes(), 1);
+    }
+    for number in 0..1000 {
+        second.record(format!("/{number}").as_bytes(), 1);
+    }
+    first.record(b"/999", 1);
+
+    let counts: Vec<_> = first.iter().map(|(name, tally)| (name, tally.count)).collect();
+    assert_eq!(counts, [("a", 3), ("ab", 1), (OTHER, 3)]);
+    assert_eq!(second.iter().filter(|(name, _)| *name != OTHER).count(), NAMED_MAX - 2);
+}

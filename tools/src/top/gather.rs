@@ -1,0 +1,280 @@
+//! Queries all members at once, and merges their overviews.
+//!
+//! `srvr` works with every server. A Corral member gives its overview for the word `tops` if that is enabled, and
+//! otherwise through its admin server.
+//!
+//! **Invariants**: no member counts twice. A note says whose clients are missing from the load.
+
+use crate::ensemble::remote::{AdminEndpoint, Host};
+use corral_net::client::{endpoints, four_letter_word};
+use corral_net::srvr::Srvr;
+use corral_net::{ClientSecurity, Endpoint};
+use corral_server::admin::health::{MemberStatus, Role, Verdict};
+use corral_server::admin::overview::Overview;
+use corral_server::admin::usage::GROWTH_WINDOW;
+use corral_server::config::FourLetterWords;
+use serde::Serialize;
+use std::time::Duration;
+
+const SRVR_TIMEOUT: Duration = Duration::from_secs(2);
+const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The members, and how they are reached.
+pub(super) struct Members {
+    pub(super) hosts: Vec<Host>,
+    pub(super) security: ClientSecurity,
+    pub(super) admin: AdminEndpoint,
+}
+
+/// The whole ensemble.
+#[derive(Default, Serialize)]
+pub(super) struct View {
+    #[serde(flatten)]
+    pub(super) overview: Overview,
+    /// What is missing, and why.
+    pub(super) notes: Vec<String>,
+    /// The number of members that have answered at all.
+    #[serde(skip)]
+    pub(super) reached: usize,
+    /// The number of members whose clients the load covers.
+    pub(super) members_in_load: usize,
+    /// A member is about to know the recent growth of the tree.
+    #[serde(skip)]
+    pub(super) awaits_tree: bool,
+}
+
+/// What one host has said.
+struct Answer {
+    /// The columns that `srvr` has.
+    status: MemberStatus,
+    overview: Result<Overview, String>,
+}
+
+impl Members {
+    pub(super) fn query(&self) -> View {
+        let answers = std::thread::scope(|scope| {
+            let queries: Vec<_> = self.hosts.iter().map(|host| scope.spawn(|| self.ask(host))).collect();
+            queries.into_iter().map(|query| query.join().expect("a query does not panic")).collect()
+        });
+        merge(answers)
+    }
+
+    fn ask(&self, host: &Host) -> Answer {
+        let mut status = MemberStatus { host: host.name.clone(), role: Role::Unreachable, ..MemberStatus::default() };
+        let overview = self.srvr(host).and_then(|(endpoint, srvr)| {
+            status.role = Role::of_mode(srvr.mode());
+            // The query itself is a connection.
+            status.clients = srvr.field("Connections").and_then(|count| count.parse::<u64>().ok()?.checked_sub(1));
+            if srvr.mode().is_some() && !srvr.0.contains("-corral-") {
+                return Err("runs ZooKeeper, which does not report its load".to_owned());
+            }
+            self.overview(host, &endpoint)
+        });
+        Answer { status, overview }
+    }
+
+    fn srvr(&self, host: &Host) -> Result<(Endpoint, Srvr), String> {
+        let mut last_error = String::new();
+        for endpoint in endpoints(&host.name, &self.security).map_err(|error| format!("cannot be queried: {error}"))? {
+            match Srvr::query(&endpoint, SRVR_TIMEOUT) {
+                Ok(srvr) if srvr.0.to_lowercase().contains("zookeeper") => return Ok((endpoint, srvr)),
+                Ok(_) => last_error = "does not answer srvr like a client port without TLS".to_owned(),
+                Err(error) => last_error = format!("does not answer: {error}"),
+            }
+        }
+        Err(last_error)
+    }
+
+    fn overview(&self, host: &Host, endpoint: &Endpoint) -> Result<Overview, String> {
+        let word = four_letter_word(endpoint, FourLetterWords::TOP, OVERVIEW_TIMEOUT);
+        if let Ok(overview) = serde_json::from_str(&word.unwrap_or_default()) {
+            return Ok(overview);
+        }
+
+        let response = self.admin.of(host)?.route.send("GET /commands/top", &[], "", OVERVIEW_TIMEOUT);
+        let why = match response.map(|response| serde_json::from_value::<Overview>(response.fields)) {
+            Ok(Ok(overview)) if overview.client_ports.contains(&host.port) => return Ok(overview),
+            Ok(Ok(overview)) if overview.load.is_some() => "the admin server is that of another client port".to_owned(),
+            Ok(_) => return Err("lacks the command top; upgrade it, or check --admin-port".to_owned()),
+            Err(error) => error,
+        };
+        Err(format!("does not report its load ({why}); use --admin-via, or add tops to its 4lw.commands.whitelist"))
+    }
+}
+
+fn merge(mut answers: Vec<Answer>) -> View {
+    let mut view = View::default();
+    let mut counted = Vec::new();
+    let mut others = Vec::new();
+    let mut member_list = None;
+    let mut stranger = None;
+
+    // The leader knows most about the members.
+    answers.sort_by_key(|answer| (answer.status.role != Role::Leader, !answer.status.role.serves()));
+    for Answer { status, overview } in answers {
+        view.reached += usize::from(status.role != Role::Unreachable);
+        match overview {
+            Ok(overview) if member_list.as_ref().is_some_and(|list| *list != member_list_of(&overview)) => {
+                stranger = Some(status.host);
+            }
+            Ok(overview) if counted.contains(&overview.server_id) => {
+                view.notes.push(format!("{} is left out, because another host has its server id", status.host));
+            }
+            Ok(overview) => {
+                member_list = Some(member_list_of(&overview));
+                counted.push(overview.server_id);
+                view.awaits_tree |= status.role.serves();
+                add_overview(&mut view.overview, overview, status);
+            }
+            Err(why) => {
+                view.notes.push(format!("{} {why}", status.host));
+                others.push(status);
+            }
+        }
+    }
+
+    let Overview { members, verdict, tree, .. } = &mut view.overview;
+    add_others(members, &counted, others);
+    *verdict = Verdict::of(members);
+    if let Some(host) = stranger {
+        let text = format!("The hosts are not one ensemble: {host} has other members than those below.");
+        *verdict = Verdict { is_healthy: Some(false), text };
+    } else if counted.is_empty() && verdict.is_healthy == Some(true) {
+        let text = "The listed servers serve clients, but their latency and any other members are unknown.".to_owned();
+        *verdict = Verdict { is_healthy: None, text };
+    }
+
+    view.members_in_load = counted.len();
+    view.awaits_tree &=
+        tree.as_ref().is_none_or(|tree| tree.root.growth.is_none() || tree.age_seconds > GROWTH_WINDOW.as_secs());
+    view
+}
+
+fn member_list_of(overview: &Overview) -> Vec<(Option<i64>, String)> {
+    overview.members.iter().map(|member| (member.id, member.host.clone())).collect()
+}
+
+/// The role of a member about which the leader and the member itself have reported. A member may not have noticed yet
+/// that it is cut off.
+fn agreed_role(leaders: Role, own: Role) -> Role {
+    if leaders == Role::Missing && own.serves() { leaders } else { own }
+}
+
+fn add_overview(all: &mut Overview, one: Overview, status: MemberStatus) {
+    for member in one.members {
+        let index = all.members.iter().position(|known| known.id == member.id).unwrap_or_else(|| {
+            all.members.push(member.clone());
+            all.members.len() - 1
+        });
+
+        let known = &mut all.members[index];
+        if member.id == one.server_id {
+            let MemberStatus { lag, ack_latency_us, silent_us, .. } = *known;
+            *known = MemberStatus {
+                host: status.host.clone(),
+                role: agreed_role(known.role, member.role),
+                clients: status.clients,
+                lag,
+                ack_latency_us,
+                silent_us,
+                ..member
+            };
+        } else if known.role == Role::Unknown {
+            *known = member;
+        }
+    }
+
+    if let Some(load) = &one.load {
+        all.load.get_or_insert_default().merge(load);
+    }
+    all.add_holders(one.holders);
+    all.tree =
+        all.tree.take().into_iter().chain(one.tree).min_by_key(|tree| (tree.root.growth.is_none(), tree.age_seconds));
+}
+
+/// Adds the hosts without an overview. They have not said their ids, so they are matched with the remaining members by
+/// name, or else by role, or else by being the only ones left.
+fn add_others(members: &mut Vec<MemberStatus>, counted: &[Option<i64>], mut others: Vec<MemberStatus>) {
+    let mut remaining: Vec<MemberStatus> = members.extract_if(.., |member| !counted.contains(&member.id)).collect();
+    let rules: [fn(&MemberStatus, &MemberStatus) -> bool; 3] = [
+        |member, other| {
+            other.host.rsplit_once(':').is_some_and(|(host, _)| host.trim_matches(['[', ']']) == member.host)
+        },
+        |member, other| member.role == other.role || member.role == Role::Missing && !other.role.serves(),
+        |_, _| true,
+    ];
+
+    for matches in rules {
+        for other in others.clone() {
+            let candidates: Vec<usize> =
+                (0..remaining.len()).filter(|index| matches(&remaining[*index], &other)).collect();
+            let [index] = candidates[..] else { continue };
+            if others.iter().filter(|rival| matches(&remaining[index], rival)).count() > 1 {
+                continue;
+            }
+
+            others.retain(|rival| *rival != other);
+            let member = remaining.remove(index);
+            members.push(MemberStatus {
+                host: other.host,
+                role: agreed_role(member.role, other.role),
+                clients: other.clients.or(member.clients),
+                ..member
+            });
+        }
+    }
+
+    // What is left of both lists describes the same servers.
+    if others.len() >= remaining.len() && remaining.iter().all(|member| member.role == Role::Unknown) {
+        members.append(&mut others);
+    } else {
+        members.append(&mut remaining);
+    }
+    members
+        .sort_by(|one, other| (one.id.is_none(), one.id, &one.host).cmp(&(other.id.is_none(), other.id, &other.host)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corral_server::traffic::ranking::{Load, Rates};
+
+    fn answer(port: u16, role: Role, knows: Option<[Role; 3]>) -> Answer {
+        let member =
+            |(role, id)| MemberStatus { id: Some(id), host: "same".to_owned(), role, ..MemberStatus::default() };
+        let overview = knows.map(|roles| Overview {
+            server_id: Some(port.into()),
+            members: roles.into_iter().zip(1..).map(member).collect(),
+            load: Some(Load { per_second: Rates { reads: 10.0, ..Rates::default() }, ..Load::default() }),
+            ..Overview::default()
+        });
+        let status = MemberStatus { host: format!("same:{port}"), role, ..MemberStatus::default() };
+        Answer { status, overview: overview.ok_or_else(|| "runs ZooKeeper".to_owned()) }
+    }
+
+    #[test]
+    fn members_that_are_down_or_run_zookeeper_get_one_row_each() {
+        let corral = || answer(1, Role::Follower, Some([Role::Follower, Role::Unknown, Role::Leader]));
+        let view = merge(vec![corral(), corral(), answer(2, Role::Unreachable, None), answer(3, Role::Leader, None)]);
+
+        let rows: Vec<_> = view.overview.members.iter().map(|member| (member.id.unwrap(), &*member.host)).collect();
+        assert_eq!(rows, [(1, "same:1"), (2, "same:2"), (3, "same:3")]);
+        assert_eq!(view.overview.verdict.text, "Server 2 cannot be reached.");
+        assert_eq!(view.overview.load.unwrap().per_second.reads, 10.0);
+        assert_eq!(view.notes.len(), 3);
+
+        let view = merge(vec![answer(2, Role::Unreachable, None), answer(3, Role::Leader, None)]);
+        assert_eq!(view.overview.verdict.text, "The server at same:2 cannot be reached.");
+    }
+
+    /// Regression: both ensembles were called healthy.
+    #[test]
+    fn a_wrong_list_of_hosts_does_not_hide_a_dead_member() {
+        let survivors = merge(vec![answer(2, Role::Follower, None), answer(3, Role::Leader, None)]);
+        assert_eq!(survivors.overview.verdict.is_healthy, None);
+
+        let leader = answer(3, Role::Leader, Some([Role::Missing, Role::Follower, Role::Leader]));
+        let stranger = answer(1, Role::Follower, Some([Role::Follower, Role::Follower, Role::Leader]));
+        assert_eq!(merge(vec![stranger, leader]).overview.verdict.text, "Server 1 is not connected to the leader.");
+    }
+}

@@ -1,0 +1,139 @@
+//! `corral-tool top`: which member is slow, who causes the load, and what grows. It also ends a session.
+//!
+//! `gather` queries the members and merges their answers, `render` makes lines of them, and `live` keeps them on a
+//! terminal.
+//!
+//! **Invariant**: looking opens no session and writes nothing.
+
+mod gather;
+mod live;
+mod render;
+
+use crate::ensemble::AdminOptions;
+use crate::ensemble::remote::Host;
+use crate::failure::Failure;
+use corral_proto::SessionId;
+use corral_server::admin::protected::{Protected, parse_session};
+use corral_server::cli::client_options::ClientOptions;
+use corral_server::replica::Intervention;
+use corral_table::printable;
+use gather::{Members, View};
+use serde_json::json;
+use std::io::{IsTerminal, Write};
+use std::time::Duration;
+
+/// The pause between two queries of the members.
+const REFRESH: Duration = Duration::from_secs(1);
+/// A single report waits at most this many times for the walks of the tree.
+const WAITS_MAX: u32 = 45;
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Options of `corral-tool top`.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// The client addresses of all members
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', default_value = "localhost:2181")]
+    hosts: Vec<Host>,
+    /// Print one JSON object. Otherwise a terminal gets a live view, and a pipe one report
+    #[arg(long, group = "action")]
+    json: bool,
+    /// End this session as if it had expired, which removes its ephemeral nodes and watches
+    #[arg(long, value_name = "SESSION", value_parser = session_id, allow_negative_numbers = true, group = "action")]
+    end_session: Option<SessionId>,
+    /// Close the connection of this session. Its client reconnects and keeps the session
+    #[arg(long, value_name = "SESSION", value_parser = session_id, allow_negative_numbers = true, group = "action")]
+    close_connection: Option<SessionId>,
+    #[command(flatten)]
+    client: ClientOptions,
+    #[command(flatten)]
+    admin: AdminOptions,
+}
+
+fn session_id(text: &str) -> Result<SessionId, &'static str> {
+    parse_session(text).ok_or("expected a session id, such as 0x100000b07320000")
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// No member can be reached, or none carries out the order.
+pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+    let security = options.client.security().map_err(Failure::Usage)?;
+    let mut hosts = options.hosts.clone();
+    hosts.sort_by(|one, other| one.name.cmp(&other.name));
+    hosts.dedup();
+    let members = Members { hosts, security, admin: options.admin.endpoint() };
+
+    if let Some(session) = options.end_session {
+        intervene(&members, Intervention::EndSession, session)?;
+        return Ok(writeln!(out, "Session {session} has ended.")?);
+    }
+    if let Some(session) = options.close_connection {
+        intervene(&members, Intervention::CloseConnection, session)?;
+        return Ok(writeln!(out, "The connection of session {session} is closed.")?);
+    }
+
+    let view = members.query();
+    if view.reached == 0 {
+        return Err(Failure::Failed(format!("{}; check --hosts", printable(&view.notes.join("; ")))));
+    }
+    if !options.json && std::io::stdout().is_terminal() {
+        return Ok(live::show(members, view, REFRESH)?);
+    }
+
+    let view = await_growth(&members, view, warn);
+    if options.json {
+        return Ok(writeln!(out, "{}", json!(view))?);
+    }
+    for line in render::lines(&view, None) {
+        writeln!(out, "{line}")?;
+    }
+    Ok(())
+}
+
+/// A server walks its tree only when somebody looks, and knows the growth after the second walk.
+#[expect(clippy::disallowed_methods, reason = "it polls the servers")]
+fn await_growth(members: &Members, mut view: View, warn: &mut dyn FnMut(&str)) -> View {
+    for waits in 0..WAITS_MAX {
+        if !view.awaits_tree {
+            break;
+        }
+        if waits == 4 {
+            warn("waiting for the servers to measure the tree");
+        }
+        std::thread::sleep(REFRESH);
+        view = members.query();
+    }
+    view
+}
+
+/// Tries the members in turn. Any Corral member will do unless the ensemble is mixed.
+fn intervene(members: &Members, what: Intervention, session: SessionId) -> Result<(), Failure> {
+    let command = Protected::Intervene(what).name();
+    let body = json!({ "session": session.to_string() }).to_string();
+
+    let mut refusal = None;
+    let mut unreachable = String::new();
+    for host in &members.hosts {
+        let name = &host.name;
+        let response = match members.admin.of(host).and_then(|admin| admin.post(command, &body, COMMAND_TIMEOUT)) {
+            Ok(response) => response,
+            Err(why) => {
+                unreachable = format!("{name} {why}; run this on a member, or use --admin-port or --admin-via");
+                continue;
+            }
+        };
+
+        match response.fields["error"].as_str() {
+            None if response.fields["session"].is_string() => return Ok(()),
+            Some(error) if error.starts_with("Not auth") => {
+                return Err(Failure::Failed(format!(
+                    "{name} refuses the command; pass --auth with all permissions on /"
+                )));
+            }
+            Some(error) if !error.starts_with("Unknown command") => refusal = Some(format!("{name}: {error}")),
+            _ => unreachable = format!("{name} lacks this command; use a member that runs this release of Corral"),
+        }
+    }
+    Err(Failure::Failed(printable(&refusal.unwrap_or(unreachable))))
+}

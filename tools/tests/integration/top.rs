@@ -1,0 +1,46 @@
+//! `corral-tool top` with real servers. `tests/interop/incidents.rs` uses it during incidents.
+
+use corral_proto::Request;
+use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::operator::{assert_expired, enable_admin};
+use corral_testkit::output::{Run, run};
+use corral_testkit::{connect, get};
+use serde_json::Value;
+use std::process::Command;
+
+fn top(arguments: &[&str]) -> Run {
+    run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).arg("top").args(arguments))
+}
+
+#[test]
+fn the_members_are_merged_and_their_clients_text_stays_text() {
+    let mut ensemble = Ensemble::new(3, 0);
+    enable_admin(&ensemble);
+    ensemble.set_for_member(2, "4lw.commands.whitelist=srvr");
+    ensemble.start_all(&Implementation::Corral);
+    ensemble.kill(1);
+    ensemble.await_all();
+    let hosts = [1, 2, 3].map(|id| ensemble.address(id).to_string()).join(",");
+
+    let path = "/\u{1b}[2J\u{202e}\n";
+    let [client, _other] = [2, 3].map(|id| {
+        let mut client = connect(&[ensemble.address(id)]);
+        client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"\x1b]0;bob:secret") }).unwrap();
+        get(&mut client, path);
+        client
+    });
+
+    let report = top(&["--hosts", &hosts]).expect_success();
+    assert!(report.starts_with("Server 1 cannot be reached"), "{report}");
+    assert!(report.contains("The clients of 2 of 3 members"), "{report}");
+    assert!(report.contains(r"/\u{1b}[2J\u{202e}\n"), "{report}");
+    assert!(!report.contains(['\u{1b}', '\u{202e}']), "{report:?}");
+    let json: Value = serde_json::from_str(&top(&["--hosts", &hosts, "--json"]).expect_success()).unwrap();
+    assert_eq!(json["load"]["paths"][0]["name"], path);
+    assert_eq!(json["load"]["sessions"].as_array().unwrap().len(), 2);
+
+    top(&["--hosts", &hosts, "--end-session", &client.session().id.to_string()]).expect_success();
+    assert_expired(client);
+    assert!(top(&["--end-session", "bob"]).expect_exit(2).contains("expected a session id"));
+    assert!(top(&["--hosts", &ensemble.address(1).to_string()]).expect_exit(1).contains("check --hosts"));
+}
