@@ -1,5 +1,6 @@
 //! The HTTP admin server, and the snapshots that operators download from it.
 
+mod conn;
 mod downloads;
 pub(super) mod http;
 mod intervention;
