@@ -69,6 +69,8 @@ pub struct MemberStatus {
     pub ack_latency_us: Option<u64>,
     /// For how long it has missed heartbeats.
     pub silent_us: Option<u64>,
+    /// From an observer: for how long the member that it is connected to has missed heartbeats.
+    pub upstream_silent_us: Option<u64>,
     /// Whether its log has no space.
     pub is_log_full: bool,
     /// Its connections.
@@ -90,6 +92,9 @@ impl MemberStatus {
             _ if self.is_log_full => return Some("cannot write, because its log disk is full".to_owned()),
             Role::Looking => return Some("has no leader".to_owned()),
             _ if let Some(silence) = self.silent_us => return Some(format!("has been silent for {}", us(silence))),
+            _ if let Some(silence) = self.upstream_silent_us => {
+                return Some(format!("has received no heartbeat for {}", us(silence)));
+            }
             _ => {}
         }
 
@@ -172,6 +177,10 @@ mod tests {
         assert_eq!(
             with(MemberStatus { role: Role::Missing, ..healthy(3, 0) }),
             "Server 3 is not connected to the leader."
+        );
+        assert_eq!(
+            with(MemberStatus { upstream_silent_us: Some(900_000), ..healthy(3, 300) }),
+            "Server 3 has received no heartbeat for 900 ms."
         );
         assert!(with(MemberStatus::default()).contains("the status of 1 of 3 members"));
         assert_eq!(

@@ -43,6 +43,9 @@ pub struct Overview {
     /// Its ports for clients.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub client_ports: Vec<u16>,
+    /// The members as it lists them, by server id.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub election_addresses: BTreeMap<i64, String>,
     /// The verdict about `members`.
     pub verdict: Verdict,
     /// All members of the ensemble.

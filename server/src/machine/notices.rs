@@ -219,8 +219,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
             // The link of an observer may go to a follower.
             let silent_us = self.silence_us(link, now);
-            let knows_leader = silent_us.is_none() || self.replica.zab().state() == PeerState::Following;
-            if knows_leader && let Some(leader) = self.replica.zab().leader() {
+            if silent_us.is_some() && self.replica.zab().state() == PeerState::Observing {
+                all.entry(self.replica.id().0).and_modify(|own| own.upstream_silent_us = silent_us);
+            } else if let Some(leader) = self.replica.zab().leader() {
                 all.entry(leader.0).or_insert(absent(leader, Role::Leader)).silent_us = silent_us;
             }
         } else if self.peers.is_some() && self.replica.is_serving() {

@@ -106,22 +106,17 @@ fn merge(mut answers: Vec<Answer>) -> View {
     let mut view = View::default();
     let mut counted = Vec::new();
     let mut others = Vec::new();
-    let mut member_list = None;
-    let mut stranger = None;
 
     // The leader knows most about the members.
     answers.sort_by_key(|answer| (answer.status.role != Role::Leader, !answer.status.role.serves()));
+    let disagreement = disagreement(&answers);
     for Answer { status, overview } in answers {
         view.reached += usize::from(status.role != Role::Unreachable);
         match overview {
-            Ok(overview) if member_list.as_ref().is_some_and(|list| *list != member_list_of(&overview)) => {
-                stranger = Some(status.host);
-            }
             Ok(overview) if counted.contains(&overview.server_id) => {
                 view.notes.push(format!("{} is left out, because another host has its server id", status.host));
             }
             Ok(overview) => {
-                member_list = Some(member_list_of(&overview));
                 counted.push(overview.server_id);
                 view.awaits_tree |= status.role.serves();
                 add_overview(&mut view.overview, overview, status);
@@ -136,9 +131,12 @@ fn merge(mut answers: Vec<Answer>) -> View {
     let Overview { members, verdict, tree, .. } = &mut view.overview;
     add_others(members, &counted, others);
     *verdict = Verdict::of(members);
-    if let Some(host) = stranger {
-        let text = format!("The hosts are not one ensemble: {host} has other members than those below.");
-        *verdict = Verdict { is_healthy: Some(false), text };
+    if let Some(difference) = disagreement {
+        view.notes.push(format!("{difference}; check --hosts and their server lines"));
+        if verdict.is_healthy == Some(true) {
+            let text = "No problem is visible, but the hosts list different members.".to_owned();
+            *verdict = Verdict { is_healthy: None, text };
+        }
     } else if counted.is_empty() && verdict.is_healthy == Some(true) {
         let text = "The listed servers serve clients, but their latency and any other members are unknown.".to_owned();
         *verdict = Verdict { is_healthy: None, text };
@@ -150,8 +148,20 @@ fn merge(mut answers: Vec<Answer>) -> View {
     view
 }
 
-fn member_list_of(overview: &Overview) -> Vec<(Option<i64>, String)> {
-    overview.members.iter().map(|member| (member.id, member.host.clone())).collect()
+/// Describes the first difference between the hosts' member lists. The hosts may then belong to several ensembles, but
+/// the lists also differ during a membership change, so no host is left out for it.
+fn disagreement(answers: &[Answer]) -> Option<String> {
+    let overviews = || answers.iter().filter_map(|answer| Some((&answer.status.host, answer.overview.as_ref().ok()?)));
+    let mut pairs = overviews().flat_map(|one| overviews().map(move |other| (one, other)));
+
+    pairs.find_map(|((one_host, one), (other_host, other))| {
+        let (id, _) = one.election_addresses.iter().find(|(id, address)| {
+            // A member often lists itself as 0.0.0.0.
+            let is_own = [one.server_id, other.server_id].contains(&Some(**id));
+            other.election_addresses.get(id).is_none_or(|others| !is_own && others != *address)
+        })?;
+        Some(format!("{one_host} and {other_host} disagree about server {id}"))
+    })
 }
 
 /// The role of a member about which the leader and the member itself have reported. A member may not have noticed yet
@@ -160,7 +170,12 @@ fn agreed_role(leaders: Role, own: Role) -> Role {
     if leaders == Role::Missing && own.serves() { leaders } else { own }
 }
 
-fn add_overview(all: &mut Overview, one: Overview, status: MemberStatus) {
+fn add_overview(all: &mut Overview, mut one: Overview, status: MemberStatus) {
+    // A server can follow before it is a member.
+    if one.members.iter().all(|member| member.id != one.server_id) {
+        one.members.push(MemberStatus { id: one.server_id, ..status.clone() });
+    }
+
     for member in one.members {
         let index = all.members.iter().position(|known| known.id == member.id).unwrap_or_else(|| {
             all.members.push(member.clone());
@@ -276,5 +291,33 @@ mod tests {
         let leader = answer(3, Role::Leader, Some([Role::Missing, Role::Follower, Role::Leader]));
         let stranger = answer(1, Role::Follower, Some([Role::Follower, Role::Follower, Role::Leader]));
         assert_eq!(merge(vec![stranger, leader]).overview.verdict.text, "Server 1 is not connected to the leader.");
+    }
+
+    #[test]
+    fn different_member_lists_hide_neither_a_member_nor_its_problem() {
+        let with_lists = |first: Role, followers_list: [&str; 3]| {
+            let hosts = [(2, Role::Follower, followers_list), (3, Role::Leader, ["a:1", "b:1", "0.0.0.0:1"])];
+            merge(Vec::from(hosts.map(|(id, role, list)| {
+                let mut answer = answer(id, role, Some([first, Role::Follower, Role::Leader]));
+                answer.overview.as_mut().unwrap().election_addresses = (1..).zip(list.map(String::from)).collect();
+                answer
+            })))
+        };
+
+        let containers = with_lists(Role::Follower, ["a:1", "0.0.0.0:1", "c:1"]);
+        assert_eq!((containers.overview.verdict.is_healthy, containers.notes.len()), (Some(true), 0));
+
+        let foreign = with_lists(Role::Follower, ["a:2", "b:2", "c:2"]);
+        assert_eq!((foreign.overview.verdict.is_healthy, foreign.members_in_load), (None, 2));
+        assert!(foreign.notes[0].starts_with("same:3 and same:2 disagree about server 1;"));
+
+        let alias = with_lists(Role::Missing, ["localhost:1", "b:1", "c:1"]);
+        assert_eq!(alias.overview.verdict.text, "Server 1 is not connected to the leader.");
+    }
+
+    #[test]
+    fn a_follower_that_is_no_member_yet_gets_a_row() {
+        let view = merge(vec![answer(4, Role::Follower, Some([Role::Follower, Role::Follower, Role::Leader]))]);
+        assert_eq!(view.overview.members[3].host, "same:4");
     }
 }

@@ -118,7 +118,7 @@ impl ServerTimings {
         self.stages.iter().all(|stage| stage.count == 0)
     }
 
-    /// True if the stages add up to a write's time in the server. A follower does not time what it forwards.
+    /// True if the stages add up to a write's time in the server. Those of a follower of 0.2.0 do not.
     pub(crate) fn is_complete(&self) -> bool {
         self.stages.iter().any(|stage| stage.name == "stage_log" && stage.count > 0)
     }
@@ -157,7 +157,7 @@ impl ServerTimings {
             table.row(&name, [&distribution.count.to_string(), &mean, &p50, &p99, &p99_9, &max]);
         }
 
-        let caveat = if self.is_complete() { "" } else { "only the leader measures all stages of a write\n" };
+        let caveat = if self.is_complete() { "" } else { "this server does not time all stages of a write\n" };
         format!("{caveat}{table}")
     }
 }

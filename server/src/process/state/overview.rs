@@ -21,6 +21,7 @@ impl ServerState {
         let info = self.info();
         let members = members(&info, report.replica());
         let ports = info.conf.iter().filter(|(key, _)| matches!(*key, "clientPort" | "secureClientPort"));
+        let listed = info.members.iter().flat_map(|members| &members.all);
 
         let mut overview = Overview {
             server_id: info.members.as_ref().map(|members| members.me.0),
@@ -28,6 +29,7 @@ impl ServerState {
                 .filter_map(|(_, port)| port.parse().ok())
                 .chain(info.client_address.map(|at| at.port()))
                 .collect(),
+            election_addresses: listed.map(|(id, member)| (id.0, member.election_address())).collect(),
             verdict: Verdict::of(&members),
             members,
             load: Some(self.samples.load(self.uptime())),
