@@ -223,7 +223,13 @@ impl World {
         assert!(round(self) == round_before, "duplicates: the clone of server {} has evicted its original", index + 1);
         assert!(is_reported, "duplicates: nobody reports the clone of server {}", index + 1);
         self.quiet_until = Duration::ZERO;
-        true
+
+        // A disk that is still full can take a voter out meanwhile. It then misses the original's renewal.
+        let is_known_to_all = all_serve(self);
+        if !is_known_to_all {
+            self.decommission(twin);
+        }
+        is_known_to_all
     }
 
     /// Gives a follower data with a later epoch. The leader must refuse it and stay in office. Unless it `is_fork`, it

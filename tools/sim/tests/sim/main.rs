@@ -128,6 +128,12 @@ fn seed_1000001448_recovers_from_an_interrupted_reconfiguration() {
     run_seed(1_000_001_448, scratch().path());
 }
 
+/// A voter's disk is full while the others detect a clone. The operator must stop that clone before any partition.
+#[test]
+fn seed_2209_stops_a_clone_that_one_voter_cannot_recognize() {
+    run_seed(2209, scratch().path());
+}
+
 /// Runs `count` of the enumerated cases, evenly spread.
 fn enumerate(count: u64, scratch: &Path) -> (u64, Counts) {
     let cases = enumeration::cases(1, scratch);
