@@ -159,12 +159,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Begins an operator's order, or repeats it. It replaces an earlier one.
     pub fn intervene(&mut self, now: Now, what: Intervention, session: SessionId) {
         self.notices.pending = Some((what, session));
+        self.replica.await_end(session);
         self.on_order(now, what, session, None);
     }
 
-    /// Returns true if a member has confirmed that order. None does for the end of a global session.
+    /// Returns true if a member has confirmed that order, or the session has been closed since.
     pub fn is_intervention_confirmed(&self) -> bool {
-        self.notices.pending.is_none()
+        self.notices.pending.is_none() || !self.replica.awaits_end()
     }
 
     /// Takes the connection that an operator wants closed. If it was open, the caller confirms that it is closed.

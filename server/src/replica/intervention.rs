@@ -37,6 +37,17 @@ impl Replica {
         false
     }
 
+    /// Watches for the transaction that closes `session`. Polling the tree would not do: a member that lags can apply
+    /// the beginning and the end of a session together.
+    pub fn await_end(&mut self, session: SessionId) {
+        self.awaited_end = Some(session);
+    }
+
+    /// Returns true until that transaction is applied.
+    pub fn awaits_end(&self) -> bool {
+        self.awaited_end.is_some()
+    }
+
     /// The connection that has last owned a session here. Only its worker knows whether it is still open.
     pub fn last_connection(&self, session: SessionId) -> Option<ConnId> {
         let global = match &self.role {

@@ -165,6 +165,8 @@ pub struct Replica {
     read_only: ReadOnlyMode,
     session_gate: SessionGate,
     local_sessions: Sessions,
+    /// See [`Replica::await_end`].
+    awaited_end: Option<SessionId>,
     request_numbers: RequestNumbers,
     /// See [`Replica::take_proposed`].
     proposed: Vec<(Xid, Zxid)>,
@@ -257,6 +259,7 @@ impl Replica {
             read_only: ReadOnlyMode::new(options.read_only_after),
             session_gate: SessionGate::new(options.first_session, throttle),
             local_sessions: Sessions::new(options.peer.tick),
+            awaited_end: None,
             request_numbers: RequestNumbers::new(options.peer.me, options.seed),
             proposed: Vec::new(),
             reads_buffer: BytesMut::new(),

@@ -299,6 +299,7 @@ impl Replica {
     /// The transaction that closes a session was applied. Returns the local connection that owned the
     /// session.
     pub(super) fn session_closed(&mut self, session: SessionId, now: Duration) -> Option<ConnId> {
+        self.awaited_end.take_if(|awaited| *awaited == session);
         self.local_sessions.close(session);
         match &mut self.role {
             Role::Leading(leading) => {
