@@ -79,12 +79,12 @@ fn each_of_many_watches_and_ephemeral_nodes_is_listed_once() {
     let word = |word| four_letter_word(server.address, word, WAIT_MAX).unwrap();
     assert_eq!(word("wchs"), "2 connections watching 4500 paths\nTotal watches:9000\n");
     let listed = |reply: String| -> Vec<String> {
-        reply
-            .lines()
-            .filter_map(|line| line.strip_prefix('\t'))
-            .filter(|line| line.starts_with('/'))
-            .map(Into::into)
-            .collect()
+        // As in ZooKeeper, the paths of one session have no order.
+        let mut lines: Vec<&str> = reply.lines().collect();
+        for of_session in lines.split_mut(|line| !line.starts_with("\t/")) {
+            of_session.sort_unstable();
+        }
+        lines.iter().filter(|line| line.starts_with("\t/")).map(|line| line[1..].to_owned()).collect()
     };
     assert!(listed(word("wchc")) == [&paths[..], &paths].concat());
     let dump = word("dump");
