@@ -9,7 +9,6 @@ use super::metrics::{average_ms, hist, mntr};
 use super::report::{ConnReport, READ_ONLY, ServerInfo, ServerReport, VERSION};
 use super::slow::slow;
 use crate::config::FourLetterWords;
-use crate::requests::audit::on_one_line;
 use crate::requests::session::round_up;
 use corral_proto::OpCode;
 use jiff::Timestamp;
@@ -98,15 +97,21 @@ pub fn write_listing(
         }
         Listing::WatchesBySession => {
             let mut last = None;
-            source.watches_by_session(&mut |session, path| grouped(out, &mut last, session, on_one_line(path)))?;
+            source.watches_by_session(&mut |session, path| grouped(out, &mut last, session, watched(path)))?;
             writeln!(out)
         }
         Listing::WatchesByPath => {
             let mut last = None;
-            source.watches_by_path(&mut |session, path| grouped(out, &mut last, on_one_line(path), session))?;
+            source.watches_by_path(&mut |session, path| grouped(out, &mut last, watched(path), session))?;
             writeln!(out)
         }
     }
+}
+
+/// A watch can be on an invalid path. It is listed as ZooKeeper does, except for what could fake a line or an escape
+/// sequence.
+fn watched(path: &str) -> String {
+    path.replace(['\n', '\r', '\t', '\u{1b}', '\u{9b}', '\u{9d}'], "?")
 }
 
 /// Writes `item` indented, below its `heading` if that differs from the `last` one.
