@@ -110,7 +110,8 @@ fn every_way_to_use_a_path_is_attributed_to_it() {
 #[test]
 fn listings_take_little_memory_and_a_stalled_reader_blocks_no_other_one() {
     let dir = temp_dir();
-    let server = start(dir.path(), &[]);
+    // The clients send no heartbeats while their watches are listed.
+    let server = start(dir.path(), &["tickTime=600000"]);
     let admin = server.admin.unwrap();
     let paths: Vec<String> = (0..10_000).map(|number| format!("/{number:03000}")).collect();
     let mut clients = [(); 6].map(|()| server.client());

@@ -117,6 +117,8 @@ fn members_in_all_roles_replace_damaged_files() {
         writers.await_more(100);
     }
     assert_eq!(ensemble.leader(), leader, "nobody had to leave the ensemble");
+    // A leader that is killed under writes can have an uncommitted tail, which is rightly quarantined.
+    let promised = writers.finish();
     for id in roles.iter() {
         ensemble.kill(*id);
     }
@@ -124,7 +126,7 @@ fn members_in_all_roles_replace_damaged_files() {
         ensemble.start(*id, &Implementation::Corral);
     }
     ensemble.await_all();
-    ensemble.check(&writers.finish());
+    ensemble.check(&promised);
     for id in roles.iter() {
         assert!(!ensemble.log_text(*id).contains("quarantined"), "{}", ensemble.log_text(*id));
     }
