@@ -38,13 +38,10 @@ pub struct Options {
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
-    /// Print every difference, instead of the first 50 and the subtrees that have changed most
-    #[arg(long)]
-    all: bool,
 }
 
-/// More differences are summarized.
-const LISTED_MAX: u64 = 50;
+/// A longer list is followed by a summary. That goes to stderr, because scripts parse the list.
+const SUMMARY_ABOVE: u64 = 50;
 
 /// Compares the snapshots and prints the differences, by path.
 ///
@@ -65,7 +62,6 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     let mut only_a = 0_u64;
     let mut only_b = 0_u64;
     let mut changed = 0_u64;
-    let listed_max = if options.json || options.all { u64::MAX } else { LISTED_MAX };
     for name in names {
         let (count, kind, fields) = match (a.get(name), b.get(name)) {
             (Some(_), None) => (&mut only_a, "onlyA", Map::new()),
@@ -74,17 +70,13 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
             _ => continue,
         };
         *count += 1;
-        if only_a + only_b + changed <= listed_max {
-            print(out, options.json, kind, name, &fields)?;
-        }
-    }
-
-    if let Some(unlisted @ 1..) = (only_a + only_b + changed).checked_sub(listed_max) {
-        writeln!(out, "{unlisted} more differences, which --all lists")?;
-        print_summary(&trees, out)?;
+        print(out, options.json, kind, name, &fields)?;
     }
     out.flush()?;
 
+    if only_a + only_b + changed > SUMMARY_ABOVE && !options.json {
+        print_summary(&trees, &mut std::io::stderr().lock())?;
+    }
     if only_a + only_b + changed == 0 {
         return Ok(());
     }

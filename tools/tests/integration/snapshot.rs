@@ -146,12 +146,9 @@ fn stat_and_diff_name_a_leak_of_empty_nodes() {
 
     let stat = snapshot(&["stat", text(&new), "--top", "1"]).expect_success();
     assert_eq!(row_below(&stat, "THE MOST NODES"), "501 /app/locks");
-    let diff = snapshot(&["diff", text(&old), text(&new)]).out;
-    assert_eq!(row_below(&diff, "CHANGES BY NODES"), "+501 /app/locks");
-    assert!(diff.lines().count() < 70, "{diff}");
-    for option in ["--all", "--json"] {
-        assert_eq!(snapshot(&["diff", option, text(&old), text(&new)]).out.lines().count(), 503);
-    }
+    let diff = snapshot(&["diff", text(&old), text(&new)]);
+    assert_eq!(row_below(&diff.err, "CHANGES BY NODES"), "+501 /app/locks");
+    assert_eq!(diff.out.lines().count(), 503);
 }
 
 #[test]
