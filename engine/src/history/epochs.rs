@@ -31,7 +31,7 @@ use crate::disk::metadata_file::MetadataFile;
 use crate::disk::opened_dir::OpenedDir;
 use crate::disk::replace_file::sync_dir;
 use crate::error::{Corruption, StorageError};
-use crate::snapshot::fuzzy_range::FuzzyRange;
+use crate::snapshot::fuzzy_range::{FuzzyRange, parse_zxid};
 use corral_proto::{ServerId, Zxid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -514,7 +514,6 @@ impl StoredEpochs {
 fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
     let Some(file) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
     let accepted = file.required("accepted", |epoch| epoch.parse::<u32>().ok())?;
-    let zxid = |digits: &str| i64::from_str_radix(digits, 16).ok().map(Zxid);
     let ranges = |text: &str| text.split(' ').map(FuzzyRange::parse).collect();
 
     Ok(Some(Record {
@@ -527,7 +526,7 @@ fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
         member: file.optional("member", |id| id.parse().ok().map(ServerId))?,
         credentials: file.optional("credentials", |text| Some(text.to_owned()))?,
         origin: Origin::parse(&file)?,
-        standalone_from: file.optional("standalone", zxid)?,
+        standalone_from: file.optional("standalone", parse_zxid)?,
         change: file.optional("change", |count| count.parse().ok())?.unwrap_or_default(),
     }))
 }

@@ -74,7 +74,7 @@ impl FuzzyRange {
     }
 }
 
-fn parse_zxid(digits: &str) -> Option<Zxid> {
+pub(crate) fn parse_zxid(digits: &str) -> Option<Zxid> {
     i64::from_str_radix(digits, 16).ok().map(Zxid)
 }
 

@@ -91,3 +91,35 @@ impl UsageWalk {
         !self.ancestors.is_empty()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{apply, create};
+    use super::*;
+
+    /// Directories with `width` children each. Trees of any width have the same node numbers and zxids.
+    fn tree(nodes: i32, width: i32) -> Tree {
+        let mut tree = Tree::new(1);
+        for number in 0..nodes {
+            let directory = number / (width + 1);
+            let (path, cversion) = match number % (width + 1) {
+                0 => (format!("/{directory}"), directory + 1),
+                child => (format!("/{directory}/{child}"), child),
+            };
+            apply(&mut tree, i64::from(number) + 1, create(&path, cversion));
+        }
+        tree
+    }
+
+    #[test]
+    fn a_walk_ends_if_a_snapshot_replaces_its_tree() {
+        let old = tree(20_000, 9);
+        for new in [Tree::new(1), tree(100, 3), tree(20_000, 2)] {
+            for steps in 0..30 {
+                let mut walk = UsageWalk::new(&old, 0);
+                assert!(walk.step(&old, steps, |_, _| ()));
+                assert!(!walk.step(&new, 200_000, |_, _| ()));
+            }
+        }
+    }
+}

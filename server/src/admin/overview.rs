@@ -24,7 +24,7 @@ const NOT_MEASURED: &str = "–";
 
 /// A session with many watches or ephemeral nodes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Holder {
+pub struct SessionUsage {
     /// Only the member that it is connected to knows its address and its identity.
     pub client: Client,
     /// The same holds for its watches.
@@ -55,7 +55,7 @@ pub struct Overview {
     /// `None` until the first walk is complete.
     pub tree: Option<TreeUsage>,
     /// The sessions with the most watches, and those with the most ephemeral nodes.
-    pub holders: Vec<Holder>,
+    pub holders: Vec<SessionUsage>,
 }
 
 /// A heading with a sentence and some tables.
@@ -90,16 +90,16 @@ pub struct Row {
 
 impl Overview {
     /// Adds sessions, and keeps those that lead either ranking.
-    pub fn add_holders(&mut self, more: impl IntoIterator<Item = Holder>) {
-        let mut by_session: BTreeMap<String, Holder> = BTreeMap::new();
-        for Holder { client, watches, ephemerals } in self.holders.drain(..).chain(more) {
+    pub fn add_holders(&mut self, more: impl IntoIterator<Item = SessionUsage>) {
+        let mut by_session: BTreeMap<String, SessionUsage> = BTreeMap::new();
+        for SessionUsage { client, watches, ephemerals } in self.holders.drain(..).chain(more) {
             let known = by_session.entry(client.session.clone()).or_default();
             known.client = client.max(std::mem::take(&mut known.client));
             known.watches = known.watches.max(watches);
             known.ephemerals = known.ephemerals.max(ephemerals);
         }
 
-        let mut all: Vec<Holder> = by_session.into_values().collect();
+        let mut all: Vec<SessionUsage> = by_session.into_values().collect();
         all.sort_by_key(|holder| Reverse(holder.watches));
         let watching = all.partition_point(|holder| holder.watches > Some(0)).min(ROWS);
         all[watching..].sort_by_key(|holder| Reverse(holder.ephemerals));
@@ -139,7 +139,7 @@ impl Overview {
     }
 
     fn tree_section(&self) -> Section {
-        let holder = |holder: &Holder| Row {
+        let holder = |holder: &SessionUsage| Row {
             cells: vec![count(holder.watches), short(holder.ephemerals as f64)],
             ..client_row(&holder.client)
         };

@@ -284,6 +284,12 @@ mod tests {
     use crate::admin::report::{CoreReport, ReplicaReport};
 
     #[test]
+    fn a_watched_path_cannot_fake_a_line_or_control_the_terminal() {
+        assert_eq!(watched("/a b/é\\"), "/a b/é\\");
+        assert_eq!(watched("/a\n\t0x1\u{1b}[2J"), "/a??0x1?[2J");
+    }
+
+    #[test]
     fn a_leader_that_serves_no_clients_is_not_for_writes() {
         let isro = |takes_clients| {
             let state = Some((corral_proto::peer::PeerState::Leading, (2, 0)));

@@ -41,9 +41,9 @@ mod notices;
 mod peers;
 mod port;
 pub(crate) mod reader_gate;
+mod recent_latency;
 pub(crate) mod relay;
 // Truncates the log (`TRUNC`), or replaces the log and snapshots with the leader's snapshot (`SNAP`).
-mod recent_latency;
 mod replacement;
 mod report;
 mod retention;

@@ -58,7 +58,7 @@ impl Replica {
         global.or_else(|| self.local_sessions.connection(session))
     }
 
-    /// Asks a leader that takes no orders to end a global session. ZooKeeper does that for any learner, and Corral
+    /// Asks a leader without this feature to end a global session. ZooKeeper does that for any learner, and Corral
     /// 0.2.0 for the one to which the client is connected.
     pub fn forward_end_of_session(&mut self, session: SessionId) {
         if let Role::Following(following) = &self.role

@@ -13,7 +13,17 @@ const PAGE_BYTES: usize = 256 << 10;
 impl Watches {
     /// Begins a listing, and abandons the previous one.
     pub fn begin_listing(&mut self) {
-        self.listing = self.listing.wrapping_add(1);
+        // A number may be used again only when no watcher has it.
+        if self.listing == u16::MAX {
+            self.listing = 0;
+            for number in 0..self.watchers.end() {
+                if let Some(watcher) = self.watchers.get_mut(number as Number) {
+                    watcher.listed = 0;
+                }
+            }
+        }
+
+        self.listing += 1;
         self.cursor = NONE;
     }
 
@@ -91,6 +101,20 @@ impl Watches {
 mod tests {
     use super::*;
     use corral_proto::request::WatcherType;
+
+    #[test]
+    fn an_old_watch_is_in_every_listing() {
+        let mut watches = Watches::new(1);
+        watches.begin_listing();
+        watches.add(WatchKind::Data, "/old", 1);
+
+        for listing in 0..140_000 {
+            let mut listed = 0;
+            watches.begin_listing();
+            watches.page_by_connection(0, |_, _| listed += 1);
+            assert_eq!(listed, 1, "listing {listing}");
+        }
+    }
 
     #[test]
     fn watches_that_stay_are_listed_once_while_others_come_and_go() {

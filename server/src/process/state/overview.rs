@@ -4,7 +4,7 @@ use super::ServerState;
 use super::core_calls::CalledCore;
 use crate::admin::health::{MemberStatus, Role, Verdict};
 use crate::admin::listings::ListingSource;
-use crate::admin::overview::{Holder, Overview};
+use crate::admin::overview::{Overview, SessionUsage};
 use crate::admin::report::{ReplicaReport, ServerInfo};
 use crate::admin::usage::ROWS;
 use crate::stages::client::Client;
@@ -55,7 +55,7 @@ impl ServerState {
 
         let holder = |(session, client, watches)| {
             let index = ephemerals.binary_search_by_key(&session, |(session, _)| *session);
-            Holder { client, watches, ephemerals: index.map_or(0, |index| ephemerals[index].1) }
+            SessionUsage { client, watches, ephemerals: index.map_or(0, |index| ephemerals[index].1) }
         };
         overview.add_holders(owners.iter().map(|session| holder((*session, Client::new(*session, []), None))));
         let add = |page: Vec<_>| {
