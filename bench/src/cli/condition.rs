@@ -2,6 +2,7 @@
 //!
 //! **Not here**: what a limit means. It is an absolute value in `load`, and a relative change in `compare`.
 
+use corral_measure::load::latency::Latency;
 use corral_measure::messages::print_stderr;
 use std::fmt;
 
@@ -10,10 +11,14 @@ use std::fmt;
 pub(crate) enum Metric {
     P50,
     P90,
+    P95,
     P99,
     CorrectedP99,
     P99_9,
     Max,
+    Mean,
+    /// The longest time that clients waited for a server without any reply.
+    Gap,
     /// Successful operations per second.
     Ops,
     /// The percentage of requests that failed.
@@ -25,8 +30,26 @@ impl Metric {
     pub(crate) const COMPARED: [Metric; 6] =
         [Metric::P50, Metric::P90, Metric::P99, Metric::CorrectedP99, Metric::P99_9, Metric::Ops];
 
+    pub(crate) fn all() -> impl Iterator<Item = Metric> {
+        Metric::COMPARED.into_iter().chain([Metric::P95, Metric::Mean, Metric::Max, Metric::Gap, Metric::Errors])
+    }
+
+    /// Its value in a distribution of latencies.
+    pub(crate) fn of(self, latency: &Latency) -> Option<f64> {
+        match self {
+            Metric::P50 => latency.p50,
+            Metric::P90 => latency.p90,
+            Metric::P95 => latency.p95,
+            Metric::P99 => latency.p99,
+            Metric::P99_9 => latency.p99_9,
+            Metric::Max => latency.max,
+            Metric::Mean => latency.mean,
+            Metric::CorrectedP99 | Metric::Gap | Metric::Ops | Metric::Errors => None,
+        }
+    }
+
     fn parse(name: &str) -> Option<Metric> {
-        Metric::COMPARED.into_iter().chain([Metric::Max, Metric::Errors]).find(|metric| metric.to_string() == name)
+        Metric::all().find(|metric| metric.to_string() == name)
     }
 
     /// Its name in a condition, such as `p99` or `set.p99`.
@@ -38,7 +61,7 @@ impl Metric {
     }
 
     pub(crate) fn is_latency(self) -> bool {
-        !matches!(self, Metric::Ops | Metric::Errors)
+        !matches!(self, Metric::Gap | Metric::Ops | Metric::Errors)
     }
 }
 
@@ -50,6 +73,9 @@ impl fmt::Display for Metric {
             Metric::P99 => "p99",
             Metric::CorrectedP99 => "corrected-p99",
             Metric::P99_9 => "p99.9",
+            Metric::P95 => "p95",
+            Metric::Mean => "mean",
+            Metric::Gap => "gap",
             Metric::Max => "max",
             Metric::Ops => "ops",
             Metric::Errors => "errors",
@@ -97,7 +123,7 @@ impl Expression<'_> {
 
     /// The limit, if it is a percentage that an error rate can exceed.
     pub(crate) fn error_percent(&self) -> Option<f64> {
-        self.percent().filter(|percent| (0.0..100.0).contains(percent))
+        self.percent().or((self.limit == "0").then_some(0.0)).filter(|percent| (0.0..100.0).contains(percent))
     }
 }
 

@@ -24,7 +24,7 @@ fn a_lost_connection_is_replaced_and_its_request_is_counted() {
     let stub = Stub::by_request(|nth| [5, 10].contains(&nth).then_some(Fault::Down));
     let (_, report, table) = measure(&[&stub], "--duration 100ms --rate 200 --connections 2 --outstanding 1");
     let requests = json!({"due": 20, "answered": 18, "refused": 0, "lost": 2, "unanswered": 0, "unsent": 0});
-    assert_eq!((&report["requests"], &report["latency_us"]["count"]), (&requests, &20.into()), "{table}");
+    assert_eq!((&report["requests"], &report["latency_us"]["count"]), (&requests, &18.into()), "{table}");
     assert_eq!((&report["errors"]["by_kind"], &report["reconnects"]), (&json!({"connection_loss": 2}), &2.into()));
 }
 
@@ -53,7 +53,7 @@ fn errors_are_attributed_to_their_server_and_fail_a_condition() {
 
     let table = text(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{table}");
-    assert!(table.contains("errors > 0.1% holds (errors: 10 %)"), "{table}");
+    assert!(table.contains("errors was 10 % (limit 0.1 %)"), "{table}");
     assert!(table.contains(&format!("{} had 10 failed requests", faulty.address)), "{table}");
 
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();

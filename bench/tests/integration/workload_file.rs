@@ -40,7 +40,8 @@ fn all_operations_run_together_on_both_trees() {
         let output = load_at(&[server.address], &arguments).current_dir(dir.path()).output().unwrap();
         let (_, report, table) = outcome(&output);
 
-        assert_eq!(report["requests"]["due"], 200, "{table}");
+        // Locks, sessions and the other operations each round their number of arrivals up.
+        assert_eq!(report["requests"]["due"], 201, "{table}");
         assert_eq!(report["errors"]["total"], 0, "{table}");
         assert_eq!(report["reconnects"], 0, "{table}");
         assert_eq!(report["latency_by_operation_us"].as_object().unwrap().len(), 9, "{table}");
@@ -50,7 +51,7 @@ fn all_operations_run_together_on_both_trees() {
 
 #[test]
 fn a_printed_mix_is_read_back_unchanged() {
-    for mix in "set get mixed multi list create sequential ephemeral production session lock".split(' ') {
+    for mix in "set get mixed multi list create sequential ephemeral production session lock watch".split(' ') {
         let printed = text(&bench(&format!("load --workload {mix} --print-workload")).output().unwrap().stdout);
         assert_eq!(print(&printed, "").unwrap(), printed);
     }
@@ -84,6 +85,9 @@ fn a_mistake_names_its_line_and_what_is_allowed() {
         ("[[operation]]\ntype = 'get'\nweight = nan", "line 3: weight: expected a number"),
         ("[[operation]]\ntype = 'set'\nwatch = 1", "line 3: watch: not a setting of set, which takes"),
         ("[[operation]]\ntype = 'get'\n[[operation]]\ntype = 'delete'", "line 3: delete removes"),
+        ("operation = [{type='get', name='a'}, {type='set', name='A'}]", "name: another operation has this name"),
+        ("operation = [{type='multi', parts=['get']}]", "parts: expected a list such as"),
+        ("operation = [{type='create', watched=true}, {type='get'}]", "watched: allowed only"),
     ] {
         let error = print(contents, "").unwrap_err();
         assert!(error.contains(expected), "{error}");
@@ -103,4 +107,29 @@ fn workers_with_different_files_refuse_to_run() {
         let stderr = text(&finish(worker).stderr);
         assert!(stderr.contains("different settings: operations is \"100 % "), "{stderr}");
     }
+}
+
+#[test]
+fn each_operation_has_a_row_and_a_failure_is_no_latency_sample() {
+    let (server, dir) = server(&["jute.maxbuffer=20000"]);
+    let mix = "tree.keys = 2\noperation = [
+        {type='get', weight=4, watch=1}, {type='multi_read', parts=['get', 'list']},
+        {type='multi', parts=['create', 'set', 'delete'], size=6}, {type='set', name='big', value_size=SIZE}]";
+    let run = |size: &str, condition: &str| {
+        fs::write(dir.path().join("mix.toml"), mix.replace("SIZE", size)).unwrap();
+        let arguments = format!("--workload mix.toml --outstanding 1 {} {condition} --json -", crate::BURST);
+        load_at(&[server.address], &arguments).current_dir(dir.path()).output().unwrap()
+    };
+
+    let (_, report, table) = outcome(&run("1000", ""));
+    assert_eq!(report["errors"]["total"], 0, "{table}");
+    for (row, name) in ["get", "multi_read", "multi", "big"].into_iter().enumerate() {
+        assert_eq!(report["operations"][row]["name"], name);
+        assert!(report["operations"][row]["latency_us"]["count"].as_u64() > Some(0), "{table}");
+    }
+
+    let (_, report, table) = outcome(&run("30000", ""));
+    let big = &report["operations"][3];
+    assert_eq!((&big["errors"], &big["latency_us"]["count"]), (&big["count"], &0.into()), "{table}");
+    assert_eq!(run("1000", "--fail-if list.p50>5s").status.code(), Some(2));
 }

@@ -3,5 +3,6 @@
 pub mod disk_stat;
 pub mod idle;
 pub mod origin;
+pub mod pauses;
 pub mod root;
 pub mod scratch;

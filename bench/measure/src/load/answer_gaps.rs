@@ -66,7 +66,7 @@ impl Silence {
     }
 }
 
-/// The milliseconds in which one server had a request in flight and sent no reply. An idle server is not unresponsive.
+/// The milliseconds in which clients waited for one server, for a reply or a connection, and it sent no reply.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Unresponsiveness {
     replies: Silence,
@@ -103,6 +103,11 @@ impl Unresponsiveness {
             self.in_flight[ms as usize / 64] |= (u64::MAX >> (64 - bits)) << (ms % 64);
             ms += bits;
         }
+    }
+
+    /// Records that a client had no connection from `since` to `now`. The margin joins this to the adjacent waits.
+    pub(crate) fn on_outage(&mut self, since: u64, now: u64) {
+        self.on_wait(since.saturating_sub(MS), now + MS);
     }
 
     /// Records that a ping was in flight from `sent` to `now`.

@@ -15,6 +15,7 @@ use super::intervals::Window;
 use super::measure::{InFlight, Tally};
 use super::recipe::Recipe;
 use super::source::Source;
+use super::watches::Watches;
 use super::workload::generator::due_time;
 use super::workload::{Operation, Workload};
 use corral_net::client::{ClientError, Connection, Session, is_drained};
@@ -73,18 +74,28 @@ pub struct Pipeline {
     in_flight: VecDeque<InFlight>,
     /// The recipe in progress. It follows all requests in flight, and no other request starts until it is complete.
     recipe: Option<Recipe>,
+    /// The type of the last recipe. Requests of other types may have waited for it in this generator.
+    last_recipe: Option<Operation>,
+    watches: Option<Watches>,
     /// Since when it can send; `u64::MAX` while it cannot.
     free_since: u64,
 }
 
 impl Pipeline {
     pub fn new(source: Source, context: &Context) -> Pipeline {
-        Pipeline { source, in_flight: VecDeque::with_capacity(context.outstanding), recipe: None, free_since: u64::MAX }
+        Pipeline {
+            source,
+            in_flight: VecDeque::with_capacity(context.outstanding),
+            recipe: None,
+            last_recipe: None,
+            watches: None,
+            free_since: u64::MAX,
+        }
     }
 
     /// True if another request may be in flight.
     fn has_capacity(&self, context: &Context) -> bool {
-        let is_closing = self.in_flight.back().is_some_and(|request| request.operation == Operation::Close);
+        let is_closing = self.in_flight.back().is_some_and(|request| request.operation.kind == Operation::Close);
         self.in_flight.len() < context.outstanding && !is_closing && self.recipe.is_none()
     }
 
@@ -105,21 +116,37 @@ impl Pipeline {
         if now < context.window.begin {
             return;
         }
+        let send_step = |request: &Request<'_>| {
+            let xid = send(request);
+            if let Some(watches) = &mut self.watches {
+                watches.on_lock_step(request, xid.0, now, &context.workload);
+            }
+            xid
+        };
         if let Some(recipe) = &mut self.recipe
-            && recipe.advance(now, &mut context.tally, &mut send)
+            && recipe.advance(now, &mut context.tally, send_step)
         {
             self.recipe = None;
             self.free_since = now;
         }
 
         while self.has_capacity(context) {
-            let next = self.source.take(&context.workload, now, context.window.end);
+            let next = self.source.take(&context.workload, now, context.window);
             let Some((intended, operation, request)) = next else { return };
             let xid = send(&request).0;
-            context.tally.late(intended, now.saturating_sub(intended.max(self.free_since)));
+            if let Some(watches) = &mut self.watches {
+                watches.on_request(&request, xid, now, &context.workload);
+            }
+
             let request = InFlight { intended, sent: now, xid, operation };
-            match operation {
-                Operation::Session | Operation::Lock => self.recipe = Some(Recipe::new(request)),
+            let free_since =
+                if self.last_recipe.is_some_and(|kind| kind != operation.kind) { 0 } else { self.free_since };
+            context.tally.late(&request, now.saturating_sub(intended.max(free_since)));
+            match operation.kind {
+                Operation::Session | Operation::Lock => {
+                    self.recipe = Some(Recipe::new(request));
+                    self.last_recipe = Some(operation.kind);
+                }
                 _ => self.in_flight.push_back(request),
             }
         }
@@ -135,6 +162,11 @@ impl Pipeline {
         workload: &Workload,
         tally: &mut Tally,
     ) -> Result<Operation, Option<i32>> {
+        let error = self.in_flight.front().map_or(header.error, |request| error_of(request, header.error, body));
+        if let Some(watches) = &mut self.watches {
+            watches.on_reply(header.xid.0, (error == 0).then_some(header.zxid), now, tally);
+        }
+
         let Some(request) = self.in_flight.pop_front() else {
             return self.recipe.as_mut().ok_or(None)?.on_reply(header, body, now, tally);
         };
@@ -142,13 +174,13 @@ impl Pipeline {
             return Err(Some(request.xid));
         }
 
-        match error_of(&request, header.error, body) {
-            0 if workload.is_background(request.operation) => {}
+        match error {
+            0 if workload.is_background(request.operation.kind) => {}
             0 => tally.answered(&request, now),
             code if self.source.expects(code) => tally.expected(&request, code, now),
             code => tally.refused(&request, code, now),
         }
-        Ok(request.operation)
+        Ok(request.operation.kind)
     }
 
     /// Counts the requests in flight as lost to an error of this `kind`.
@@ -163,7 +195,14 @@ impl Pipeline {
         }
 
         self.source.restart();
+        self.on_disconnect();
+    }
+
+    fn on_disconnect(&mut self) {
         self.free_since = u64::MAX;
+        if let Some(watches) = &mut self.watches {
+            watches.on_disconnect();
+        }
     }
 
     /// Counts the requests that are unanswered or unsent when the run ends.
@@ -177,17 +216,26 @@ impl Pipeline {
         {
             tally.unanswered(&operation, now);
         }
-        self.source.backlog(workload, window.end, |due, operation, count| tally.unsent(due, operation, count, now));
+        if let Some(watches) = &mut self.watches {
+            watches.finish(now, tally);
+        }
+        self.source.backlog(workload, *window, |due, operation, count| tally.unsent(due, operation, count, now));
     }
 
-    /// Times a watch event, or passes it to the recipe in progress.
-    fn on_notification(&mut self, body: &[u8], now: u64, tally: &mut Tally) {
-        if self.source.times_events() {
-            if let Some(due) = created_at(body) {
-                tally.event(due, now);
-            }
-        } else if let Some(recipe) = &mut self.recipe {
-            recipe.on_notification(body);
+    /// Times a watch event, and passes it to the recipe in progress.
+    fn on_notification(&mut self, header: ReplyHeader, body: &[u8], now: u64, tally: &mut Tally) {
+        let Ok(event) = WatcherEvent::decode(&mut Decoder::new(body)) else { return };
+        if self.source.times_events()
+            && event.kind == EventType::NodeCreated
+            && let Some(due) = due_time(event.path)
+        {
+            tally.event(due, now);
+        }
+        if let Some(watches) = &mut self.watches {
+            watches.on_event(&event, header.zxid, now);
+        }
+        if let Some(recipe) = &mut self.recipe {
+            recipe.on_event(event.path);
         }
     }
 }
@@ -210,16 +258,18 @@ pub struct Client {
     /// When the oldest unanswered ping was sent.
     pinged_at: Option<u64>,
     retry_at: u64,
+    /// When its last working connection ended.
+    disconnected_at: u64,
     failures: usize,
 }
 
 impl Client {
-    /// Client number `index`, without a connection.
-    pub fn new(token: Token, index: usize, context: &Context) -> Client {
+    /// Client number `index`, without a connection. `rank` selects its first host.
+    pub fn new(token: Token, index: usize, rank: usize, context: &Context) -> Client {
         Client {
             token,
             index,
-            host: index % context.hosts.len(),
+            host: rank % context.hosts.len(),
             session: Session::new(context.session_timeout),
             connection: None,
             pipeline: Pipeline::new(Source::Idle, context),
@@ -228,6 +278,7 @@ impl Client {
             received_at: 0,
             pinged_at: None,
             retry_at: 0,
+            disconnected_at: 0,
             failures: 0,
         }
     }
@@ -291,8 +342,13 @@ impl Client {
     }
 
     /// Sets the requests of the load.
-    pub(crate) fn set_source(&mut self, source: Source) {
+    pub(super) fn set_source(&mut self, source: Source, watches: Option<Watches>) {
         self.pipeline.source = source;
+        self.pipeline.watches = watches;
+    }
+
+    pub(super) fn watches(&mut self) -> Option<&mut Watches> {
+        self.pipeline.watches.as_mut()
     }
 
     /// Handles an event of the socket: reads replies, then sends as many requests as are due and allowed.
@@ -314,7 +370,7 @@ impl Client {
                 }
 
                 match header.xid {
-                    Xid::NOTIFICATION => pipeline.on_notification(body, now, tally),
+                    Xid::NOTIFICATION => pipeline.on_notification(header, body, now, tally),
                     Xid::AUTH | Xid::SET_WATCHES => {
                         *pending_setup_replies = pending_setup_replies.saturating_sub(1);
                         if header.error != 0 {
@@ -358,6 +414,9 @@ impl Client {
             }
 
             if !was_open && connection.is_ready() {
+                if self.failures >= context.hosts.len() {
+                    context.tally.gaps().on_outage(self.disconnected_at, now);
+                }
                 self.session = connection.session();
                 self.sent_at = now;
                 self.pending_setup_replies += context.hosts.authenticate(connection);
@@ -397,7 +456,8 @@ impl Client {
         self.connection = None;
         self.session = Session::new(context.session_timeout);
         self.pinged_at = None;
-        self.pipeline.free_since = u64::MAX;
+        self.pipeline.on_disconnect();
+        self.disconnected_at = now;
         self.pipeline.source.on_session_closed(&context.workload);
 
         let is_needed = self.pipeline.recipe.is_some() || self.pipeline.source.due(context.window.end).is_some();
@@ -459,6 +519,7 @@ impl Client {
         if let Some(connection) = self.connection.take() {
             if connection.is_ready() {
                 context.tally.reconnects += 1;
+                self.disconnected_at = now;
             }
             self.session = connection.session();
         }
@@ -470,6 +531,7 @@ impl Client {
         end_ping(&mut self.pinged_at, now, &mut context.tally);
         self.pending_setup_replies = 0;
         context.tally.connection_failed(error.kind(), now);
+        context.tally.gaps().on_outage(self.disconnected_at, now);
 
         self.host += 1;
         self.retry_at = now + reconnect_delay(self.failures, self.index, context.connections);
@@ -531,18 +593,11 @@ pub fn reconnect_delay(failures: usize, index: usize, connections: usize) -> u64
     }
 }
 
-/// When the creation was due that a watch event reports; `None` for other events.
-fn created_at(event: &[u8]) -> Option<u64> {
-    let event = WatcherEvent::decode(&mut Decoder::new(event)).ok()?;
-    if event.kind != EventType::NodeCreated {
-        return None;
-    }
-    due_time(event.path)
-}
-
 /// The error code of a reply. A failed multi has none in its header: its results are errors.
 fn error_of(request: &InFlight, code: i32, body: &[u8]) -> i32 {
-    if request.operation != Operation::Multi || !body.starts_with(&OpCode::Error.code().to_be_bytes()) {
+    if !matches!(request.operation.kind, Operation::Multi | Operation::MultiRead)
+        || !body.starts_with(&OpCode::Error.code().to_be_bytes())
+    {
         return code;
     }
 

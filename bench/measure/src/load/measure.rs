@@ -1,11 +1,11 @@
 //! Counters of a load: what became of every request that was due inside the measured window.
 //!
-//! A request counts if it *was due* inside the window, whenever its reply comes. If no reply comes, the
-//! histogram has the time that it had waited until its connection was lost or the run ended. Leaving it out
-//! would hide the worst cases. Throughput counts the replies that *came* inside the window.
+//! A request counts if it *was due* inside the window, whenever its reply comes. One that is still waiting when the run
+//! ends is recorded with its wait so far, because leaving it out would hide the worst cases. Throughput counts the
+//! replies that *came* inside the window.
 //!
-//! **Invariants**: every request that was due inside the window is counted once in [`Requests`]. All except
-//! the refused ones are in the latencies. Recording does not allocate, except once for each interval and server.
+//! **Invariants**: every request that was due inside the window is counted once, for its operation. A refused or lost
+//! one is no latency sample. Recording allocates only once for each interval, operation and server.
 //! Latencies are in nanoseconds with three significant digits. Only the report converts them.
 //!
 //! **Not here**: the clock, formatting.
@@ -14,8 +14,8 @@ use super::answer_gaps::{Silence, Unresponsiveness};
 use super::intervals::{Interval, IntervalRecorder, Window};
 use super::server_tally::ServerTally;
 use super::stalls::Waits;
-use super::workload::Operation;
-use crate::statistics::histogram::{histogram, text, texts};
+use super::workload::{Operation, OperationId};
+use crate::statistics::histogram::{histogram, text};
 use corral_proto::ErrorCode;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,7 @@ pub struct InFlight {
     /// The xid of its reply.
     pub xid: i32,
     /// Its operation.
-    pub operation: Operation,
+    pub operation: OperationId,
 }
 
 /// What became of the requests that were due inside the window.
@@ -53,6 +53,11 @@ pub struct Requests {
 }
 
 impl Requests {
+    /// Those that failed.
+    pub fn errors(&self) -> u64 {
+        self.refused.saturating_add(self.lost).saturating_add(self.unanswered)
+    }
+
     fn add(&mut self, other: &Requests) {
         let Requests { due, answered, refused, lost, unanswered, unsent } = other;
         self.due += due;
@@ -84,15 +89,54 @@ impl ThreadTime {
     }
 }
 
+/// The counters of one operation, or of several together.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct OperationTally {
+    pub requests: Requests,
+    pub errors: Kinds,
+    /// From the moment when a request was due.
+    #[serde(with = "text")]
+    pub latencies: Histogram<u64>,
+    /// In an open loop, the time from when a request was due and its connection could take it until it was sent.
+    #[serde(with = "text")]
+    pub lateness: Histogram<u64>,
+}
+
+impl Default for OperationTally {
+    fn default() -> OperationTally {
+        OperationTally {
+            requests: Requests::default(),
+            errors: Kinds::new(),
+            latencies: histogram(),
+            lateness: histogram(),
+        }
+    }
+}
+
+impl OperationTally {
+    pub fn add(&mut self, other: &OperationTally) {
+        self.requests.add(&other.requests);
+        add_counts(&mut self.errors, &other.errors);
+        self.latencies += &other.latencies;
+        self.lateness += &other.lateness;
+    }
+
+    fn miss_events(&mut self, count: u64) {
+        self.requests.due += count;
+        self.requests.unanswered += count;
+        *self.errors.entry("missing_event".to_owned()).or_default() += count;
+    }
+}
+
 /// The counters of one thread, or of all threads together.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Tally {
     window: Window,
     open_loop: bool,
-    pub requests: Requests,
-    /// Latency from the moment when a request was due, one histogram per [`Operation`].
-    #[serde(with = "texts")]
-    pub from_intended: [Histogram<u64>; Operation::ALL.len()],
+    /// In the order of their first requests.
+    operations: Vec<(OperationId, OperationTally)>,
+    /// The events of the watches that reads have set. They are not part of the throughput or the overall latency.
+    pub triggered: OperationTally,
     /// Latency from the moment of sending, for all operations together. It stays empty in a closed loop,
     /// where it would be the same.
     #[serde(with = "text")]
@@ -100,11 +144,7 @@ pub struct Tally {
     /// Latency of the refused requests.
     #[serde(with = "text")]
     pub refused: Histogram<u64>,
-    /// How late the generator sent each request: the time since the request was due and its connection could
-    /// take it. Only in an open loop.
-    #[serde(with = "text")]
-    pub lateness: Histogram<u64>,
-    /// When the requests in `from_intended` were due that waited long.
+    /// When the requests were due that waited long.
     pub waits: Waits,
     /// Replies without an error that came inside the window.
     pub completed: u64,
@@ -112,8 +152,7 @@ pub struct Tally {
     pub carried_over: u64,
     /// When those replies came.
     pub silence: Silence,
-    /// Failed requests that were due inside the window.
-    pub errors: Kinds,
+
     /// Replies with an error that counts as an answer ([`Tally::expected`]).
     pub expected: Kinds,
     /// Lost connections and failed attempts to connect, inside the window.
@@ -140,16 +179,14 @@ impl Tally {
         Tally {
             window,
             open_loop,
-            requests: Requests::default(),
-            from_intended: std::array::from_fn(|_| histogram()),
+            operations: Vec::new(),
+            triggered: OperationTally::default(),
             from_send: histogram(),
             refused: histogram(),
-            lateness: histogram(),
             waits: Waits::new(window.from, window.end),
             completed: 0,
             carried_over: 0,
             silence: Silence::new(window.from, window.end),
-            errors: Kinds::new(),
             expected: Kinds::new(),
             connection_errors: Kinds::new(),
             reconnects: 0,
@@ -169,6 +206,35 @@ impl Tally {
         self.selected_server = index;
     }
 
+    fn operation(&mut self, id: OperationId) -> &mut OperationTally {
+        let index = self.operations.iter().position(|(known, _)| *known == id).unwrap_or_else(|| {
+            self.operations.push((id, OperationTally::default()));
+            self.operations.len() - 1
+        });
+        &mut self.operations[index].1
+    }
+
+    /// Counts a request of the window as due, and returns the counters of its operation.
+    fn due(&mut self, request: &InFlight) -> &mut OperationTally {
+        let operation = self.operation(request.operation);
+        operation.requests.due += 1;
+        operation
+    }
+
+    /// The sum of the selected operations.
+    pub fn sum(&self, is_selected: &dyn Fn(OperationId) -> bool) -> OperationTally {
+        let mut sum = OperationTally::default();
+        for (_, operation) in self.operations.iter().filter(|(id, _)| is_selected(*id)) {
+            sum.add(operation);
+        }
+        sum
+    }
+
+    /// The latencies of each operation.
+    pub fn latencies(&self) -> impl Iterator<Item = (Operation, &Histogram<u64>)> {
+        self.operations.iter().map(|(id, operation)| (id.kind, &operation.latencies))
+    }
+
     fn server(&mut self) -> Option<&mut ServerTally> {
         self.servers.get_mut(self.selected_server)
     }
@@ -184,7 +250,7 @@ impl Tally {
     /// Records that a request has waited for the selected server until `now`.
     fn record_wait(&mut self, request: &InFlight, now: u64) {
         // A contender for a lock also waits for other clients, so its recipe records each request separately.
-        if request.operation != Operation::Lock {
+        if request.operation.kind != Operation::Lock {
             self.gaps().on_wait(request.sent, now);
         }
     }
@@ -216,11 +282,11 @@ impl Tally {
         self.intervals.at(now).replies += u64::from(now < self.window.end);
 
         if self.window.contains(request.intended) {
-            self.requests.due += 1;
-            self.requests.answered += 1;
+            self.due(request).requests.answered += 1;
             self.record_latency(request, now);
         } else if now < self.window.from {
-            // The live line shows the warm-up, too.
+            // The warm-up allocates the counters, and appears in the live line.
+            self.operation(request.operation);
             self.intervals.at(now).latencies.saturating_record(now.saturating_sub(request.intended));
         }
     }
@@ -233,20 +299,37 @@ impl Tally {
         }
     }
 
-    /// Counts the watch event for a node whose creation was due at `due`.
+    /// Counts the watch event for a node whose creation was due so long after the start of the load.
     pub fn event(&mut self, due: u64, now: u64) {
-        self.answered(&InFlight { intended: due, sent: due, xid: 0, operation: Operation::Event }, now);
+        let due = self.window.begin.saturating_add(due);
+        self.answered(&InFlight { intended: due, sent: due, xid: 0, operation: Operation::Event.into() }, now);
+    }
+
+    /// Counts the event of a read's watch. `cause` is when the write was sent that triggered it, if that is known.
+    pub(crate) fn watch_fired(&mut self, cause: Option<u64>, at: u64) {
+        if self.window.contains(cause.unwrap_or(at)) {
+            self.triggered.requests.due += 1;
+            self.triggered.requests.answered += 1;
+            if let Some(sent) = cause {
+                self.triggered.latencies.saturating_record(at.saturating_sub(sent));
+            }
+        }
+    }
+
+    /// Counts a watch that did not fire for a write that was sent at `cause`.
+    pub(crate) fn watch_missed(&mut self, cause: u64) {
+        if self.window.contains(cause) {
+            self.triggered.miss_events(1);
+        }
     }
 
     /// Counts the events that did not come, if each of `watchers` connections was to get one for every created
     /// node. Their latencies are not known.
     pub fn missing_events(&mut self, watchers: u64) {
-        let events = self.from_intended[Operation::Event as usize].len();
-        let missing = ((self.requests.answered - events) * watchers).saturating_sub(events);
+        let answered = |kind| self.sum(&|id| id.kind == kind).requests.answered;
+        let missing = (answered(Operation::Create) * watchers).saturating_sub(answered(Operation::Event));
         if missing > 0 {
-            self.requests.due += missing;
-            self.requests.unanswered += missing;
-            self.errors.insert("missing_event".to_owned(), missing);
+            self.operation(Operation::Event.into()).miss_events(missing);
         }
     }
 
@@ -256,10 +339,9 @@ impl Tally {
         self.intervals.at(now).errors += 1;
 
         if self.window.contains(request.intended) {
-            self.requests.due += 1;
-            self.requests.refused += 1;
+            self.due(request).requests.refused += 1;
             self.refused.saturating_record(now.saturating_sub(request.intended));
-            count(&mut self.errors, &code_kind(code));
+            count(&mut self.operation(request.operation).errors, &code_kind(code));
             if let Some(server) = self.server() {
                 server.requests += 1;
                 server.errors += 1;
@@ -273,10 +355,11 @@ impl Tally {
         self.intervals.at(now).errors += 1;
 
         if self.window.contains(request.intended) {
-            self.requests.due += 1;
-            self.requests.lost += 1;
-            self.record_latency(request, now);
-            count(&mut self.errors, kind);
+            self.due(request).requests.lost += 1;
+            if let Some(server) = self.server() {
+                server.requests += 1;
+            }
+            count(&mut self.operation(request.operation).errors, kind);
         }
     }
 
@@ -285,34 +368,32 @@ impl Tally {
         self.count_missing_reply(request, now);
         if self.window.contains(request.intended) {
             self.intervals.at(now).errors += 1;
-            self.requests.due += 1;
-            self.requests.unanswered += 1;
+            self.due(request).requests.unanswered += 1;
             self.record_latency(request, now);
-            count(&mut self.errors, "unanswered");
+            count(&mut self.operation(request.operation).errors, "unanswered");
         }
     }
 
     /// Counts requests that were due at `intended`, and that an open loop could not send until `now`. Each is
     /// recorded with the time that it has waited so far, which is a lower bound for its real latency.
-    pub fn unsent(&mut self, intended: u64, operation: Operation, count: u64, now: u64) {
+    pub fn unsent(&mut self, intended: u64, operation: OperationId, count: u64, now: u64) {
         if self.window.contains(intended) {
             let waited = now.saturating_sub(intended);
-            self.from_intended[operation as usize].saturating_record_n(waited, count);
+            self.operation(operation).latencies.saturating_record_n(waited, count);
             self.intervals.at(now).latencies.saturating_record_n(waited, count);
             self.waits.record(intended, waited);
 
-            self.requests.due += count;
-            self.requests.unsent += count;
+            self.operation(operation).requests.add(&Requests { due: count, unsent: count, ..Requests::default() });
             if let Some(server) = self.server() {
-                server.record(operation, waited, count);
+                server.record(operation.kind, waited, count);
             }
         }
     }
 
-    /// Records how late a request was sent that was due at `intended`.
-    pub fn late(&mut self, intended: u64, by: u64) {
-        if self.open_loop && self.window.contains(intended) {
-            self.lateness.saturating_record(by);
+    /// Records how late a request was sent.
+    pub fn late(&mut self, request: &InFlight, by: u64) {
+        if self.open_loop && self.window.contains(request.intended) {
+            self.operation(request.operation).lateness.saturating_record(by);
         }
     }
 
@@ -328,14 +409,14 @@ impl Tally {
 
     fn record_latency(&mut self, request: &InFlight, now: u64) {
         let latency = now.saturating_sub(request.intended);
-        self.from_intended[request.operation as usize].saturating_record(latency);
+        self.operation(request.operation).latencies.saturating_record(latency);
         self.intervals.at(now).latencies.saturating_record(latency);
         self.waits.record(request.intended, latency);
 
         if let Some(server) = self.server() {
-            server.record(request.operation, latency, 1);
+            server.record(request.operation.kind, latency, 1);
         }
-        if self.open_loop && request.operation != Operation::Event {
+        if self.open_loop && request.operation.kind != Operation::Event {
             self.from_send.saturating_record(now.saturating_sub(request.sent));
         }
     }
@@ -353,20 +434,17 @@ impl Tally {
 
     /// Adds the counters of another thread, without its intervals.
     pub fn add(&mut self, other: &Tally) {
-        let same = "all histograms have the same bounds";
-        for (mine, theirs) in self.from_intended.iter_mut().zip(&other.from_intended) {
-            mine.add(theirs).expect(same);
+        for (id, operation) in &other.operations {
+            self.operation(*id).add(operation);
         }
-        self.from_send.add(&other.from_send).expect(same);
-        self.refused.add(&other.refused).expect(same);
-        self.lateness.add(&other.lateness).expect(same);
+        self.triggered.add(&other.triggered);
+        self.from_send += &other.from_send;
+        self.refused += &other.refused;
 
-        add_counts(&mut self.errors, &other.errors);
         add_counts(&mut self.expected, &other.expected);
         add_counts(&mut self.connection_errors, &other.connection_errors);
 
         self.waits.add(&other.waits);
-        self.requests.add(&other.requests);
         self.completed += other.completed;
         self.carried_over += other.carried_over;
         self.silence.add(&other.silence);
@@ -418,7 +496,7 @@ mod tests {
     const WINDOW: Window = Window { begin: 0, from: 1_000, end: 2_000 };
 
     fn request(intended: u64) -> InFlight {
-        InFlight { intended, sent: intended + 10, xid: 1, operation: Operation::Set }
+        InFlight { intended, sent: intended + 10, xid: 1, operation: Operation::Set.into() }
     }
 
     fn tally() -> Tally {
@@ -433,7 +511,7 @@ mod tests {
         tally.answered(&request(1_900), 2_500); // answered while draining
         tally.answered(&request(10), 20);
         assert_eq!((tally.completed, tally.carried_over), (2, 1));
-        let set = &tally.from_intended[Operation::Set as usize];
+        let set = &tally.sum(&|_| true).latencies;
         assert_eq!((set.len(), set.min(), set.max()), (2, 100, 600));
         assert_eq!((tally.from_send.len(), tally.from_send.min()), (2, 90));
     }
@@ -452,11 +530,11 @@ mod tests {
         sum.add(&tally);
         sum.add(&tally);
         let expected = Requests { due: 8, answered: 2, refused: 2, lost: 2, unanswered: 2, unsent: 0 };
-        assert_eq!(sum.requests, expected);
+        assert_eq!(sum.sum(&|_| true).requests, expected);
         let kinds = [("connection_loss", 2), ("no_node", 2), ("unanswered", 2)];
-        assert_eq!(sum.errors, kinds.map(|(kind, count)| (kind.to_owned(), count)).into());
-        let set = &sum.from_intended[Operation::Set as usize];
-        assert_eq!((set.len(), set.max() / 10), (6, 200), "a lost request has the time that it waited");
+        assert_eq!(sum.sum(&|_| true).errors, kinds.map(|(kind, count)| (kind.to_owned(), count)).into());
+        let set = &sum.sum(&|_| true).latencies;
+        assert_eq!((set.len(), set.max() / 10), (4, 200), "a lost request is no sample, and a waiting one is");
         assert_eq!((sum.refused.len(), sum.refused.max()), (2, 10), "a quick refusal does not improve the latency");
     }
 
@@ -474,7 +552,7 @@ mod tests {
             sum.add(&interval.latencies).unwrap();
             replies += interval.replies;
         }
-        assert_eq!(sum, tally.from_intended[Operation::Set as usize]);
+        assert_eq!(sum, tally.sum(&|_| true).latencies);
         assert_eq!(replies, tally.completed);
     }
 
@@ -483,9 +561,9 @@ mod tests {
         let mut tally = tally();
         let mut plan = Plan::Open(Schedule::new(Arrivals::Constant, 1e7, 0, 1, 0, 0));
         while plan.take(1_499, WINDOW.end).is_some() {}
-        plan.backlog(WINDOW.end, |due, count| tally.unsent(due, Operation::Get, count, 5_000));
-        let get = &tally.from_intended[Operation::Get as usize];
-        assert_eq!((tally.requests.unsent, get.len()), (5, 5));
+        plan.backlog(WINDOW.end, |due, count| tally.unsent(due, Operation::Get.into(), count, 5_000));
+        let get = &tally.sum(&|_| true).latencies;
+        assert_eq!((tally.sum(&|_| true).requests.unsent, get.len()), (5, 5));
         assert!(get.max().abs_diff(3_500) <= 3, "{}", get.max());
     }
 
@@ -504,7 +582,7 @@ mod tests {
         worker.select_server(2);
         worker.refused(&request(1_200), -101, 1_210);
         worker.lost(&request(1_300), "connection_loss", 1_900);
-        worker.unsent(1_400, Operation::Get, 3, 5_000);
+        worker.unsent(1_400, Operation::Get.into(), 3, 5_000);
 
         let mut sum = tally();
         sum.add(&worker);

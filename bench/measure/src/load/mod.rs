@@ -1,4 +1,4 @@
-//! The load generator. Its threads share no changing data.
+//! The load generator. Its threads share no changing data, except for the writes that can trigger [`watches`].
 //!
 //! ```text
 //! worker_pool ─ worker × threads
@@ -22,6 +22,7 @@ pub mod server_tally;
 pub mod setup;
 pub mod source;
 pub mod stalls;
+pub mod watches;
 pub mod worker;
 pub mod worker_pool;
 pub mod workload;

@@ -16,7 +16,7 @@ use super::measure::{InFlight, Tally};
 use super::workload::Operation;
 use corral_proto::request::{PathVersion, PathWatch};
 use corral_proto::response::Response;
-use corral_proto::{Decoder, ErrorCode, OpCode, ReplyHeader, Request, WatcherEvent, Xid};
+use corral_proto::{Decoder, ErrorCode, OpCode, ReplyHeader, Request, Xid};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
@@ -48,7 +48,7 @@ pub(super) struct Recipe {
 impl Recipe {
     /// Continues an operation whose first request has been sent.
     pub(super) fn new(first: InFlight) -> Recipe {
-        let step = if first.operation == Operation::Lock { Step::Enqueue } else { Step::Close };
+        let step = if first.operation.kind == Operation::Lock { Step::Enqueue } else { Step::Close };
         Recipe {
             operation: Some(first),
             step,
@@ -159,9 +159,8 @@ impl Recipe {
     }
 
     /// Handles a watch event, which may belong to another operation of the mix.
-    pub(super) fn on_notification(&mut self, body: &[u8]) {
-        let event = WatcherEvent::decode(&mut Decoder::new(body));
-        if self.step == Step::Wait && event.is_ok_and(|event| event.path == self.predecessor) {
+    pub(super) fn on_event(&mut self, path: &str) {
+        if self.step == Step::Wait && path == self.predecessor {
             self.step = Step::List;
         }
     }
@@ -189,7 +188,7 @@ mod tests {
     }
 
     fn contender(step: Step) -> Recipe {
-        let first = InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::Lock };
+        let first = InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::Lock.into() };
         Recipe { step, node: "/lock/c-5".to_owned(), ..Recipe::new(first) }
     }
 

@@ -4,10 +4,11 @@
 //!
 //! **Not here**: sending ([`super::client`]).
 
+use super::intervals::Window;
 use super::plan::Plan;
 use super::replay::player::{Player, is_answer};
 use super::workload::generator::RequestGenerator;
-use super::workload::{Operation, Workload};
+use super::workload::{OperationId, Workload};
 use corral_proto::Request;
 
 /// The requests of one client.
@@ -21,17 +22,23 @@ pub enum Source {
 
 impl Source {
     /// Takes the next request that is due at `now`, with its planned time and its operation.
-    pub fn take<'a>(&'a mut self, workload: &'a Workload, now: u64, end: u64) -> Option<(u64, Operation, Request<'a>)> {
+    pub fn take<'a>(
+        &'a mut self,
+        workload: &'a Workload,
+        now: u64,
+        window: Window,
+    ) -> Option<(u64, OperationId, Request<'a>)> {
+        let Window { begin, end, .. } = window;
         match self {
             Source::Idle => None,
             Source::Generated(plan, generator) => {
                 let due = plan.take(now, end)?;
-                let (operation, request) = generator.next(workload, due);
+                let (operation, request) = generator.next(workload, due - begin);
                 Some((due, operation, request))
             }
             Source::Recorded(player) => {
                 let due = player.due().filter(|due| *due <= now && *due < end)?;
-                player.next(workload).map(|(operation, request)| (due, operation, request))
+                player.next(workload).map(|(operation, request)| (due, operation.into(), request))
             }
         }
     }
@@ -46,13 +53,13 @@ impl Source {
     }
 
     /// Passes the requests that are still due before `end` to `each`, as (time, operation, count).
-    pub fn backlog(&mut self, workload: &Workload, end: u64, mut each: impl FnMut(u64, Operation, u64)) {
+    pub fn backlog(&mut self, workload: &Workload, window: Window, mut each: impl FnMut(u64, OperationId, u64)) {
         match self {
             Source::Generated(plan, generator) => {
-                plan.backlog(end, |due, count| each(due, generator.next(workload, due).0, count));
+                plan.backlog(window.end, |due, count| each(due, generator.next(workload, due).0, count));
             }
             _ => {
-                while let Some((due, operation, _)) = self.take(workload, u64::MAX, end) {
+                while let Some((due, operation, _)) = self.take(workload, u64::MAX, window) {
                     each(due, operation, 1);
                 }
             }

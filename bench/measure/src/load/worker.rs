@@ -19,8 +19,10 @@ use super::plan::{Arrivals, Plan, Schedule};
 use super::replay::player::Player;
 use super::source::Source;
 use super::timers::Timers;
+use super::watches::{Changes, MATCH_DELAY_NS, Watches};
 use super::workload::Workload;
 use super::workload::generator::RequestGenerator;
+use super::workload::roles::Role;
 use corral_net::client::ClientError;
 use mio::{Events, Poll, Token};
 use rustix::time::{ClockId, clock_gettime};
@@ -28,7 +30,8 @@ use std::fs;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::{Receiver, Sender, TryRecvError};
 use std::time::Duration;
 
@@ -50,6 +53,8 @@ const ANSWERS_NS: u64 = 5_000_000_000;
 const CLOSE_TIMEOUT_NS: u64 = 1_000_000_000;
 /// One of several servers is pinged if it has sent nothing for this long.
 const PROBE_NS: u64 = 100_000_000;
+/// A tiny weight must not round a rate to zero.
+const RATE_MIN: f64 = 1e-9;
 
 /// The arrival process of an open loop.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -72,6 +77,7 @@ pub struct Job {
     /// `None` for a closed loop.
     pub open_loop: Option<OpenLoop>,
     pub workload: Arc<Workload>,
+    pub changes: Option<Arc<Changes>>,
     pub seed: u64,
     pub clock: Clock,
     /// Length of an [`Interval`] in ns.
@@ -96,16 +102,16 @@ impl Job {
             return Source::Idle;
         }
 
-        let plan = match self.open_loop {
-            None => Plan::Closed,
-            Some(OpenLoop { rate, arrivals }) => {
-                // The complement keeps these seeds apart from those for the choice of requests, which
-                // count up from the seed of the run.
-                let seed = !self.seed.wrapping_add(index as u64);
-                Plan::Open(Schedule::new(arrivals, rate, index, senders, begin, seed))
-            }
+        let Some(OpenLoop { rate, arrivals }) = self.open_loop else {
+            return Source::Generated(Plan::Closed, RequestGenerator::new(&self.workload, index, self.seed));
         };
-        Source::Generated(plan, RequestGenerator::new(&self.workload, index, self.seed))
+
+        // The complement keeps these seeds apart from those for the choice of requests, which count up from the seed of
+        // the run.
+        let seed = !self.seed.wrapping_add(index as u64);
+        let Role { entries, share, peers, position, .. } = self.workload.role(index, senders);
+        let schedule = Schedule::new(arrivals, (rate * share).max(RATE_MIN), position, peers, begin, seed);
+        Source::Generated(Plan::Open(schedule), RequestGenerator::of_entries(&self.workload, entries, index, self.seed))
     }
 }
 
@@ -190,7 +196,8 @@ impl Worker {
             scratch: vec![0; SCRATCH],
         };
 
-        let client = |(slot, index)| Client::new(Token(slot), index, &context);
+        let client =
+            |(slot, index)| Client::new(Token(slot), index, job.workload.role(index, job.connections).rank, &context);
         let clients: Vec<Client> = job.clients.clone().enumerate().map(client).collect();
         let arrivals = Timers::new(clients.len());
         let checks = Timers::new(clients.len());
@@ -225,7 +232,7 @@ impl Worker {
         self.context.window = window;
         self.context.tally = Tally::new(window, job.open_loop.is_some(), job.interval);
         for (slot, index) in job.clients.clone().enumerate() {
-            self.clients[slot].set_source(job.source(index, window.begin));
+            self.clients[slot].set_source(job.source(index, window.begin), job.changes.clone().map(Watches::new));
             self.arrivals.set(slot, window.begin);
         }
 
@@ -234,6 +241,7 @@ impl Worker {
         let events_ns = if has_watchers { BACKLOG_NS } else { 0 };
         let mut time_at_start = None;
         let mut window_time = None;
+        let mut match_at = if job.changes.is_some() { window.begin } else { u64::MAX };
         let mut probe_at = if job.hosts.len() > 1 { window.from } else { u64::MAX };
         loop {
             let now = self.context.clock.now();
@@ -262,11 +270,21 @@ impl Worker {
                 if now >= end + BACKLOG_NS + ANSWERS_NS {
                     break;
                 }
-                if now >= end + events_ns && self.clients.iter().all(|client| client.is_done(&self.context)) {
+                if now >= end + events_ns
+                    && self.clients.iter().all(|client| client.is_done(&self.context))
+                    && !self.clients.iter_mut().filter_map(Client::watches).any(Watches::awaits_events)
+                {
                     break;
                 }
             }
 
+            if now >= match_at {
+                // Busy clients do this with each reply.
+                for watches in self.clients.iter_mut().filter_map(Client::watches) {
+                    watches.evaluate(now, &mut self.context.tally);
+                }
+                match_at = now + MATCH_DELAY_NS;
+            }
             if (probe_at..end).contains(&now) {
                 self.probe_quiet_servers(now)?;
                 probe_at = now + PROBE_NS;

@@ -35,25 +35,3 @@ pub mod text {
         Ok(latencies)
     }
 }
-
-/// Several histograms.
-pub mod texts {
-    use super::text;
-    use hdrhistogram::Histogram;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-
-    #[derive(Serialize, Deserialize)]
-    struct Text(#[serde(with = "text")] Histogram<u64>);
-
-    pub(crate) fn serialize<S: Serializer>(all: &[Histogram<u64>], to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(all.iter().map(|one| Text(one.clone())))
-    }
-
-    pub fn deserialize<'de, D, const N: usize>(from: D) -> Result<[Histogram<u64>; N], D::Error>
-    where
-        D: Deserializer<'de>,
-    {
-        let all: Vec<Histogram<u64>> = Vec::<Text>::deserialize(from)?.into_iter().map(|text| text.0).collect();
-        all.try_into().map_err(|all: Vec<_>| de::Error::invalid_length(all.len(), &"one histogram for each operation"))
-    }
-}

@@ -32,7 +32,7 @@ pub struct StalledTime {
 
 impl StalledTime {
     /// That of a mix of operations, each of which is judged against its own median.
-    pub fn of(operations: &[Histogram<u64>]) -> StalledTime {
+    pub fn of<'a>(operations: impl IntoIterator<Item = &'a Histogram<u64>>) -> StalledTime {
         let mut time = StalledTime::default();
         for latencies in operations {
             time.add(counts(latencies), latencies.value_at_quantile(0.5));

@@ -41,24 +41,21 @@ mod time_series;
 
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output::{self, Output, PageFile};
-use crate::host::IS_DEBUG;
-use crate::host::live_servers;
 use crate::host::volume::VolumeGuard;
+use crate::host::{IS_DEBUG, live_servers};
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::host::scratch::ScratchDir;
-use corral_measure::load::hdr;
 use corral_measure::load::hosts::Hosts;
 use corral_measure::load::progress::Progress;
-use corral_measure::load::setup;
 use corral_measure::load::setup::{SetupError, create_nodes};
 use corral_measure::load::workload::Workload;
-use corral_measure::messages::cannot_write;
-use corral_measure::messages::print_stderr;
+use corral_measure::load::{hdr, setup};
+use corral_measure::messages::{cannot_write, print_stderr};
 use corral_net::ClientSecurity;
 use options::LoadOptions;
 use rendezvous::Rendezvous;
 use report::checks::Check;
-use report::{LoadReport, Outcome};
+use report::{Outcome, Status};
 use run::Run;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::cell::RefCell;
@@ -66,13 +63,9 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use threshold::Objective;
-
-/// Exit codes of a load that has measured something. They are documented in the options.
-const NOT_VALID: u8 = 3;
-const FAILED: u8 = 4;
-const INTERRUPTED: u8 = 130;
 
 /// Descriptors that are not connections of clients: files, the poll, pipes.
 const OTHER_DESCRIPTORS: u64 = 64;
@@ -117,7 +110,7 @@ pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
     match done {
         Err(Failure::Other(why)) if stop.load(Relaxed) => {
             print_stderr(&why);
-            Ok(INTERRUPTED)
+            Ok(Status::Interrupted.exit_code())
         }
         Err(Failure::Other(why) | Failure::OutOfSpace(why)) => Err(why),
         Ok(code) => Ok(code),
@@ -194,32 +187,11 @@ fn load_once(
     if let Some(why) = log_error {
         return Err(why.into());
     }
-    if let Some(why) = out_of_space {
-        print_stderr(&format!("NOT VALID: {why}"));
-        return Ok(NOT_VALID);
+    let verdict = report.verdict();
+    if verdict.status.exit_code() != 0 && verdict.status != Status::Interrupted {
+        print_stderr(&verdict.headline());
     }
-
-    Ok(report_verdict(&report))
-}
-
-/// Prints why a load did not pass, if it did not. Returns the exit code.
-fn report_verdict(report: &LoadReport) -> u8 {
-    if report.interrupted {
-        return INTERRUPTED;
-    }
-    if let Some(verdict) = report.gate() {
-        return verdict.report();
-    }
-
-    let worst = report.quota().or(report.problems.iter().max_by_key(|problem| problem.kind.is_failure()));
-    let Some(problem) = worst else { return 0 };
-    if problem.kind.is_failure() {
-        print_stderr(&format!("FAILED: {}", problem.why));
-        FAILED
-    } else {
-        print_stderr(&format!("NOT VALID: {}", problem.why));
-        NOT_VALID
-    }
+    Ok(verdict.status.exit_code())
 }
 
 /// Searches the highest rate that meets the objective. Returns the exit code.
@@ -248,10 +220,7 @@ fn find_rate(
 
     match server_failed {
         Some(why) => Err(why.into()),
-        None if report.interrupted && report.incomplete.is_none() => Ok(INTERRUPTED),
-        None if report.why_not_valid().is_some() => Ok(NOT_VALID),
-        None if report.sustained_per_s.is_none() => Ok(FAILED),
-        None => Ok(0),
+        None => Ok(report.status().exit_code()),
     }
 }
 

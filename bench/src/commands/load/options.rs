@@ -110,9 +110,9 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_name = "TIME", requires = "sweep", value_parser = parse_duration)]
     pub p99: Option<Duration>,
 
-    /// Fail the run if this condition holds, such as 'set.p99 > 5ms', 'errors > 0.1%' or 'ops < 1000'; may be repeated.
-    /// The latencies are p50, p90, p99, p99.9 and max, of all requests or of one operation. With --sweep, a rate fails
-    /// if a condition holds
+    /// Fail the run if this condition holds, such as 'set.p99 > 5ms', 'errors > 0', 'gap > 5s' or 'ops < 1000'; may be
+    /// repeated. The latencies are p50, p90, p95, p99, p99.9, mean and max, of all requests or of one operation. With
+    /// --sweep, a rate fails if a condition holds
     #[arg(long, value_name = "CONDITION", conflicts_with = "clean")]
     pub fail_if: Vec<Threshold>,
 
@@ -318,12 +318,10 @@ impl LoadOptions {
         if self.reuse && !self.shape().preserves_tree() {
             return Err("this workload adds nodes to the tree or changes their sizes: run it without --reuse".into());
         }
-        if self.print_workload && self.workload == Mix::Watch {
-            return Err(
-                "a file cannot describe --workload watch, whose connections have two roles: print another".into()
-            );
+        for threshold in &self.fail_if {
+            threshold.check_against(&self.shape().named_operations())?;
         }
-        if self.workload == Mix::Watch && self.connections < 2 {
+        if self.shape().operations()[0].watched && self.connections < 2 {
             return Err("--workload watch needs at least two connections: one creates nodes, the others watch".into());
         }
 

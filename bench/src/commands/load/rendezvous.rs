@@ -34,7 +34,8 @@ use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::ErrorCode;
 use serde_json::{Map, Value, json};
 use std::cell::{Cell, RefCell};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -329,6 +330,9 @@ fn settings(count: usize, options: &LoadOptions) -> Value {
     let parameters = Parameters::new(options, &Workload::new(options.shape(), &options.run.root));
     let mut settings = serde_json::to_value(parameters).expect("parameters are JSON");
     settings["workers"] = json!(count);
+    let entries =
+        options.shape().operations().into_iter().map(|spec| json!([spec.action.name(), spec.name, spec.settings()]));
+    settings["the order of the operations"] = entries.collect();
     settings["p99"] = json!(options.p99.map(|bound| format!("{bound:?}")));
     settings["fail_if"] = options.fail_if.iter().map(|threshold| threshold.text.as_str()).collect();
     if options.sweep {

@@ -17,21 +17,20 @@
 //! ([`crate::commands::load::report`]).
 
 use super::claim::{self, Claim, Leftover, StakeError};
-use super::cleanup;
 use super::events::{Event, EventFinder, outliers};
-use super::liveness;
-use super::local_servers;
 use super::observe::{self, Reading, Server};
 use super::options::LoadOptions;
 use super::rendezvous::Rendezvous;
 use super::report::{Environment, Measured, Outcome, Parameters};
 use super::time_series::TimeSeriesCollector;
+use super::{cleanup, liveness, local_servers};
 use crate::host::Machine;
 use crate::host::placement::Placement;
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::host::origin::watch::Watch;
+use corral_measure::host::pauses::PauseMeter;
 use corral_measure::load::client::Clock;
 use corral_measure::load::hdr::LogFile;
 use corral_measure::load::hosts::Hosts;
@@ -40,6 +39,7 @@ use corral_measure::load::measure::Tally;
 use corral_measure::load::progress::Progress;
 use corral_measure::load::result;
 use corral_measure::load::setup::{SetupError, create_nodes};
+use corral_measure::load::watches::Changes;
 use corral_measure::load::worker::Job;
 use corral_measure::load::worker_pool::{WorkerPool, share};
 use corral_measure::load::workload::Workload;
@@ -48,9 +48,9 @@ use corral_proto::ErrorCode;
 use jiff::Timestamp;
 use std::cell::RefCell;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::mpsc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 /// Time between the start signal and the first request, so that every thread gets the signal in time.
@@ -237,10 +237,7 @@ impl Prepared<'_> {
     /// Runs a load, from the connections to the last replies. `options` may differ from those of the run, but
     /// not in the nodes.
     pub(crate) fn load(&self, options: &LoadOptions) -> Result<Outcome, String> {
-        let (measured, quota) = self.measure(options)?;
-        let mut outcome = Outcome::new(measured, self.environment(options));
-        outcome.report.was_throttled(quota);
-        Ok(outcome)
+        Ok(Outcome::new(self.measure(options)?, self.environment(options)))
     }
 
     /// The environment of a load with these options.
@@ -258,8 +255,7 @@ impl Prepared<'_> {
         }
     }
 
-    /// Also returns the cgroup quota that throttled the load, if any.
-    fn measure(&self, options: &LoadOptions) -> Result<(Measured, Option<String>), String> {
+    fn measure(&self, options: &LoadOptions) -> Result<Measured, String> {
         let Run { hosts, stop, progress, rendezvous, .. } = self.run;
         let mut servers: Vec<Server> = hosts.iter().map(observe::identify).collect();
         let mut log_file = options.run.hlog.as_deref().map(LogFile::create).transpose()?;
@@ -282,6 +278,7 @@ impl Prepared<'_> {
             outstanding: options.outstanding(),
             open_loop: options.open_loop(),
             workload: self.workload.clone(),
+            changes: Changes::of(&self.workload),
             seed: options.seed,
             clock,
             interval: ns(options.run.interval),
@@ -298,7 +295,11 @@ impl Prepared<'_> {
         let from = begin + ns(options.warmup);
         let mut window = Window { begin, from, end: from + ns(options.duration) };
         worker_pool.start(window);
-        let watch = self.watch(options, &servers, move || (clock.now() as f64 - from as f64) / 1e9);
+        let now_s = move || (clock.now() as f64 - from as f64) / 1e9;
+        let watch = self.watch(options, &servers, now_s);
+        // On a physical host, its wake-ups would only keep the CPUs from sleeping.
+        let pause_meter =
+            self.machine.host.cpu.virtual_machine.as_ref().and_then(|_| PauseMeter::start(Box::new(now_s)));
         progress.takes(window);
 
         let mut collector = TimeSeriesCollector {
@@ -347,7 +348,12 @@ impl Prepared<'_> {
         events.extend(observation.events(hosts, &servers, seconds));
         events.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
 
-        let measured = Measured {
+        let mut pauses = pause_meter.map(PauseMeter::end).unwrap_or_default();
+        pauses.retain(|pause| pause.end > 0.0 && pause.start < seconds);
+
+        Ok(Measured {
+            operations: options.shape().named_operations(),
+            pauses,
             tally,
             window,
             interrupted,
@@ -359,8 +365,8 @@ impl Prepared<'_> {
             record,
             log_error,
             incomplete,
-        };
-        Ok((measured, observation.exhausted_quota))
+            exhausted_quota: observation.exhausted_quota,
+        })
     }
 
     /// Watches what the machine counts, if the servers run on it. `now` is the time in seconds.

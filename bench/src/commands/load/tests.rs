@@ -13,8 +13,7 @@ use super::threshold::Objective;
 use clap::Parser;
 use corral_measure::host::origin::Record;
 use corral_measure::load::client::{Clock, Context, Pipeline, reconnect_delay};
-use corral_measure::load::intervals::IntervalSample;
-use corral_measure::load::intervals::Window;
+use corral_measure::load::intervals::{IntervalSample, Window};
 use corral_measure::load::latency::Latency;
 use corral_measure::load::measure::{Requests, Tally};
 use corral_measure::load::plan::{Plan, Schedule};
@@ -110,6 +109,9 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
 
     let intervals = context.tally.past_intervals(last_ms * MS);
     let measured = Measured {
+        operations: options.shape().named_operations(),
+        pauses: Vec::new(),
+        exhausted_quota: None,
         tally: context.tally,
         window,
         interrupted: false,
@@ -165,7 +167,7 @@ fn a_lost_connection_counts_its_requests_and_the_outage() {
         run("--duration 3s", Faults { disconnected: 500..1_660, ..Faults::default() }, stalling(&[(400, 1_660)]));
     let answered = 4 * (3_000 - 1_260);
     assert_eq!(report.requests, Requests { due: answered + 4, answered, lost: 4, ..Requests::default() });
-    assert_eq!((report.latency_us.count, report.latency_us.max, report.errors.total), (answered + 4, reported(100), 4));
+    assert_eq!((report.latency_us.count, report.latency_us.max, report.errors.total), (answered, reported(1), 4));
     assert_eq!((report.longest_silence_ms, problems(&report)), (1_260, vec![Kind::Outage]));
 }
 

@@ -4,7 +4,7 @@
 
 use crate::cli::arguments::{parse_duration, parse_rate};
 use crate::cli::condition::{Expression, Metric};
-use corral_measure::load::workload::Operation;
+use corral_measure::load::workload::NamedOperation;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(crate) struct Threshold {
     /// The condition with normalized spacing.
     pub text: String,
     /// `None` stands for all requests.
-    pub operation: Option<Operation>,
+    pub operation: Option<String>,
     pub metric: Metric,
     /// In µs, percent, or operations per second.
     pub limit: f64,
@@ -26,11 +26,22 @@ pub(crate) struct Threshold {
 impl Threshold {
     /// The name of the metric, such as `set.p99`.
     pub(crate) fn name(&self) -> String {
-        self.metric.name_for(self.operation.map(Operation::name))
+        self.metric.name_for(self.operation.as_deref())
     }
 
     pub(crate) fn is_breached_by(&self, value: f64) -> bool {
         if self.metric == Metric::Ops { value < self.limit } else { value > self.limit }
+    }
+
+    /// Fails if it names neither one of these operations nor one of their types.
+    pub(crate) fn check_against(&self, operations: &[NamedOperation]) -> Result<(), String> {
+        let Some(name) = &self.operation else { return Ok(()) };
+        if operations.iter().any(|known| known.name == *name || known.id.kind.name() == name) {
+            return Ok(());
+        }
+
+        let names: Vec<&str> = operations.iter().map(|known| known.name.as_str()).collect();
+        Err(format!("--fail-if: the workload has no operation {name:?}; use one of {}", names.join(", ")))
     }
 }
 
@@ -40,12 +51,15 @@ impl FromStr for Threshold {
     fn from_str(text: &str) -> Result<Threshold, String> {
         Expression::check_operator(text)?;
         let expression = Expression::parse(text).ok_or(
-            "expected a condition such as 'set.p99 > 5ms', 'errors > 0.1%' or 'ops < 1000' (p50, p90, p99, p99.9, \
-             corrected-p99, max, errors, ops)",
+            "expected a condition such as 'set.p99 > 5ms', 'errors > 0.1%' or 'ops < 1000' (p50, p90, p95, p99, \
+             p99.9, corrected-p99, mean, max, gap, errors, ops)",
         )?;
         let metric = expression.metric;
 
-        let operation = operation_of(&expression)?;
+        let operation = expression.operation.map(str::to_ascii_lowercase);
+        if matches!(metric, Metric::Gap | Metric::Ops) && operation.is_some() {
+            return Err(format!("{metric} is measured for all requests together: omit the operation"));
+        }
 
         let sign = if metric == Metric::Ops { '<' } else { '>' };
         if expression.is_above != (sign == '>') {
@@ -54,7 +68,9 @@ impl FromStr for Threshold {
 
         let limit_text = expression.limit.replace(char::is_whitespace, "").replace('µ', "u");
         let limit = match metric {
-            Metric::Errors => expression.error_percent().ok_or("errors needs a percentage below 100, such as 0.1%")?,
+            Metric::Errors => {
+                expression.error_percent().ok_or("errors needs 0 or a percentage below 100, such as 0.1%")?
+            }
             Metric::Ops => parse_rate(&limit_text)?,
             _ => parse_duration(&limit_text)?.as_nanos() as f64 / 1e3,
         };
@@ -63,19 +79,6 @@ impl FromStr for Threshold {
         threshold.text = format!("{} {sign} {limit_text}", threshold.name());
         Ok(threshold)
     }
-}
-
-/// The operation that a condition is limited to, if it names one.
-pub(crate) fn operation_of(expression: &Expression<'_>) -> Result<Option<Operation>, String> {
-    let Some(name) = expression.operation else { return Ok(None) };
-    if !expression.metric.is_latency() {
-        return Err(format!("{} is measured for all requests together: omit the operation", expression.metric));
-    }
-
-    let operation = Operation::ALL.into_iter().find(|operation| operation.name() == name);
-    operation.map(Some).ok_or_else(|| {
-        format!("{name:?} is not an operation: use one of {}", Operation::ALL.map(Operation::name).join(", "))
-    })
 }
 
 /// What a step of a sweep must meet: `--p99`, `--fail-if`, or both.
@@ -115,6 +118,8 @@ mod tests {
             ("set.p99.9>5 ms", "set.p99.9 > 5ms", 5_000.0),
             (" p99.9 > 80µs", "p99.9 > 80us", 80.0),
             ("errors > 0.1 %", "errors > 0.1%", 0.1),
+            ("Big.errors>0", "big.errors > 0", 0.0),
+            ("gap > 5s", "gap > 5s", 5e6),
             ("ops<1000", "ops < 1000", 1_000.0),
         ] {
             let threshold: Threshold = text.parse().unwrap();
@@ -127,13 +132,12 @@ mod tests {
     fn a_mistake_says_what_is_allowed() {
         for (text, advice) in [
             ("p98 > 1ms", "p50, p90"),
-            ("put.p99 > 1ms", "one of set, get"),
             ("p99 < 1ms", "use > with p99"),
             ("p99 > 10%", "not a duration"),
             ("p99>=5ms", "only > and <"),
             ("p99 >", "not a duration"),
             ("errors > 5", "percentage"),
-            ("set.errors > 1%", "omit the operation"),
+            ("set.gap > 1s", "omit the operation"),
         ] {
             let error = text.parse::<Threshold>().unwrap_err();
             assert!(error.contains(advice), "{text}: {error}");

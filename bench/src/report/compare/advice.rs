@@ -30,7 +30,8 @@ impl Estimate {
     /// The tightest limit in whole percent that these runs refute.
     fn decidable_limit(&self, condition: &Condition) -> Option<Condition> {
         let (sign, widest) = if condition.is_above { (1.0, LIMIT_MAX) } else { (-1.0, 99) };
-        let mut limits = (1..=widest).map(|percent| Condition { percent: sign * f64::from(percent), ..*condition });
+        let mut limits =
+            (1..=widest).map(|percent| Condition { percent: sign * f64::from(percent), ..condition.clone() });
         limits.find(|limit| self.refutes(limit))
     }
 }

@@ -5,17 +5,15 @@
 //! **Not here**: finding the change ([`corral_measure::statistics::change`]).
 
 use crate::cli::condition::{Expression, Metric};
-use crate::commands::load::threshold::operation_of;
-use corral_measure::load::workload::Operation;
 use corral_measure::statistics::change::Change;
 use std::fmt;
 use std::str::FromStr;
 
 /// A limit for the change of a metric.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Condition {
     /// `None` stands for all requests.
-    pub operation: Option<Operation>,
+    pub operation: Option<String>,
     pub metric: Metric,
     pub is_above: bool,
     pub percent: f64,
@@ -24,7 +22,7 @@ pub(crate) struct Condition {
 impl Condition {
     /// The name of the metric, such as `set.p99`.
     pub(crate) fn name(&self) -> String {
-        self.metric.name_for(self.operation.map(Operation::name))
+        self.metric.name_for(self.operation.as_deref())
     }
 
     /// Whether the change is beyond the limit. Without an interval, nobody knows.
@@ -65,13 +63,16 @@ impl FromStr for Condition {
         Expression::check_operator(text)?;
         let expression = Expression::parse(text).ok_or_else(invalid)?;
         let percent = match expression.metric {
+            metric if expression.operation.is_some() && !metric.is_latency() => {
+                return Err(format!("{metric} is compared for all requests together: omit the operation"));
+            }
             Metric::Errors if expression.is_above => expression.error_percent(),
-            Metric::Errors | Metric::Max => None,
+            Metric::Errors | Metric::Max | Metric::Gap => None,
             _ => expression.percent(),
         };
 
         Ok(Condition {
-            operation: operation_of(&expression)?,
+            operation: expression.operation.map(str::to_ascii_lowercase),
             metric: expression.metric,
             is_above: expression.is_above,
             percent: percent.ok_or_else(invalid)?,

@@ -113,7 +113,12 @@ fn warnings(report: &Saved) -> Vec<String> {
         ReportBody::Disks(disks) => disks.warnings.clone(),
         ReportBody::Load(load) => {
             let slow = members::slow(&load.by_server).map(|slowness| slowness.why);
-            members::down(&load.by_server).into_iter().chain(slow).chain(load.omission_warning()).collect()
+            members::down(&load.by_server)
+                .into_iter()
+                .chain(slow)
+                .chain(load.pause_warning())
+                .chain(load.omission_warning())
+                .collect()
         }
         ReportBody::Sweep(_) => Vec::new(),
     }

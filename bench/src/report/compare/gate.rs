@@ -177,7 +177,7 @@ fn evidence(condition: &Condition, subject: &Subject) -> Option<String> {
         return None;
     }
 
-    if condition.metric != Metric::P50
+    if !matches!(condition.metric, Metric::P50 | Metric::Mean)
         && let Some(ratio) = ratio_lower_bound(subject, condition.metric)
         && ratio > 1.0
         && condition.excess(ratio) > 0.0

@@ -25,7 +25,6 @@ use crate::cli::condition::Metric;
 use crate::cli::output::{create, overwrite, print};
 use crate::report::saved::Saved;
 use condition::Condition;
-use corral_measure::load::workload::Operation;
 use corral_measure::messages::{cannot_write, print_stderr};
 use corral_measure::numbers::grouped;
 use corral_measure::statistics::change::Change;
@@ -34,7 +33,7 @@ use corral_table::Table;
 use errors::ErrorRates;
 use fitness::Fit;
 use gate::{Gate, percent};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use subjects::{Line, Metrics, Side, Subject, subjects};
 use workloads::Workload;
@@ -194,12 +193,9 @@ impl Comparison {
             return Err(format!("the reports have no configuration in common{why}"));
         }
 
-        for operation in Operation::ALL {
-            if conditions.iter().any(|condition| condition.operation == Some(operation)) {
-                both.push(Subject::of_operation(operation, before, after));
-            }
+        for operation in BTreeSet::from_iter(conditions.iter().filter_map(|condition| condition.operation.as_deref())) {
+            both.push(Subject::of_operation(operation, before, after));
         }
-
         omissions.extend(alone.iter().map(|name| format!("a cell was measured {name}")));
         let left_out = left_out.into_iter().map(|why| format!("LEFT OUT   {why}"));
         let warnings = warnings.into_iter().map(|warning| format!("WARNING    {warning}"));

@@ -7,9 +7,8 @@
 
 use crate::cli::condition::Metric;
 use crate::commands::disks::{DisksReport, Table};
+use crate::commands::load::report::operations::OperationResult;
 use crate::report::saved::{ReportBody, Saved};
-use corral_measure::load::latency::Latency;
-use corral_measure::load::workload::Operation;
 use corral_measure::statistics::change::Change;
 use std::collections::BTreeMap;
 
@@ -30,7 +29,7 @@ pub(crate) type Metrics = BTreeMap<Metric, Side>;
 pub(crate) struct Subject {
     pub name: String,
     /// `None` stands for all requests.
-    pub operation: Option<Operation>,
+    pub operation: Option<String>,
     pub before: Metrics,
     pub after: Metrics,
 }
@@ -46,10 +45,10 @@ pub(crate) struct Line<'a> {
 
 impl Subject {
     /// One operation of a load. It has no metrics if the reports lack the operation.
-    pub(super) fn of_operation(operation: Operation, before: &[Saved], after: &[Saved]) -> Subject {
+    pub(super) fn of_operation(operation: &str, before: &[Saved], after: &[Saved]) -> Subject {
         Subject {
-            name: operation.name().to_owned(),
-            operation: Some(operation),
+            name: operation.to_owned(),
+            operation: Some(operation.to_owned()),
             before: operation_metrics(operation, before),
             after: operation_metrics(operation, after),
         }
@@ -87,13 +86,11 @@ pub(crate) fn subjects(files: &[Saved], by_round: bool) -> Vec<(String, Metrics)
     subjects
 }
 
-fn operation_metrics(operation: Operation, files: &[Saved]) -> Metrics {
+fn operation_metrics(operation: &str, files: &[Saved]) -> Metrics {
     let mut metrics = Metrics::new();
     for file in files {
         let ReportBody::Load(load) = &file.body else { continue };
-        let Some(latency) = load.latency_by_operation_us.get(operation.name()) else { continue };
-
-        for (metric, value) in latency_metrics(latency, load.corrected_p99_of(Some(operation))) {
+        for (metric, value) in latency_metrics(load.select(Some(operation))) {
             let Some(value) = value else { continue };
             let side = metrics.entry(metric).or_default();
             side.shown.push(value);
@@ -103,15 +100,10 @@ fn operation_metrics(operation: Operation, files: &[Saved]) -> Metrics {
     metrics
 }
 
-fn latency_metrics(latency: &Latency, corrected_p99_us: Option<f64>) -> [(Metric, Option<f64>); 6] {
-    [
-        (Metric::P50, latency.p50),
-        (Metric::P90, latency.p90),
-        (Metric::P99, latency.p99),
-        (Metric::P99_9, latency.p99_9),
-        (Metric::CorrectedP99, corrected_p99_us),
-        (Metric::Max, latency.max),
-    ]
+fn latency_metrics(result: OperationResult) -> impl Iterator<Item = (Metric, Option<f64>)> {
+    Metric::all()
+        .map(move |metric| (metric, metric.of(&result.latency_us)))
+        .chain([(Metric::CorrectedP99, result.corrected_p99_us)])
 }
 
 /// A metric of a report, and its rounds if it has them.
@@ -126,8 +118,8 @@ fn measurements(file: &Saved) -> Vec<Measurement> {
     let single = |metric, shown| Measurement { subject: String::new(), metric, shown, rounds: Vec::new() };
     match &file.body {
         ReportBody::Load(load) => {
-            let latencies = latency_metrics(&load.latency_us, load.corrected_p99_us);
-            let all = latencies.into_iter().chain([(Metric::Ops, Some(load.ops_per_s))]);
+            let latencies = latency_metrics(load.total());
+            let all = latencies.chain([(Metric::Ops, Some(load.ops_per_s))]);
             all.map(|(metric, shown)| single(metric, shown)).collect()
         }
         ReportBody::Sweep(sweep) => vec![single(Metric::Ops, sweep.sustained_per_s)],

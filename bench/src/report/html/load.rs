@@ -22,7 +22,7 @@ pub(crate) fn page(load: &LoadReport, json: &Value) -> Page {
     let tail = vec![curves::Curve { name: "all requests".into(), is_main: true, points: points(&load.percentiles_us) }];
     let has_silent_member = load.silent_members().next().is_some();
     let mut results = [
-        (Topic::Conditions, conditions::of_run(&load.conditions)),
+        (Topic::Latency, conditions::of_run(&load.conditions)),
         (Topic::Latency, Some(latency(load))),
         (Topic::Latency, curves::section("Tail latency", about, tail, 1)),
         (Topic::Members, members::section("Servers".into(), &load.by_server, has_silent_member)),
@@ -30,7 +30,8 @@ pub(crate) fn page(load: &LoadReport, json: &Value) -> Page {
     ];
 
     // The evidence for the headline comes first.
-    let (main_topic, headline) = load.headline();
+    let main_topic = load.verdict().topic;
+    let headline = load.verdict().headline();
     results.sort_by_key(|(topic, _)| *topic != main_topic);
 
     let details = [
@@ -59,7 +60,7 @@ pub(crate) fn page(load: &LoadReport, json: &Value) -> Page {
 fn warnings(load: &LoadReport, headline: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     for problem in &load.problems {
-        if load.passed() {
+        if load.verdict().status.exit_code() == 0 {
             warnings.push(sentence(&problem.why));
         } else {
             // The metrics of a server that failed are right.

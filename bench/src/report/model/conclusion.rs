@@ -11,6 +11,7 @@ use crate::commands::disks::analysis::rule::{Evidence, Gap, MATERIAL, looks_slow
 use crate::commands::disks::plan::Criterion;
 use crate::commands::disks::plan::noise::Noise;
 use crate::commands::disks::{DisksReport, Row, Table};
+use crate::commands::load::report::describe_pauses;
 use corral_measure::numbers::{counted, listed, short};
 use corral_measure::statistics::Ratio;
 
@@ -361,6 +362,10 @@ impl Writer<'_> {
         let reservations = report.reservations(row.cell).into_iter();
         let mut caveats: Vec<String> = reservations.map(|reservation| self.reservation(&name, reservation)).collect();
 
+        if let Some(pauses) = report.decisive_pauses() {
+            caveats
+                .push(format!("The ranking ignores tail latency that is not the disk's: {}.", describe_pauses(pauses)));
+        }
         let unfinished: Vec<String> =
             report.unfinished(main, Some(row.cell)).map(|(cell, _)| self.name(cell)).collect();
         if !unfinished.is_empty() {

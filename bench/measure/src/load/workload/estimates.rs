@@ -4,7 +4,7 @@
 
 use super::Workload;
 use super::layout::PATH_BYTES;
-use super::model::{Action, OperationSpec};
+use super::model::{Action, OperationSpec, surplus_creates};
 use super::values::ValueSizes;
 use crate::load::footprint::Footprint;
 
@@ -20,9 +20,12 @@ impl Workload {
         let writes = self.operations.iter().filter(|spec| matches!(spec.action, Action::Set | Action::Multi));
         footprint.add(self.keys(), self.path_bytes(), self.mean_size(writes).max(self.shape.values.mean()));
 
-        if let Some(limit) = self.operations.iter().filter_map(|spec| spec.max_nodes).max() {
-            let creates = self.operations.iter().filter(|spec| spec.creates_named_nodes());
-            footprint.add(limit.saturating_mul(connections), self.path_bytes(), self.mean_size(creates));
+        for spec in &self.operations {
+            footprint.add(
+                spec.max_nodes.unwrap_or(0).saturating_mul(connections),
+                self.path_bytes(),
+                self.sizes(spec).mean(),
+            );
         }
         if let Some(recording) = self.recording() {
             for (path, size) in &recording.nodes {
@@ -38,7 +41,7 @@ impl Workload {
             return None;
         }
 
-        let creates = self.operations.iter().filter(|spec| spec.action == Action::Create);
+        let creates = self.operations.iter().filter(|spec| spec.sends(Action::Create));
         let mut footprint = Footprint::default();
         footprint.add(GROWTH_NODES, self.path_bytes(), self.mean_size(creates));
         Some(footprint)
@@ -69,7 +72,7 @@ impl Workload {
     fn values_per_request(&self, spec: &OperationSpec) -> usize {
         match spec.action {
             // The other half are checks and deletes.
-            Action::Multi if self.is_deep() => spec.multi_size.div_ceil(2),
+            Action::Multi if self.is_deep() && spec.parts.is_empty() => spec.multi_size.div_ceil(2),
             Action::Multi => spec.multi_size,
             _ => 1,
         }
@@ -87,18 +90,15 @@ impl Workload {
 /// True if the number of nodes grows in proportion to the number of requests.
 fn is_unbounded(operations: &[OperationSpec]) -> bool {
     let closes_sessions = operations.iter().any(|spec| spec.action == Action::Session);
-    // After such a session, the generator no longer deletes the persistent nodes that it created in it.
-    let forgets_nodes = closes_sessions && operations.iter().any(|spec| spec.ephemeral && spec.creates_named_nodes());
-
     let mut creates = 0.0;
     let mut deletes = 0.0;
     for spec in operations {
         match spec.action {
             Action::Create if spec.ephemeral && closes_sessions => {}
-            Action::Create if spec.sequential || forgets_nodes => return true,
+            Action::Create if spec.sequential => return true,
+            Action::Multi if surplus_creates(&spec.parts) > 0 => return true,
             Action::Create if spec.max_nodes.is_none() => creates += spec.weight,
-            // A create becomes a delete at its limit.
-            Action::Create | Action::Delete => deletes += spec.weight,
+            Action::Delete => deletes += spec.weight,
             _ => {}
         }
     }

@@ -6,7 +6,8 @@
 //! **Not here**: what the operations do ([`super::generator`]).
 
 use super::layout::{KEYS_MAX, Layout};
-use super::model::{Action, KeyChoice, MULTI_SIZE_MAX, OperationSpec};
+use super::model::{Action, KeyChoice, MULTI_SIZE_MAX, OperationSpec, surplus_creates};
+use super::operation::{self, Operation};
 use super::values::ValueSizes;
 use clap::ValueEnum;
 use corral_server::config::text;
@@ -70,7 +71,7 @@ impl WorkloadFile {
         WorkloadFile::parse(&text::decode(&bytes).replace('\u{a0}', " "))
     }
 
-    fn parse(text: &str) -> Result<WorkloadFile, String> {
+    pub(super) fn parse(text: &str) -> Result<WorkloadFile, String> {
         parse_document(text).map_err(|Mistake { offset, message }| {
             let line = 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
             format!("line {line}: {}", message.replace(char::is_control, " "))
@@ -98,6 +99,25 @@ fn parse_document(text: &str) -> Result<WorkloadFile, Mistake> {
     if file.operations.is_empty() {
         let offset = document.operation.first().map_or(0, |table| table.span().start);
         return Err(Mistake { offset, message: format!("there is no operation with a weight above 0; {STRUCTURE}") });
+    }
+
+    let named = operation::named(&file.operations);
+    for table in &document.operation {
+        if let Some(name) = table.get_ref().get("name")
+            && named.iter().filter(|other| other.name == scalar(name.get_ref())).count() > 1
+        {
+            return Err(Mistake::in_setting("name", name, "another operation has this name"));
+        }
+        if let Some(flag) = table.get_ref().get("watched")
+            && boolean(flag.get_ref()) == Ok(true)
+            && (named.len() > 2 || file.operations[0].sequential)
+        {
+            return Err(Mistake::in_setting(
+                "watched",
+                flag,
+                "allowed only in the only operation, without sequential or max_nodes",
+            ));
+        }
     }
     Ok(file)
 }
@@ -139,6 +159,15 @@ fn parse_operation(table: &Spanned<Table>) -> Result<OperationSpec, Mistake> {
     for (key, value) in table.get_ref() {
         set_in_operation(&mut spec, key, value.get_ref()).map_err(|why| Mistake::in_setting(key, value, &why))?;
     }
+    if !spec.parts.is_empty() {
+        match table.get_ref().get("size") {
+            None => spec.multi_size = spec.parts.len(),
+            Some(size) if spec.multi_size % spec.parts.len() != 0 => {
+                return Err(Mistake::in_setting("size", size, "expected a multiple of the number of parts"));
+            }
+            Some(_) => {}
+        }
+    }
     if spec.sequential
         && let Some(value) = table.get_ref().get("max_nodes")
     {
@@ -151,17 +180,21 @@ fn set_in_operation(spec: &mut OperationSpec, key: &str, value: &Value) -> Resul
     let allowed: &[&str] = match spec.action {
         Action::Get | Action::Exists | Action::List => &["type", "weight", "watch", "distribution"],
         Action::Set => &["type", "weight", "value_size", "distribution"],
-        Action::Multi => &["type", "weight", "size", "value_size", "distribution"],
-        Action::Create => &["type", "weight", "value_size", "ephemeral", "sequential", "max_nodes"],
+        Action::MultiRead => &["type", "weight", "size", "parts", "distribution"],
+        Action::Multi => &["type", "weight", "size", "parts", "value_size", "distribution"],
+        Action::Create => &["type", "weight", "value_size", "ephemeral", "sequential", "max_nodes", "watched"],
         Action::Delete | Action::Session => &["type", "weight"],
         Action::Lock => &["type", "weight", "locks", "value_size"],
     };
-    if !allowed.contains(&key) {
-        return Err(format!("not a setting of {}, which takes {}", spec.action.name(), allowed.join(", ")));
+    if key != "name" && !allowed.contains(&key) {
+        return Err(format!("not a setting of {}, which takes {}, name", spec.action.name(), allowed.join(", ")));
     }
 
     match key {
         "weight" => spec.weight = number(value, WEIGHT_MAX)?,
+        "name" => spec.name = Some(name(value)?),
+        "parts" => spec.parts = parts(value, spec.action)?,
+        "watched" => spec.watched = boolean(value)?,
         "watch" => spec.watch = probability(value)?,
         "value_size" => spec.values = Some(sizes(value)?),
         "distribution" => spec.key_choice = Some(variant(value)?),
@@ -221,4 +254,31 @@ fn sizes(value: &Value) -> Result<ValueSizes, String> {
         return Err("write 1000 without a comma, or give each size of a list a weight, as in 100:9,1000:1".to_owned());
     }
     text.parse()
+}
+
+fn name(value: &Value) -> Result<String, String> {
+    let name = scalar(value);
+    let is_word = (1..=40).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    if !is_word || name == "all" || Operation::ALL.iter().any(|kind| kind.name() == name) {
+        return Err("expected up to 40 letters, digits, - and _ that are not the name of a type".to_owned());
+    }
+    Ok(name)
+}
+
+fn parts(value: &Value, multi: Action) -> Result<Vec<Action>, String> {
+    let allowed: &[Action] = if multi == Action::Multi {
+        &[Action::Set, Action::Create, Action::Delete]
+    } else {
+        &[Action::Get, Action::List]
+    };
+    let part = |value| variant(value).ok().filter(|part| allowed.contains(part));
+    let list = value.as_array().filter(|list| (1..=MULTI_SIZE_MAX).contains(&list.len()));
+    let Some(parts) = list.and_then(|list| list.iter().map(part).collect::<Option<Vec<Action>>>()) else {
+        return Err(format!("expected a list such as {:?}", Vec::from_iter(allowed.iter().map(|part| part.name()))));
+    };
+
+    if surplus_creates(&parts) < 0 {
+        return Err("delete removes the nodes that create adds: list at least as many creates".to_owned());
+    }
+    Ok(parts)
 }

@@ -9,15 +9,19 @@
 
 use super::layout::TABLE_KEYS;
 use super::model::{Action, OperationSpec};
-use super::{LOCK_PREFIX, Mix, Operation, Workload};
-use corral_proto::request::{PathVersion, PathWatch, SetDataRequest};
+use super::{LOCK_PREFIX, Operation, OperationId, Workload};
+use corral_proto::multi::{MultiReadRequest, ReadOp};
+use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetDataRequest};
 use corral_proto::{MultiOp, MultiRequest, Request};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::io::Write;
+use std::ops::Range;
 
 const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
+/// The numbers in the names of created nodes begin at a multiple of this for each entry of the mix.
+const NUMBERS_PER_ENTRY: u64 = 1_000_000_000_000;
 
 /// The requests of one connection.
 #[derive(Debug)]
@@ -27,10 +31,11 @@ pub struct RequestGenerator {
     path: Vec<u8>,
     /// The start of a created node's path. In the deep tree, it follows the path of a random directory.
     stem: String,
-    /// The number of nodes that this connection has created, without sequential ones.
-    created: u64,
-    /// How many of them, from the oldest on, have been deleted or may not exist.
-    deleted: u64,
+    /// The entries of the mix that this connection sends, and the sum of their weights.
+    entries: Vec<u8>,
+    total_weight: f64,
+    /// For each entry of the mix, the numbers of the non-sequential nodes that it has created and not yet deleted.
+    nodes: Vec<Range<u64>>,
     /// With the number of a created node, it determines the node's directory in the deep tree.
     directory_seed: u64,
     /// The encoded operations of a multi.
@@ -41,6 +46,11 @@ pub struct RequestGenerator {
 impl RequestGenerator {
     /// The generator of connection `index`.
     pub fn new(workload: &Workload, index: usize, seed: u64) -> RequestGenerator {
+        RequestGenerator::of_entries(workload, (0..workload.operations.len() as u8).collect(), index, seed)
+    }
+
+    /// The same for a part of the mix.
+    pub(crate) fn of_entries(workload: &Workload, entries: Vec<u8>, index: usize, seed: u64) -> RequestGenerator {
         // The seed differs between the loads of a run.
         let stem = if workload.is_deep() {
             format!("/{seed:x}-{index}-")
@@ -50,51 +60,91 @@ impl RequestGenerator {
 
         let rng = SmallRng::seed_from_u64(seed.wrapping_add(index as u64));
         let directory_seed = rng.clone().random();
+        let first_numbers = (0..workload.operations.len() as u64).map(|entry| entry * NUMBERS_PER_ENTRY + 1);
         RequestGenerator {
             rng,
             path: Vec::new(),
             stem,
-            created: 0,
-            deleted: 0,
+            total_weight: entries.iter().map(|entry| workload.operations[usize::from(*entry)].weight).sum(),
+            entries,
+            nodes: first_numbers.map(|first| first..first).collect(),
             directory_seed,
             multi: Vec::new(),
             value: Vec::new(),
         }
     }
 
-    /// Returns the next request, with its operation. `intended` is the time when it was due.
-    pub fn next<'a>(&'a mut self, workload: &'a Workload, intended: u64) -> (Operation, Request<'a>) {
-        let spec = workload.some_operation(&mut self.rng);
-        match spec.action {
-            Action::Get => (Operation::Get, Request::GetData(self.read(workload, spec))),
-            Action::Exists => (Operation::Exists, Request::Exists(self.read(workload, spec))),
-            Action::List => (Operation::List, Request::GetChildren(self.read(workload, spec))),
+    /// Returns the next request, with its operation. It was `due` so long after the start of the load.
+    pub fn next<'a>(&'a mut self, workload: &'a Workload, due: u64) -> (OperationId, Request<'a>) {
+        let mut entry = self.some_entry(workload);
+        let spec = &workload.operations[entry];
+        let mut kind = spec.action.kind();
+
+        let request = match spec.action {
+            Action::Get => Request::GetData(self.read(workload, spec)),
+            Action::Exists => Request::Exists(self.read(workload, spec)),
+            Action::List => Request::GetChildren(self.read(workload, spec)),
             Action::Set => {
                 let RequestGenerator { rng, path, value, .. } = self;
                 let key = workload.some_key(spec.key_choice, rng);
-                (Operation::Set, Request::SetData(write(workload, spec, key, rng, path, value)))
+                Request::SetData(write(workload, spec, key, rng, path, value))
+            }
+            Action::Multi if workload.is_deep() && spec.parts.is_empty() => {
+                self.encode_table_update(workload, spec);
+                Request::Multi(MultiRequest::from_encoded(spec.multi_size, &self.multi))
             }
             Action::Multi => {
-                self.multi.clear();
-                if workload.is_deep() {
-                    self.encode_table_update(workload, spec);
-                } else {
-                    self.encode_sets(workload, spec);
+                self.encode_parts(workload, entry, Action::Set);
+                Request::Multi(MultiRequest::from_encoded(spec.multi_size, &self.multi))
+            }
+            Action::MultiRead => {
+                self.encode_parts(workload, entry, Action::Get);
+                Request::MultiRead(MultiReadRequest::from_encoded(spec.multi_size, &self.multi))
+            }
+            Action::Create if spec.max_nodes.is_some_and(|max| self.node_count(entry) >= max as u64) => {
+                kind = Operation::Delete;
+                Request::Delete(self.delete(workload, entry))
+            }
+            Action::Create => Request::Create(self.create(workload, entry, due)),
+            Action::Delete => match self.entry_to_shrink(workload) {
+                creator if self.node_count(creator) > 0 => Request::Delete(self.delete(workload, creator)),
+                creator => {
+                    entry = creator;
+                    kind = Operation::Create;
+                    Request::Create(self.create(workload, creator, due))
                 }
-                (Operation::Multi, Request::Multi(MultiRequest::from_encoded(spec.multi_size, &self.multi)))
+            },
+            Action::Session => Request::CloseSession,
+            Action::Lock => self.enqueue_for_lock(workload, spec),
+        };
+        (OperationId { kind, entry: entry as u8 }, request)
+    }
+
+    /// An entry of the mix, chosen at random by weight.
+    fn some_entry(&mut self, workload: &Workload) -> usize {
+        let (last, others) = self.entries.split_last().expect("a connection has an operation");
+        let mut draw = if others.is_empty() { 0.0 } else { self.rng.random::<f64>() * self.total_weight };
+        for entry in others.iter().copied().map(usize::from) {
+            draw -= workload.operations[entry].weight;
+            if draw < 0.0 {
+                return entry;
             }
-            Action::Create if spec.max_nodes.is_some_and(|max| self.created - self.deleted >= max as u64) => {
-                self.delete(workload)
-            }
-            Action::Create => self.create(workload, spec, intended),
-            Action::Delete if self.deleted < self.created => self.delete(workload),
-            Action::Delete => {
-                let create = workload.operations.iter().find(|spec| spec.creates_named_nodes());
-                self.create(workload, create.unwrap_or(spec), intended)
-            }
-            Action::Session => (Operation::Session, Request::CloseSession),
-            Action::Lock => (Operation::Lock, self.enqueue_for_lock(workload, spec)),
         }
+        usize::from(*last)
+    }
+
+    fn node_count(&self, entry: usize) -> u64 {
+        self.nodes[entry].end - self.nodes[entry].start
+    }
+
+    /// The create whose nodes a `delete` removes: the one with the most, and preferably one without a limit.
+    fn entry_to_shrink(&self, workload: &Workload) -> usize {
+        let creates = workload.operations.iter().enumerate().filter(|(_, spec)| spec.creates_named_nodes());
+        let chosen = creates.max_by_key(|(entry, spec)| {
+            let count = self.node_count(*entry);
+            (count > 0, spec.max_nodes.is_none(), count)
+        });
+        chosen.expect("a file with deletes has creates").0
     }
 
     #[inline]
@@ -120,13 +170,34 @@ impl RequestGenerator {
         Request::Create(workload.create_as(text(&self.path), value, EPHEMERAL | SEQUENTIAL))
     }
 
-    /// Encodes a multi that sets keys anywhere in the tree.
-    fn encode_sets(&mut self, workload: &Workload, spec: &OperationSpec) {
-        let RequestGenerator { rng, path, multi, value, .. } = self;
-        for _ in 0..spec.multi_size {
-            let key = workload.some_key(spec.key_choice, rng);
-            MultiOp::SetData(write(workload, spec, key, rng, path, value)).encode_into(multi);
+    /// Encodes a multi on keys anywhere in the tree. `default` applies if the entry lists no parts.
+    fn encode_parts(&mut self, workload: &Workload, entry: usize, default: Action) {
+        let spec = &workload.operations[entry];
+        let parts = if spec.parts.is_empty() { &[default][..] } else { &spec.parts };
+        let mut multi = std::mem::take(&mut self.multi);
+        multi.clear();
+
+        for part in parts.iter().cycle().take(spec.multi_size) {
+            match part {
+                Action::Delete if self.node_count(entry) > 0 => {
+                    MultiOp::Delete(self.delete(workload, entry)).encode_into(&mut multi)
+                }
+                Action::Create | Action::Delete => {
+                    MultiOp::Create(self.create(workload, entry, 0)).encode_into(&mut multi)
+                }
+                Action::Get => ReadOp::GetData(self.read(workload, spec).path).encode_into(&mut multi),
+                Action::List => {
+                    workload.paths.put_directory(workload.some_key(spec.key_choice, &mut self.rng), &mut self.path);
+                    ReadOp::GetChildren(text(&self.path)).encode_into(&mut multi);
+                }
+                _ => {
+                    let RequestGenerator { rng, path, value, .. } = self;
+                    let key = workload.some_key(spec.key_choice, rng);
+                    MultiOp::SetData(write(workload, spec, key, rng, path, value)).encode_into(&mut multi);
+                }
+            }
         }
+        self.multi = multi;
     }
 
     /// Encodes a multi within one table: a check, a set, and pairs of delete and create. An odd size adds a second set,
@@ -139,6 +210,7 @@ impl RequestGenerator {
         let checks = usize::from(size > 1);
         let pairs = size.saturating_sub(2) / 2;
 
+        multi.clear();
         if checks > 0 {
             paths.put_directory(key, path);
             MultiOp::Check(PathVersion { path: text(path), version: -1 }).encode_into(multi);
@@ -154,7 +226,8 @@ impl RequestGenerator {
         }
     }
 
-    fn create<'a>(&'a mut self, workload: &'a Workload, spec: &OperationSpec, due: u64) -> (Operation, Request<'a>) {
+    fn create<'a>(&'a mut self, workload: &'a Workload, entry: usize, due: u64) -> CreateRequest<'a> {
+        let spec = &workload.operations[entry];
         let mut flags = if spec.ephemeral { EPHEMERAL } else { 0 };
         if spec.sequential {
             flags |= SEQUENTIAL;
@@ -163,22 +236,22 @@ impl RequestGenerator {
             // The server appends its own number. The letter keeps the name apart from those that are numbered here.
             self.path.push(b's');
         } else {
-            self.created += 1;
-            self.put_created(workload, self.created);
+            self.put_created(workload, self.nodes[entry].end);
+            self.nodes[entry].end += 1;
         }
-        if workload.shape.mix == Mix::Watch {
+        if spec.watched {
             write!(self.path, "-{due}").expect("a vector grows");
         }
 
         let value = workload.some_value(spec, &mut self.rng, &mut self.value);
-        (Operation::Create, Request::Create(workload.create_as(text(&self.path), value, flags)))
+        workload.create_as(text(&self.path), value, flags)
     }
 
-    /// Deletes the oldest node that this connection has created.
-    fn delete(&mut self, workload: &Workload) -> (Operation, Request<'_>) {
-        self.deleted += 1;
-        self.put_created(workload, self.deleted);
-        (Operation::Delete, Request::Delete(PathVersion { path: text(&self.path), version: -1 }))
+    /// Deletes the oldest node that an entry has created.
+    fn delete(&mut self, workload: &Workload, entry: usize) -> PathVersion<'_> {
+        self.put_created(workload, self.nodes[entry].start);
+        self.nodes[entry].start += 1;
+        PathVersion { path: text(&self.path), version: -1 }
     }
 
     /// Sets the path to that of the created node with this number. It is computed, so no paths need to be stored.
@@ -196,20 +269,22 @@ impl RequestGenerator {
         self.path.extend_from_slice(self.stem.as_bytes());
     }
 
-    /// Forgets the created nodes if some of them may have ended with the session.
+    /// Forgets the ephemeral nodes.
     pub(crate) fn on_session_closed(&mut self, workload: &Workload) {
-        if workload.operations.iter().any(|spec| spec.ephemeral && spec.creates_named_nodes()) {
-            self.restart();
+        for (nodes, _) in self.nodes.iter_mut().zip(&workload.operations).filter(|(_, spec)| spec.ephemeral) {
+            nodes.start = nodes.end;
         }
     }
 
     /// Continues on a new connection. Nobody knows whether the last requests were carried out.
     pub fn restart(&mut self) {
-        self.deleted = self.created;
+        for nodes in &mut self.nodes {
+            nodes.start = nodes.end;
+        }
     }
 }
 
-/// When the creation of a node was due that [`Mix::Watch`] has created at `path`.
+/// When the creation of the watched node at `path` was due, since the start of the load.
 pub(crate) fn due_time(path: &str) -> Option<u64> {
     path.rsplit_once('-')?.1.parse().ok()
 }
@@ -232,9 +307,9 @@ fn text(path: &[u8]) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Shape;
     use super::super::layout::Layout;
-    use super::super::tests::shape;
+    use super::super::tests::{from_file, shape};
+    use super::super::{Mix, Shape};
     use super::*;
     use std::collections::BTreeSet;
 
@@ -249,7 +324,7 @@ mod tests {
                 Request::Multi(multi) => format!("{} writes", multi.iter().count()),
                 other => format!("{other:?}"),
             };
-            (operation, path)
+            (operation.kind, path)
         };
         (0..count).map(request).collect()
     }
@@ -271,7 +346,7 @@ mod tests {
         let mut paths = BTreeSet::new();
         let mut values = BTreeSet::new();
         for _ in 0..1000 {
-            let (Operation::Set, Request::SetData(set)) = generator.next(&workload, 0) else { panic!("only sets") };
+            let (_, Request::SetData(set)) = generator.next(&workload, 0) else { panic!("only sets") };
             assert_eq!(set.data.unwrap().len(), 33);
             paths.insert(set.path.to_owned());
             values.insert(set.data.unwrap().to_owned());
@@ -351,9 +426,9 @@ mod tests {
         let mut counts = [0_usize; 3];
         for _ in 0..10_000 {
             match generator.next(&workload, 0) {
-                (Operation::Multi, Request::Multi(_)) => counts[0] += 1,
-                (Operation::Get, Request::GetData(get)) if !get.watch => counts[1] += 1,
-                (Operation::List, Request::GetChildren(list)) if list.watch && list.path.ends_with("/parts") => {
+                (_, Request::Multi(_)) => counts[0] += 1,
+                (_, Request::GetData(get)) if !get.watch => counts[1] += 1,
+                (_, Request::GetChildren(list)) if list.watch && list.path.ends_with("/parts") => {
                     counts[2] += 1;
                 }
                 other => panic!("{other:?}"),
@@ -370,5 +445,17 @@ mod tests {
         let workload = Workload::new(shape(Mix::Mixed, 1000), "/r");
         assert_eq!(requests(&workload, 50, 0, 4), requests(&workload, 50, 0, 4));
         assert_ne!(requests(&workload, 50, 0, 4), requests(&workload, 50, 0, 5));
+    }
+
+    #[test]
+    fn each_create_keeps_its_own_limit() {
+        let workload = from_file("operation = [{type='create', max_nodes=9999}, {type='create', max_nodes=1}]");
+        let mut generator = RequestGenerator::new(&workload, 0, 1);
+        let sent: Vec<_> = (0..2_000).map(|_| generator.next(&workload, 0).0).collect();
+        let count = |kind, entry| sent.iter().filter(|id| **id == OperationId { kind, entry }).count();
+
+        assert_eq!(count(Operation::Delete, 0), 0);
+        assert!(count(Operation::Create, 1).abs_diff(500) < 50);
+        assert!(count(Operation::Create, 1) - count(Operation::Delete, 1) <= 1);
     }
 }

@@ -12,7 +12,11 @@ pub mod values;
 
 mod estimates;
 mod file;
+mod operation;
 mod payload;
+pub(crate) mod roles;
+
+pub use operation::{NamedOperation, Operation, OperationId};
 
 use super::replay::Recording;
 use clap::ValueEnum;
@@ -133,68 +137,6 @@ impl PartialEq<Mix> for Definition {
     }
 }
 
-/// One operation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "the names say it")]
-pub enum Operation {
-    Set,
-    Get,
-    Multi,
-    List,
-    Create,
-    Delete,
-    Exists,
-    Sync,
-    /// The end of a session.
-    Close,
-    /// Any other recorded request.
-    Other,
-    /// The arrival of a watch event. It has no request of its own.
-    Event,
-    /// Closing a session and opening the next.
-    Session,
-    /// Acquiring and releasing a lock.
-    Lock,
-}
-
-impl Operation {
-    /// All operations, in the order of their discriminants.
-    pub const ALL: [Operation; 13] = [
-        Operation::Set,
-        Operation::Get,
-        Operation::Multi,
-        Operation::List,
-        Operation::Create,
-        Operation::Delete,
-        Operation::Exists,
-        Operation::Sync,
-        Operation::Close,
-        Operation::Other,
-        Operation::Event,
-        Operation::Session,
-        Operation::Lock,
-    ];
-
-    /// Its name in reports.
-    pub fn name(self) -> &'static str {
-        match self {
-            Operation::Set => "set",
-            Operation::Get => "get",
-            Operation::Multi => "multi",
-            Operation::List => "list",
-            Operation::Create => "create",
-            Operation::Delete => "delete",
-            Operation::Exists => "exists",
-            Operation::Sync => "sync",
-            Operation::Close => "close",
-            Operation::Other => "other",
-            Operation::Event => "event",
-            Operation::Session => "session",
-            Operation::Lock => "lock",
-        }
-    }
-}
-
 /// The name of a lock's node, before its number.
 const LOCK_PREFIX: &str = "mutex-";
 /// The exponent of the Zipf distribution, as in YCSB.
@@ -223,7 +165,7 @@ pub struct Shape {
 
 impl Shape {
     /// The weighted operations. There is at least one, and all weights are positive.
-    fn operations(&self) -> Vec<OperationSpec> {
+    pub fn operations(&self) -> Vec<OperationSpec> {
         let mix = match &self.mix {
             Definition::BuiltIn(mix) => *mix,
             Definition::File(file) => return file.operations.clone(),
@@ -243,7 +185,8 @@ impl Shape {
             }
             Mix::Multi => vec![multi(100.0)],
             Mix::List => vec![list(100.0)],
-            Mix::Create | Mix::Watch => vec![create],
+            Mix::Create => vec![create],
+            Mix::Watch => vec![OperationSpec { watched: true, ..create }],
             Mix::Sequential => vec![OperationSpec { sequential: true, ..create }],
             Mix::Ephemeral => vec![OperationSpec { ephemeral: true, max_nodes: Some(1), ..create }],
             Mix::Production => {
@@ -258,6 +201,14 @@ impl Shape {
         operations
     }
 
+    /// The operations that a run of it counts.
+    pub fn named_operations(&self) -> Vec<NamedOperation> {
+        match self.recording {
+            Some(_) => Operation::ALL.map(NamedOperation::from).into(),
+            None => operation::named(&self.operations()),
+        }
+    }
+
     /// The size of the largest value.
     pub fn value_size_max(&self) -> usize {
         self.operations()
@@ -270,7 +221,7 @@ impl Shape {
     /// True if the load leaves the tree with the nodes and the value sizes that it had before.
     pub fn preserves_tree(&self) -> bool {
         self.operations().iter().all(|spec| {
-            let adds_nodes = matches!(spec.action, Action::Create | Action::Lock);
+            let adds_nodes = spec.sends(Action::Create) || spec.action == Action::Lock;
             !adds_nodes && spec.values.as_ref().is_none_or(|sizes| *sizes == self.values)
         })
     }
@@ -288,6 +239,7 @@ impl Shape {
         ];
         for spec in self.operations() {
             lines.push(format!("\n[[operation]]\ntype = \"{}\"\nweight = {}", spec.action.name(), spec.weight));
+            lines.extend(spec.name.iter().map(|name| format!("name = \"{name}\"")));
             lines.extend(spec.settings());
         }
         lines.join("\n") + "\n"
@@ -299,7 +251,7 @@ impl Shape {
 pub struct Workload {
     shape: Shape,
     operations: Vec<OperationSpec>,
-    total_weight: f64,
+
     paths: Paths,
     zipf: Option<Zipf<f64>>,
     payloads: Payloads,
@@ -311,7 +263,6 @@ impl Workload {
     /// A workload on nodes below `root`.
     pub fn new(shape: Shape, root: &str) -> Workload {
         let operations = shape.operations();
-        let total_weight = operations.iter().map(|spec| spec.weight).sum();
 
         let has_keys = operations.iter().any(|spec| spec.action.uses_keys()) || shape.tree == Layout::Deep;
         let paths = Paths::new(shape.tree, root, if has_keys { shape.keys } else { 0 });
@@ -321,7 +272,7 @@ impl Workload {
             Some(_) => encode_acls(std::iter::once(Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") })),
         };
         let zipf = (paths.keys > 0).then(|| Zipf::new(paths.keys as f64, ZIPF_EXPONENT).expect("valid parameters"));
-        Workload { shape, operations, total_weight, paths, zipf, payloads, acl }
+        Workload { shape, operations, paths, zipf, payloads, acl }
     }
 
     /// The recording that is played, if one is.
@@ -365,7 +316,7 @@ impl Workload {
 
     /// Number of connections that send requests. The others watch.
     pub fn senders(&self, connections: usize) -> usize {
-        if self.shape.mix == Mix::Watch { 1 } else { connections }
+        if self.operations[0].watched { 1 } else { connections }
     }
 
     /// The node that connection `index` watches, with everything below it; `None` if it sends requests instead.
@@ -374,6 +325,26 @@ impl Workload {
             return None;
         }
         Some(if self.is_deep() { self.root().to_owned() } else { self.connection_parent(0) })
+    }
+
+    /// False for the nodes that the generator creates during the load. Only their names have a hyphen.
+    pub(crate) fn may_read(&self, path: &str) -> bool {
+        self.recording().is_some() || !path.rsplit('/').next().unwrap_or_default().contains('-')
+    }
+
+    /// What the reads of the load watch.
+    pub(crate) fn watched(&self) -> Watched {
+        if let Some(recording) = self.recording() {
+            let has_watches = recording.connections.iter().flatten().any(|step| step.op.watch);
+            return Watched { data: has_watches, children: has_watches, locks: false };
+        }
+
+        let reads = || self.operations.iter().filter(|spec| spec.watch > 0.0 && !self.shape.measures_writes_only);
+        Watched {
+            data: reads().any(|spec| spec.action != Action::List),
+            children: reads().any(|spec| spec.action == Action::List),
+            locks: self.operations.iter().any(|spec| spec.action == Action::Lock),
+        }
     }
 
     /// Generates a value of `size` bytes in `buffer`.
@@ -399,7 +370,7 @@ impl Workload {
         let recorded =
             recorded.map(|(nth, (path, size))| (format!("{}{path}", self.root()), self.initial_value(nth, *size)));
 
-        let creates = self.operations.iter().any(|spec| spec.action == Action::Create);
+        let creates = self.operations.iter().any(|spec| spec.sends(Action::Create));
         let creators = if creates && !self.is_deep() { self.senders(connections) } else { 0 };
         let locks = self.operations.iter().filter(|spec| spec.action == Action::Lock).map(|spec| spec.locks).max();
         let locks = (0..locks.unwrap_or(0)).map(|lock| format!("{}/{LOCK_PREFIX}{lock}", self.root()));
@@ -414,23 +385,6 @@ impl Workload {
 
     fn connection_parent(&self, index: usize) -> String {
         format!("{}/c{index:05}", self.root())
-    }
-
-    /// An operation, chosen at random by weight.
-    fn some_operation(&self, rng: &mut SmallRng) -> &OperationSpec {
-        let (last, others) = self.operations.split_last().expect("a workload has an operation");
-        if others.is_empty() {
-            return last;
-        }
-
-        let mut draw = rng.random::<f64>() * self.total_weight;
-        for spec in others {
-            draw -= spec.weight;
-            if draw < 0.0 {
-                return spec;
-            }
-        }
-        last
     }
 
     /// The number of a key, chosen at random. `choice` overrides the distribution of the tree.
@@ -456,6 +410,14 @@ impl Workload {
         let acl = AclList::from_encoded(&self.acl).expect("encoded here");
         CreateRequest { path, data: Some(value), acl, flags }
     }
+}
+
+/// The kinds of changes that can trigger a watch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Watched {
+    pub data: bool,
+    pub children: bool,
+    pub locks: bool,
 }
 
 #[cfg(test)]
@@ -516,5 +478,18 @@ pub(crate) mod tests {
         };
         assert_eq!((schemes(&open), open.identity()), (vec!["world".to_owned()], None));
         assert_eq!((schemes(&theirs), theirs.identity()), (vec!["auth".to_owned()], Some("user:secret")));
+    }
+
+    pub(crate) fn from_file(text: &str) -> Workload {
+        let mix = Definition::File(Arc::new(WorkloadFile::parse(text).unwrap()));
+        Workload::new(Shape { mix, ..shape(Mix::Set, 10) }, "/r")
+    }
+
+    #[test]
+    fn operations_of_one_type_have_different_names() {
+        let mix = "[{type='set'}, {type='set', name='big'}, {type='create', max_nodes=1}, {type='get', watch=1}]";
+        let named = from_file(&format!("operation = {mix}")).shape.named_operations();
+        let names: Vec<_> = named.iter().map(|operation| &operation.name).collect();
+        assert_eq!(names, ["set-1", "big", "create", "delete", "get", "event"]);
     }
 }

@@ -30,6 +30,7 @@ impl KeyChoice {
 
 /// The `type` of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[value(rename_all = "snake_case")]
 pub enum Action {
     Get,
     Exists,
@@ -38,19 +39,15 @@ pub enum Action {
     Create,
     Delete,
     Multi,
+    MultiRead,
     Session,
     Lock,
 }
 
 impl Action {
-    /// Its name in a workload file.
-    pub fn name(self) -> String {
-        self.to_possible_value().expect("no variant is skipped").get_name().to_owned()
-    }
-
     /// True if it reads or writes the keys of the tree.
     pub(super) fn uses_keys(self) -> bool {
-        matches!(self, Action::Get | Action::Exists | Action::List | Action::Set | Action::Multi)
+        matches!(self, Action::Get | Action::Exists | Action::List | Action::Set | Action::Multi | Action::MultiRead)
     }
 }
 
@@ -58,6 +55,7 @@ impl Action {
 #[derive(Clone, Debug, PartialEq)]
 pub struct OperationSpec {
     pub action: Action,
+    pub name: Option<String>,
     pub weight: f64,
     /// The probability that a read sets a watch.
     pub watch: f64,
@@ -66,6 +64,10 @@ pub struct OperationSpec {
     /// Overrides the key distribution of the tree.
     pub key_choice: Option<KeyChoice>,
     pub multi_size: usize,
+    /// The operations of a multi, which repeat until it is full. Empty for the default ones.
+    pub parts: Vec<Action>,
+    /// One connection creates the nodes, and all others watch for them.
+    pub watched: bool,
     pub ephemeral: bool,
     pub sequential: bool,
     /// A connection that has this many nodes deletes its oldest instead of creating another.
@@ -79,6 +81,9 @@ impl OperationSpec {
     pub fn new(action: Action, weight: f64) -> OperationSpec {
         OperationSpec {
             action,
+            name: None,
+            parts: Vec::new(),
+            watched: false,
             weight,
             watch: 0.0,
             values: None,
@@ -89,6 +94,11 @@ impl OperationSpec {
             max_nodes: None,
             locks: 1,
         }
+    }
+
+    /// True if it is this action, or a multi that contains it.
+    pub(super) fn sends(&self, action: Action) -> bool {
+        self.action == action || self.parts.contains(&action)
     }
 
     /// True if it creates nodes whose names the generator knows, so that it can delete them.
@@ -108,8 +118,14 @@ impl OperationSpec {
         if let Some(choice) = self.key_choice {
             settings.push(format!("distribution = \"{}\"", choice.name()));
         }
-        if self.action == Action::Multi {
+        if matches!(self.action, Action::Multi | Action::MultiRead) {
             settings.push(format!("size = {}", self.multi_size));
+        }
+        if !self.parts.is_empty() {
+            settings.push(format!("parts = {:?}", Vec::from_iter(self.parts.iter().map(|part| part.name()))));
+        }
+        if self.watched {
+            settings.push("watched = true".to_owned());
         }
         if self.ephemeral {
             settings.push("ephemeral = true".to_owned());
@@ -143,4 +159,9 @@ pub fn describe(operations: &[OperationSpec]) -> String {
 
     parts.sort_by(|a, b| b.0.total_cmp(&a.0).then_with(|| a.1.cmp(&b.1)));
     parts.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join(", ")
+}
+
+/// How many more creates than deletes the parts of a multi have.
+pub(super) fn surplus_creates(parts: &[Action]) -> i32 {
+    parts.iter().map(|part| i32::from(*part == Action::Create) - i32::from(*part == Action::Delete)).sum()
 }

@@ -14,6 +14,7 @@ use super::report::DisksReport;
 use super::rule::{Evidence, Gap, MATERIAL, Rule};
 use super::steady::TimeSeries;
 use crate::commands::disks::plan::{Criterion, once};
+use corral_measure::host::pauses::Pauses;
 use corral_measure::statistics::median;
 
 /// From this factor on, a cell has declined during the run.
@@ -220,7 +221,7 @@ impl DisksReport {
 
         let Some(row) = table.row(cell) else { return false };
         let rule = self.rule(table);
-        let is_as_steady = rule.gap(row, best).is_none_or(|gap| gap.evidence == Evidence::Weak);
+        let is_as_steady = rule.gap(row, best).is_none_or(|gap| gap.evidence <= Evidence::Weak);
         is_as_steady && rule.ratio(row, best).is_some_and(|slowdown| slowdown.ratio < SECOND_DISK_GAIN_MIN)
     }
 
@@ -292,11 +293,19 @@ impl DisksReport {
             .collect()
     }
 
+    /// The worst pauses of the machine that may make up much of a tail latency, and so hide a disk's stalls.
+    pub(crate) fn decisive_pauses(&self) -> Option<Pauses> {
+        let rows = self.tables.iter().flat_map(|table| table.durable(&self.cells));
+        let affected = rows
+            .filter(|row| row.metrics.corrected_p99_us.is_some_and(|us| 3.0 * row.metrics.machine_pauses.tail_us > us));
+        affected.map(|row| row.metrics.machine_pauses).max_by(|a, b| a.percent.total_cmp(&b.percent))
+    }
+
     /// Finds a candidate that stalls less than the cell of `row`.
     fn more_stalls<'a>(&self, table: &'a Table, row: &Row) -> Option<Reservation<'a>> {
         let rule = self.rule(table);
         for &other in rule.rows.iter().filter(|other| self.is_candidate(other.cell)) {
-            let Some(gap) = rule.gap(row, other) else { continue };
+            let Some(gap) = rule.gap(row, other).filter(|gap| gap.evidence != Evidence::Paused) else { continue };
 
             // The isolated stalls of one disk hit its cells at random.
             if gap.evidence > Evidence::Weak || !self.cells[row.cell].shares_dirs(&self.cells[other.cell]) {
@@ -337,7 +346,9 @@ impl DisksReport {
         rows.sort_by(|a, b| b.metrics.max_us.total_cmp(&a.metrics.max_us));
         let rows_on = |disk| rows.iter().filter(move |row| disks[row.cell] == disk);
 
-        let stalled: Vec<_> = rows_on(disks[cell]).take_while(|row| row.metrics.max_us >= LONG_STALL_US).collect();
+        let stalled: Vec<_> = rows_on(disks[cell])
+            .filter(|row| row.metrics.max_us >= LONG_STALL_US.max(2.0 * row.metrics.machine_pauses.longest_us))
+            .collect();
         let longest_us = stalled.first()?.metrics.max_us;
 
         for disk in once(disks.iter().copied()) {

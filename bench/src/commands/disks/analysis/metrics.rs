@@ -11,6 +11,7 @@ use crate::commands::load::report::{Kind, Outcome};
 use crate::commands::load::slow_writes::{SlowWrite, slowest};
 use crate::commands::load::snapshots::SnapshotActivity;
 use corral_measure::host::origin::Origin;
+use corral_measure::host::pauses::Pauses;
 use corral_measure::load::intensity::Load;
 use corral_measure::load::stalls::behind;
 use corral_measure::statistics::histogram::histogram;
@@ -27,6 +28,8 @@ pub(crate) struct Round {
     latencies: Distribution,
     /// The longest wait in each stall, in ns.
     stalls: Vec<u64>,
+    /// The length of each pause of the machine.
+    pub pauses_s: Vec<f64>,
     /// How many long stalls came from each origin.
     origins: BTreeMap<Origin, u64>,
     errors: u64,
@@ -116,6 +119,7 @@ impl Round {
 
         let servers = loads.iter().flat_map(|load| &load.report.servers);
         Round {
+            pauses_s: loads.iter().flat_map(|load| load.pauses_s.clone()).collect(),
             stalls,
             origins,
             errors,
@@ -169,6 +173,7 @@ pub(crate) struct Series {
     /// One for each round that had one.
     limits: Vec<String>,
     latencies: Latencies,
+    pauses_s: Vec<f64>,
     stalls: Vec<u64>,
     origins: BTreeMap<Origin, u64>,
     errors: u64,
@@ -194,6 +199,7 @@ impl Series {
         self.limits.extend(round.limit);
 
         self.stalls.extend(round.stalls);
+        self.pauses_s.extend(round.pauses_s);
         for (origin, count) in round.origins {
             *self.origins.entry(origin).or_default() += count;
         }
@@ -257,6 +263,7 @@ impl Series {
             p99_stalls: stalls(p99_us),
             p99_9_stalls: stalls(p99_9_us),
             stall_origins: self.origins.clone(),
+            machine_pauses: Pauses::of(&self.pauses_s, self.seconds),
             max_us: self.latencies.max_us(),
             ops_per_s: tenths(median(self.rounds.ops_per_s.clone())),
             writes: self.latencies.count,
@@ -324,6 +331,8 @@ pub(crate) struct CellMetrics {
     /// How many of the longest stalls of each load came from each origin ([`corral_measure::host::origin`]).
     #[serde(default)]
     pub stall_origins: BTreeMap<Origin, u64>,
+    #[serde(default)]
+    pub machine_pauses: Pauses,
     pub max_us: f64,
     pub ops_per_s: f64,
     /// The writes whose latencies these are.

@@ -243,7 +243,7 @@ impl Table {
         self.best_tail = Some(steadiest.cell);
 
         let is_as_good =
-            |row: &Row| rule.gap_in(Criterion::P99, row, steadiest).is_none_or(|gap| gap.evidence == Evidence::Weak);
+            |row: &Row| rule.gap_in(Criterion::P99, row, steadiest).is_none_or(|gap| gap.evidence <= Evidence::Weak);
         self.tail_as_good = cells_where(&rows, |row| row.cell != steadiest.cell && is_as_good(row));
     }
 

@@ -23,10 +23,14 @@ const TAIL_ERROR: f64 = 0.02;
 /// The p-value of three rounds against none. Rare stalls miss most rounds, so they would never decide if they had to be
 /// significant.
 const REPEATED: f64 = 0.125;
+/// A pause is measured only to a millisecond, and leaves a backlog.
+const PAUSE_FACTOR: f64 = 1.25;
 
 /// How well the rounds support a difference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Evidence {
+    /// Pauses of the whole machine explain it. It is reported, but decides nothing.
+    Paused,
     /// It is reported, but decides nothing.
     Weak,
     /// It decides, but the report does not call it significant.
@@ -128,6 +132,13 @@ impl<'a> Rule<'a> {
         let (better_us, others) = metric(criterion, other)?;
         if better_us <= 0.0 || worse_us < better_us * MATERIAL {
             return None;
+        }
+
+        let pauses = row.metrics.machine_pauses;
+        let paused_us = if criterion == Criterion::P99 { pauses.tail_us } else { pauses.mean_us };
+        let unpaused_us = (worse_us - paused_us * PAUSE_FACTOR).max(row.metrics.p50_us.min(worse_us));
+        if unpaused_us < better_us * MATERIAL {
+            return Some(Gap { criterion, worse_us, better_us, evidence: Evidence::Paused });
         }
 
         let threshold = (worse_us * better_us).sqrt();
@@ -244,7 +255,8 @@ fn sign_test(agree: usize, disagree: usize) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::metrics::{Series, tests::round};
+    use super::super::metrics::Series;
+    use super::super::metrics::tests::round;
     use super::*;
 
     /// The best of two cells. Each has a median in µs, and freezes for 250 ms so often in so many of ten rounds.

@@ -1,7 +1,8 @@
-//! The first sentence of a report: its most important fact, and what was measured.
+//! The verdict of a load, from which its headline, its first chart and its exit code follow.
 
+use super::checks::Unit;
+use super::verdict::Problem;
 use super::{Environment, Kind, LoadReport, Parameters, members};
-use crate::cli::condition::Verdict;
 use corral_measure::load::workload::Operation;
 use corral_measure::numbers::{listed, short, time};
 
@@ -11,10 +12,60 @@ const HOSTS_NAMED: usize = 2;
 /// What a headline is about. A page shows the chart of that quantity first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Topic {
-    Conditions,
     Throughput,
     Members,
     Latency,
+}
+
+/// How a load or a sweep has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Status {
+    /// The run is valid, and had no conditions.
+    Measured,
+    Passed,
+    LimitMissed,
+    Undecided,
+    NotValid,
+    ServerFailed,
+    Interrupted,
+}
+
+impl Status {
+    pub(crate) fn exit_code(self) -> u8 {
+        match self {
+            Status::Measured | Status::Passed => 0,
+            Status::LimitMissed => 1,
+            Status::Undecided | Status::NotValid => 3,
+            Status::ServerFailed => 4,
+            Status::Interrupted => 130,
+        }
+    }
+
+    /// The beginning of a headline.
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Status::Measured => "",
+            Status::Passed => "PASSED: ",
+            Status::LimitMissed | Status::ServerFailed => "FAILED: ",
+            Status::Undecided => "UNDECIDED: ",
+            Status::NotValid => "NOT VALID: ",
+            Status::Interrupted => "INTERRUPTED: ",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct LoadVerdict {
+    pub status: Status,
+    pub topic: Topic,
+    /// The fact that explains the status, without a capital letter or a full stop.
+    pub fact: String,
+}
+
+impl LoadVerdict {
+    pub(crate) fn headline(&self) -> String {
+        format!("{}{}", self.status.label(), self.fact)
+    }
 }
 
 impl Environment {
@@ -42,42 +93,54 @@ impl Parameters {
 }
 
 impl LoadReport {
-    /// The most important fact, without a capital letter or a full stop.
-    pub(crate) fn headline(&self) -> (Topic, String) {
+    /// Judges the run.
+    pub(crate) fn verdict(&self) -> LoadVerdict {
         let subject = self.environment.subject();
-        let fault = self.worst_fault(&subject);
+        let fault = match (self.worst_fault(&subject), members::down(&self.by_server)) {
+            (Some((topic, fault)), Some(down)) => Some((topic, format!("{fault}; {down}"))),
+            (None, Some(down)) => Some((Topic::Throughput, down)),
+            (fault, None) => {
+                fault.or_else(|| members::slow(&self.by_server).next().map(|slow| (Topic::Members, slow.why)))
+            }
+        };
+        let verdict = |status, (topic, fact)| LoadVerdict { status, topic, fact };
+        let about = |problem: &Problem| (Topic::Latency, problem.why.clone());
 
-        if let Some(down) = members::down(&self.by_server) {
-            return match fault {
-                Some((topic, fault)) => (topic, format!("{fault}; {down}")),
-                None => (Topic::Throughput, down),
+        if let Some(problem) = self.problems.iter().find(|problem| problem.kind == Kind::Space) {
+            return verdict(Status::NotValid, about(problem));
+        }
+        if self.interrupted {
+            return verdict(Status::Interrupted, self.performance(&subject));
+        }
+        if let Some(check) = self.conditions.iter().find(|check| check.fails()) {
+            let topic =
+                if check.unit == Unit::Us && check.metric != "gap" { Topic::Latency } else { Topic::Throughput };
+            return verdict(Status::LimitMissed, (topic, format!("{} on {subject}", check.describe())));
+        }
+        if !self.conditions.is_empty() {
+            return match (self.why_undecided(), fault) {
+                (Some(why), fault) => {
+                    verdict(Status::Undecided, (fault.map_or(Topic::Latency, |(topic, _)| topic), why))
+                }
+                (None, Some((topic, fault))) => {
+                    verdict(Status::Passed, (topic, format!("all limits were met, although {fault}")))
+                }
+                (None, None) => {
+                    verdict(Status::Passed, (Topic::Latency, format!("the run on {subject} stayed within all limits")))
+                }
             };
         }
-        if let Some(fault) = fault {
-            return fault;
-        }
-        if let Some(slowness) = members::slow(&self.by_server).next() {
-            return (Topic::Members, slowness.why);
-        }
 
-        match self.gate() {
-            Some(Verdict::Pass) => (Topic::Conditions, format!("the run on {subject} stayed within all limits")),
-            Some(_) => (Topic::Conditions, format!("the run on {subject} could not decide its conditions")),
-            None => self.performance(&subject),
+        match self.quota().or(self.problems.iter().min_by_key(|problem| !problem.kind.is_failure())) {
+            Some(problem) if problem.kind.is_failure() => {
+                verdict(Status::ServerFailed, fault.unwrap_or_else(|| about(problem)))
+            }
+            Some(problem) => verdict(Status::NotValid, about(problem)),
+            None => verdict(Status::Measured, fault.unwrap_or_else(|| self.performance(&subject))),
         }
     }
 
     fn worst_fault(&self, subject: &str) -> Option<(Topic, String)> {
-        if let Some(Verdict::Fail(_)) = self.gate()
-            && let Some(check) = self.conditions.iter().find(|check| check.fails())
-        {
-            let format = check.unit.formatter();
-            let value = check.value.map(format).unwrap_or_default();
-            let limit = format(check.limit);
-            let text = format!("failed: {} was {value} (limit {limit}) on {subject}", check.metric);
-            return Some((Topic::Conditions, text));
-        }
-
         let operations = self.environment.parameters.operations();
 
         if self.ops_per_s <= 0.0 {
@@ -95,7 +158,7 @@ impl LoadReport {
             return Some((Topic::Throughput, format!("{} % of the {operations} failed on {subject}", short(percent))));
         }
         if self.leader_changed() {
-            let gap = time(self.longest_silence_ms as f64 * 1e3);
+            let gap = time(self.gap_us());
             let text = format!("the leader changed and {operations} paused for up to {gap} on {subject}");
             return Some((Topic::Throughput, text));
         }
@@ -107,13 +170,11 @@ impl LoadReport {
         let parameters = &self.environment.parameters;
         let operations = parameters.operations();
         let achieved = short(self.ops_per_s - self.events_per_s());
-        let validity = if self.problems.is_empty() { "" } else { "not valid: " };
-
         if let Some(rate) = parameters.rate
             && self.validity_warnings().contains(&Kind::MissedRate)
         {
             let rate = short(rate);
-            let text = format!("{validity}{achieved} of the requested {rate} {operations} per second on {subject}");
+            let text = format!("{achieved} of the requested {rate} {operations} per second on {subject}");
             return (Topic::Throughput, text);
         }
 
@@ -123,7 +184,7 @@ impl LoadReport {
             .into_iter()
             .find_map(|(us, share)| Some(format!(", {share} of them within {},", time(us?))))
             .unwrap_or_default();
-        (Topic::Latency, format!("{validity}{achieved} {operations} per second{within} on {subject}"))
+        (Topic::Latency, format!("{achieved} {operations} per second{within} on {subject}"))
     }
 
     /// The part of `ops_per_s` that consists of watch events, which `--rate` does not schedule.
@@ -149,14 +210,14 @@ mod tests {
     fn the_headline_gives_the_worst_fact() {
         let mut report = report(Some(500.0), |_| ());
         report.environment.storage = None;
-        assert_eq!(report.headline().1, "operations stopped for 2 s on h:2181");
+        assert_eq!(report.verdict().fact, "operations stopped for 2 s on h:2181");
 
         report.servers[0].final_mode = Some("leader".into());
-        assert_eq!(report.headline().1, "operations stopped for 2 s and the leader changed on h:2181");
+        assert_eq!(report.verdict().fact, "operations stopped for 2 s and the leader changed on h:2181");
 
         report.longest_silence_ms = 50;
         report.by_server = vec![Member { host: "b".into(), longest_gap_ms: 6_000, ..Member::default() }];
-        assert_eq!(report.headline().1, "server b did not reply for 6 s");
+        assert_eq!(report.verdict().fact, "server b did not reply for 6 s");
         assert_eq!(problems(&report)[0].why, "server b did not reply for 6 s");
     }
 
@@ -175,7 +236,7 @@ mod tests {
         let mut report = report(Some(500.0), |_| ());
         report.longest_silence_ms = 50;
         report.by_server = vec![Member { host: "b".into(), down_at_end: true, ..Member::default() }];
-        assert_eq!(report.headline().1, "server b was not serving at the end of the run");
+        assert_eq!(report.verdict().fact, "server b was not serving at the end of the run");
         assert!(problems(&report).is_empty());
     }
 }

@@ -42,6 +42,7 @@ pub(crate) struct LongStall {
 pub(crate) struct StallContext<'a> {
     /// What the machine counted, in seconds since the start of the measured time.
     pub record: &'a Record,
+    pub pauses: &'a [std::ops::Range<f64>],
     /// The start of the measured time, in ns of the load's clock.
     pub began_ns: u64,
     /// The same in UTC.
@@ -61,6 +62,9 @@ impl LongStall {
         let from_s = stall.due.saturating_sub(context.began_ns) as f64 / 1e9;
         let until_s = from_s + stall.ns as f64 / 1e9;
         let (origin, counts) = context.record.origin(from_s, until_s);
+        let paused_s: f64 =
+            context.pauses.iter().map(|pause| (pause.end.min(until_s) - pause.start.max(from_s)).max(0.0)).sum();
+        let origin = if 2.0 * paused_s >= until_s - from_s { Origin::Stolen } else { origin };
 
         LongStall {
             at_s: (from_s * 1e3).round() / 1e3,
@@ -138,8 +142,13 @@ mod tests {
         let record = Record::new(readings);
         let writes = slow_writes::tests::example();
         let began = "2026-01-02T03:04:00Z".parse().unwrap();
-        let context =
-            StallContext { record: &record, began_ns: 1_000 * MS, began, slow_writes: writes.iter().collect() };
+        let context = StallContext {
+            record: &record,
+            pauses: &[],
+            began_ns: 1_000 * MS,
+            began,
+            slow_writes: writes.iter().collect(),
+        };
         let stall = |from: u64, ms: u64| Stall { ns: ms * MS, due: (1_000 + from) * MS };
         let stalls = [stall(5_628, 42), stall(3_100, 20), stall(1_000, 4)];
         let found = LongStall::find(&stalls, 100.0, &context);
@@ -150,6 +159,9 @@ mod tests {
         let table = table(&found);
         assert!(table.lines().nth(1).unwrap().ends_with("segment"), "{table}");
         assert!(table.contains("   device      40.0"), "{table}");
+        let paused = StallContext { pauses: &[1.0..1.1, 5.63..5.66], slow_writes: Vec::new(), ..context };
+        assert_eq!(LongStall::find(&stalls, 100.0, &paused)[0].origin, Origin::Stolen);
+
         let elsewhere = StallContext { record: &Record::default(), ..context };
         let unknown = LongStall::find(&stalls, 100.0, &elsewhere);
         assert_eq!((unknown[0].origin, unknown[0].origin_in(&record).0), (Origin::Unknown, Origin::Device));

@@ -41,7 +41,7 @@ pub(crate) struct Member {
     pub connection_errors: u64,
     pub latency_us: Latency,
     pub latency_by_operation_us: BTreeMap<String, Latency>,
-    /// The longest time in which it had a request in flight and sent no reply.
+    /// The longest time that clients waited for it, for a reply or a connection, without any reply.
     pub longest_gap_ms: u64,
     /// The longest time that it took to answer the ping of an idle client.
     pub longest_ping_ms: u64,

@@ -8,6 +8,7 @@
 
 pub(crate) mod checks;
 pub(crate) mod members;
+pub(crate) mod operations;
 pub(crate) mod sweep;
 
 mod headline;
@@ -17,11 +18,17 @@ mod table;
 mod tail;
 mod verdict;
 
+use corral_measure::host::origin::Origin;
+use corral_measure::host::pauses::Pauses;
 use corral_measure::load::latency::Latency;
-pub(crate) use headline::Topic;
+use corral_measure::load::measure::OperationTally;
+use corral_measure::load::workload::NamedOperation;
+pub(crate) use headline::{Status, Topic};
 pub(crate) use long_stalls::LongStall;
+use operations::OperationResult;
+use std::ops::Range;
 pub(crate) use steadiness::Steadiness;
-pub(crate) use verdict::Kind;
+pub(crate) use verdict::{Kind, describe_pauses};
 
 use crate::cli::command_line;
 use crate::cli::output::SCHEMA;
@@ -35,13 +42,11 @@ use crate::host::storage::Storage;
 use checks::Check;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::host::origin::Record;
-use corral_measure::load::intervals::IntervalSample;
-use corral_measure::load::intervals::Window;
+use corral_measure::load::intervals::{IntervalSample, Window};
 use corral_measure::load::measure::{Kinds, Requests, Tally, ThreadTime};
 use corral_measure::load::replay::Facts;
 use corral_measure::load::workload::layout::Layout;
-use corral_measure::load::workload::{Mix, Operation, Workload};
-use corral_measure::statistics::histogram::histogram;
+use corral_measure::load::workload::{Mix, Workload};
 use corral_measure::statistics::latencies::corrected_p99_us;
 use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::{percentiles, tenths};
@@ -108,7 +113,7 @@ pub(crate) struct Generator {
 
 impl Generator {
     /// Summarizes the load threads over a window of `seconds`.
-    fn of(tally: &Tally, seconds: f64, is_open_loop: bool) -> Generator {
+    fn of(tally: &Tally, seconds: f64, lateness_us: Option<Latency>) -> Generator {
         let highest_share = |time_ns: fn(&ThreadTime) -> Option<u64>| {
             let longest_ns = tally.threads.iter().filter_map(time_ns).max()?;
             (seconds > 0.0).then(|| (longest_ns as f64 / seconds / 1e7).round() / 100.0)
@@ -118,7 +123,7 @@ impl Generator {
             threads: tally.threads.len(),
             cpu_share: highest_share(|thread| Some(thread.cpu_ns)),
             core_wait_share: highest_share(|thread| thread.core_wait_ns),
-            lateness_us: is_open_loop.then(|| Latency::of(&tally.lateness)),
+            lateness_us,
         }
     }
 }
@@ -227,6 +232,9 @@ pub(crate) struct Environment {
 pub(crate) struct Measured {
     /// The counters of all load threads.
     pub tally: Tally,
+    pub operations: Vec<NamedOperation>,
+    /// When this machine paused, in seconds since the start of the measured time.
+    pub pauses: Vec<Range<f64>>,
     /// The window. Its end is earlier than planned if the run was interrupted.
     pub window: Window,
     pub interrupted: bool,
@@ -242,6 +250,8 @@ pub(crate) struct Measured {
     pub log_error: Option<String>,
     /// Which workers are missing, and why.
     pub incomplete: Option<String>,
+    /// The cgroup quota that throttled the load.
+    pub exhausted_quota: Option<String>,
 }
 
 /// The result of a load.
@@ -287,7 +297,7 @@ pub(crate) struct LoadReport {
     pub longest_silence_ms: u64,
     /// With one server: the longest time in ms in which it had a request in flight and sent no reply.
     pub longest_unresponsive_ms: Option<u64>,
-    /// Latency from the moment when a request was due. A request without a reply has the time that it waited.
+    /// Latency from the moment when a request was due. One that was still waiting at the end has its wait so far.
     pub latency_us: Latency,
     /// More percentiles of the same ([`corral_measure::statistics::percentiles`]).
     pub percentiles_us: BTreeMap<String, f64>,
@@ -297,7 +307,12 @@ pub(crate) struct LoadReport {
     /// The longest stalls, and where they came from. Empty if the servers run on another machine.
     #[serde(default)]
     pub longest_stalls: Vec<LongStall>,
-    /// The same by operation.
+    #[serde(default)]
+    pub operations: Vec<OperationResult>,
+    /// The pauses of the load generator's machine.
+    #[serde(default)]
+    pub machine_pauses: Pauses,
+    /// The latencies by type of operation.
     pub latency_by_operation_us: BTreeMap<String, Latency>,
     /// Latency from the moment of sending, for an open loop. The difference to `latency_us` is the part that
     /// coordinated omission would hide.
@@ -342,6 +357,8 @@ pub(crate) struct Outcome {
     pub latencies: Histogram<u64>,
     /// The longest wait in each stall, longest first.
     pub stalls_ns: Vec<u64>,
+    /// The length of each pause of this machine.
+    pub pauses_s: Vec<f64>,
     /// The longest stalls if there is no record, because the servers run on other hosts. The report omits them.
     pub unattributed_stalls: Vec<LongStall>,
     /// When the measured time began.
@@ -356,19 +373,24 @@ impl Outcome {
     /// Sums up a load in this environment.
     pub(crate) fn new(measured: Measured, environment: Environment) -> Outcome {
         let Measured { tally, window, interrupted, server_cpu_us, servers, interval_samples, events, .. } = measured;
-        let Measured { began, record, log_error, incomplete, .. } = measured;
+        let Measured { operations, pauses, began, record, log_error, incomplete, .. } = measured;
         let is_open = environment.parameters.rate.is_some();
 
-        let mut all = histogram();
+        let OperationTally { requests, mut errors, latencies: all, lateness } = tally.sum(&|_| true);
+        errors.extend(tally.triggered.errors.clone());
+        let by_operation = || tally.latencies().map(|(_, latencies)| latencies);
+        let pauses_s: Vec<f64> = pauses.iter().map(|pause| pause.end - pause.start).collect();
+
         let mut corrected_p99_by_operation_us = BTreeMap::new();
         let mut latency_by_operation_us = BTreeMap::new();
-        for (operation, latencies) in Operation::ALL.iter().zip(&tally.from_intended) {
+        for kind in tally.latencies().map(|(kind, _)| kind) {
+            let latencies = tally.sum(&|id| id.kind == kind).latencies;
             if !latencies.is_empty() {
-                all.add(latencies).expect("all histograms have the same bounds");
-                latency_by_operation_us.insert(operation.name().to_owned(), Latency::of(latencies));
+                latency_by_operation_us.insert(kind.name().to_owned(), Latency::of(&latencies));
             }
-            if !is_open && let Some(us) = corrected_p99_us([latencies]) {
-                corrected_p99_by_operation_us.insert(operation.name().to_owned(), us);
+            let parts = tally.latencies().filter(|(other, _)| *other == kind).map(|(_, latencies)| latencies);
+            if !is_open && let Some(us) = corrected_p99_us(parts) {
+                corrected_p99_by_operation_us.insert(kind.name().to_owned(), us);
             }
         }
 
@@ -377,7 +399,7 @@ impl Outcome {
 
         let stalls = tally.waits.stalls();
         let slow_writes = servers.iter().flat_map(|server| &server.slowest_writes).collect();
-        let context = StallContext { record: &record, began_ns: window.from, began, slow_writes };
+        let context = StallContext { record: &record, pauses: &pauses, began_ns: window.from, began, slow_writes };
         let usual_us = long_stalls::usual_us(&latency_us, latency_by_operation_us.values());
         let found = LongStall::find(&stalls, usual_us, &context);
         let (longest_stalls, unattributed_stalls) =
@@ -403,11 +425,13 @@ impl Outcome {
             interrupted,
             ops_per_s: if seconds > 0.0 { tenths(ops as f64 / seconds) } else { 0.0 },
             ops,
-            achieved_share: (is_open && tally.requests.due > 0)
-                .then(|| (ops as f64 / tally.requests.due as f64 * 1e4).round() / 1e4),
+            achieved_share: (is_open && requests.due > 0)
+                .then(|| (ops as f64 / requests.due as f64 * 1e4).round() / 1e4),
             seconds: (seconds * 1e3).round() / 1e3,
-            requests: tally.requests,
-            errors: Errors::of(&tally.errors),
+            requests,
+            operations: OperationResult::all(&operations, &tally, is_open),
+            machine_pauses: Pauses::of(&pauses_s, seconds),
+            errors: Errors::of(&errors),
             expected_errors: Errors::of(&tally.expected),
             connection_errors: Errors::of(&tally.connection_errors),
             reconnects: tally.reconnects,
@@ -421,14 +445,14 @@ impl Outcome {
             latency_by_operation_us,
             latency_from_send_us: is_open.then(|| Latency::of(&tally.from_send)),
             latency_of_refused_us: Latency::of(&tally.refused),
-            generator: Generator::of(&tally, seconds, is_open),
+            generator: Generator::of(&tally, seconds, is_open.then(|| Latency::of(&lateness))),
             cpu_us_per_op: CpuPerOp::of(&tally, server_cpu_us),
             conditions: Vec::new(),
             by_server: Member::all(&environment.hosts, &servers, &tally.servers),
             servers,
             steadiness: Steadiness::of(&interval_samples, seconds, !is_open),
-            stalled_time: (!is_open).then(|| StalledTime::of(&tally.from_intended)),
-            corrected_p99_us: if is_open { None } else { corrected_p99_us(&tally.from_intended) },
+            stalled_time: (!is_open).then(|| StalledTime::of(by_operation())),
+            corrected_p99_us: if is_open { None } else { corrected_p99_us(by_operation()) },
             corrected_p99_by_operation_us,
             intervals: interval_samples,
             events,
@@ -436,17 +460,19 @@ impl Outcome {
         };
 
         report.problems = verdict::problems(&report);
+        report.was_throttled(measured.exhausted_quota);
         if let Some(why) = incomplete {
             report.problems.push(Problem { kind: Kind::Workers, why });
         }
-        report.warnings = report.find_warnings();
-        Outcome { report, latencies: all, stalls_ns, unattributed_stalls, began, record, log_error }
+        report.warnings = [operations::missed_shares(&operations, &tally), report.find_warnings()].concat();
+        Outcome { report, latencies: all, stalls_ns, pauses_s, unattributed_stalls, began, record, log_error }
     }
 
     /// Adds the longest stalls to the report, with their origins according to what the servers' hosts have recorded.
     pub(crate) fn attribute_stalls(&mut self, record: Record) {
         let attributed = |stall: LongStall| {
             let (origin, counts) = stall.origin_in(&record);
+            let origin = if stall.origin == Origin::Stolen { stall.origin } else { origin };
             LongStall { origin, counts: counts.rounded(), ..stall }
         };
         self.report.longest_stalls.extend(self.unattributed_stalls.drain(..).map(attributed));
@@ -467,19 +493,14 @@ fn write_budget(servers: &[Server], latency_by_operation_us: &BTreeMap<String, L
 }
 
 impl LoadReport {
-    /// The corrected p99 of one operation or of all, in a closed loop.
-    pub(crate) fn corrected_p99_of(&self, operation: Option<Operation>) -> Option<f64> {
-        match operation {
-            Some(operation) if self.latency_by_operation_us.keys().any(|name| name != operation.name()) => {
-                self.corrected_p99_by_operation_us.get(operation.name()).copied()
-            }
-            _ => self.corrected_p99_us,
-        }
-    }
-
     /// Adds that the server of the benchmark has ended with an error.
     pub(crate) fn server_failed(&mut self, why: &str) {
         self.problems.push(Problem { kind: Kind::Server, why: why.to_owned() });
+    }
+
+    /// Adds that a cgroup quota throttled the run, if it did. That explains the other problems, so it comes first.
+    pub(crate) fn was_throttled(&mut self, why: Option<String>) {
+        self.problems.splice(..0, why.map(|why| Problem { kind: Kind::Quota, why }));
     }
 
     /// Adds that the run was stopped because its volume ran low on space.
@@ -519,6 +540,7 @@ impl LoadReport {
 
         warnings.extend(self.environment.machine.data_risks());
         warnings.extend(verdict::shared_cores(self));
+        warnings.extend(self.pause_warning());
         warnings.extend(self.omission_warning());
         warnings.extend(self.backlog_warning());
         warnings.extend(self.stalls.warning(self.seconds));
@@ -533,6 +555,7 @@ pub(crate) mod tests {
     use crate::commands::load::slow_writes;
     use corral_engine::disk::durability::Durability;
     use corral_measure::load::measure::InFlight;
+    use corral_measure::load::workload::Operation;
 
     const SECOND: u64 = 1_000_000_000;
 
@@ -542,10 +565,10 @@ pub(crate) mod tests {
         let mut tally = Tally::new(window, rate.is_some(), SECOND);
         for n in 1..=1000 {
             let operation = if n % 10 == 0 { Operation::Set } else { Operation::Get };
-            let request = InFlight { intended: 0, sent: n * 500, xid: 1, operation };
+            let request = InFlight { intended: 0, sent: n * 500, xid: 1, operation: operation.into() };
             tally.answered(&request, n * 1000);
         }
-        let request = InFlight { intended: SECOND, sent: SECOND, xid: 1, operation: Operation::Set };
+        let request = InFlight { intended: SECOND, sent: SECOND, xid: 1, operation: Operation::Set.into() };
         for _ in 0..3 {
             tally.refused(&request, -101, SECOND + 7_000);
         }
@@ -597,6 +620,9 @@ pub(crate) mod tests {
 
         let outcome = Outcome::new(
             Measured {
+                operations: Operation::ALL.map(NamedOperation::from).into(),
+                pauses: Vec::new(),
+                exhausted_quota: None,
                 tally,
                 window,
                 interrupted: false,

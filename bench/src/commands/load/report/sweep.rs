@@ -2,7 +2,7 @@
 
 use super::checks::Check;
 use super::members::{self, Member};
-use super::{Environment, LoadReport, Parameters};
+use super::{Environment, LoadReport, Parameters, Status};
 use crate::cli::command_line;
 use crate::cli::output::SCHEMA;
 use crate::commands::load::observe::Server;
@@ -71,7 +71,7 @@ impl Point {
             ops_per_s: report.ops_per_s,
             held: is_within
                 && !report.fell_behind()
-                && report.problems.iter().all(|problem| problem.kind.is_generators()),
+                && report.problems_beyond(&conditions).iter().all(|problem| problem.kind.is_generators()),
             generator_was_limit: limit.is_some() || report.problems.iter().any(|problem| problem.kind.is_generators()),
             limit,
             latency_us: report.latency_us.clone(),
@@ -244,6 +244,18 @@ impl SweepReport {
              machines)",
             rate(broken_per_s)
         ))
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        if self.interrupted && self.incomplete.is_none() {
+            Status::Interrupted
+        } else if self.why_not_valid().is_some() {
+            Status::NotValid
+        } else if self.sustained_per_s.is_none() {
+            Status::ServerFailed
+        } else {
+            Status::Measured
+        }
     }
 
     /// The result in one sentence.

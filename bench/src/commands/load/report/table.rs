@@ -1,7 +1,6 @@
 //! The terminal report of a load.
 
-use super::{Errors, LoadReport};
-use super::{long_stalls, members};
+use super::{Errors, LoadReport, long_stalls, members};
 use crate::commands::load::observe::Server;
 use crate::commands::load::slow_writes;
 use corral_measure::load::latency::Latency;
@@ -41,13 +40,13 @@ impl LoadReport {
     }
 
     fn put_verdict(&self, out: &mut String) {
-        let (_, headline) = self.headline();
+        let headline = self.verdict().headline();
         line(out, "result", &headline);
         for check in &self.conditions {
-            line(out, "fail if", &check.describe());
+            line(out, check.outcome(), &check.describe());
         }
         for problem in &self.problems {
-            let label = if self.passed() {
+            let label = if self.verdict().status == super::Status::Passed {
                 "WARNING"
             } else if problem.kind.is_failure() {
                 "FAILED"

@@ -53,7 +53,7 @@ mod tests {
         let report = report(Some(1_000.0), |tally| {
             for due in 0..2_000 {
                 let stalled = if (700..789).contains(&due) { 789 - due } else { 0 };
-                let request = InFlight { intended: due * MS, sent: due * MS, xid: 1, operation: Operation::Set };
+                let request = InFlight { intended: due * MS, sent: due * MS, xid: 1, operation: Operation::Set.into() };
                 tally.answered(&request, (due + stalled) * MS + MS / 10);
             }
         });

@@ -5,10 +5,11 @@
 //! **Not here**: the exit codes ([`crate::commands::load`]).
 
 use super::members::{self, Member};
+use super::operations::OperationResult;
 use super::{LoadReport, Parameters};
-use corral_measure::load::latency::Latency;
+use corral_measure::host::pauses::Pauses;
 use corral_measure::load::measure::Requests;
-use corral_measure::numbers::{grouped, rate};
+use corral_measure::numbers::{grouped, rate, time};
 use serde::{Deserialize, Serialize};
 
 /// The generator cannot do more when its busiest thread used this share of a core.
@@ -45,6 +46,10 @@ pub(crate) enum Kind {
     MissedRate,
     /// More than 1 % of the requests failed.
     ErrorRate,
+    /// Most requests of one operation failed.
+    OperationErrors,
+    /// The whole machine paused for as long as an outage.
+    Paused,
     /// One server or all of them did not reply for a long time.
     Outage,
     /// More requests failed than succeeded, or none succeeded.
@@ -70,7 +75,7 @@ impl Kind {
 
     /// True if the load generator or its host was the limit.
     pub(crate) fn is_generators(self) -> bool {
-        matches!(self, Kind::GeneratorBusy | Kind::GeneratorLate | Kind::Quota)
+        matches!(self, Kind::GeneratorBusy | Kind::GeneratorLate | Kind::Quota | Kind::Paused)
     }
 }
 
@@ -95,6 +100,14 @@ pub(super) fn problems(report: &LoadReport) -> Vec<Problem> {
         let errors = grouped(report.errors.total as f64, 0);
         let ops = grouped(report.ops as f64, 0);
         add(Kind::Errors, format!("{errors} requests failed and only {ops} succeeded"));
+    } else {
+        for row in report.operations.iter().filter(|row| row.errors > row.count / 2) {
+            let kinds = Vec::from_iter(row.errors_by_kind.keys().cloned()).join(", ");
+            add(Kind::OperationErrors, format!("{} failed {} of {} times ({kinds})", row.name, row.errors, row.count));
+        }
+    }
+    if report.longest_pause_ms() > OUTAGE_MS {
+        add(Kind::Paused, format!("this whole machine paused for {}", time(report.machine_pauses.longest_us)));
     }
 
     if let Some(outage_ms) = report.outage_ms() {
@@ -127,30 +140,45 @@ pub(super) fn problems(report: &LoadReport) -> Vec<Problem> {
         add(Kind::GeneratorBusy, why);
     }
 
-    let whole_us = report.latency_us.p99_or_max().unwrap_or(0.0);
-    if let Some(late_us) = report.generator.lateness_us.as_ref().and_then(Latency::p99_or_max)
-        && late_us > LATE_US.max(whole_us * LATE_SHARE)
-    {
-        let late = grouped(late_us, 0);
-        let whole = grouped(whole_us, 0);
-        let why = format!(
-            "the load generator sent requests {late} us late (p99); this delay is included in the latency of \
-             {whole} us"
-        );
+    if let Some(why) = report.total().why_late() {
         add(Kind::GeneratorLate, why);
     }
     problems
 }
 
+impl OperationResult {
+    /// Says so if the generator's lateness is a material part of the latency.
+    pub(super) fn why_late(&self) -> Option<String> {
+        let whole_us = self.latency_us.p99_or_max().unwrap_or(0.0);
+        let late_us = self.lateness_us.p99_or_max().filter(|us| *us > LATE_US.max(whole_us * LATE_SHARE))?;
+        let [late, whole] = [late_us, whole_us].map(time);
+        Some(format!(
+            "the load generator sent requests {late} late (p99); this delay is included in the latency of {whole}"
+        ))
+    }
+}
+
 impl LoadReport {
-    /// The percentage of the requests that failed; `None` if none was due.
-    pub(super) fn error_percent(&self) -> Option<f64> {
-        (self.requests.due > 0).then(|| 100.0 * self.errors.total as f64 / self.requests.due as f64)
+    /// The longest time that clients waited for one server, or for all, without any reply.
+    pub(crate) fn gap_us(&self) -> f64 {
+        let gaps_ms = self.by_server.iter().map(|member| member.longest_gap_ms);
+        gaps_ms.chain(self.longest_unresponsive_ms).chain(self.outage_ms()).max().unwrap_or(0) as f64 * 1e3
     }
 
-    /// The same, if it makes the run invalid.
+    fn longest_pause_ms(&self) -> f64 {
+        self.machine_pauses.longest_us / 1e3
+    }
+
+    /// A warning if pauses of this machine may make up much of the p99.
+    pub(crate) fn pause_warning(&self) -> Option<String> {
+        let p99_us = self.corrected_p99_us.or(self.latency_us.p99_or_max())?;
+        (2.0 * self.machine_pauses.tail_us > p99_us)
+            .then(|| format!("{}, which raises the tail latency", describe_pauses(self.machine_pauses)))
+    }
+
+    /// The percentage of the requests that failed, if it makes the run invalid.
     pub(super) fn excessive_error_percent(&self) -> Option<f64> {
-        self.error_percent().filter(|percent| *percent > ERROR_PERCENT_MAX)
+        self.total().error_percent().filter(|percent| *percent > ERROR_PERCENT_MAX)
     }
 
     /// The longest time without any reply, if the schedule does not explain it or a request was waiting.
@@ -161,11 +189,11 @@ impl LoadReport {
             (None, Some(rate)) => OUTAGE_MS.max(OUTAGE_REQUESTS * 1e3 / rate),
             (None, None) => OUTAGE_MS,
         };
-        if self.longest_silence_ms as f64 > explained_ms {
+        if self.longest_silence_ms as f64 > explained_ms + self.longest_pause_ms() {
             return Some(self.longest_silence_ms);
         }
 
-        self.longest_unresponsive_ms.filter(|ms| *ms as f64 > OUTAGE_MS)
+        self.longest_unresponsive_ms.filter(|ms| *ms as f64 > OUTAGE_MS + self.longest_pause_ms())
     }
 
     /// The members that stopped replying for longer than the other members explain.
@@ -173,7 +201,7 @@ impl LoadReport {
     pub(crate) fn silent_members(&self) -> impl Iterator<Item = &Member> {
         self.by_server.iter().filter(|member| {
             let own_ms = member.longest_gap_ms.saturating_sub(self.explained_gap_ms(member));
-            own_ms.max(member.longest_ping_ms) as f64 > OUTAGE_MS
+            own_ms.max(member.longest_ping_ms) as f64 > OUTAGE_MS + self.longest_pause_ms()
         })
     }
 
@@ -188,14 +216,6 @@ impl LoadReport {
             _ => other.longest_gap_ms.min(outage_ms),
         });
         shared_ms.max().unwrap_or(0)
-    }
-
-    /// Adds that a cgroup quota throttled the run, if it did. That explains the other problems, so it comes first.
-    pub(crate) fn was_throttled(&mut self, why: Option<String>) {
-        if let Some(why) = why {
-            self.problems.insert(0, Problem { kind: Kind::Quota, why });
-            self.warnings = self.find_warnings();
-        }
     }
 
     pub(crate) fn quota(&self) -> Option<&Problem> {
@@ -213,7 +233,7 @@ impl LoadReport {
     }
 
     /// True if this number of replies is clearly less than the requests that were due.
-    fn falls_short(&self, replies: f64) -> bool {
+    pub(super) fn falls_short(&self, replies: f64) -> bool {
         let due = self.requests.due as f64;
         replies < due * ACHIEVED_SHARE && due - replies > self.environment.parameters.connections as f64
     }
@@ -238,7 +258,14 @@ impl LoadReport {
         // Little's law.
         let in_flight = self.ops_per_s * self.latency_from_send_us.as_ref()?.mean? / 1e6;
 
-        if in_flight >= FULL_SHARE * (connections * outstanding) as f64 {
+        // A connection runs one lock or session at a time, and a mix gives them only some of its connections.
+        let recipes = || self.operations.iter().filter(|row| matches!(row.kind.as_str(), "lock" | "session"));
+        let in_progress: f64 =
+            recipes().filter_map(|row| Some(row.count as f64 / self.seconds * row.latency_us.mean? / 1e6)).sum();
+
+        if in_progress >= FULL_SHARE * (connections / 3).max(1) as f64 {
+            Some("locks or sessions may have waited for a free connection: compare with more --connections".to_owned())
+        } else if in_flight >= FULL_SHARE * (connections * outstanding) as f64 {
             Some(format!(
                 "--outstanding {outstanding} held requests back, so the server may be faster than measured: raise it"
             ))
@@ -287,6 +314,10 @@ pub(super) fn shared_cores(report: &LoadReport) -> Option<String> {
     ))
 }
 
+pub(crate) fn describe_pauses(pauses: Pauses) -> String {
+    format!("this whole machine paused for {} % of the time, up to {} at once", pauses.percent, time(pauses.longest_us))
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::tests::report;
@@ -301,7 +332,10 @@ mod tests {
         let report = report(Some(target_rate), |tally| {
             for at in 0..2_000 {
                 let at = at * MS;
-                tally.answered(&InFlight { intended: at, sent: at, xid: 1, operation: Operation::Set }, at + 1_000);
+                tally.answered(
+                    &InFlight { intended: at, sent: at, xid: 1, operation: Operation::Set.into() },
+                    at + 1_000,
+                );
             }
             change(tally);
         });
@@ -309,7 +343,7 @@ mod tests {
     }
 
     fn lost(tally: &mut Tally, count: u64) {
-        let request = InFlight { intended: MS, sent: MS, xid: 1, operation: Operation::Set };
+        let request = InFlight { intended: MS, sent: MS, xid: 1, operation: Operation::Set.into() };
         for _ in 0..count {
             tally.lost(&request, "connection_loss", 2 * MS);
         }
@@ -324,7 +358,7 @@ mod tests {
         assert_eq!(kinds(1_000.0, |tally| tally.threads.push(busy)), [Kind::GeneratorBusy]);
         let send_late = |tally: &mut Tally| {
             for _ in 0..9 {
-                tally.late(0, 3 * MS);
+                tally.late(&InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::Set.into() }, 3 * MS);
             }
         };
         assert_eq!(kinds(1_000.0, send_late), [Kind::GeneratorLate]);
@@ -334,7 +368,7 @@ mod tests {
     fn a_closed_loop_that_is_frozen_half_the_time_warns() {
         let warns = |rate, stall_ms: u64| {
             let report = report(rate, |tally| {
-                let request = |at| InFlight { intended: at, sent: at, xid: 1, operation: Operation::Set };
+                let request = |at| InFlight { intended: at, sent: at, xid: 1, operation: Operation::Set.into() };
                 for ms in 0..900 {
                     tally.answered(&request(ms * MS), (ms + 1) * MS);
                 }
