@@ -255,13 +255,24 @@ fn volume(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
 fn disk(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
     let name = &device.name;
     let mut found = Vec::new();
-    if device.write_cache.as_deref() == Some("write back") {
+    if device.write_cache.as_deref() == Some("write back") && is_raid_volume(device) {
+        let finding = slow(
+            "controller-cache",
+            format!("{name} is a volume of a RAID controller with a write-back cache"),
+            "acknowledged writes depend on its battery or capacitor; without one, commits wait for the disks",
+            "check the battery with the controller's tool, and test it with corral-bench powercut",
+        );
+        found.push(finding.slows(Part::Flush));
+    } else if device.write_cache.as_deref() == Some("write back") {
         found.push(
             slow(
                 "volatile-cache",
                 format!("{name} has a volatile write cache, and no power-loss protection is known"),
                 "each commit waits for a cache flush, and durability depends on the device honouring it",
-                "use a disk with power-loss protection: it needs no flush",
+                format!(
+                    "compare with the drive's cache off ({}), or use a disk with power-loss protection",
+                    if name.starts_with("nvme") { "nvme set-feature -f 6 --value 0" } else { "sdparm --clear WCE" }
+                ),
             )
             .slows(Part::Flush),
         );
@@ -314,4 +325,10 @@ fn disk(device: &BlockDevice, settings: &DeviceSettings) -> Vec<Finding> {
         );
     }
     found
+}
+
+/// Recognizes the volumes of Dell's, HPE's, Broadcom's and other controllers by their models.
+fn is_raid_volume(device: &BlockDevice) -> bool {
+    let model = device.model.as_deref().unwrap_or_default();
+    ["PERC ", "LOGICAL VOLUME", "MR9", "SMC3", "RAID"].iter().any(|part| model.contains(part))
 }

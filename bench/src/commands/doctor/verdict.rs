@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 /// Differences below this part of the floor, or below so many µs, are noise.
 const NOISE: f64 = 0.1;
 const NOISE_US: f64 = 5.0;
+/// A quarter of a turn at 15,000 rpm.
+const ROTATION_MIN_US: f64 = 1_000.0;
 /// So many writes per second are normal on a machine that does nothing.
 const QUIET_WRITES: u64 = 20;
 
@@ -67,6 +69,13 @@ pub(crate) fn weigh(
     let is_flushed = !known.iter().any(|finding| matches!(finding.id.as_str(), "no-barriers" | "in-memory"));
     let weigh = |finding: Finding| match finding.id.as_str() {
         "volatile-cache" if measured.diagnostics.flush_is_free && is_flushed => free_flush(&finding),
+        "controller-cache" if measured.diagnostics.flush_is_free => Finding { severity: Severity::Info, ..finding },
+        "rotating-disk" if measured.diagnostics.floor.p50_us < ROTATION_MIN_US => info(
+            "rotating-disk",
+            format!("the kernel says that {}, but commits are faster than any rotation", finding.what),
+            "they end on an SSD or in a cache, as behind a RAID controller",
+            "make sure that such a cache has a working battery or capacitor",
+        ),
         _ => with_cost(finding, measured),
     };
     let mut found: Vec<Finding> = known.into_iter().map(weigh).collect();
@@ -363,5 +372,20 @@ pub(crate) mod tests {
         let found = by_default(known(), &bad);
         assert_eq!(costs(&found)[0], ("deep-sleep", Severity::Slow, Some(350.0)), "the cause is known");
         assert!(found.iter().all(|finding| finding.id != "slow-after-pause"));
+    }
+
+    #[test]
+    fn a_fast_raid_controller_passes_and_a_real_hard_disk_does_not() {
+        let claims =
+            || vec![slow("rotating-disk", "", "", ""), slow("controller-cache", "", "", "").slows(Part::Flush)];
+        let serious =
+            |measured| by_default(claims(), measured).iter().filter(|found| found.severity != Severity::Info).count();
+
+        let mut cached = measured();
+        cached.diagnostics.flush_is_free = true;
+        let mut rotating = measured();
+        rotating.diagnostics.floor.p50_us = 8_000.0;
+        rotating.diagnostics.floor_range_us = (7_900.0, 8_100.0);
+        assert_eq!([serious(&cached), serious(&rotating)], [0, 2]);
     }
 }

@@ -64,6 +64,7 @@ impl StorageStack {
             if is_ram_disk(&device.name) {
                 risks.push(in_memory(&device.name));
             }
+            risks.extend(scratch_disk(device));
             risks.extend(self.ignored_cache(device));
             risks.extend(self.degraded_array(device));
         }
@@ -273,6 +274,26 @@ fn in_memory(name: &str) -> Risk {
     }
 }
 
+/// Recognizes the local disks of Amazon's, Azure's and Google's machines by their models.
+fn scratch_disk(device: &BlockDevice) -> Option<Risk> {
+    const MODELS: [&str; 5] = [
+        "Amazon EC2 NVMe Instance Storage",
+        "Microsoft NVMe Direct Disk",
+        "Microsoft NVMe Direct Disk v",
+        "EphemeralDisk",
+        "nvme_card",
+    ];
+
+    let model = device.model.as_deref()?;
+    MODELS.contains(&model.trim_end_matches(|c: char| c.is_ascii_digit())).then(|| Risk {
+        id: "scratch-disk",
+        what: format!("{} has the model of a cloud machine's scratch disk ({model})", device.name),
+        why: "such a disk is erased when the machine is stopped or its host fails",
+        remedy: "use a persistent volume, or keep backups and stop only one member's machine at a time".to_owned(),
+        volatile: None,
+    })
+}
+
 fn degraded(what: String, command: &str) -> Risk {
     Risk {
         id: "degraded-raid",
@@ -298,4 +319,23 @@ fn volume_name(device: &BlockDevice) -> &str {
 
 fn is_ram_disk(name: &str) -> bool {
     matches!(name.trim_end_matches(|c: char| c.is_ascii_digit()), "ram" | "zram")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scratch_disks_are_told_from_persistent_volumes() {
+        let is_scratch = |model: &str| {
+            scratch_disk(&BlockDevice { model: Some(model.to_owned()), ..BlockDevice::default() }).is_some()
+        };
+
+        for model in ["Amazon EC2 NVMe Instance Storage", "Microsoft NVMe Direct Disk v2", "nvme_card3"] {
+            assert!(is_scratch(model), "{model}");
+        }
+        for model in ["Amazon Elastic Block Store", "MSFT NVMe Accelerator v1.0", "nvme_card-pd"] {
+            assert!(!is_scratch(model), "{model}");
+        }
+    }
 }
