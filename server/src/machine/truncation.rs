@@ -32,8 +32,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         let committed = self.known_committed()?;
-        match self.replica.zab().check_truncation(upto, committed, || LiveLogReader::find(&self.options.log.dir, upto))
-        {
+        let checked =
+            self.replica.zab().check_truncation(upto, committed, || LiveLogReader::find(&self.options.log.dir, upto));
+        match self.check_space_to_truncate(upto, environment).and(checked) {
             Ok(is_checked) => Probe::TruncatedAcrossEpochs.hit_if(is_checked),
             Err(why) => {
                 self.replica.tell(now.uptime, |peer, out| peer.request_snapshot(now.uptime, &why, out));
@@ -93,6 +94,17 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         match cut {
             Ok(cut) => self.truncated(upto, end, cut.records, environment),
             Err(refused) => self.replica.truncation_refused(now.uptime, end, &refused.to_string()),
+        }
+        Ok(())
+    }
+
+    /// A truncation needs a new segment, besides the one that may be in preparation, and nothing is purged while it
+    /// waits for that. The installation of a snapshot can free space.
+    fn check_space_to_truncate(&self, upto: Zxid, environment: &dyn CoreEnvironment<D, S>) -> Result<(), String> {
+        let log = &self.options.log;
+        let is_short = || log.files.room(&log.dir).is_ok_and(|free| free < 2 * log.segment_bytes);
+        if upto < self.replica.epochs().last && environment.retained_snapshots().is_some() && is_short() {
+            return Err(format!("{} has too little free space to truncate the log", log.dir.display()));
         }
         Ok(())
     }

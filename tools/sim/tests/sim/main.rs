@@ -82,6 +82,12 @@ fn writes_never_block_for_good_on_the_smallest_volume() {
     assert!(counts.commits > 300 * seeds, "{counts:?}");
 }
 
+/// A member with a full volume is told to truncate its log, which needs a new segment.
+#[test]
+fn seed_115_requests_a_snapshot_on_a_full_volume() {
+    simulate(with_small_volumes(115), scratch().path(), false);
+}
+
 #[test]
 fn power_cuts_without_syncs_cost_only_the_last_writes() {
     let scratch = scratch();
