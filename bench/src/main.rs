@@ -10,8 +10,9 @@
 //! - the crate [`corral_measure`]: the load generator, the timed loops and the statistics;
 //! - [`cli`]: arguments, interrupts, and where a report goes;
 //! - [`host`]: the properties of a machine, and what is wrong with it;
-//! - [`commands`]: options, the course of each measurement, and its analysis;
-//! - [`report`]: reads, presents and compares their results.
+//! - [`results`]: the result types and verdicts, as pure functions;
+//! - [`report`]: renders them;
+//! - [`commands`]: options, and the course of each measurement.
 //!
 //! A release build does not optimize this crate, so code whose speed affects a measurement belongs in `corral_measure`.
 //!
@@ -20,12 +21,11 @@
 //! exceeds its limit, and `compare` if a condition holds. Errors are one line on stderr.
 
 mod cli;
-
-mod host;
-
 mod commands;
-
+mod host;
+mod numbers;
 mod report;
+mod results;
 
 #[cfg(test)]
 mod calibration;
@@ -37,17 +37,17 @@ use capture::CaptureOptions;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use commands::load::options::LoadOptions;
 use commands::load::replay_options::ReplayOptions;
-use commands::{capture, disks, doctor, load, powercut, predict, probe};
+use commands::report::ReportOptions;
+use commands::{capture, compare, disks, doctor, load, powercut, predict, probe};
 use compare::CompareOptions;
 use corral_measure::messages::print_stderr;
 use corral_server::cli::{manuals, usage};
 use disks::{AttachedOptions, DisksOptions, ServeOptions};
 use doctor::DoctorOptions;
-use html::ReportOptions;
 use powercut::PowercutOptions;
 use predict::PredictOptions;
 use probe::ProbeOptions;
-use report::{compare, html};
+
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -108,7 +108,7 @@ fn main() -> ExitCode {
         let _ = io::stderr().write_all(FIRST.as_bytes());
         return ExitCode::from(2);
     }
-    let arguments = match disks::plan::matrix::expand(std::env::args_os().collect()) {
+    let arguments = match disks::matrix::expand(std::env::args_os().collect()) {
         Ok(arguments) => arguments,
         Err(why) => return fail(&why, 2),
     };
@@ -119,9 +119,7 @@ fn main() -> ExitCode {
     // The outer error is an invalid option (exit code 2). The inner error is a failed measurement (exit code
     // 1).
     let done = match &command {
-        Command::Disks(options) => {
-            options.plan().map(|plan| disks::run(options, &plan, report::text::render).map(|()| 0))
-        }
+        Command::Disks(options) => options.plan().map(|plan| disks::run(options, &plan).map(|()| 0)),
         Command::Doctor(options) => options.server().map(|server| doctor::run(options, &server)),
         Command::Load(options) => options.check().map(|()| load::run(options)),
         Command::Capture(options) => options.certificates().map(|both| capture::run(options, both).map(|()| 0)),
@@ -129,7 +127,7 @@ fn main() -> ExitCode {
         Command::Probe(options) => probe::run(options),
         Command::Predict(options) => options.source().map(|source| predict::run(options, source).map(|()| 0)),
         Command::Powercut(options) => powercut::run(options).map(Ok),
-        Command::Report(options) => html::run(options).map(|done| done.map(|()| 0)),
+        Command::Report(options) => commands::report::run(options).map(|done| done.map(|()| 0)),
         Command::Compare(options) => compare::run(options),
         Command::Serve(options) => Ok(disks::serve(options).map(|()| 0)),
         Command::Attached(options) => Ok(disks::attached(options).map(|()| 0)),

@@ -3,14 +3,14 @@
 //! The names come from the schemas of the types, because no run can produce all fields: some need a RAID or a PCIe
 //! controller, and others a stall or an overloaded load generator.
 
-use crate::commands::disks::analysis::report::DisksReport;
-use crate::commands::doctor::report::DoctorReport;
 use crate::commands::load::observe::is_reported_metric;
-use crate::commands::load::report::sweep::SweepReport;
-use crate::commands::load::report::{Kind, LoadReport};
-use crate::commands::load::server_timings::STAGES;
-use crate::commands::predict::report::PredictionReport;
-use crate::commands::probe::report::ProbeReport;
+use crate::results::disks::report::DisksReport;
+use crate::results::doctor::DoctorReport;
+use crate::results::load::server_timings::STAGES;
+use crate::results::load::sweep::SweepReport;
+use crate::results::load::{Kind, LoadReport};
+use crate::results::predict::PredictionReport;
+use crate::results::probe::ProbeReport;
 use corral_measure::host::origin::Origin;
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use corral_testkit::json_fields::{declared_fields, variant_names};

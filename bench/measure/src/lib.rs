@@ -26,7 +26,7 @@
 )]
 
 pub mod messages;
-pub mod numbers;
+
 pub mod random;
 pub mod statistics;
 

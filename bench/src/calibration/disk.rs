@@ -52,11 +52,13 @@ pub(super) struct Disk {
     /// The time that it has spent under load.
     pub busy: f64,
     next_stall: f64,
+    /// If set, the whole machine pauses under this disk's load, and these pauses have been measured.
+    pub pauses: Option<Vec<f64>>,
 }
 
 impl Disk {
     pub(super) fn new(spec: Spec, seed: u64) -> Disk {
-        Disk { spec, random: SmallRng::seed_from_u64(seed), busy: 0.0, next_stall: f64::INFINITY }
+        Disk { spec, random: SmallRng::seed_from_u64(seed), busy: 0.0, next_stall: f64::INFINITY, pauses: None }
     }
 
     /// Begins a load after an idle period of unknown length.
@@ -90,6 +92,15 @@ impl Disk {
                 if model == Model::Freezes { (0.25, 0.75) } else { (0.5, 8.0 * self.random.sample::<f64, _>(Exp1)) };
             latency += stall;
             self.next_stall += stall + gap;
+        }
+        // Pauses of 15 ms come about every 200 ms. The meter is off by up to 1 ms, and misses a fifth of them.
+        if let Some(pauses) = &mut self.pauses
+            && self.random.random_bool((latency / 0.2).min(1.0))
+        {
+            latency += 0.015;
+            if self.random.random_bool(0.8) {
+                pauses.push(self.random.random_range(0.014..0.016));
+            }
         }
         self.busy += latency;
         latency

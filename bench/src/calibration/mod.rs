@@ -6,11 +6,12 @@
 mod disk;
 mod simulation;
 
-use crate::commands::disks::DisksReport;
-use crate::report::compare;
-use crate::report::model::DisksModel;
-use crate::report::saved::{ReportBody, Saved};
-use corral_measure::numbers::time;
+use crate::commands::load::tests as scripted;
+use crate::results::compare;
+use crate::results::disks::DisksReport;
+use crate::results::disks::verdict::DisksVerdict;
+use crate::results::load::checks::Check;
+use crate::results::saved::{ReportBody, Saved};
 use corral_measure::statistics::histogram::histogram;
 use disk::{Model, truth};
 use serde_json::json;
@@ -74,12 +75,12 @@ impl Errors {
 }
 
 fn claims_a_difference(report: &DisksReport) -> bool {
-    let text = format!("{:?}", DisksModel::new(report, time).conclusion);
+    let text = format!("{:?}", DisksVerdict::new(report).conclusion);
     ["times as fast", "significantly steadier", "significantly worse"].iter().any(|claim| text.contains(claim))
 }
 
 fn has_caveat(report: &DisksReport) -> bool {
-    !DisksModel::new(report, time).conclusion.caveats.is_empty()
+    !DisksVerdict::new(report).conclusion.caveats.is_empty()
 }
 
 /// Counts the runs with these `arguments` that claim a difference between equal `cells`.
@@ -247,4 +248,41 @@ fn the_gate_does_not_pass_three_times_its_threshold() {
     // A gate that never passes would meet the target, too.
     let unchanged = unchanged.rate("the gate fails or cannot decide without a regression");
     assert!(errors.rate("the gate passes a regression of three times its threshold") <= 1.0 && unchanged <= 75.0);
+}
+
+/// The faster disk must win in spite of the pauses, unless it freezes, too.
+#[test]
+fn pauses_of_the_machine_neither_cost_a_disk_its_rank_nor_hide_its_freezes() {
+    let mut errors = Errors::default();
+    for (model, is_noisy, seeds) in scenarios() {
+        let (rival, best) = match model {
+            Model::Constant | Model::LogNormal | Model::Bimodal => (model, 0),
+            Model::Freezes => (Model::Constant, 1),
+            _ => continue,
+        };
+        let mut simulation = Simulation::new("/a /b", &[(model, BASE / 2.0), (rival, BASE)], is_noisy);
+        simulation.has_pauses = true;
+
+        for report in seeds.map(|seed| simulation.run(seed)) {
+            let is_explained = best == 1 || report.document().lead.contains("machine paused");
+            errors.count(&format!("{model:?}"), is_noisy, report.advice.unwrap().cell != best || !is_explained);
+        }
+    }
+    assert!(errors.rate("pauses of the machine change the ranking, or are not named") <= 1.0);
+}
+
+#[test]
+fn the_gate_does_not_pass_a_rare_operation_that_fails() {
+    let mut errors = Errors::default();
+    for (seed, refuses_sets) in (0..seed_count()).flat_map(|seed| [(seed, false), (seed, true)]) {
+        let arguments = format!("--workload mixed --read-ratio 0.997 --duration 1s --seed {}", seed * 4);
+        let mut report =
+            scripted::run(&arguments, scripted::Faults { refuses_sets, ..Default::default() }, |ms| ms + 1);
+        report.conditions =
+            ["p99 > 5s", "errors > 1%"].map(|text| Check::of_run(&text.parse().unwrap(), &report)).into();
+
+        let passes = report.verdict().status.exit_code() == 0;
+        errors.count(if refuses_sets { "failing" } else { "healthy" }, false, passes == refuses_sets);
+    }
+    assert_eq!(errors.rate("the gate misjudges a mix with 0.3 % of writes"), 0.0);
 }

@@ -4,13 +4,15 @@
 //! ranking are those of production.
 
 use super::disk::{Disk, Model, Spec, log_normal};
-use crate::commands::disks::analysis::metrics::Round;
+use crate::commands::disks::DisksOptions;
 use crate::commands::disks::run::comparison::Comparison;
 use crate::commands::disks::run::measurement::Measurement;
 use crate::commands::disks::run::target_dirs::TargetDirs;
 use crate::commands::disks::run::testbed::Testbed;
-use crate::commands::disks::{DisksOptions, DisksReport, Plan};
 use crate::host::Machine;
+use crate::results::disks::DisksReport;
+use crate::results::disks::metrics::Round;
+use crate::results::disks::plan::Plan;
 use corral_measure::load::intensity::Load;
 
 use crate::{Cli, Command};
@@ -32,6 +34,8 @@ pub(super) struct Simulation {
     pub plan: Plan,
     specs: Vec<Spec>,
     is_noisy: bool,
+    /// The machine pauses while the first cell is measured.
+    pub has_pauses: bool,
     /// If set, it collects the first cell's latencies under the first load, with the same weight for every round of
     /// every run.
     pub population: Option<Histogram<u64>>,
@@ -44,12 +48,20 @@ impl Simulation {
         let mut plan = options.plan().unwrap();
         // A host with many cores would have a third default load.
         plan.loads.truncate(2);
-        Simulation { options: options.resolved(), plan, specs: specs.to_vec(), is_noisy, population: None }
+        Simulation {
+            options: options.resolved(),
+            plan,
+            specs: specs.to_vec(),
+            is_noisy,
+            population: None,
+            has_pauses: false,
+        }
     }
 
     pub(super) fn run(&mut self, seed: u64) -> DisksReport {
         let mut random = SmallRng::seed_from_u64(!seed);
         let mut disks: Vec<Disk> = self.specs.iter().map(|spec| Disk::new(*spec, random.random())).collect();
+        disks[0].pauses = self.has_pauses.then(Vec::new);
         let mut visits_left: Vec<i32> = disks.iter().map(|_| random.random_range(4..10)).collect();
         let noise_seed: u64 = random.random();
         let stop = AtomicBool::new(false);
@@ -86,7 +98,8 @@ impl Simulation {
                     }
                 }
 
-                let round = Round::new(&latencies, replies, elapsed.as_secs_f64());
+                let mut round = Round::new(&latencies, replies, elapsed.as_secs_f64());
+                round.pauses_s = disk.pauses.as_mut().map(std::mem::take).unwrap_or_default();
                 results.push(Measurement { round, ..Measurement::default() });
             }
             Ok(())

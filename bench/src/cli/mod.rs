@@ -4,7 +4,7 @@
 
 pub(crate) mod arguments;
 pub(crate) mod command_line;
-pub(crate) mod condition;
 pub(crate) mod input;
 pub(crate) mod interrupt;
 pub(crate) mod output;
+pub(crate) mod progress;

@@ -9,7 +9,7 @@
 use corral_measure::messages::cannot_write;
 use serde::Serialize;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -80,11 +80,9 @@ impl Output {
     }
 }
 
-/// A report that can be seen as a page with charts. What measures needs no charts, so they are drawn further up
-/// ([`crate::report::html`]).
-pub(crate) trait Draw {
-    /// The page, as one HTML document.
-    fn draw(&self) -> String;
+/// The width at which sentences are wrapped. In a pipe or a file, each stays on one line.
+pub(crate) fn width() -> usize {
+    if io::stdout().is_terminal() { 100 } else { usize::MAX }
 }
 
 /// The file of a page.
@@ -101,8 +99,8 @@ impl PageFile {
     }
 
     /// Writes the page of a report.
-    pub(crate) fn write(&self, report: &impl Draw) -> Result<(), String> {
-        overwrite(&self.file, report.draw().as_bytes()).map_err(|error| cannot_write(&self.name, &error))
+    pub(crate) fn write(&self, html: &str) -> Result<(), String> {
+        overwrite(&self.file, html.as_bytes()).map_err(|error| cannot_write(&self.name, &error))
     }
 
     /// The name of the file.

@@ -1,15 +1,11 @@
-//! The commands that measure something, from the lowest layer up.
-
-pub(crate) mod powercut;
-
-pub(crate) mod probe;
-
-pub(crate) mod load;
+//! The options of each command, and the course of its run.
 
 pub(crate) mod capture;
-
+pub(crate) mod compare;
 pub(crate) mod disks;
-
 pub(crate) mod doctor;
-
+pub(crate) mod load;
+pub(crate) mod powercut;
 pub(crate) mod predict;
+pub(crate) mod probe;
+pub(crate) mod report;

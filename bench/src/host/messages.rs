@@ -53,8 +53,8 @@ fn printable(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::super::cpu::IdleState;
     use super::*;
-    use crate::host::cpu::IdleState;
 
     #[test]
     fn the_setting_that_can_cost_most_comes_first() {

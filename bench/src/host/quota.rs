@@ -4,8 +4,8 @@
 //! with the limit.
 
 use super::cgroup::{cpu_cores, groups, io_limits};
+use crate::numbers::short;
 use corral_measure::host::root::{Root, field};
-use corral_measure::numbers::short;
 use std::collections::BTreeMap;
 use std::time::Instant;
 

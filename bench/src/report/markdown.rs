@@ -3,10 +3,10 @@
 //! **Invariants**: it is one line with as many cells as [`HEAD`], whatever the report says. Text from the machine and
 //! the user stands in code spans, so it is never markup, a link or a mention.
 //!
-//! **Not here**: which result that is ([`super::model::best`]).
+//! **Not here**: which result that is ([`crate::results::disks::verdict::best`]).
 
-use super::model::best::{Best, Percentile};
-use corral_measure::numbers::{cell, grouped};
+use crate::numbers::{cell, grouped};
+use crate::results::disks::verdict::best::{Best, Percentile};
 
 /// The head of the table. Times are in µs.
 pub(crate) const HEAD: &str =
@@ -53,17 +53,17 @@ fn code(text: Option<&str>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::saved::{ReportBody, Saved};
+    use crate::results::saved::{ReportBody, Saved};
     use serde_json::{Value, json};
 
     fn of(report: &Value) -> Result<String, String> {
         let ReportBody::Disks(disks) = Saved::parse(report.to_string().as_bytes())?.body else { panic!() };
-        Best::of(&crate::report::model::DisksModel::new(&disks, corral_measure::numbers::time)).map(|best| row(&best))
+        Best::of(&crate::results::disks::verdict::DisksVerdict::new(&disks)).map(|best| row(&best))
     }
 
     #[test]
     fn a_report_is_one_row_with_escaped_text() {
-        let mut report = serde_json::to_value(crate::commands::disks::example()).unwrap();
+        let mut report = serde_json::to_value(crate::results::disks::example()).unwrap();
         report["environment"]["client_version"] = json!("1.2.3");
         report["places"] = json!([{
             "dir": "/log",
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_report_without_a_winner_has_no_row() {
-        let mut report = serde_json::to_value(crate::commands::disks::example()).unwrap();
+        let mut report = serde_json::to_value(crate::results::disks::example()).unwrap();
         report["places"] = json!([]);
         assert!(of(&report).unwrap().starts_with("| - | - | - | `uring-direct/dsync` | "));
         report["tables"][0]["winner"] = json!(null);

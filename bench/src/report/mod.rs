@@ -1,14 +1,41 @@
-//! What can be done with the result of a command, from the lowest layer up: read it from a file, present it, and
-//! compare it.
+//! Renders [results](crate::results). Each command's module describes its report once, with [`table`]s and [`charts`].
+//! That of `load` or `disks` is a [`document`], which becomes [`text`] or [`html`].
+//!
+//! **Invariant**: rendering is pure, and decides nothing.
 
-pub(crate) mod saved;
+mod charts;
+mod document;
+mod html;
+mod numbers;
+pub(crate) mod table;
+mod text;
 
-pub(crate) mod model;
+pub(crate) mod card;
+mod compare;
+pub(crate) mod disks;
+mod doctor;
+mod load;
+mod load_facts;
+pub(crate) mod markdown;
+mod modes;
+mod predict;
+mod probe;
+mod probe_variants;
+mod sections;
+mod sweep;
+pub(crate) mod workloads;
 
-pub(crate) mod text;
+#[cfg(test)]
+mod tests;
 
-mod markdown;
+use crate::results::saved::{ReportBody, Saved};
 
-pub(crate) mod html;
-
-pub(crate) mod compare;
+impl Saved {
+    pub(crate) fn document(&self) -> document::Document {
+        match &self.body {
+            ReportBody::Disks(report) => report.document(),
+            ReportBody::Load(report) => report.document(),
+            ReportBody::Sweep(report) => report.document(),
+        }
+    }
+}

@@ -82,7 +82,7 @@ fn every_combination_is_measured_or_reported_as_failed_and_nothing_is_left() {
     let winner = if durable { row["cell"].as_u64() } else { None };
     assert_eq!(single["winner"].as_u64(), winner, "{table}");
     for (part, expected) in
-        [("\n  pwrite/fdatasync", durable), ("\nresult     4x8: ", durable), ("! pwrite/none", true), ("failed ", true)]
+        [("\nzoo.cfg    log.sync=fdatasync", durable), ("  not durable\n", true), ("could not measure ", true)]
     {
         assert_eq!(table.contains(part), expected, "{part} in\n{table}");
     }
@@ -98,7 +98,7 @@ fn a_matrix_file_defines_scenes_and_cells() {
     assert_eq!((list(&report, "tables").len(), &report["parameters"]["rounds"]), (2, &1.into()));
     let picked = report["cells"][0]["picked"].as_str().unwrap();
     assert!(table.contains(&format!("auto/auto ({picked})")), "{table}");
-    assert!(table.contains("\n4x8, 3,000 nodes, with a background writer"), "{table}");
+    assert!(table.contains("\n4 clients × 8,  3,000 nodes, with a background writer"), "{table}");
     assert_eq!(left_in(dir.path()), ["matrix.toml"]);
 }
 
@@ -147,7 +147,7 @@ fn on_a_disk_snapshots_of_a_tiny_tree_give_no_verdict() {
     let dir = temp_dir();
     let arguments = ["--log-io", "pwrite", "--log-sync", "dsync", "--nodes", "10", "--noise", "snapshots"];
     let (table, report) = compare(dir.path(), &[&arguments[..], &["--rounds", "1"]].concat());
-    assert!(table.contains("\n4x8, 10 nodes, during snapshots"), "{table}");
+    assert!(table.contains("\n4 clients × 8,  10 nodes, during snapshots"), "{table}");
     assert!(table.contains("There is no recommendation, because "), "{table}");
     assert!(report["advice"].is_null(), "{table}");
 }
@@ -164,7 +164,7 @@ fn a_bad_directory_fails_its_cells_only() {
     assert_eq!((list(&report, "failures").len(), list(&report["tables"][0], "rows").len()), (3, 1), "{table}");
     for why in ["cannot use missing: No such file", "file is not a directory", "cannot write to /proc: "] {
         assert!(
-            table.lines().any(|line| line.starts_with("failed ") && line.contains(why)),
+            table.lines().any(|line| line.contains(" could not measure ") && line.contains(why)),
             "{why} is not in\n{table}"
         );
     }
@@ -200,7 +200,7 @@ fn a_directory_in_memory_never_wins() {
     if free_bytes(memory).unwrap().is_some_and(|free| free < 512 << 20) {
         assert!(table.contains("/dev/shm has only "), "{table}");
     } else {
-        assert!(table.contains("! pwrite/fdatasync in B"), "{table}");
+        assert!(table.lines().any(|line| line.contains(" in /dev/shm ") && line.ends_with("not durable")), "{table}");
         assert!(table.contains("NOT DURABLE: tmpfs is in memory"), "{table}");
         let missing = WriteMode::missing_feature(memory, LogIo::UringDirect).expect("tmpfs has no direct I/O");
         assert!(table.contains(&format!("skipped the modes that need {missing}")), "{table}");
@@ -216,7 +216,7 @@ fn an_ensemble_and_a_peer_that_does_not_start_are_in_the_report() {
     let (table, report) = compare(dir.path(), &[&peers[..], &["--rounds", "1"]].concat());
     assert_eq!(list(&report["tables"][0], "rows").len(), 2, "{table}");
     assert!(table.contains("ensemble of 3 ("), "{table}");
-    assert!(table.contains("failed     ZooKeeper: no zookeeper-*.jar in empty"), "{table}");
+    assert!(table.contains("could not measure ZooKeeper: no zookeeper-*.jar in empty"), "{table}");
     assert_eq!(left_in(dir.path()), ["empty"]);
 }
 
@@ -281,7 +281,7 @@ fn on_a_disk_an_interrupt_after_the_first_verdict_has_a_report() {
     assert!(output.status.success(), "{table}");
     assert!(table.contains("interrupted: some rounds are missing (received SIGINT)"), "{table}");
     assert!(table.starts_with("This disk ("), "{table}");
-    assert!(table.contains("\n* pwrite/"), "{table}");
+    assert!(table.contains("\n1 client "), "{table}");
     assert!(left_in(dir.path()).is_empty());
 }
 
@@ -301,9 +301,9 @@ fn a_steady_run_has_a_course_and_a_picture_of_it() {
     assert!(!list(series, "phases").is_empty(), "{series}");
     assert_eq!((&series["load"], &report["parameters"]["rounds"]), (&"10x1".into(), &1.into()));
     let summary = series["summary"].as_str().unwrap();
-    assert!(table.contains("\nover time  10x1, auto/auto ("), "{table}");
+    assert!(table.contains("\nThe phases of auto/auto ("), "{table}");
     assert!(table.contains(summary), "{table}");
-    assert!(fs::read_to_string(page).unwrap().contains(" over time</h2>"));
+    assert!(fs::read_to_string(page).unwrap().contains("  over time<"));
 }
 
 #[test]

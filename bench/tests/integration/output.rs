@@ -25,7 +25,7 @@ fn json_goes_to_standard_output_and_the_table_then_to_standard_error() {
         let output = load(&[&stub], &format!("--duration 50ms --json {name}")).output().unwrap();
         let report: Value = serde_json::from_slice(&output.stdout).unwrap();
         assert_eq!((&report["loop"], &report["interrupted"]), (&"closed".into(), &false.into()));
-        assert!(text(&output.stderr).contains("latency us, closed loop"));
+        assert!(text(&output.stderr).contains("\noperation "));
     }
     // The same file by another name.
     let file = temp_file();

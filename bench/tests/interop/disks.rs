@@ -19,12 +19,9 @@ fn apaches_server_is_measured_in_the_same_rounds() {
     let dir = temp_dir();
     let table = succeed(&mut disks(dir.path(), "--load 1x1,4x8 --rounds 1 --json report.json"));
     let report: Value = serde_json::from_slice(&fs::read(dir.path().join("report.json")).unwrap()).unwrap();
-    let headline = table.lines().next().unwrap();
-    assert!(headline.starts_with("Corral is "), "{table}");
-    assert!(headline.contains(" as ZooKeeper at 1x1 and "), "{table}");
-    assert!(headline.contains(" times as fast at 4x8, on "), "{table}");
-    let count =
-        |name: &str| table.lines().filter(|line| line.get(2..).is_some_and(|rest| rest.starts_with(name))).count();
+    assert!(table.contains("With 1 client, Corral "), "{table}");
+    assert!(table.contains("With 4 clients × 8, Corral "), "{table}");
+    let count = |name: &str| table.matches(name).count();
     assert_eq!([count("Corral  "), count("ZooKeeper  ")], [2, 2], "{table}");
     let rows = report["tables"][0]["rows"].as_array().unwrap();
     assert!(rows.len() == 2, "{table}");

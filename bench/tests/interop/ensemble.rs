@@ -90,7 +90,7 @@ fn zookeeper_runs_on_the_same_hosts() {
     ]);
     let text = succeed(bench.args(["--duration", "300ms"]));
     let report = lab.report();
-    assert!(text.contains("as fast as ZooKeeper"), "{text}");
+    assert!(text.contains("With 1 client, Corral is "), "{text}");
     let leaders = [0, 1, 2].map(|host| report["hosts"][host]["members"][1]["leader_share"].as_f64());
     assert_eq!(leaders, [1.0, 0.0, 0.0].map(Some));
     assert_eq!(lab.leftovers(), [""; 0]);

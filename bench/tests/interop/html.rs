@@ -27,7 +27,7 @@ fn the_page_of_a_comparison_is_complete_on_every_screen() {
     let page = dir.path().join(last.split_whitespace().last().unwrap());
     assert!(page.exists(), "the last line names the page: {last}");
     let headings = check(&page);
-    for heading in ["One write at a time", "Effect of each setting", "Tail latency", "Write latency breakdown"] {
+    for heading in ["1 client", "16 clients × 64", "Write latency breakdown"] {
         assert!(headings.contains(&json!(heading)), "{heading} is not in {headings:?}");
     }
 }
@@ -41,7 +41,7 @@ fn the_page_of_a_load_is_complete_on_every_screen() {
     assert_eq!(outcome(&output).1["latency_us"]["count"], 900);
     std::fs::write(dir.path().join("run.json"), output.stdout).unwrap();
     let headings = check(&dir.path().join("run.html"));
-    assert!(headings.contains(&json!("Tail latency")), "{headings:?}");
+    assert!(headings.contains(&json!("Latency, open loop")), "{headings:?}");
     let before = std::fs::read(dir.path().join("run.html")).unwrap();
     std::fs::remove_file(dir.path().join("run.html")).unwrap();
     assert_eq!(run(dir.path(), &["report", "run.json"]), "run.html\n");
@@ -52,7 +52,7 @@ fn the_page_of_a_load_is_complete_on_every_screen() {
 fn check(page: &Path) -> Vec<Value> {
     let mut browser = Browser::start();
     let mut papers = Vec::new();
-    for (width, scheme) in [(390, "light"), (390, "dark"), (1280, "light"), (1280, "dark")] {
+    for (width, scheme) in [(390, "light"), (390, "dark"), (1100, "light"), (1100, "dark")] {
         browser.open(&format!("file://{}", page.display()), width, scheme);
         let seen = browser.evaluate(
             "(() => {
@@ -61,6 +61,7 @@ fn check(page: &Path) -> Vec<Value> {
                 return {
                     width: document.documentElement.scrollWidth,
                     charts: charts.length,
+                    distribution: box(document.querySelector('header svg')).bottom,
                     unseen: charts.filter(chart => box(chart).width < 100 || box(chart).height < 10).length,
                     unnamed: charts.filter(chart => !chart.querySelector('title')?.textContent).length,
                     numbers: [...document.querySelectorAll('section')]
@@ -72,6 +73,7 @@ fn check(page: &Path) -> Vec<Value> {
         let text = format!("{width} px, {scheme}: {seen}");
         assert!(seen["width"].as_u64().unwrap() <= u64::from(width), "the page scrolls sideways at {text}");
         assert!(seen["charts"].as_u64() > Some(0), "{text}");
+        assert!(width < 1100 || seen["distribution"].as_f64().unwrap() <= 800.0, "{text}");
         for fault in ["unseen", "unnamed", "numbers"] {
             assert_eq!(seen[fault], 0, "{text}");
         }
@@ -113,6 +115,7 @@ fn a_table_of_slow_disks_fits_a_laptop_screen() {
 
     let mut browser = Browser::start();
     browser.open(&format!("file://{}", dir.path().join("slow.html").display()), 1100, "light");
+    browser.evaluate("document.querySelectorAll('details').forEach(it => it.open = true)");
     let overflowing = browser.evaluate(
         "[...document.querySelectorAll('.scroll')].filter(it => it.scrollWidth > it.clientWidth).map(it => it.ariaLabel)",
     );

@@ -129,5 +129,5 @@ fn a_disk_that_fills_up_is_a_scene() {
     let arguments = "disks --log-dir DIR --noise none,filler -v --log-io pwrite --log-sync dsync --rounds 1 --duration 200ms \
                      --load 1x1,4x8 --no-html";
     let table = succeed(bench(arguments, image.path()).stdout(Stdio::piped()));
-    assert!(table.contains("\nresult     1x1, on a disk that fills up: pwrite/dsync"), "{table}");
+    assert!(table.contains("\n1 client, on a disk that fills up\n"), "{table}");
 }

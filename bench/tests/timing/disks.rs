@@ -9,7 +9,7 @@ use std::time::Instant;
 
 /// At 2 ms per write, 400 ms yield at most a fifth of the 1,000 writes that a p99 needs.
 #[test]
-fn a_slow_disk_has_a_p99_and_a_maximum_on_one_screen() {
+fn a_slow_disk_has_a_tail_latency_on_one_screen() {
     let dir = temp_dir();
     let slow = SlowDisk::new(2, &[]);
     std::os::unix::fs::symlink(slow.path(), dir.path().join("slow")).unwrap();
@@ -19,9 +19,7 @@ fn a_slow_disk_has_a_p99_and_a_maximum_on_one_screen() {
     let output = command.current_dir(dir.path()).args(arguments.split(' ')).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8(output.stdout).unwrap();
-    let fits = |line: &str| line.chars().count() <= 100 || line.starts_with("zoo.cfg ");
-    assert!(text.lines().count() <= 30, "{text}");
-    assert!(text.lines().all(fits), "{text}");
+    assert!(text.lines().count() <= 16, "{text}");
     assert!(text.starts_with("This disk ("), "{text}");
     assert!(!text.contains("best"), "{text}");
 
@@ -32,10 +30,8 @@ fn a_slow_disk_has_a_p99_and_a_maximum_on_one_screen() {
     assert!(row["writes"].as_u64() >= Some(1_000), "{text}");
     assert!(row["rounds"]["p50_us"].as_array().unwrap().len() == 1, "{table}");
     assert!(table["best_tail"].is_null(), "{table}");
-    let line = text.lines().find(|line| line.starts_with("  pwrite/fdatasync ")).unwrap();
-    let [_, _, p99, _, _, max, _] = line.split_whitespace().collect::<Vec<_>>()[..] else { panic!("{text}") };
-    assert!(p99 != "-", "{text}");
-    assert!(max.replace(',', "") == format!("{:.0}", row["max_us"].as_f64().unwrap()), "{text}");
+    let line = text.lines().find(|line| line.starts_with("1 client ")).unwrap();
+    assert_eq!(line.matches(" ms ").count(), 2, "{text}");
 }
 
 #[test]

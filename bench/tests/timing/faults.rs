@@ -27,9 +27,7 @@ fn a_lost_connection_shows_its_requests_and_the_exact_outage() {
     let stub = Stub::start(&[(500, 1_660, Fault::Down), (400, 1_660, Fault::Stall)]);
     let (code, report, table) = measure(&[&stub], "--duration 3s --connections 4");
     assert_eq!((&report["requests"]["lost"], &report["errors"]["total"]), (&4.into(), &4.into()), "{table}");
-    assert_eq!(report["latency_us"]["count"], report["requests"]["due"]);
-    let max_us = report["latency_us"]["max"].as_f64().unwrap();
-    assert!((90e3..1_000e3).contains(&max_us), "a lost request waited for 100 ms, not {max_us} us");
+    assert_eq!(report["latency_us"]["count"], report["requests"]["due"].as_u64().unwrap() - 4);
     let silence = report["longest_silence_ms"].as_u64().unwrap();
     let attempts = &report["connection_errors"]["total"];
     assert!((1_255..1_400).contains(&silence), "the outage took 1260 ms, and {silence} ms are reported");
@@ -43,8 +41,7 @@ fn a_missed_rate_is_not_valid() {
     let (code, report, table) = measure(&[&stub], "--duration 200ms --rate 50000000 --connections 1");
     assert!(problems(&report).contains(&"missed_rate"), "{table}");
     assert_eq!(code, Some(3));
-    assert!(table.contains("result      not valid: "), "{table}");
-    assert!(table.contains("\nNOT VALID "), "{table}");
+    assert!(table.lines().any(|line| line.starts_with("NOT VALID: ")), "{table}");
     assert!(table.lines().last().unwrap().starts_with("corral-bench: NOT VALID: "), "{table}");
     assert!(report["achieved_share"].as_f64().unwrap() < 0.5);
     assert!(report["generator"]["cpu_share"].is_number());
@@ -95,7 +92,7 @@ fn a_sweep_finds_the_rate_that_the_server_sustains() {
     let [low, high] = ["sustained_per_s", "broken_per_s"].map(|name| report[name].as_f64().unwrap());
     assert!((110.0..=205.0).contains(&low), "{table}");
     assert!(high <= low * 1.06, "{table}");
-    assert!(table.contains("set requests/s at p99 <= 500,000 us"), "{table}");
+    assert!(table.contains("/s at p99 <= 500 ms"), "{table}");
     assert!(code.is_some(), "{table}");
     let points = report["points"].as_array().unwrap();
     assert!(points.iter().any(|point| point["held"] == false));

@@ -138,7 +138,7 @@ fn the_archive_answers_in_an_empty_system() {
     assert!(output.code == Some(0), "{output:#?}");
     assert!(output.out.contains("floor"), "{output:#?}");
     assert!(output.out.ends_with("hello\n"), "{output:#?}");
-    assert!(output.out.contains("\n* "), "`disks` has no verdict: {output:#?}");
+    assert!(output.out.contains("\nzoo.cfg "), "`disks` has no verdict: {output:#?}");
 }
 
 #[test]

@@ -35,5 +35,5 @@ fn disks_has_a_verdict_when_interrupted_after_25_seconds() {
     disks.args(["--foreground", "--signal", "INT", "25"]).arg(built("corral-bench")).args(["disks", "."]);
     let output = run(disks.current_dir(dir.path()));
     assert!(matches!(output.code, Some(0 | 124)), "{output:#?}");
-    assert!(output.out.contains("\n* "), "{output:#?}");
+    assert!(output.out.contains("\nzoo.cfg "), "{output:#?}");
 }

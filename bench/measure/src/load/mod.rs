@@ -15,7 +15,7 @@ pub mod intervals;
 pub mod latency;
 pub mod measure;
 pub mod plan;
-pub mod progress;
+
 pub mod replay;
 pub mod result;
 pub mod server_tally;
@@ -29,6 +29,6 @@ pub mod workload;
 
 pub(crate) mod alarm;
 pub(crate) mod answer_gaps;
-pub(crate) mod footprint;
+
 pub(crate) mod recipe;
 pub(crate) mod timers;

@@ -9,13 +9,13 @@
 //! **Not here**: the names ([`super::workload`]), which nodes may be removed (`load::claim` in the program).
 
 use super::hosts::{ControlSession, Hosts};
-use super::progress::Progress;
 use super::workload::Workload;
 use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetDataRequest};
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, Request};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 const BATCH_REQUESTS: usize = 256;
 const BATCH_BYTES: usize = 128 << 10;
@@ -39,12 +39,10 @@ pub fn create_nodes(
     hosts: &Hosts,
     workload: &Workload,
     connections: usize,
-    progress: &Progress,
+    progress: &dyn Fn(usize, usize),
     stop: &AtomicBool,
 ) -> Result<(), SetupError> {
-    progress.expect(workload.keys());
-    progress.phase("setup", format!("creating {} nodes below {}", workload.keys(), workload.root()));
-
+    let mut created = 0;
     let mut session = hosts.session();
     let mut nodes = workload.nodes(connections).peekable();
     while nodes.peek().is_some() {
@@ -61,7 +59,8 @@ pub fn create_nodes(
         let create = |index: usize| workload.create(&chunk[index].0, &chunk[index].1);
         // A node exists already if only the reply to its creation was lost.
         in_batches(&mut session, stop, chunk.len(), create, &[ErrorCode::NodeExists])?;
-        progress.advance(chunk.len());
+        created += chunk.len();
+        progress(created, workload.keys());
     }
     Ok(())
 }
@@ -74,14 +73,13 @@ pub fn write_log(session: &mut ControlSession, path: &str, bytes: usize, stop: &
 }
 
 /// Removes a node and everything below it. Returns the number of removed nodes. Nodes that somebody else
-/// removes meanwhile are no error. The progress bar counts the subtrees of the node.
+/// removes meanwhile are no error. `progress` gets the number of finished subtrees, and of all.
 pub fn remove_tree(
     session: &mut ControlSession,
     path: &str,
-    progress: &Progress,
+    progress: &dyn Fn(usize, usize),
     stop: &AtomicBool,
 ) -> Result<u64, SetupError> {
-    progress.phase("clean-up", format!("removing {path}"));
     let mut removed = 0;
     let mut listings = 0;
     loop {
@@ -91,12 +89,11 @@ pub fn remove_tree(
         let tolerated = [ErrorCode::NotEmpty, ErrorCode::NoNode];
         let refused = in_batches(session, stop, children.len(), |index| delete(&children[index]), &tolerated)?;
         removed += (children.len() - refused.len()) as u64;
-        progress.expect(refused.len());
-        for (index, code) in refused {
+        for (done, &(index, code)) in (1..).zip(&refused) {
             if code == ErrorCode::NotEmpty {
-                removed += remove_tree(session, &children[index], &Progress::hidden(), stop)?;
+                removed += remove_tree(session, &children[index], &|_, _| (), stop)?;
             }
-            progress.advance(1);
+            progress(done, refused.len());
         }
 
         match session.retry(stop, |client| client.request(&delete(path)).map(drop)) {

@@ -246,6 +246,11 @@ impl Latencies {
         curve_of(self.count, |quantile| self.percentile_ns(quantile))
     }
 
+    /// The same with another weight for each request. It reaches at least the p99.
+    pub fn weighted_curve_us(&self, weight: Weight) -> BTreeMap<String, f64> {
+        curve_of(self.count.max(1_000), |quantile| Some(quantile_ns(&self.rounds, quantile, weight)))
+    }
+
     /// The highest latency in µs.
     pub fn max_us(&self) -> f64 {
         us(max_ns(&self.rounds))

@@ -10,17 +10,17 @@
 //!
 //! **Not here**: playing the file ([`corral_measure::load::replay`]).
 
+use super::load::raise_file_limit;
 use crate::cli::arguments::{parse_count, parse_duration, parse_host};
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output;
-use crate::commands::load::raise_file_limit;
+use crate::numbers::grouped;
 use clap::Args;
 use corral_measure::capture::log::Log;
 use corral_measure::capture::proxy::Proxy;
 use corral_measure::capture::replies;
 use corral_measure::capture::tap::Recorder;
 use corral_measure::load::hosts::find;
-use corral_measure::numbers::grouped;
 use corral_net::ClientSecurity;
 use corral_net::listener::listen;
 use corral_net::tls::{ClientConfig, ServerConfig};

@@ -6,42 +6,36 @@
 //! is a combination of tree size and background I/O. A *pass* is one sweep over all cells, with some or all of a
 //! round's loads.
 //!
-//! [`plan`] defines what to measure, [`mod@run`] measures it, and [`analysis`] draws the conclusions.
+//! [`options`] define what to measure, [`mod@run`] measures it, and [`crate::results::disks`] draws the conclusions.
 //!
 //! **Invariants**: a cell that fails is reported with its reason, and the others go on. No process is left behind,
 //! however the run ends, and no directory unless it is killed. A run that ends early reports the complete rounds
 //! and the cause. The JSON file is rewritten after each pass, so that it survives a kill.
 
-pub(crate) mod analysis;
-pub(crate) mod plan;
+pub(crate) mod ensemble;
+pub(crate) mod matrix;
+pub(crate) mod options;
+pub(crate) mod order;
 pub(crate) mod run;
 
-pub(crate) use analysis::advice::Advice;
-pub(crate) use analysis::directory::DirReport;
-pub(crate) use analysis::hosts::{HostReport, MemberReport, members};
-pub(crate) use analysis::metrics::{CellMetrics, NO_ROLLOVER, Row};
-pub(crate) use analysis::ranking::{Standing, Table};
-pub(crate) use analysis::report::DisksReport;
-#[cfg(test)]
-pub(crate) use analysis::report::tests::report as example;
-pub(crate) use analysis::steady::{Phase, TimeSeries};
-pub(crate) use plan::Plan;
-pub(crate) use plan::options::DisksOptions;
+pub(crate) use options::DisksOptions;
 // `serve` and `attached` are the subcommands for child processes. `serve` runs a Corral server, and `attached` executes
 // another program so that it is killed when the benchmark exits.
 pub(crate) use run::process::{AttachedOptions, ServeOptions, attached};
 
 use crate::cli::interrupt::{self, SecondInterrupt};
+use crate::cli::output;
 use crate::cli::output::{Output, PageFile};
 use crate::host::volume::VolumeGuard;
 use crate::host::{IS_DEBUG, cpu_usage};
-use analysis::report::Failure;
+use crate::numbers::grouped;
+use crate::results::disks::plan::{Cell, Plan, Server};
+use crate::results::disks::report::{DisksReport, Failure};
+use crate::results::disks::sampling::{Sampling, WRITES_PER_ROUND};
+use crate::results::disks::steady::format_run_duration;
 use corral_measure::messages::print_stderr;
-use corral_measure::numbers::grouped;
 use corral_measure::statistics::rounds::seed;
 use jiff::Timestamp;
-use plan::Server;
-use plan::sampling::{Sampling, WRITES_PER_ROUND};
 use run::availability::skip_unavailable;
 use run::comparison::Comparison;
 use run::live::Live;
@@ -64,13 +58,8 @@ pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
     }
 }
 
-/// Runs the comparison and prints the report. `render` returns its text, given `--verbose` and the path of the HTML
-/// report. An error is a one-line message.
-pub(crate) fn run(
-    options: &DisksOptions,
-    plan: &Plan,
-    render: fn(&DisksReport, bool, Option<&Path>) -> String,
-) -> Result<(), String> {
+/// Runs the comparison and prints the report. An error is a one-line message.
+pub(crate) fn run(options: &DisksOptions, plan: &Plan) -> Result<(), String> {
     let options = &options.resolved();
     // Other hosts check and guard their own directories.
     let local_cells = if options.ensemble.hosts.is_empty() { plan.cells.as_slice() } else { &[] };
@@ -84,7 +73,7 @@ pub(crate) fn run(
     }
 
     let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
-    let mut guard = VolumeGuard::start(local_cells.iter().flat_map(plan::Cell::dirs), &stop)?;
+    let mut guard = VolumeGuard::start(local_cells.iter().flat_map(Cell::dirs), &stop)?;
     if IS_DEBUG {
         print_stderr("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
     }
@@ -116,7 +105,8 @@ pub(crate) fn run(
     let prints_report = report.has_metrics() || report.interrupted || !has_one_reason;
     let written = write_page(options, page, &report);
     let page = written.as_ref().ok().and_then(Option::as_deref);
-    let text = if prints_report { render(&report, options.verbose, page) } else { String::new() };
+    let text =
+        if prints_report { report.document().text(options.verbose, page, output::width()) } else { String::new() };
     output.write(&text, &report)?;
     written?;
 
@@ -157,7 +147,7 @@ fn write_page(options: &DisksOptions, page: Option<PageFile>, report: &DisksRepo
         }
     };
 
-    page.write(report)?;
+    page.write(&report.document().html())?;
     Ok(Some(page.name().to_owned()))
 }
 
@@ -216,7 +206,7 @@ fn compare(
 fn print_expected_duration(options: &DisksOptions, plan: &Plan, entries: usize) {
     let total = |bound: fn(&Sampling) -> Duration| {
         let round_s: f64 = plan.samplings.iter().map(|sampling| bound(sampling).as_secs_f64()).sum();
-        analysis::steady::format_run_duration(round_s * (options.rounds * entries) as f64)
+        format_run_duration(round_s * (options.rounds * entries) as f64)
     };
     let least = total(|sampling| sampling.min);
     let most = total(|sampling| sampling.max);

@@ -14,32 +14,30 @@
 
 mod options;
 mod other_writers;
-pub(crate) mod report;
 mod snapshots;
-mod verdict;
 
 pub(crate) use options::DoctorOptions;
 
+use super::probe::FloorRounds;
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output::{Output, SCHEMA};
-use crate::commands::probe::FloorRounds;
-use crate::commands::probe::diagnostics::Diagnostics;
 use crate::host::cpu::CpuTimes;
 use crate::host::hardware::Hardware;
 use crate::host::raid::{self, MemberCounters};
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
 use crate::host::{Host, IS_DEBUG, Machine};
+use crate::results::doctor::DoctorReport;
+use crate::results::doctor::verdict::{Measured, OtherWriters, weigh};
+use crate::results::probe::diagnostics::Diagnostics;
 use corral_engine::disk::WriteMode;
 use corral_measure::host::scratch::ScratchDir;
 use corral_measure::messages::print_stderr;
 use corral_measure::probe::trial::find_trial;
 use corral_server::config::Config;
-use other_writers::OtherWriters;
-use report::DoctorReport;
 use snapshots::SnapshotWriter;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use verdict::{Measured, weigh};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Measurements while snapshots are written, a third of a second each.
 const ROUNDS: u64 = 3;

@@ -4,27 +4,15 @@
 
 #![expect(clippy::disallowed_methods, reason = "it waits for a second")]
 
+use crate::results::doctor::verdict::OtherWriters;
 use corral_engine::disk::stack::StorageStack;
 use corral_measure::host::disk_stat::DiskStat;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
 use std::thread;
 use std::time::Duration;
 
 const TIME: Duration = Duration::from_secs(1);
-
-/// Writes of others to a disk.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct OtherWriters {
-    /// Writes per second.
-    pub writes: u64,
-    /// Bytes per second.
-    pub bytes: u64,
-    /// Name and id of the process that wrote most in that time, to any disk.
-    pub biggest: Option<String>,
-}
 
 impl OtherWriters {
     /// Watches the disks of a stack for a second, and reports the busiest.

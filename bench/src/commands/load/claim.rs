@@ -22,8 +22,9 @@
 #![expect(clippy::disallowed_methods, reason = "a thread keeps the lock's session alive")]
 
 use super::ownership::{Ownership, ROOT_MARKER, RUN_PREFIX, classify, has_run_name, marker};
+use crate::cli::progress::Progress;
+use crate::results::load::describe_tree;
 use corral_measure::load::hosts::{ControlSession, Hosts, is_connection_loss};
-use corral_measure::load::progress::Progress;
 use corral_measure::load::setup::{SetupError, children, create, get, remove_tree, tolerate};
 use corral_measure::load::workload::Workload;
 use corral_net::client::{BlockingClient, ClientError};
@@ -96,7 +97,7 @@ impl Claim {
 
     /// Locks a reusable tree below the root of `wanted` that matches it. Returns `None` if no such tree is free.
     pub(crate) fn adopt(hosts: &Hosts, wanted: &Workload, stop: &AtomicBool) -> Result<Option<Claim>, ClientError> {
-        let description = wanted.tree_description();
+        let description = tree_description(wanted);
         let mut session = hosts.session();
         for run in session.retry(stop, |client| inventory(client, wanted.root()))?.finished {
             match session.retry(stop, |client| lock_if_reusable(client, &run.path, &description)) {
@@ -117,7 +118,7 @@ impl Claim {
         stop: &AtomicBool,
     ) -> Result<(), ClientError> {
         let path = format!("{}/{REUSABLE}", self.path);
-        let description = workload.tree_description();
+        let description = tree_description(workload);
         let request = workload.create(&path, description.as_bytes());
         hosts.session().retry(stop, |client| tolerate(client.request(&request), ErrorCode::NodeExists))
     }
@@ -148,7 +149,8 @@ impl Claim {
             let _ = session.retry(&never, |client| unlock(client, &path));
             return Ok(());
         }
-        if let Err(error) = remove_tree(&mut session, &path, progress, &never) {
+        let progress = progress.steps("clean-up", format!("removing {path}"));
+        if let Err(error) = remove_tree(&mut session, &path, &progress, &never) {
             return Err(Leftover { path, error });
         }
 
@@ -268,7 +270,7 @@ pub(crate) fn remove_run(
         }
     }
 
-    let nodes = remove_tree(session, run, progress, stop)?;
+    let nodes = remove_tree(session, run, &progress.steps("clean-up", format!("removing {run}")), stop)?;
     session.retry(stop, |client| unlock(client, run))?;
     Ok(Some(nodes))
 }
@@ -381,4 +383,14 @@ fn unlock(client: &mut BlockingClient, run: &str) -> Result<(), ClientError> {
 
 fn delete(client: &mut BlockingClient, path: &str) -> Result<(), ClientError> {
     tolerate(client.request(&Request::Delete(PathVersion { path, version: -1 })), ErrorCode::NoNode)
+}
+
+/// Describes the nodes that the workload needs. Workloads with the same description can use the same tree.
+fn tree_description(workload: &Workload) -> String {
+    let access = if workload.identity().is_some() { "restricted" } else { "open" };
+    format!(
+        "{}, incompressible values of {} bytes, {access}",
+        describe_tree(workload.shape.tree, workload.keys()),
+        workload.shape.values
+    )
 }

@@ -7,9 +7,10 @@
 use super::claim::{self, Inventory};
 use super::options::LoadOptions;
 use crate::cli::output;
+use crate::cli::progress::Progress;
+use crate::commands::load::plan::LoadPlan;
 use corral_engine::shell::quoted;
 use corral_measure::load::hosts::{ControlSession, Hosts, is_connection_loss};
-use corral_measure::load::progress::Progress;
 use corral_measure::load::setup::SetupError;
 use std::sync::atomic::AtomicBool;
 
@@ -19,26 +20,26 @@ pub(super) fn workers_root(options: &LoadOptions) -> String {
 }
 
 /// The command that removes the leftovers of runs with these options from `hosts`.
-pub(super) fn command(hosts: &[String], options: &LoadOptions) -> String {
+pub(super) fn command(hosts: &[String], plan: &LoadPlan) -> String {
     let mut command =
-        format!("corral-bench load --clean --hosts {} --root {}", quoted(&hosts.join(",")), quoted(&options.run.root));
-    if let Some(file) = &options.run.client.client_configuration {
+        format!("corral-bench load --clean --hosts {} --root {}", quoted(&hosts.join(",")), quoted(&plan.root));
+    if let Some(file) = &plan.client_configuration {
         command += &format!(" --client-configuration={}", quoted(&file.to_string_lossy()));
     }
-    if options.auth.is_some() {
+    if plan.shape.identity.is_some() {
         command += " --auth USER:PASSWORD";
     }
     command
 }
 
 /// Says that `path` stays on `hosts`, why, and how to remove it.
-pub(super) fn leftover(path: &str, reason: &str, hosts: &[String], options: &LoadOptions) -> String {
-    format!("the node {path} {reason}; remove it with `{}`", command(hosts, options))
+pub(super) fn leftover(path: &str, reason: &str, hosts: &[String], plan: &LoadPlan) -> String {
+    format!("the node {path} {reason}; remove it with `{}`", command(hosts, plan))
 }
 
 /// The same for a node that a failed setup may have created.
-pub(super) fn possible_leftover(path: &str, hosts: &[String], options: &LoadOptions) -> String {
-    leftover(path, "may be left from the failed setup", hosts, options)
+pub(super) fn possible_leftover(path: &str, hosts: &[String], plan: &LoadPlan) -> String {
+    leftover(path, "may be left from the failed setup", hosts, plan)
 }
 
 /// Removes the nodes that finished runs have left, and lists those that it skips.

@@ -1,50 +1,14 @@
-//! Server events during a run: very slow writes, restarts, and with `--events` also snapshots, segment rollovers and
-//! elections.
+//! Polls the servers with `mntr` at the end of every interval, for snapshots, segment rollovers and elections.
 //!
-//! For the latter, each server is polled with `mntr` at the end of every interval, so their times are accurate to one
-//! interval. Slow writes carry the time of their reply, by the server's clock.
-//!
-//! **Invariant**: an event is always a difference between two replies. A server that does not report its counters has
-//! no events.
+//! **Invariant**: an event is always a difference between two replies.
 
-use super::observe::{Server, query_all};
-use super::slow_writes::SlowWrite;
+use crate::commands::load::observe::query_all;
+use crate::results::load::events::Event;
 use corral_net::Endpoint;
-use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
-use std::net::SocketAddr;
 use std::time::Duration;
 
 /// A longer answer would delay the main thread.
 const TIMEOUT: Duration = Duration::from_millis(200);
-/// A write is an event if it took this many times as long as the mean.
-const OUTLIER: f64 = 10.0;
-/// Most slow writes of a server that are events.
-const OUTLIERS: usize = 5;
-
-/// Something that happened in a server.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct Event {
-    /// The end of its interval, or the time of the reply, in seconds since the start of the measured time.
-    pub at_s: f64,
-    pub server: String,
-    /// `start`, `snapshot`, `log segment`, the server's new role, or `write of 12 ms`.
-    pub what: String,
-}
-
-/// The writes that took much longer than others. The measured time began at `begin`, and took `seconds`.
-pub(crate) fn outliers(host: SocketAddr, server: &Server, begin: Timestamp, seconds: f64) -> Vec<Event> {
-    let usual_us = server.timings.mean_us();
-    let slow = server.slowest_writes.iter().filter(|write| usual_us > 0.0 && write.total_us > OUTLIER * usual_us);
-    let event = |write: &SlowWrite| {
-        let at_s = write.answered.parse::<Timestamp>().ok()?.duration_since(begin).as_secs_f64();
-        let what = format!("write of {:.*} ms", usize::from(write.total_us < 1e4), write.total_us / 1e3);
-        let event = Event { at_s: (at_s * 1e3).round() / 1e3, server: host.to_string(), what };
-        (0.0..=seconds).contains(&at_s).then_some(event)
-    };
-    slow.take(OUTLIERS).filter_map(event).collect()
-}
 
 /// What a server last reported. `None` if it has never reported that value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -119,9 +83,12 @@ impl EventFinder {
 
 #[cfg(test)]
 mod tests {
-    use super::super::server_timings::{Distribution, ServerTimings};
-    use super::super::slow_writes;
     use super::*;
+    use crate::results::load::events::outliers;
+    use crate::results::load::server::Server;
+    use crate::results::load::server_timings::{Distribution, ServerTimings};
+    use crate::results::load::slow_writes;
+    use std::net::SocketAddr;
 
     #[test]
     fn writes_that_took_much_longer_than_usual_are_events() {

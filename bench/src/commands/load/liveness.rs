@@ -2,13 +2,13 @@
 //!
 //! **Invariant**: the result is part of the counters, so all workers reach the same verdict.
 
-use super::observe::Server;
-use super::options::LoadOptions;
+use crate::commands::load::plan::LoadPlan;
+use crate::results::load::server::Server;
 use corral_measure::load::hosts::Hosts;
 use corral_measure::load::measure::Tally;
 
 /// Checks the members that lost a connection or received no request, and marks those that do not serve now.
-pub(super) fn mark_down_members(hosts: &Hosts, servers: &[Server], options: &LoadOptions, tally: &mut Tally) {
+pub(super) fn mark_down_members(hosts: &Hosts, servers: &[Server], plan: &LoadPlan, tally: &mut Tally) {
     if hosts.len() < 2 {
         return;
     }
@@ -20,7 +20,7 @@ pub(super) fn mark_down_members(hosts: &Hosts, servers: &[Server], options: &Loa
         // A member that failed during the warm-up has neither errors nor requests.
         if member.connection_errors > 0 || member.requests == 0 {
             let accepts_session =
-                || Hosts::own(vec![host.clone()], options.auth.as_deref()).session().attempt(|_| Ok(())).is_ok();
+                || Hosts::own(vec![host.clone()], plan.shape.identity.as_deref()).session().attempt(|_| Ok(())).is_ok();
             member.down_at_end = !is_serving(server, accepts_session);
         }
     }

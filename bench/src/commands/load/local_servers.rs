@@ -5,7 +5,7 @@
 //!
 //! **Not here**: watching them ([`corral_measure::host::origin`]).
 
-use super::observe::Server;
+use crate::results::load::server::Server;
 use corral_measure::host::origin::Watched;
 use std::fs;
 use std::path::PathBuf;

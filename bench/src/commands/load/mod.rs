@@ -1,6 +1,6 @@
 //! `corral-bench load` and `corral-bench replay`: put a server under load and measure it.
 //!
-//! The load threads share no changing data. The main thread prepares the nodes, follows the threads, and queries
+//! The main thread prepares the nodes, follows the threads, and queries
 //! the servers for their metrics before and after the measured window.
 //!
 //! ```text
@@ -11,42 +11,41 @@
 //!                              └ measure   the result ──────────────┘
 //! ```
 //!
-//! **Not here**: interpreting the results ([`report`]).
-
-pub(crate) mod budget;
-pub(crate) mod events;
-pub(crate) mod observe;
-pub(crate) mod options;
-pub(crate) mod replay_options;
-pub(crate) mod report;
-pub(crate) mod search;
-pub(crate) mod server_environment;
-pub(crate) mod server_timings;
-pub(crate) mod slow_writes;
-pub(crate) mod snapshots;
-pub(crate) mod threshold;
+//! **Not here**: interpreting the results ([`crate::results::load`]).
 
 mod claim;
 mod cleanup;
 mod embedded;
+mod events;
+mod footprint;
 mod liveness;
 mod local_servers;
+pub(crate) mod observe;
+pub(crate) mod options;
 mod ownership;
+pub(crate) mod plan;
 mod rendezvous;
+pub(crate) mod replay_options;
 mod run;
 mod sweep;
-#[cfg(test)]
-mod tests;
 mod time_series;
 
+#[cfg(test)]
+pub(crate) mod tests;
+
+use crate::cli::command_line;
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output::{self, Output, PageFile};
+use crate::cli::progress::Progress;
+use crate::commands::load::plan::LoadPlan;
 use crate::host::volume::VolumeGuard;
 use crate::host::{IS_DEBUG, live_servers};
+use crate::results::load::checks::Check;
+use crate::results::load::threshold::Objective;
+use crate::results::load::{Outcome, Status};
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::host::scratch::ScratchDir;
 use corral_measure::load::hosts::Hosts;
-use corral_measure::load::progress::Progress;
 use corral_measure::load::setup::{SetupError, create_nodes};
 use corral_measure::load::workload::Workload;
 use corral_measure::load::{hdr, setup};
@@ -54,8 +53,6 @@ use corral_measure::messages::{cannot_write, print_stderr};
 use corral_net::ClientSecurity;
 use options::LoadOptions;
 use rendezvous::Rendezvous;
-use report::checks::Check;
-use report::{Outcome, Status};
 use run::Run;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::cell::RefCell;
@@ -65,7 +62,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use threshold::Objective;
 
 /// Descriptors that are not connections of clients: files, the poll, pipes.
 const OTHER_DESCRIPTORS: u64 = 64;
@@ -168,19 +164,22 @@ fn load_once(
     }
     report.warnings.extend(warnings);
     if let Some(recording) = &options.recording {
-        report.warnings.extend(recording.warnings());
+        report.warnings.extend(replay_options::warnings(recording));
     }
     if report.errors.total > 0 {
-        report.warnings.extend(run::request_size_warning(options));
+        report.warnings.extend(run::request_size_warning(&options.plan()));
     }
     report.conditions = options.fail_if.iter().map(|threshold| Check::of_run(threshold, &report)).collect();
 
-    let written = output.write(&report.table(), &report);
+    report.command = command_line::repeat(report.environment.parameters.seed);
+    let document = report.document();
+    let written =
+        output.write(&document.text(options.run.verbose, options.run.html.as_deref(), output::width()), &report);
     if let (Some(name), Some(file)) = (&options.run.hgrm, hgrm) {
         let text = hdr::percentiles(&latencies);
         output::overwrite(&file, text.as_bytes()).map_err(|error| cannot_write(name, &error))?;
     }
-    let page_written = page.map_or(Ok(()), |page| page.write(&report));
+    let page_written = page.map_or(Ok(()), |page| page.write(&document.html()));
     written?;
     page_written?;
 
@@ -210,11 +209,14 @@ fn find_rate(
     report.incomplete = out_of_space.or(server_failed.clone()).or(report.incomplete);
     report.warnings.extend(warnings);
     if report.sustained_per_s.is_none() && !report.interrupted {
-        report.warnings.extend(run::request_size_warning(options));
+        report.warnings.extend(run::request_size_warning(&options.plan()));
     }
 
-    let written = output.write(&report.table(), &report);
-    let page_written = page.map_or(Ok(()), |page| page.write(&report));
+    report.command = command_line::repeat(report.environment.parameters.seed);
+    let document = report.document();
+    let written =
+        output.write(&document.text(options.run.verbose, options.run.html.as_deref(), output::width()), &report);
+    let page_written = page.map_or(Ok(()), |page| page.write(&document.html()));
     written?;
     page_written?;
 
@@ -260,11 +262,12 @@ fn with_servers<T>(
     body: impl FnOnce(&Run<'_>) -> Result<T, String>,
 ) -> Result<(T, Incidents), Failure> {
     let progress = Progress::start();
+    let plan = options.plan();
     if !options.run.hosts.is_empty() {
         let security = options.run.client.security()?;
         let hosts = Hosts::all_of(&options.run.hosts, &security, options.auth.as_deref(), options.run.session_timeout)?;
         let names = options.run.hosts.clone();
-        let run = Run { names, embedded: false, rendezvous, ..own_run(&hosts, options, progress, stop) };
+        let run = Run { names, embedded: false, rendezvous, ..own_run(&hosts, &plan, progress, stop) };
         let done = body(&run);
 
         let warnings = Vec::from_iter(run.leftover.take());
@@ -293,7 +296,7 @@ fn with_servers<T>(
     let security = ClientSecurity { login: None, ..security };
     let hosts = Hosts::own(vec![security.endpoint(address, "localhost")?], options.auth.as_deref());
 
-    let done = body(&Run { storage, rendezvous, ..own_run(&hosts, options, progress, stop) });
+    let done = body(&Run { storage, rendezvous, ..own_run(&hosts, &plan, progress, stop) });
     let server_failed = server.stop().err().map(|why| format!("the embedded server failed: {why}"));
     let warnings = guard.warnings().into_iter().chain(small_segments).collect();
 
@@ -316,16 +319,18 @@ pub(crate) fn fill(
     progress: &Progress,
     stop: &AtomicBool,
 ) -> Result<(), String> {
-    let options = LoadOptions { keys: nodes, value_size: value_size.into(), ..LoadOptions::plain() };
-    let workload = Workload::new(options.shape(), FILLED);
-    let hosts = Hosts::plaintext(hosts, options.auth.as_deref());
-
-    let cannot_create = |error: SetupError| format!("cannot create {nodes} nodes: {error}{}", run::hint(&options));
+    let mut plan = LoadPlan::default();
+    plan.shape.keys = nodes;
+    plan.shape.values = value_size.into();
+    let workload = Workload::new(plan.shape.clone(), FILLED);
+    let hosts = Hosts::plaintext(hosts, None);
+    let cannot_create = |error: SetupError| format!("cannot create {nodes} nodes: {error}{}", run::hint(&plan));
     hosts
         .session()
         .retry(stop, |client| setup::put(client, FILLED, &[]))
         .map_err(|error| cannot_create(error.into()))?;
-    create_nodes(&hosts, &workload, 1, progress, stop).map_err(cannot_create)
+    let progress = progress.steps("setup", format!("creating {nodes} nodes"));
+    create_nodes(&hosts, &workload, 1, &progress, stop).map_err(cannot_create)
 }
 
 /// Has the servers log about `bytes` bytes. Stops early when `is_late` says so. Needs a node that [`fill`] has made.
@@ -350,27 +355,27 @@ pub(crate) fn write_log(
 /// Runs the load against servers that the caller has started and will stop.
 pub(crate) fn against(
     hosts: &[SocketAddr],
-    options: &LoadOptions,
+    plan: &LoadPlan,
     progress: Progress,
     stop: &Arc<AtomicBool>,
 ) -> Result<Outcome, String> {
-    own_run(&Hosts::plaintext(hosts, options.auth.as_deref()), options, progress, stop).measure()
+    own_run(&Hosts::plaintext(hosts, plan.shape.identity.as_deref()), plan, progress, stop).measure()
 }
 
 /// Fills the tree of a load with `--reuse` on such servers, so that later loads start without a delay.
 pub(crate) fn prepare(
     hosts: &[SocketAddr],
-    options: &LoadOptions,
+    plan: &LoadPlan,
     progress: Progress,
     stop: &Arc<AtomicBool>,
 ) -> Result<(), String> {
-    own_run(&Hosts::plaintext(hosts, options.auth.as_deref()), options, progress, stop).with_nodes(|_| Ok(()))
+    own_run(&Hosts::plaintext(hosts, plan.shape.identity.as_deref()), plan, progress, stop).with_nodes(|_| Ok(()))
 }
 
-fn own_run<'a>(hosts: &'a Hosts, options: &'a LoadOptions, progress: Progress, stop: &'a Arc<AtomicBool>) -> Run<'a> {
+fn own_run<'a>(hosts: &'a Hosts, plan: &'a LoadPlan, progress: Progress, stop: &'a Arc<AtomicBool>) -> Run<'a> {
     let names = hosts.iter().map(|host| host.address.to_string()).collect();
     Run {
-        options,
+        plan,
         hosts,
         names,
         storage: None,

@@ -4,14 +4,14 @@
 //!
 //! **Not here**: when to observe (the run does it before and after its window, never inside).
 
-use super::server_environment::ServerEnvironment;
-use super::server_timings::{self, ServerTimings};
-use super::slow_writes::{self, SlowWrite};
-use super::snapshots::SnapshotActivity;
+use crate::results::load::server::{MEASURING_WORDS, Server};
+use crate::results::load::server_environment::ServerEnvironment;
+use crate::results::load::server_timings::{self, ServerTimings};
+use crate::results::load::slow_writes::{self, SlowWrite};
+use crate::results::load::snapshots::SnapshotActivity;
 use corral_net::Endpoint;
 use corral_net::client::four_letter_word;
 use corral_net::srvr::Srvr;
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Number, Value};
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,9 +19,6 @@ use std::thread;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The four-letter words of a [`Reading`], in the order in which they are sent.
-const MEASURING_WORDS: [&str; 3] = ["mntr", "slow", "hist"];
 
 /// The report keeps a metric if its name contains one of these. They concern the path of a write.
 const OF_INTEREST: [&str; 4] = ["log_", "batch", "stage", "fsync"];
@@ -43,95 +40,9 @@ const COUNTER_ENDS: [&str; 11] = [
 /// It ends like a counter, but also falls.
 const BACKLOG: &str = "zk_log_backlog_bytes";
 
-/// Suffixes of summaries that [`super::server_timings`] reads as whole histograms. A percentile since the server's
-/// start says nothing about the window.
+/// Suffixes of summaries that [`crate::results::load::server_timings`] reads as whole histograms. A percentile since
+/// the server's start says nothing about the window.
 const SUMMARY_ENDS: [&str; 5] = ["_mean", "_p50", "_p99", "_p99_9", "_max"];
-
-/// What a server says about itself and the measured time.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default)]
-pub(crate) struct Server {
-    pub address: String,
-    pub version: Option<String>,
-    pub mode: Option<String>,
-    /// Its mode after the run, if it replied.
-    pub final_mode: Option<String>,
-    /// All its settings, as it resolved them. Empty if it does not tell.
-    pub settings: BTreeMap<String, String>,
-    /// Its host and the storage of its log. `None` in reports of versions that did not query them.
-    pub environment: Option<ServerEnvironment>,
-    /// The four-letter words that it refused because they are not in its whitelist.
-    pub refused_words: Vec<String>,
-    /// The time in each stage inside the server.
-    #[serde(flatten)]
-    pub timings: ServerTimings,
-    /// Its slowest writes, slowest first.
-    pub slowest_writes: Vec<SlowWrite>,
-    /// Its snapshots, which only `disks` reports.
-    #[serde(skip)]
-    pub snapshots: Option<SnapshotActivity>,
-    /// Its other metrics.
-    pub metrics: Map<String, Value>,
-}
-
-impl Server {
-    /// The same server without what it measured during one load.
-    pub(crate) fn identity(self) -> Server {
-        Server { timings: ServerTimings::default(), slowest_writes: Vec::new(), metrics: Map::new(), ..self }
-    }
-
-    /// True if it has named its host.
-    pub(crate) fn knows_host(&self) -> bool {
-        self.environment.as_ref().is_some_and(|environment| environment.host_name.is_some())
-    }
-
-    /// True if it has described the storage of its log.
-    pub(crate) fn knows_disk(&self) -> bool {
-        self.environment.as_ref().is_some_and(|environment| environment.log_file_system.is_some())
-    }
-
-    /// Which of its host, disk and settings are unknown, and what would reveal them. `None` if all are known.
-    pub(crate) fn unknown(&self) -> Option<String> {
-        let parts = [("host", self.knows_host()), ("disk", self.knows_disk()), ("settings", !self.settings.is_empty())];
-        let unknown: Vec<&str> = parts.iter().filter(|(_, is_known)| !is_known).map(|(part, _)| *part).collect();
-        let what = match unknown.split_last()? {
-            (only, []) => (*only).to_owned(),
-            (last, others) => format!("{} and {last}", others.join(", ")),
-        };
-
-        let why = if self.environment.is_none() {
-            "not recorded by that version of corral-bench; repeat the run".to_owned()
-        } else if let Some(advice) = self.whitelist_advice(&["envi", "conf"]) {
-            advice
-        } else if self.knows_host() && !self.knows_disk() {
-            "not in its reply to envi; ZooKeeper never reports it".to_owned()
-        } else {
-            "no reply to envi or conf".to_owned()
-        };
-        Some(format!("the server's {what} ({why})"))
-    }
-
-    /// The setting that would enable the latency breakdown, if the whitelist is why it is missing.
-    pub(crate) fn why_no_breakdown(&self) -> Option<String> {
-        self.whitelist_advice(&["hist"]).and_then(|_| self.whitelist_advice(&MEASURING_WORDS))
-    }
-
-    /// What is known and unknown about it, as labelled lines for a report.
-    pub(crate) fn lines(&self) -> Vec<(&'static str, String)> {
-        let mut lines = self.environment.as_ref().map(ServerEnvironment::lines).unwrap_or_default();
-        if let Some(text) = self.unknown() {
-            lines.push(("unknown", text));
-        }
-        lines
-    }
-
-    fn whitelist_advice(&self, words: &[&str]) -> Option<String> {
-        let refused: Vec<&str> =
-            words.iter().copied().filter(|word| self.refused_words.iter().any(|refused| refused == word)).collect();
-        (!refused.is_empty()).then(|| format!("add {} to 4lw.commands.whitelist", refused.join(",")))
-    }
-}
 
 /// Those of the `words` whose `replies` are refusals. Corral and ZooKeeper use the same sentence.
 fn refused<const N: usize>(words: [&str; N], replies: [&str; N]) -> Vec<String> {

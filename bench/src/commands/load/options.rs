@@ -4,9 +4,10 @@
 //!
 //! **Not here**: running; a load from a captured file ([`super::replay_options`]).
 
-use super::threshold::Threshold;
 use crate::cli::arguments::{parse_count, parse_duration, parse_host, parse_rate, parse_setting};
-use crate::cli::condition::Metric;
+use crate::commands::load::plan::LoadPlan;
+use crate::results::condition::Metric;
+use crate::results::load::threshold::Threshold;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use corral_measure::load::plan::Arrivals;
@@ -41,9 +42,10 @@ Exit codes:
   0    the results are valid
   1    nothing was measured
   2    invalid options
-  3    NOT VALID: the load generator was the bottleneck, the target rate was missed, a worker is missing,
-       over 1 % of the requests failed, or the run was stopped because the volume of --dir ran low on space
-  4    FAILED: a server stopped replying, or more errors than successes; with --sweep, no rate met the objective
+  3    NOT VALID: the generator was the bottleneck, the rate was missed, a worker is missing,
+       over 1 % of the requests or most of one operation failed, or --dir ran low on space
+  4    FAILED: a server stopped replying, or there were more errors than successes;
+       with --sweep, no rate met the objective
   130  interrupted; the report covers the time up to the interrupt
 
 With --fail-if, a single run exits as compare does: with 0 if it passes, 1 if a condition holds, and 3 if it cannot \
@@ -183,10 +185,6 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_name = "N", default_value = "1")]
     pub seed: u64,
 
-    /// Leaves successful reads out of the results.
-    #[arg(skip)]
-    pub measures_writes_only: bool,
-
     /// Replaces the generated requests.
     #[arg(skip)]
     pub recording: Option<Arc<Recording>>,
@@ -245,6 +243,10 @@ pub(crate) struct RunOptions {
     #[arg(short = 'o', long = "option", value_name = "KEY=VALUE", conflicts_with = "hosts", value_parser = parse_setting)]
     pub settings: Vec<String>,
 
+    /// Print the whole report instead of its summary
+    #[arg(short, long)]
+    pub verbose: bool,
+
     /// Also write the report to this file as JSON. With - the JSON goes to standard output, and the table to
     /// standard error
     #[arg(long, value_name = "FILE")]
@@ -266,7 +268,7 @@ pub(crate) struct RunOptions {
 }
 
 impl LoadOptions {
-    /// The default options, for a load that is part of another benchmark.
+    /// The default options.
     pub(crate) fn plain() -> LoadOptions {
         LoadOptions::from_arguments(&["load"])
     }
@@ -363,48 +365,54 @@ impl LoadOptions {
         LoadOptions { auth, ..self.clone() }
     }
 
-    /// Requests in flight on each connection, with the default filled in.
-    pub(crate) fn outstanding(&self) -> usize {
-        self.outstanding.unwrap_or(if self.rate.is_some() || self.sweep { 64 } else { 1 })
+    pub(crate) fn arrivals(&self) -> Arrivals {
+        self.arrivals.unwrap_or(Arrivals::Constant)
     }
 
-    /// The same load as an open loop. Unless `--outstanding` is given, it allows enough requests in flight for twice
-    /// this latency.
-    pub(crate) fn at_rate(&self, rate: f64, latency: Duration) -> LoadOptions {
-        let needed = (2.0 * rate * latency.as_secs_f64() / self.connections as f64).clamp(64.0, 100_000.0);
-        LoadOptions { rate: Some(rate), outstanding: self.outstanding.or(Some(needed as usize)), ..self.clone() }
-    }
-
-    /// Share of reads in the mixed workload, with the default filled in.
-    pub(crate) fn read_ratio(&self) -> f64 {
-        self.read_ratio.unwrap_or(0.8)
-    }
-
-    /// Operations in each multi, with the default filled in.
-    pub(crate) fn multi_size(&self) -> usize {
-        self.multi_size.unwrap_or(MULTI_SIZE)
+    pub(crate) fn plan(&self) -> LoadPlan {
+        let RunOptions { interval, session_timeout, threads, root, keep, events, hlog, .. } = self.run.clone();
+        LoadPlan {
+            shape: self.shape(),
+            connections: self.connections,
+            outstanding: self.outstanding.unwrap_or(if self.rate.is_some() || self.sweep { 64 } else { 1 }),
+            open_loop: self.rate.map(|rate| OpenLoop { rate, arrivals: self.arrivals() }),
+            warmup: self.warmup,
+            duration: self.duration,
+            interval,
+            session_timeout,
+            threads,
+            root,
+            reuse: self.reuse,
+            keep,
+            events,
+            hlog,
+            server_pids: self.run.server_pid.clone(),
+            server_settings: self.run.settings.clone(),
+            client_configuration: self.run.client.client_configuration.clone(),
+        }
     }
 
     /// The options of the workload.
     pub(crate) fn shape(&self) -> Shape {
         Shape {
             mix: self.workload.clone(),
-            read_ratio: self.read_ratio(),
+            read_ratio: self.read_ratio.unwrap_or(0.8),
             tree: self.tree,
             keys: self.keys,
             key_choice: self.distribution,
             values: self.value_size.clone(),
-            multi_size: self.multi_size(),
+            multi_size: self.multi_size.unwrap_or(MULTI_SIZE),
             identity: self.auth.clone(),
             seed: self.seed,
-            measures_writes_only: self.measures_writes_only,
+            measures_writes_only: false,
             recording: self.recording.clone(),
         }
     }
+}
 
-    /// Rate (requests per second) and distribution of an open loop; `None` for a closed loop.
-    pub(crate) fn open_loop(&self) -> Option<OpenLoop> {
-        self.rate.map(|rate| OpenLoop { rate, arrivals: self.arrivals.unwrap_or(Arrivals::Constant) })
+impl Default for LoadPlan {
+    fn default() -> LoadPlan {
+        LoadOptions::plain().plan()
     }
 }
 

@@ -23,10 +23,8 @@
 use super::claim::{self, Claim, FoundRun, Leftover, StakeError, lock_of};
 use super::cleanup;
 use super::options::LoadOptions;
-use super::report::Parameters;
+use crate::cli::progress::Progress;
 use corral_measure::load::hosts::{ControlSession, Hosts};
-use corral_measure::load::plan::Arrivals;
-use corral_measure::load::progress::Progress;
 use corral_measure::load::setup::{SetupError, get, put};
 use corral_measure::load::workload::Workload;
 use corral_measure::messages::print_stderr;
@@ -72,7 +70,7 @@ impl<'a> Rendezvous<'a> {
             Ok(claim) => claim,
             Err(StakeError { error, leftover }) => {
                 if let Some(path) = leftover {
-                    let warning = cleanup::possible_leftover(&path, &options.coordinate, &coordination);
+                    let warning = cleanup::possible_leftover(&path, &options.coordinate, &coordination.plan());
                     print_stderr(&format!("WARNING: {warning}"));
                 }
                 return Err(cannot_coordinate(&error.into()));
@@ -300,7 +298,7 @@ impl<'a> Rendezvous<'a> {
     pub(crate) fn leave(self) -> Option<String> {
         let Leftover { path, error } = self.claim.release(false, &Progress::hidden()).err()?;
         let reason = format!("could not be removed ({error})");
-        Some(cleanup::leftover(&path, &reason, &self.coordination.coordinate, &self.coordination))
+        Some(cleanup::leftover(&path, &reason, &self.coordination.coordinate, &self.coordination.plan()))
     }
 
     fn pause(&self, time: Duration) -> Result<(), String> {
@@ -327,7 +325,7 @@ fn cannot_coordinate(error: &SetupError) -> String {
 
 /// Everything that must be the same for all workers.
 fn settings(count: usize, options: &LoadOptions) -> Value {
-    let parameters = Parameters::new(options, &Workload::new(options.shape(), &options.run.root));
+    let parameters = options.plan().parameters(&Workload::new(options.shape(), &options.run.root));
     let mut settings = serde_json::to_value(parameters).expect("parameters are JSON");
     settings["workers"] = json!(count);
     let entries =
@@ -336,7 +334,7 @@ fn settings(count: usize, options: &LoadOptions) -> Value {
     settings["p99"] = json!(options.p99.map(|bound| format!("{bound:?}")));
     settings["fail_if"] = options.fail_if.iter().map(|threshold| threshold.text.as_str()).collect();
     if options.sweep {
-        settings["arrivals"] = json!(options.arrivals.unwrap_or(Arrivals::Constant).name());
+        settings["arrivals"] = json!(options.arrivals().name());
     }
     settings["--auth"] = json!(if options.auth.is_some() { "set" } else { "not set" });
     settings["hosts"] = json!(options.run.hosts);

@@ -2,12 +2,14 @@
 //!
 //! **Not here**: the load itself ([`crate::commands::load`]).
 
+use super::options::{LoadOptions, RunOptions, check_auth};
 use crate::cli::arguments::parse_rate;
-use crate::commands::load::options::{LoadOptions, RunOptions, check_auth};
+use crate::numbers::counted;
 use clap::Args;
 use corral_measure::load::replay::Recording;
 use corral_measure::load::workload::values::ValueSizes;
 use corral_measure::messages::print_stderr;
+use corral_proto::OpCode;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,4 +91,28 @@ impl ReplayOptions {
             ..LoadOptions::plain()
         })
     }
+}
+
+/// Warnings for the report about replies whose sizes are not reproduced.
+pub(super) fn warnings(recording: &Recording) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if recording.inexact_nodes > 0 {
+        warnings.push(format!(
+            "the reply sizes of {} are not reproduced, so reads may be cheaper than the captured ones: the file \
+                 lacks their reply lines, or clients outside the capture changed them. Capture all clients with this \
+                 release",
+            counted(recording.inexact_nodes, "node", "nodes")
+        ));
+    }
+
+    for (code, name) in [(OpCode::GetAcl, "getACL"), (OpCode::GetEphemerals, "getEphemerals")] {
+        let count = recording.connections.iter().flatten().filter(|step| step.op.code == code).count();
+        if count > 0 {
+            warnings.push(format!(
+                "the reply sizes of {name} ({}) are not reproduced, because a capture does not record them",
+                counted(count, "request", "requests")
+            ));
+        }
+    }
+    warnings
 }

@@ -14,20 +14,23 @@
 //! tree is complete.
 //!
 //! **Not here**: what a thread does ([`corral_measure::load::worker`]), how a report looks
-//! ([`crate::commands::load::report`]).
+//! ([`crate::results::load`]).
 
 use super::claim::{self, Claim, Leftover, StakeError};
-use super::events::{Event, EventFinder, outliers};
-use super::observe::{self, Reading, Server};
-use super::options::LoadOptions;
+use super::observe::{self, Reading};
 use super::rendezvous::Rendezvous;
-use super::report::{Environment, Measured, Outcome, Parameters};
 use super::time_series::TimeSeriesCollector;
-use super::{cleanup, liveness, local_servers};
+use super::{cleanup, footprint, liveness, local_servers};
+use crate::cli::progress::Progress;
+use crate::commands::load::events::EventFinder;
+use crate::commands::load::plan::LoadPlan;
 use crate::host::Machine;
 use crate::host::placement::Placement;
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
+use crate::results::load::events::{Event, outliers};
+use crate::results::load::server::Server;
+use crate::results::load::{Environment, Measured, Outcome};
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::host::origin::watch::Watch;
 use corral_measure::host::pauses::PauseMeter;
@@ -36,7 +39,6 @@ use corral_measure::load::hdr::LogFile;
 use corral_measure::load::hosts::Hosts;
 use corral_measure::load::intervals::{Merger, Window};
 use corral_measure::load::measure::Tally;
-use corral_measure::load::progress::Progress;
 use corral_measure::load::result;
 use corral_measure::load::setup::{SetupError, create_nodes};
 use corral_measure::load::watches::Changes;
@@ -68,7 +70,7 @@ const LARGE_REQUEST_BYTES: usize = 1_000_000;
 
 /// A run against servers that exist.
 pub(crate) struct Run<'a> {
-    pub options: &'a LoadOptions,
+    pub plan: &'a LoadPlan,
     pub hosts: &'a Hosts,
     /// The hosts as given on the command line.
     pub names: Vec<String>,
@@ -85,15 +87,15 @@ pub(crate) struct Run<'a> {
 impl Run<'_> {
     /// Runs one load. An error is one line.
     pub(crate) fn measure(&self) -> Result<Outcome, String> {
-        self.with_nodes(|prepared| prepared.load(self.options))
+        self.with_nodes(|prepared| prepared.load(self.plan))
     }
 
     /// Creates or adopts the nodes, calls `body`, and removes the nodes.
     pub(crate) fn with_nodes<T>(&self, body: impl FnOnce(&Prepared<'_>) -> Result<T, String>) -> Result<T, String> {
-        let options = self.options;
+        let plan = self.plan;
         if let Some(rendezvous) = self.rendezvous.filter(|rendezvous| rendezvous.index() > 0) {
             let nodes = rendezvous.read(0, "nodes")?.ok_or("the worker that creates the nodes has exited")?;
-            let workload = Arc::new(Workload::new(options.shape(), &nodes));
+            let workload = Arc::new(Workload::new(plan.shape.clone(), &nodes));
             return body(&Prepared { run: self, workload, machine: self.machine() });
         }
 
@@ -108,7 +110,7 @@ impl Run<'_> {
             self.name_leftovers(&claim.path());
         }
 
-        let workload = Arc::new(Workload::new(options.shape(), &claim.path()));
+        let workload = Arc::new(Workload::new(plan.shape.clone(), &claim.path()));
         let filled = if is_adopted { Ok(()) } else { self.fill(&claim, &workload) };
         let is_filled = filled.is_ok();
         let done = filled.map_err(|error| self.cannot_prepare(&error)).and_then(|()| {
@@ -125,9 +127,9 @@ impl Run<'_> {
 
     /// Claims a node for the run. Also returns true if that is the filled tree of an earlier run.
     fn claim(&self) -> Result<(Claim, bool), ClientError> {
-        let root = &self.options.run.root;
-        if self.options.reuse
-            && let Some(claim) = Claim::adopt(self.hosts, &Workload::new(self.options.shape(), root), self.stop)?
+        let root = &self.plan.root;
+        if self.plan.reuse
+            && let Some(claim) = Claim::adopt(self.hosts, &Workload::new(self.plan.shape.clone(), root), self.stop)?
         {
             return Ok((claim, true));
         }
@@ -135,8 +137,7 @@ impl Run<'_> {
         match Claim::stake(self.hosts, root, self.stop) {
             Ok(claim) => Ok((claim, false)),
             Err(StakeError { error, leftover }) => {
-                self.leftover
-                    .replace(leftover.map(|path| cleanup::possible_leftover(&path, &self.names, self.options)));
+                self.leftover.replace(leftover.map(|path| cleanup::possible_leftover(&path, &self.names, self.plan)));
                 Err(error)
             }
         }
@@ -147,9 +148,9 @@ impl Run<'_> {
             SetupError::Client(error) if error.code() == Some(ErrorCode::NoAuth) => {
                 "; choose a --root that you may write to, or check --auth and --client-configuration"
             }
-            _ => hint(self.options),
+            _ => hint(self.plan),
         };
-        format!("cannot prepare {}: {error}{advice}", self.options.run.root)
+        format!("cannot prepare {}: {error}{advice}", self.plan.root)
     }
 
     /// Removes the run's nodes unless they are still needed. Returns a warning if any stay behind.
@@ -164,11 +165,11 @@ impl Run<'_> {
         let reason_to_keep = self.reason_to_keep(is_filled);
         if reason_to_keep.is_none() && self.stop.load(Relaxed) {
             // A second interrupt ends the process without a message.
-            let command = cleanup::command(&self.names, self.options);
+            let command = cleanup::command(&self.names, self.plan);
             self.progress.print_above(&format!("removing {path}; if you interrupt this too, finish with `{command}`"));
         }
 
-        let warning = |path: &str, reason: &str| cleanup::leftover(path, reason, &self.names, self.options);
+        let warning = |path: &str, reason: &str| cleanup::leftover(path, reason, &self.names, self.plan);
         match claim.release(reason_to_keep.is_some(), &self.progress) {
             Ok(()) => reason_to_keep.map(|reason| warning(&path, reason)),
             Err(Leftover { path, error }) => Some(warning(&path, &format!("could not be removed ({error})"))),
@@ -176,11 +177,11 @@ impl Run<'_> {
     }
 
     fn reason_to_keep(&self, is_filled: bool) -> Option<&'static str> {
-        if self.options.run.keep {
+        if self.plan.keep {
             Some("and its subtree were kept (--keep)")
         } else if !is_filled {
             None
-        } else if self.options.reuse {
+        } else if self.plan.reuse {
             Some("and its subtree were kept (--reuse)")
         } else if self.stop.load(Relaxed) && self.rendezvous.is_some_and(|workers| !workers.wait_until_alone()) {
             Some("and its subtree were kept for the workers that are still running")
@@ -192,16 +193,18 @@ impl Run<'_> {
     /// Creates the nodes of `workload`, and marks them for later runs if `--reuse` is set.
     fn fill(&self, claim: &Claim, workload: &Workload) -> Result<(), SetupError> {
         if !self.embedded {
-            if let Some(notice) = workload.footprint(self.options.connections).notice() {
+            if let Some(notice) = footprint::notice(workload.footprint(self.plan.connections)) {
                 self.progress.print_above(&notice);
             }
             if let Some(growth) = workload.growth() {
-                self.progress.print_above(&growth.growth_notice());
+                self.progress.print_above(&footprint::growth_notice(growth));
             }
         }
 
-        create_nodes(self.hosts, workload, self.options.connections, &self.progress, self.stop)?;
-        if self.options.reuse {
+        let progress =
+            self.progress.steps("setup", format!("creating {} nodes below {}", workload.keys(), workload.root()));
+        create_nodes(self.hosts, workload, self.plan.connections, &progress, self.stop)?;
+        if self.plan.reuse {
             claim.mark_reusable(self.hosts, workload, self.stop)?;
         }
         Ok(())
@@ -214,9 +217,8 @@ impl Run<'_> {
 
     /// Warns about nodes of earlier runs.
     fn name_leftovers(&self, own: &str) {
-        let inventory =
-            self.hosts.session().retry(self.stop, |client| claim::inventory(client, &self.options.run.root));
-        let command = cleanup::command(&self.names, self.options);
+        let inventory = self.hosts.session().retry(self.stop, |client| claim::inventory(client, &self.plan.root));
+        let command = cleanup::command(&self.names, self.plan);
         for run in inventory.unwrap_or_default().finished {
             if run.path != own {
                 let warning = format!("WARNING: {} is left from {}; remove it with `{command}`", run.path, run.owner);
@@ -234,14 +236,14 @@ pub(crate) struct Prepared<'a> {
 }
 
 impl Prepared<'_> {
-    /// Runs a load, from the connections to the last replies. `options` may differ from those of the run, but
+    /// Runs a load, from the connections to the last replies. `plan` may differ from that of the run, but
     /// not in the nodes.
-    pub(crate) fn load(&self, options: &LoadOptions) -> Result<Outcome, String> {
-        Ok(Outcome::new(self.measure(options)?, self.environment(options)))
+    pub(crate) fn load(&self, plan: &LoadPlan) -> Result<Outcome, String> {
+        Ok(Outcome::new(self.measure(plan)?, self.environment(plan)))
     }
 
     /// The environment of a load with these options.
-    pub(crate) fn environment(&self, options: &LoadOptions) -> Environment {
+    pub(crate) fn environment(&self, plan: &LoadPlan) -> Environment {
         let dir = self.run.storage.as_ref().map(|storage| Path::new(&storage.dir));
         Environment {
             machine: self.machine.clone(),
@@ -249,20 +251,20 @@ impl Prepared<'_> {
             embedded: self.run.embedded,
             storage: self.run.storage.clone(),
             disk: dir.map(|dir| Storage::inspect(dir).without_file_system()),
-            placement: dir.and_then(|dir| Placement::of_server(dir, &options.run.settings)),
+            placement: dir.and_then(|dir| Placement::of_server(dir, &plan.server_settings)),
             workers: self.run.rendezvous.iter().flat_map(|rendezvous| rendezvous.names()).map(str::to_owned).collect(),
-            parameters: Parameters::new(options, &self.workload),
+            parameters: plan.parameters(&self.workload),
         }
     }
 
-    fn measure(&self, options: &LoadOptions) -> Result<Measured, String> {
+    fn measure(&self, plan: &LoadPlan) -> Result<Measured, String> {
         let Run { hosts, stop, progress, rendezvous, .. } = self.run;
         let mut servers: Vec<Server> = hosts.iter().map(observe::identify).collect();
-        let mut log_file = options.run.hlog.as_deref().map(LogFile::create).transpose()?;
+        let mut log_file = plan.hlog.as_deref().map(LogFile::create).transpose()?;
 
         let (index, workers) = rendezvous.map_or((0, 1), |rendezvous| (rendezvous.index(), rendezvous.names().count()));
-        let clients = share(&(0..options.connections), index, workers);
-        let threads = options.run.threads.unwrap_or(self.machine.cores / 2).clamp(1, clients.len());
+        let clients = share(&(0..plan.connections), index, workers);
+        let threads = plan.threads.unwrap_or(self.machine.cores / 2).clamp(1, clients.len());
         progress.expect(1);
         progress.phase("connect", format!("{} connections", clients.len()));
 
@@ -272,16 +274,16 @@ impl Prepared<'_> {
         let interrupted_at = Arc::new(AtomicU64::new(u64::MAX));
         let job = Job {
             clients,
-            connections: options.connections,
+            connections: plan.connections,
             hosts: Hosts::clone(hosts),
-            session_timeout: options.run.session_timeout,
-            outstanding: options.outstanding(),
-            open_loop: options.open_loop(),
+            session_timeout: plan.session_timeout,
+            outstanding: plan.outstanding,
+            open_loop: plan.open_loop,
             workload: self.workload.clone(),
             changes: Changes::of(&self.workload),
-            seed: options.seed,
+            seed: plan.shape.seed,
             clock,
-            interval: ns(options.run.interval),
+            interval: ns(plan.interval),
             intervals: intervals_in,
             stop: (*stop).clone(),
             interrupted_at: interrupted_at.clone(),
@@ -291,12 +293,12 @@ impl Prepared<'_> {
             rendezvous.begin()?;
         }
 
-        let begin = clock.now() + LEAD_NS + OBSERVE_NS.saturating_sub(ns(options.warmup));
-        let from = begin + ns(options.warmup);
-        let mut window = Window { begin, from, end: from + ns(options.duration) };
+        let begin = clock.now() + LEAD_NS + OBSERVE_NS.saturating_sub(ns(plan.warmup));
+        let from = begin + ns(plan.warmup);
+        let mut window = Window { begin, from, end: from + ns(plan.duration) };
         worker_pool.start(window);
         let now_s = move || (clock.now() as f64 - from as f64) / 1e9;
-        let watch = self.watch(options, &servers, now_s);
+        let watch = self.watch(plan, &servers, now_s);
         // On a physical host, its wake-ups would only keep the CPUs from sleeping.
         let pause_meter =
             self.machine.host.cpu.virtual_machine.as_ref().and_then(|_| PauseMeter::start(Box::new(now_s)));
@@ -311,24 +313,24 @@ impl Prepared<'_> {
             merger: Merger::new(threads),
             interval_samples: Vec::new(),
             texts: rendezvous.map(|_| Vec::new()),
-            events: options.run.events.then(|| EventFinder::new(hosts)),
+            events: plan.events.then(|| EventFinder::new(hosts)),
             log: log_file.as_mut().map(|file| file.begin(window, clock.now())).transpose()?,
             log_error: None,
             progress,
         };
-        let observation = Observation::of_window(&mut collector, hosts, options);
+        let observation = Observation::of_window(&mut collector, hosts, plan);
         collector.finish();
         let TimeSeriesCollector { mut interval_samples, texts, events, log_error, .. } = collector;
 
-        let mut tally = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
+        let mut tally = Tally::new(window, plan.open_loop.is_some(), ns(plan.interval));
         worker_pool.join(&mut tally)?;
         let record = watch.map(Watch::end).unwrap_or_default();
         observe::read_final_modes(hosts, &mut servers);
-        liveness::mark_down_members(hosts, &servers, options, &mut tally);
+        liveness::mark_down_members(hosts, &servers, plan, &mut tally);
 
         let mut incomplete = None;
         if let Some((rendezvous, texts)) = rendezvous.zip(texts) {
-            let mut sum = Tally::new(window, options.rate.is_some(), ns(options.run.interval));
+            let mut sum = Tally::new(window, plan.open_loop.is_some(), ns(plan.interval));
             match rendezvous.add_up(&result::text(&tally, &texts), |results| result::merge(results, &mut sum, window)) {
                 Ok((all_samples, missing)) => {
                     tally = sum;
@@ -338,7 +340,7 @@ impl Prepared<'_> {
                 Err(why) => incomplete = Some(format!("the results cover only this worker: {why}")),
             }
         }
-        tally.missing_events((options.connections - self.workload.senders(options.connections)) as u64);
+        tally.missing_events((plan.connections - self.workload.senders(plan.connections)) as u64);
 
         let interrupted = interrupted_at.load(Relaxed) < window.end;
         window.end = window.end.min(interrupted_at.load(Relaxed));
@@ -352,7 +354,7 @@ impl Prepared<'_> {
         pauses.retain(|pause| pause.end > 0.0 && pause.start < seconds);
 
         Ok(Measured {
-            operations: options.shape().named_operations(),
+            operations: plan.shape.named_operations(),
             pauses,
             tally,
             window,
@@ -370,13 +372,8 @@ impl Prepared<'_> {
     }
 
     /// Watches what the machine counts, if the servers run on it. `now` is the time in seconds.
-    fn watch(
-        &self,
-        options: &LoadOptions,
-        servers: &[Server],
-        now: impl Fn() -> f64 + Send + 'static,
-    ) -> Option<Watch> {
-        let mut pids = options.run.server_pid.clone();
+    fn watch(&self, plan: &LoadPlan, servers: &[Server], now: impl Fn() -> f64 + Send + 'static) -> Option<Watch> {
+        let mut pids = plan.server_pids.clone();
         // Only a server in this process has its storage here.
         if pids.is_empty() && self.run.storage.is_some() {
             pids.push(std::process::id());
@@ -402,7 +399,7 @@ struct Observation {
 
 impl Observation {
     /// Follows the load until the end of its window, and takes the readings around that.
-    fn of_window(collector: &mut TimeSeriesCollector<'_>, hosts: &Hosts, options: &LoadOptions) -> Observation {
+    fn of_window(collector: &mut TimeSeriesCollector<'_>, hosts: &Hosts, plan: &LoadPlan) -> Observation {
         let clock = collector.clock;
         let window = collector.window;
 
@@ -412,19 +409,19 @@ impl Observation {
         let mut before = observe::read(hosts, timeout);
         let needed_ns = (clock.now() - queried_at) * 3 / 2 + RESERVE_NS;
         // Without a warm-up, nothing happens until the window.
-        if !options.warmup.is_zero() && needed_ns < LATEST_NS {
+        if !plan.warmup.is_zero() && needed_ns < LATEST_NS {
             collector.follow(window.from - needed_ns);
             before = observe::read(hosts, timeout);
         }
 
         collector.follow(window.from);
-        let cpu_before = total_cpu_time(&options.run.server_pid);
+        let cpu_before = total_cpu_time(&plan.server_pids);
         let late_ns = clock.now().saturating_sub(window.from);
         let began = Timestamp::now() - Duration::from_nanos(late_ns);
         let quota = QuotaMeter::start();
 
         collector.follow(window.end);
-        let cpu_after = total_cpu_time(&options.run.server_pid);
+        let cpu_after = total_cpu_time(&plan.server_pids);
         let exhausted_quota = quota.exhausted();
         let after = observe::read(hosts, TIMEOUT);
 
@@ -469,8 +466,8 @@ fn total_cpu_time(pids: &[u32]) -> Option<Duration> {
 
 /// A server closes the connection without a reason when a frame exceeds its limit. This adds the likely
 /// reason to the error.
-pub(super) fn hint(options: &LoadOptions) -> &'static str {
-    if options.shape().value_size_max() > LARGE_REQUEST_BYTES {
+pub(super) fn hint(plan: &LoadPlan) -> &'static str {
+    if plan.shape.value_size_max() > LARGE_REQUEST_BYTES {
         " (are the values larger than its jute.maxbuffer, 1 MiB by default?)"
     } else {
         ""
@@ -478,8 +475,8 @@ pub(super) fn hint(options: &LoadOptions) -> &'static str {
 }
 
 /// Like [`hint`], as a warning for a load whose requests have failed.
-pub(super) fn request_size_warning(options: &LoadOptions) -> Option<String> {
-    let bytes = Workload::new(options.shape(), &options.run.root).request_size_max();
+pub(super) fn request_size_warning(plan: &LoadPlan) -> Option<String> {
+    let bytes = Workload::new(plan.shape.clone(), &plan.root).request_size_max();
     if bytes <= LARGE_REQUEST_BYTES {
         return None;
     }

@@ -3,17 +3,19 @@
 //! Every step is a whole load in an open loop, on the same nodes. Several workers take the same steps without further
 //! coordination, because each decides from the combined result of all.
 //!
-//! **Not here**: the choice of the rates ([`super::search`]), the report ([`crate::commands::load::report::sweep`]).
+//! **Not here**: the choice of the rates ([`crate::results::load::search`]), the report
+//! ([`crate::results::load::sweep`]).
 
-use super::observe::Server;
 use super::options::LoadOptions;
-use super::report::Outcome;
-use super::report::sweep::{Point, SweepReport};
 use super::run::Prepared;
-use super::search;
-use super::threshold::Objective;
-use corral_measure::load::progress::Progress;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use crate::cli::progress::Progress;
+use crate::results::load::server::Server;
+use crate::results::load::sweep::{Point, SweepReport};
+use crate::results::load::threshold::Objective;
+use crate::results::load::{Outcome, search};
+use corral_measure::load::worker::OpenLoop;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The rate of the first step if `--rate` does not give one.
 const FIRST: f64 = 1_000.0;
@@ -33,9 +35,11 @@ pub(crate) fn sweep(
     let mut incomplete = None;
 
     while let Some(rate) = search::next(&steps, options.rate.unwrap_or(FIRST)) {
-        let seed = options.seed.wrapping_add(points.len() as u64);
-        let step_options = LoadOptions { seed, ..options.at_rate(rate, objective.highest_latency_limit()) };
-        let report = match prepared.load(&step_options) {
+        let mut plan =
+            options.plan().at_rate(OpenLoop { rate, arrivals: options.arrivals() }, objective.highest_latency_limit());
+        plan.outstanding = options.outstanding.unwrap_or(plan.outstanding);
+        plan.shape.seed = options.seed.wrapping_add(points.len() as u64);
+        let report = match prepared.load(&plan) {
             Ok(Outcome { report, .. }) => report,
             Err(why) if points.is_empty() => return Err(why),
             // The steps so far are still reported.
@@ -70,7 +74,7 @@ pub(crate) fn sweep(
         points.push(point);
     }
 
-    let environment = prepared.environment(options);
+    let environment = prepared.environment(&options.plan());
     let (sustained_per_s, broken_per_s) = search::bounds(&steps);
     let report = SweepReport::new(sustained_per_s, broken_per_s, objective, points, interrupted, environment);
     Ok(SweepReport { incomplete, servers, ..report })

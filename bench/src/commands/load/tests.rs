@@ -6,17 +6,17 @@
 //! **Not here**: sockets (`tests/integration`), and the same scenarios on the wall clock (`tests/timing`).
 
 use super::options::LoadOptions;
-use super::report::sweep::{Point, SweepReport};
-use super::report::{self, Environment, Kind, LoadReport, Measured, Outcome, Parameters};
-use super::search;
-use super::threshold::Objective;
+use crate::commands::load::plan::LoadPlan;
+use crate::results::load::sweep::{Point, SweepReport};
+use crate::results::load::threshold::Objective;
+use crate::results::load::{Environment, Kind, LoadReport, Measured, Outcome, search};
 use clap::Parser;
 use corral_measure::host::origin::Record;
 use corral_measure::load::client::{Clock, Context, Pipeline, reconnect_delay};
 use corral_measure::load::intervals::{IntervalSample, Window};
 use corral_measure::load::latency::Latency;
 use corral_measure::load::measure::{Requests, Tally};
-use corral_measure::load::plan::{Plan, Schedule};
+use corral_measure::load::plan::{Arrivals, Plan, Schedule};
 use corral_measure::load::source::Source;
 use corral_measure::load::worker::OpenLoop;
 use corral_measure::load::workload::Workload;
@@ -34,7 +34,8 @@ const MS: u64 = 1_000_000;
 const DRAIN_MS: u64 = 7_000;
 const NEVER: u64 = u64::MAX;
 
-static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| report::tests::report(None, |_| {}).environment);
+static ENVIRONMENT: LazyLock<Environment> =
+    LazyLock::new(|| crate::results::load::tests::report(None, |_| {}).environment);
 
 #[derive(Parser)]
 #[command(no_binary_name = true, args_override_self = true)]
@@ -45,17 +46,18 @@ struct Cli {
 
 /// The faults of a run, in ms since its first request was due.
 #[derive(Default)]
-struct Faults {
+pub(crate) struct Faults {
     /// All connections are down.
-    disconnected: Range<u64>,
+    pub disconnected: Range<u64>,
     /// The load generator does not run.
-    descheduled: Range<u64>,
+    pub descheduled: Range<u64>,
     /// The server answers with an error.
-    refusing: Range<u64>,
+    pub refusing: Range<u64>,
+    pub refuses_sets: bool,
 }
 
 /// Runs a load. `server` maps the time at which a request is sent to the time of its reply, both in ms.
-fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> LoadReport {
+pub(crate) fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> LoadReport {
     let Cli { options } = Cli::try_parse_from(format!("--warmup 0 --connections 4 {arguments}").split(' ')).unwrap();
     let ns = |time: Duration| time.as_nanos() as u64;
     let window = Window { begin: 0, from: ns(options.warmup), end: ns(options.warmup + options.duration) };
@@ -66,7 +68,7 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
         hosts: corral_measure::load::hosts::Hosts::default(),
         connections: options.connections,
         session_timeout: options.run.session_timeout,
-        outstanding: options.outstanding(),
+        outstanding: options.plan().outstanding,
         workload: workload.clone(),
         window,
         tally: Tally::new(window, options.rate.is_some(), ns(options.run.interval)),
@@ -76,8 +78,11 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
     let client = |index| {
         let open =
             |OpenLoop { rate, arrivals }| Plan::Open(Schedule::new(arrivals, rate, index, options.connections, 0, 0));
-        let plan = options.open_loop().map_or(Plan::Closed, open);
-        (Pipeline::new(Source::Generated(plan, RequestGenerator::new(&workload, index, 0)), &context), VecDeque::new())
+        let plan = options.plan().open_loop.map_or(Plan::Closed, open);
+        (
+            Pipeline::new(Source::Generated(plan, RequestGenerator::new(&workload, index, options.seed)), &context),
+            VecDeque::new(),
+        )
     };
     let mut clients: Vec<_> = (0..options.connections).map(client).collect();
 
@@ -92,13 +97,13 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
                 pipeline.lose("connection_loss", now, &mut context);
                 continue;
             }
-            while replies.front().is_some_and(|at| *at <= ms) {
-                replies.pop_front();
+            while let Some((_, is_refused)) = replies.pop_front_if(|(at, _)| *at <= ms) {
+                let header = ReplyHeader { error: if is_refused { ErrorCode::NoAuth.code() } else { error }, ..header };
                 pipeline.on_reply(header, &[], now, &workload, &mut context.tally).unwrap();
             }
             pipeline.resume(now, &context);
-            pipeline.fill(now, &mut context, |_| {
-                replies.push_back(server(ms));
+            pipeline.fill(now, &mut context, |request| {
+                replies.push_back((server(ms), faults.refuses_sets && request.op() == corral_proto::OpCode::SetData));
                 header.xid
             });
         }
@@ -128,7 +133,7 @@ fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -> u64) -> L
         log_error: None,
         incomplete: None,
     };
-    Outcome::new(measured, Environment { parameters: Parameters::new(&options, &workload), ..ENVIRONMENT.clone() })
+    Outcome::new(measured, Environment { parameters: options.plan().parameters(&workload), ..ENVIRONMENT.clone() })
         .report
 }
 
@@ -157,7 +162,11 @@ fn unanswered_and_unsent_requests_count_with_the_time_that_they_waited() {
         let Latency { count, p50, p99, max, .. } = report.latency_us;
         assert_eq!((count, [p50, p99, max]), (200, [1, DRAIN_MS + 390, DRAIN_MS + 400].map(reported)));
         assert_eq!((report.achieved_share, problems(&report)), (Some(0.6), vec![Kind::MissedRate]));
-        assert!(report.table().contains(&format!("{unanswered} never answered")), "{}", report.table());
+        assert!(
+            report.document().text(true, None, usize::MAX).contains(&format!("{unanswered} never answered")),
+            "{}",
+            report.document().text(true, None, usize::MAX)
+        );
     }
 }
 
@@ -203,7 +212,11 @@ fn the_report_counts_the_stalls_behind_a_percentile() {
     assert_eq!([report.latency_us.p99, report.latency_us.max], [79, 89].map(reported));
     let warning =
         "the p99 is determined by 2 separate stalls: run for at least 10 s to estimate how often stalls occur";
-    assert!(report.table().contains(warning), "{}", report.table());
+    assert!(
+        report.document().text(true, None, usize::MAX).contains(warning),
+        "{}",
+        report.document().text(true, None, usize::MAX)
+    );
 }
 
 #[test]
@@ -254,7 +267,11 @@ fn a_sweep_finds_the_capacity_of_the_server() {
     let (sustained, broken) = search::bounds(&steps);
     let report = SweepReport::new(sustained, broken, &Objective::p99(bound), points, false, ENVIRONMENT.clone());
     assert_eq!((report.sustained_per_s, report.broken_per_s), (Some(193.0), Some(202.0)), "{steps:?}");
-    assert!(report.table().contains("requests/s at p99 <= 500,000 us"), "{}", report.table());
+    assert!(
+        report.document().text(true, None, usize::MAX).contains("requests/s at p99 <= 500 ms"),
+        "{}",
+        report.document().text(true, None, usize::MAX)
+    );
 }
 
 #[test]
@@ -270,7 +287,7 @@ fn a_growing_backlog_is_valid_but_not_sustained() {
         free_at = sent.max(free_at) + 4;
         free_at
     });
-    let point = report::sweep::Point::new(&report, 300.0, &Objective::p99(Duration::from_secs(1)));
+    let point = Point::new(&report, 300.0, &Objective::p99(Duration::from_secs(1)));
     assert_eq!((problems(&report), point.held), (vec![], false));
 }
 
@@ -279,16 +296,16 @@ fn a_sweep_does_not_take_its_limit_of_requests_in_flight_for_the_servers() {
     let bound = Duration::from_millis(100);
     let step = |outstanding: usize| {
         let arguments = format!("--duration 1s --rate 4000 --connections 1 --outstanding {outstanding}");
-        let point = report::sweep::Point::new(
-            &run(&arguments, Faults::default(), |sent| sent + 30),
-            4_000.0,
-            &Objective::p99(bound),
-        );
+        let point = Point::new(&run(&arguments, Faults::default(), |sent| sent + 30), 4_000.0, &Objective::p99(bound));
         (point.held, point.limit)
     };
     assert_eq!(step(64), (false, Some("--outstanding 64 held requests back; raise or omit it".to_owned())));
     assert_eq!(
-        step(LoadOptions { connections: 1, ..LoadOptions::plain() }.at_rate(4_000.0, bound).outstanding()),
+        step(
+            LoadPlan { connections: 1, ..LoadPlan::default() }
+                .at_rate(OpenLoop { rate: 4_000.0, arrivals: Arrivals::Constant }, bound)
+                .outstanding
+        ),
         (true, None)
     );
 }

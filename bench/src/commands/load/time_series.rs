@@ -3,15 +3,15 @@
 //!
 //! **Not here**: the counters of the whole load ([`corral_measure::load::measure`]).
 
-use super::events::EventFinder;
+use crate::cli::progress::Progress;
+use crate::commands::load::events::EventFinder;
 use corral_measure::load::client::Clock;
 use corral_measure::load::hdr::IntervalLog;
-use corral_measure::load::intervals::IntervalSample;
-use corral_measure::load::intervals::{Interval, Merger, Window};
-use corral_measure::load::progress::Progress;
+use corral_measure::load::intervals::{Interval, IntervalSample, Merger, Window};
 use corral_measure::load::result;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 

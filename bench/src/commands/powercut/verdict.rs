@@ -13,6 +13,7 @@
 
 use super::blocks::Found;
 use super::progress::{AHEAD, Acknowledged, SPAN};
+use crate::results::powercut::Verdict;
 
 /// What was found so far.
 #[derive(Debug)]
@@ -26,23 +27,6 @@ pub(super) struct Check {
     lost: Vec<u64>,
     /// The last write that is there.
     newest: Option<u64>,
-}
-
-/// What a power cut has done.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Verdict {
-    /// Number of writes that the witness has recorded.
-    pub(super) recorded: u64,
-    /// Number of those that must be there.
-    pub(super) checked: u64,
-    /// Those of which nothing is there.
-    pub(super) gone: u64,
-    /// Those of which a part is there.
-    pub(super) torn: u64,
-    /// How many of both are out of order.
-    pub(super) disordered: u64,
-    /// The first lost write.
-    pub(super) first: Option<u64>,
 }
 
 impl Check {
@@ -85,36 +69,6 @@ impl Check {
             disordered: self.lost.iter().filter(is_before_newest).count() as u64,
             first: self.lost.iter().copied().min(),
         }
-    }
-}
-
-impl Verdict {
-    /// Returns true if all writes that must be there are there.
-    pub(super) fn is_good(&self) -> bool {
-        self.first.is_none()
-    }
-
-    /// The lines for the user, the verdict first. `mode` is how the run has written.
-    pub(super) fn text(&self, mode: &str) -> String {
-        let Verdict { recorded, checked, gone, torn, disordered, first } = self;
-        let part = if checked < recorded { format!("; the most recent of {recorded}") } else { String::new() };
-        let Some(first) = first else {
-            return format!(
-                "KEPT    {checked} of {checked} acknowledged writes survived ({mode}{part})\n        \
-                 One power cut proves little: repeat the test several times\n"
-            );
-        };
-
-        let why = if mode.ends_with("/none") {
-            "this is to be expected without a sync, and confirms that the power cut was real"
-        } else {
-            "the storage stack acknowledges writes before they are durable. A server on this disk can lose data"
-        };
-        format!(
-            "LOST    {} of {checked} acknowledged writes: {gone} are missing, {torn} are torn, {disordered} of these \
-             are out of order ({mode}{part})\n        The first lost write is number {first}: {why}\n",
-            gone + torn
-        )
     }
 }
 

@@ -13,7 +13,8 @@ use super::link::Link;
 use super::location::Location;
 use super::options::Source;
 use super::run_dir::{Contents, Run, RunDir};
-use super::verdict::{Check, Verdict};
+use super::verdict::Check;
+use crate::results::powercut::Verdict;
 use std::path::Path;
 
 /// The verdict for a directory.

@@ -1,63 +1,21 @@
-//! The measurements that [`crate::commands::doctor`] needs: a quick probe, and a commit after a pause.
-//!
-//! **Not here**: interpreting the results.
+//! Measures what `doctor` needs: a quick probe, and a commit after a pause.
 
-use super::metrics::{Floor, Metrics, Repeats, best, write_only};
-use super::report::{CellReport, ProbeReport, cells, find};
-use super::rounds::Results;
-use super::verdict::QUIET;
-use super::{floor_of, probe, why_no_floor};
+use crate::commands::probe::rounds::Results;
+use crate::commands::probe::{floor_of, probe, why_no_floor};
+use crate::results::probe::diagnostics::{Diagnostics, ModeStats};
+use crate::results::probe::metrics::{Metrics, Repeats, best, write_only};
+use crate::results::probe::{CellReport, ProbeReport, cells, find};
 use corral_measure::probe::commits;
 use corral_measure::probe::files::Files;
 use corral_measure::probe::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan, State};
-use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::rounds::seed;
 use indicatif::ProgressBar;
-use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// Long enough for cores, disk and hypervisor to fall asleep. NVMe disks may do so after 100 ms.
 const PAUSE: Duration = Duration::from_millis(120);
-
-/// The parts of a commit in a directory. Times are the p50 of one block of the log in µs.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct Diagnostics {
-    /// The best way to commit.
-    pub floor: Floor,
-    /// The floor in its fastest and its slowest repeat. If they differ much, somebody else uses the disk.
-    pub floor_range_us: (f64, f64),
-    /// The write alone, which is not durable.
-    pub write_us: Option<f64>,
-    /// The flush of the disk's cache alone.
-    pub flush_us: Option<f64>,
-    /// Whether making a write durable costs nothing.
-    pub flush_is_free: bool,
-    /// A commit to a growing file, with the simplest system calls.
-    pub growing_us: Option<f64>,
-    /// The same to a file whose blocks were written before.
-    pub prepared_us: Option<f64>,
-    /// A commit in each mode that works here.
-    pub modes: Vec<ModeStats>,
-    /// The best way to commit, each time after a pause in which cores and disk can fall asleep.
-    pub after_pause_us: Option<f64>,
-    /// The time that durable commits spent in stalls, which the medians do not show.
-    #[serde(default)]
-    pub stalled_time: StalledTime,
-}
-
-/// Commits in one mode, such as `uring-direct/dsync`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names say it")]
-pub(crate) struct ModeStats {
-    pub mode: String,
-    pub p50_us: f64,
-    /// The lowest p50 of any repeat.
-    pub p50_us_low: f64,
-}
 
 impl Diagnostics {
     /// Measures commits of `bytes` in `dir`. That takes about eight seconds, and four more unless they have the default
@@ -90,17 +48,6 @@ impl Diagnostics {
             stalled_time: report.stalled_time,
             floor: report.floor,
         })
-    }
-
-    /// Returns true if something else used the machine, so that the metrics are rough.
-    pub(crate) fn is_disturbed(&self) -> bool {
-        let (low, high) = self.floor_range_us;
-        high > low * QUIET
-    }
-
-    /// Commits in a mode such as `uring-direct/dsync`.
-    pub(crate) fn mode(&self, name: &str) -> Option<&ModeStats> {
-        self.modes.iter().find(|metrics| metrics.mode == name)
     }
 }
 

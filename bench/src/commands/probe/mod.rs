@@ -18,15 +18,12 @@
 //! **Not here**: a server, and so batches and queues. One commit here is one write.
 
 pub(crate) mod diagnostics;
-pub(crate) mod floors;
+mod floors;
 mod hosts;
-pub(crate) mod metrics;
 mod model_input;
 mod options;
 mod programs;
-pub(crate) mod report;
 mod rounds;
-mod verdict;
 
 pub(crate) use options::ProbeOptions;
 
@@ -36,6 +33,10 @@ use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
 use crate::host::{IS_DEBUG, Machine};
+use crate::results::probe::floors::FloorsReport;
+use crate::results::probe::metrics::{Floor, Measured, Metrics, best, finalists, write_only};
+use crate::results::probe::verdict::Facts;
+use crate::results::probe::{Parameters, ProbeReport, Refused, cells};
 use corral_measure::messages::print_stderr;
 use corral_measure::probe::files::Files;
 use corral_measure::probe::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan};
@@ -43,16 +44,14 @@ use corral_measure::probe::service_times::ServiceTimes;
 use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::rounds::{seed, shuffled};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use metrics::{Floor, Measured, Metrics, best, finalists, write_only};
 use programs::Length;
-use report::{Parameters, ProbeReport, Refused};
 use rounds::Results;
 use std::fs;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use verdict::Facts;
 
 /// Runs the probe and prints the report. Returns the exit code. The outer error is an invalid option, or that there is
 /// no verdict about a program. The inner one is a failed measurement. Both are one line.
@@ -89,7 +88,7 @@ fn floor(dirs: &[PathBuf], options: &ProbeOptions) -> Result<(), String> {
 
     let [dir] = dirs else {
         let rounds = if options.quick { 10 } else { 30 };
-        let report = floors::FloorsReport::measure(dirs, rounds, seed(options.seed), &stop)?;
+        let report = FloorsReport::measure(dirs, rounds, seed(options.seed), &stop)?;
         return output.write(&report.table(), &report);
     };
 
@@ -291,8 +290,8 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
             seed,
         },
         interrupted: stop.load(Relaxed),
-        cells: report::cells(&survey),
-        last_cells: report::cells(&last),
+        cells: cells(&survey),
+        last_cells: cells(&last),
         block_device,
     };
     Ok((report, best))

@@ -1,7 +1,7 @@
 //! Selects the measurements that `predict` needs, and turns their results into [`ServiceTimes`].
 
-use super::metrics::Metrics;
 use super::rounds::Results;
+use crate::results::probe::metrics::Metrics;
 use corral_engine::disk::{LogIo, LogSync};
 use corral_measure::probe::distribution::Time;
 use corral_measure::probe::plan::{Cell, FLOOR_BYTES, Item, LARGE_BYTES, NAP, REST, one_at_a_time};

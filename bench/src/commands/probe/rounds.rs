@@ -3,9 +3,10 @@
 //! **Invariants**: a round that is interrupted leaves no results, so all items have the same number of repeats. An item
 //! that was refused once is not tried again, and has no results. A disk failure ends the plan with an error.
 //!
-//! **Not here**: what to measure ([`corral_measure::probe::plan`]), and summarizing the results ([`super::metrics`]).
+//! **Not here**: what to measure ([`corral_measure::probe::plan`]), and summarizing the results
+//! ([`crate::results::probe::metrics`]).
 
-use super::metrics::{Measured, Metrics, Repeats};
+use crate::results::probe::metrics::{Measured, Metrics, Repeats};
 use corral_measure::probe::distribution::Distribution;
 use corral_measure::probe::error::{ProbeError, failure_message};
 use corral_measure::probe::files::Files;
@@ -16,7 +17,8 @@ use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::rounds::shuffled;
 use indicatif::ProgressBar;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// The results of a plan so far.

@@ -98,15 +98,19 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
             "container",
         ],
     ),
+    ("bench/measure", "", &["messages", "random", "statistics", "host", "load", "probe", "capture", "predict"]),
+    ("bench", "", &["numbers", "cli", "host", "results", "report", "commands", "calibration", "released"]),
     (
-        "bench/measure",
-        "",
-        &["messages", "numbers", "random", "statistics", "host", "load", "probe", "capture", "predict"],
+        "bench",
+        "commands/",
+        &["powercut", "probe", "load", "capture", "disks", "doctor", "predict", "report", "compare"],
     ),
-    ("bench", "", &["cli", "host", "commands", "report", "calibration", "released"]),
-    ("bench", "commands/", &["powercut", "probe", "load", "capture", "disks", "doctor", "predict"]),
-    ("bench", "report/", &["saved", "model", "text", "markdown", "html", "compare"]),
-    ("bench", "commands/disks/", &["plan", "analysis", "run"]),
+    (
+        "bench",
+        "results/",
+        &["condition", "powercut", "probe", "load", "disks", "doctor", "predict", "saved", "compare"],
+    ),
+    ("bench", "commands/disks/", &["order", "ensemble", "options", "matrix", "run"]),
 ];
 
 /// The line width of rustfmt, which does not wrap comments.
@@ -465,7 +469,7 @@ mod tests {
         let fine = "use crate::requests::sequencer;\n// crate::process\n";
         assert!(uses_above("server", "replica/mod.rs", fine).is_empty());
         assert_eq!(uses_above("server", "requests/acl.rs", "fn a() { crate::replica::b() }\n").len(), 1);
-        assert_eq!(uses_above("bench", "commands/load/mod.rs", "use crate::{host::Machine, report::draw};\n").len(), 1);
+        assert_eq!(uses_above("bench", "results/load/mod.rs", "use crate::{host::Machine, report::draw};\n").len(), 1);
         assert_eq!(uses_above("bench", "loose.rs", "").len(), 1);
         assert_eq!(
             uses_above("server", "process/peers/a.rs", "use crate::process::core::B;\nuse super::admin;\n").len(),

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Two directories and two servers are compared. bin/corral-bench keeps the measurements short.
 on zk4 mkdir A B
-prints 'vs best' run zk4 benchmarking 'probe --quick'
+prints 'tail latency' run zk4 benchmarking 'probe --quick'
 
 # The power is not cut, so there must be no verdict.
 run zk3 benchmarking powercut '1!d' &

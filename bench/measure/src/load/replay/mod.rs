@@ -12,7 +12,6 @@ mod nodes;
 pub(crate) mod player;
 pub mod record;
 
-use crate::numbers::counted;
 use corral_proto::{CreateMode, OpCode};
 use nodes::{InitialTree, Nodes};
 use record::{Cut, FRAME_MAX, Record, What, name};
@@ -69,7 +68,7 @@ pub struct Recording {
     /// The nodes that existed before, parents first, with the sizes of their values.
     pub nodes: Vec<(Arc<str>, usize)>,
     /// The number of nodes whose replies may have other sizes than in the capture.
-    inexact_nodes: usize,
+    pub inexact_nodes: usize,
     /// Time from the first request to the last one.
     pub length_ns: u64,
     /// The smallest and the largest written value, including the largest of the initial tree.
@@ -93,30 +92,6 @@ impl Recording {
             std::mem::take(&mut reader.nodes).before(mean_size).map_err(|why| format!("{}: {why}", file.display()))?;
         let recording = reader.finish(tree, file.display().to_string(), speed, cut);
         recording.ok_or_else(|| format!("{} contains no requests that can be replayed", file.display()))
-    }
-
-    /// Warnings for the report about replies whose sizes are not reproduced.
-    pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
-        if self.inexact_nodes > 0 {
-            warnings.push(format!(
-                "the reply sizes of {} are not reproduced, so reads may be cheaper than the captured ones: the file \
-                 lacks their reply lines, or clients outside the capture changed them. Capture all clients with this \
-                 release",
-                counted(self.inexact_nodes, "node", "nodes")
-            ));
-        }
-
-        for (code, name) in [(OpCode::GetAcl, "getACL"), (OpCode::GetEphemerals, "getEphemerals")] {
-            let count = self.connections.iter().flatten().filter(|step| step.op.code == code).count();
-            if count > 0 {
-                warnings.push(format!(
-                    "the reply sizes of {name} ({}) are not reproduced, because a capture does not record them",
-                    counted(count, "request", "requests")
-                ));
-            }
-        }
-        warnings
     }
 }
 

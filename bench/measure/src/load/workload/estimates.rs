@@ -1,17 +1,33 @@
 //! Estimates how large a workload's tree and requests become.
 //!
-//! **Not here**: the memory that a node takes on a server ([`Footprint`]).
+//! **Not here**: the memory that a node takes on a server .
 
 use super::Workload;
 use super::layout::PATH_BYTES;
 use super::model::{Action, OperationSpec, surplus_creates};
 use super::values::ValueSizes;
-use crate::load::footprint::Footprint;
 
 /// The number of nodes for which unbounded growth is quoted.
 const GROWTH_NODES: usize = 100_000;
 /// The approximate bytes of an operation in a multi, besides its path and its value.
 const MULTI_OP_BYTES: usize = 40;
+
+/// The size of a tree.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Footprint {
+    pub nodes: f64,
+    pub path_bytes: f64,
+    pub value_bytes: f64,
+}
+
+impl Footprint {
+    /// Adds `count` nodes, each with a path and a value of these mean sizes.
+    pub fn add(&mut self, count: usize, path_bytes: usize, value_bytes: f64) {
+        self.nodes += count as f64;
+        self.path_bytes += count as f64 * path_bytes as f64;
+        self.value_bytes += count as f64 * value_bytes;
+    }
+}
 
 impl Workload {
     /// The size that the tree can reach, apart from its [unbounded growth](Workload::growth).

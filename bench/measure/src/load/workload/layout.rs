@@ -14,7 +14,6 @@
 //!
 //! **Not here**: which keys a request uses ([`super::generator`]).
 
-use crate::numbers::grouped;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
@@ -52,12 +51,6 @@ impl Layout {
             Layout::Flat => "flat",
             Layout::Deep => "deep",
         }
-    }
-
-    /// Describes a tree of this shape, such as `a deep tree of 1,000,000 keys`.
-    pub fn in_words(self, keys: usize) -> String {
-        let size = if keys > 0 { format!(" of {} keys", grouped(keys as f64, 0)) } else { String::new() };
-        format!("a {} tree{size}", self.name())
     }
 }
 

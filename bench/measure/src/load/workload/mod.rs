@@ -10,7 +10,7 @@ pub mod layout;
 pub mod model;
 pub mod values;
 
-mod estimates;
+pub mod estimates;
 mod file;
 mod operation;
 mod payload;
@@ -249,7 +249,7 @@ impl Shape {
 /// The part of the load that all connections share.
 #[derive(Debug)]
 pub struct Workload {
-    shape: Shape,
+    pub shape: Shape,
     operations: Vec<OperationSpec>,
 
     paths: Paths,
@@ -293,16 +293,6 @@ impl Workload {
     /// Number of keys; 0 if the workload creates its own nodes in the flat tree.
     pub fn keys(&self) -> usize {
         self.paths.keys
-    }
-
-    /// Describes the nodes that the workload needs. Workloads with the same description can use the same tree.
-    pub fn tree_description(&self) -> String {
-        let access = if self.identity().is_some() { "restricted" } else { "open" };
-        format!(
-            "{}, incompressible values of {} bytes, {access}",
-            self.shape.tree.in_words(self.keys()),
-            self.shape.values
-        )
     }
 
     /// True if a successful reply to this operation is left out of the results.

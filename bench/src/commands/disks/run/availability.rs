@@ -3,7 +3,7 @@
 //! **Invariant**: a plan keeps at least one cell for each log directory. If none of them can run, they fail with the
 //! reason, because otherwise another disk would win without a contest.
 
-use crate::commands::disks::plan::{Cell, Plan, Server, once};
+use crate::results::disks::plan::{Cell, Plan, Server, once};
 use corral_engine::disk::WriteMode;
 use corral_server::config::{self, Defaults};
 use corral_table::printable;
@@ -55,7 +55,7 @@ fn why_unavailable(cell: &Cell) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::disks::analysis::report::tests::cell;
+    use crate::results::disks::report::tests::cell;
 
     #[test]
     fn an_ensemble_skips_a_mode_that_one_host_lacks() {

@@ -13,22 +13,23 @@ use super::testbed::Testbed;
 use crate::cli::command_line;
 use crate::cli::output::SCHEMA;
 
-use crate::commands::disks::analysis::directory::DirReport;
-use crate::commands::disks::analysis::hosts::{HostReport, MemberSample};
-use crate::commands::disks::analysis::metrics::Series;
-use crate::commands::disks::analysis::names::Names;
-use crate::commands::disks::analysis::ranking::{self, CellReport, Table};
-use crate::commands::disks::analysis::report::{DisksReport, Failure, Parameters};
-use crate::commands::disks::analysis::steady::TimeSeries;
-use crate::commands::disks::plan::options::DisksOptions;
-use crate::commands::disks::plan::order::{Pass, passes};
-use crate::commands::disks::plan::sampling::Sampling;
-use crate::commands::disks::plan::{Plan, Scenario};
+use crate::cli::progress::Progress;
+use crate::commands::disks::options::DisksOptions;
+use crate::commands::disks::order::{Pass, passes};
 use crate::host::Machine;
-use corral_measure::load::progress::Progress;
+use crate::results::disks::directory::DirReport;
+use crate::results::disks::hosts::{HostReport, MemberSample};
+use crate::results::disks::metrics::Series;
+use crate::results::disks::names::Names;
+use crate::results::disks::plan::{Plan, Scenario};
+use crate::results::disks::ranking::{self, CellReport, Table};
+use crate::results::disks::report::{DisksReport, Failure, Parameters};
+use crate::results::disks::sampling::Sampling;
+use crate::results::disks::steady::TimeSeries;
 use corral_measure::load::workload::Mix;
 use corral_measure::statistics::rounds::shuffled;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// A steady run has one round, but its floor needs several.
 const FLOORS_STEADY: u64 = 5;
@@ -192,7 +193,7 @@ impl<'a> Comparison<'a> {
     fn measure_entry(&mut self, at: usize, pass: &Pass, round: Round, live: Option<&Live>, measure: &mut Measure<'_>) {
         let entry = &mut self.entries[at];
         if let Some(live) = live {
-            live.measures(&names(&self.cells, &self.testbed.dir_reports()).short(entry.cell));
+            live.measures(&names(&self.cells, &self.testbed.dir_reports()).plain(entry.cell));
         }
 
         if entry.failed.is_none() {
@@ -288,7 +289,7 @@ impl<'a> Comparison<'a> {
         table.rank(&self.cells, self.options.rank_by, self.plan.scenarios.len() * self.plan.loads.len());
 
         let names = names(&self.cells, &dir_reports);
-        live.show(&table, &self.cells, |cell| names.short(cell), self.rounds > 0);
+        live.show(&table, &self.cells, |cell| names.plain(cell), self.rounds > 0);
     }
 
     /// The report of the complete passes, without its conclusions.

@@ -4,14 +4,15 @@
 //! **Invariants**: everything goes to standard error, and nothing of it stays on a terminal. The table fits into a
 //! window: lines are cut, and so are long tables.
 //!
-//! **Not here**: the statistical comparison ([`crate::commands::disks::analysis::ranking`]).
+//! **Not here**: the statistical comparison ([`crate::results::disks::ranking`]).
 
 #![expect(clippy::disallowed_methods, reason = "a line says when it was written")]
 
-use crate::commands::disks::analysis::ranking::{CellReport, Table};
-use corral_measure::load::progress::Progress;
+use crate::cli::progress::Progress;
+use crate::numbers::counted;
+use crate::report::disks::{put_rows, ranking_table};
+use crate::results::disks::ranking::{CellReport, Table};
 use corral_measure::messages::print_stderr;
-use corral_measure::numbers::{cell, counted, grouped};
 use indicatif::{HumanDuration, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -126,12 +127,7 @@ impl Live {
 /// The best cell so far; `None` if there is none.
 fn interim_result(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) -> Option<String> {
     let winner = table.row(table.winner?)?;
-    let value = if table.compares_throughput() {
-        format!("{} writes/s", grouped(winner.metrics.ops_per_s, 0))
-    } else {
-        format!("{} us", grouped(winner.metrics.p50_us, 1))
-    };
-
+    let value = table.speed(winner);
     let name = name(winner.cell);
     if !table.is_contested(cells) {
         return Some(format!("{name}: {value}"));
@@ -144,18 +140,8 @@ fn interim_result(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> S
 
 /// The table as lines, the fastest cell first.
 fn lines(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) -> Vec<String> {
-    let mut text = corral_table::Table::new().align_left(&[0, 4]);
-    text.row(&table.title(), ["p50 us", "p99 us", "writes/s", "vs best (95% CI)"]);
-    for row in table.rows.iter().take(ROWS_MAX) {
-        let (mark, _) = table.standing(row.cell, cells).legend();
-        let columns = [
-            grouped(row.metrics.p50_us, 1),
-            cell(row.metrics.p99_us, 0),
-            grouped(row.metrics.ops_per_s, 0),
-            table.versus_best(row, '-').unwrap_or_default(),
-        ];
-        text.row(&format!("{mark} {}", name(row.cell)), columns);
-    }
+    let mut text = ranking_table();
+    put_rows(&mut text, table, &Vec::from_iter(table.rows.iter().take(ROWS_MAX)), cells, &name);
 
     let mut lines: Vec<String> = text.to_string().lines().map(str::to_owned).collect();
     if table.rows.len() > ROWS_MAX {
@@ -167,20 +153,15 @@ fn lines(table: &Table, cells: &[CellReport], name: impl Fn(usize) -> String) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::disks::analysis::report::tests::report;
+    use crate::results::disks::report::tests::report;
 
     #[test]
     fn a_row_is_a_line_that_fits_into_a_window() {
         let report = report();
         let lines = lines(&report.tables[0], &report.cells, |cell| report.cells[cell].mode.clone());
-        for (line, begin) in
-            lines.iter().zip(["1x1 ", "! pwrite/none ", "* uring-direct/dsync ", "= pwrite/dsync ", "  pwrite/fsync "])
-        {
-            assert!(line.starts_with(begin), "{lines:#?}");
-            assert!(line.len() <= 80, "{lines:#?}");
-        }
-        assert!(lines.len() == 5, "{lines:#?}");
-        assert!(lines[4].ends_with(')'), "{lines:#?}");
+        assert_eq!(lines.len(), 5, "{lines:#?}");
+        assert_eq!(lines[2], "          uring-direct/dsync  119 µs        122 µs     8,370/s  best");
+        assert!(lines.iter().all(|line| line.chars().count() <= 100), "{lines:#?}");
     }
 
     #[test]

@@ -14,23 +14,26 @@
 
 use super::servers::Servers;
 use super::testbed::Testbed;
-use crate::commands::disks::analysis::hosts::MemberSample;
-use crate::commands::disks::analysis::steady::{self, TimeSeries};
-use crate::commands::disks::analysis::{metrics, snapshots};
-use crate::commands::disks::plan::noise::Noise;
-use crate::commands::disks::plan::options::DisksOptions;
-use crate::commands::disks::plan::sampling::Sampling;
-use crate::commands::disks::plan::{Cell, Scenario, Server};
+use crate::cli::progress::Progress;
+use crate::commands::disks::options::DisksOptions;
 use crate::commands::load;
-use crate::commands::load::options::{LoadOptions, RunOptions};
-use crate::commands::load::report::Outcome;
+use crate::commands::load::plan::LoadPlan;
 use crate::host::placement;
+use crate::results::disks::hosts::MemberSample;
+use crate::results::disks::noise::Noise;
+use crate::results::disks::plan::{Cell, Scenario, Server};
+use crate::results::disks::sampling::Sampling;
+use crate::results::disks::steady::{self, TimeSeries};
+use crate::results::disks::{metrics, snapshots};
+use crate::results::load::Outcome;
 use corral_measure::load::intensity::Load;
-use corral_measure::load::progress::Progress;
+use corral_measure::load::plan::Arrivals;
+use corral_measure::load::worker::OpenLoop;
 use corral_measure::load::workload::layout::Layout;
 use corral_measure::load::workload::{Mix, PRODUCTION_MULTIS};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// The result of one load.
@@ -92,7 +95,7 @@ pub(crate) fn measure(
         Some(servers) => servers,
         None => subject.testbed.start(subject.cell, subject.scenario)?,
     };
-    let base = base_options(options, subject.scenario);
+    let base = base_plan(options, subject.scenario);
     let driver = LoadDriver { subject, options, servers: &servers, base, stop };
 
     if is_new {
@@ -121,22 +124,19 @@ pub(crate) fn measure(
     Ok(())
 }
 
-/// The options that all loads in a scenario have in common.
-fn base_options(options: &DisksOptions, scenario: Scenario) -> LoadOptions {
-    let mut base = LoadOptions {
-        workload: options.workload.into(),
-        value_size: options.value_size.into(),
-        measures_writes_only: true,
-        ..LoadOptions::plain()
-    };
-
+/// What all loads in a scenario have in common.
+fn base_plan(options: &DisksOptions, scenario: Scenario) -> LoadPlan {
+    let mut plan = LoadPlan::default();
+    plan.shape.mix = options.workload.into();
+    plan.shape.values = options.value_size.into();
+    plan.shape.measures_writes_only = true;
     // All loads share the deep tree. The flat tree only takes up memory, and each load has its own hot keys beside it.
     if options.tree == Layout::Deep {
-        base.tree = Layout::Deep;
-        base.keys = scenario.nodes;
-        base.reuse = true;
+        plan.shape.tree = Layout::Deep;
+        plan.shape.keys = scenario.nodes;
+        plan.reuse = true;
     }
-    base
+    plan
 }
 
 /// The results of a load and its extensions so far.
@@ -152,7 +152,7 @@ struct LoadDriver<'a> {
     subject: Subject<'a>,
     options: &'a DisksOptions,
     servers: &'a Servers,
-    base: LoadOptions,
+    base: LoadPlan,
     stop: &'a Arc<AtomicBool>,
 }
 
@@ -171,12 +171,11 @@ impl LoadDriver<'_> {
     }
 
     fn warm_up_jvm(&self) -> Result<(), String> {
-        let base = if self.options.tree == Layout::Deep {
-            self.base.clone()
-        } else {
-            LoadOptions { workload: self.options.workload.into(), ..LoadOptions::plain() }
-        };
-        self.run(&LoadOptions { duration: WARM_UP, warmup: Duration::ZERO, outstanding: Some(64), ..base })?;
+        let mut plan = LoadPlan { duration: WARM_UP, warmup: Duration::ZERO, outstanding: 64, ..self.base.clone() };
+        if self.options.tree == Layout::Flat {
+            plan.shape.values = LoadPlan::default().shape.values;
+        }
+        self.run(&plan)?;
         Ok(())
     }
 
@@ -185,9 +184,9 @@ impl LoadDriver<'_> {
         let Subject { cell, index, scenario, .. } = self.subject;
         let was_disturbed = !self.servers.settle(cell)?;
 
-        let options = self.load_options(load, sampling, seed);
+        let plan = self.plan(load, sampling, seed);
         let mut samples = Samples::default();
-        let ended = self.servers.with_noise(scenario.noise, cell, || self.sample(&options, sampling, &mut samples));
+        let ended = self.servers.with_noise(scenario.noise, cell, || self.sample(&plan, sampling, &mut samples));
         if samples.ops == 0 {
             let no_writes = self.explain(format!("no write succeeded under the load {load}"));
             ended?;
@@ -203,27 +202,25 @@ impl LoadDriver<'_> {
         ended
     }
 
-    fn load_options(&self, load: Load, sampling: Sampling, seed: u64) -> LoadOptions {
-        let mut run = RunOptions { server_pid: self.servers.pids(), ..LoadOptions::plain().run };
+    fn plan(&self, load: Load, sampling: Sampling, seed: u64) -> LoadPlan {
+        let mut plan = LoadPlan { warmup: self.options.warmup, server_pids: self.servers.pids(), ..self.base.clone() };
+        plan.shape.seed = seed;
         if self.options.steady.is_some() {
-            run.interval = steady::interval(sampling.min);
+            plan.interval = steady::interval(sampling.min);
         }
-        let plain = LoadOptions { warmup: self.options.warmup, seed, run, ..self.base.clone() };
 
         match load {
-            Load::Closed { connections, outstanding } => {
-                LoadOptions { connections, outstanding: Some(outstanding), ..plain }
+            Load::Closed { connections, outstanding } => LoadPlan { connections, outstanding, ..plan },
+            Load::Open(writes_per_s) => {
+                let rate =
+                    writes_per_s / if self.options.workload == Mix::Production { PRODUCTION_MULTIS } else { 1.0 };
+                plan.at_rate(OpenLoop { rate, arrivals: Arrivals::Constant }, OPEN_LOOP_LATENCY)
             }
-            // The rate is that of the writes.
-            Load::Open(rate) if self.options.workload == Mix::Production => {
-                plain.at_rate(rate / PRODUCTION_MULTIS, OPEN_LOOP_LATENCY)
-            }
-            Load::Open(rate) => plain.at_rate(rate, OPEN_LOOP_LATENCY),
         }
     }
 
     /// Runs a load, and extends it for as long as `sampling` requires.
-    fn sample(&self, options: &LoadOptions, sampling: Sampling, samples: &mut Samples) -> Result<(), String> {
+    fn sample(&self, plan: &LoadPlan, sampling: Sampling, samples: &mut Samples) -> Result<(), String> {
         let mut elapsed = Duration::ZERO;
         while !self.stop.load(Relaxed) {
             let mut next = sampling.next(samples.ops, elapsed);
@@ -234,7 +231,7 @@ impl LoadDriver<'_> {
             }
             let Some(duration) = next else { break };
 
-            let (outcome, members) = self.servers.observe(|| self.run(&LoadOptions { duration, ..options.clone() }))?;
+            let (outcome, members) = self.servers.observe(|| self.run(&LoadPlan { duration, ..plan.clone() }))?;
             samples.members.extend(members);
             elapsed += duration;
             // Throughput counts replies, and latency counts requests. Both are needed.
@@ -244,10 +241,10 @@ impl LoadDriver<'_> {
         Ok(())
     }
 
-    fn run(&self, options: &LoadOptions) -> Result<Outcome, String> {
+    fn run(&self, plan: &LoadPlan) -> Result<Outcome, String> {
         let run = || {
             let progress = if self.options.steady.is_some() { Progress::start() } else { Progress::hidden() };
-            load::against(&self.servers.hosts, options, progress, self.stop).map_err(|why| self.explain(why))
+            load::against(&self.servers.hosts, plan, progress, self.stop).map_err(|why| self.explain(why))
         };
 
         // The generator shares the NUMA node of a single local server, so that its distance is the same for all disks.

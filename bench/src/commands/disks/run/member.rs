@@ -8,9 +8,10 @@
 
 #![expect(clippy::disallowed_methods, reason = "ZooKeeper does not say when it listens, and the wait has a time limit")]
 
-use super::{apache, process::Process};
-use crate::commands::disks::plan::noise::Noise;
-use crate::commands::disks::plan::{Cell, Scenario, Server};
+use super::apache;
+use super::process::Process;
+use crate::results::disks::noise::Noise;
+use crate::results::disks::plan::{Cell, Scenario, Server};
 use corral_measure::host::origin::Watched;
 use corral_measure::host::scratch::ScratchDir;
 use serde::{Deserialize, Serialize};

@@ -6,8 +6,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "the noise comes from another thread")]
 
-use crate::commands::disks::plan::noise::Noise;
 use crate::host::volume;
+use crate::results::disks::noise::Noise;
 use corral_engine::disk::durability::{Durability, Volatile};
 use corral_engine::disk::filesystem::free_bytes;
 use corral_measure::random;
@@ -17,7 +17,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, JoinHandle};
 
 /// Bytes of each write of the writer, and of its whole file, which is written again and again.

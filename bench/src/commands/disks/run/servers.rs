@@ -7,11 +7,11 @@
 use super::member::{Member, START_TIMEOUT, Seat};
 use super::neighbour::Neighbour;
 use super::remote::{Ensemble, Hosts};
-use crate::commands::disks::analysis::hosts::MemberSample;
-use crate::commands::disks::plan::noise::Noise;
-use crate::commands::disks::plan::{Cell, Scenario, Server};
 use crate::commands::load;
-use crate::commands::load::report::Outcome;
+use crate::results::disks::hosts::MemberSample;
+use crate::results::disks::noise::Noise;
+use crate::results::disks::plan::{Cell, Scenario, Server};
+use crate::results::load::Outcome;
 use corral_measure::host::idle::Disks;
 use corral_net::client::four_letter_word;
 use corral_net::srvr::Srvr;

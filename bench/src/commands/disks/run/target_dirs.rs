@@ -1,14 +1,16 @@
 //! The directories of a comparison on this machine, and what they mean for its cells.
 //!
-//! **Not here**: one directory ([`crate::commands::disks::analysis::directory`]); the servers.
+//! **Not here**: one directory ([`crate::results::disks::directory`]); the servers.
 
-use crate::commands::disks::analysis::directory::{DirReport, LONG_RUN_FREE_BYTES_MIN, check};
-use crate::commands::disks::analysis::ranking::CellReport;
-use crate::commands::disks::plan::{Cell, Server, block_size, once};
 use crate::commands::probe::FloorRounds;
 use crate::host::Machine;
+use crate::host::placement::Placement;
 use crate::host::storage::Storage;
+use crate::results::disks::directory::DirReport;
+use crate::results::disks::plan::{Cell, Server, block_size, once};
+use crate::results::disks::ranking::CellReport;
 use corral_engine::disk::durability::Durability;
+use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::disk::stack::StorageStack;
 use corral_engine::disk::trial::Trial;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
@@ -20,6 +22,12 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
+
+/// Free bytes that a directory must have: for the current segment, the next one, and snapshots.
+const FREE_BYTES_MIN: u64 = 512 << 20;
+
+/// The same for a server that runs for long. It keeps the log of its last three snapshots.
+const LONG_RUN_FREE_BYTES_MIN: u64 = 3 << 30;
 
 /// A directory while it is measured.
 #[derive(Debug)]
@@ -45,7 +53,7 @@ impl TargetDir {
         let durability = storage.durability.clone();
         TargetDir {
             stack: storage.stack.clone(),
-            dir_report: DirReport::new(&dir, storage),
+            dir_report: DirReport { why_unusable: check(&dir, FREE_BYTES_MIN).err(), ..DirReport::new(&dir, storage) },
             mounted: mounted(&dir),
             dir,
             durability,
@@ -190,7 +198,8 @@ impl TargetDirs {
         let why_volatile = || self.of(cell).find_map(|target_dir| target_dir.dir_report.why_volatile.clone());
 
         let picked = picked.map(|mode| format!("{}/{}", mode.io, mode.sync));
-        let report = CellReport::new(cell, picked, why_lost.or_else(why_volatile));
+        let placements = cell.log_dirs().iter().filter_map(|dir| Placement::of_server(dir, &cell.settings())).collect();
+        let report = CellReport { placements, ..CellReport::new(cell, picked, why_lost.or_else(why_volatile)) };
         CellReport { is_default, risks, ..report }
     }
 
@@ -231,10 +240,27 @@ impl TargetDirs {
     }
 }
 
+/// Checks that servers can use a directory, and that this number of bytes is free.
+fn check(dir: &Path, needed_bytes: u64) -> Result<(), String> {
+    let name = dir.display();
+    if !dir.metadata().map_err(|error| format!("cannot use {name}: {error}"))?.is_dir() {
+        return Err(format!("{name} is not a directory"));
+    }
+
+    let cannot_write = |error| format!("cannot write to {name}: {error}");
+    tempfile::tempfile_in(dir).map_err(cannot_write)?;
+
+    let needed = needed_bytes >> 20;
+    match free_bytes(dir).map_err(cannot_write)?.map(|free| free >> 20) {
+        Some(free) if free < needed => Err(format!("{name} has only {free} MiB free; a server needs {needed} MiB")),
+        _ => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::disks::analysis::report::tests::cell;
+    use crate::results::disks::report::tests::cell;
 
     /// Otherwise a comparison would take a second longer for each server, and luck could give each another mode.
     #[test]

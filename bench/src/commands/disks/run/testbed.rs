@@ -5,11 +5,11 @@
 use super::remote::Hosts;
 use super::servers::Servers;
 use super::target_dirs::TargetDirs;
-use crate::commands::disks::analysis::directory::DirReport;
-use crate::commands::disks::analysis::hosts::HostReport;
-use crate::commands::disks::analysis::ranking::CellReport;
-use crate::commands::disks::plan::{Cell, Scenario};
 use crate::host::Machine;
+use crate::results::disks::directory::DirReport;
+use crate::results::disks::hosts::HostReport;
+use crate::results::disks::plan::{Cell, Scenario};
+use crate::results::disks::ranking::CellReport;
 use std::rc::Rc;
 use std::sync::atomic::AtomicBool;
 

@@ -9,14 +9,13 @@
 //! **Not here**: disks; what the network means for servers ([`crate::commands::predict`]).
 
 mod listen;
-mod report;
 
 pub(super) use listen::listen;
 
 use crate::cli::output::Output;
-use crate::host::NetworkInfo;
+use crate::host::{Machine, NetworkInfo};
+use crate::results::probe::network::NetworkReport;
 use corral_measure::probe::round_trips;
-use report::NetworkReport;
 use std::path::Path;
 use std::time::Duration;
 
@@ -27,6 +26,6 @@ pub(super) const PORT: u16 = 2889;
 pub(super) fn measure(host: &str, round: Duration, seed: u64, json: Option<&Path>) -> Result<(), String> {
     let output = Output::open(json)?;
     let (facts, latencies) = round_trips::measure(host, round, seed)?;
-    let report = NetworkReport::new(host, &latencies, [NetworkInfo::inspect(), facts]);
+    let report = NetworkReport::new(host, &latencies, [NetworkInfo::inspect(), facts], Machine::inspect());
     output.write(&report.table(), &report)
 }

@@ -9,9 +9,6 @@
 //!
 //! **Not here**: comparing I/O modes ([`crate::commands::probe`]).
 
-mod limit;
-mod report;
-
 use corral_measure::probe::programs::Program;
 
 use super::progress;
@@ -21,16 +18,17 @@ use crate::host::Machine;
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
+use crate::results::probe::limit::{Decision, Limit};
+use crate::results::probe::program::{Measured, ProgramReport};
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::messages::print_stderr;
 use corral_measure::probe::files::Files;
 use corral_measure::probe::program_log::Writer;
 use corral_measure::statistics::histogram::histogram;
 use hdrhistogram::Histogram;
-use limit::{Decision, Limit};
-use report::{Measured, ProgramReport};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// The progress is shown, and the limit checked, at this interval.

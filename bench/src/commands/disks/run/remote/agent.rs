@@ -16,10 +16,6 @@
 use super::channel::{Channel, read_lines};
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output::print;
-use crate::commands::disks::analysis::directory::DirReport;
-use crate::commands::disks::analysis::ranking::CellReport;
-use crate::commands::disks::plan::noise::Noise;
-use crate::commands::disks::plan::{Cell, Scenario, Server};
 use crate::commands::disks::run::apache;
 use crate::commands::disks::run::availability::missing_features;
 use crate::commands::disks::run::member::{Member, Seat};
@@ -28,6 +24,10 @@ use crate::commands::disks::run::target_dirs::TargetDirs;
 use crate::host::Machine;
 use crate::host::quota::QuotaMeter;
 use crate::host::volume::VolumeGuard;
+use crate::results::disks::directory::DirReport;
+use crate::results::disks::noise::Noise;
+use crate::results::disks::plan::{Cell, Scenario, Server};
+use crate::results::disks::ranking::CellReport;
 use corral_measure::host::idle::Disks;
 use corral_measure::host::origin::watch::Watch;
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,8 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::slice;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 /// The agent's first line. The messages follow it.

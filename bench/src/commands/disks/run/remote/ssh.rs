@@ -10,7 +10,7 @@
 
 use super::agent::{GREETING, Request};
 use super::channel::{Channel, Loss, POLL_INTERVAL, read_lines, spawn};
-use crate::commands::disks::plan::ensemble::EnsembleOptions;
+use crate::commands::disks::ensemble::EnsembleOptions;
 use crate::commands::disks::run::process::own_program;
 use corral_measure::messages::print_stderr;
 use corral_table::printable;
@@ -20,7 +20,8 @@ use std::cell::Cell;
 use std::fs;
 use std::io::Write;
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};

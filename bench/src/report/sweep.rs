@@ -1,0 +1,68 @@
+//! The report of a search for the highest rate that a server sustains.
+
+use super::document::{Document, Section};
+use super::load_facts;
+use super::sections::{conditions, environment, members, rates};
+use super::table::{Table, duration};
+use crate::numbers::rate;
+use crate::results::load::Environment;
+use crate::results::load::sweep::{Point, SweepReport};
+use corral_measure::load::latency::Latency;
+use corral_measure::statistics::median;
+
+const SHORT_RUNS: &str =
+    "the runs at this rate included no segment rollover: a longer --duration may find a lower rate";
+
+impl SweepReport {
+    pub(crate) fn document(&self) -> Document {
+        let Environment { machine, parameters, .. } = &self.environment;
+        let mut steps = self.points.clone();
+        steps.sort_by(|a, b| a.target_per_s.total_cmp(&b.target_per_s));
+
+        let mut table = Table::new(&["target", "achieved", "median", "p99", "p99.9", "max", "errors", "result"]);
+        for step in &steps {
+            let [target, achieved] = [step.target_per_s, step.ops_per_s].map(|per_s| format!("{}/s", rate(per_s)));
+            let Latency { p50, p99, p99_9, max, .. } = step.latency_us;
+            let [p50, p99, p99_9, max] = [p50, p99, p99_9, max].map(duration);
+            table.row(&target, [achieved, p50, p99, p99_9, max, step.errors.to_string(), step.verdict()]);
+        }
+
+        let points = steps.chunk_by(|a, b| a.target_per_s == b.target_per_s).filter_map(median_point).collect();
+        let curve = rates::Curve { name: "Latency versus throughput".into(), is_main: true, points };
+        let servers = self.limiting_step().and_then(|step| {
+            members::section(
+                &format!("Results by server at {} requests/s", rate(step.target_per_s)),
+                &step.by_server,
+                false,
+            )
+        });
+        let environment = environment::sections(machine, load_facts::servers(&self.servers, &self.environment), self);
+
+        let mut warnings = self.warnings.clone();
+        if self.is_short() && self.why_not_valid().is_none() {
+            warnings.push(SHORT_RUNS.to_owned());
+        }
+        Document {
+            origin: environment::origin("load", machine),
+            headline: self.headline(),
+            lead: format!("The workload was {}, on {}.", parameters.workload_in_words(), parameters.tree_in_words()),
+            summary: Section { table, ..rates::section(vec![curve], self.p99_bound_us).unwrap_or_default() },
+            warnings,
+            sections: [conditions::of_sweep(&steps), servers].into_iter().chain(environment).flatten().collect(),
+            command: self.command.clone(),
+        }
+    }
+}
+
+/// The search repeats a rate if it is close to the limit. All its loads together are one point.
+fn median_point(loads: &[Point]) -> Option<rates::Point> {
+    let median_of = |metric: fn(&Point) -> Option<f64>| {
+        let values: Vec<f64> = loads.iter().filter_map(metric).collect();
+        (!values.is_empty()).then(|| median(values))
+    };
+    Some(rates::Point {
+        ops_per_s: median_of(|load| Some(load.ops_per_s))?,
+        p50_us: median_of(|load| load.latency_us.p50)?,
+        p99_us: median_of(|load| load.latency_us.p99),
+    })
+}

@@ -1,0 +1,108 @@
+//! A directory of the comparison: whether servers can use it, whether it keeps their data, and how fast it is without
+//! a server.
+//!
+//! **Not here**: the servers.
+
+use crate::cli::output::as_text;
+use crate::host::device::DeviceSettings;
+use crate::host::storage::{Space, Storage, disk_names};
+use crate::results::probe::metrics::Floor;
+use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::statistics::tenths;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::path::{Path, PathBuf};
+
+/// A directory of the comparison, in the report.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct DirReport {
+    /// Path as given in the options.
+    pub dir: PathBuf,
+    /// Its file system.
+    #[serde(rename = "storage")]
+    pub file_system: Option<FileSystem>,
+    /// The device below the file system.
+    pub block_device: Option<BlockDevice>,
+    /// The drives at the bottom of its storage stack.
+    #[serde(default)]
+    pub drives: BTreeSet<String>,
+    /// How ext4 writes data and journal ([`Storage::journal`]).
+    pub journal: Option<String>,
+    /// The free space before the run.
+    pub space: Option<Space>,
+    /// Settings of the device and of those below it.
+    #[serde(default)]
+    pub devices: Vec<DeviceSettings>,
+    /// Why a power loss deletes synced data.
+    pub why_volatile: Option<String>,
+    /// Why no server can use it.
+    pub why_unusable: Option<String>,
+    /// The lowest latency of a durable append of one block of the log.
+    pub floor: Option<Floor>,
+    /// The p50 of a TCP echo over loopback, in µs. Like the floor, it is the median of the rounds.
+    pub echo_p50_us: Option<f64>,
+    /// Why the floor could not be measured.
+    pub why_no_floor: Option<String>,
+}
+
+impl DirReport {
+    /// A directory on this `storage`. Its floor is not known yet.
+    pub(crate) fn new(dir: &Path, storage: Storage) -> DirReport {
+        let Storage { file_system, block_device, journal, space, devices, durability, stack, .. } = storage;
+        DirReport {
+            dir: as_text(dir),
+            why_volatile: durability.volatile.as_ref().map(ToString::to_string),
+            file_system,
+            block_device,
+            drives: stack.drives(),
+            journal,
+            space,
+            devices,
+            why_unusable: None,
+            floor: None,
+            echo_p50_us: None,
+            why_no_floor: None,
+        }
+    }
+
+    /// Directories that have one of these names in common share a disk.
+    pub(crate) fn disk_names(&self) -> BTreeSet<&str> {
+        disk_names(&self.drives, self.file_system.as_ref())
+    }
+
+    /// The lower bound for the write of one client in µs: the floor plus an echo.
+    pub(crate) fn expected_us(&self) -> Option<f64> {
+        Some(tenths(self.floor.as_ref()?.p50_us + self.echo_p50_us?))
+    }
+
+    /// One line about the directory.
+    pub(crate) fn line(&self) -> String {
+        let mut out = self.dir.display().to_string();
+        let mut add = |text: std::fmt::Arguments<'_>| out.write_fmt(text).expect("a string grows");
+        if let Some(file_system) = &self.file_system {
+            add(format_args!(": {} on {}", file_system.kind, file_system.device));
+        }
+        if let Some(model) = self.block_device.as_ref().and_then(|device| device.model.as_ref()) {
+            add(format_args!(" ({model})"));
+        }
+
+        if let (Some(floor), Some(echo)) = (&self.floor, self.echo_p50_us) {
+            let paced = floor.paced_p50_us.map_or(String::new(), |paced| format!(", {paced} us after idling"));
+            add(format_args!("; floor {} us ({}{paced}) + TCP echo {echo} us", floor.p50_us, floor.mode));
+        }
+        if let Some(why) = &self.why_no_floor {
+            add(format_args!("; no floor: {why}"));
+        }
+
+        if let Some(why) = &self.why_volatile {
+            add(format_args!("; NOT DURABLE: {why}"));
+        }
+        if self.file_system.as_ref().is_some_and(FileSystem::is_served) {
+            add(format_args!("; not a local device"));
+        }
+        out
+    }
+}

@@ -1,0 +1,371 @@
+//! What a comparison found on each host of an ensemble, and which of their disks are slow.
+//!
+//! A quorum hides one slow disk from the clients, so the ranking of the cells cannot reveal it. The floors of the hosts
+//! and the members' own device latencies can.
+//!
+//! **Invariants**: no I/O. Scripts rely on the names in the JSON.
+
+use super::directory::DirReport;
+use super::noise::Noise;
+use super::plan::Scenario;
+use crate::host::Machine;
+use crate::numbers::time;
+use crate::results::load::server::Server;
+use crate::results::probe::metrics::Floor;
+use corral_measure::host::origin::Origin;
+use corral_measure::load::intensity::Load;
+use corral_measure::statistics::{Candidate, median, rank, tenths};
+use corral_table::printable;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+
+/// A disk is slow if its floor is this many times that of the same directory on the fastest host.
+const SLOW_RATIO: f64 = 2.0;
+/// A few rounds give no confidence interval, or a very wide one. Then each of at least two must show this ratio.
+const OBVIOUS_RATIO: f64 = 5.0;
+
+/// A member's log write of this length is a stall, and stalls recur if so many measurements have one.
+const STALL_US: f64 = 50_000.0;
+const RECURRENCES: usize = 3;
+
+/// One host of an ensemble.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct HostReport {
+    /// The host as the user named it.
+    pub name: String,
+    /// The address of its servers.
+    pub address: IpAddr,
+    pub environment: Machine,
+    /// Its directories, with the floor of each.
+    #[serde(rename = "places")]
+    pub dir_reports: Vec<DirReport>,
+    /// Its member of each cell, in each scenario and under each load.
+    pub members: Vec<MemberReport>,
+}
+
+/// The results of one member under one load.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct MemberReport {
+    /// Index into the report's cells.
+    pub cell: usize,
+    /// The scenario and the load, as in a table.
+    pub nodes: usize,
+    pub noise: String,
+    pub load: String,
+    /// The fraction of the measurements in which it was the leader.
+    pub leader_share: f64,
+    /// The device latency of a log write with its flush, as the server measured it. ZooKeeper does not report it.
+    pub device_p50_us: Option<f64>,
+    /// The longest write or flush.
+    pub device_max_us: Option<f64>,
+    /// The longest write or flush that three measurements have reached. `None` if there were fewer.
+    pub device_recurring_max_us: Option<f64>,
+    /// What this host was waiting for during the longest stalls that the clients saw.
+    pub stall_origins: BTreeMap<Origin, u64>,
+}
+
+/// One member during one measurement.
+#[derive(Clone, Debug)]
+pub(crate) struct MemberSample {
+    host: usize,
+    pub(crate) is_leader: bool,
+    device: Option<DeviceLatency>,
+    /// The origin of each stall, according to this host's counters.
+    origins: Vec<Origin>,
+}
+
+/// The device latency of a log write with its flush.
+#[derive(Clone, Copy, Debug)]
+struct DeviceLatency {
+    p50_us: f64,
+    max_us: f64,
+}
+
+impl MemberSample {
+    /// `server` is what the member reported about the measurement.
+    pub(crate) fn new(host: usize, server: Option<&Server>, origins: Vec<Origin>) -> MemberSample {
+        let timings = server.iter().flat_map(|server| &server.timings.other);
+        let device = timings
+            .filter(|timing| timing.unit == "us" && ["log_write", "log_flush"].contains(&timing.name.as_str()))
+            .map(|timing| DeviceLatency { p50_us: timing.p50, max_us: timing.max })
+            .reduce(|a, b| DeviceLatency { p50_us: a.p50_us + b.p50_us, max_us: a.max_us.max(b.max_us) });
+
+        let is_leader = server.is_some_and(|server| server.mode.as_deref() == Some("leader"));
+        MemberSample { host, is_leader, device, origins }
+    }
+}
+
+impl HostReport {
+    /// Adds the results of this host, which has the index `host`, from the `samples` of all hosts.
+    pub(crate) fn add_member(
+        &mut self,
+        host: usize,
+        cell: usize,
+        scenario: Scenario,
+        load: Load,
+        samples: &[MemberSample],
+    ) {
+        let own: Vec<&MemberSample> = samples.iter().filter(|sample| sample.host == host).collect();
+        if own.is_empty() {
+            return;
+        }
+
+        let p50s: Vec<f64> = own.iter().filter_map(|sample| Some(sample.device?.p50_us)).collect();
+        let mut maxima: Vec<f64> = own.iter().filter_map(|sample| Some(sample.device?.max_us)).collect();
+        maxima.sort_by(|a, b| b.total_cmp(a));
+
+        let mut stall_origins = BTreeMap::new();
+        for origin in own.iter().flat_map(|sample| &sample.origins) {
+            *stall_origins.entry(*origin).or_default() += 1;
+        }
+
+        self.members.push(MemberReport {
+            cell,
+            nodes: scenario.nodes,
+            noise: scenario.noise.name().to_owned(),
+            load: load.to_string(),
+            leader_share: own.iter().filter(|sample| sample.is_leader).count() as f64 / own.len() as f64,
+            device_p50_us: (!p50s.is_empty()).then(|| tenths(median(p50s))),
+            device_max_us: maxima.first().copied().map(tenths),
+            device_recurring_max_us: maxima.get(RECURRENCES - 1).copied().map(tenths),
+            stall_origins,
+        });
+    }
+
+    /// One line about the machine, and one about each directory.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let Machine { kernel, cores, cpu_model, memory_mib, .. } = &self.environment;
+        let memory = *memory_mib as f64 / 1024.0;
+        let machine = format!("{}: Linux {kernel}, {cores} x {cpu_model}, {memory:.1} GiB", self.address);
+        [machine].into_iter().chain(self.dir_reports.iter().map(DirReport::line)).map(|line| printable(&line)).collect()
+    }
+
+    fn dir_report(&self, dir: &Path) -> Option<&DirReport> {
+        self.dir_reports.iter().find(|report| report.dir == dir)
+    }
+}
+
+impl MemberReport {
+    /// Its role: `leader`, `follower`, or `both` if the leader changed.
+    pub(crate) fn role(&self) -> &'static str {
+        match self.leader_share {
+            1.0 => "leader",
+            0.0 => "follower",
+            _ => "both",
+        }
+    }
+
+    /// The load with its scenario, such as `1x1, 1000 nodes, writer`.
+    pub(crate) fn title(&self) -> String {
+        let mut parts = vec![self.load.clone()];
+        if self.nodes > 0 {
+            parts.push(format!("{} nodes", self.nodes));
+        }
+        if self.noise != Noise::None.name() {
+            parts.push(self.noise.clone());
+        }
+        parts.join(", ")
+    }
+
+    /// The origins of the stalls, such as `3 x device, 1 x unknown`.
+    pub(crate) fn stalls(&self) -> Option<String> {
+        let counts: Vec<String> =
+            self.stall_origins.iter().map(|(origin, count)| format!("{count} x {origin}")).collect();
+        (!counts.is_empty()).then(|| counts.join(", "))
+    }
+}
+
+/// The members of all hosts, grouped by cell and load.
+pub(crate) fn members(hosts: &[HostReport]) -> Vec<(&HostReport, &MemberReport)> {
+    let mut all = Vec::new();
+    for host in hosts {
+        all.extend(host.members.iter().enumerate().map(|(nth, member)| (nth, host, member)));
+    }
+
+    all.sort_by_key(|(nth, ..)| *nth);
+    all.into_iter().map(|(_, host, member)| (host, member)).collect()
+}
+
+/// For each directory, the report of the host that completes the fastest quorum. It has no echo, because a loopback
+/// round trip is no bound for an ensemble.
+pub(crate) fn of_quorum(hosts: &[HostReport]) -> Vec<DirReport> {
+    let Some(first_host) = hosts.first() else { return Vec::new() };
+
+    let floor_us = |report: &DirReport| report.floor.as_ref().map_or(f64::INFINITY, |floor| floor.p50_us);
+    let deciding = |first: &DirReport| {
+        let mut all: Vec<&DirReport> = hosts.iter().filter_map(|host| host.dir_report(&first.dir)).collect();
+        all.sort_by(|a, b| floor_us(a).total_cmp(&floor_us(b)));
+        let why_volatile = all.iter().find_map(|report| report.why_volatile.clone());
+        DirReport { echo_p50_us: None, why_volatile, ..all[all.len() / 2].clone() }
+    };
+    first_host.dir_reports.iter().map(deciding).collect()
+}
+
+/// One line for each disk that is much slower than the same directory on another host.
+pub(crate) fn slow_disks(hosts: &[HostReport]) -> Vec<String> {
+    let Some(first_host) = hosts.first() else { return Vec::new() };
+    first_host.dir_reports.iter().flat_map(|report| slow_disks_of(hosts, &report.dir)).collect()
+}
+
+/// The highest floor of a directory among the hosts, which determines the latency once other members have failed.
+fn slowest_us(hosts: &[HostReport], dir: &Path) -> Option<f64> {
+    hosts.iter().filter_map(|host| Some(host.dir_report(dir)?.floor.as_ref()?.p50_us)).reduce(f64::max)
+}
+
+/// One line if `dir` has a slow disk on some host, and all disks of one of the `others` are much faster than that one.
+pub(crate) fn avoidable_slow_disk<'a>(
+    hosts: &[HostReport],
+    dir: &Path,
+    others: impl Iterator<Item = &'a Path>,
+) -> Option<String> {
+    let best_us = others.filter_map(|other| slowest_us(hosts, other)).reduce(f64::min)?;
+    if slowest_us(hosts, dir)? >= best_us * SLOW_RATIO { slow_disks_of(hosts, dir).into_iter().next() } else { None }
+}
+
+/// The disk of a directory on one host.
+struct HostDisk<'a> {
+    host: &'a str,
+    report: &'a DirReport,
+    floor: &'a Floor,
+}
+
+impl<'a> HostDisk<'a> {
+    /// `None` unless the disk is durable and its floor was measured.
+    fn of(host: &'a HostReport, dir: &Path) -> Option<Self> {
+        let report = host.dir_report(dir).filter(|report| report.why_volatile.is_none())?;
+        Some(HostDisk { host: &host.name, report, floor: report.floor.as_ref()? })
+    }
+}
+
+/// One line for each host on which the disk of `dir` is slow.
+pub(crate) fn slow_disks_of(hosts: &[HostReport], dir: &Path) -> Vec<String> {
+    let disks: Vec<HostDisk<'_>> = hosts.iter().filter_map(|host| HostDisk::of(host, dir)).collect();
+    let rounds = disks.iter().map(|disk| disk.floor.rounds_p50_us.len()).min().unwrap_or(0);
+    if rounds < 2 {
+        return Vec::new();
+    }
+
+    let candidates: Vec<Candidate<'_>> = disks
+        .iter()
+        .map(|disk| Candidate { may_win: true, time: disk.floor.p50_us, rounds: &disk.floor.rounds_p50_us[..rounds] })
+        .collect();
+    let Some(ranking) = rank(&candidates) else { return Vec::new() };
+    let is_slow = |at: &usize| {
+        let mut pairs = candidates[*at].rounds.iter().zip(candidates[ranking.best].rounds);
+        let ratio = ranking.ratios[*at];
+        ratio.ratio >= SLOW_RATIO && (ratio.is_slower() || pairs.all(|(own, best)| *own >= best * OBVIOUS_RATIO))
+    };
+    let slow: Vec<usize> = (0..disks.len()).filter(is_slow).collect();
+
+    let effect = if slow.len() * 2 < hosts.len() {
+        "the quorum can hide this until another member fails"
+    } else {
+        "every quorum includes a slow disk"
+    };
+    let fastest = &disks[ranking.best];
+    let line = |at: &usize| {
+        let HostDisk { host: name, report, floor } = disks[*at];
+        let device = report.file_system.as_ref().map_or(String::new(), |system| format!(" ({})", system.device));
+        let own = time(floor.p50_us);
+        let best = time(fastest.floor.p50_us);
+        printable(&format!(
+            "host {name} has a slow disk in {}{device}: a durable append takes {own}, against {best} on {}; {effect}",
+            dir.display(),
+            fastest.host
+        ))
+    };
+    slow.iter().map(line).collect()
+}
+
+/// The best and the worst host by the latency of its slowest log write, each with that latency in µs.
+pub(crate) struct LongestWrites<'a> {
+    best_host: &'a str,
+    best_us: f64,
+    worst_host: &'a str,
+    worst_us: f64,
+}
+
+impl<'a> LongestWrites<'a> {
+    /// `longest_us` selects the members and their metric.
+    pub(crate) fn of(hosts: &'a [HostReport], longest_us: impl Fn(&MemberReport) -> Option<f64>) -> Option<Self> {
+        let of_host =
+            |host: &'a HostReport| Some((&*host.name, host.members.iter().filter_map(&longest_us).reduce(f64::max)?));
+        let mut all: Vec<_> = hosts.iter().filter_map(of_host).collect();
+        all.sort_by(|a, b| a.1.total_cmp(&b.1));
+
+        let (best_host, best_us) = *all.first()?;
+        let (worst_host, worst_us) = *all.last()?;
+        Some(LongestWrites { best_host, best_us, worst_host, worst_us })
+    }
+
+    /// One line if the log stalls on some hosts only, which a quorum can hide.
+    pub(crate) fn stalling_host(&self) -> Option<String> {
+        let LongestWrites { best_host, best_us, worst_host, worst_us } = *self;
+        let has_stalled = worst_us >= STALL_US.max(best_us * SLOW_RATIO);
+        if !has_stalled {
+            return None;
+        }
+
+        let worst = time(worst_us);
+        let best = time(best_us);
+        Some(printable(&format!("the log of host {worst_host} stalled for {worst}, against {best} on {best_host}")))
+    }
+
+    /// True if all hosts of `other` are much steadier than the worst of these.
+    pub(crate) fn is_much_worse_than(&self, other: &Self) -> bool {
+        self.worst_us >= other.worst_us * OBVIOUS_RATIO
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::host::storage::Storage;
+
+    /// Adds a member to each host, with the longest log write of each of its measurements.
+    pub(crate) fn add_members(hosts: &mut [HostReport], cell: usize, maxima_us: [[f64; 4]; 3]) {
+        for (host, (report, maxima)) in hosts.iter_mut().zip(maxima_us).enumerate() {
+            let samples = maxima.map(|us| MemberSample {
+                device: Some(DeviceLatency { p50_us: 100.0, max_us: us }),
+                ..MemberSample::new(host, None, Vec::new())
+            });
+            report.add_member(host, cell, Scenario { nodes: 0, noise: Noise::None }, "1x1".parse().unwrap(), &samples);
+        }
+    }
+
+    pub(crate) fn hosts(floors: [&[f64]; 3]) -> Vec<HostReport> {
+        let host = |(at, rounds): (usize, &[f64])| {
+            let floor = Floor { p50_us: median(rounds.to_vec()), rounds_p50_us: rounds.to_vec(), ..Floor::default() };
+            let dir_report = DirReport { floor: Some(floor), ..DirReport::new("/log".as_ref(), Storage::default()) };
+            HostReport {
+                name: format!("zk{}", at + 1),
+                address: [192, 0, 2, at as u8].into(),
+                environment: Machine::default(),
+                dir_reports: vec![dir_report],
+                members: Vec::new(),
+            }
+        };
+        floors.into_iter().enumerate().map(host).collect()
+    }
+
+    #[test]
+    fn a_disk_is_slow_only_if_the_difference_is_large_and_consistent() {
+        let fast: &[f64] = &[100.0, 110.0, 90.0];
+        let slow: &[f64] = &[900.0, 800.0, 950.0];
+        assert!(slow_disks(&hosts([fast, &[150.0, 165.0, 135.0], &[100.0, 900.0, 300.0]])).is_empty());
+        assert!(slow_disks(&hosts([&[150.0], &[3400.0], &[310.0]])).is_empty(), "one round proves little");
+        let one = hosts([fast, slow, fast]);
+        let two = hosts([slow, slow, fast]);
+        let lines = slow_disks(&one);
+        assert!(lines.len() == 1, "{lines:?}");
+        assert!(lines[0].starts_with("host zk2 has a slow disk in /log"), "{lines:?}");
+        assert!(lines[0].contains("900 µs, against 100 µs"), "{lines:?}");
+        assert!(lines[0].contains("can hide"), "{lines:?}");
+        assert_eq!(slow_disks(&two).iter().filter(|line| line.contains("every quorum")).count(), 2);
+        assert_eq!([one, two].map(|hosts| of_quorum(&hosts)[0].floor.as_ref().unwrap().p50_us), [100.0, 900.0]);
+    }
+}

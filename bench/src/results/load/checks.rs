@@ -1,0 +1,312 @@
+//! Evaluates the conditions of `--fail-if` on the report of a load.
+//!
+//! **Invariant**: a run passes only if it is complete and valid, and every condition could be evaluated. The user's
+//! limits for gaps and errors replace the fixed ones. The generator may have been late, because the latencies
+//! include that.
+
+use super::operations::OperationResult;
+use super::problems::{Problem, describe_pauses};
+use super::threshold::Threshold;
+use super::{Kind, LoadReport, members};
+use crate::numbers::{short, time};
+use crate::results::condition::Metric;
+use serde::{Deserialize, Serialize};
+
+/// The unit of a condition's limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Unit {
+    Us,
+    Percent,
+    PerSecond,
+}
+
+impl Unit {
+    pub(crate) fn formatter(self) -> fn(f64) -> String {
+        match self {
+            Unit::Us => time,
+            Unit::Percent => |value| format!("{} %", short(value)),
+            Unit::PerSecond => |value| format!("{}/s", short(value)),
+        }
+    }
+}
+
+/// A condition with its result.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Check {
+    pub condition: String,
+    /// The metric that `value` is from.
+    pub metric: String,
+    pub unit: Unit,
+    pub limit: f64,
+    pub value: Option<f64>,
+    /// True if `value` is beyond the limit.
+    pub holds: bool,
+    /// Why `value` is missing or cannot decide the condition.
+    pub undecided: Option<String>,
+}
+
+impl Check {
+    /// Evaluates a condition on a single run.
+    pub(crate) fn of_run(threshold: &Threshold, report: &LoadReport) -> Check {
+        let mut check = Check::new(threshold, report);
+        let result = report.select(threshold.operation.as_deref());
+
+        if !check.holds && matches!(threshold.metric, Metric::P99 | Metric::P99_9) {
+            if result.corrected_p99_us.is_some_and(|us| threshold.is_breached_by(us)) {
+                check = Check::new(&Threshold { metric: Metric::CorrectedP99, ..threshold.clone() }, report);
+            } else if check.passes() && threshold.operation.is_none() && report.latency_by_operation_us.len() > 1 {
+                // Stalls of a rare operation hardly move the corrected p99, although they hold back all other requests.
+                let longest_us = report.stalled_time.map_or(0.0, |time| time.longest_s * 1e6);
+                if threshold.is_breached_by(longest_us) {
+                    check.undecided = report.omission_warning();
+                }
+            }
+        }
+
+        // An overloaded generator worsens latency and throughput, but does not cause errors.
+        if check.holds && threshold.metric != Metric::Errors {
+            let problem =
+                report.problems.iter().find(|problem| matches!(problem.kind, Kind::GeneratorBusy | Kind::Quota));
+            check.undecided = problem
+                .map(|problem| problem.why.clone())
+                .or_else(|| own_delay(threshold, check.value?, &result, report));
+        }
+        check
+    }
+
+    /// Evaluates a condition on a step of a sweep. The maximum stands in for a percentile with too few samples.
+    pub(crate) fn of_step(threshold: &Threshold, report: &LoadReport) -> Check {
+        let check = Check::new(threshold, report);
+        if check.value.is_none() && threshold.metric.is_latency() { Check::maximum(threshold, report) } else { check }
+    }
+
+    fn maximum(threshold: &Threshold, report: &LoadReport) -> Check {
+        Check::new(&Threshold { metric: Metric::Max, ..threshold.clone() }, report)
+    }
+
+    fn new(threshold: &Threshold, report: &LoadReport) -> Check {
+        let measured = measure(threshold, report);
+        let value = measured.as_ref().ok().copied();
+
+        Check {
+            condition: threshold.text.clone(),
+            metric: threshold.name(),
+            unit: match threshold.metric {
+                Metric::Errors => Unit::Percent,
+                Metric::Ops => Unit::PerSecond,
+                _ => Unit::Us,
+            },
+            limit: threshold.limit,
+            value,
+            holds: value.is_some_and(|value| threshold.is_breached_by(value)),
+            undecided: measured.err(),
+        }
+    }
+
+    pub(crate) fn passes(&self) -> bool {
+        !self.holds && self.undecided.is_none()
+    }
+
+    pub(crate) fn fails(&self) -> bool {
+        self.holds && self.undecided.is_none()
+    }
+
+    /// `passed`, `FAILED` or `undecided`.
+    pub(crate) fn outcome(&self) -> &'static str {
+        match (&self.undecided, self.holds) {
+            (Some(_), _) => "undecided",
+            (None, true) => "FAILED",
+            (None, false) => "passed",
+        }
+    }
+
+    /// The result as a clause, such as `p99 was 7 ms (limit 5 ms)`.
+    pub(crate) fn describe(&self) -> String {
+        let format = self.unit.formatter();
+        let value = self.value.map_or("not measured".to_owned(), format);
+        let why = self.undecided.as_ref().map_or(String::new(), |why| format!(": {why}"));
+        format!("{} was {value} (limit {}){why}", self.metric, format(self.limit))
+    }
+}
+
+/// The value of the threshold's metric, or why the report does not have it.
+fn measure(threshold: &Threshold, report: &LoadReport) -> Result<f64, String> {
+    let result = report.select(threshold.operation.as_deref());
+    let value = match threshold.metric {
+        // An open loop needs no correction.
+        Metric::CorrectedP99 => result.corrected_p99_us.or(result.latency_us.p99),
+        Metric::Gap => Some(report.gap_us()),
+        Metric::Ops => Some(report.ops_per_s),
+        Metric::Errors => result.error_percent(),
+        metric => metric.of(&result.latency_us),
+    };
+
+    let advice = if result.errors > result.count / 2 { "most requests failed" } else { "use a longer --duration" };
+    value.ok_or_else(|| format!("{} samples are too few; {advice}", result.latency_us.count))
+}
+
+/// Names the lateness of the generator or the pauses of its machine, if the limit could have been met without them.
+fn own_delay(threshold: &Threshold, value: f64, result: &OperationResult, report: &LoadReport) -> Option<String> {
+    let pauses = report.machine_pauses;
+    let late = &result.lateness_us;
+    let if_paused = |percent: f64| if pauses.percent > percent { pauses.tail_us } else { 0.0 };
+    // The delayed requests need not be the slowest ones, so a higher percentile of the delays bounds their effect.
+    let (late_us, paused_us) = match threshold.metric {
+        Metric::Mean => (late.mean, pauses.mean_us),
+        Metric::P50 => (late.p90, if_paused(10.0)),
+        Metric::P90 | Metric::P95 => (late.p99, if_paused(2.0)),
+        Metric::P99 | Metric::CorrectedP99 => (late.p99_9, pauses.tail_us),
+        _ => (late.max, pauses.longest_us),
+    };
+
+    let why_late = result.why_late();
+    let delay_us = why_late.as_ref().and(late_us.or(late.max)).unwrap_or(0.0).max(paused_us);
+    let undelayed = match threshold.metric {
+        Metric::Ops if report.loop_kind == "closed" => value / (1.0 - pauses.percent / 100.0),
+        Metric::Ops => value * (1.0 + delay_us / 1e6 / report.seconds),
+        _ => (value - delay_us).max(result.latency_us.min.unwrap_or(0.0)),
+    };
+    (!threshold.is_breached_by(undelayed)).then(|| why_late.unwrap_or_else(|| describe_pauses(pauses)))
+}
+
+impl LoadReport {
+    /// The problems that count if the user has set these `limits`.
+    pub(crate) fn problems_beyond(&self, limits: &[Check]) -> Vec<&Problem> {
+        let limit = |metric: &str| limits.iter().find(|check| check.metric == metric).map(|check| check.limit);
+        let finished = self.requests.answered + self.requests.refused + self.requests.lost;
+        let is_accepted = |problem: &&Problem| match problem.kind {
+            Kind::GeneratorLate => !limits.is_empty(),
+            Kind::Outage => limit("gap").or(limit("max")).is_some_and(|us| self.gap_us() <= us),
+            Kind::ErrorRate => limit("errors").is_some(),
+            Kind::MissedRate => limit("errors").is_some() && !self.falls_short(finished as f64),
+            _ => false,
+        };
+        self.problems.iter().filter(|problem| !is_accepted(problem)).collect()
+    }
+
+    /// Why a run that breaks no limit does not pass.
+    pub(crate) fn why_undecided(&self) -> Option<String> {
+        let expects_failover = self.conditions.iter().any(|check| check.metric == "gap");
+        let down = members::down(&self.by_server).filter(|_| !expects_failover);
+        let problem = self.problems_beyond(&self.conditions).first().map(|problem| problem.why.clone());
+        down.or(problem).or_else(|| self.conditions.iter().find(|check| !check.passes()).map(Check::describe))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::report;
+    use super::*;
+    use corral_measure::load::measure::InFlight;
+    use corral_measure::load::workload::Operation;
+
+    fn exit_code(condition: &str, change: fn(&mut LoadReport)) -> u8 {
+        let mut report = report(Some(500.0), |_| ());
+        change(&mut report);
+        report.conditions = vec![Check::of_run(&condition.parse().unwrap(), &report)];
+        report.verdict().status.exit_code()
+    }
+
+    #[test]
+    fn a_valid_run_passes_fails_or_lacks_the_metric() {
+        for (condition, code) in [
+            ("set.p99 > 5ms", 0),
+            ("set.p99 > 900us", 1),
+            ("errors > 0.1%", 1),
+            ("errors > 0.5%", 0),
+            ("ops < 501", 1),
+            ("ops < 500", 0),
+            ("set.p99.9 > 5ms", 3),
+            ("list.p50 > 5ms", 3),
+        ] {
+            assert_eq!(exit_code(condition, |report| report.problems.clear()), code, "{condition}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_run_never_passes_and_a_late_generator_does_not_fail_the_server() {
+        assert_eq!(exit_code("p99 > 5ms", |report| report.problems[0].kind = Kind::Outage), 3);
+        assert_eq!(exit_code("p99 > 5us", |report| report.problems[0].kind = Kind::Outage), 1);
+
+        let late = |report: &mut LoadReport| {
+            report.problems[0].kind = Kind::GeneratorLate;
+            report.latency_us.p99 = Some(50_000.0);
+            report.generator.lateness_us.as_mut().unwrap().max = Some(10_000.0);
+        };
+        assert_eq!(["p99 > 45ms", "p99 > 35ms"].map(|condition| exit_code(condition, late)), [3, 1]);
+    }
+
+    #[test]
+    fn a_closed_loop_does_not_hide_stalls_from_a_condition() {
+        assert_eq!(exit_code("p99 > 5ms", |report| report.corrected_p99_us = Some(400_000.0)), 1);
+    }
+
+    #[test]
+    fn a_limit_that_is_met_despite_a_late_generator_passes() {
+        assert_eq!(exit_code("p99 > 5ms", |report| report.problems[0].kind = Kind::GeneratorLate), 0);
+        assert_eq!(exit_code("p99 > 5ms", |report| report.problems[0].kind = Kind::GeneratorBusy), 3);
+    }
+
+    #[test]
+    fn a_run_does_not_pass_with_a_member_down() {
+        let lose_member = |report: &mut LoadReport| {
+            report.problems.clear();
+            report.by_server = vec![members::Member { down_at_end: true, ..Default::default() }];
+        };
+        assert_eq!(exit_code("p99 > 5ms", lose_member), 3);
+    }
+
+    /// A closed loop of 1,000 fast requests, five locks of 40 ms, and one more operation with this latency.
+    fn mix_with(operation: Operation, ms: u64) -> LoadReport {
+        report(None, |tally| {
+            for (operation, ms) in [(Operation::Lock, 40); 5].into_iter().chain([(operation, ms)]) {
+                tally.answered(&InFlight { intended: 0, sent: 0, xid: 1, operation: operation.into() }, ms * 1_000_000);
+            }
+        })
+    }
+
+    #[test]
+    fn each_operation_is_judged_against_its_own_median() {
+        let check = |condition: &str, report| Check::of_run(&condition.parse().unwrap(), report);
+
+        let healthy = mix_with(Operation::Lock, 60);
+        assert_eq!(healthy.omission_warning(), None);
+        assert!(check("p99 > 15ms", &healthy).passes());
+
+        let stalled_read = mix_with(Operation::Get, 400);
+        assert!(check("p99 > 15ms", &stalled_read).fails());
+        assert!(check("get.p99 > 15ms", &stalled_read).fails());
+        assert!(check("set.p99 > 15ms", &stalled_read).passes());
+
+        let stalled_lock = mix_with(Operation::Lock, 900);
+        assert!(check("p99 > 15ms", &stalled_lock).undecided.is_some());
+    }
+
+    #[test]
+    fn a_limit_for_the_gap_replaces_the_fixed_one() {
+        let lose_member = |report: &mut LoadReport| {
+            report.by_server = vec![members::Member { down_at_end: true, ..Default::default() }]
+        };
+        assert_eq!(
+            ["gap > 5s", "gap > 1500ms", "p99 > 5s"].map(|condition| exit_code(condition, lose_member)),
+            [0, 1, 3]
+        );
+        assert_eq!(["max > 5s", "max > 1500ms"].map(|condition| exit_code(condition, |_| ())), [0, 3]);
+    }
+
+    #[test]
+    fn a_pause_of_the_machine_does_not_fail_the_server() {
+        let paused = |report: &mut LoadReport| {
+            report.problems.clear();
+            report.latency_us.p99 = Some(15_000.0);
+            report.machine_pauses.tail_us = 14_000.0;
+        };
+        assert_eq!(
+            ["p99 > 5ms", "p99 > 500us", "p50 > 400us"].map(|condition| exit_code(condition, paused)),
+            [3, 1, 1]
+        );
+    }
+}

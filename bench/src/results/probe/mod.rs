@@ -1,0 +1,334 @@
+//! The report of a probe. Its table and its JSON come from one [`ProbeReport`], which a saved file can be read into.
+//!
+//! **Invariants**: scripts rely on the names in the JSON. Every cell of the plan is in `cells` or `refused`,
+//! unless the run was interrupted. A field that released versions did not write has a default, so that their reports
+//! open.
+//!
+//! **Not here**: measuring; interpreting the results ([`super::probe::verdict`]).
+
+pub(crate) mod diagnostics;
+pub(crate) mod floors;
+pub(crate) mod limit;
+pub(crate) mod metrics;
+pub(crate) mod network;
+pub(crate) mod program;
+pub(crate) mod verdict;
+
+use crate::host::Machine;
+use corral_engine::disk::LogIo;
+use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::probe::plan::Cell;
+use corral_measure::probe::service_times::ServiceTimes;
+use corral_measure::statistics::omission::StalledTime;
+use metrics::{Floor, Measured, Metrics};
+use serde::{Deserialize, Serialize};
+
+/// A cell by its names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[allow(missing_docs, reason = "the names say it")]
+pub(crate) struct CellName {
+    pub mode: String,
+    pub io: String,
+    pub sync: String,
+    pub state: String,
+    pub bytes: usize,
+    pub depth: usize,
+}
+
+impl CellName {
+    fn of(cell: &Cell) -> CellName {
+        let Cell { io, sync, state, bytes, depth } = *cell;
+        CellName {
+            mode: cell.mode(),
+            io: io.to_string(),
+            sync: sync.to_string(),
+            state: state.name().to_owned(),
+            bytes,
+            depth,
+        }
+    }
+
+    pub(crate) fn is_durable(&self) -> bool {
+        self.sync != "none"
+    }
+
+    /// The same with one commit in flight.
+    pub(crate) fn alone(&self) -> CellName {
+        CellName { depth: 1, ..self.clone() }
+    }
+}
+
+/// A cell and its metrics.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct CellReport {
+    /// The cell.
+    #[serde(flatten)]
+    pub cell: CellName,
+    /// Its metrics.
+    #[serde(flatten)]
+    pub metrics: Metrics,
+    /// Its p50 divided by the p50 of the baseline of its size.
+    pub p50_to_baseline: Option<f64>,
+}
+
+/// A cell that could not be measured.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Refused {
+    /// The cell.
+    #[serde(flatten)]
+    pub cell: CellName,
+    /// The reason.
+    pub why: String,
+}
+
+impl Refused {
+    /// `why` is the error of the system. If the write was smaller than the device's block, the reason says
+    /// so.
+    pub(crate) fn new(cell: &Cell, why: &str, device: Option<&BlockDevice>) -> Refused {
+        let block = device.and_then(|device| device.logical_block_bytes).unwrap_or(0);
+        let is_below = cell.io == LogIo::UringDirect && (cell.bytes as u64) < block;
+        let why = if is_below {
+            format!("smaller than the device's block size of {block} B ({why})")
+        } else {
+            why.to_owned()
+        };
+        Refused { cell: CellName::of(cell), why }
+    }
+}
+
+/// The options of the run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[allow(missing_docs, reason = "the names say it")]
+pub(crate) struct Parameters {
+    pub extent: String,
+    pub rounds: usize,
+    /// Rounds of the fastest cells.
+    pub last_rounds: usize,
+    pub cell_ms: u64,
+    pub file_bytes: u64,
+    pub seed: u64,
+}
+
+/// The result of a probe.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct ProbeReport {
+    /// Always `probe`.
+    pub benchmark: String,
+    /// The version of the names below.
+    #[serde(default)]
+    pub schema: u64,
+    /// The lowest latency of a durable commit of 4 KiB.
+    pub floor: Floor,
+    /// The p50 of a commit of 100 bytes through the server's log, in µs.
+    pub engine_p50_us: Option<f64>,
+    /// The p99 of the same, in µs.
+    pub engine_p99_us: Option<f64>,
+    /// The p50 of a TCP echo over loopback, in µs.
+    pub echo_p50_us: Option<f64>,
+    /// The p50 of a direct write of 4 KiB that is not made durable, in µs.
+    pub write_p50_us: Option<f64>,
+    /// The p50 of a flush of the device's cache, in µs.
+    pub flush_p50_us: Option<f64>,
+    /// True if making a write durable costs nothing ([`super::probe::verdict`]).
+    pub flush_is_free: bool,
+    /// The time that durable commits spent in stalls, which the percentiles do not show.
+    #[serde(default)]
+    pub stalled_time: StalledTime,
+    /// Why a power loss deletes synced data there.
+    pub why_volatile: Option<String>,
+    /// The mode that a server picks by default.
+    pub auto: String,
+    /// The block size that a server picks by default, in bytes.
+    pub auto_block_bytes: usize,
+    /// What `predict` needs; `None` if something could not be measured.
+    pub service_times: Option<ServiceTimes>,
+    /// The lines at the end of the table, which interpret the metrics.
+    pub verdict: Vec<String>,
+    /// The cgroup quota that throttled the run. The results then say nothing about the disk.
+    pub limit: Option<String>,
+    /// The file system of the directory.
+    pub file_system: Option<FileSystem>,
+    /// The device below the file system.
+    pub block_device: Option<BlockDevice>,
+    /// The machine and the build.
+    pub environment: Machine,
+    /// Load of the machine before the run: the kernel's average over one minute.
+    pub load_average: String,
+    /// The options of the run.
+    pub parameters: Parameters,
+    /// True if an interrupt ended the run early.
+    pub interrupted: bool,
+    /// All measured cells.
+    pub cells: Vec<CellReport>,
+    /// The fastest cells and what they are compared with, measured again.
+    pub last_cells: Vec<CellReport>,
+    /// The cells that could not be measured.
+    pub refused: Vec<Refused>,
+}
+
+/// The metrics of one cell.
+pub(crate) fn find(cells: &[CellReport], cell: Cell) -> Option<&Metrics> {
+    named(cells, &CellName::of(&cell))
+}
+
+pub(crate) fn named<'a>(cells: &'a [CellReport], cell: &CellName) -> Option<&'a Metrics> {
+    cells.iter().find(|row| row.cell == *cell).map(|row| &row.metrics)
+}
+
+/// Measured cells for the report.
+pub(crate) fn cells(measured: &[Measured]) -> Vec<CellReport> {
+    let report = |row: &Measured| {
+        let baseline = metrics::find(measured, Cell::baseline(row.cell.bytes));
+        let ratio = baseline.map(|baseline| row.metrics.p50_us / baseline.p50_us);
+        let p50_to_baseline = ratio.map(|ratio| (ratio * 1000.0).round() / 1000.0);
+        CellReport { cell: CellName::of(&row.cell), metrics: row.metrics.clone(), p50_to_baseline }
+    };
+    measured.iter().map(report).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::probe::metrics::tests::measured;
+    use super::*;
+    use corral_engine::disk::LogSync;
+    use corral_measure::probe::plan::{FLOOR_BYTES, State};
+
+    fn report() -> ProbeReport {
+        let mut all = vec![
+            measured(LogIo::UringDirect, LogSync::Dsync, State::Grow, 190.0, 40.0),
+            measured(LogIo::UringDirect, LogSync::Dsync, State::Zeroed, 100.0, 27.0),
+            measured(LogIo::UringDirect, LogSync::None, State::Zeroed, 50.0, 20.0),
+            measured(LogIo::Pwrite, LogSync::Fdatasync, State::Grow, 200.0, 40.0),
+            measured(LogIo::Pwrite, LogSync::Fdatasync, State::Zeroed, 110.0, 42.0),
+        ];
+        let mut deep = all[1].clone();
+        deep.cell.depth = 8;
+        all.push(deep);
+
+        let file_system =
+            FileSystem { dir: "/x".into(), kind: "tmpfs".into(), device: "tmpfs".into(), options: "rw".into() };
+        let below = BlockDevice { name: "sda".into(), logical_block_bytes: Some(4096), ..BlockDevice::default() };
+        let device = BlockDevice { name: "dm-0".into(), below: vec![below.clone()], ..BlockDevice::default() };
+        let refused = |sync, bytes| {
+            let cell = Cell { io: LogIo::UringDirect, sync, state: State::Zeroed, bytes, depth: 1 };
+            Refused::new(&cell, "writing: Invalid argument (os error 22)", Some(&below))
+        };
+
+        ProbeReport {
+            limit: None,
+            benchmark: "probe".into(),
+            schema: crate::cli::output::SCHEMA,
+            floor: Floor {
+                mode: all[1].cell.mode(),
+                state: "zeroed".into(),
+                bytes: FLOOR_BYTES,
+                p50_us: 100.0,
+                p99_us: None,
+                paced_p50_us: Some(100.0),
+                mean_us: Some(105.0),
+                rounds_p50_us: vec![100.0],
+            },
+            engine_p50_us: Some(101.0),
+            engine_p99_us: None,
+            echo_p50_us: Some(16.0),
+            write_p50_us: Some(50.0),
+            flush_p50_us: None,
+            flush_is_free: false,
+            stalled_time: StalledTime::default(),
+            why_volatile: Some("tmpfs is in memory".into()),
+            auto: "uring-direct/dsync".into(),
+            auto_block_bytes: 4096,
+            service_times: None,
+            verdict: vec!["best mode: this one".into()],
+            file_system: Some(file_system),
+            block_device: Some(device),
+            environment: Machine::inspect(),
+            load_average: "0.50".into(),
+            parameters: Parameters {
+                extent: "quick".into(),
+                rounds: 3,
+                last_rounds: 9,
+                cell_ms: 80,
+                file_bytes: 32 << 20,
+                seed: 1,
+            },
+            interrupted: false,
+            cells: cells(&all),
+            last_cells: cells(&all[1..4]),
+            refused: vec![refused(LogSync::Dsync, 512), refused(LogSync::None, 512), refused(LogSync::Dsync, 512)],
+        }
+    }
+
+    #[test]
+    fn the_json_keeps_its_names() {
+        let json = serde_json::to_value(report()).unwrap();
+        let floor = serde_json::json!({
+            "mode": "uring-direct/dsync", "state": "zeroed", "bytes": 4096, "p50_us": 100.0, "p99_us": null,
+            "paced_p50_us": 100.0, "mean_us": 105.0, "rounds_p50_us": [100.0]
+        });
+        assert_eq!(json["floor"], floor);
+        assert_eq!((&json["echo_p50_us"], &json["benchmark"]), (&16.0.into(), &"probe".into()));
+        let cell = &json["cells"][0];
+        assert_eq!(
+            (&cell["io"], &cell["sync"], &cell["state"]),
+            (&"uring-direct".into(), &"dsync".into(), &"grow".into())
+        );
+        for (name, value) in [("p50_us", 190.0), ("p50_to_baseline", 0.95), ("cpu_us_per_commit", 40.0)] {
+            assert_eq!(cell[name], value, "{name}");
+        }
+        assert!(cell["max_us"].is_number());
+        assert!(cell["commits_per_s"].is_number());
+        assert_eq!(json["refused"][0]["bytes"], 512);
+        assert_eq!(json["block_device"]["below"][0]["logical_block_bytes"], 4096);
+        assert_eq!(json["file_system"]["file_system"], "tmpfs");
+    }
+
+    #[test]
+    fn a_saved_report_is_read_as_it_was() {
+        let json = serde_json::to_value(report()).unwrap();
+        let read: ProbeReport = serde_json::from_value(json.clone()).unwrap();
+        assert_eq!(serde_json::to_value(&read).unwrap(), json);
+        assert_eq!(read.table(), report().table());
+    }
+
+    #[test]
+    fn the_table_has_every_part_and_is_aligned() {
+        let table = report().table();
+        for part in [
+            "VOLATILE",
+            "directory  /x: tmpfs on tmpfs (rw)",
+            "device     dm-0: model unknown",
+            "  on       sda: model unknown",
+            "blocks 4096 B logical, unknown physical",
+            "log        a server uses uring-direct/dsync here, with blocks of 4096 B",
+            "uring-direct/dsync          190.0 (0.95)         -  100.0 (0.50)         -\n",
+            "uring-direct/none (unsafe)             -         -   50.0 (0.25)         -\n",
+            "\n* uring-direct/dsync, zeroed file",
+            "uring-direct/dsync, 4 KiB, zeroed, 8 in flight",
+            "  smaller than the device's block size of 4096 B (writing: Invalid argument (os error 22)): \
+             uring-direct/dsync 512 B, \
+             uring-direct/none 512 B\n",
+            "write only 50.0 us",
+            "best mode  this one\n",
+        ] {
+            assert!(table.contains(part), "{part} is not in\n{table}");
+        }
+        let width = |start: &str| {
+            let rows = table.lines().skip_while(|line| !line.starts_with(start)).take_while(|line| !line.is_empty());
+            let widths: Vec<usize> = rows.map(|row| row.len()).collect();
+            assert!(widths.iter().all(|width| *width == widths[0]), "{start}:\n{table}");
+            assert!(widths.len() > 2, "{start}:\n{table}");
+        };
+        width("4 KiB, zeroed file, one at a time");
+        width("4 KiB, the fastest");
+        width("more than one in flight");
+        let details = table.lines().skip_while(|line| !line.starts_with("4 KiB, zeroed file")).nth(1).unwrap();
+        assert!(details.starts_with("uring-direct/dsync "), "{details}");
+    }
+}
