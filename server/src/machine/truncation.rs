@@ -14,7 +14,7 @@ use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use corral_engine::StorageError;
 use corral_engine::disk::Disk;
-use corral_engine::history::truncation;
+use corral_engine::history::{adoption, truncation};
 use corral_engine::snapshot::holds_more;
 use corral_engine::txnlog::LiveLogReader;
 use corral_proto::Zxid;
@@ -32,9 +32,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         let committed = self.known_committed()?;
-        let checked =
-            self.replica.zab().check_truncation(upto, committed, || LiveLogReader::find(&self.options.log.dir, upto));
-        match self.check_space_to_truncate(upto, environment).and(checked) {
+        match self.replica.zab().check_truncation(upto, committed, || LiveLogReader::find(&self.options.log.dir, upto))
+        {
             Ok(is_checked) => Probe::TruncatedAcrossEpochs.hit_if(is_checked),
             Err(why) => {
                 self.replica.tell(now.uptime, |peer, out| peer.request_snapshot(now.uptime, &why, out));
@@ -72,11 +71,22 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
         self.history.release()?;
 
+        // Nothing is purged while a truncation waits for space, whereas the installation of a snapshot can free some.
         let MemberOptions { snapshots, log, .. } = &self.options;
+        let can_purge = !loses_committed && environment.retained_snapshots().is_some();
+        let needs_snapshot = |error: &StorageError| match error {
+            StorageError::Refused { .. } => true,
+            StorageError::Full { .. } => can_purge && !adoption::is_unfinished(&snapshots.dir),
+            _ => false,
+        };
+
+        let truncate_unapplied = || match truncation::truncate_unapplied(&snapshots.dir, log, upto) {
+            Err(error) if needs_snapshot(&error) => Ok(None),
+            result => result,
+        };
         if keeps_tree
             && !loses_committed
-            && let Some((records, rest)) =
-                off_thread(environment, || truncation::truncate_unapplied(&snapshots.dir, log, upto))?
+            && let Some((records, rest)) = off_thread(environment, truncate_unapplied)?
         {
             Probe::TruncationKeptTheTree.hit();
             self.replica.catch_up(&mut self.exchange.tree.write(), upto, now.uptime);
@@ -86,7 +96,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
 
         let cut = off_thread(environment, || match truncation::truncate(&snapshots.dir, log, upto) {
-            Err(refused @ StorageError::Refused { .. }) => Ok(Err(refused)),
+            Err(error) if needs_snapshot(&error) => Ok(Err(error)),
             cut => cut.map(Ok),
         })?;
         let end = self.restore_tree(environment)?;
@@ -94,17 +104,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         match cut {
             Ok(cut) => self.truncated(upto, end, cut.records, environment),
             Err(refused) => self.replica.truncation_refused(now.uptime, end, &refused.to_string()),
-        }
-        Ok(())
-    }
-
-    /// A truncation needs a new segment, besides the one that may be in preparation, and nothing is purged while it
-    /// waits for that. The installation of a snapshot can free space.
-    fn check_space_to_truncate(&self, upto: Zxid, environment: &dyn CoreEnvironment<D, S>) -> Result<(), String> {
-        let log = &self.options.log;
-        let is_short = || log.files.room(&log.dir).is_ok_and(|free| free < 2 * log.segment_bytes);
-        if upto < self.replica.epochs().last && environment.retained_snapshots().is_some() && is_short() {
-            return Err(format!("{} has too little free space to truncate the log", log.dir.display()));
         }
         Ok(())
     }
