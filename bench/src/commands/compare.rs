@@ -79,7 +79,10 @@ pub(crate) fn run(options: &CompareOptions) -> Result<Result<u8, String>, String
         return Ok(Err(why));
     }
     let (code, why) = match verdict? {
-        Verdict::Pass => return Ok(Ok(0)),
+        Verdict::Pass => {
+            let lines = options.fail_if.iter().map(|condition| format!("passed     {condition} does not hold\n"));
+            return Ok(print(&lines.collect::<String>()).map(|()| 0));
+        }
         Verdict::Fail(why) => (1, why),
         Verdict::Undecided(why) => (3, format!("cannot decide: {why}")),
     };

@@ -82,7 +82,7 @@ fn every_combination_is_measured_or_reported_as_failed_and_nothing_is_left() {
     let winner = if durable { row["cell"].as_u64() } else { None };
     assert_eq!(single["winner"].as_u64(), winner, "{table}");
     for (part, expected) in
-        [("\nzoo.cfg    log.sync=fdatasync", durable), ("  not durable\n", true), ("could not measure ", true)]
+        [("\nzoo.cfg    clientPort=0", durable), ("  not durable\n", true), ("could not measure ", true)]
     {
         assert_eq!(table.contains(part), expected, "{part} in\n{table}");
     }
@@ -98,7 +98,7 @@ fn a_matrix_file_defines_scenes_and_cells() {
     assert_eq!((list(&report, "tables").len(), &report["parameters"]["rounds"]), (2, &1.into()));
     let picked = report["cells"][0]["picked"].as_str().unwrap();
     assert!(table.contains(&format!("auto/auto ({picked})")), "{table}");
-    assert!(table.contains("\n4 clients × 8,  3,000 nodes, with a background writer"), "{table}");
+    assert!(table.contains("\n4 clients × 8, 3,000 nodes, with a background writer"), "{table}");
     assert_eq!(left_in(dir.path()), ["matrix.toml"]);
 }
 
@@ -147,7 +147,7 @@ fn on_a_disk_snapshots_of_a_tiny_tree_give_no_verdict() {
     let dir = temp_dir();
     let arguments = ["--log-io", "pwrite", "--log-sync", "dsync", "--nodes", "10", "--noise", "snapshots"];
     let (table, report) = compare(dir.path(), &[&arguments[..], &["--rounds", "1"]].concat());
-    assert!(table.contains("\n4 clients × 8,  10 nodes, during snapshots"), "{table}");
+    assert!(table.contains("\n4 clients × 8, 10 nodes, during snapshots"), "{table}");
     assert!(table.contains("There is no recommendation, because "), "{table}");
     assert!(report["advice"].is_null(), "{table}");
 }

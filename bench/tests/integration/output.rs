@@ -90,7 +90,7 @@ fn a_load_on_a_server_of_its_own_says_so_first() {
     let stderr = text(&output.stderr);
     assert!(stderr.lines().next().unwrap().contains("to test your own servers, use --hosts"), "{stderr}");
     let table = text(&output.stdout);
-    assert!(table.contains(", started for this run (use --hosts for your own)\n"), "{table}");
+    assert!(table.contains(" on an embedded server ("), "{table}");
 }
 
 #[test]

@@ -32,10 +32,11 @@ impl PauseMeter {
         Some(PauseMeter { running, thread })
     }
 
-    /// Returns the pauses.
-    pub fn end(self) -> Vec<Range<f64>> {
+    /// Returns the pauses between the times 0 and `seconds`.
+    pub fn end(self, seconds: f64) -> Vec<Range<f64>> {
         drop(self.running);
-        self.thread.join().ok().flatten().unwrap_or_default()
+        let pauses = self.thread.join().ok().flatten().unwrap_or_default();
+        pauses.into_iter().filter(|pause| pause.end > 0.0 && pause.start < seconds).collect()
     }
 }
 

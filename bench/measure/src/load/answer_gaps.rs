@@ -130,6 +130,13 @@ impl Unresponsiveness {
         }
     }
 
+    /// For how long clients had been waiting when the measurement ended, in ms.
+    pub fn open_ms(&self) -> u64 {
+        let Silence { from, end, bitmap } = &self.replies;
+        let is_waiting = |ms: &usize| (self.in_flight[ms / 64] & !bitmap[ms / 64]) >> (ms % 64) & 1 == 1;
+        (0..(end.saturating_sub(*from) / MS) as usize).rev().take_while(is_waiting).count() as u64
+    }
+
     /// The longest unresponsive period, in ms.
     pub fn longest_ms(&self) -> u64 {
         let mut responsive = self.replies.clone();
@@ -187,5 +194,16 @@ mod tests {
         other.on_reply(800 * MS);
         gaps.add(&other);
         assert_eq!(gaps.longest_ms(), 500);
+    }
+
+    #[test]
+    fn only_a_gap_that_reaches_the_end_is_open() {
+        let mut gaps = Unresponsiveness::new(0, 100 * MS);
+        gaps.on_wait(10 * MS, 60 * MS);
+        assert_eq!(gaps.open_ms(), 0);
+
+        gaps.on_wait(70 * MS, 110 * MS);
+        gaps.on_reply(110 * MS);
+        assert_eq!(gaps.open_ms(), 30);
     }
 }

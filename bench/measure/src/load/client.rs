@@ -154,6 +154,7 @@ impl Pipeline {
     }
 
     /// Counts a reply and returns its operation. For a reply out of order, the error is the expected xid.
+    #[inline]
     pub fn on_reply(
         &mut self,
         header: ReplyHeader,
@@ -542,6 +543,9 @@ impl Client {
     pub fn give_up(&mut self, context: &mut Context) {
         let now = context.clock.now();
         self.pipeline.give_up(now, context);
+        if self.failures > 0 && !self.is_ready() {
+            context.tally.gaps().on_outage(self.disconnected_at, now);
+        }
         end_ping(&mut self.pinged_at, now, &mut context.tally);
     }
 
@@ -593,18 +597,38 @@ pub fn reconnect_delay(failures: usize, index: usize, connections: usize) -> u64
     }
 }
 
-/// The error code of a reply. A failed multi has none in its header: its results are errors.
+/// The error code of a reply. A multi has none in its header. If a transaction fails, all its results are errors,
+/// whereas reads fail one by one.
 fn error_of(request: &InFlight, code: i32, body: &[u8]) -> i32 {
-    if !matches!(request.operation.kind, Operation::Multi | Operation::MultiRead)
-        || !body.starts_with(&OpCode::Error.code().to_be_bytes())
-    {
-        return code;
-    }
+    let otherwise = match request.operation.kind {
+        Operation::Multi if body.starts_with(&OpCode::Error.code().to_be_bytes()) => ErrorCode::MarshallingError.code(),
+        Operation::MultiRead => code,
+        _ => return code,
+    };
 
     let results = MultiResult::decode_all(&mut Decoder::new(body)).unwrap_or_default();
     let first_error = results.iter().find_map(|result| match result {
         MultiResult::Error(error) => *error,
         _ => None,
     });
-    first_error.unwrap_or(ErrorCode::MarshallingError).code()
+    first_error.map_or(otherwise, ErrorCode::code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_multi_read_fails_if_any_part_fails() {
+        let part = |op: i32, done: u8, value: i32| {
+            [&op.to_be_bytes()[..], &[done], &value.to_be_bytes(), &value.to_be_bytes()].concat()
+        };
+        let no_children = part(OpCode::GetChildren.code(), 0, 0);
+        let no_node = part(OpCode::Error.code(), 0, ErrorCode::NoNode.code());
+        let end = &part(-1, 1, -1)[..9];
+
+        let request = InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::MultiRead.into() };
+        assert_eq!(error_of(&request, 0, &[&no_children, end].concat()), 0);
+        assert_eq!(error_of(&request, 0, &[&no_children, &no_node, end].concat()), ErrorCode::NoNode.code());
+    }
 }

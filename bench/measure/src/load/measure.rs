@@ -391,6 +391,7 @@ impl Tally {
     }
 
     /// Records how late a request was sent.
+    #[inline]
     pub fn late(&mut self, request: &InFlight, by: u64) {
         if self.open_loop && self.window.contains(request.intended) {
             self.operation(request.operation).lateness.saturating_record(by);
@@ -407,6 +408,7 @@ impl Tally {
         }
     }
 
+    #[inline]
     fn record_latency(&mut self, request: &InFlight, now: u64) {
         let latency = now.saturating_sub(request.intended);
         self.operation(request.operation).latencies.saturating_record(latency);

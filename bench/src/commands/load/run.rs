@@ -350,12 +350,9 @@ impl Prepared<'_> {
         events.extend(observation.events(hosts, &servers, seconds));
         events.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
 
-        let mut pauses = pause_meter.map(PauseMeter::end).unwrap_or_default();
-        pauses.retain(|pause| pause.end > 0.0 && pause.start < seconds);
-
         Ok(Measured {
             operations: plan.shape.named_operations(),
-            pauses,
+            pauses: pause_meter.map(|meter| meter.end(seconds)).unwrap_or_default(),
             tally,
             window,
             interrupted,

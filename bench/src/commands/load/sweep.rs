@@ -64,7 +64,7 @@ pub(crate) fn sweep(
         }
 
         let point = Point::new(&report, rate, objective);
-        incomplete = point.why_undecided();
+        incomplete = report.failing_operation().or_else(|| point.why_undecided());
         if incomplete.is_some() {
             break;
         }

@@ -267,11 +267,8 @@ fn a_sweep_finds_the_capacity_of_the_server() {
     let (sustained, broken) = search::bounds(&steps);
     let report = SweepReport::new(sustained, broken, &Objective::p99(bound), points, false, ENVIRONMENT.clone());
     assert_eq!((report.sustained_per_s, report.broken_per_s), (Some(193.0), Some(202.0)), "{steps:?}");
-    assert!(
-        report.document().text(true, None, usize::MAX).contains("requests/s at p99 <= 500 ms"),
-        "{}",
-        report.document().text(true, None, usize::MAX)
-    );
+    let headline = report.document().headline;
+    assert!(headline.contains("193 operations/s at p99 <= 500 ms"), "{headline}");
 }
 
 #[test]

@@ -287,7 +287,7 @@ mod tests {
         let part = |length| Segment { css_class: "server", length, text: format!("x {}", time(length)) };
         let parts = vec![part(25.0), part(-0.0), part(50.0)];
         let row = Row::of_parts("a".into(), Rank::Other, parts);
-        assert_eq!(row.text.replace(' ', " "), "x 25 µs, x 50 µs");
+        assert_eq!(row.text, "x 25 µs, x 50 µs");
         let chart = bars(&[row], &Axis::linear([100.0]), time).into_string();
         assert!(chart.contains("x=\"0.00%\" y=\"5\" height=\"20\" width=\"25.00%\""), "{chart}");
         assert!(chart.contains("x=\"25.00%\" y=\"5\" height=\"20\" width=\"50.00%\""), "{chart}");

@@ -274,9 +274,17 @@ mod tests {
 
     #[test]
     fn new_errors_pass_only_within_an_explicit_limit() {
-        let verdict = |conditions| verdict(conditions, 8, 1.0, 1, Some(ErrorRates { before: 0.0, after: 0.5 }));
+        let verdict =
+            |conditions| verdict(conditions, 8, 1.0, 1, Some(ErrorRates { after: 0.5, ..Default::default() }));
         assert!(matches!(verdict(&["p99 > 50%"]), Verdict::Undecided(_)));
         assert!(matches!(verdict(&["errors > 0.1%"]), Verdict::Fail(_)));
         assert_eq!(verdict(&["errors > 0.6%"]), Verdict::Pass);
+    }
+
+    #[test]
+    fn new_errors_of_a_rare_operation_prevent_a_pass() {
+        let errors = ErrorRates { before: 0.0, after: 0.04, operation_rise: 24.0 };
+        let verdict = verdict(&["p99 > 500%"], 8, 1.0, 1, Some(errors));
+        assert!(matches!(&verdict, Verdict::Undecided(why) if why.contains("rose by 24 ")), "{verdict:?}");
     }
 }

@@ -156,7 +156,7 @@ const ROUNDS_MANY: f64 = 100.0;
 /// zeros.
 const REUSE_AFTER_S: f64 = 3.0;
 /// From this CPU utilization on, other programs are likely to delay the servers.
-const BUSY_PERCENT: f64 = 75.0;
+pub(super) const BUSY_PERCENT: f64 = 75.0;
 /// Writes of a cell that a p99 needs, with ten above it.
 const WRITES_MIN: f64 = 1_000.0;
 /// The same for a p99.9.

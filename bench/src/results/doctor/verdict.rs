@@ -82,7 +82,7 @@ pub(crate) fn weigh(
         "volatile-cache" if measured.diagnostics.flush_is_free && is_flushed => free_flush(&finding),
         "controller-cache" if measured.diagnostics.flush_is_free => Finding { severity: Severity::Info, ..finding },
         "rotating-disk" if measured.diagnostics.floor.p50_us < ROTATION_MIN_US => info(
-            "rotating-disk",
+            "no-rotational-latency",
             format!("the kernel says that {}, but commits are faster than any rotation", finding.what),
             "they end on an SSD or in a cache, as behind a RAID controller",
             "make sure that such a cache has a working battery or capacitor",

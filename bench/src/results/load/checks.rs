@@ -66,13 +66,14 @@ impl Check {
             }
         }
 
-        // An overloaded generator worsens latency and throughput, but does not cause errors.
+        // An overloaded generator worsens latency and throughput, but causes neither errors nor gaps.
         if check.holds && threshold.metric != Metric::Errors {
-            let problem =
-                report.problems.iter().find(|problem| matches!(problem.kind, Kind::GeneratorBusy | Kind::Quota));
+            let explains = |kind| kind == Kind::Quota || kind == Kind::GeneratorBusy && threshold.metric != Metric::Gap;
+            let problem = report.problems.iter().find(|problem| explains(problem.kind));
             check.undecided = problem
                 .map(|problem| problem.why.clone())
-                .or_else(|| own_delay(threshold, check.value?, &result, report));
+                .or_else(|| own_delay(threshold, check.value?, &result, report))
+                .or_else(|| own_queueing(threshold, &result, report));
         }
         check
     }
@@ -172,16 +173,30 @@ fn own_delay(threshold: &Threshold, value: f64, result: &OperationResult, report
     (!threshold.is_breached_by(undelayed)).then(|| why_late.unwrap_or_else(|| describe_pauses(pauses)))
 }
 
+/// Names the queueing of locks and sessions in the generator, if the limit was met from the time they were started.
+fn own_queueing(threshold: &Threshold, result: &OperationResult, report: &LoadReport) -> Option<String> {
+    let started_us = threshold.metric.of(report.latency_from_send_us.as_ref()?)?.max(result.latency_us.min?);
+    let has_recipes = threshold.operation.is_none() || result.is_recipe();
+    if has_recipes && !threshold.is_breached_by(started_us) { report.recipe_warning() } else { None }
+}
+
 impl LoadReport {
     /// The problems that count if the user has set these `limits`.
     pub(crate) fn problems_beyond(&self, limits: &[Check]) -> Vec<&Problem> {
         let limit = |metric: &str| limits.iter().find(|check| check.metric == metric).map(|check| check.limit);
         let finished = self.requests.answered + self.requests.refused + self.requests.lost;
+        let has_limit = |name: &String| limit(&format!("{name}.errors")).is_some();
+        let is_limited = |row: &&OperationResult| has_limit(&row.name) || has_limit(&row.kind);
+        let limited: u64 = self.operations.iter().filter(is_limited).map(|row| row.errors).sum();
+        let accepts_errors = limit("errors").is_some() || limited >= self.errors.total.max(1);
+
         let is_accepted = |problem: &&Problem| match problem.kind {
             Kind::GeneratorLate => !limits.is_empty(),
-            Kind::Outage => limit("gap").or(limit("max")).is_some_and(|us| self.gap_us() <= us),
-            Kind::ErrorRate => limit("errors").is_some(),
-            Kind::MissedRate => limit("errors").is_some() && !self.falls_short(finished as f64),
+            Kind::Outage if self.open_gap().is_none() => {
+                limit("gap").or(limit("max")).is_some_and(|us| self.gap_us() <= us)
+            }
+            Kind::ErrorRate => accepts_errors,
+            Kind::MissedRate => accepts_errors && !self.falls_short(finished as f64),
             _ => false,
         };
         self.problems.iter().filter(|problem| !is_accepted(problem)).collect()
@@ -189,8 +204,9 @@ impl LoadReport {
 
     /// Why a run that breaks no limit does not pass.
     pub(crate) fn why_undecided(&self) -> Option<String> {
-        let expects_failover = self.conditions.iter().any(|check| check.metric == "gap");
-        let down = members::down(&self.by_server).filter(|_| !expects_failover);
+        let has_failed_over = self.conditions.iter().any(|check| check.metric == "gap")
+            && self.by_server.iter().any(|member| !member.down_at_end);
+        let down = if has_failed_over { None } else { members::down(&self.by_server) }.or(self.open_gap());
         let problem = self.problems_beyond(&self.conditions).first().map(|problem| problem.why.clone());
         down.or(problem).or_else(|| self.conditions.iter().find(|check| !check.passes()).map(Check::describe))
     }
@@ -288,7 +304,7 @@ mod tests {
     #[test]
     fn a_limit_for_the_gap_replaces_the_fixed_one() {
         let lose_member = |report: &mut LoadReport| {
-            report.by_server = vec![members::Member { down_at_end: true, ..Default::default() }]
+            report.by_server = vec![members::Member { down_at_end: true, ..Default::default() }, Default::default()]
         };
         assert_eq!(
             ["gap > 5s", "gap > 1500ms", "p99 > 5s"].map(|condition| exit_code(condition, lose_member)),
@@ -308,5 +324,46 @@ mod tests {
             ["p99 > 5ms", "p99 > 500us", "p50 > 400us"].map(|condition| exit_code(condition, paused)),
             [3, 1, 1]
         );
+    }
+
+    #[test]
+    fn a_service_that_has_not_recovered_does_not_pass() {
+        assert_eq!(exit_code("gap > 5s", |report| report.open_gap_ms = 1_900), 3);
+        assert_eq!(exit_code("max > 5s", |report| report.open_gap_ms = 1_900), 3);
+        let lose_all = |report: &mut LoadReport| {
+            report.by_server = vec![members::Member { down_at_end: true, ..Default::default() }; 3];
+        };
+        assert_eq!(exit_code("gap > 5s", lose_all), 3);
+    }
+
+    #[test]
+    fn a_limit_for_the_errors_of_one_operation_covers_only_that_operation() {
+        let erring = |report: &mut LoadReport| report.problems[0].kind = Kind::ErrorRate;
+        assert_eq!(["set.errors > 10%", "get.errors > 10%"].map(|condition| exit_code(condition, erring)), [0, 3]);
+    }
+
+    #[test]
+    fn an_operation_with_many_errors_is_in_the_headline_and_one_that_mostly_fails_ends_a_sweep() {
+        let mut report = report(Some(500.0), |_| ());
+        report.longest_silence_ms = 0;
+        report.problems.clear();
+        assert!(report.verdict().fact.starts_with("set failed 3 of 103 times (no_node)"), "{:?}", report.verdict());
+        assert_eq!(report.failing_operation(), None);
+
+        report.problems.push(Problem { kind: Kind::OperationErrors, why: "set failed".into() });
+        assert_eq!(report.failing_operation().unwrap(), "set failed");
+    }
+
+    #[test]
+    fn locks_that_queue_in_the_generator_do_not_fail_the_server() {
+        let queued = |report: &mut LoadReport| {
+            report.problems.clear();
+            let row = &mut report.operations[0];
+            row.name = "lock".into();
+            row.kind = "lock".into();
+            row.latency_us.p50 = Some(700e3);
+            row.latency_us.mean = Some(700e3);
+        };
+        assert_eq!(["lock.p50 > 200ms", "lock.p50 > 100us"].map(|condition| exit_code(condition, queued)), [3, 1]);
     }
 }

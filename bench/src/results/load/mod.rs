@@ -272,6 +272,9 @@ pub(crate) struct LoadReport {
     pub longest_silence_ms: u64,
     /// With one server: the longest time in ms in which it had a request in flight and sent no reply.
     pub longest_unresponsive_ms: Option<u64>,
+    /// The length in ms of a gap that had not ended with the run.
+    #[serde(default)]
+    pub open_gap_ms: u64,
     /// Latency from the moment when a request was due. One that was still waiting at the end has its wait so far.
     pub latency_us: Latency,
     /// More percentiles of the same ([`corral_measure::statistics::percentiles`]).
@@ -411,6 +414,11 @@ impl Outcome {
             connection_errors: Errors::of(&tally.connection_errors),
             reconnects: tally.reconnects,
             longest_silence_ms: tally.silence.longest_ms(),
+            open_gap_ms: tally
+                .servers
+                .iter()
+                .map(|server| server.gaps.open_ms())
+                .fold(tally.single_server_gaps.open_ms(), u64::max),
             longest_unresponsive_ms: tally.servers.is_empty().then(|| tally.single_server_gaps.longest_ms()),
             stalls: Stalls::of(&latency_us, &stalls_ns),
             longest_stalls,

@@ -68,6 +68,15 @@ impl OperationResult {
         rows
     }
 
+    pub(crate) fn is_recipe(&self) -> bool {
+        matches!(self.kind.as_str(), "lock" | "session")
+    }
+
+    pub(crate) fn describe_errors(&self) -> String {
+        let kinds = Vec::from_iter(self.errors_by_kind.keys().cloned()).join(", ");
+        format!("{} failed {} of {} times ({kinds})", self.name, self.errors, self.count)
+    }
+
     pub(crate) fn error_percent(&self) -> Option<f64> {
         (self.count > 0).then(|| 100.0 * self.errors as f64 / self.count as f64)
     }
@@ -86,7 +95,7 @@ pub(crate) fn missed_shares(named: &[NamedOperation], tally: &Tally) -> Vec<Stri
         let is_missed =
             (sent - expected).abs() > (expected * SHARE_TOLERANCE).max(DEVIATIONS * (expected + 1.0).sqrt());
         let [achieved, wanted] = [sent, expected].map(|count| short(100.0 * count / total));
-        is_missed.then(|| {
+        (is_missed || sent == 0.0 && total > 0.0).then(|| {
             format!("the mix was missed: {} had {achieved} % of the requests instead of {wanted} %", operation.name)
         })
     };
@@ -132,6 +141,7 @@ impl LoadReport {
         let rows = || self.operations.iter().filter(|row| row.kind == name);
         OperationResult {
             name: name.to_owned(),
+            kind: name.to_owned(),
             count: rows().map(|row| row.count).sum::<u64>().max(latency_us.count),
             errors: rows().map(|row| row.errors).sum(),
             corrected_p99_us: self.corrected_p99_by_operation_us.get(name).copied().or(if_alone),

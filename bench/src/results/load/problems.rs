@@ -23,7 +23,7 @@ const LATE_SHARE: f64 = 0.1;
 /// The share of the target rate that must be achieved.
 const ACHIEVED_SHARE: f64 = 0.99;
 /// A run is not valid if a higher percentage of its requests failed.
-const ERROR_PERCENT_MAX: f64 = 1.0;
+pub(crate) const ERROR_PERCENT_MAX: f64 = 1.0;
 /// With this share of `--outstanding` in flight on average, requests often have to wait for a free slot.
 const FULL_SHARE: f64 = 0.8;
 /// A time without any reply is an outage if it lasts longer than this, and longer than it takes until this
@@ -102,8 +102,7 @@ pub(crate) fn problems(report: &LoadReport) -> Vec<Problem> {
         add(Kind::Errors, format!("{errors} requests failed and only {ops} succeeded"));
     } else {
         for row in report.operations.iter().filter(|row| row.errors > row.count / 2) {
-            let kinds = Vec::from_iter(row.errors_by_kind.keys().cloned()).join(", ");
-            add(Kind::OperationErrors, format!("{} failed {} of {} times ({kinds})", row.name, row.errors, row.count));
+            add(Kind::OperationErrors, row.describe_errors());
         }
     }
     if report.longest_pause_ms() > OUTAGE_MS {
@@ -163,6 +162,18 @@ impl LoadReport {
     pub(crate) fn gap_us(&self) -> f64 {
         let gaps_ms = self.by_server.iter().map(|member| member.longest_gap_ms);
         gaps_ms.chain(self.longest_unresponsive_ms).chain(self.outage_ms()).max().unwrap_or(0) as f64 * 1e3
+    }
+
+    /// Says so if the run has ended during an outage, whose length is then unknown.
+    pub(crate) fn open_gap(&self) -> Option<String> {
+        let ms = self.open_gap_ms as f64;
+        (ms > OUTAGE_MS).then(|| format!("the run ended {} into a gap; use a longer --duration", time(ms * 1e3)))
+    }
+
+    /// Names an operation that mostly failed although the server kept up, so that a lower rate would not help.
+    pub(crate) fn failing_operation(&self) -> Option<String> {
+        let problem = self.problems.iter().find(|problem| problem.kind == Kind::OperationErrors)?;
+        (!self.fell_behind()).then(|| problem.why.clone())
     }
 
     fn longest_pause_ms(&self) -> f64 {
@@ -252,19 +263,23 @@ impl LoadReport {
         self.falls_short(finished) && self.requests.due as f64 > finished + rate * in_flight_s
     }
 
+    /// A warning if an open loop had too few connections for its locks and sessions, of which each runs one at a time.
+    pub(crate) fn recipe_warning(&self) -> Option<String> {
+        let recipes = self.operations.iter().filter(|row| row.is_recipe());
+        let in_progress: f64 =
+            recipes.filter_map(|row| Some(row.count as f64 / self.seconds * row.latency_us.mean? / 1e6)).sum();
+        (in_progress >= FULL_SHARE * (self.environment.parameters.connections / 3).max(1) as f64)
+            .then(|| "locks or sessions may have waited for a free connection: compare with more --connections".into())
+    }
+
     /// A warning if an open loop did not keep its schedule.
     pub(crate) fn backlog_warning(&self) -> Option<String> {
         let Parameters { connections, outstanding, .. } = self.environment.parameters;
         // Little's law.
         let in_flight = self.ops_per_s * self.latency_from_send_us.as_ref()?.mean? / 1e6;
 
-        // A connection runs one lock or session at a time, and a mix gives them only some of its connections.
-        let recipes = || self.operations.iter().filter(|row| matches!(row.kind.as_str(), "lock" | "session"));
-        let in_progress: f64 =
-            recipes().filter_map(|row| Some(row.count as f64 / self.seconds * row.latency_us.mean? / 1e6)).sum();
-
-        if in_progress >= FULL_SHARE * (connections / 3).max(1) as f64 {
-            Some("locks or sessions may have waited for a free connection: compare with more --connections".to_owned())
+        if let Some(warning) = self.recipe_warning() {
+            Some(warning)
         } else if in_flight >= FULL_SHARE * (connections * outstanding) as f64 {
             Some(format!(
                 "--outstanding {outstanding} held requests back, so the server may be faster than measured: raise it"

@@ -1,7 +1,7 @@
 //! The verdict of a load, from which its headline, its first chart and its exit code follow.
 
 use super::checks::Unit;
-use super::problems::Problem;
+use super::problems::{ERROR_PERCENT_MAX, Problem};
 use super::{Environment, Kind, LoadReport, Parameters, members};
 use crate::numbers::{listed, short, time};
 use corral_measure::load::workload::Operation;
@@ -163,7 +163,8 @@ impl LoadReport {
             return Some((Topic::Throughput, text));
         }
 
-        None
+        let failing = self.operations.iter().find(|row| row.error_percent() > Some(ERROR_PERCENT_MAX))?;
+        Some((Topic::Throughput, format!("{} on {subject}", failing.describe_errors())))
     }
 
     fn performance(&self, subject: &str) -> (Topic, String) {
@@ -235,6 +236,7 @@ mod tests {
     fn a_member_that_stays_down_is_the_headline_of_a_valid_run() {
         let mut report = report(Some(500.0), |_| ());
         report.longest_silence_ms = 50;
+        report.operations.clear();
         report.by_server = vec![Member { host: "b".into(), down_at_end: true, ..Member::default() }];
         assert_eq!(report.verdict().fact, "server b was not serving at the end of the run");
         assert!(problems(&report).is_empty());

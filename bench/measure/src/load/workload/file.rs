@@ -110,6 +110,7 @@ fn parse_document(text: &str) -> Result<WorkloadFile, Mistake> {
         }
         if let Some(flag) = table.get_ref().get("watched")
             && boolean(flag.get_ref()) == Ok(true)
+            && file.operations.iter().any(|spec| spec.watched)
             && (named.len() > 2 || file.operations[0].sequential)
         {
             return Err(Mistake::in_setting(
@@ -162,7 +163,7 @@ fn parse_operation(table: &Spanned<Table>) -> Result<OperationSpec, Mistake> {
     if !spec.parts.is_empty() {
         match table.get_ref().get("size") {
             None => spec.multi_size = spec.parts.len(),
-            Some(size) if spec.multi_size % spec.parts.len() != 0 => {
+            Some(size) if !spec.multi_size.is_multiple_of(spec.parts.len()) => {
                 return Err(Mistake::in_setting("size", size, "expected a multiple of the number of parts"));
             }
             Some(_) => {}

@@ -148,7 +148,9 @@ impl Paths {
 }
 
 /// Fills `digits` with the last decimal digits of `number`.
-fn put_decimal(digits: &mut [u8], mut number: usize) {
+#[inline]
+fn put_decimal(digits: &mut [u8], number: usize) {
+    let mut number = number as u32;
     for digit in digits.iter_mut().rev() {
         *digit = b'0' + (number % 10) as u8;
         number /= 10;

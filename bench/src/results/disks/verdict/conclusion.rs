@@ -329,7 +329,7 @@ impl Writer<'_> {
 
         if let Some(pauses) = report.decisive_pauses() {
             caveats
-                .push(format!("The ranking ignores tail latency that is not the disk's: {}.", describe_pauses(pauses)));
+                .push(format!("The verdict ignores tail latency that is not the disk's: {}.", describe_pauses(pauses)));
         }
         let unfinished: Vec<String> =
             report.unfinished(main, Some(row.cell)).map(|(cell, _)| self.name(cell)).collect();

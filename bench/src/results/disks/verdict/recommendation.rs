@@ -3,6 +3,7 @@
 use crate::numbers::{listed, time};
 use crate::results::disks::DisksReport;
 use crate::results::disks::plan::once;
+use crate::results::disks::report::BUSY_PERCENT;
 use crate::results::probe::program::{HARD_DISK_MAX_US, SSD_MAX_US, disk_class};
 use std::path::Path;
 
@@ -27,9 +28,14 @@ pub(crate) fn sentence(report: &DisksReport) -> Option<String> {
     }
 
     let is_elsewhere = |lines: &Vec<String>| directory_lines(lines) != directory_lines(&advice.zoo_cfg);
+    let is_as_good = |other: usize| {
+        report.cells[other].is_corral
+            && report.cells[other].log_dirs != cell.log_dirs
+            && report.tables.iter().all(|table| table.winner == Some(other) || table.as_good.contains(&other))
+    };
     if report.has_too_few_rounds() && report.time_series.is_empty() {
         text += ", as a preliminary result";
-    } else if advice.alternatives.iter().any(is_elsewhere) {
+    } else if advice.alternatives.iter().any(is_elsewhere) || (0..report.cells.len()).any(is_as_good) {
         text += ", although it has no clear lead";
     }
     Some(text)
@@ -52,6 +58,9 @@ pub(super) fn fitness(report: &DisksReport, cell: usize) -> Option<String> {
     let verdict = match tails_us.reduce(f64::min) {
         _ if mean_us >= HARD_DISK_MAX_US => format!("is too slow for a coordination service: it is {class}"),
         _ if mean_us >= SSD_MAX_US => format!("suits only a lightly used coordination service: it is {class}"),
+        Some(TAIL_MAX_US..) if report.cpu_busy_percent >= Some(BUSY_PERCENT) => {
+            format!("is {class}, but judging its tail latency needs an idle machine")
+        }
         Some(TAIL_MAX_US..) => {
             format!("stalls too long for a busy coordination service: its tail latency exceeds {}", time(TAIL_MAX_US))
         }

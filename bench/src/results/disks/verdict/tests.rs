@@ -127,6 +127,7 @@ fn a_disk_with_a_failed_floor_loses_a_tie() {
         let mut report = two_disks([(100.0, 200.0); 2]);
         report.dir_reports[failed].why_no_floor = Some("I/O failed".into());
 
+        assert!(on_devices(report.clone()).recommendation.unwrap().ends_with("no clear lead"));
         let advice = report.concluded().advice.unwrap();
         assert_eq!(advice.cell, healthy);
         assert!(advice.alternatives.is_empty(), "{advice:?}");
