@@ -22,8 +22,8 @@
 //! **Not here**: the decision to truncate, and the tree, which must be restored if it has a dropped transaction.
 
 use crate::coverage::Probe;
+use crate::disk::removal;
 use crate::disk::replace_file::sync_dir;
-use crate::disk::{removal, round_up};
 use crate::error::{Corruption, StorageError};
 use crate::history::adoption;
 use crate::history::base_snapshot::{Snapshots, is_before};
@@ -82,8 +82,8 @@ struct LogScan {
 }
 
 /// Truncates the snapshots in `snapshots` and the log of `options`, so that the last transaction is the last
-/// one up to `upto`. Nothing else may use the directories during the call. The new segment has the usual size,
-/// or more if the kept records need it.
+/// one up to `upto`. Nothing else may use the directories during the call. The new segment holds at least the
+/// kept records.
 ///
 /// # Errors
 /// [`StorageError::Refused`] when what would remain does not restore to `upto`; nothing was changed then.
@@ -268,8 +268,7 @@ fn rewrite_kept_records(options: &LogOptions, recovered: &Recovered, cut: Trunca
     let batch = group.take(Duration::ZERO).expect("a truncated batch keeps at least one record");
     assert!(group.is_empty(), "a part of a batch fits into one batch");
 
-    let needed = round_up(FIRST_BATCH as usize + batch.padded_len()) as u64;
-    let segment = factory.make(recovered.next_segment, options.segment_bytes.max(needed))?;
+    let segment = factory.make_at_least(recovered.next_segment, FIRST_BATCH as usize + batch.padded_len())?;
     let at = Position { segment: segment.header.number, offset: FIRST_BATCH };
     let placed = batch.place(segment.header.salt, at, cut.prev, cut.prev_crc, cut.prev);
 

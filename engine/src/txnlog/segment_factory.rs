@@ -168,9 +168,9 @@ pub struct SegmentFactory {
     /// segments go.
     late_chores: usize,
     shrinking: Option<Shrinking>,
-    /// Allows the first segment to be smaller than ordered if the disk is nearly full. A server that cannot
-    /// start cannot free disk space either.
-    may_be_small: bool,
+    /// The size to which the first segment may shrink if the disk is nearly full. A server that cannot start cannot
+    /// free disk space either.
+    smallest: Option<u64>,
     reserve: Reserve,
 }
 
@@ -204,7 +204,7 @@ impl SegmentFactory {
             deferred: Vec::new(),
             late_chores: 0,
             shrinking: None,
-            may_be_small: true,
+            smallest: Some(SMALL_MIN),
             reserve: Reserve::default(),
         }
     }
@@ -463,6 +463,15 @@ impl SegmentFactory {
         self.advance(Share::ALL).expect("nothing is left to wait for")
     }
 
+    /// Makes a segment of at least `needed` bytes, and of the usual size if there is space.
+    pub(crate) fn make_at_least(&mut self, number: u32, needed: usize) -> Result<Segment, StorageError> {
+        let needed = round_up(needed) as u64;
+        self.smallest = Some(needed);
+        let segment = self.make(number, self.size.max(needed))?;
+        assert!(segment.header.size >= needed, "a batch must end within its segment");
+        Ok(segment)
+    }
+
     /// Begins to prepare a segment for appends, from a spare or as a new file. If that fails, frees what is not needed,
     /// also spares and corrupt segments that were kept, and tries again. If the disk is still full, a first segment is
     /// made smaller.
@@ -475,8 +484,11 @@ impl SegmentFactory {
         }
 
         let is_full = matches!(begun, Err(StorageError::Full { .. }));
-        if is_full && self.may_be_small && size > SMALL_MIN {
-            let smaller = (size / 2).max(SMALL_MIN);
+        if is_full
+            && let Some(smallest) = self.smallest
+            && size > smallest
+        {
+            let smaller = (size / 2).max(smallest);
             return self.begin(number, round_up(smaller as usize) as u64);
         }
 
@@ -484,7 +496,7 @@ impl SegmentFactory {
             let _ = self.remove(&self.unnamed(number));
         }
         self.preparation = Some(begun?);
-        self.may_be_small = false;
+        self.smallest = None;
         Ok(())
     }
 

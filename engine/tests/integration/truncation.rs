@@ -5,6 +5,7 @@ use crate::common::{
     LogRun, assert_same, contents, copy, is_closed_as_empty, memory_dir, mode, read_back_after, snapshots_in,
 };
 use corral_engine::disk::device::Device;
+use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::adoption::adopt;
 use corral_engine::history::restore::restore;
@@ -381,4 +382,22 @@ fn a_cut_back_to_a_large_snapshot_keeps_the_snapshot_complete() {
     assert_eq!(cut.records, 3);
     let restored = restore(snapshots, log, 1, |_| ()).unwrap();
     assert_eq!((restored.tree.last_applied(), restored.tree.len()), (Zxid(1500), nodes));
+}
+
+#[test]
+fn a_truncation_on_a_nearly_full_disk_needs_space_for_exactly_the_kept_batch() {
+    for (kept_bytes, free_bytes, fits) in [(700_000, 900_000, true), (700_000, 600_000, false), (10, 20_000, true)] {
+        let mut store = Store::new();
+        store.write(&[(1, kept_bytes), (1, 10)]);
+        let upto = TxnEntry::decode(&store.history[0]).unwrap().header.zxid;
+
+        let disk = SimulatedDisk::new(store.log.path(), 1);
+        disk.set_free_space(free_bytes);
+        let options = LogOptions { files: Arc::new(disk), segment_bytes: 4 << 20, ..store.options() };
+        let result = truncate_unapplied(store.snapshots.path(), &options, upto);
+
+        assert_eq!(result.is_ok(), fits, "{result:?}");
+        let remaining = recover_after(store.log.path(), Zxid::ZERO, |_| ()).unwrap();
+        assert_eq!(remaining.records, if fits { 1 } else { 2 });
+    }
 }

@@ -316,7 +316,7 @@ impl ZabPeer {
         true
     }
 
-    /// The history cannot be truncated as the leader wants, for this reason. It is unchanged and ends with `end`, and
+    /// The history cannot be truncated as the leader wants, for this reason. It now ends with `end`, and
     /// the tree was restored from it.
     pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str, out: &mut Vec<Action>) {
         self.truncated(end);
@@ -326,11 +326,7 @@ impl ZabPeer {
     /// Leaves the leader for this reason, to ask it for a snapshot instead of a truncation.
     pub fn request_snapshot(&mut self, now: Duration, why: &str, out: &mut Vec<Action>) {
         self.needs_snapshot_from = Some(self.election.vote().leader);
-        self.start_election(
-            now,
-            &format!("{why}. Nothing was changed, and this server asks for a snapshot instead"),
-            out,
-        );
+        self.start_election(now, &format!("{why}. This server asks for a snapshot instead"), out);
     }
 
     /// The log ends with `end`, and is fully applied.
