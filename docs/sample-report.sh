@@ -1,15 +1,17 @@
 #!/bin/sh
-# Measures docs/sample-report.html again, in the current directory, as root: a disk, three file systems in files on it, memory, and
-# Apache ZooKeeper, whose jars are in the directory that is the first argument. The disk needs 12 GB, and nothing else should use it.
+# Measures docs/sample-report.html and the README's sample again, in the current directory, as root. It compares the local disk with a
+# network block device that adds 1 ms to each write. It needs nbdkit, nbdfuse and an idle machine.
 set -e
-truncate -s 3G ext4.img ext4-no-journal.img xfs.img
-mkfs.ext4 -q ext4.img
-mkfs.ext4 -q -O ^has_journal ext4-no-journal.img
-mkfs.xfs -q xfs.img
-mkdir disk ext4 ext4-no-journal xfs memory
-trap 'umount ext4 ext4-no-journal xfs memory' EXIT
-for name in ext4 ext4-no-journal xfs; do mount -o loop $name.img $name; done
-mount -t tmpfs -o size=2G tmpfs memory
-corral-bench disks --log-dir disk --log-dir ext4 --log-dir ext4-no-journal --log-dir xfs --log-dir memory \
-  --log-io uring-direct,pwrite --log-sync dsync --load 1x1,16x64,2000/s --rounds 8 --duration 400ms --warmup 100ms \
-  --peer apache="$1" --html sample-report.html --json sample-report.json
+mkdir local network fuse
+truncate -s 3G image
+nbdkit --exit-with-parent -U socket --filter=delay file image delay-write=1ms &
+until [ -S socket ]; do kill -0 $!; sleep 1; done
+nbdfuse fuse/disk --unix socket &
+until [ -e fuse/disk ]; do kill -0 $!; sleep 1; done
+trap 'umount --lazy network fuse' EXIT
+
+mkfs.ext4 -q -E nodiscard,lazy_journal_init=1 -T largefile4 fuse/disk
+device=$(losetup --find --show --direct-io=on fuse/disk)
+mount -o noinit_itable "$device" network
+losetup --detach "$device"
+corral-bench disks local network --html sample-report.html --json sample-report.json

@@ -12,7 +12,7 @@
 //! - [`host`]: the properties of a machine, and what is wrong with it;
 //! - [`results`]: the result types and verdicts, as pure functions;
 //! - [`report`]: renders them;
-//! - [`commands`]: options, and the course of each measurement.
+//! - [`commands`]: options, and the orchestration of each measurement.
 //!
 //! A release build does not optimize this crate, so code whose speed affects a measurement belongs in `corral_measure`.
 //!

@@ -1,4 +1,4 @@
-//! The options of each command, and the course of its run.
+//! The options of each command, and the orchestration of its run.
 
 pub(crate) mod capture;
 pub(crate) mod compare;

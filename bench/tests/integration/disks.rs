@@ -303,7 +303,7 @@ fn a_steady_run_has_a_course_and_a_picture_of_it() {
     let summary = series["summary"].as_str().unwrap();
     assert!(table.contains("\nThe phases of auto/auto ("), "{table}");
     assert!(table.contains(summary), "{table}");
-    assert!(fs::read_to_string(page).unwrap().contains("  over time<"));
+    assert!(fs::read_to_string(page).unwrap().contains(" over time<"));
 }
 
 #[test]

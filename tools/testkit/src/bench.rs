@@ -65,7 +65,7 @@ pub fn problems(report: &Value) -> Vec<&str> {
 
 /// Runs a load to its end, and returns its [`outcome`].
 pub fn measure(hosts: &[&Stub], arguments: &str) -> (Option<i32>, Value, String) {
-    outcome(&load(hosts, &format!("{arguments} --verbose --json -")).output().unwrap())
+    outcome(&load(hosts, &format!("{arguments} --json -")).output().unwrap())
 }
 
 /// The exit code, the report and the table of a run with `--json -`. The exit code of a load must match the problems in

@@ -37,19 +37,20 @@ fn the_sample_in_the_readme_is_like_a_real_comparison() {
     let (_, sample) = blocks.iter().find(|(language, _)| language == "text").expect("the README has a sample");
 
     let dir = temp_dir();
-    for disk in ["virtio", "loop"] {
+    for disk in ["local", "network"] {
         fs::create_dir(dir.path().join(disk)).unwrap();
     }
-    let arguments = "disks virtio loop --rounds 1 --duration 50ms --warmup 10ms";
+    let arguments = "disks local network --rounds 1 --duration 50ms --warmup 10ms";
     let output = succeed(Command::new(built("corral-bench")).args(arguments.split(' ')).current_dir(dir.path()));
 
     // Either directory may win here, and one round does not show by how much.
-    let sample = sample.replace("virtio", "loop");
-    let output = output.replace("virtio", "loop");
-    let (verdict, tables) = sample.split_once("\n\n").unwrap();
-    assert!(verdict.starts_with("Use loop"), "{verdict}");
-    assert!(output.starts_with("Use loop"), "{output}");
-    assert_alike(tables, &output, arguments);
+    assert!(sample.starts_with("Use local (on "), "{sample}");
+    assert!(output.replace("network", "local").starts_with("Use local (on "), "{output}");
+
+    let table = |text: &str| Vec::from_iter(text.split("\n\n").nth(1).unwrap().lines().take(5).map(str::to_owned));
+    let loads = |text: &str| Vec::from_iter(table(text).iter().map(|row| row.split("  ").next().unwrap().to_owned()));
+    assert_eq!(loads(sample), loads(&output));
+    assert!(shape(&table(sample)[0]).starts_with(&shape(&table(&output)[0])), "{output}");
 }
 
 #[test]

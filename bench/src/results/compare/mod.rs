@@ -132,7 +132,7 @@ mod tests {
     use std::path::Path;
 
     /// The verdict on two disks, of which the second now has this median and this slowest write.
-    pub(crate) fn verdict(latencies: (f64, f64), change: fn(&mut DisksReport)) -> String {
+    fn verdict(latencies: (f64, f64), change: fn(&mut DisksReport)) -> String {
         let run = |b| measured(&[in_dir("/a"), in_dir("/b")], &[("1x1", &[(100.0, 200.0), b])]);
         let before = run((200.0, 300.0));
         let mut after = run(latencies);
@@ -140,7 +140,7 @@ mod tests {
         gate(vec![before], vec![after])
     }
 
-    pub(crate) fn gate(before: Vec<DisksReport>, after: Vec<DisksReport>) -> String {
+    fn gate(before: Vec<DisksReport>, after: Vec<DisksReport>) -> String {
         let side = |name, reports: Vec<DisksReport>| {
             let saved = |(nth, report)| {
                 let report = DisksReport { benchmark: "disks".into(), schema: 1, measurements: nth, ..report };
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    pub(crate) fn one_old_run_with_a_stall_does_not_excuse_stalls_in_all_new_ones() {
+    fn one_old_run_with_a_stall_does_not_excuse_stalls_in_all_new_ones() {
         let runs = |p50_us, stalled| {
             let mut runs = vec![measured(&[in_dir("/a")], &[("1x1", &[(p50_us, 200.0)])]); 4];
             for report in runs.iter_mut().take(stalled) {
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    pub(crate) fn the_maximum_in_a_report_of_an_earlier_version_does_not_excuse_stalls() {
+    fn the_maximum_in_a_report_of_an_earlier_version_does_not_excuse_stalls() {
         let [mut old, new] = [100e3, 250e3].map(|us| measured(&[in_dir("/a")], &[("1x1", &[(100.0, us)])]));
         old.tables[0].rows[0].metrics.corrected_p99_us = None;
         let found = gate(vec![old], vec![new]);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    pub(crate) fn the_gate_passes_only_if_it_has_evaluated_every_cell() {
+    fn the_gate_passes_only_if_it_has_evaluated_every_cell() {
         let same = (201.0, 300.0);
         let no_p99 = |report: &mut DisksReport| report.tables[0].rows[1].metrics.p99_us = None;
         for (found, start) in [

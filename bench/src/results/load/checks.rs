@@ -103,7 +103,10 @@ impl Check {
             limit: threshold.limit,
             value,
             holds: value.is_some_and(|value| threshold.is_breached_by(value)),
-            undecided: measured.err(),
+            undecided: match measured {
+                Ok(us) if threshold.metric == Metric::Gap && !threshold.is_breached_by(us) => report.open_gap(),
+                measured => measured.err(),
+            },
         }
     }
 
@@ -330,6 +333,12 @@ mod tests {
     fn a_service_that_has_not_recovered_does_not_pass() {
         assert_eq!(exit_code("gap > 5s", |report| report.open_gap_ms = 1_900), 3);
         assert_eq!(exit_code("max > 5s", |report| report.open_gap_ms = 1_900), 3);
+        let lose_the_only_server = |report: &mut LoadReport| {
+            report.open_gap_ms = 700;
+            report.reconnects = 1;
+        };
+        assert_eq!(exit_code("gap > 5s", lose_the_only_server), 3);
+
         let lose_all = |report: &mut LoadReport| {
             report.by_server = vec![members::Member { down_at_end: true, ..Default::default() }; 3];
         };

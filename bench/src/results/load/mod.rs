@@ -4,7 +4,7 @@
 //! **Invariants**: times are in microseconds with one decimal. Scripts rely on the names in the JSON. A field that
 //! released versions did not write has a default, so that their reports open.
 //!
-//! **Not here**: measuring, writing ([`crate::cli::output`]), the page ([`crate::commands::report`]).
+//! **Not here**: measuring, writing ([`crate::cli::output`]), rendering ([`crate::report`]).
 
 pub(crate) mod budget;
 pub(crate) mod checks;
@@ -307,7 +307,7 @@ pub(crate) struct LoadReport {
     #[serde(default)]
     pub by_server: Vec<Member>,
     pub servers: Vec<Server>,
-    /// Where the time of a write goes ([`super::load::budget`]). Only for one server, and if all requests are
+    /// Where the time of a write goes ([`budget`]). Only for one server, and if all requests are
     /// writes of one kind.
     pub budget: Vec<Part>,
     /// The course of the run.
@@ -321,7 +321,7 @@ pub(crate) struct LoadReport {
     /// The same by operation.
     #[serde(default)]
     pub corrected_p99_by_operation_us: BTreeMap<String, f64>,
-    /// What happened in the servers meanwhile ([`super::load::events`]).
+    /// What happened in the servers meanwhile ([`events`]).
     pub events: Vec<Event>,
     /// The environment of the run.
     pub environment: Environment,

@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: a problem names the metric that shows it, and what it means for the result.
 //!
-//! **Not here**: the exit codes ([`crate::commands::load`]).
+//! **Not here**: the exit codes ([`super::verdict`]).
 
 use super::members::{self, Member};
 use super::operations::OperationResult;
@@ -167,7 +167,9 @@ impl LoadReport {
     /// Says so if the run has ended during an outage, whose length is then unknown.
     pub(crate) fn open_gap(&self) -> Option<String> {
         let ms = self.open_gap_ms as f64;
-        (ms > OUTAGE_MS).then(|| format!("the run ended {} into a gap; use a longer --duration", time(ms * 1e3)))
+        let is_gone = self.reconnects > 0 && self.servers.iter().all(|server| server.final_mode.is_none());
+        (ms > OUTAGE_MS || ms > 0.0 && is_gone)
+            .then(|| format!("the run ended {} into a gap; use a longer --duration", time(ms * 1e3)))
     }
 
     /// Names an operation that mostly failed although the server kept up, so that a lower rate would not help.

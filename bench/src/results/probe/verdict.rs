@@ -2,7 +2,7 @@
 //!
 //! **Invariants**: no I/O. A line appears only if its values were measured.
 //!
-//! **Not here**: the table ([`crate::results::probe`]).
+//! **Not here**: the table ([`crate::report`]).
 
 use super::metrics::{Floor, Measured, Metrics, find, write_only};
 use corral_engine::disk::stack::StorageStack;

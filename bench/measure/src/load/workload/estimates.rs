@@ -1,6 +1,6 @@
 //! Estimates how large a workload's tree and requests become.
 //!
-//! **Not here**: the memory that a node takes on a server .
+//! **Not here**: the memory that a node takes on a server.
 
 use super::Workload;
 use super::layout::PATH_BYTES;

@@ -55,7 +55,7 @@ pub(super) fn fitness(report: &DisksReport, cell: usize) -> Option<String> {
 
     let mean_us = floor.mean_us.unwrap_or(floor.p50_us);
     let class = disk_class(mean_us);
-    let verdict = match tails_us.reduce(f64::min) {
+    let verdict = match tails_us.reduce(f64::max) {
         _ if mean_us >= HARD_DISK_MAX_US => format!("is too slow for a coordination service: it is {class}"),
         _ if mean_us >= SSD_MAX_US => format!("suits only a lightly used coordination service: it is {class}"),
         Some(TAIL_MAX_US..) if report.cpu_busy_percent >= Some(BUSY_PERCENT) => {
