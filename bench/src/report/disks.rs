@@ -128,7 +128,7 @@ pub(crate) fn put_rows(
             (Standing::Other, Some(best)) => match load.slowdown(row, best) {
                 ratio if ratio < 1.005 => "slower in most rounds".to_owned(),
                 ratio if load.compares_throughput() => format!("{} times less throughput", factor(ratio)),
-                ratio => format!("{} times the median", factor(ratio)),
+                ratio => format!("{} times as slow", factor(ratio)),
             },
             (standing, _) => standing.in_words().to_owned(),
         };

@@ -51,7 +51,9 @@ impl<'a> Ranking<'a> {
             let CellMetrics { corrected_percentiles_us: corrected, percentiles_us: plain, .. } = &row.metrics;
             (self.disks.names().plain(row.cell), if corrected.is_empty() { plain } else { corrected })
         };
-        let title = format!("Write latency by percentile with {} (lower is better)", self.table.title());
+        let is_corrected = !self.table.rows.first()?.metrics.corrected_percentiles_us.is_empty();
+        let weights = if is_corrected { ", with stalls counted by their duration" } else { "" };
+        let title = format!("Write latency by percentile for {}{weights} (lower is better)", self.table.title());
         curves::chart(&title, &Vec::from_iter(self.main_rows(CHARTED).into_iter().map(curve)))
     }
 

@@ -106,7 +106,7 @@ impl LoadReport {
     /// All requests together.
     pub(crate) fn total(&self) -> OperationResult {
         OperationResult {
-            name: "all".to_owned(),
+            name: "all requests".to_owned(),
             count: self.requests.due,
             errors: self.errors.total,
             latency_us: self.latency_us.clone(),
