@@ -76,7 +76,12 @@ impl Errors {
 
 fn claims_a_difference(report: &DisksReport) -> bool {
     let text = format!("{:?}", DisksVerdict::new(report).conclusion);
-    ["times as fast", "significantly steadier", "significantly worse"].iter().any(|claim| text.contains(claim))
+    let marks_one_as_fastest = report
+        .tables
+        .iter()
+        .any(|table| table.winner.is_some() && table.as_good.is_empty() && table.longer_tail.is_empty());
+    marks_one_as_fastest
+        || ["times as fast", "significantly steadier", "significantly worse"].iter().any(|claim| text.contains(claim))
 }
 
 fn has_caveat(report: &DisksReport) -> bool {

@@ -272,7 +272,7 @@ fn on_a_disk_an_interrupt_after_the_first_verdict_has_a_report() {
     let stderr = BufReader::new(run.stderr.take().unwrap());
     let mut verdicts = stderr.lines().map(Result::unwrap).filter(|line| line.contains(" is ahead with "));
     let first = verdicts.next().expect("a line when everything was measured once");
-    assert!(first.contains(" s, 1x1: pwrite/"), "{first}");
+    assert!(first.contains(" s, 1 client: pwrite/"), "{first}");
     signal(run.id(), libc::SIGINT);
     // Drain the pipe, so that the process does not block on it.
     for _ in verdicts {}

@@ -53,6 +53,7 @@ fn on_a_disk_a_comparison_is_a_row_of_a_table() {
     for cell in warned["cells"].as_array_mut().unwrap() {
         cell["risks"] = serde_json::json!([]);
     }
+    warned["tables"][0]["rows"][0]["machine_pauses"]["tail_us"] = 0.into();
     fs::write(dir.path().join("warned.json"), warned.to_string()).unwrap();
     let warned = run(dir.path(), "report --row warned.json");
     assert_eq!(warned.stdout, row.as_bytes());

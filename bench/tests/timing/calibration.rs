@@ -76,7 +76,7 @@ fn snapshots_that_saturate_the_log_disk_need_a_second_one() {
     let second = SlowDisk::new(2, &[("rate", &parameters)]);
 
     let text = compare_snapshots(&log, &second);
-    assert!(text.contains(" for snapshots.\nSnapshots need a separate disk: "), "{text}");
+    assert!(text.contains(" for snapshots. Snapshots need a separate disk: "), "{text}");
 }
 
 #[test]
@@ -85,5 +85,5 @@ fn snapshots_can_share_a_disk_that_serves_requests_in_parallel() {
     let second = SlowDisk::parallel(25);
 
     let text = compare_snapshots(&log, &second);
-    assert!(text.contains(" for both the log and snapshots.\nA separate disk for snapshots shows no "), "{text}");
+    assert!(text.contains(" for both the log and snapshots. A separate disk for snapshots shows no "), "{text}");
 }
