@@ -2,6 +2,7 @@
 
 use crate::cli::input::read_as;
 use crate::cli::output::{create, overwrite, print};
+use crate::report::compare::passed;
 use crate::report::workloads;
 use crate::report::workloads::Workload;
 use crate::results::compare::Comparison;
@@ -79,10 +80,7 @@ pub(crate) fn run(options: &CompareOptions) -> Result<Result<u8, String>, String
         return Ok(Err(why));
     }
     let (code, why) = match verdict? {
-        Verdict::Pass => {
-            let lines = options.fail_if.iter().map(|condition| format!("passed     {condition} does not hold\n"));
-            return Ok(print(&lines.collect::<String>()).map(|()| 0));
-        }
+        Verdict::Pass => return Ok(print(&passed(&options.fail_if)).map(|()| 0)),
         Verdict::Fail(why) => (1, why),
         Verdict::Undecided(why) => (3, format!("cannot decide: {why}")),
     };

@@ -3,6 +3,7 @@
 use super::table::Table;
 use crate::numbers::grouped;
 use crate::results::compare::Comparison;
+use crate::results::compare::condition::Condition;
 use crate::results::compare::gate::percent;
 use crate::results::compare::subjects::{Line, Side};
 use crate::results::condition::Metric;
@@ -49,6 +50,11 @@ impl Comparison {
 
         out.iter().flat_map(|text| [text.trim_end(), "\n"]).collect()
     }
+}
+
+/// A line for each condition of a gate that has passed.
+pub(crate) fn passed(conditions: &[Condition]) -> String {
+    conditions.iter().map(|condition| format!("passed     {condition} does not hold\n")).collect()
 }
 
 fn change_table(lines: &[(&str, Line<'_>)]) -> Table {

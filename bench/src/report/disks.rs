@@ -99,7 +99,9 @@ impl DisksReport {
                 .chain(self.corral_modes())
                 .map(|text| fact("modes", text)),
         );
-        if let Some(options) = self.options_for_p99_9().or(self.longer_run()).filter(|_| self.time_series.is_empty()) {
+        if self.time_series.is_empty()
+            && let Some(options) = self.options_for_p99_9().or(self.longer_run())
+        {
             facts.push(fact("precision", format!("some percentiles are missing or rest on few stalls: try {options}")));
         }
         if self.tables.iter().flat_map(|table| &table.rows).any(|row| row.metrics.missed_rollover()) {

@@ -11,7 +11,7 @@ pub(crate) mod table;
 mod text;
 
 pub(crate) mod card;
-mod compare;
+pub(crate) mod compare;
 pub(crate) mod disks;
 mod doctor;
 mod load;

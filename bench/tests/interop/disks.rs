@@ -21,6 +21,7 @@ fn apaches_server_is_measured_in_the_same_rounds() {
     let report: Value = serde_json::from_slice(&fs::read(dir.path().join("report.json")).unwrap()).unwrap();
     assert!(table.contains("With 1 client, Corral "), "{table}");
     assert!(table.contains("With 4 clients × 8, Corral "), "{table}");
+    assert_eq!(table.replace('\n', " ").matches(" times as fast as ZooKeeper").count(), 2, "{table}");
     let count = |name: &str| table.matches(name).count();
     assert_eq!([count("Corral  "), count("ZooKeeper  ")], [2, 2], "{table}");
     let rows = report["tables"][0]["rows"].as_array().unwrap();

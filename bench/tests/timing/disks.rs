@@ -20,6 +20,7 @@ fn a_slow_disk_has_a_tail_latency_on_one_screen() {
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.lines().count() <= 16, "{text}");
+    assert!(text.split("\n\n").nth(1).unwrap().lines().all(|row| row.chars().count() <= 100), "{text}");
     assert!(text.starts_with("This disk ("), "{text}");
     assert!(!text.contains("best"), "{text}");
 
@@ -31,7 +32,11 @@ fn a_slow_disk_has_a_tail_latency_on_one_screen() {
     assert!(row["rounds"]["p50_us"].as_array().unwrap().len() == 1, "{table}");
     assert!(table["best_tail"].is_null(), "{table}");
     let line = text.lines().find(|line| line.starts_with("1 client ")).unwrap();
-    assert_eq!(line.matches(" ms ").count(), 2, "{text}");
+    let shown: Vec<f64> = line.split("  ").filter_map(|cell| cell.trim().strip_suffix(" ms")?.parse().ok()).collect();
+    assert_eq!(shown.len(), 2, "{text}");
+    for (ms, field) in shown.iter().zip(["p50_us", "corrected_p99_us"]) {
+        assert!((ms * 1e3 / row[field].as_f64().unwrap() - 1.0).abs() < 0.01, "{field}: {text}");
+    }
 }
 
 #[test]

@@ -50,6 +50,13 @@ fn the_sample_in_the_readme_is_like_a_real_comparison() {
     let table = |text: &str| Vec::from_iter(text.split("\n\n").nth(1).unwrap().lines().take(5).map(str::to_owned));
     let loads = |text: &str| Vec::from_iter(table(text).iter().map(|row| row.split("  ").next().unwrap().to_owned()));
     assert_eq!(loads(sample), loads(&output));
+    for row in [table(sample), table(&output)].iter().flat_map(|rows| &rows[1..]) {
+        let cells: Vec<&str> = row.split("  ").skip(1).map(str::trim).filter(|cell| !cell.is_empty()).collect();
+        assert!(
+            matches!(cells[0], "local" | "network") && cells[1].ends_with('s') && cells[3].ends_with("/s"),
+            "{row}"
+        );
+    }
     assert!(shape(&table(sample)[0]).starts_with(&shape(&table(&output)[0])), "{output}");
 }
 

@@ -544,6 +544,7 @@ impl Client {
         let now = context.clock.now();
         self.pipeline.give_up(now, context);
         if self.failures > 0 && !self.is_ready() {
+            context.tally.ended_disconnected = true;
             context.tally.gaps().on_outage(self.disconnected_at, now);
         }
         end_ping(&mut self.pinged_at, now, &mut context.tally);
@@ -600,13 +601,14 @@ pub fn reconnect_delay(failures: usize, index: usize, connections: usize) -> u64
 /// The error code of a reply. A multi has none in its header. If a transaction fails, all its results are errors,
 /// whereas reads fail one by one.
 fn error_of(request: &InFlight, code: i32, body: &[u8]) -> i32 {
+    let malformed = ErrorCode::MarshallingError.code();
     let otherwise = match request.operation.kind {
-        Operation::Multi if body.starts_with(&OpCode::Error.code().to_be_bytes()) => ErrorCode::MarshallingError.code(),
-        Operation::MultiRead => code,
+        Operation::Multi if body.starts_with(&OpCode::Error.code().to_be_bytes()) => malformed,
+        Operation::MultiRead if code == 0 => 0,
         _ => return code,
     };
 
-    let results = MultiResult::decode_all(&mut Decoder::new(body)).unwrap_or_default();
+    let Ok(results) = MultiResult::decode_all(&mut Decoder::new(body)) else { return malformed };
     let first_error = results.iter().find_map(|result| match result {
         MultiResult::Error(error) => *error,
         _ => None,
@@ -629,6 +631,8 @@ mod tests {
 
         let request = InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::MultiRead.into() };
         assert_eq!(error_of(&request, 0, &[&no_children, end].concat()), 0);
+        assert_eq!(error_of(&request, 0, &no_children), ErrorCode::MarshallingError.code());
+        assert_eq!(error_of(&request, ErrorCode::Unimplemented.code(), &[]), ErrorCode::Unimplemented.code());
         assert_eq!(error_of(&request, 0, &[&no_children, &no_node, end].concat()), ErrorCode::NoNode.code());
     }
 }

@@ -97,6 +97,9 @@ pub struct OperationTally {
     /// From the moment when a request was due.
     #[serde(with = "text")]
     pub latencies: Histogram<u64>,
+    /// From the moment of sending. It stays empty in a closed loop, where it would be the same.
+    #[serde(with = "text")]
+    pub from_send: Histogram<u64>,
     /// In an open loop, the time from when a request was due and its connection could take it until it was sent.
     #[serde(with = "text")]
     pub lateness: Histogram<u64>,
@@ -108,6 +111,7 @@ impl Default for OperationTally {
             requests: Requests::default(),
             errors: Kinds::new(),
             latencies: histogram(),
+            from_send: histogram(),
             lateness: histogram(),
         }
     }
@@ -118,6 +122,7 @@ impl OperationTally {
         self.requests.add(&other.requests);
         add_counts(&mut self.errors, &other.errors);
         self.latencies += &other.latencies;
+        self.from_send += &other.from_send;
         self.lateness += &other.lateness;
     }
 
@@ -137,10 +142,6 @@ pub struct Tally {
     operations: Vec<(OperationId, OperationTally)>,
     /// The events of the watches that reads have set. They are not part of the throughput or the overall latency.
     pub triggered: OperationTally,
-    /// Latency from the moment of sending, for all operations together. It stays empty in a closed loop,
-    /// where it would be the same.
-    #[serde(with = "text")]
-    pub from_send: Histogram<u64>,
     /// Latency of the refused requests.
     #[serde(with = "text")]
     pub refused: Histogram<u64>,
@@ -159,6 +160,8 @@ pub struct Tally {
     pub connection_errors: Kinds,
     /// Lost connections, at any time of the run.
     pub reconnects: u64,
+    /// True if a client was still trying to reconnect when the run ended.
+    pub ended_disconnected: bool,
     /// One entry for each load thread.
     pub threads: Vec<ThreadTime>,
     /// The counters of each server, in the order of the hosts. Empty if there is only one.
@@ -181,7 +184,7 @@ impl Tally {
             open_loop,
             operations: Vec::new(),
             triggered: OperationTally::default(),
-            from_send: histogram(),
+
             refused: histogram(),
             waits: Waits::new(window.from, window.end),
             completed: 0,
@@ -190,6 +193,7 @@ impl Tally {
             expected: Kinds::new(),
             connection_errors: Kinds::new(),
             reconnects: 0,
+            ended_disconnected: false,
             threads: Vec::new(),
             servers: Vec::new(),
             single_server_gaps: Unresponsiveness::new(window.from, window.end),
@@ -324,7 +328,7 @@ impl Tally {
     }
 
     /// Counts the events that did not come, if each of `watchers` connections was to get one for every created
-    /// node. Their latencies are not known.
+    /// node. This is a lower bound if creates were applied without an acknowledgement.
     pub fn missing_events(&mut self, watchers: u64) {
         let answered = |kind| self.sum(&|id| id.kind == kind).requests.answered;
         let missing = (answered(Operation::Create) * watchers).saturating_sub(answered(Operation::Event));
@@ -419,7 +423,7 @@ impl Tally {
             server.record(request.operation.kind, latency, 1);
         }
         if self.open_loop && request.operation.kind != Operation::Event {
-            self.from_send.saturating_record(now.saturating_sub(request.sent));
+            self.operation(request.operation).from_send.saturating_record(now.saturating_sub(request.sent));
         }
     }
 
@@ -440,7 +444,7 @@ impl Tally {
             self.operation(*id).add(operation);
         }
         self.triggered.add(&other.triggered);
-        self.from_send += &other.from_send;
+
         self.refused += &other.refused;
 
         add_counts(&mut self.expected, &other.expected);
@@ -452,6 +456,7 @@ impl Tally {
         self.silence.add(&other.silence);
         self.single_server_gaps.add(&other.single_server_gaps);
         self.reconnects += other.reconnects;
+        self.ended_disconnected |= other.ended_disconnected;
         self.threads.extend(&other.threads);
 
         for (index, server) in other.servers.iter().enumerate() {
@@ -515,7 +520,8 @@ mod tests {
         assert_eq!((tally.completed, tally.carried_over), (2, 1));
         let set = &tally.sum(&|_| true).latencies;
         assert_eq!((set.len(), set.min(), set.max()), (2, 100, 600));
-        assert_eq!((tally.from_send.len(), tally.from_send.min()), (2, 90));
+        let from_send = tally.sum(&|_| true).from_send;
+        assert_eq!((from_send.len(), from_send.min()), (2, 90));
     }
 
     #[test]

@@ -28,16 +28,6 @@ pub enum Arrivals {
     Poisson,
 }
 
-impl Arrivals {
-    /// Its name on the command line and in reports.
-    pub fn name(self) -> &'static str {
-        match self {
-            Arrivals::Constant => "constant",
-            Arrivals::Poisson => "poisson",
-        }
-    }
-}
-
 /// The plan of one connection.
 #[derive(Debug)]
 pub enum Plan {

@@ -13,6 +13,7 @@ use crate::results::disks::sampling::Sampling;
 use corral_measure::load::intensity::Load;
 use corral_measure::load::workload::Mix;
 use corral_measure::load::workload::layout::{KEYS_MAX, Layout};
+use corral_measure::messages::value_name;
 use corral_server::config;
 use corral_server::os::{host_defaults, usable_cpus};
 use std::path::{Path, PathBuf};
@@ -276,7 +277,7 @@ impl DisksOptions {
         if !matches!(self.workload, Mix::Set | Mix::Multi | Mix::Production) {
             return Err(format!(
                 "--workload {} is not available here: use set, multi or production",
-                self.workload.name()
+                value_name(self.workload)
             ));
         }
         if self.workload == Mix::Production && self.tree != Layout::Deep {

@@ -17,6 +17,7 @@ use corral_measure::load::workload::layout::Layout;
 use corral_measure::load::workload::model::{KeyChoice, MULTI_SIZE, MULTI_SIZE_MAX};
 use corral_measure::load::workload::values::ValueSizes;
 use corral_measure::load::workload::{Definition, Mix, Shape};
+use corral_measure::messages::value_name;
 use corral_server::cli::client_options::ClientOptions;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -294,7 +295,7 @@ impl LoadOptions {
             self.distribution = file.key_choice.unwrap_or(self.distribution);
         }
 
-        let defaults = LoadOptions::from_arguments(&["load", "--tree", self.tree.name()]);
+        let defaults = LoadOptions::from_arguments(&["load", "--tree", &value_name(self.tree)]);
         if is_unset("keys") {
             self.keys = file.keys.unwrap_or(defaults.keys);
         }
@@ -477,7 +478,7 @@ mod tests {
         }
         let tree = |line: &str| {
             let options = <Cli as clap::Parser>::try_parse_from(line.split(' ')).unwrap().load;
-            options.check().map(|()| format!("{} {} {}", options.tree.name(), options.keys, options.value_size))
+            options.check().map(|()| format!("{} {} {}", value_name(options.tree), options.keys, options.value_size))
         };
         assert_eq!(tree("load").unwrap(), "flat 1000 100");
         assert_eq!(tree("load --tree deep").unwrap(), "deep 1000000 47");

@@ -3,6 +3,7 @@
 use crate::results::load::Parameters;
 use corral_measure::load::worker::OpenLoop;
 use corral_measure::load::workload::{Mix, Shape, Workload};
+use corral_measure::messages::value_name;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ impl LoadPlan {
 
     /// The plan as a report records it.
     pub(crate) fn parameters(&self, workload: &Workload) -> Parameters {
-        let arrivals = self.open_loop.map(|open_loop| open_loop.arrivals.name().to_owned());
+        let arrivals = self.open_loop.map(|open_loop| value_name(open_loop.arrivals));
         let is_replay = self.shape.recording.is_some();
 
         Parameters {
@@ -54,7 +55,7 @@ impl LoadPlan {
             incompressible_values: true,
             tree: self.shape.tree,
             keys: workload.keys(),
-            distribution: self.shape.key_choice.name().to_owned(),
+            distribution: value_name(self.shape.key_choice),
             multi_size: (self.shape.mix == Mix::Multi).then_some(self.shape.multi_size),
             warmup_s: self.warmup.as_secs_f64(),
             duration_s: self.duration.as_secs_f64(),

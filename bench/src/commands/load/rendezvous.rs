@@ -28,6 +28,7 @@ use corral_measure::load::hosts::{ControlSession, Hosts};
 use corral_measure::load::setup::{SetupError, get, put};
 use corral_measure::load::workload::Workload;
 use corral_measure::messages::print_stderr;
+use corral_measure::messages::value_name;
 use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::ErrorCode;
 use serde_json::{Map, Value, json};
@@ -334,7 +335,7 @@ fn settings(count: usize, options: &LoadOptions) -> Value {
     settings["p99"] = json!(options.p99.map(|bound| format!("{bound:?}")));
     settings["fail_if"] = options.fail_if.iter().map(|threshold| threshold.text.as_str()).collect();
     if options.sweep {
-        settings["arrivals"] = json!(options.arrivals().name());
+        settings["arrivals"] = json!(value_name(options.arrivals()));
     }
     settings["--auth"] = json!(if options.auth.is_some() { "set" } else { "not set" });
     settings["hosts"] = json!(options.run.hosts);

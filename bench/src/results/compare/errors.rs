@@ -8,6 +8,7 @@
 use crate::numbers::short;
 use crate::results::load::LoadReport;
 use crate::results::saved::{ReportBody, Saved};
+use std::collections::BTreeSet;
 
 /// Without a condition on errors, a rise by more than these percentage points keeps the gate from passing.
 const TOLERATED_RISE: f64 = 0.1;
@@ -26,9 +27,9 @@ impl ErrorRates {
     /// `None` unless both sides have reports of single loads.
     pub(crate) fn of<T>(before: &[(T, Saved)], after: &[(T, Saved)]) -> Option<ErrorRates> {
         let [before, after] = [loads(before)?, loads(after)?];
-        let rows = after.iter().flat_map(|load| &load.operations);
+        let names = BTreeSet::from_iter(after.iter().flat_map(|load| &load.operations).map(|row| row.name.as_str()));
         let rise = |name| Some(error_percent(&after, name)? - error_percent(&before, name).unwrap_or(0.0));
-        let operation_rise = rows.filter_map(|row| rise(Some(&row.name))).fold(0.0, f64::max);
+        let operation_rise = names.into_iter().map(Some).filter_map(rise).fold(0.0, f64::max);
         Some(ErrorRates { before: error_percent(&before, None)?, after: error_percent(&after, None)?, operation_rise })
     }
 

@@ -14,6 +14,7 @@ use crate::results::load::server::Server;
 use crate::results::probe::metrics::Floor;
 use corral_measure::host::origin::Origin;
 use corral_measure::load::intensity::Load;
+use corral_measure::messages::value_name;
 use corral_measure::statistics::{Candidate, median, rank, tenths};
 use corral_table::printable;
 use serde::{Deserialize, Serialize};
@@ -126,7 +127,7 @@ impl HostReport {
         self.members.push(MemberReport {
             cell,
             nodes: scenario.nodes,
-            noise: scenario.noise.name().to_owned(),
+            noise: value_name(scenario.noise),
             load: load.to_string(),
             leader_share: own.iter().filter(|sample| sample.is_leader).count() as f64 / own.len() as f64,
             device_p50_us: (!p50s.is_empty()).then(|| tenths(median(p50s))),
@@ -165,7 +166,7 @@ impl MemberReport {
         if self.nodes > 0 {
             parts.push(format!("{} nodes", self.nodes));
         }
-        if self.noise != Noise::None.name() {
+        if self.noise != value_name(Noise::None) {
             parts.push(self.noise.clone());
         }
         parts.join(", ")

@@ -16,18 +16,6 @@ pub(crate) enum Noise {
     Snapshots,
 }
 
-impl Noise {
-    /// Its name on the command line and in reports.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Noise::None => "none",
-            Noise::Writer => "writer",
-            Noise::Filler => "filler",
-            Noise::Snapshots => "snapshots",
-        }
-    }
-}
-
 /// What readers are told about the noise with this name. `None` without noise, and for one that only a newer version
 /// knows.
 pub(crate) fn in_words(name: &str) -> Option<&'static str> {

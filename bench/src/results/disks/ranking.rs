@@ -15,6 +15,7 @@ use crate::host::placement::Placement;
 use crate::numbers::{clients, grouped, rate, short, three_digits, time};
 use crate::results::probe::floors::{self, DiskFloor};
 use corral_measure::load::intensity::Load;
+use corral_measure::messages::value_name;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -147,7 +148,7 @@ impl Standing {
 impl Table {
     /// Returns true if the run had something else use the disks.
     pub(crate) fn is_noisy(&self) -> bool {
-        self.noise != Noise::None.name()
+        self.noise != value_name(Noise::None)
     }
 
     /// The results of cells, each with its index. They are not ranked yet.
@@ -180,7 +181,7 @@ impl Table {
 
         Table {
             nodes: scenario.nodes,
-            noise: scenario.noise.name().to_owned(),
+            noise: value_name(scenario.noise),
             load: load.to_string(),
             limit,
             rows,

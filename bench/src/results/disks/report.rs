@@ -22,6 +22,7 @@ use crate::results::load::Kind;
 use crate::results::probe::floors::{self, DiskFloor};
 use corral_measure::load::stalls::length_needed;
 use corral_measure::load::workload::layout::Layout;
+use corral_measure::messages::value_name;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -45,7 +46,7 @@ pub(crate) struct Failure {
 impl Failure {
     /// Says that this cell failed in this scenario.
     pub(crate) fn new(cell: usize, scenario: Scenario, why: String) -> Failure {
-        Failure { cell, nodes: scenario.nodes, noise: scenario.noise.name().to_owned(), why }
+        Failure { cell, nodes: scenario.nodes, noise: value_name(scenario.noise), why }
     }
 }
 
@@ -85,7 +86,7 @@ impl Parameters {
             Some("multi") => "multis with values of".to_owned(),
             Some(mix) => format!("the multis of the {mix} mix, with values of"),
         };
-        format!("{writes} {} bytes on a {} tree", self.value_size, self.tree.name())
+        format!("{writes} {} bytes on a {} tree", self.value_size, value_name(self.tree))
     }
 }
 

@@ -16,6 +16,7 @@ use crate::results::load::{LongStall, Outcome};
 use corral_measure::host::origin::{Origin, Record};
 use corral_measure::load::intensity::Load;
 use corral_measure::load::intervals::IntervalSample;
+use corral_measure::messages::value_name;
 use corral_measure::statistics::change_points::SIDE_MIN;
 use corral_measure::statistics::trends::{Throughput, Trend, collapses, slowest};
 use corral_measure::statistics::{median, tenths};
@@ -84,7 +85,7 @@ impl TimeSeries {
         TimeSeries {
             cell,
             nodes: scenario.nodes,
-            noise: scenario.noise.name().to_owned(),
+            noise: value_name(scenario.noise),
             load: load.to_string(),
             summary: summary(&phases, &intervals, &trends),
             phases,

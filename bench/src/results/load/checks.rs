@@ -72,8 +72,8 @@ impl Check {
             let problem = report.problems.iter().find(|problem| explains(problem.kind));
             check.undecided = problem
                 .map(|problem| problem.why.clone())
-                .or_else(|| own_delay(threshold, check.value?, &result, report))
-                .or_else(|| own_queueing(threshold, &result, report));
+                .or_else(|| generator_delay(threshold, check.value?, &result, report))
+                .or_else(|| generator_queueing(threshold, &result, report));
         }
         check
     }
@@ -104,7 +104,9 @@ impl Check {
             value,
             holds: value.is_some_and(|value| threshold.is_breached_by(value)),
             undecided: match measured {
-                Ok(us) if threshold.metric == Metric::Gap && !threshold.is_breached_by(us) => report.open_gap(),
+                Ok(value) if threshold.is_breached_by(value) => None,
+                Ok(_) if threshold.metric == Metric::Gap => report.open_gap(),
+                Ok(_) if threshold.metric == Metric::Errors => hidden_event_loss(threshold, report),
                 measured => measured.err(),
             },
         }
@@ -153,7 +155,7 @@ fn measure(threshold: &Threshold, report: &LoadReport) -> Result<f64, String> {
 }
 
 /// Names the lateness of the generator or the pauses of its machine, if the limit could have been met without them.
-fn own_delay(threshold: &Threshold, value: f64, result: &OperationResult, report: &LoadReport) -> Option<String> {
+fn generator_delay(threshold: &Threshold, value: f64, result: &OperationResult, report: &LoadReport) -> Option<String> {
     let pauses = report.machine_pauses;
     let late = &result.lateness_us;
     let if_paused = |percent: f64| if pauses.percent > percent { pauses.tail_us } else { 0.0 };
@@ -177,10 +179,23 @@ fn own_delay(threshold: &Threshold, value: f64, result: &OperationResult, report
 }
 
 /// Names the queueing of locks and sessions in the generator, if the limit was met from the time they were started.
-fn own_queueing(threshold: &Threshold, result: &OperationResult, report: &LoadReport) -> Option<String> {
-    let started_us = threshold.metric.of(report.latency_from_send_us.as_ref()?)?.max(result.latency_us.min?);
-    let has_recipes = threshold.operation.is_none() || result.is_recipe();
-    if has_recipes && !threshold.is_breached_by(started_us) { report.recipe_warning() } else { None }
+fn generator_queueing(threshold: &Threshold, result: &OperationResult, report: &LoadReport) -> Option<String> {
+    let started_us = threshold.metric.of(&result.latency_from_send_us)?;
+    let can_queue = threshold.operation.is_none() || result.occupies_connection();
+    if can_queue && !threshold.is_breached_by(started_us) { report.connection_warning() } else { None }
+}
+
+/// In the `watch` workload, the events of unacknowledged creates can make up for lost events. Says so if that may hide
+/// a breach of a limit on errors.
+fn hidden_event_loss(threshold: &Threshold, report: &LoadReport) -> Option<String> {
+    let [creates, events] = ["create", "event"].map(|kind| report.select(Some(kind)));
+    let watchers = report.environment.parameters.connections as u64 - 1;
+    let hidden = (creates.count * watchers).saturating_sub(events.count).min(creates.errors * watchers);
+
+    let result = report.select(threshold.operation.as_deref());
+    let has_events = report.events_per_s() > 0.0 && (threshold.operation.is_none() || result.kind == events.kind);
+    (has_events && threshold.is_breached_by(100.0 * (result.errors + hidden) as f64 / result.count as f64))
+        .then(|| format!("up to {hidden} more events may be lost, because some creates were not acknowledged"))
 }
 
 impl LoadReport {
@@ -219,7 +234,8 @@ impl LoadReport {
 mod tests {
     use super::super::tests::report;
     use super::*;
-    use corral_measure::load::measure::InFlight;
+    use corral_measure::load::intervals::Window;
+    use corral_measure::load::measure::{InFlight, Tally};
     use corral_measure::load::workload::Operation;
 
     fn exit_code(condition: &str, change: fn(&mut LoadReport)) -> u8 {
@@ -333,12 +349,6 @@ mod tests {
     fn a_service_that_has_not_recovered_does_not_pass() {
         assert_eq!(exit_code("gap > 5s", |report| report.open_gap_ms = 1_900), 3);
         assert_eq!(exit_code("max > 5s", |report| report.open_gap_ms = 1_900), 3);
-        let lose_the_only_server = |report: &mut LoadReport| {
-            report.open_gap_ms = 700;
-            report.reconnects = 1;
-        };
-        assert_eq!(exit_code("gap > 5s", lose_the_only_server), 3);
-
         let lose_all = |report: &mut LoadReport| {
             report.by_server = vec![members::Member { down_at_end: true, ..Default::default() }; 3];
         };
@@ -372,7 +382,38 @@ mod tests {
             row.kind = "lock".into();
             row.latency_us.p50 = Some(700e3);
             row.latency_us.mean = Some(700e3);
+            row.latency_from_send_us.p50 = Some(100e3);
         };
-        assert_eq!(["lock.p50 > 200ms", "lock.p50 > 100us"].map(|condition| exit_code(condition, queued)), [3, 1]);
+        assert_eq!(["lock.p50 > 200ms", "lock.p50 > 50ms"].map(|condition| exit_code(condition, queued)), [3, 1]);
+    }
+
+    #[test]
+    fn events_of_unacknowledged_creates_do_not_make_up_for_lost_ones() {
+        let watchers = report(None, |_| ()).environment.parameters.connections as u64 - 1;
+        let outcome = |events_per_watcher: u64| {
+            let report = report(None, |tally| {
+                let create = InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::Create.into() };
+                tally.answered(&create, 1);
+                tally.lost(&create, "connection_loss", 1);
+                for _ in 0..events_per_watcher * watchers {
+                    tally.event(0, 1);
+                }
+                tally.missing_events(watchers);
+            });
+            Check::of_run(&"event.errors > 0".parse().unwrap(), &report).outcome()
+        };
+        assert_eq!([0, 1, 2].map(outcome), ["FAILED", "undecided", "passed"]);
+    }
+
+    #[test]
+    fn a_short_gap_at_the_end_is_an_outage_only_if_a_client_has_no_connection() {
+        let open_gap_ms = |ended_disconnected| {
+            let window = Window { begin: 0, from: 0, end: 700_000_000 };
+            let mut tally = Tally::new(window, false, window.end);
+            tally.unanswered(&InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::Set.into() }, window.end);
+            tally.ended_disconnected = ended_disconnected;
+            super::super::problems::open_gap_ms(&tally)
+        };
+        assert_eq!([false, true].map(open_gap_ms), [0, 700]);
     }
 }

@@ -31,6 +31,7 @@ use corral_measure::host::pauses::Pauses;
 use corral_measure::load::latency::Latency;
 use corral_measure::load::measure::OperationTally;
 use corral_measure::load::workload::NamedOperation;
+use corral_measure::messages::value_name;
 pub(crate) use long_stalls::LongStall;
 use operations::OperationResult;
 pub(crate) use problems::{Kind, describe_pauses};
@@ -272,7 +273,7 @@ pub(crate) struct LoadReport {
     pub longest_silence_ms: u64,
     /// With one server: the longest time in ms in which it had a request in flight and sent no reply.
     pub longest_unresponsive_ms: Option<u64>,
-    /// The length in ms of a gap that had not ended with the run.
+    /// The length in ms of an outage that had not ended with the run.
     #[serde(default)]
     pub open_gap_ms: u64,
     /// Latency from the moment when a request was due. One that was still waiting at the end has its wait so far.
@@ -354,7 +355,7 @@ impl Outcome {
         let Measured { operations, pauses, began, record, log_error, incomplete, .. } = measured;
         let is_open = environment.parameters.rate.is_some();
 
-        let OperationTally { requests, mut errors, latencies: all, lateness } = tally.sum(&|_| true);
+        let OperationTally { requests, mut errors, latencies: all, from_send, lateness } = tally.sum(&|_| true);
         errors.extend(tally.triggered.errors.clone());
         let by_operation = || tally.latencies().map(|(_, latencies)| latencies);
         let pauses_s: Vec<f64> = pauses.iter().map(|pause| pause.end - pause.start).collect();
@@ -414,11 +415,7 @@ impl Outcome {
             connection_errors: Errors::of(&tally.connection_errors),
             reconnects: tally.reconnects,
             longest_silence_ms: tally.silence.longest_ms(),
-            open_gap_ms: tally
-                .servers
-                .iter()
-                .map(|server| server.gaps.open_ms())
-                .fold(tally.single_server_gaps.open_ms(), u64::max),
+            open_gap_ms: problems::open_gap_ms(&tally),
             longest_unresponsive_ms: tally.servers.is_empty().then(|| tally.single_server_gaps.longest_ms()),
             stalls: Stalls::of(&latency_us, &stalls_ns),
             longest_stalls,
@@ -426,7 +423,7 @@ impl Outcome {
             percentiles_us: percentiles::curve_us(&all, all.len()),
             budget: write_budget(&servers, &latency_by_operation_us),
             latency_by_operation_us,
-            latency_from_send_us: is_open.then(|| Latency::of(&tally.from_send)),
+            latency_from_send_us: is_open.then(|| Latency::of(&from_send)),
             latency_of_refused_us: Latency::of(&tally.refused),
             generator: Generator::of(&tally, seconds, is_open.then(|| Latency::of(&lateness))),
             cpu_us_per_op: CpuPerOp::of(&tally, server_cpu_us),
@@ -546,7 +543,7 @@ impl LoadReport {
 /// Describes a tree of this shape, such as `a deep tree of 1,000,000 keys`.
 pub(crate) fn describe_tree(layout: Layout, keys: usize) -> String {
     let size = if keys > 0 { format!(" of {} keys", grouped(keys as f64, 0)) } else { String::new() };
-    format!("a {} tree{size}", layout.name())
+    format!("a {} tree{size}", value_name(layout))
 }
 
 #[cfg(test)]

@@ -36,6 +36,8 @@ pub(crate) struct OperationResult {
     pub corrected_p99_us: Option<f64>,
     /// How late the generator sent its requests. Only in an open loop.
     pub lateness_us: Latency,
+    /// Only in an open loop.
+    pub latency_from_send_us: Latency,
 }
 
 impl OperationResult {
@@ -49,7 +51,7 @@ impl OperationResult {
                 sum.add(&tally.triggered);
             }
 
-            let OperationTally { requests, errors, latencies, lateness } = sum;
+            let OperationTally { requests, errors, latencies, from_send, lateness } = sum;
             if requests.due > 0 || share.is_some() {
                 rows.push(OperationResult {
                     name: name.clone(),
@@ -62,13 +64,14 @@ impl OperationResult {
                     percentiles_us: curve_us(&latencies, latencies.len()),
                     corrected_p99_us: if is_open { None } else { corrected_p99_us([&latencies]) },
                     lateness_us: Latency::of(&lateness),
+                    latency_from_send_us: Latency::of(&from_send),
                 });
             }
         }
         rows
     }
 
-    pub(crate) fn is_recipe(&self) -> bool {
+    pub(crate) fn occupies_connection(&self) -> bool {
         matches!(self.kind.as_str(), "lock" | "session")
     }
 
@@ -112,6 +115,7 @@ impl LoadReport {
             latency_us: self.latency_us.clone(),
             corrected_p99_us: self.corrected_p99_us,
             lateness_us: self.generator.lateness_us.clone().unwrap_or_default(),
+            latency_from_send_us: self.latency_from_send_us.clone().unwrap_or_default(),
             ..OperationResult::default()
         }
     }
@@ -137,7 +141,7 @@ impl LoadReport {
 
         // Earlier releases saved only these maps.
         let latency_us = self.latency_by_operation_us.get(name).cloned().unwrap_or_default();
-        let if_alone = self.corrected_p99_us.filter(|_| latency_us.count == self.latency_us.count);
+        let if_alone = if latency_us.count == self.latency_us.count { self.corrected_p99_us } else { None };
         let rows = || self.operations.iter().filter(|row| row.kind == name);
         OperationResult {
             name: name.to_owned(),
@@ -146,7 +150,7 @@ impl LoadReport {
             errors: rows().map(|row| row.errors).sum(),
             corrected_p99_us: self.corrected_p99_by_operation_us.get(name).copied().or(if_alone),
             latency_us,
-            ..self.total()
+            ..rows().max_by_key(|row| row.count).cloned().unwrap_or_else(|| self.total())
         }
     }
 }

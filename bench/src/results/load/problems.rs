@@ -9,8 +9,9 @@ use super::operations::OperationResult;
 use super::{LoadReport, Parameters};
 use crate::numbers::{grouped, rate, time};
 use corral_measure::host::pauses::Pauses;
-use corral_measure::load::measure::Requests;
+use corral_measure::load::measure::{Requests, Tally};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The generator cannot do more when its busiest thread used this share of a core.
 const BUSY_SHARE: f64 = 0.95;
@@ -145,6 +146,14 @@ pub(crate) fn problems(report: &LoadReport) -> Vec<Problem> {
     problems
 }
 
+/// The length of an outage that lasted until the end of the run. Some requests are in flight at the end of any run, so
+/// a short wait counts only if a client had no connection.
+pub(super) fn open_gap_ms(tally: &Tally) -> u64 {
+    let ms =
+        tally.servers.iter().map(|server| server.gaps.open_ms()).fold(tally.single_server_gaps.open_ms(), u64::max);
+    if tally.ended_disconnected || ms as f64 > OUTAGE_MS { ms } else { 0 }
+}
+
 impl OperationResult {
     /// Says so if the generator's lateness is a material part of the latency.
     pub(crate) fn why_late(&self) -> Option<String> {
@@ -166,10 +175,8 @@ impl LoadReport {
 
     /// Says so if the run has ended during an outage, whose length is then unknown.
     pub(crate) fn open_gap(&self) -> Option<String> {
-        let ms = self.open_gap_ms as f64;
-        let is_gone = self.reconnects > 0 && self.servers.iter().all(|server| server.final_mode.is_none());
-        (ms > OUTAGE_MS || ms > 0.0 && is_gone)
-            .then(|| format!("the run ended {} into a gap; use a longer --duration", time(ms * 1e3)))
+        let us = self.open_gap_ms as f64 * 1e3;
+        (us > 0.0).then(|| format!("the run ended {} into a gap; use a longer --duration", time(us)))
     }
 
     /// Names an operation that mostly failed although the server kept up, so that a lower rate would not help.
@@ -266,11 +273,14 @@ impl LoadReport {
     }
 
     /// A warning if an open loop had too few connections for its locks and sessions, of which each runs one at a time.
-    pub(crate) fn recipe_warning(&self) -> Option<String> {
-        let recipes = self.operations.iter().filter(|row| row.is_recipe());
-        let in_progress: f64 =
-            recipes.filter_map(|row| Some(row.count as f64 / self.seconds * row.latency_us.mean? / 1e6)).sum();
-        (in_progress >= FULL_SHARE * (self.environment.parameters.connections / 3).max(1) as f64)
+    pub(crate) fn connection_warning(&self) -> Option<String> {
+        let rows = || self.operations.iter().filter(|row| row.share.is_some());
+        let busy = |row: &OperationResult| row.count as f64 / self.seconds * row.latency_us.mean.unwrap_or(0.0) / 1e6;
+        let in_progress: f64 = rows().filter(|row| row.occupies_connection()).map(busy).sum();
+
+        // Locks, sessions and all other operations get equal shares of the connections.
+        let roles = BTreeSet::from_iter(rows().map(|row| row.occupies_connection().then_some(&row.kind))).len();
+        (in_progress >= FULL_SHARE * (self.environment.parameters.connections / roles.max(1)).max(1) as f64)
             .then(|| "locks or sessions may have waited for a free connection: compare with more --connections".into())
     }
 
@@ -280,7 +290,7 @@ impl LoadReport {
         // Little's law.
         let in_flight = self.ops_per_s * self.latency_from_send_us.as_ref()?.mean? / 1e6;
 
-        if let Some(warning) = self.recipe_warning() {
+        if let Some(warning) = self.connection_warning() {
             Some(warning)
         } else if in_flight >= FULL_SHARE * (connections * outstanding) as f64 {
             Some(format!(

@@ -44,16 +44,6 @@ pub enum Layout {
     Deep,
 }
 
-impl Layout {
-    /// Its name on the command line and in reports.
-    pub fn name(self) -> &'static str {
-        match self {
-            Layout::Flat => "flat",
-            Layout::Deep => "deep",
-        }
-    }
-}
-
 /// The paths of one tree. A *directory* is a parent of keys.
 #[derive(Debug)]
 pub(super) struct Paths {

@@ -19,6 +19,7 @@ pub(crate) mod roles;
 pub use operation::{NamedOperation, Operation, OperationId};
 
 use super::replay::Recording;
+use crate::messages::value_name;
 use clap::ValueEnum;
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::CreateRequest;
@@ -67,26 +68,6 @@ pub enum Mix {
 pub const PRODUCTION_MULTIS: f64 = 0.2;
 const PRODUCTION_LISTS: f64 = 0.2;
 
-impl Mix {
-    /// Its name on the command line and in reports.
-    pub fn name(self) -> &'static str {
-        match self {
-            Mix::Set => "set",
-            Mix::Get => "get",
-            Mix::Mixed => "mixed",
-            Mix::Multi => "multi",
-            Mix::List => "list",
-            Mix::Create => "create",
-            Mix::Sequential => "sequential",
-            Mix::Ephemeral => "ephemeral",
-            Mix::Watch => "watch",
-            Mix::Production => "production",
-            Mix::Session => "session",
-            Mix::Lock => "lock",
-        }
-    }
-}
-
 /// The value of `--workload`.
 #[derive(Clone, Debug)]
 pub enum Definition {
@@ -109,7 +90,7 @@ impl Definition {
     /// Its name in reports. A file is named by a checksum of its operations, which is the same for all copies.
     pub fn name(&self) -> String {
         match self {
-            Definition::BuiltIn(mix) => mix.name().to_owned(),
+            Definition::BuiltIn(mix) => value_name(*mix),
             Definition::File(file) => {
                 format!("file-{:08x}", crc32c::crc32c(model::describe(&file.operations).as_bytes()))
             }
@@ -232,10 +213,10 @@ impl Shape {
             "# Run this file with: corral-bench load --workload FILE".to_owned(),
             format!("# Types of operations: {}. Weights are relative.", file::names::<Action>()),
             "\n[tree]".to_owned(),
-            format!("shape = \"{}\"", self.tree.name()),
+            format!("shape = \"{}\"", value_name(self.tree)),
             format!("keys = {}", self.keys),
             format!("value_size = \"{}\"", self.values),
-            format!("distribution = \"{}\"", self.key_choice.name()),
+            format!("distribution = \"{}\"", value_name(self.key_choice)),
         ];
         for spec in self.operations() {
             lines.push(format!("\n[[operation]]\ntype = \"{}\"\nweight = {}", spec.action.name(), spec.weight));

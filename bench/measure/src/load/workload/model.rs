@@ -3,6 +3,7 @@
 //! **Not here**: reading a file ([`super::file`]), generating requests ([`super::generator`]).
 
 use super::values::ValueSizes;
+use crate::messages::value_name;
 use clap::ValueEnum;
 
 /// The default and the largest number of operations in a multi.
@@ -16,16 +17,6 @@ pub enum KeyChoice {
     Uniform,
     /// Few keys get most of the requests.
     Zipf,
-}
-
-impl KeyChoice {
-    /// Its name on the command line and in reports.
-    pub fn name(self) -> &'static str {
-        match self {
-            KeyChoice::Uniform => "uniform",
-            KeyChoice::Zipf => "zipf",
-        }
-    }
 }
 
 /// The `type` of an operation.
@@ -116,7 +107,7 @@ impl OperationSpec {
             settings.push(format!("value_size = \"{sizes}\""));
         }
         if let Some(choice) = self.key_choice {
-            settings.push(format!("distribution = \"{}\"", choice.name()));
+            settings.push(format!("distribution = \"{}\"", value_name(choice)));
         }
         if matches!(self.action, Action::Multi | Action::MultiRead) {
             settings.push(format!("size = {}", self.multi_size));

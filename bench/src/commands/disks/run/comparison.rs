@@ -12,6 +12,7 @@ use super::servers::Servers;
 use super::testbed::Testbed;
 use crate::cli::command_line;
 use crate::cli::output::SCHEMA;
+use corral_measure::messages::value_name;
 
 use crate::cli::progress::Progress;
 use crate::commands::disks::options::DisksOptions;
@@ -334,7 +335,7 @@ impl<'a> Comparison<'a> {
                 duration_s: min.as_secs_f64(),
                 max_duration_s: (max > min).then_some(max.as_secs_f64()),
                 warmup_s: options.warmup.as_secs_f64(),
-                workload: (options.workload != Mix::Set).then(|| options.workload.name().to_owned()),
+                workload: (options.workload != Mix::Set).then(|| value_name(options.workload)),
                 tree: options.tree,
                 value_size: options.value_size,
                 incompressible_values: true,

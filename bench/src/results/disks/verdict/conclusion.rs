@@ -13,6 +13,7 @@ use crate::results::disks::plan::Criterion;
 use crate::results::disks::rule::{Evidence, Gap, MATERIAL, looks_slower, loses_on_speed};
 use crate::results::disks::{DisksReport, Row, Table};
 use crate::results::load::describe_pauses;
+use corral_measure::messages::value_name;
 
 /// The result of a comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -221,8 +222,11 @@ impl Writer<'_> {
 
     /// Whether snapshots need a disk of their own, if the run has measured the log of `cell` with and without one.
     fn snapshots(&self, cell: usize) -> Option<String> {
-        let tables =
-            self.report.tables.iter().filter(|table| table.noise == Noise::Snapshots.name() && table.limit.is_none());
+        let tables = self
+            .report
+            .tables
+            .iter()
+            .filter(|table| table.noise == value_name(Noise::Snapshots) && table.limit.is_none());
         let pairs = tables.filter_map(|table| self.snapshot_pair(table, cell));
         let SnapshotPair { table, shared, separate, helps } = pairs.min_by_key(|pair| !pair.helps)?;
 

@@ -12,6 +12,7 @@ use crate::results::disks::report::Failure;
 use crate::results::disks::report::tests::{cell, report};
 use crate::results::disks::{DirReport, DisksReport, Table};
 use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::messages::value_name;
 
 const SCENARIO: Scenario = Scenario { nodes: 0, noise: Noise::None };
 
@@ -200,7 +201,7 @@ fn the_snapshot_comparison_states_its_result() {
         let cells = [in_dir("/a"), Cell { data_dir: "/b".into(), ..in_dir("/a") }];
         let mut report =
             unranked(&cells, &[("1x1", &[(100.0, 200.0); 2]), ("1x1", &[(100.0, stall_us), (100.0, 200.0)])]);
-        report.tables[1].noise = Noise::Snapshots.name().into();
+        report.tables[1].noise = value_name(Noise::Snapshots);
         report
     };
     assert_concludes(with(50_000.0), Some(1), "Snapshots need a separate disk: ");
@@ -220,6 +221,10 @@ fn with_zookeeper_the_headline_has_the_ratio_of_every_load() {
         "With 1 client, Corral is not significantly faster or slower than ZooKeeper. With 16 clients × 64, Corral is \
          13 times as fast as ZooKeeper. With 500 writes/s, Corral is 0.50 times as fast as ZooKeeper"
     );
+
+    let table = &report.tables[1];
+    let ratio = report.rule(table).ratio(table.row(1).unwrap(), table.row(0).unwrap()).unwrap();
+    assert_eq!(format!("{:.1?}", ratio.interval.unwrap()), "(12.5, 13.5)");
 
     // A saved report can have any rounds.
     for table in &mut report.tables {
@@ -285,7 +290,7 @@ fn a_small_gain_does_not_justify_a_disk_for_snapshots() {
     let with = |shared_us| {
         let cells = [in_dir("/a"), Cell { data_dir: "/b".into(), ..in_dir("/a") }];
         let mut report = unranked(&cells, &[("1x1", &[(shared_us, 200.0), (100.0, 200.0)])]);
-        report.tables[0].noise = Noise::Snapshots.name().into();
+        report.tables[0].noise = value_name(Noise::Snapshots);
         report
     };
     assert_concludes(with(106.0), Some(0), "A separate disk for snapshots shows no clear benefit: ");
