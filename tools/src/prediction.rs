@@ -6,20 +6,17 @@
 //! **Invariants**: the server's files are only read, so it may be running. A write in progress or a purge can look like
 //! corruption, so a problem counts only if two consecutive plans find it.
 //!
-//! **Not here**: the rules ([`corral_engine::history::start_plan`], [`corral_server::storage::policy`]).
+//! **Not here**: the rules and their order ([`plan::decide`]).
 
 use crate::failure::Failure;
 use corral_engine::history::base_snapshot::Snapshots;
-use corral_engine::history::refusal::Reason;
-use corral_engine::history::start_plan::Step;
-use corral_engine::history::{DataLayout, Inventory, LocateError, Recovery, Refusal, StartPlan, StoredHistory, epochs};
+use corral_engine::history::start_plan::{Effect, Step};
+use corral_engine::history::{DataLayout, Inventory, LocateError, Recovery, StoredHistory, epochs};
 use corral_engine::txnlog::segment;
 use corral_engine::{Corruption, StorageError};
 use corral_proto::{ServerId, Zxid};
-use corral_server::config::ConfigError;
-use corral_server::membership_store::check_stored_list;
-use corral_server::storage::policy::{self, Conversion};
-use std::io::ErrorKind;
+use corral_server::storage::plan::{self, DataPlan, Decision};
+use corral_server::storage::refusal::Refusal;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, mem};
 
@@ -221,25 +218,11 @@ fn was_member(inventory: &Inventory) -> bool {
 
 impl Outcome {
     fn of(inventory: &Inventory, layout: DataLayout, depth: Depth) -> Result<Outcome, Failure> {
-        // Only corruption counts, because no tool needs the permission to read the member list.
-        if let Err(error) = check_stored_list(inventory)
-            && matches!(&error, ConfigError::Read { source, .. } if source.kind() == ErrorKind::InvalidData)
-        {
-            return Ok(Outcome::Refuses { message: error.to_string(), can_accept_loss: false });
-        }
-
-        match policy::conversion(inventory) {
-            Ok(Conversion::Nothing) => {}
-            Ok(Conversion::Import | Conversion::Finish(_)) => return Ok(Outcome::Converts),
-            Err(refusal) => return Outcome::of_refusal(Refusal::Storage(refusal.into())),
-        }
-
         Outcome::plan(inventory, layout, depth).or_else(Outcome::of_refusal)
     }
 
     fn of_refusal(refusal: Refusal) -> Result<Outcome, Failure> {
-        let can_accept_loss =
-            matches!(refusal, Refusal::Inconsistent { reason: Reason::Loss { accepted_by: Some(_), .. }, .. });
+        let can_accept_loss = matches!(refusal, Refusal::AcceptableLoss(_));
 
         let message = match StorageError::from(refusal) {
             // The server may have permissions that the tool lacks.
@@ -255,7 +238,13 @@ impl Outcome {
     }
 
     fn plan(inventory: &Inventory, layout: DataLayout, depth: Depth) -> Result<Outcome, Refusal> {
-        let plan = StartPlan::new(inventory.clone(), layout)?;
+        let plan = match plan::decide(inventory, &layout, None)? {
+            Decision::Start(plan) => match plan.data {
+                DataPlan::Recover(plan) => *plan,
+                DataPlan::Import(_) => return Ok(Outcome::Converts),
+            },
+            Decision::Finish(_) => return Ok(Outcome::Converts),
+        };
 
         Ok(match depth {
             Depth::Metadata => Outcome::Starts(Start::default()),
@@ -271,23 +260,16 @@ impl Outcome {
         let mut start = Start { base: recovery.data().and_then(base).unwrap_or_default(), ..Start::default() };
 
         for step in recovery.steps() {
-            match step {
-                Step::Quarantine(_) | Step::Resynchronize(..) | Step::RenounceVote => {
-                    return Outcome::Resynchronizes(step.clone());
-                }
-                Step::FinishAdoption(_) => start.is_adopted = true,
-                Step::KeepCorruptFile(corruption) => start.warnings.push(corruption.to_string()),
-                Step::RestoreIdentity { dir, is_corrupt } => {
-                    let state = if *is_corrupt { "corrupt" } else { "missing" };
-                    start.warnings.push(format!("the identity file in {} is {state}", dir.display()));
-                }
-                Step::Seed(_) => start.warnings.push(step.to_string()),
-                Step::KeepCopy => {
+            match step.effect() {
+                Effect::NeedsLeader => return Outcome::Resynchronizes(step.clone()),
+                Effect::LosesData => unreachable!("a prediction does not set log.acceptLoss"),
+                Effect::Adopts => start.is_adopted = true,
+                Effect::Survives(problem) => start.warnings.push(problem),
+                Effect::MayMixFiles => {
                     start.may_be_mixed = true;
                     start.warnings.push(step.to_string());
                 }
-                Step::ClaimLog(dir) => start.warnings.push(format!("{} was copied from another server", dir.display())),
-                _ => {}
+                Effect::Routine => {}
             }
         }
 

@@ -20,6 +20,7 @@
 
 mod apply;
 mod snapshot_dir;
+mod step;
 mod stored;
 
 pub mod adoption;

@@ -12,7 +12,7 @@
 use super::base_snapshot::is_before;
 use super::epochs::Promised;
 use super::high_water_mark;
-use super::identity::{self, Identity};
+use super::identity::Identity;
 use super::inventory::{Directory, Inventory};
 use super::layout::{DataLayout, SNAPSHOT_DIR};
 use super::provenance::Provenance;
@@ -20,8 +20,9 @@ use super::refusal::{Loss, Reason, Refusal};
 use crate::error::Corruption;
 use crate::txnlog::Recovered;
 use corral_proto::Zxid;
-use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+pub use super::step::{Effect, Step};
 
 /// What a start does with directories that have passed the first phase.
 #[derive(Clone, Debug)]
@@ -31,43 +32,6 @@ pub struct StartPlan {
     /// `None` if the history gets a new identity.
     pub(super) identity: Option<Identity>,
     pub(super) steps: Vec<Step>,
-}
-
-/// A change that a start makes to the directories. It displays as one line for the operator.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Step {
-    /// Reports that `log.acceptLoss` accepts a loss in this directory.
-    AcceptLoss(PathBuf, Loss),
-    /// Reports a loss in this directory that a leader can make good.
-    Resynchronize(PathBuf, Loss),
-    /// Reports that a new server starts from a copied snapshot of this zxid, without the log that followed it.
-    Seed(Zxid),
-    /// Records that this member no longer knows what it has acknowledged.
-    RenounceVote,
-    /// Gives the history a new identity. `log.acceptLoss` names the old one, so it cannot accept a second loss.
-    NewIdentity,
-    /// Rewrites the identity file of a directory.
-    RestoreIdentity {
-        /// The directory.
-        dir: PathBuf,
-        /// Whether the file is corrupt rather than missing.
-        is_corrupt: bool,
-    },
-    /// Deletes the identity of a stale copy of the log, which could otherwise be mistaken for the log.
-    DisownOldLog(PathBuf),
-    /// Gives this history's identity to a log that was copied from another server.
-    ClaimLog(PathBuf),
-    /// Completes the installation of the leader's snapshot of this zxid.
-    FinishAdoption(Zxid),
-    /// Quarantines a corrupt file that recovery does not need.
-    KeepCorruptFile(Corruption),
-    /// Keeps a copy of a history whose replay found a digest mismatch, before purging deletes what could correct it.
-    KeepCopy,
-    /// Quarantines the log and the snapshots, so that a leader replaces them.
-    Quarantine(Corruption),
-    /// Deletes the high-water mark of a history whose loss is already recorded.
-    ForgetMark,
 }
 
 /// What was recovered from snapshots and log, as the input of the second phase.
@@ -97,7 +61,7 @@ impl StartPlan {
 
         let mut plan = StartPlan { inventory, layout, identity: None, steps: Vec::new() };
 
-        let (data_identity, log_identity) = identities(&plan.inventory)?;
+        let Identities { data: data_identity, log: log_identity } = Identities::of(&plan.inventory)?;
         if !plan.is_wiped_member() {
             plan.identity = data_identity;
         }
@@ -421,97 +385,84 @@ impl StartPlan {
     }
 }
 
-/// The histories that `dataDir` and the log belong to. Each identity file has a copy that counts if it is missing or
-/// corrupt: the high-water mark for `dataDir`, and the file among the segments for `dataLogDir`.
-///
-/// # Errors
-/// A file is corrupt and has no copy, or the segments or the mark belong to another history.
-pub fn identities(inventory: &Inventory) -> Result<(Option<Identity>, Option<Identity>), Refusal> {
-    let Inventory { data_dir, log_home, log_dir, mark, .. } = inventory;
-    let marked = mark.map(|mark| mark.history);
-    let mut data = data_dir.identity().or(marked);
-
-    let mut log = if inventory.has_one_home() { data } else { log_home.identity() };
-    if log_dir.has_segments() || log_home.identity.is_err() {
-        log = log.or(log_dir.identity());
-    }
-    if data_dir.identity.is_err() {
-        data = data.or(log);
-    }
-
-    for (dir, identity) in [(data_dir, data), (log_home, log)] {
-        if let Err(Corruption { file, why, .. }) = &dir.identity
-            && identity.is_none()
-        {
-            let data_dir = data_dir.path.clone();
-            return Err(Reason::CorruptIdentity { why: why.clone(), data_dir, log_dir: log_dir.path.clone() }.at(file));
-        }
-    }
-
-    // The mark is all that is left of another history, or the log is not this one's.
-    let is_contradicted = marked.zip(log_dir.identity()).is_some_and(|(marked, found)| marked != found);
-    if data_dir.identity == Ok(None) && is_contradicted {
-        return Err(Reason::ForeignMark.at(data_dir.path.join(high_water_mark::FILE)));
-    }
-
-    // Version 0.1 served a copied log under its old identity, so a mismatch counts only after it was once verified.
-    // Both the mark and the snapshots' identity are written after that.
-    let has_own_snapshots = data.is_some() && inventory.current_snapshot_identity() == data;
-    if (inventory.is_log_identity_verified || has_own_snapshots) && log == data {
-        if log_dir.identity().is_some_and(|found| Some(found) != data) {
-            return Err(Reason::ForeignLog { data_dir: data_dir.path.clone() }.at(&log_dir.path));
-        }
-        if marked.is_some() && marked != data {
-            return Err(Reason::ForeignMark.at(data_dir.path.join(high_water_mark::FILE)));
-        }
-    }
-    Ok((data, log))
+/// The histories that the directories belong to. `None` if nothing identifies one.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Identities {
+    /// That of `dataDir`.
+    pub data: Option<Identity>,
+    /// That of the log.
+    pub log: Option<Identity>,
 }
 
-impl fmt::Display for Step {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const NO_VOTE: &str = "does not vote until it has synchronized with a leader";
+/// The former form of [`Identities::of`].
+#[deprecated(note = "use `Identities::of`")]
+pub fn identities(inventory: &Inventory) -> Result<(Option<Identity>, Option<Identity>), Refusal> {
+    Identities::of(inventory).map(|Identities { data, log }| (data, log))
+}
 
-        match self {
-            Step::AcceptLoss(dir, loss) => {
-                let stop = loss.full_stop();
-                write!(f, "{}: {loss}{stop} Starting anyway, because log.acceptLoss accepts the loss", dir.display())
-            }
-            Step::Resynchronize(dir, loss) => {
-                write!(f, "{}: {loss}{} This server {NO_VOTE}", dir.display(), loss.full_stop())
-            }
-            Step::Seed(zxid) => write!(
-                f,
-                "the snapshots are here without their log, so any writes that their server acknowledged after {zxid} \
-                 are missing"
-            ),
-            Step::RenounceVote => write!(f, "the member has lost its history, and {NO_VOTE}"),
-            Step::NewIdentity => write!(f, "the data gets a new identity"),
-            Step::RestoreIdentity { dir, is_corrupt } => {
-                let state = if *is_corrupt { "corrupt" } else { "missing" };
-                write!(f, "{} was {state}; restoring it from its copy", dir.join(identity::FILE).display())
-            }
-            Step::DisownOldLog(old) => write!(f, "{} is an old copy that this server does not use", old.display()),
-            Step::ClaimLog(dir) => write!(
-                f,
-                "{}: this log was copied from another server, and now belongs to this one; if its snapshots were not \
-                 copied with it, stop the server and put its own log back",
-                dir.display()
-            ),
-            Step::FinishAdoption(zxid) => {
-                write!(f, "finishing the interrupted installation of the leader's snapshot of {zxid}")
-            }
-            Step::KeepCorruptFile(corruption) => write!(f, "{corruption}; the server does not need that part"),
-            Step::KeepCopy => write!(
-                f,
-                "the tree differs from the log's digests, so the log was salvaged, or files of two servers are mixed"
-            ),
-            Step::Quarantine(corruption) => write!(
-                f,
-                "{corruption}. The member quarantines its log and snapshots, and {NO_VOTE}, which requires a quorum of \
-                 the other members"
-            ),
-            Step::ForgetMark => write!(f, "the high-water mark of the lost history is deleted"),
+impl Identities {
+    /// Takes each identity from its file, or else from a copy:
+    ///
+    /// | Identity file | Missing | Corrupt |
+    /// |---|---|---|
+    /// | in `dataDir` | the high-water mark | the high-water mark, or else the log's identity |
+    /// | in `dataLogDir` | the file among the segments, if there are segments | the file among the segments |
+    ///
+    /// Without a separate `dataLogDir`, the first row applies to the log before the second.
+    ///
+    /// # Errors
+    /// A file is corrupt and has no copy, or the segments or the mark belong to another history.
+    pub fn of(inventory: &Inventory) -> Result<Identities, Refusal> {
+        let Inventory { data_dir, log_home, log_dir, mark, .. } = inventory;
+        let marked = mark.map(|mark| mark.history);
+        let mut data = data_dir.identity().or(marked);
+
+        let mut log = if inventory.has_one_home() { data } else { log_home.identity() };
+        if log_dir.has_segments() || log_home.identity.is_err() {
+            log = log.or(log_dir.identity());
         }
+        if data_dir.identity.is_err() {
+            data = data.or(log);
+        }
+
+        let identities = Identities { data, log };
+        identities.check(inventory)?;
+        Ok(identities)
+    }
+
+    fn check(self, inventory: &Inventory) -> Result<(), Refusal> {
+        let Identities { data, log } = self;
+        let Inventory { data_dir, log_home, log_dir, mark, .. } = inventory;
+        let marked = mark.map(|mark| mark.history);
+
+        for (dir, identity) in [(data_dir, data), (log_home, log)] {
+            if let Err(Corruption { file, why, .. }) = &dir.identity
+                && identity.is_none()
+            {
+                let data_dir = data_dir.path.clone();
+                return Err(
+                    Reason::CorruptIdentity { why: why.clone(), data_dir, log_dir: log_dir.path.clone() }.at(file)
+                );
+            }
+        }
+
+        // The mark is all that is left of another history, or the log is not this one's.
+        let is_contradicted = marked.zip(log_dir.identity()).is_some_and(|(marked, found)| marked != found);
+        if data_dir.identity == Ok(None) && is_contradicted {
+            return Err(Reason::ForeignMark.at(data_dir.path.join(high_water_mark::FILE)));
+        }
+
+        // Version 0.1 served a copied log under its old identity, so a mismatch counts only after it was once
+        // verified. Both the mark and the snapshots' identity are written after that.
+        let has_own_snapshots = data.is_some() && inventory.current_snapshot_identity() == data;
+        if (inventory.is_log_identity_verified || has_own_snapshots) && log == data {
+            if log_dir.identity().is_some_and(|found| Some(found) != data) {
+                return Err(Reason::ForeignLog { data_dir: data_dir.path.clone() }.at(&log_dir.path));
+            }
+            if marked.is_some() && marked != data {
+                return Err(Reason::ForeignMark.at(data_dir.path.join(high_water_mark::FILE)));
+            }
+        }
+        Ok(())
     }
 }

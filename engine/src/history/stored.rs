@@ -15,7 +15,7 @@ use super::identity::Identity;
 use super::inventory::Inventory;
 use super::layout::{DataLayout, LOG_DIR, SNAPSHOT_DIR};
 use super::refusal::Refusal;
-use super::start_plan::{self, StartPlan};
+use super::start_plan::{Identities, StartPlan};
 use super::{History, adoption, from_backup, log_location};
 use crate::error::StorageError;
 use crate::txnlog::segment;
@@ -134,7 +134,7 @@ impl StoredHistory {
             DataLayout { data_dir: data.to_owned(), log_home, member: None, has_others: false, accept_loss: None };
 
         let inventory = Inventory::read_with_log(&layout, &log)?;
-        let (data_identity, log_identity) = start_plan::identities(&inventory).unwrap_or_default();
+        let Identities { data: data_identity, log: log_identity } = Identities::of(&inventory).unwrap_or_default();
 
         Ok(StoredHistory {
             snapshots: layout.snapshot_dir(),
@@ -179,7 +179,7 @@ impl StoredHistory {
     }
 
     fn log_identity(&self) -> Result<Option<Identity>, StorageError> {
-        let (_, log_identity) = start_plan::identities(&self.inventory)?;
+        let log_identity = Identities::of(&self.inventory)?.log;
         Ok(log_identity)
     }
 

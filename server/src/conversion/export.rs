@@ -9,17 +9,16 @@
 use super::apache::log::LogWriter;
 use super::apache::snapshot;
 use super::error::ConversionError;
-use crate::config::Config;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, replace_file};
 use corral_engine::history::epochs::Promised;
 use corral_engine::history::restore::Progress;
-use corral_engine::history::start_plan::Step;
-use corral_engine::history::{DataLayout, Inventory, StartPlan, StoredHistory};
+use corral_engine::history::start_plan::Effect;
+use corral_engine::history::{StartPlan, StoredHistory};
 use corral_engine::snapshot::reader;
 use corral_engine::txnlog::recover_after;
 use corral_engine::{StorageError, Tree};
-use corral_proto::{ErrorCode, Jute, ServerId, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_proto::{ErrorCode, Jute, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use std::path::{Path, PathBuf};
 
 /// The complete state of a stopped server.
@@ -36,50 +35,27 @@ pub struct Export {
 }
 
 impl Export {
-    /// Recovers the state as a start of the server would, but accepts no loss. `member` is the server's id, unless it
-    /// is a standalone server. Without a `config`, the default settings decide what proves a loss.
-    ///
-    /// # Errors
-    /// The server would refuse or quarantine its data, or is a member in the middle of a synchronization.
-    pub fn read(
+    /// Recovers the state that `plan` leads to, for [`Export::read`].
+    pub(crate) fn recover(
+        plan: StartPlan,
         files: &StoredHistory,
-        member: Option<ServerId>,
-        config: Option<&Config>,
         progress: impl FnMut(Progress<'_>),
         warn: &mut dyn FnMut(&str),
     ) -> Result<Export, ConversionError> {
-        let data_dir = &files.layout().data_dir;
-        let unsynchronized = || {
-            ConversionError::Failed(format!(
-                "{}: this member has not finished synchronizing with its leader; start it until it has, export \
-                 another member, or start ZooKeeper with empty directories, so that its leader sends it the data",
-                data_dir.display()
-            ))
-        };
-        if files.is_given_up() {
-            return Err(unsynchronized());
-        }
-
-        let layout = DataLayout { member, ..files.layout().clone() };
-        let mut inventory = Inventory::read_with_log(&layout, &files.log)?;
-        if let Some(config) = config {
-            config.discount_evidence(&mut inventory);
-        }
-        let epochs = inventory.epochs.clone().unwrap_or_default();
-
-        let plan = StartPlan::new(inventory, layout).map_err(StorageError::from)?;
+        let epochs = plan.inventory().epochs.clone().unwrap_or_default();
         let recovery = plan.recover(0, progress).map_err(StorageError::from)?;
-        if recovery.steps().any(|step| matches!(step, Step::Resynchronize(..) | Step::RenounceVote)) {
-            return Err(unsynchronized());
-        }
-        if recovery.steps().any(|step| *step == Step::KeepCopy) {
-            warn(&Step::KeepCopy.to_string());
+        for step in recovery.steps() {
+            match step.effect() {
+                Effect::LosesData | Effect::NeedsLeader => return Err(unsynchronized(files)),
+                Effect::MayMixFiles => warn(&step.to_string()),
+                Effect::Routine | Effect::Adopts | Effect::Survives(_) => {}
+            }
         }
 
-        let restored = recovery.into_data().ok_or_else(unsynchronized)?;
+        let restored = recovery.into_data().ok_or_else(|| unsynchronized(files))?;
         let promised = epochs.promised_to_leaders(restored.recovered.last);
         if promised.is_some_and(|promised| promised.current < restored.tree.last_applied().epoch()) {
-            return Err(unsynchronized());
+            return Err(unsynchronized(files));
         }
         for corruption in &restored.unusable {
             warn(&format!("{corruption}; falling back to the previous snapshot, as when the server starts"));
@@ -176,6 +152,15 @@ impl Export {
         written?;
         log.finish()
     }
+}
+
+/// The error for a member whose data only a leader can complete.
+pub(crate) fn unsynchronized(files: &StoredHistory) -> ConversionError {
+    ConversionError::Failed(format!(
+        "{}: this member has not finished synchronizing with its leader; start it until it has, export another \
+         member, or start ZooKeeper with empty directories, so that its leader sends it the data",
+        files.layout().data_dir.display()
+    ))
 }
 
 /// Begins a log with a placeholder for the snapshot's last transaction. ZooKeeper truncates its log after the first

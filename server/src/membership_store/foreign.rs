@@ -7,7 +7,7 @@ use super::layout::DIR;
 use crate::mutation::{self, Mutation};
 use corral_engine::history::Inventory;
 use corral_engine::history::identity::{self, Identity};
-use corral_engine::history::start_plan::identities;
+use corral_engine::history::start_plan::Identities;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
@@ -18,7 +18,7 @@ pub(super) struct Ownership {
     has_data: bool,
     has_epochs: bool,
     /// The identities of `dataDir` and of the log. `None` if they are corrupt or contradictory, which prevents a start.
-    identities: Option<(Option<Identity>, Option<Identity>)>,
+    identities: Option<Identities>,
     /// The identity that is stored with the list. Earlier releases stored none.
     list: Option<Identity>,
 }
@@ -29,7 +29,7 @@ impl Ownership {
         Ownership {
             has_data: inventory.data_dir.has_data(),
             has_epochs: inventory.data_dir.names.contains(EPOCHS),
-            identities: identities(inventory).ok(),
+            identities: Identities::of(inventory).ok(),
             list: list_identity(&inventory.data_dir.path),
         }
     }
@@ -41,7 +41,7 @@ impl Ownership {
         Ownership {
             has_data: may_exist(identity::FILE),
             has_epochs: may_exist(EPOCHS),
-            identities: Identity::read(data_dir).ok().flatten().map(|data| (Some(data), None)),
+            identities: Identity::read(data_dir).ok().flatten().map(|data| Identities { data: Some(data), log: None }),
             list: list_identity(data_dir),
         }
     }
@@ -56,11 +56,11 @@ impl Ownership {
 
         match self.identities {
             None => false,
-            Some((Some(data), _)) => self.list.is_some_and(|list| list != data),
+            Some(Identities { data: Some(data), log: _ }) => self.list.is_some_and(|list| list != data),
             // A member that remembers its promises also keeps its ensemble.
-            Some((None, _)) if self.has_epochs => false,
+            Some(Identities { data: None, log: _ }) if self.has_epochs => false,
             // Snapshots and log may have been copied here from another server.
-            Some((None, log)) => log.is_none() || log != self.list,
+            Some(Identities { data: None, log }) => log.is_none() || log != self.list,
         }
     }
 }

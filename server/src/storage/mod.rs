@@ -8,8 +8,9 @@
 
 pub(crate) mod bootstrap_policy;
 pub(crate) mod directories;
+mod export;
 pub(crate) mod forecast;
-mod plan;
+pub mod plan;
 pub mod policy;
 pub(crate) mod prepared;
 mod preview;

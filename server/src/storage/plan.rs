@@ -1,4 +1,5 @@
-//! Runs the checks that need only the inventory, for a start and for `--check-config`.
+//! The entry point of every start: runs the checks that need only the inventory. The server, `--check-config`, the
+//! export and the tools all call [`decide`], so a rule that is added here applies to all of them.
 //!
 //! **Invariant**: nothing is written or locked.
 //!
@@ -7,61 +8,100 @@
 use super::directories::volumes;
 use super::policy::{self, Conversion, Interrupted};
 use super::refusal::{ImportRefusal, Refusal};
-use crate::config::Config;
+use crate::config::{Config, ConfigError};
 use crate::conversion::in_place::ConversionState;
 use crate::conversion::in_place::import::Source;
-use crate::membership_store::{MembershipPlan, MembershipStore};
+use crate::membership_store::{MembershipPlan, MembershipStore, check_stored_list};
 use crate::os::is_local;
 use corral_engine::StorageError;
 use corral_engine::history::{DataLayout, Inventory, StartPlan};
+use std::io::ErrorKind;
 
 /// What a start does next.
-pub(super) enum Decision {
+pub enum Decision {
     /// It completes a conversion, and decides again.
     Finish(Interrupted),
+    /// It carries out this plan.
     Start(Box<Plan>),
 }
 
-pub(super) struct Plan {
-    pub(super) data: DataPlan,
-    pub(super) membership: MembershipPlan,
+/// A start that no rule forbids so far.
+pub struct Plan {
+    /// Where the tree comes from.
+    pub data: DataPlan,
+    /// `None` without a configuration.
+    pub(super) membership: Option<MembershipPlan>,
     pub(super) warning: Option<String>,
 }
 
 /// Where the tree comes from.
-pub(super) enum DataPlan {
+pub enum DataPlan {
     /// Corral's own files, of which a new server has none.
     Recover(Box<StartPlan>),
-    Import(Source),
+    /// ZooKeeper's files, which are read only with a configuration.
+    Import(Option<Source>),
 }
 
-pub(super) fn decide(inventory: &Inventory, layout: &DataLayout, config: &Config) -> Result<Decision, Refusal> {
+/// Why the optional parts of a server's own plan exist.
+pub(super) const CONFIGURED: &str = "the plan was made with a configuration";
+
+/// Decides how a server with the directories and the role of `layout` starts. Without a `config`, the rules that need
+/// one are skipped.
+///
+/// # Errors
+/// The server would not start.
+pub fn decide(inventory: &Inventory, layout: &DataLayout, config: Option<&Config>) -> Result<Decision, Refusal> {
     let state = ConversionState::read(inventory)?;
 
-    let (data, warning) = match policy::decide_conversion(inventory, &state)? {
-        Conversion::Finish(interrupted) => return Ok(Decision::Finish(interrupted)),
-        Conversion::Import => plan_import(&state, layout, config).map_err(|refusal| refusal.at(&layout.data_dir))?,
-        Conversion::Nothing => {
+    let (data, warning) = match (policy::decide_conversion(inventory, &state)?, config) {
+        (Conversion::Finish(interrupted), _) => return Ok(Decision::Finish(interrupted)),
+        (Conversion::Import, Some(config)) => {
+            plan_import(&state, layout, config).map_err(|refusal| refusal.at(&layout.data_dir))?
+        }
+        (Conversion::Import, None) => (DataPlan::Import(None), None),
+        (Conversion::Nothing, _) => {
             let plan = start_plan(inventory, layout, config)?;
-            let warning = policy::check_member_data(inventory, config).err().map(|refusal| refusal.to_string());
-            (DataPlan::Recover(Box::new(plan)), warning)
+            let objection = config.and_then(|config| policy::check_member_data(inventory, config).err());
+            (DataPlan::Recover(Box::new(plan)), objection.map(|refusal| refusal.to_string()))
         }
     };
 
     // This comes late, because a missing directory is more often a disk that is not mounted.
-    policy::check_autocreate(inventory, config)?;
+    if let Some(config) = config {
+        policy::check_autocreate(inventory, config)?;
+    }
 
-    let mut membership = MembershipStore::plan(inventory, config).map_err(StorageError::from)?;
-    membership.check_not_replaced(is_local).map_err(StorageError::from)?;
-
+    let membership = plan_membership(inventory, config)?;
     Ok(Decision::Start(Box::new(Plan { data, membership, warning })))
 }
 
 /// The engine's plan, from the evidence that counts with this configuration.
-pub(super) fn start_plan(inventory: &Inventory, layout: &DataLayout, config: &Config) -> Result<StartPlan, Refusal> {
+pub(super) fn start_plan(
+    inventory: &Inventory,
+    layout: &DataLayout,
+    config: Option<&Config>,
+) -> Result<StartPlan, Refusal> {
     let mut evidence = inventory.clone();
-    config.discount_evidence(&mut evidence);
+    if let Some(config) = config {
+        config.discount_evidence(&mut evidence);
+    }
     Ok(StartPlan::new(evidence, layout.clone())?)
+}
+
+fn plan_membership(inventory: &Inventory, config: Option<&Config>) -> Result<Option<MembershipPlan>, StorageError> {
+    let Some(config) = config else {
+        // Only corruption counts, because no tool needs the permission to read the member list.
+        return match check_stored_list(inventory) {
+            Err(ConfigError::Read { path, source }) if source.kind() == ErrorKind::InvalidData => {
+                Err(StorageError::Refused { path, why: format!("cannot be read: {source}") })
+            }
+            _ => Ok(None),
+        };
+    };
+
+    let mut membership = MembershipStore::plan(inventory, config)?;
+    membership.check_not_replaced(is_local)?;
+    Ok(Some(membership))
 }
 
 fn plan_import(
@@ -73,5 +113,5 @@ fn plan_import(
 
     let source = Source::read(volumes(layout)).map_err(ImportRefusal::failed)?;
     let warning = policy::check_import(&source, config)?;
-    Ok((DataPlan::Import(source), warning))
+    Ok((DataPlan::Import(Some(source)), warning))
 }

@@ -2,7 +2,7 @@
 //! volumes of a container.
 //!
 //! **Invariant**: the rules do no I/O. They judge an [`Inventory`], and facts that were read with it. Only
-//! [`conversion`] reads those facts itself, for tools.
+//! [`conversion`] reads those facts itself, for a revert.
 //!
 //! **Not here**: the order of the checks (`plan`, `prepared`); the messages ([`super::refusal`]).
 

@@ -62,6 +62,7 @@ impl Prepared {
     pub(crate) fn new(config: &Config, dropped_voters: DroppedVoters, seed: u64) -> Result<Prepared, Refusal> {
         let directories = Directories::lock(layout(config))?;
         let Plan { data, membership, warning } = make_plan(&directories, config)?;
+        let membership = membership.expect(plan::CONFIGURED);
         if let Some(warning) = warning {
             tracing::warn!("{warning}");
         }
@@ -77,7 +78,7 @@ impl Prepared {
                 (Data::Recovered(Box::new(recovery), times), difference)
             }
             DataPlan::Import(source) => {
-                let (staged, tree) = stage(&source, &directories.layout, config)?;
+                let (staged, tree) = stage(&source.expect(plan::CONFIGURED), &directories.layout, config)?;
                 let inventory = verify_staged(&staged, &directories.layout, config)?;
                 (Data::Staged(staged), missing_voters(&membership, &inventory, Some(&tree)))
             }
@@ -117,7 +118,7 @@ impl Prepared {
             }
             Data::Staged(staged) => {
                 staged.commit().map_err(|error| ImportRefusal::failed(error).at(&config.data_dir))?;
-                recover(plan::start_plan(&Inventory::read(layout)?, layout, config)?, self.seed)?
+                recover(plan::start_plan(&Inventory::read(layout)?, layout, Some(config))?, self.seed)?
             }
         };
 
@@ -131,7 +132,7 @@ impl Prepared {
 
 fn make_plan(directories: &Directories, config: &Config) -> Result<Plan, Refusal> {
     loop {
-        match plan::decide(&directories.inventory()?, &directories.layout, config)? {
+        match plan::decide(&directories.inventory()?, &directories.layout, Some(config))? {
             Decision::Finish(interrupted) => interrupted.finish(volumes(&directories.layout))?,
             Decision::Start(plan) => return Ok(*plan),
         }
@@ -197,7 +198,7 @@ fn verify_staged(staged: &Staged, target: &DataLayout, config: &Config) -> Resul
         inventory.epochs = Inventory::read(&DataLayout { data_dir: layout.data_dir.clone(), ..target.clone() })?.epochs;
     }
 
-    plan::start_plan(&inventory, &layout, config)?.verify()?;
+    plan::start_plan(&inventory, &layout, Some(config))?.verify()?;
     Ok(inventory)
 }
 

@@ -51,7 +51,7 @@ pub fn preview(config: &Config) -> Result<Vec<String>, Refusal> {
 }
 
 fn describe(layout: &DataLayout, config: &Config) -> Result<Vec<String>, Refusal> {
-    let Plan { data, membership, warning } = match plan::decide(&Inventory::read(layout)?, layout, config)? {
+    let Plan { data, membership, warning } = match plan::decide(&Inventory::read(layout)?, layout, Some(config))? {
         Decision::Start(plan) => *plan,
         Decision::Finish(Interrupted::Import(_)) => {
             return Ok(vec!["a start would complete an interrupted import".to_owned()]);
@@ -64,10 +64,11 @@ fn describe(layout: &DataLayout, config: &Config) -> Result<Vec<String>, Refusal
     let mut lines = match data {
         DataPlan::Recover(plan) => describe_recovery(*plan)?,
         DataPlan::Import(source) => {
+            let source = source.expect(plan::CONFIGURED);
             vec![format!("a start would import the data of Apache ZooKeeper in {}", source.files.path.display())]
         }
     };
-    lines.extend(membership.steps().iter().map(|step| format!("at the start: {step}")));
+    lines.extend(membership.expect(plan::CONFIGURED).steps().iter().map(|step| format!("at the start: {step}")));
     lines.extend(warning);
     Ok(lines)
 }
@@ -96,7 +97,7 @@ fn describe_recovery(plan: StartPlan) -> Result<Vec<String>, Refusal> {
 
 fn storage_error(refusal: &Refusal) -> Option<&StorageError> {
     match refusal {
-        Refusal::Storage(error) => Some(error),
+        Refusal::Storage(error) | Refusal::AcceptableLoss(error) => Some(error),
         Refusal::Policy { reason, .. } => match &**reason {
             Reason::Import(ImportRefusal::Failed { error: ImportError::Other(ConversionError::Storage(error)) }) => {
                 Some(error)

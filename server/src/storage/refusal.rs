@@ -23,6 +23,9 @@ pub enum Refusal {
     /// The engine or the membership store refuses the data, or a file cannot be accessed.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// The engine has found a loss that `log.acceptLoss` can accept.
+    #[error(transparent)]
+    AcceptableLoss(StorageError),
 }
 
 /// What a policy objects to.
@@ -182,7 +185,13 @@ impl ImportRefusal {
 
 impl From<history::Refusal> for Refusal {
     fn from(refusal: history::Refusal) -> Refusal {
-        Refusal::Storage(refusal.into())
+        match refusal {
+            history::Refusal::Inconsistent {
+                reason: history::refusal::Reason::Loss { accepted_by: Some(_), .. },
+                ..
+            } => Refusal::AcceptableLoss(refusal.into()),
+            _ => Refusal::Storage(refusal.into()),
+        }
     }
 }
 
@@ -190,7 +199,7 @@ impl From<Refusal> for StorageError {
     fn from(refusal: Refusal) -> StorageError {
         match refusal {
             Refusal::Policy { path, reason } => StorageError::Refused { path, why: reason.to_string() },
-            Refusal::Storage(error) => error,
+            Refusal::Storage(error) | Refusal::AcceptableLoss(error) => error,
         }
     }
 }

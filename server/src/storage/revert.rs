@@ -7,6 +7,7 @@ use super::policy::{self, Conversion};
 use super::restore_progress;
 use crate::config::Config;
 use crate::conversion::error::ConversionError;
+use crate::conversion::export::Export;
 use crate::conversion::in_place;
 use corral_engine::StorageError;
 use corral_engine::history::Inventory;
@@ -39,7 +40,11 @@ pub fn revert(config: &Config) -> Result<String, StorageError> {
         return Err(refused("there is no data to convert here; check dataDir".to_owned()));
     }
 
-    in_place::revert::run(volumes, config, restore_progress::logger(layout.log_dir())).map_err(|error| match error {
+    let member = config.members.as_ref().map(|members| members.me);
+    let progress = restore_progress::logger(layout.log_dir());
+    let read =
+        |files: &_| Export::read(files, member, Some(config), progress, &mut |warning| tracing::warn!("{warning}"));
+    in_place::revert::run(volumes, config, read).map_err(|error| match error {
         ConversionError::Storage(error) => error,
         error => refused(format!("cannot convert the data: {error}")),
     })

@@ -62,6 +62,9 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     match &predictions[..] {
         [prediction] if checked == 0 => Ok(writeln!(out, "{paths}: there is no snapshot, but {prediction}")?),
         _ if checked == 0 => Err(Failure::Usage(format!("{paths}: there is no snapshot"))),
+        [] if unusable == 0 && options.log.is_some() => {
+            Ok(writeln!(out, "no start was checked; for that, name a server's dataDir, and its own log with --log")?)
+        }
         _ if unusable == 0 => Ok(()),
         [prediction] => {
             Err(Failure::Failed(format!("{unusable} of {checked} snapshots cannot be used, but {prediction}")))

@@ -61,6 +61,7 @@ fn snapshot_verify_finds_no_damage_in_the_files_of_a_running_server() {
         for _ in 0..RUNS {
             let out = tool(&["snapshot", "verify", "--log", dir, dir]).expect_success();
             assert!(out.contains("a server restores"), "{out}");
+            assert!(!out.contains("no start was checked"), "{out}");
         }
     });
 }

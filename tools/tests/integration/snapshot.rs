@@ -206,6 +206,7 @@ fn diff_lists_differences_and_replays_a_log_onto_both() {
     assert_eq!(snapshot(&["diff", "--log", text(log.path()), text(&old), text(&new)]).expect_success(), "");
     let verified = snapshot(&["verify", "--log", text(log.path()), text(dir.path())]).expect_success();
     assert_eq!(verified.matches("a server restores").count(), 2, "{verified}");
+    assert!(verified.contains("no start was checked"), "{verified}");
 }
 
 #[test]

@@ -32,7 +32,7 @@ type Listing = Vec<(PathBuf, u64, Option<SystemTime>)>;
 
 /// ZooKeeper's files before an import.
 #[derive(Debug)]
-pub(crate) struct Source {
+pub struct Source {
     pub(crate) files: Directory,
     /// The zxid of the newest snapshot, if there is no log and the snapshot is not known to be complete.
     pub(crate) snapshot_without_log: Option<Zxid>,

@@ -22,7 +22,6 @@ use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
-use corral_engine::history::restore::Progress;
 use corral_engine::history::{LocateError, StoredHistory, catalog};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -35,18 +34,17 @@ pub(super) const COMMITTED: &str = "version-2.export-";
 /// The name of the directories that keep Corral's files, before the number.
 pub(super) const REVERTED: &str = "corral.reverted-";
 
-/// Converts Corral's data. ZooKeeper has none here. Returns a line for the operator.
+/// Converts Corral's data, which `read` recovers. ZooKeeper has none here. Returns a line for the operator.
 pub(crate) fn run(
     volumes: Volumes<'_>,
     config: &Config,
-    progress: impl FnMut(Progress<'_>),
+    read: impl FnOnce(&StoredHistory) -> Result<Export, ConversionError>,
 ) -> Result<String, ConversionError> {
     let files = locate(volumes).map_err(explain)?;
     // Directories that were never imported have no fence yet. ZooKeeper must not start empty after a failed revert.
     volumes.fence()?;
 
-    let member = config.members.as_ref().map(|members| members.me);
-    let mut export = Export::read(&files, member, Some(config), progress, &mut |warning| tracing::warn!("{warning}"))?;
+    let mut export = read(&files)?;
     let setting = config.settings.iter().rfind(|setting| setting.key == "closeSessionTxn.enabled");
     export.lists_ephemerals = setting.is_none_or(|setting| setting.value.eq_ignore_ascii_case("true"));
     volumes.check_space(export.tree.snapshot_bytes(), export.log_bytes()?)?;
