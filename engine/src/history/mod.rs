@@ -18,42 +18,21 @@
 //!
 //! **Not here**: when a member does all this; locks and threads (the server).
 
-mod apply;
-mod snapshot_dir;
-mod step;
+mod files;
+mod maintenance;
+mod start;
 mod stored;
 
-pub mod adoption;
-pub mod base_snapshot;
-pub mod catalog;
-pub mod cluster_id;
-pub mod compaction;
-pub mod epochs;
-pub mod from_backup;
-pub mod high_water_mark;
-pub mod identity;
-pub mod inventory;
-pub mod layout;
-mod linked_copy;
-pub mod log_location;
-mod provenance;
-pub mod purge;
-pub mod quarantine;
-pub mod recovery;
-pub mod refusal;
-pub mod restore;
-pub mod retention;
-pub mod scrub;
-pub mod start_plan;
-pub mod superseded;
-pub mod truncation;
+pub use files::{catalog, cluster_id, epochs, from_backup, high_water_mark, identity, layout, log_location};
+pub use maintenance::{adoption, compaction, purge, quarantine, retention, scrub, superseded, truncation};
+pub use start::{base_snapshot, inventory, recovery, refusal, restore, start_plan};
 
-pub use apply::check_usable;
+pub use files::snapshot_dir::SnapshotDir;
 pub use inventory::Inventory;
 pub use layout::DataLayout;
 pub use recovery::Recovery;
 pub use refusal::Refusal;
-pub use snapshot_dir::SnapshotDir;
+pub use start::apply::check_usable;
 pub use start_plan::StartPlan;
 pub use stored::{Hold, LocateError, StoredHistory, find_log};
 

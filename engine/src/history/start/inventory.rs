@@ -5,14 +5,14 @@
 //!
 //! **Not here**: what follows from it (`start_plan`).
 
-use super::adoption;
 use super::base_snapshot::Snapshots;
-use super::epochs::StoredEpochs;
-use super::high_water_mark::HighWaterMark;
-use super::identity::{self, Identity};
-use super::layout::{DataLayout, LOG_DIR, SNAPSHOT_DIR};
-use super::log_location;
 use crate::error::{Corruption, StorageError};
+use crate::history::files::epochs::StoredEpochs;
+use crate::history::files::high_water_mark::HighWaterMark;
+use crate::history::files::identity::{self, Identity};
+use crate::history::files::layout::{DataLayout, LOG_DIR, SNAPSHOT_DIR};
+use crate::history::files::log_location;
+use crate::history::maintenance::adoption;
 use crate::txnlog::segment;
 use corral_proto::Zxid;
 use std::collections::BTreeSet;

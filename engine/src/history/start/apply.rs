@@ -3,21 +3,25 @@
 //! **Invariants**: nothing is decided here. After a crash or an I/O error at any point, the next start makes a plan
 //! that completes the rest. Only an accepted loss may have to be accepted again.
 
-use super::high_water_mark::{self, HighWaterMark};
-use super::identity::{self, Identity};
 use super::inventory::Inventory;
-use super::layout::{self, DataLayout};
 use super::recovery::Recovery;
 use super::restore::{self, Progress, Restored};
-use super::snapshot_dir::SnapshotDir;
 use super::start_plan::{StartPlan, Step};
-use super::{History, adoption, from_backup, quarantine, scrub};
 use crate::coverage::Probe;
 use crate::disk::files::Files;
 use crate::disk::opened_dir::OpenedDir;
 use crate::disk::removal;
 use crate::disk::replace_file::{make_dir, remove_durably, sync_dir};
 use crate::error::StorageError;
+use crate::history::History;
+use crate::history::files::from_backup;
+use crate::history::files::high_water_mark::{self, HighWaterMark};
+use crate::history::files::identity::{self, Identity};
+use crate::history::files::layout::{self, DataLayout};
+use crate::history::files::snapshot_dir::SnapshotDir;
+use crate::history::maintenance::adoption;
+use crate::history::maintenance::quarantine;
+use crate::history::maintenance::scrub;
 use corral_proto::Zxid;
 use std::fs;
 use std::io;

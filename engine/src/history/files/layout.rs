@@ -1,6 +1,6 @@
 //! The directories in which a server keeps its log and snapshots, and the member that owns them.
 //!
-//! **Not here**: whether everything is in its place (`super::start_plan`).
+//! **Not here**: whether everything is in its place (`crate::history::start_plan`).
 
 use super::epochs::Epochs;
 use super::identity::Identity;

@@ -9,11 +9,11 @@
 //! **Not here**: when this runs, early snapshots, and the release of the log (the server).
 
 use super::adoption;
-use super::restore::restore;
 use super::retention::retain;
 use super::superseded;
 use crate::disk::removal;
 use crate::error::StorageError;
+use crate::history::start::restore::restore;
 use crate::snapshot::writer::SnapshotOptions;
 use crate::snapshot::{self, reader};
 use crate::txnlog::segment;

@@ -3,7 +3,7 @@
 //! **Invariant**: nothing is written or deleted here.
 //!
 //! **Not here**: which snapshot is loaded, and how far the log must reach ([`super::base_snapshot`]); what may be
-//! deleted ([`super::retention`]).
+//! deleted ([`crate::history::retention`]).
 
 use super::base_snapshot::{Continuation, Selection, Snapshots};
 use super::provenance::{LaterDigests, Provenance};

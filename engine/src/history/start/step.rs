@@ -2,9 +2,9 @@
 //!
 //! **Not here**: choosing them (`start_plan`); carrying them out (`apply`).
 
-use super::identity;
 use super::refusal::Loss;
 use crate::error::Corruption;
+use crate::history::files::identity;
 use corral_proto::Zxid;
 use std::fmt;
 use std::path::PathBuf;

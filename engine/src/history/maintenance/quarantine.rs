@@ -6,13 +6,13 @@
 //!
 //! **Not here**: when this is right (the callers).
 
-use super::epochs::{Epochs, StoredEpochs};
-use super::high_water_mark::HighWaterMark;
-use super::layout::DataLayout;
 use super::linked_copy;
 use crate::disk::files::Files;
 use crate::disk::replace_file::sync_dir;
 use crate::error::StorageError;
+use crate::history::files::epochs::{Epochs, StoredEpochs};
+use crate::history::files::high_water_mark::HighWaterMark;
+use crate::history::files::layout::DataLayout;
 use crate::snapshot;
 use crate::txnlog::segment;
 use corral_proto::Zxid;

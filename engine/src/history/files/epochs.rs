@@ -25,12 +25,12 @@
 use super::cluster_id::Origin;
 use super::from_backup;
 use super::high_water_mark::HighWaterMark;
-use super::refusal::{Reason, Refusal};
 use crate::disk::files::Files;
 use crate::disk::metadata_file::MetadataFile;
 use crate::disk::opened_dir::OpenedDir;
 use crate::disk::replace_file::sync_dir;
 use crate::error::{Corruption, StorageError};
+use crate::history::start::refusal::{Reason, Refusal};
 use crate::snapshot::fuzzy_range::{FuzzyRange, parse_zxid};
 use corral_proto::{ServerId, Zxid};
 use std::path::{Path, PathBuf};

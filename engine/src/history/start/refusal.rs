@@ -3,8 +3,8 @@
 //! A [`Refusal`] displays the problem, and each program adds the remedy for its own options. The conversion into a
 //! [`StorageError`] adds that of a server.
 
-use super::identity::{self, Identity};
 use crate::error::{Corruption, StorageError};
+use crate::history::files::identity::{self, Identity};
 use crate::shell::quoted_path;
 use corral_proto::{ServerId, Zxid};
 use std::fmt;

@@ -10,14 +10,14 @@
 //! **Not here**: reading snapshots and log for the second phase (`recovery`); carrying out the steps (`apply`).
 
 use super::base_snapshot::is_before;
-use super::epochs::Promised;
-use super::high_water_mark;
-use super::identity::Identity;
 use super::inventory::{Directory, Inventory};
-use super::layout::{DataLayout, SNAPSHOT_DIR};
 use super::provenance::Provenance;
 use super::refusal::{Loss, Reason, Refusal};
 use crate::error::Corruption;
+use crate::history::files::epochs::Promised;
+use crate::history::files::high_water_mark;
+use crate::history::files::identity::Identity;
+use crate::history::files::layout::{DataLayout, SNAPSHOT_DIR};
 use crate::txnlog::Recovered;
 use corral_proto::Zxid;
 use std::path::Path;

@@ -6,10 +6,10 @@
 //!
 //! **Invariant**: the history itself is not changed, so a crash leaves at most a redundant copy.
 
-use super::layout::DataLayout;
 use super::linked_copy;
 use crate::disk::files::{Files, RealFiles};
 use crate::error::StorageError;
+use crate::history::files::layout::DataLayout;
 use crate::snapshot::{self, fuzzy_range};
 use std::path::{Path, PathBuf};
 

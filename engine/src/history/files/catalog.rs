@@ -3,8 +3,12 @@
 //!
 //! **Not here**: the files of a backup.
 
+use super::epochs;
+use super::from_backup;
+use super::high_water_mark;
+use super::identity;
 use super::layout::{LOG_DIR, MEMBERSHIP_DIR, SNAPSHOT_DIR};
-use super::{epochs, from_backup, high_water_mark, identity, log_location};
+use super::log_location;
 use crate::disk::trial;
 use crate::snapshot::fuzzy_range;
 use Location::{DataDir, Log, LogHome, Membership, Snapshots};
