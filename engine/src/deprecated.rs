@@ -3,6 +3,7 @@
 
 use crate::disk::Disk;
 use crate::disk::files::Files;
+use crate::disk::removal::Shrinking;
 #[cfg(feature = "simulated-disk")]
 use crate::disk::simulated::SimulatedDisk;
 use crate::disk::trial::{Mode, Trial};
@@ -10,19 +11,27 @@ use crate::error::{Corruption, StorageError};
 use crate::history::epochs::{Epochs, Promised};
 use crate::history::high_water_mark::HighWaterMark;
 use crate::history::restore::Restored;
-use crate::history::{DataLayout, History, SnapshotDir};
+use crate::history::{DataLayout, History, SnapshotDir, StoredHistory};
 use crate::tree::Change;
 use crate::tree::child_list::ChildList;
 use crate::txnlog::allocator::SegmentAllocator;
 use crate::txnlog::chain::{BatchRef, Chain, Links, Location};
 use crate::txnlog::format::{BatchHeader, Position};
+use crate::txnlog::group::{PlacedBatch, RecordSlice};
 use crate::txnlog::live_reader::LiveLogReader;
 use crate::txnlog::{GroupCommit, Log};
 use corral_proto::Zxid;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 impl History {
+    /// The former name of [`History::quarantine_diverged`].
+    #[deprecated(note = "renamed to `quarantine_diverged`")]
+    pub fn give_up(&mut self, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
+        self.quarantine_diverged(epochs)
+    }
+
     /// The former name of [`History::high_water_mark`].
     #[deprecated(note = "renamed to `high_water_mark`")]
     pub fn known_end(&self, logged: Zxid) -> HighWaterMark {
@@ -97,6 +106,12 @@ impl<D: Disk> Log<D> {
 }
 
 impl GroupCommit {
+    /// The former name of [`GroupCommit::share_records`].
+    #[deprecated(note = "renamed to `share_records`")]
+    pub fn cut(&mut self, each: impl FnMut(RecordSlice)) {
+        self.share_records(each);
+    }
+
     /// Raises the group commit delay to `distance`, which also keeps batches that are not full at least this far apart.
     #[deprecated(note = "pass a delay to `GroupCommit::new`")]
     pub fn keep_apart(&mut self, distance: Duration) {
@@ -119,6 +134,12 @@ impl Restored {
 }
 
 impl SegmentAllocator {
+    /// The former name of [`SegmentAllocator::take_failure`].
+    #[deprecated(note = "renamed to `take_failure`")]
+    pub fn give_up(&mut self) -> Option<StorageError> {
+        self.take_failure()
+    }
+
     /// The former name of [`SegmentAllocator::record_usage`].
     #[deprecated(note = "renamed to `record_usage`")]
     pub fn note_used(&mut self, part: u64, whole: u64, written: u64) {
@@ -175,5 +196,29 @@ impl Chain {
     #[deprecated(note = "use `seek`")]
     pub fn skip_to(&mut self, (index, offset): (usize, u32), header: &BatchHeader) {
         self.seek(Location { index, offset }, header);
+    }
+}
+
+impl StoredHistory {
+    /// The former name of [`StoredHistory::needs_resync`].
+    #[deprecated(note = "renamed to `needs_resync`")]
+    pub fn is_given_up(&self) -> bool {
+        self.needs_resync()
+    }
+}
+
+impl PlacedBatch {
+    /// The former name of [`PlacedBatch::unshared`].
+    #[deprecated(note = "renamed to `unshared`")]
+    pub fn uncut(&self) -> impl Iterator<Item = RecordSlice> + '_ {
+        self.unshared()
+    }
+}
+
+impl Shrinking {
+    /// The former name of [`Shrinking::truncate`].
+    #[deprecated(note = "renamed to `truncate`")]
+    pub fn cut(files: &dyn Files, path: &Path, end: u64) -> io::Result<Option<Shrinking>> {
+        Shrinking::truncate(files, path, end)
     }
 }

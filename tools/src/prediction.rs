@@ -188,7 +188,7 @@ impl Server {
 
     /// Describes the acknowledged writes that follow a log which ends with `last`, if there are any.
     pub(crate) fn loss_after(&self, last: Zxid) -> Result<Option<String>, Failure> {
-        if self.files.is_given_up() {
+        if self.files.needs_resync() {
             return Ok(None);
         }
         Ok(self.files.missing(self.snapshots.newest().unwrap_or_default(), last)?)

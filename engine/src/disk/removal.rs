@@ -42,7 +42,7 @@ impl Shrinking {
     ///
     /// # Errors
     /// The I/O error.
-    pub fn cut(files: &dyn Files, path: &Path, end: u64) -> io::Result<Option<Shrinking>> {
+    pub fn truncate(files: &dyn Files, path: &Path, end: u64) -> io::Result<Option<Shrinking>> {
         let metadata = fs::metadata(path)?;
         if metadata.len() <= end || metadata.nlink() > 1 {
             return Ok(None);
@@ -111,8 +111,8 @@ pub fn remove(files: &dyn Files, path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// The I/O error.
-pub fn cut(files: &dyn Files, path: &Path, end: u64) -> io::Result<()> {
-    if let Some(mut rest) = Shrinking::cut(files, path, end)? {
+pub fn truncate(files: &dyn Files, path: &Path, end: u64) -> io::Result<()> {
+    if let Some(mut rest) = Shrinking::truncate(files, path, end)? {
         while rest.step(files)? {}
     }
     Ok(())
@@ -138,6 +138,12 @@ pub fn remove_gently(files: &dyn Files, path: &Path, hurry: &AtomicBool) -> io::
 /// How long the disk is left to others after a piece that took this long.
 pub fn pause_after(piece: Duration) -> Duration {
     (piece * REST).min(REST_MAX)
+}
+
+/// The former name of [`truncate`].
+#[deprecated(note = "renamed to `truncate`")]
+pub fn cut(files: &dyn Files, path: &Path, end: u64) -> io::Result<()> {
+    truncate(files, path, end)
 }
 
 #[cfg(test)]
@@ -171,14 +177,14 @@ mod tests {
         let file = File::create(&path).unwrap();
         file.set_len(2 * PIECE + 5).unwrap();
         let mut lens = Vec::new();
-        let mut cutting = Shrinking::cut(&RealFiles, &path, 4096).unwrap().expect("it is longer");
+        let mut cutting = Shrinking::truncate(&RealFiles, &path, 4096).unwrap().expect("it is longer");
         while cutting.step(&RealFiles).unwrap() {
             lens.push(file.metadata().unwrap().len());
         }
         assert_eq!((lens, file.metadata().unwrap().len()), (vec![PIECE + 5], 4096));
-        assert!(Shrinking::cut(&RealFiles, &path, 4096).unwrap().is_none());
+        assert!(Shrinking::truncate(&RealFiles, &path, 4096).unwrap().is_none());
         fs::hard_link(&path, &copy).unwrap();
-        assert!(Shrinking::cut(&RealFiles, &path, 0).unwrap().is_none());
+        assert!(Shrinking::truncate(&RealFiles, &path, 0).unwrap().is_none());
     }
 
     /// Regression test: the file was shortened under both names.

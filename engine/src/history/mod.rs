@@ -239,7 +239,7 @@ impl History {
     ///
     /// # Errors
     /// See [`quarantine::diverged`].
-    pub fn give_up(&mut self, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
+    pub fn quarantine_diverged(&mut self, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
         let log = quarantine::diverged(&*self.files, &self.layout, epochs)?;
         self.open_again()?;
         Ok(log)

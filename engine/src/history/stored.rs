@@ -230,7 +230,7 @@ impl StoredHistory {
 
     /// Returns true if this member has quarantined its history and has none yet, or is replacing it by that of its
     /// leader. A corrupt file with the epochs is no reason against a copy.
-    pub fn is_given_up(&self) -> bool {
+    pub fn needs_resync(&self) -> bool {
         matches!(self.promised(), Ok(Some(promised)) if promised.is_lost || promised.is_incomplete)
             || adoption::is_unfinished(&self.snapshots)
     }

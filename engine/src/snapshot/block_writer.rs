@@ -136,7 +136,7 @@ impl BlockWriter {
         }
 
         // A recycled file may be much longer, and is freed in steps.
-        removal::cut(&*self.files, &self.path, size + removal::PIECE)
+        removal::truncate(&*self.files, &self.path, size + removal::PIECE)
             .and_then(|()| self.files.set_len(self.file.file(), size))
             .map_err(StorageError::io("set the length of the snapshot", &self.path))?;
         self.files.sync(self.file.file()).map_err(StorageError::io("sync the snapshot", &self.path))?;

@@ -353,7 +353,7 @@ impl SegmentAllocator {
     }
 
     /// Takes the error of a failed order and stops the retries. For callers that do not wait for disk space.
-    pub fn give_up(&mut self) -> Option<StorageError> {
+    pub fn take_failure(&mut self) -> Option<StorageError> {
         self.shortage.take().map(|shortage| shortage.error)
     }
 

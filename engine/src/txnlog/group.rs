@@ -4,15 +4,15 @@
 //! sealed and handed over. Usually there is no timer: in measurements, a group commit delay added its full duration to
 //! the commit latency and gained nothing. An optional delay exists only so that the benchmark can show this.
 //!
-//! A transaction is encoded once, here, in its final form and place. To *cut* a record is to hand it out as a zero-copy
-//! slice, for replication and for applying it. That can happen before its batch is written, even before it is sealed
-//! ([`GroupCommit::cut`]).
+//! A transaction is encoded once, here, in its final form and place. Each record is then shared as a zero-copy slice,
+//! for replication and for applying it. That can happen before its batch is written, even before it is sealed
+//! ([`GroupCommit::share_records`]).
 //!
 //! A record's *head* is its header. A *mark* is an empty batch that starts a new segment ([`GroupCommit::mark`]).
 //!
 //! **Invariants**: zxids of appended records grow; a sealed batch has at least one record (only a mark has none),
 //! fits into one write, and never changes except for its header, which is filled in when its position in a segment is
-//! known ([`SealedBatch::place`]); each record is cut once, in order.
+//! known ([`SealedBatch::place`]); each record is shared once, in order.
 //!
 //! **Not here**: the choice of segment and offset, the disk, and what is durable ([`super::log`]).
 
@@ -70,7 +70,7 @@ struct Batch {
 struct Records {
     all: Vec<Record>,
     /// How many of them have been handed out as slices.
-    cut: usize,
+    shared: usize,
 }
 
 struct Record {
@@ -89,20 +89,20 @@ pub struct RecordSlice {
     pub bytes: Bytes,
     /// Bytes of memory that the slice keeps alive. A slice pins its whole buffer, so each transaction is charged all
     /// bytes since the previous transaction: its own bytes, headers, and the padding of the previous batch. Its own
-    /// batch's padding is not known yet when it is cut early.
+    /// batch's padding is not known yet when it is shared early.
     pub held: usize,
 }
 
 impl Records {
-    const NONE: Records = Records { all: Vec::new(), cut: 0 };
+    const NONE: Records = Records { all: Vec::new(), shared: 0 };
 
-    fn are_cut(&self) -> bool {
-        self.cut == self.all.len()
+    fn are_shared(&self) -> bool {
+        self.shared == self.all.len()
     }
 
-    /// The records that were not cut yet, as slices of `bytes`, which begin at `offset` in the batch.
-    fn uncut(&self, bytes: Bytes, offset: usize) -> impl Iterator<Item = RecordSlice> + '_ {
-        self.all[self.cut..].iter().map(move |&Record { zxid, start, end, held }| RecordSlice {
+    /// The records that were not shared yet, as slices of `bytes`, which begin at `offset` in the batch.
+    fn unshared(&self, bytes: Bytes, offset: usize) -> impl Iterator<Item = RecordSlice> + '_ {
+        self.all[self.shared..].iter().map(move |&Record { zxid, start, end, held }| RecordSlice {
             zxid,
             bytes: bytes.slice(start - offset..end - offset),
             held,
@@ -115,13 +115,13 @@ impl Batch {
         Batch { buf, len: BatchHeader::LEN, heads_crc: 0, records: Records::NONE, first, prev_last }
     }
 
-    fn cut(&mut self, mut each: impl FnMut(RecordSlice)) {
-        let begin = self.records.all[self.records.cut].start - RECORD_HEAD;
+    fn share_records(&mut self, mut each: impl FnMut(RecordSlice)) {
+        let begin = self.records.all[self.records.shared].start - RECORD_HEAD;
         let bytes = self.buf.share(begin..self.len);
-        for record in self.records.uncut(bytes, begin) {
+        for record in self.records.unshared(bytes, begin) {
             each(record);
         }
-        self.records.cut = self.records.all.len();
+        self.records.shared = self.records.all.len();
     }
 }
 
@@ -219,15 +219,15 @@ impl GroupCommit {
         sealed.chain(open).sum()
     }
 
-    /// Hands out each unwritten record once, as a zero-copy slice. [`PlacedBatch::uncut`] returns those that were not
+    /// Hands out each unwritten record once, as a zero-copy slice. [`PlacedBatch::unshared`] returns those that were not
     /// handed out before their batch was submitted to the disk.
-    pub fn cut(&mut self, mut each: impl FnMut(RecordSlice)) {
-        let cut = self.sealed.partition_point(|sealed| sealed.batch.records.are_cut());
-        let sealed = self.sealed.range_mut(cut..).map(|sealed| &mut sealed.batch);
+    pub fn share_records(&mut self, mut each: impl FnMut(RecordSlice)) {
+        let shared = self.sealed.partition_point(|sealed| sealed.batch.records.are_shared());
+        let sealed = self.sealed.range_mut(shared..).map(|sealed| &mut sealed.batch);
         let open = self.open.iter_mut().map(|open| &mut open.batch);
         for batch in sealed.chain(open) {
-            if !batch.records.are_cut() {
-                batch.cut(&mut each);
+            if !batch.records.are_shared() {
+                batch.share_records(&mut each);
             }
         }
     }
@@ -357,9 +357,9 @@ impl PlacedBatch {
         self.records.all.iter().map(|record| (record.end - record.start) as u64).sum()
     }
 
-    /// The transactions that [`GroupCommit::cut`] has not passed on.
-    pub fn uncut(&self) -> impl Iterator<Item = RecordSlice> + '_ {
-        self.records.uncut(self.bytes.clone(), 0)
+    /// The transactions that [`GroupCommit::share_records`] has not passed on.
+    pub fn unshared(&self) -> impl Iterator<Item = RecordSlice> + '_ {
+        self.records.unshared(self.bytes.clone(), 0)
     }
 }
 
@@ -423,8 +423,8 @@ mod tests {
             }
             let begins: Vec<usize> = placed.iter().map(|batch| batch.bytes.as_ptr() as usize).collect();
             assert_eq!([begins[1] - begins[0], begins[2] - begins[1]], [block, block]);
-            let held = |batch: &PlacedBatch| batch.uncut().map(|record| record.held).sum::<usize>();
-            assert!(placed[1..].iter().all(|batch| batch.uncut().count() == 3 && held(batch) == block));
+            let held = |batch: &PlacedBatch| batch.unshared().map(|record| record.held).sum::<usize>();
+            assert!(placed[1..].iter().all(|batch| batch.unshared().count() == 3 && held(batch) == block));
         }
     }
 
@@ -454,11 +454,11 @@ mod tests {
 
     /// A leader's followers need not wait until the leader's disk takes a batch.
     #[test]
-    fn records_can_be_cut_before_their_batch_is_sealed_and_each_once() {
+    fn records_can_be_shared_before_their_batch_is_sealed_and_each_once() {
         let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
-        let mut cut = Vec::new();
+        let mut shared = Vec::new();
         let huge = vec![1; BATCH_BYTES];
-        for (zxid, data, is_cut) in [
+        for (zxid, data, is_shared) in [
             (1, &b"one"[..], false),
             (2, b"two", true),
             (3, b"three", true),
@@ -467,11 +467,11 @@ mod tests {
             (6, b"six", false),
         ] {
             group.append(&set(zxid, data), Duration::ZERO);
-            if is_cut {
-                group.cut(|record| cut.push(record));
+            if is_shared {
+                group.share_records(|record| shared.push(record));
             }
         }
-        assert_eq!(cut.iter().map(|record| record.zxid.0).collect::<Vec<_>>(), [1, 2, 3, 4, 5]);
+        assert_eq!(shared.iter().map(|record| record.zxid.0).collect::<Vec<_>>(), [1, 2, 3, 4, 5]);
         let mut placed = Vec::new();
         let mut offset = 4096;
         while let Some(sealed) = group.take(Duration::ZERO) {
@@ -479,30 +479,30 @@ mod tests {
             offset += sealed.padded_len() as u32;
             let batch = sealed.place(9, at, Position::START, 0, Position::START);
             assert_eq!(Batch::parse(&batch.bytes, 9, at.offset).unwrap().header, batch.header);
-            cut.extend(batch.uncut());
+            shared.extend(batch.unshared());
             placed.push(batch);
         }
         let written: Vec<_> = placed.iter().flat_map(PlacedBatch::entries).collect();
         assert_eq!(written.len(), 6);
         let bytes: usize = written.iter().map(|(_, bytes)| bytes.len()).sum();
         assert_eq!(placed.iter().map(PlacedBatch::record_bytes).sum::<u64>(), bytes as u64);
-        for (record, (zxid, bytes)) in cut.iter().zip(&written) {
+        for (record, (zxid, bytes)) in shared.iter().zip(&written) {
             assert_eq!((record.zxid, record.bytes.as_ptr_range()), (*zxid, bytes.as_ptr_range()), "the same memory");
         }
-        let held: usize = cut.iter().map(|record| record.held).sum();
+        let held: usize = shared.iter().map(|record| record.held).sum();
         let all: usize = placed.iter().map(|batch| batch.bytes.len()).sum();
         assert!(held <= all, "only the last padding may be missing: {held} of {all}");
         assert!(held + 4096 > all, "only the last padding may be missing: {held} of {all}");
     }
 
-    /// Regression: with `pwrite` every record is cut early, and a leader counted 5 MiB for a learner while it held 207.
+    /// Regression: with `pwrite` every record is shared early, and a leader counted 5 MiB while it held 207.
     #[test]
-    fn records_that_are_cut_before_their_batch_is_sealed_count_its_padding() {
+    fn records_that_are_shared_before_their_batch_is_sealed_count_its_padding() {
         let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
         let mut held = Vec::new();
         for zxid in 1..=4 {
             group.append(&set(zxid, b"small"), Duration::ZERO);
-            group.cut(|record| held.push(record.held));
+            group.share_records(|record| held.push(record.held));
             assert!(group.take(Duration::ZERO).is_some());
         }
         assert_eq!(held[1..], [BlockSize::MAX.bytes(); 3]);

@@ -730,7 +730,7 @@ impl Log<Device> {
 
         while !self.is_idle() {
             self.submit(Duration::ZERO, |_| ())?;
-            if let Some(error) = self.allocator.give_up() {
+            if let Some(error) = self.allocator.take_failure() {
                 return Err(error);
             }
 

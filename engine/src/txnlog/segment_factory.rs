@@ -380,7 +380,7 @@ impl SegmentFactory {
 
         // Keep whole blocks. A file system zeroes the rest of a partly kept block, and so would rewrite
         // acknowledged data.
-        Shrinking::cut(&*self.files, path, round_up(end as usize) as u64)
+        Shrinking::truncate(&*self.files, path, round_up(end as usize) as u64)
     }
 
     fn delete_durably(&self, path: &Path) -> io::Result<Option<Shrinking>> {
@@ -601,7 +601,7 @@ impl SegmentFactory {
         };
         if size > len {
             self.files.reserve(file.file(), size)?;
-        } else if let Some(mut surplus) = Shrinking::cut(&*self.files, unnamed, size)? {
+        } else if let Some(mut surplus) = Shrinking::truncate(&*self.files, unnamed, size)? {
             while surplus.step(&*self.files)? {}
         }
         Ok((file, size, len.min(size)))

@@ -8,8 +8,8 @@
 //! queues of links ([`super::links`]), sockets and threads ([`CoreEnvironment`]).
 
 use super::deferred::session_of;
+use super::driver::ReplicaDriver;
 use super::links::{LINKS_MAX, LinkEvent};
-use super::member::ReplicaDriver;
 use super::peers::{Arrival, Peers};
 use super::replacement::retry_while_full;
 use super::{CoreEnvironment, PeerEvent, StreamChunk, TransferRequest, TurnError, TurnEvent};
@@ -87,14 +87,18 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         match event {
             PeerEvent::Vote((from, address), vote, config, annex) => {
                 let vote = Notification { config: config.as_deref(), ..vote };
-                self.replica
-                    .tell(now.uptime, |zab, out| zab.on_notification(now.uptime, from, address, &vote, &annex, out));
+                self.replica.on_zab_event(now.uptime, |zab, out| {
+                    zab.on_notification(now.uptime, from, address, &vote, &annex, out)
+                });
             }
             PeerEvent::Duplicate(id, incumbent, rival) => {
-                self.replica
-                    .tell(now.uptime, |peer, out| peer.found_duplicate(now.uptime, id, [incumbent, rival], out));
+                self.replica.on_zab_event(now.uptime, |peer, out| {
+                    peer.found_duplicate(now.uptime, id, [incumbent, rival], out)
+                });
             }
-            PeerEvent::Gone(member) => self.replica.tell(now.uptime, |peer, _| peer.has_gone(now.uptime, member)),
+            PeerEvent::Gone(member) => {
+                self.replica.on_zab_event(now.uptime, |peer, _| peer.has_gone(now.uptime, member))
+            }
             PeerEvent::Dialed(leader, connection) => {
                 let links = &mut self.peers().links;
                 let mut watch = |stream: &mut S, link| environment.watch(stream, link);
@@ -115,7 +119,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 continue;
             }
             if let Ok(link) = links.accepted(stream, remote, &mut |stream, link| environment.watch(stream, link)) {
-                self.replica.tell(now.uptime, |peer, out| peer.accepted_from(now.uptime, link, remote, out));
+                self.replica.on_zab_event(now.uptime, |peer, out| peer.accepted_from(now.uptime, link, remote, out));
             }
         }
     }
@@ -150,10 +154,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         peers.flush(&mut self.replica, now, link);
         let stream_failed_to_start = peers.links.take_start_failure(link);
         if peers.links.fill(link) {
-            self.replica.tell(now.uptime, |peer, _| peer.progress(now.uptime, link));
+            self.replica.on_zab_event(now.uptime, |peer, _| peer.progress(now.uptime, link));
         }
         if stream_failed_to_start {
-            self.replica.tell(now.uptime, |peer, out| peer.log_lacks(now.uptime, link, out));
+            self.replica.on_zab_event(now.uptime, |peer, out| peer.log_lacks(now.uptime, link, out));
             self.execute_actions(now, environment)?;
         }
 
@@ -204,7 +208,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                     return self.execute_actions(now, environment);
                 }
                 Some(LinkEvent::StreamFailed(why)) => {
-                    self.replica.tell(now.uptime, |peer, out| peer.log_failed(now.uptime, link, &why, out));
+                    self.replica.on_zab_event(now.uptime, |peer, out| peer.log_failed(now.uptime, link, &why, out));
                     return self.execute_actions(now, environment);
                 }
             }
@@ -248,7 +252,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let now = if message.kind == PacketKind::NewLeader { environment.now() } else { now };
         if message.kind == PacketKind::AckEpoch {
             let sync_horizon = self.sync_horizon();
-            self.replica.tell(now.uptime, |peer, _| peer.set_log_reach(sync_horizon));
+            self.replica.on_zab_event(now.uptime, |peer, _| peer.set_log_reach(sync_horizon));
         }
 
         let exchange = self.exchange.clone();

@@ -6,7 +6,7 @@
 //! **Not here**: the log itself ([`corral_engine::txnlog::log`]), and what follows from a durable write
 //! ([`crate::replica`]).
 
-use super::member::OPEN;
+use super::driver::OPEN;
 use super::{CoreEnvironment, ReplicaDriver, TurnError, TurnEvent};
 use crate::budget::BudgetState;
 use crate::mutation::{self, Mutation};
@@ -39,7 +39,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             let logged = LoggedBatch { last: batch.header.last, txns: batch.header.count, bytes: batch.bytes.len() };
             self.timeline.submitted(logged, now.uptime);
             environment.observe(TurnEvent::Submitted(batch.bytes.len()));
-            self.replica.cut(batch.uncut().inspect(|record| environment.observe(TurnEvent::Logged(record, leads))));
+            self.replica
+                .replicate(batch.unshared().inspect(|record| environment.observe(TurnEvent::Logged(record, leads))));
         })?;
         self.propose_waiting(environment);
 
@@ -49,7 +50,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             && self.peers.is_some()
             && log.group.bytes_upto(replica.committed()) > self.options.bounds.backlog / 2;
         self.alarm.check(log, now.uptime);
-        replica.log_is(now.uptime, LogState { waits_since: log.waits_since(), is_full: log.is_full(), is_behind });
+        replica
+            .on_log_state(now.uptime, LogState { waits_since: log.waits_since(), is_full: log.is_full(), is_behind });
         Ok(())
     }
 
@@ -65,11 +67,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let group = &mut self.log.as_mut().expect(OPEN).group;
         if has_learners && !group.is_empty() {
             let mut waiting = Vec::new();
-            group.cut(|record| waiting.push(record));
+            group.share_records(|record| waiting.push(record));
             for record in &waiting {
                 environment.observe(TurnEvent::Logged(record, true));
             }
-            self.replica.cut(waiting.into_iter());
+            self.replica.replicate(waiting.into_iter());
         }
     }
 
@@ -97,7 +99,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             self.timeline.durable(durable.upto(), now.uptime);
             self.replica.durable(&mut log.group, now.uptime, durable);
             if self.is_behind() {
-                self.replica.tell(now.uptime, |peer, _| peer.reset_leader_timeout(now.uptime));
+                self.replica.on_zab_event(now.uptime, |peer, _| peer.reset_leader_timeout(now.uptime));
             }
         }
 

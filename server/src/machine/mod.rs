@@ -28,6 +28,7 @@ mod clients;
 // The leader's queue of requests that a learner has forwarded and that wait for admission.
 mod deferred;
 mod disk_space;
+mod driver;
 mod durability;
 mod error;
 mod exchange;
@@ -36,7 +37,6 @@ mod inbox;
 mod jobs;
 mod links;
 mod maintenance;
-mod member;
 mod notices;
 mod peers;
 mod port;
@@ -59,11 +59,11 @@ mod votes;
 
 pub use clients::Clients;
 pub use corral_zab::{PeerPort, half_tick};
+pub use driver::{DriverOptions, ReplicaDriver};
 pub use error::TurnError;
 pub use exchange::CoreExchange;
 pub use host::Host;
 pub use jobs::{Job, JobEvent, Jobs, LogProgress, RestoreObserver, ScrubEvent};
-pub use member::{MemberOptions, ReplicaDriver};
 pub use port::ReplicaPort;
 pub use run::Run;
 pub use scrubbing::ScrubOptions;
@@ -401,3 +401,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         deadline.into_iter().chain(self.clients.worker.deadline()).fold(self.next_activity_report, Duration::min)
     }
 }
+
+/// The former name of [`DriverOptions`].
+#[deprecated(note = "renamed to `DriverOptions`")]
+pub type MemberOptions = DriverOptions;

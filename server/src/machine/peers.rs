@@ -44,12 +44,16 @@ impl<S: Read + Write> Peers<S> {
     pub(super) fn flush(&mut self, replica: &mut Replica, now: Now, link: LinkId) {
         match self.links.flush(link) {
             FlushProgress::Nothing => {}
-            FlushProgress::Some => replica.tell(now.uptime, |peer, _| peer.sent(now.uptime, link, None)),
-            FlushProgress::All(bytes) => replica.tell(now.uptime, |peer, _| peer.sent(now.uptime, link, Some(bytes))),
+            FlushProgress::Some => replica.on_zab_event(now.uptime, |peer, _| peer.sent(now.uptime, link, None)),
+            FlushProgress::All(bytes) => {
+                replica.on_zab_event(now.uptime, |peer, _| peer.sent(now.uptime, link, Some(bytes)))
+            }
         }
         if self.links.has_streamed(link) {
-            replica.tell(now.uptime, |peer, _| peer.allow_for_storing(now.uptime, link, self.links.sent_bytes(link)));
-            replica.tell(now.uptime, |peer, out| peer.streamed(now.uptime, link, out));
+            replica.on_zab_event(now.uptime, |peer, _| {
+                peer.allow_for_storing(now.uptime, link, self.links.sent_bytes(link))
+            });
+            replica.on_zab_event(now.uptime, |peer, out| peer.streamed(now.uptime, link, out));
         }
     }
 }

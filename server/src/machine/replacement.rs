@@ -15,7 +15,7 @@
 //! ([`corral_zab::sync`]).
 
 use super::peers::Arrival;
-use super::{CoreEnvironment, MemberOptions, ReplicaDriver, TurnError, TurnEvent};
+use super::{CoreEnvironment, DriverOptions, ReplicaDriver, TurnError, TurnEvent};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
@@ -79,7 +79,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     pub(super) fn restore_tree(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<Zxid, TurnError> {
         self.free_tree(environment)?;
 
-        let MemberOptions { snapshots, log, seed, .. } = &self.options;
+        let DriverOptions { snapshots, log, seed, .. } = &self.options;
         let mut observer = environment.restore_observer(&log.dir);
         let restored = off_thread(environment, || {
             // A snapshot whose directory sync has failed is visible, and the log is about to continue from it.
@@ -338,7 +338,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         Probe::HistoryGivenUp.hit();
         environment.observe(TurnEvent::GivesUpHistory);
         let epochs = &mut self.peers.as_mut().expect("a snapshot comes from a leader").epochs;
-        let log = retry_while_full(environment, |_| Ok(self.history.give_up(epochs)))?;
+        let log = retry_while_full(environment, |_| Ok(self.history.quarantine_diverged(epochs)))?;
         tracing::error!(
             "{why}. The local data, which ends at {last}, is replaced, and a copy is quarantined as {}; read it with \
              `corral-tool log`",

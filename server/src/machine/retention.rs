@@ -81,7 +81,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             let why = format!(
                 "it is too slow to catch up: the log retained only for it takes {why}. It needs a faster link or disk"
             );
-            self.replica.tell(now, |peer, out| peer.drop_learners_before(now, covered, &why, out));
+            self.replica.on_zab_event(now, |peer, out| peer.drop_learners_before(now, covered, &why, out));
         }
 
         let upto = self.needed_by_learners().map_or(covered, |needed| needed.min(covered));

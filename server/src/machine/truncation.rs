@@ -8,7 +8,7 @@
 //! **Not here**: the changes on the disk ([`corral_engine::history::truncation`]).
 
 use super::replacement::{off_thread, retry_while_full};
-use super::{CoreEnvironment, MemberOptions, ReplicaDriver, TurnError, TurnEvent};
+use super::{CoreEnvironment, DriverOptions, ReplicaDriver, TurnError, TurnEvent};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
@@ -36,7 +36,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         {
             Ok(is_checked) => Probe::TruncatedAcrossEpochs.hit_if(is_checked),
             Err(why) => {
-                self.replica.tell(now.uptime, |peer, out| peer.request_snapshot(now.uptime, &why, out));
+                self.replica.on_zab_event(now.uptime, |peer, out| peer.request_snapshot(now.uptime, &why, out));
                 return Ok(());
             }
         };
@@ -72,7 +72,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.history.release()?;
 
         // Nothing is purged while a truncation waits for space, whereas the installation of a snapshot can free some.
-        let MemberOptions { snapshots, log, .. } = &self.options;
+        let DriverOptions { snapshots, log, .. } = &self.options;
         let can_purge = !loses_committed && environment.retained_snapshots().is_some();
         let needs_snapshot = |error: &StorageError| match error {
             StorageError::Refused { .. } => true,

@@ -24,7 +24,7 @@
 //!
 //! 1. The leader checks the request against the tree and the outstanding transactions, assigns a zxid, and
 //!    encodes the transaction into the open batch of the log.
-//! 2. [`Replica::cut`] takes the transaction as a slice of the batch, and the learners are sent the same slice. This
+//! 2. [`Replica::replicate`] takes the transaction as a slice of the batch, and the learners are sent the same slice. This
 //!    happens when the batch goes to the disk, or earlier if the disk is busy.
 //! 3. When the batch is durable, [`Replica::durable`] counts this as the leader's own acknowledgement.
 //! 4. [`Replica::apply`] applies what a quorum has acknowledged, in order, from these slices, and creates the
@@ -285,7 +285,7 @@ impl Replica {
 
     /// Takes the next records of the log, and sends them to the learners. They are slices of the memory that is written
     /// to the disk.
-    pub fn cut(&mut self, records: impl Iterator<Item = RecordSlice>) {
+    pub fn replicate(&mut self, records: impl Iterator<Item = RecordSlice>) {
         for RecordSlice { zxid, bytes, held } in records {
             self.proposals.attach_record(zxid, bytes.clone());
             if let Role::Leading(leading) = &mut self.role {
@@ -299,6 +299,12 @@ impl Replica {
         if let Role::Leading(leading) = &mut self.role {
             leading.answer_renewals(&self.zab, &mut self.actions);
         }
+    }
+
+    /// The former name of [`Replica::replicate`].
+    #[deprecated(note = "renamed to `replicate`")]
+    pub fn cut(&mut self, records: impl Iterator<Item = RecordSlice>) {
+        self.replicate(records);
     }
 
     /// The newest transaction that is durable on this member.

@@ -309,8 +309,14 @@ impl Replica {
     }
 
     /// Passes an event to the peer that concerns neither the log nor the tree, such as [`ZabPeer::accepted`].
-    pub fn tell(&mut self, now: Duration, event: impl FnOnce(&mut ZabPeer, &mut Vec<Action>)) {
+    pub fn on_zab_event(&mut self, now: Duration, event: impl FnOnce(&mut ZabPeer, &mut Vec<Action>)) {
         self.step(now, event);
+    }
+
+    /// The former name of [`Replica::on_zab_event`].
+    #[deprecated(note = "renamed to `on_zab_event`")]
+    pub fn tell(&mut self, now: Duration, event: impl FnOnce(&mut ZabPeer, &mut Vec<Action>)) {
+        self.on_zab_event(now, event);
     }
 
     /// See [`ZabPeer::durable`].
@@ -318,9 +324,15 @@ impl Replica {
         self.step_with_log(Some(log), now, |zab, out| zab.durable(now, durable, out));
     }
 
-    /// See [`ZabPeer::log_is`].
+    /// See [`ZabPeer::on_log_state`].
+    pub fn on_log_state(&mut self, now: Duration, state: LogState) {
+        self.step(now, |zab, out| zab.on_log_state(now, state, out));
+    }
+
+    /// The former name of [`Replica::on_log_state`].
+    #[deprecated(note = "renamed to `on_log_state`")]
     pub fn log_is(&mut self, now: Duration, state: LogState) {
-        self.step(now, |zab, out| zab.log_is(now, state, out));
+        self.on_log_state(now, state);
     }
 
     /// See [`ZabPeer::notified`].

@@ -26,7 +26,7 @@ impl Export {
         progress: impl FnMut(Progress<'_>),
         warn: &mut dyn FnMut(&str),
     ) -> Result<Export, ConversionError> {
-        if files.is_given_up() {
+        if files.needs_resync() {
             return Err(unsynchronized(files));
         }
 

@@ -5,7 +5,7 @@
 
 use crate::client::{Client, NODES, Operation};
 use crate::machine::{
-    CoreEnvironment, CoreExchange, CoreMachine, Host, Job, JobEvent, Jobs, MemberOptions, PeerEvent, ReplicaDriver,
+    CoreEnvironment, CoreExchange, CoreMachine, DriverOptions, Host, Job, JobEvent, Jobs, PeerEvent, ReplicaDriver,
     ScrubOptions, StreamChunk, TransferRequest,
 };
 use crate::sync::{Poll, Token};
@@ -251,7 +251,7 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> ReplicaDriver<Pwrite, Emp
 
     let snapshots =
         SnapshotOptions { files: real(), dir: layout.snapshot_dir(), compression: Compression::None, rate_limit: 0 };
-    let options = MemberOptions {
+    let options = DriverOptions {
         tick: TICK,
         log: log.clone(),
         snapshots,

@@ -74,11 +74,17 @@ impl CommittedLog {
     }
 
     /// Removes everything after `upto`, because the log was truncated there.
-    pub fn cut(&mut self, upto: Zxid) {
+    pub fn truncate(&mut self, upto: Zxid) {
         while let Some((_, record)) = self.entries.pop_back_if(|(zxid, _)| *zxid > upto) {
             self.bytes -= record.len();
         }
         self.check_size();
+    }
+
+    /// The former name of [`Self::truncate`].
+    #[deprecated(note = "renamed to `truncate`")]
+    pub fn cut(&mut self, upto: Zxid) {
+        self.truncate(upto);
     }
 
     fn check_size(&self) {
@@ -149,7 +155,7 @@ mod tests {
         assert!(history.has_capacity_for(1 << 20), "of 8 bytes each");
         assert!(!history.has_capacity_for(2 << 20), "of 8 bytes each");
 
-        history.cut(Zxid(2590));
+        history.truncate(Zxid(2590));
         assert_eq!(history.newest(), Some(Zxid(2590)));
         history.forget();
         assert_eq!((history.newest(), history.bytes), (None, 0));

@@ -75,7 +75,7 @@ impl Command<'_> {
             "disconnect" => {
                 Step::Close(cluster.peer(id).and_then(ZabPeer::learner).expect("it follows").0, End::Master)
             }
-            "time-out" => Step::GiveUp(id),
+            "time-out" => Step::TimeOut(id),
             _ => panic!("{name} is no command"),
         }
     }

@@ -198,7 +198,7 @@ impl Simulation {
             }
             10..14 => self.cut_off = self.some_members(),
             14..18 => self.slow = self.some_members(),
-            _ if self.cluster.peer(id).is_some() => self.take(Step::GiveUp(id)),
+            _ if self.cluster.peer(id).is_some() => self.take(Step::TimeOut(id)),
             _ => {}
         }
     }

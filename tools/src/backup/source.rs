@@ -262,7 +262,7 @@ impl Source<'_> {
         }
 
         // A member says so before it gives anything up.
-        if self.files.is_given_up() {
+        if self.files.needs_resync() {
             return Err(Failure::Failed(format!(
                 "{}: this member has discarded its data and has not yet synchronized with the leader; back up \
                  another member",

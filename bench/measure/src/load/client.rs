@@ -12,7 +12,7 @@
 
 use super::hosts::Hosts;
 use super::intervals::Window;
-use super::measure::{InFlight, Tally};
+use super::measure::{InFlight, Tally, UnexpectedReply};
 use super::recipe::Recipe;
 use super::source::Source;
 use super::watches::Watches;
@@ -153,7 +153,7 @@ impl Pipeline {
         self.free_since = u64::MAX;
     }
 
-    /// Counts a reply and returns its operation. For a reply out of order, the error is the expected xid.
+    /// Counts a reply and returns its operation.
     #[inline]
     pub fn on_reply(
         &mut self,
@@ -162,17 +162,21 @@ impl Pipeline {
         now: u64,
         workload: &Workload,
         tally: &mut Tally,
-    ) -> Result<Operation, Option<i32>> {
+    ) -> Result<Operation, UnexpectedReply> {
         let error = self.in_flight.front().map_or(header.error, |request| error_of(request, header.error, body));
         if let Some(watches) = &mut self.watches {
             watches.on_reply(header.xid.0, (error == 0).then_some(header.zxid), now, tally);
         }
 
         let Some(request) = self.in_flight.pop_front() else {
-            return self.recipe.as_mut().ok_or(None)?.on_reply(header, body, now, tally);
+            return self
+                .recipe
+                .as_mut()
+                .ok_or(UnexpectedReply { expected_xid: None })?
+                .on_reply(header, body, now, tally);
         };
         if request.xid != header.xid.0 {
-            return Err(Some(request.xid));
+            return Err(UnexpectedReply { expected_xid: Some(request.xid) });
         }
 
         match error {
@@ -207,7 +211,7 @@ impl Pipeline {
     }
 
     /// Counts the requests that are unanswered or unsent when the run ends.
-    pub fn give_up(&mut self, now: u64, context: &mut Context) {
+    pub fn count_unfinished(&mut self, now: u64, context: &mut Context) {
         let Context { workload, window, tally, .. } = context;
         for request in self.in_flight.drain(..) {
             tally.unanswered(&request, now);
@@ -247,7 +251,7 @@ pub struct Client {
     token: Token,
     /// Its number across all threads.
     index: usize,
-    /// Its current host, counted on without end.
+    /// The index of its current host.
     host: usize,
     session: Session,
     connection: Option<Connection>,
@@ -290,8 +294,8 @@ impl Client {
     }
 
     /// The index of its current host.
-    pub fn server(&self, context: &Context) -> usize {
-        self.host % context.hosts.len()
+    pub fn server(&self) -> usize {
+        self.host
     }
 
     /// When it last received anything.
@@ -320,7 +324,7 @@ impl Client {
     /// Attributes what is counted next to this client's current host, if there are several.
     pub fn select_server(&self, context: &mut Context) {
         if context.hosts.len() > 1 {
-            context.tally.select_server(self.server(context));
+            context.tally.select_server(self.server());
         }
     }
 
@@ -336,7 +340,7 @@ impl Client {
 
     /// Starts a connection to the next host.
     fn connect(&mut self, now: u64, context: &Context) -> Result<(), ClientError> {
-        let host = &context.hosts[self.server(context)];
+        let host = &context.hosts[self.server()];
         self.received_at = now;
         self.connection = Some(Connection::start(&context.registry, self.token, host, self.session)?);
         Ok(())
@@ -382,8 +386,8 @@ impl Client {
                     Xid(xid) if xid < 0 => {}
                     Xid(xid) => match pipeline.on_reply(header, body, now, workload, tally) {
                         Ok(operation) => is_closed |= operation == Operation::Close,
-                        Err(expected) => {
-                            out_of_order.get_or_insert((xid, expected));
+                        Err(UnexpectedReply { expected_xid }) => {
+                            out_of_order.get_or_insert((xid, expected_xid));
                         }
                     },
                 }
@@ -534,15 +538,15 @@ impl Client {
         context.tally.connection_failed(error.kind(), now);
         context.tally.gaps().on_outage(self.disconnected_at, now);
 
-        self.host += 1;
+        self.host = (self.host + 1) % context.hosts.len();
         self.retry_at = now + reconnect_delay(self.failures, self.index, context.connections);
         self.failures += 1;
     }
 
     /// Counts the requests that will not be answered or sent any more.
-    pub fn give_up(&mut self, context: &mut Context) {
+    pub fn count_unfinished(&mut self, context: &mut Context) {
         let now = context.clock.now();
-        self.pipeline.give_up(now, context);
+        self.pipeline.count_unfinished(now, context);
         if self.failures > 0 && !self.is_ready() {
             context.tally.ended_disconnected = true;
             context.tally.gaps().on_outage(self.disconnected_at, now);

@@ -34,6 +34,13 @@ pub struct InFlight {
     pub operation: OperationId,
 }
 
+/// A reply that does not belong to the oldest request in flight.
+#[derive(Debug, PartialEq, Eq)]
+pub struct UnexpectedReply {
+    /// `None` if no request is in flight.
+    pub expected_xid: Option<i32>,
+}
+
 /// What became of the requests that were due inside the window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

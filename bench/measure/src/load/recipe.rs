@@ -12,7 +12,7 @@
 //!
 //! **Not here**: sockets, and holding back other requests during a recipe ([`super::client`]).
 
-use super::measure::{InFlight, Tally};
+use super::measure::{InFlight, Tally, UnexpectedReply};
 use super::workload::Operation;
 use corral_proto::request::{PathVersion, PathWatch};
 use corral_proto::response::Response;
@@ -89,17 +89,16 @@ impl Recipe {
         false
     }
 
-    /// Handles a reply. Returns [`Operation::Close`] if it ends the session. For a reply out of order, the error is the
-    /// expected xid.
+    /// Handles a reply. Returns [`Operation::Close`] if it ends the session.
     pub(super) fn on_reply(
         &mut self,
         header: ReplyHeader,
         body: &[u8],
         now: u64,
         tally: &mut Tally,
-    ) -> Result<Operation, Option<i32>> {
+    ) -> Result<Operation, UnexpectedReply> {
         if self.xid != Some(header.xid.0) {
-            return Err(self.xid);
+            return Err(UnexpectedReply { expected_xid: self.xid });
         }
         self.end_request(now, tally);
         tally.gaps().on_reply(now);

@@ -297,7 +297,7 @@ impl Worker {
 
         for client in &mut self.clients {
             client.select_server(&mut self.context);
-            client.give_up(&mut self.context);
+            client.count_unfinished(&mut self.context);
         }
         self.context.tally.threads.extend(window_time);
         // The current interval ends within its length.
@@ -309,7 +309,7 @@ impl Worker {
     /// their next arrival, no request would show that it is frozen.
     fn probe_quiet_servers(&mut self, now: u64) -> Result<(), ClientError> {
         for server in 0..self.context.hosts.len() {
-            let is_attached = |client: &Client| client.server(&self.context) == server;
+            let is_attached = |client: &Client| client.server() == server;
             if self.clients.iter().any(|client| is_attached(client) && now < client.received_at() + PROBE_NS) {
                 continue;
             }

@@ -109,7 +109,7 @@ pub(crate) fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -
         }
     }
     for (pipeline, _) in clients.iter_mut() {
-        pipeline.give_up(last_ms * MS, &mut context);
+        pipeline.count_unfinished(last_ms * MS, &mut context);
     }
 
     let intervals = context.tally.past_intervals(last_ms * MS);

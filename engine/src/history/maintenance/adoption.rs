@@ -161,9 +161,8 @@ fn clear_log(files: &dyn Files, log: &Path) -> Result<(), StorageError> {
     }
 
     match empty {
-        Some(path) => {
-            removal::cut(files, &path, FIRST_BATCH.into()).map_err(StorageError::io("truncate the segment", &path))?
-        }
+        Some(path) => removal::truncate(files, &path, FIRST_BATCH.into())
+            .map_err(StorageError::io("truncate the segment", &path))?,
         // All of them were corrupt. Beside a snapshot, a log without segments counts as missing, which costs the vote.
         None => make_empty(files, log)?,
     }

@@ -10,7 +10,7 @@ use crate::budget::Bounds;
 use crate::clients::worker::Worker;
 use crate::config::{Config, Members};
 use crate::machine::{
-    CoreEnvironment, Job, JobEvent, Jobs, MemberOptions, PeerEvent, ReplicaDriver, RestoreObserver, ScrubOptions,
+    CoreEnvironment, DriverOptions, Job, JobEvent, Jobs, PeerEvent, ReplicaDriver, RestoreObserver, ScrubOptions,
     StreamChunk, TransferRequest,
 };
 use crate::os::spawn;
@@ -112,7 +112,7 @@ impl CoreZeroIo {
     ) -> Result<(ReplicaDriver<Device, PeerSocket>, CoreZeroIo), String> {
         let StartupState { store, recovered, corruptions, membership } = startup;
         let config = &shared.config;
-        let options = member_options(config, &store, &shared.background_activity, seed);
+        let options = driver_options(config, &store, &shared.background_activity, seed);
         let Store { history, locks, .. } = store;
 
         let jobs = HistoryThreads::start(shared, options.snapshots.clone())?;
@@ -214,12 +214,12 @@ impl CoreZeroIo {
     }
 }
 
-fn member_options(config: &Config, store: &Store, activity: &Arc<BackgroundActivity>, seed: u64) -> MemberOptions {
+fn driver_options(config: &Config, store: &Store, activity: &Arc<BackgroundActivity>, seed: u64) -> DriverOptions {
     let layout = store.history.layout();
     let log = config.log;
     let snapshots = config.snapshots;
 
-    MemberOptions {
+    DriverOptions {
         tick: Duration::from_millis(config.tick_ms.into()),
         log: LogOptions {
             files: activity.files(BackgroundWork::Segment),

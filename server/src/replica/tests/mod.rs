@@ -158,7 +158,7 @@ impl Rig {
             let replica = &mut self.replica;
             let written = &mut self.written;
             let each = |batch: &PlacedBatch| {
-                replica.cut(batch.uncut());
+                replica.replicate(batch.unshared());
                 written.push(batch.entries().map(|(_, record)| record.to_vec()).collect());
             };
             self.log.submit(self.now.uptime, each).expect("the disk works");
@@ -388,7 +388,7 @@ fn a_failed_write_sends_no_reply() {
     rig.request(1, session, 3, create("/3", 0));
     let replica = &mut rig.replica;
     assert!(
-        rig.log.submit(rig.now.uptime, |batch| replica.cut(batch.uncut())).is_err(),
+        rig.log.submit(rig.now.uptime, |batch| replica.replicate(batch.unshared())).is_err(),
         "nothing is written after a failure"
     );
 }

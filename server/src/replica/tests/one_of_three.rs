@@ -165,7 +165,7 @@ impl TestMember {
 
         let at = Position { segment: 1, offset: 4096 };
         while let Some(batch) = self.log.take(self.now) {
-            self.replica.cut(batch.place(1, at, Position::START, 0, Position::START).uncut());
+            self.replica.replicate(batch.place(1, at, Position::START, 0, Position::START).unshared());
             let durable = Durable::simulated(self.log.last());
             self.replica.durable(&mut self.log, self.now, durable);
         }
@@ -390,7 +390,7 @@ fn after_a_snapshot_without_a_named_end_a_member_is_a_candidate_only_with_an_unc
     for is_committed in [false, true] {
         let mut member = TestMember::new();
         // A member whose history is replaced at its own request logs proposals before they are committed.
-        member.replica.tell(member.now, |zab, out| zab.diverged(Duration::ZERO, out));
+        member.replica.on_zab_event(member.now, |zab, out| zab.diverged(Duration::ZERO, out));
         let link = load_unnamed(&mut member, 2);
         member.on_message(link, Message::with(PacketKind::Proposal, PROPOSED[1], record(PROPOSED[1])));
         member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
@@ -432,7 +432,7 @@ fn a_leader_with_a_stuck_disk_gives_up_and_does_not_vote_while_it_is_full() {
     for is_full in [false, true] {
         let (mut member, _) = hostile::leads(4);
         let full = LogState { waits_since: Some(member.now), is_full, ..LogState::default() };
-        member.replica.log_is(member.now, full);
+        member.replica.on_log_state(member.now, full);
         let timeout = Duration::from_millis(5 * TICK_MS);
         member.replica.tick(member.now + timeout - Duration::from_millis(1));
         assert!(member.replica.take_actions().iter().all(|command| matches!(command, Action::Send(..))));
@@ -441,7 +441,7 @@ fn a_leader_with_a_stuck_disk_gives_up_and_does_not_vote_while_it_is_full() {
         let commands = member.replica.take_actions();
         assert!(commands.contains(&Action::Listen(None)), "{commands:?}");
         assert_eq!(votes(&commands), !is_full, "it votes unless its disk is full");
-        member.replica.log_is(member.now, LogState::default());
+        member.replica.on_log_state(member.now, LogState::default());
         let commands = member.replica.take_actions();
         assert_eq!(votes(&commands), is_full, "it votes again once the disk works");
     }
@@ -455,7 +455,7 @@ fn a_leader_whose_disk_stays_slower_than_the_others_gives_up() {
     member.replica.take_actions();
     let mut passes = |ticks: u32, state| {
         for _ in 0..2 * ticks {
-            member.replica.log_is(member.now, state);
+            member.replica.on_log_state(member.now, state);
             member.now += Duration::from_millis(TICK_MS / 2);
             member.replica.zab.progress(member.now, link);
             member.replica.tick(member.now);
@@ -475,13 +475,13 @@ fn a_member_whose_log_is_full_does_not_vote() {
     let mut member = TestMember::new();
     let full = LogState { is_full: true, ..LogState::default() };
     assert!(votes(&member.replica.take_actions()));
-    member.replica.log_is(member.now, full);
+    member.replica.on_log_state(member.now, full);
     let vote = Vote { leader: ServerId(1), zxid: START, epoch: 1 };
     let notification = Notification { state: PeerState::Looking, vote, round: 1, version: VERSION, config: None };
     member.replica.notified(member.now, ServerId(2), &notification);
     member.replica.tick(member.now + Duration::from_secs(60));
     assert_eq!(member.replica.take_actions(), []);
-    member.replica.log_is(member.now, LogState::default());
+    member.replica.on_log_state(member.now, LogState::default());
     assert!(votes(&member.replica.take_actions()));
 }
 
@@ -638,7 +638,7 @@ fn a_learner_that_reads_its_data_is_not_late_and_gets_more_time_at_the_next_atte
             leader.replica.zab.sent(leader.now, link, None);
             assert!(leader.is_connected(link), "it reads what it is sent");
         }
-        leader.replica.tell(leader.now, |zab, out| zab.streamed(leader.now, link, out));
+        leader.replica.on_zab_event(leader.now, |zab, out| zab.streamed(leader.now, link, out));
         // Data that fits into the socket buffer after that, such as pings, does not prove that the learner is
         // alive.
         leader.replica.zab.sent(leader.now, link, Some(bytes));

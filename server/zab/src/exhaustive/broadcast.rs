@@ -10,7 +10,7 @@
 //!   whatever an election returns. A member without a role equals one that is down, so it starts only when it gets a
 //!   role.
 //!
-//! Time stands still. The election's timeouts are zero, and [`Step::GiveUp`] stands for all others. A link breaks when
+//! Time stands still. The election's timeouts are zero, and [`Step::TimeOut`] stands for all others. A link breaks when
 //! one of its ends closes it without a reason. Of members that are still interchangeable, only the first one is tried.
 //!
 //! **Not here**: faults of the election port in detail ([`crate::election`]).
@@ -306,7 +306,7 @@ impl Scope {
             events.push(Event::Step(Step::Tick(id)));
         }
         if is_stuck {
-            events.push(Event::Step(Step::GiveUp(id)));
+            events.push(Event::Step(Step::TimeOut(id)));
         }
 
         if left.crashes > 0 {

@@ -149,7 +149,7 @@ pub(crate) enum Step {
     /// A member handles its expired timers.
     Tick(ServerId),
     /// A member leaves its role, as after a timeout.
-    GiveUp(ServerId),
+    TimeOut(ServerId),
     /// A leader proposes a write.
     Propose(ServerId),
     /// The vote at this position arrives.
@@ -315,7 +315,7 @@ impl Cluster {
         let owner = |link: LinkId, end: usize| self.links[&link].ends[end].owner;
         match step {
             Step::Start(id, _) | Step::Crash(id, _) | Step::Flush(id, _) => (id, id),
-            Step::Tick(id) | Step::GiveUp(id) | Step::Propose(id) | Step::Connect(id, false) => (id, id),
+            Step::Tick(id) | Step::TimeOut(id) | Step::Propose(id) | Step::Connect(id, false) => (id, id),
             Step::Connect(id, true) => (id, self.members[&id].dials.expect("it dials").0),
             Step::Vote(at) => (self.votes[at].to, self.votes[at].from),
             Step::Deliver(link, end) | Step::Close(link, end) => {
@@ -339,7 +339,7 @@ impl Cluster {
                 self.call(id, run, |peer, out| peer.durable(now, durable, out));
             }
             Step::Tick(_) => self.call(id, run, |peer, out| peer.tick(now, out)),
-            Step::GiveUp(_) => self.call(id, run, |peer, out| peer.start_election(now, "a timeout has expired", out)),
+            Step::TimeOut(_) => self.call(id, run, |peer, out| peer.start_election(now, "a timeout has expired", out)),
             Step::Propose(_) => self.order(id, None, run),
             Step::Vote(at) => {
                 let ballot = self.votes.remove(at);

@@ -293,7 +293,7 @@ impl ZabPeer {
     pub fn truncated(&mut self, end: Zxid) {
         self.remember_unapplied(end);
         self.begin_at(end);
-        self.history.cut(end);
+        self.history.truncate(end);
         if self.history.newest() != Some(end) {
             // `end` is an epoch start, which is not a transaction, or none of the remaining transactions is in memory.
             self.history.forget();

@@ -180,7 +180,7 @@ impl ZabPeer {
 
     /// Reports the state of the log's disk. A leader whose disk completes no writes gives up. A member that cannot log
     /// does not vote.
-    pub fn log_is(&mut self, now: Duration, state: LogState, out: &mut Vec<Action>) {
+    pub fn on_log_state(&mut self, now: Duration, state: LogState, out: &mut Vec<Action>) {
         if std::mem::replace(&mut self.log_state, state) == state {
             return;
         }
@@ -197,6 +197,12 @@ impl ZabPeer {
             Role::AwaitingLog(_) if !state.is_full => self.resume_if_ready(now, out),
             _ => {}
         }
+    }
+
+    /// The former name of [`ZabPeer::on_log_state`].
+    #[deprecated(note = "renamed to `on_log_state`")]
+    pub fn log_is(&mut self, now: Duration, state: LogState, out: &mut Vec<Action>) {
+        self.on_log_state(now, state, out);
     }
 
     /// Handles a notification without an annex ([`ZabPeer::on_notification`]).

@@ -44,7 +44,7 @@ use corral_proto::peer::PeerState;
 use corral_proto::{Jute, ServerId, SessionId};
 use corral_server::budget::LargeRequests;
 use corral_server::clients::worker::{SliceLimits, WorkerOptions};
-use corral_server::machine::{CoreExchange, CoreMachine, MemberOptions, ReplicaDriver, ScrubOptions};
+use corral_server::machine::{CoreExchange, CoreMachine, DriverOptions, ReplicaDriver, ScrubOptions};
 use corral_server::membership_store::{Members, MembershipStore};
 use corral_server::replica::{LocalSessions, Replica, ReplicaOptions, with_logged_change};
 use corral_server::requests::acl::AccessOptions;
@@ -389,7 +389,7 @@ impl SimulatedMember {
             rate_limit: 0,
         };
 
-        let options = self.member_options(&log_options, &snapshots);
+        let options = self.driver_options(&log_options, &snapshots);
         let voter = ReplicaDriver::new(exchange.clone(), options, replica, log, history, epochs);
         let mut voter = voter.unwrap_or_else(|error| panic!("R5: {error}"));
         voter.on_corruption(corrupt_files);
@@ -441,11 +441,11 @@ impl SimulatedMember {
         }));
     }
 
-    fn member_options(&mut self, log: &LogOptions, snapshots: &SnapshotOptions) -> MemberOptions {
+    fn driver_options(&mut self, log: &LogOptions, snapshots: &SnapshotOptions) -> DriverOptions {
         let tick = self.settings.tick();
         let scrub_ticks = [2, 20][self.random.random_range(0..2)];
 
-        MemberOptions {
+        DriverOptions {
             tick,
             log: log.clone(),
             snapshots: snapshots.clone(),

@@ -56,7 +56,7 @@ const REQUESTS_PER_TURN: usize = 1024;
 
 /// Options of a member.
 #[derive(Clone, Debug)]
-pub struct MemberOptions {
+pub struct DriverOptions {
     /// One tick (`tickTime`).
     pub tick: Duration,
     /// Where and how the log is written.
@@ -88,7 +88,7 @@ pub struct MemberOptions {
 /// The ensemble member on `core-0`, with its log.
 pub struct ReplicaDriver<D: Disk, S> {
     pub(super) exchange: Arc<CoreExchange>,
-    pub(super) options: MemberOptions,
+    pub(super) options: DriverOptions,
     /// The state machine that makes the decisions.
     pub replica: Replica,
     /// `None` only while the history on the disk is being replaced.
@@ -132,7 +132,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// One line for the operator: the snapshot directory cannot be read.
     pub fn new(
         exchange: Arc<CoreExchange>,
-        options: MemberOptions,
+        options: DriverOptions,
         mut replica: Replica,
         log: Log<D>,
         history: History,
@@ -187,13 +187,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         {
             credentials.fork(from.epoch());
         }
-        self.replica.tell(Duration::ZERO, |peer, _| peer.identify(credentials));
+        self.replica.on_zab_event(Duration::ZERO, |peer, _| peer.identify(credentials));
 
         if peers.epochs.is_founding() {
             self.replica.declare_founding(self.exchange.host.uptime());
         }
         if self.history.initialize_files().next().is_some() {
-            self.replica.tell(Duration::ZERO, |peer, _| peer.declare_seeded());
+            self.replica.on_zab_event(Duration::ZERO, |peer, _| peer.declare_seeded());
         }
     }
 
