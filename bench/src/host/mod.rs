@@ -165,6 +165,3 @@ impl Host {
 
 #[cfg(test)]
 mod tests;
-
-#[cfg(test)]
-mod stack_tests;

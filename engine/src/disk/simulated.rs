@@ -777,5 +777,4 @@ impl Disk for SimulatedDisk {
 }
 
 #[cfg(test)]
-#[path = "simulated_tests.rs"]
 mod tests;

@@ -506,6 +506,4 @@ impl Tree {
 }
 
 #[cfg(test)]
-mod replay_tests;
-#[cfg(test)]
 mod tests;

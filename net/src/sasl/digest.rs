@@ -420,5 +420,4 @@ fn put_quoted(out: &mut Vec<u8>, value: &[u8]) {
 }
 
 #[cfg(test)]
-#[path = "digest_tests.rs"]
 mod tests;

@@ -141,5 +141,4 @@ impl PeerOptions {
 }
 
 #[cfg(test)]
-#[path = "peer_tests.rs"]
 mod tests;

@@ -173,5 +173,4 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 #[cfg(test)]
-#[path = "store_tests.rs"]
 mod tests;

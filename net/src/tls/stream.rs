@@ -435,5 +435,4 @@ impl<T: Read + Write> Write for Stream<T> {
 }
 
 #[cfg(test)]
-#[path = "stream_tests.rs"]
 mod tests;

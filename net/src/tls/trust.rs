@@ -296,5 +296,4 @@ fn explain(error: &webpki::Error) -> String {
 }
 
 #[cfg(test)]
-#[path = "trust_tests.rs"]
 mod tests;

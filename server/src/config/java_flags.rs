@@ -391,5 +391,4 @@ pub(super) fn path(value: &str) -> PathBuf {
 }
 
 #[cfg(test)]
-#[path = "java_flags_tests.rs"]
 mod tests;

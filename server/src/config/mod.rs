@@ -28,8 +28,6 @@ mod limits;
 mod loading;
 mod membership;
 pub mod old_package;
-#[cfg(test)]
-mod ordinary_files_tests;
 mod parsing;
 mod peer_sasl;
 mod peer_tls;
@@ -39,6 +37,8 @@ mod sasl;
 mod security;
 mod server_lines;
 mod shell;
+#[cfg(test)]
+mod tests;
 mod tls;
 mod unknown_keys;
 

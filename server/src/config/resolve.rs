@@ -460,5 +460,4 @@ fn words(list: &str, read_only: bool, warnings: &mut Vec<String>) -> FourLetterW
 }
 
 #[cfg(test)]
-#[path = "resolve_tests.rs"]
 mod tests;

@@ -728,5 +728,4 @@ fn check_version(actual: i32, expected: i32) -> Result<(), ErrorCode> {
 }
 
 #[cfg(test)]
-#[path = "sequencer_tests/mod.rs"]
 mod tests;

@@ -766,7 +766,6 @@ impl Election {
 }
 
 #[cfg(test)]
-#[path = "election_tests.rs"]
 mod tests;
 
 #[cfg(test)]

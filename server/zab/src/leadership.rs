@@ -765,5 +765,4 @@ const SYNCED: Message = Message { kind: PacketKind::Sync, zxid: Zxid::ZERO, data
 const UP_TO_DATE: Message = Message { kind: PacketKind::UpToDate, zxid: Zxid(-1), data: None, auth: None, held: 0 };
 
 #[cfg(test)]
-#[path = "leadership_tests.rs"]
 mod tests;

@@ -726,5 +726,4 @@ pub(super) fn crc_in(message: &Message) -> Option<u32> {
 }
 
 #[cfg(test)]
-#[path = "learner_tests.rs"]
 mod tests;

@@ -3,6 +3,7 @@
 //! - Every file starts with a `//!` head that says what it is.
 //! - Crates and the top-level modules of the server and of the bench import only from lower layers. Files of a crate do
 //!   not import each other in a cycle.
+//! - Unit tests that stand apart from their module are in its `tests.rs` or `tests` directory.
 //! - Unsafe code stands only in the directories of a short list.
 //! - Only tests and [`SIMULATIONS`] create a `Durable` without a write.
 //! - No temporary directory is created in the working directory, which for a test is among the sources.
@@ -172,6 +173,9 @@ pub(crate) fn violations(name: &str, text: &str) -> Vec<String> {
     if !text.starts_with("//!") {
         complain("has no `//!` head that says what it is".to_owned());
     }
+    if name.contains("_tests") {
+        complain("has tests under another name; move it to MODULE/tests.rs or MODULE/tests/SUBJECT.rs".to_owned());
+    }
     for number in wide_comments(text) {
         complain(format!("the comment in line {number} is wider than {COLUMNS_MAX} columns: wrap it"));
     }
@@ -196,7 +200,7 @@ pub(crate) fn violations(name: &str, text: &str) -> Vec<String> {
 
 /// Returns true if the file with this path is compiled only for tests.
 fn is_test(name: &str) -> bool {
-    name.split('/').any(|part| part == "exhaustive" || part.trim_end_matches(".rs").ends_with("tests"))
+    name.split('/').any(|part| part == "exhaustive" || part.trim_end_matches(".rs") == "tests")
 }
 
 /// The text of a file before its unit tests.
@@ -431,7 +435,7 @@ mod tests {
             ("server/src/a.rs", "", 1),
             ("server/src/a.rs", "#[cfg(test)]\nmod tests;\n", 1),
             ("server/src/a.rs", "#[cfg(test)]\nmod tests {\n", 0),
-            ("server/src/a_tests.rs", "", 0),
+            ("server/src/a/tests.rs", "", 0),
             ("tools/lab/src/a.rs", "", 0),
         ] {
             assert_eq!(violations(name, &format!("//! Head.\n{before}{call}")).len(), expected, "{name}: {before}");

@@ -1,5 +1,7 @@
 //! Reads samples of `/proc` and `/sys`, and checks the facts and findings.
 
+mod stack;
+
 use super::finding::{Finding, Severity};
 use super::hardware::Hardware;
 use super::placement::Placement;
@@ -70,7 +72,7 @@ fn ids(found: &[Finding]) -> (Vec<&str>, Vec<&str>) {
 
 #[test]
 fn a_raid_on_nvme_disks() {
-    let sample = Sample::new(include_str!("samples/raid1-on-nvme.txt"));
+    let sample = Sample::new(include_str!("../samples/raid1-on-nvme.txt"));
     let log = sample.storage("/srv/log/deeper", "9:0");
     assert_eq!(log.file_system.as_ref().unwrap().kind, "xfs");
     let (device, settings) = log.devices().next().unwrap();
@@ -90,7 +92,7 @@ fn a_raid_on_nvme_disks() {
 
 #[test]
 fn a_broken_raid() {
-    let recorded = include_str!("samples/raid1-on-nvme.txt");
+    let recorded = include_str!("../samples/raid1-on-nvme.txt");
     let changed = recorded
         .replace("md/degraded = 0", "md/degraded = 1")
         // Its number of disks is being changed.
@@ -109,14 +111,14 @@ fn a_broken_raid() {
 
 #[test]
 fn a_disk_of_another_numa_node() {
-    let recorded = include_str!("samples/raid1-on-nvme.txt").replace("/numa_node = -1", "/numa_node = 1");
+    let recorded = include_str!("../samples/raid1-on-nvme.txt").replace("/numa_node = -1", "/numa_node = 1");
     let sample = Sample::new(&format!("{recorded}/sys/devices/system/node/node1/cpulist = 2-3\n"));
     let found = sample.host.findings(&sample.storage("/srv/log", "9:0"), None);
     let numa = found.iter().find(|finding| finding.id == "numa").unwrap();
     assert!(numa.what.ends_with("NUMA node 1, with the cores 2-3"), "{}", numa.what);
 }
 
-const TWO_SOCKETS: &str = include_str!("samples/two-sockets.txt");
+const TWO_SOCKETS: &str = include_str!("../samples/two-sockets.txt");
 
 /// The hardware of the device with this number, and its findings.
 fn hardware(text: &str, number: &str) -> (Vec<Hardware>, Vec<Finding>) {
@@ -210,7 +212,7 @@ fn only_an_ssd_that_is_mostly_free_is_called_empty() {
 
 #[test]
 fn logical_volumes_on_one_sata_disk() {
-    let sample = Sample::new(include_str!("samples/lvm-on-sata-ssd.txt"));
+    let sample = Sample::new(include_str!("../samples/lvm-on-sata-ssd.txt"));
     let log = sample.storage("/srv/log", "252:0");
     let snapshots = sample.storage("/srv/data", "252:1");
     assert_eq!((log.journal.as_deref(), log.block_device.as_ref().unwrap().name.as_str()), (Some("ordered"), "dm-0"));
@@ -222,7 +224,7 @@ fn logical_volumes_on_one_sata_disk() {
     assert!(shared.what.contains("(sda)"), "{}", shared.what);
     assert_eq!(ids(&found).0, ["volatile-cache", "link-sleep", "slow-clock", "shared-disk"]);
     // The disk still has its cache, but the kernel was told that it has none.
-    let recorded = include_str!("samples/lvm-on-sata-ssd.txt");
+    let recorded = include_str!("../samples/lvm-on-sata-ssd.txt");
     let lied = Sample::new(&recorded.replace("queue/write_cache = write back", "queue/write_cache = write through"));
     let found = lied.host.findings(&lied.storage("/srv/log", "252:0"), None);
     assert_eq!(ids(&found).0[0], "ignored-cache");
@@ -240,7 +242,7 @@ fn logical_volumes_on_one_sata_disk() {
 fn thin_volumes_and_volumes_with_a_snapshot() {
     // The device mapper puts a device with such a UUID below the volume.
     for (end, id) in [("-tpool", "thin-volume"), ("-real", "volume-snapshot")] {
-        let recorded = include_str!("samples/lvm-on-sata-ssd.txt").lines();
+        let recorded = include_str!("../samples/lvm-on-sata-ssd.txt").lines();
         let changed = recorded
             .map(|line| if line.contains("dm-0/dm/uuid") { format!("{line}{end}\n") } else { format!("{line}\n") });
         let sample = Sample::new(&changed.collect::<String>());
@@ -251,7 +253,7 @@ fn thin_volumes_and_volumes_with_a_snapshot() {
 
 #[test]
 fn the_disk_of_a_cloud_machine() {
-    let sample = Sample::new(include_str!("samples/cloud-machine.txt"));
+    let sample = Sample::new(include_str!("../samples/cloud-machine.txt"));
     assert_eq!(sample.host.cpu.virtual_machine.as_deref(), Some("maker unknown"));
     assert_eq!((sample.host.cpu.online.as_deref(), sample.host.system.memory_mib), (Some("0-1"), Some(24_105)));
     assert_eq!(sample.host.cgroup, Cgroup::default(), "-1 and max are no limits");
@@ -267,7 +269,7 @@ fn the_disk_of_a_cloud_machine() {
 
 #[test]
 fn a_laptop_that_saves_power() {
-    let sample = Sample::new(include_str!("samples/laptop.txt"));
+    let sample = Sample::new(include_str!("../samples/laptop.txt"));
     let sleep = sample.host.cpu.deepest_sleep().unwrap();
     assert_eq!((sleep.name.as_str(), sleep.wake_us), ("C10", 230));
     let log = sample.storage("/srv/data", "252:0");
@@ -276,7 +278,7 @@ fn a_laptop_that_saves_power() {
     assert_eq!(ids(&found), (expected.to_vec(), vec!["encrypted", "huge-pages"]));
     assert!(found[1].what.contains("up to 100 ms"), "{}", found[1].what);
     // With these settings the machine no longer sleeps.
-    let awake = include_str!("samples/laptop.txt")
+    let awake = include_str!("../samples/laptop.txt")
         .replace("pm_qos_latency_tolerance_us = 100000", "pm_qos_latency_tolerance_us = 0")
         .replace("energy_performance_preference = balance_performance", "energy_performance_preference = performance")
         .replace("/disable = 0", "/disable = 1");
@@ -288,7 +290,7 @@ fn a_laptop_that_saves_power() {
 /// Regression test: the soft limit was named, which a server raises by itself.
 #[test]
 fn few_open_files_are_those_of_the_hard_limit() {
-    let recorded = include_str!("samples/laptop.txt");
+    let recorded = include_str!("../samples/laptop.txt");
     let few = Sample::new(&recorded.replace("1024                 4096 ", "1024                 2048 "));
     let found = few.host.findings(&few.storage("/srv/data", "252:0"), None);
     let files = found.iter().find(|finding| finding.id == "open-files").unwrap();
@@ -297,7 +299,7 @@ fn few_open_files_are_those_of_the_hard_limit() {
 
 #[test]
 fn a_network_card_that_holds_packets_back() {
-    let mut host = Sample::new(include_str!("samples/cloud-machine.txt")).host;
+    let mut host = Sample::new(include_str!("../samples/cloud-machine.txt")).host;
     let card = |name: &str, receive_delay_us, adapts| NetworkCard { name: name.to_owned(), receive_delay_us, adapts };
     host.network = vec![card("eth0", 3, false), card("eth1", 50, true), card("eth2", 50, false)];
     let found = host.findings(&Storage::default(), None);
@@ -309,7 +311,7 @@ fn a_network_card_that_holds_packets_back() {
 
 #[test]
 fn a_container_with_limits() {
-    let sample = Sample::new(include_str!("samples/container.txt"));
+    let sample = Sample::new(include_str!("../samples/container.txt"));
     let Cgroup { cpu_cores, throttled_percent, memory_bytes, .. } = sample.host.cgroup;
     assert_eq!((cpu_cores, throttled_percent, memory_bytes), (Some(0.5), Some(95.2), Some(512 << 20)));
     let found = sample.host.findings(&sample.storage("/srv/data", "254:0"), None);

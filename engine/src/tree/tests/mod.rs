@@ -1,5 +1,7 @@
 //! Compares the tree with a simple model, and tests Apache's rules for replayed transactions by name.
 
+mod replay;
+
 use super::apply::{self, CHECKED};
 use super::*;
 use corral_proto::jute::put_string;

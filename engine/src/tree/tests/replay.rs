@@ -1,10 +1,10 @@
 //! Replay over an image that already holds part of the transactions. There is one test for each rule of
 //! Apache's `DataTree`, named after the ZOOKEEPER issue where the rule once cost data. A property test in
-//! [`super::image`] checks that the rules work together.
+//! [`crate::tree::image`] checks that the rules work together.
 
-use super::image::{Builder, NodeImage};
-use super::tests::{apply, create, ephemeral, stat};
-use super::*;
+use super::{apply, create, ephemeral, stat};
+use crate::tree::image::{Builder, NodeImage};
+use crate::tree::*;
 use corral_proto::jute::put_string;
 use corral_proto::{SubTxns, Txn, TxnEntry, TxnHeader};
 
@@ -106,7 +106,7 @@ fn an_ephemeral_created_again_by_another_session_survives_the_first_session() {
     let mut raw = Vec::new();
     put_string(&mut raw, "/e");
     apply(&mut tree, 12, Txn::CloseSession { paths: Some(StrList::from_encoded(1, &raw)) });
-    let header = TxnHeader { session: SessionId(8), ..super::tests::header(13) };
+    let header = TxnHeader { session: SessionId(8), ..super::header(13) };
     tree.apply(&TxnEntry { header, txn: ephemeral("/e", 2), digest: None }, None);
     assert_eq!(stat(&tree, "/e").ephemeral_owner, SessionId(8));
     assert_eq!((tree.ephemerals(OWNER), tree.ephemerals(SessionId(8))), (vec![], vec!["/e".to_owned()]));
@@ -129,7 +129,7 @@ fn zookeeper_1367_sessions_are_opened_and_closed_by_the_replay() {
     builder.session(SessionId(5), 500);
     let mut tree = builder.finish(Zxid(10), Zxid(10), None);
     apply(&mut tree, 11, Txn::CreateSession { timeout_ms: 1000 });
-    let header = TxnHeader { session: SessionId(5), ..super::tests::header(12) };
+    let header = TxnHeader { session: SessionId(5), ..super::header(12) };
     tree.apply(&TxnEntry { header, txn: Txn::CloseSession { paths: None }, digest: None }, None);
     assert_eq!(tree.sessions(), &BTreeMap::from([(OWNER, 1000)]));
 }

@@ -1,13 +1,13 @@
 //! Checks the model of the storage stack on sysfs trees recorded in the test guest, which mounts each stack below `/m`.
 
-use super::finding::Severity;
-use super::storage::Storage;
-use super::tests::Sample;
+use super::Sample;
+use crate::host::finding::Severity;
+use crate::host::storage::Storage;
 use corral_engine::disk::block_size::BlockSize;
 use corral_measure::host::disk_stat::DiskStat;
 
-const HEALTHY: &str = include_str!("samples/stacks-healthy.txt");
-const FAULTY: &str = include_str!("samples/stacks-faulty.txt");
+const HEALTHY: &str = include_str!("../samples/stacks-healthy.txt");
+const FAULTY: &str = include_str!("../samples/stacks-faulty.txt");
 
 /// Finds the device by the source of the mount, as a process without `/dev` must for a btrfs.
 fn mounted(sample: &Sample, name: &str) -> Storage {
