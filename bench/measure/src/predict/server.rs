@@ -31,7 +31,7 @@ use corral_server::budget::{Bounds, LargeRequests};
 use corral_server::clients::worker::{Worker, WorkerOptions};
 use corral_server::config::{self, Config, Defaults};
 use corral_server::machine::{
-    CoreEnvironment, CoreExchange, CoreMachine, Job, JobEvent, Jobs, MemberOptions, PeerEvent, ReplicaDriver,
+    CoreEnvironment, CoreExchange, CoreMachine, DriverOptions, Job, JobEvent, Jobs, PeerEvent, ReplicaDriver,
     ScrubOptions, StreamChunk, TransferRequest, TurnEvent,
 };
 use corral_server::process::replica_options;
@@ -130,7 +130,7 @@ impl Server {
             accept_loss: None,
         };
 
-        let mut options = member_options(&config, &files, layout.log_dir(), layout.snapshot_dir(), seed);
+        let mut options = driver_options(&config, &files, layout.log_dir(), layout.snapshot_dir(), seed);
         let is_member = layout.member.is_some();
         if is_member && times.uses_pwrite() {
             options.log.pipeline_depth = 1;
@@ -279,14 +279,14 @@ fn now(clock: &Clock) -> Now {
     Now { uptime, wall_ms: uptime.as_millis() as i64 }
 }
 
-fn member_options(
+fn driver_options(
     config: &Config,
     files: &Arc<dyn Files>,
     log: PathBuf,
     snapshots: PathBuf,
     seed: u64,
-) -> MemberOptions {
-    MemberOptions {
+) -> DriverOptions {
+    DriverOptions {
         tick: Duration::from_millis(config.tick_ms.into()),
         log: LogOptions {
             files: files.clone(),

@@ -236,7 +236,7 @@ impl Epochs {
     }
 
     /// The same for the member whose file is in `dir`. Changes nothing.
-    pub(super) fn peek_origin(dir: &Path, copy_dir: &Path) -> Result<Origin, StorageError> {
+    pub(crate) fn peek_origin(dir: &Path, copy_dir: &Path) -> Result<Origin, StorageError> {
         match StoredEpochs::read(dir, copy_dir)?.newest() {
             Some(record) => Ok(record.origin),
             None => Ok(from_backup::origin(dir)),
@@ -324,7 +324,7 @@ impl Epochs {
 
     /// Records that this member is founding, if the history that ends with `last` has never been in an ensemble.
     /// Sessions advance the zxid, too, so a history without writes gets the epoch of an empty one.
-    pub(super) fn rank_founder(&mut self, last: Zxid, has_writes: impl FnOnce() -> bool) -> Result<(), StorageError> {
+    pub(crate) fn rank_founder(&mut self, last: Zxid, has_writes: impl FnOnce() -> bool) -> Result<(), StorageError> {
         if !self.record.is_standalone_history(last) {
             return Ok(());
         }
@@ -419,7 +419,7 @@ impl Epochs {
 
 impl StoredEpochs {
     /// Reads the file in `dir`, and its copy. A corrupt copy counts as none.
-    pub(super) fn read(dir: &Path, copy_dir: &Path) -> Result<StoredEpochs, StorageError> {
+    pub(crate) fn read(dir: &Path, copy_dir: &Path) -> Result<StoredEpochs, StorageError> {
         let copy_dir = (copy_dir != dir).then(|| copy_dir.to_owned());
         let copy = match &copy_dir {
             Some(copy_dir) => Corruption::catch(read(copy_dir))?.unwrap_or_default(),
@@ -440,7 +440,7 @@ impl StoredEpochs {
     }
 
     /// The same, also if only the copy beside the log is left.
-    pub(super) fn promised_in_any_copy(&self) -> Option<Promised> {
+    pub(crate) fn promised_in_any_copy(&self) -> Option<Promised> {
         let Record { accepted, current, is_lost, is_incomplete, .. } = self.newest()?;
         Some(Promised { accepted, current, is_lost, is_incomplete })
     }
@@ -471,7 +471,7 @@ impl StoredEpochs {
     }
 
     /// A transaction that the history must hold, unless it is being replaced.
-    pub(super) fn committed(&self) -> Option<Zxid> {
+    pub(crate) fn committed(&self) -> Option<Zxid> {
         let record = self.newest()?;
         if record.is_lost || record.is_incomplete {
             return None;
@@ -483,7 +483,7 @@ impl StoredEpochs {
     }
 
     /// Checks that no other member than `me` has made the promises.
-    pub(super) fn check_owner(&self, me: ServerId) -> Result<(), Refusal> {
+    pub(crate) fn check_owner(&self, me: ServerId) -> Result<(), Refusal> {
         let Some(owner) = self.owner().filter(|owner| *owner != me) else { return Ok(()) };
         let epochs_files = [&self.dir].into_iter().chain(&self.copy_dir).map(|dir| dir.join(FILE)).collect();
         Err(Reason::OtherMember { owner, me, epochs_files }.at(&self.dir))
@@ -491,7 +491,7 @@ impl StoredEpochs {
 
     /// Checks that the epoch of the transaction `last` was accepted. It need not be `current` yet, because taking over
     /// an epoch is the last step.
-    pub(super) fn check_log(&self, last: Zxid) -> Result<(), Corruption> {
+    pub(crate) fn check_log(&self, last: Zxid) -> Result<(), Corruption> {
         if let Some(Record { accepted, .. }) = self.newest()
             && last.epoch() > accepted
         {

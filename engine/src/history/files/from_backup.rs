@@ -51,7 +51,7 @@ pub fn read(data_dir: &Path) -> Option<Zxid> {
 }
 
 /// Deletes the marker in `data_dir`, if there is one.
-pub(super) fn forget(files: &dyn Files, data_dir: &Path) {
+pub(crate) fn forget(files: &dyn Files, data_dir: &Path) {
     let _ = files.remove(&data_dir.join(FILE));
 }
 

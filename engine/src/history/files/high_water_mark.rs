@@ -59,7 +59,7 @@ impl HighWaterMark {
     }
 
     /// Returns true if the mark in `dir` records that the segments' directory had the identity `history`.
-    pub(super) fn is_log_identity_verified(dir: &Path, history: Identity) -> bool {
+    pub(crate) fn is_log_identity_verified(dir: &Path, history: Identity) -> bool {
         let Ok(Some(file)) = MetadataFile::read(dir, FILE) else { return false };
         file.required("segments", Identity::parse).is_ok_and(|verified| verified == history)
     }
@@ -79,7 +79,7 @@ impl HighWaterMark {
     }
 
     /// The commit point that was written with the mark of `history` in `dir`.
-    pub(super) fn commit_point(dir: &Path, history: Identity) -> Option<Zxid> {
+    pub(crate) fn commit_point(dir: &Path, history: Identity) -> Option<Zxid> {
         let file = MetadataFile::read(dir, FILE).ok()??;
         let committed = file.required("committed", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid)).ok()?;
         let owner = file.required("history", Identity::parse).ok()?;

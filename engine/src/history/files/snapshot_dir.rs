@@ -39,7 +39,7 @@ impl SnapshotDir {
     }
 
     /// The directories of the server with this layout.
-    pub(super) fn of(layout: &DataLayout) -> Result<SnapshotDir, StorageError> {
+    pub(crate) fn of(layout: &DataLayout) -> Result<SnapshotDir, StorageError> {
         let role = layout.member.is_none().then_some(STANDALONE);
         Ok(SnapshotDir { role, ..SnapshotDir::new(&layout.data_dir, &layout.snapshot_dir())? })
     }

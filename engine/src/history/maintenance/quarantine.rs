@@ -77,7 +77,7 @@ pub fn copy(files: &dyn Files, layout: &DataLayout) -> Result<PathBuf, StorageEr
 }
 
 /// Returns true if an earlier [`copy`] has the newest snapshot and the first segment.
-pub(super) fn has_copy(layout: &DataLayout) -> Result<bool, StorageError> {
+pub(crate) fn has_copy(layout: &DataLayout) -> Result<bool, StorageError> {
     let has_snapshot = snapshot::list(&layout.snapshot_dir())?.first().is_none_or(|(_, path)| is_copied(path));
     let has_log = segment::list(&layout.log_dir())?.first().is_none_or(|(_, path)| is_copied(path));
     Ok(has_snapshot && has_log)

@@ -134,7 +134,7 @@ impl Loss {
 
 impl Reason {
     /// Refuses a start because of the file or directory at `path`.
-    pub(super) fn at(self, path: impl Into<PathBuf>) -> Refusal {
+    pub(crate) fn at(self, path: impl Into<PathBuf>) -> Refusal {
         Refusal::Inconsistent { path: path.into(), reason: self }
     }
 
