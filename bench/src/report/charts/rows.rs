@@ -35,7 +35,7 @@ pub(crate) enum Rank {
     /// It is not compared with others.
     Other,
     /// The least time that a write needs.
-    Floor,
+    LowerBound,
 }
 
 impl Rank {
@@ -44,7 +44,7 @@ impl Rank {
         match self {
             Rank::Cell(standing) => standing.in_words(),
             Rank::Other => "",
-            Rank::Floor => "without a server",
+            Rank::LowerBound => "without a server",
         }
     }
 
@@ -52,7 +52,7 @@ impl Rank {
     fn css_class(self) -> &'static str {
         match self {
             Rank::Cell(Standing::Best | Standing::Alone) => "main",
-            Rank::Cell(Standing::NotDurable | Standing::Excluded) | Rank::Floor => "faint",
+            Rank::Cell(Standing::NotDurable | Standing::Excluded) | Rank::LowerBound => "faint",
             Rank::Cell(_) | Rank::Other => "",
         }
     }

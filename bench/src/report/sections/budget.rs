@@ -38,18 +38,18 @@ impl Bar {
     }
 }
 
-/// The floor of a directory: a durable append and a TCP echo.
-pub(crate) struct Floor {
+/// The lower bound of a write in a directory: a durable append and a TCP echo.
+pub(crate) struct LowerBound {
     pub name: String,
     pub append_us: f64,
     pub echo_us: f64,
 }
 
-impl Floor {
+impl LowerBound {
     fn chart_row(&self) -> Row<Vec<Segment>> {
         let echo = segment("client", "TCP echo", self.echo_us);
         let append = segment("device", "durable append", self.append_us);
-        Row::of_parts(self.name.clone(), Rank::Floor, vec![echo, append])
+        Row::of_parts(self.name.clone(), Rank::LowerBound, vec![echo, append])
     }
 }
 
@@ -57,15 +57,15 @@ fn segment(css_class: &'static str, name: &str, us: f64) -> Segment {
     Segment { css_class, length: us, text: format!("{name} {}", time(us)) }
 }
 
-/// The section with the bars of some configurations and the floors to compare them with.
-pub(crate) fn section(bars: &[Bar], floors: &[Floor]) -> Option<Section> {
+/// The section with the bars of some configurations and the lower bounds to compare them with.
+pub(crate) fn section(bars: &[Bar], bounds: &[LowerBound]) -> Option<Section> {
     let most_detailed = bars.iter().max_by_key(|bar| bar.parts.len())?;
     // Loads of reads have no parts, and neither has a server that does not report its stages.
     if most_detailed.parts.is_empty() {
         return None;
     }
 
-    let rows: Vec<_> = floors.iter().map(Floor::chart_row).chain(bars.iter().map(Bar::chart_row)).collect();
+    let rows: Vec<_> = bounds.iter().map(LowerBound::chart_row).chain(bars.iter().map(Bar::chart_row)).collect();
     let axis = Axis::linear(rows.iter().map(|row| row.marks.iter().map(|part| part.length).sum()));
     let is_used = |css_class: &str| {
         bars.iter().flat_map(|bar| &bar.parts).any(|part| part.us > 0.0 && css_class_of(&part.part) == css_class)

@@ -99,7 +99,7 @@ impl<'a> Ranking<'a> {
         let with_interval = |us, interval: Option<(f64, f64)>| {
             duration(us) + &interval.map_or(String::new(), |(low, high)| format!(" ({} to {})", time(low), time(high)))
         };
-        let head = "configuration,result,median,tail latency,writes/s,paired ratio,× floor,CPU,p99,p99.9,max";
+        let head = "configuration,result,median,tail latency,writes/s,paired ratio,× lower bound,CPU,p99,p99.9,max";
         let mut table = Table::new(&Vec::from_iter(head.split(',')));
         for row @ CellRow { cell, metrics, .. } in self.table.rows.iter().take(LISTED.div_ceil(self.disks.tables.len()))
         {
@@ -130,14 +130,14 @@ impl<'a> Ranking<'a> {
         let bars: Vec<_> = rows.map(bar).collect();
 
         let several = self.disks.dir_reports.len() > 1;
-        let floor = |dir_report: &DirReport| {
-            let name = if several { format!("floor of {}", dir_report.dir.display()) } else { "floor".to_owned() };
+        let bound = |report: &DirReport| {
+            let name = if several { format!("lower bound in {}", report.dir.display()) } else { "lower bound".into() };
             // The bars are means.
-            let mean_us = dir_report.floor.as_ref().and_then(|floor| floor.mean_us);
-            let (append_us, echo_us) = floor(dir_report)?;
-            Some(budget::Floor { name, append_us: mean_us.unwrap_or(append_us), echo_us })
+            let mean_us = report.floor.as_ref().and_then(|floor| floor.mean_us);
+            let (append_us, echo_us) = floor_and_echo(report)?;
+            Some(budget::LowerBound { name, append_us: mean_us.unwrap_or(append_us), echo_us })
         };
-        budget::section(&bars, &self.disks.dir_reports.iter().filter_map(floor).collect::<Vec<_>>())
+        budget::section(&bars, &self.disks.dir_reports.iter().filter_map(bound).collect::<Vec<_>>())
     }
 
     /// Latency over throughput, under all loads with the same scenario and the same kind of loop.
@@ -184,7 +184,7 @@ fn latency(row: &CellRow, metric: Criterion) -> Option<(&'static str, f64, &[f64
     })
 }
 
-/// The floor of a directory: the durable append and the TCP echo, in µs.
-fn floor(dir_report: &DirReport) -> Option<(f64, f64)> {
+/// The floor of a directory and the TCP echo, in µs.
+fn floor_and_echo(dir_report: &DirReport) -> Option<(f64, f64)> {
     Some((dir_report.floor.as_ref()?.p50_us, dir_report.echo_p50_us?))
 }
