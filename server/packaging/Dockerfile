@@ -1,4 +1,4 @@
-# docker build -f server/packaging/Dockerfile -t corral:0.2.0 .
+# docker build -f server/packaging/Dockerfile -t corral:0.3.0 .
 FROM rust:1.95-slim-trixie AS build
 # `--build-arg PGO=false` builds faster, without profile-guided optimization. LLVM's version is that of rustc.
 ARG PGO=true

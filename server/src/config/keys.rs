@@ -388,7 +388,7 @@ pub const KEYS: &[Key] = &[
     supported("observer.syncEnabled", Kind::Bool, "true", "the same as syncEnabled"),
     ensemble_only("oraclePath", Kind::Text),
     supported("autopurge.snapRetainCount", Kind::Int(1, i32::MAX as i64), "3",
-        "number of snapshots to keep, with the log that the oldest of them needs; at least 3"),
+        "number of snapshots to keep, with the log that the oldest of them needs; 1 and 2 are raised to 3"),
     supported("autopurge.purgeInterval", Kind::Interval, "1",
         "0 keeps all snapshots and the whole log, whose full segments are compacted; any positive interval purges \
          after each new snapshot"),

@@ -49,7 +49,7 @@ docker rm first
 cat >compose.yaml <<EOF
 services:
   zookeeper:
-    image: corral:0.2.0
+    image: corral:0.3.0
     ports: ["2181:2181"]
     volumes: ["data:/data", "log:/log"]
 volumes:

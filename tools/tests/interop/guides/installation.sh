@@ -10,7 +10,7 @@ eventually prints kept cli zk1 get /app/config
 prints 'create.* /app/config' run zk1 monitoring 'log dump'
 prints ^log_disk_bytes_left run zk1 troubleshooting journalctl
 run zk1 troubleshooting 'log verify'
-prints cpu.busyPollUs run zk2 installation cpu.pin 's/--rounds 20 --duration 1s//'
+prints coreThreads run zk2 installation coreThreads 's/4,8,16,32/1,2/; s/--rounds 20 --duration 1s//'
 
 on zk1 sh -ec 'systemctl stop corral; rm -r /var/lib/corral/*'
 install_three
