@@ -66,6 +66,7 @@ impl Hash {
     }
 
     /// Returns true if `id` ends in a hash of the right length, so that some password could produce it.
+    #[doc(hidden)]
     pub fn is_valid_id(self, id: &str) -> bool {
         let (_, hash) = id.split_once(':').unwrap_or_default();
         STANDARD.decode(hash).is_ok() && hash.len() == self.base64("").len()

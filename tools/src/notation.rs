@@ -98,6 +98,7 @@ pub fn is_obeyed(c: char) -> bool {
 
 /// True for characters that a terminal obeys instead of showing them: control characters, and those that change the
 /// direction of the text around them.
+#[doc(hidden)]
 pub fn is_terminal_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

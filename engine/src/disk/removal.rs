@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Bytes that are freed at a time.
+#[doc(hidden)]
 pub const PIECE: u64 = 8 << 20;
 
 /// After each piece comes a pause that is this many times as long as the piece took.
@@ -136,6 +137,7 @@ pub fn remove_gently(files: &dyn Files, path: &Path, hurry: &AtomicBool) -> io::
 }
 
 /// How long the disk is left to others after a piece that took this long.
+#[doc(hidden)]
 pub fn pause_after(piece: Duration) -> Duration {
     (piece * REST).min(REST_MAX)
 }

@@ -96,6 +96,7 @@ impl Header {
 
     /// The format version, if it is unknown here and the header's checksum is valid. `None` otherwise. The
     /// checksum has the same place in every version.
+    #[doc(hidden)]
     pub fn other_version(bytes: &[u8]) -> Option<u32> {
         let bytes = bytes.get(..Header::LEN).filter(|bytes| &bytes[..8] == MAGIC)?;
         let version = u32_at(bytes, 8);
@@ -161,10 +162,12 @@ pub struct BlockHeader {
 const BLOCK_MAGIC: u32 = u32::from_be_bytes(*b"CoSb");
 
 /// A block is written at the latest when its payload has this many bytes.
+#[doc(hidden)]
 pub const BLOCK_BYTES: usize = 1 << 20;
 
 /// Upper bound for a block in bytes: a full payload and one more record. A node has at most 2 GiB, like every value in
 /// jute, and data that cannot be compressed grows a little.
+#[doc(hidden)]
 pub const BLOCK_BYTES_MAX: u32 = (1 << 31) + (1 << 26);
 
 impl BlockHeader {
@@ -280,6 +283,7 @@ pub fn get_record<'a>(d: &mut Decoder<'a>) -> Result<NodeRecord<'a>, String> {
 }
 
 /// Decodes one record.
+#[doc(hidden)]
 pub fn decode_record<'a>(d: &mut Decoder<'a>) -> Result<NodeRecord<'a>, RecordError> {
     if !d.bool()? {
         let bytes = d.buffer()?.ok_or(RecordError::NullAcl)?;

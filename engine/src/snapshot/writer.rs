@@ -92,6 +92,7 @@ pub fn take(
 ///
 /// # Errors
 /// As [`take`].
+#[doc(hidden)]
 pub fn write_when_durable(
     options: &SnapshotOptions,
     tree: &RwLock<Tree>,

@@ -50,6 +50,7 @@ impl Tree {
     }
 
     /// The same as [`Tree::apply`].
+    #[doc(hidden)]
     pub fn apply_own(&mut self, entry: &TxnEntry<'_>, changes: Option<&mut Vec<Change>>) -> Applied {
         self.apply(entry, changes)
     }

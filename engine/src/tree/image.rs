@@ -79,6 +79,7 @@ impl Tree {
     }
 
     /// The newest zxid in the stat of any node. It takes a pass over all nodes.
+    #[doc(hidden)]
     pub fn newest_zxid(&self) -> Zxid {
         let stats = self.nodes.ids_within(0, u32::MAX).map(|id| self.nodes.persisted(id));
         stats.map(|stat| stat.mzxid.max(stat.pzxid)).max().unwrap_or(Zxid::ZERO)

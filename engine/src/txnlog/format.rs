@@ -113,6 +113,7 @@ impl SegmentHeader {
 
     /// The format version, if it is unknown here and the header's checksum is valid. `None` otherwise. The
     /// checksum has the same place in every version.
+    #[doc(hidden)]
     pub fn other_version(block: &[u8]) -> Option<u32> {
         let header = block.get(..SEGMENT_HEADER_LEN).filter(|header| &header[..8] == SEGMENT_MAGIC)?;
         let is_intact = crc32c::crc32c(&header[..36]) == u32_at(header, 36);
@@ -150,12 +151,14 @@ impl SegmentHeader {
 
     /// The salt of a header that is not valid, as it stands there. A batch that is valid with this salt proves
     /// it right.
+    #[doc(hidden)]
     pub fn salt_as_it_is(block: &[u8]) -> u64 {
         if block.len() < SEGMENT_HEADER_LEN { 0 } else { u64_at(block, 16) }
     }
 
     /// The block size of a header that is not valid. If the field holds no valid size, takes the size with
     /// which the checksum is right, else the smallest size, with which every batch is found.
+    #[doc(hidden)]
     pub fn block_as_it_is(block: &[u8]) -> BlockSize {
         let Some(header) = block.get(..SEGMENT_HEADER_LEN) else { return BlockSize::MIN };
         if let Some(size) = BlockSize::new(u32_at(header, 32)) {
@@ -280,6 +283,7 @@ impl BatchHeader {
 
     /// The last zxid in something that looks like a batch header, valid or not. `None` if it does not even look
     /// like one.
+    #[doc(hidden)]
     pub fn last_as_it_is(bytes: &[u8]) -> Option<Zxid> {
         let header = bytes.get(..BatchHeader::LEN).filter(|header| u32_at(header, 0) == BATCH_MAGIC)?;
         Some(Zxid(u64_at(header, 24) as i64))

@@ -98,7 +98,7 @@ pub fn top(overview: &Overview) -> String {
 ///
 /// # Errors
 /// Those of `source` and `out`.
-pub fn write_listing(
+pub(crate) fn write_listing(
     requested: &str,
     listing: Listing,
     report: &ServerReport,

@@ -28,7 +28,7 @@ pub enum Listing {
 
 impl Listing {
     /// The listing of a four-letter word, if it is one.
-    pub fn of_word(word: &str) -> Option<Listing> {
+    pub(crate) fn of_word(word: &str) -> Option<Listing> {
         Some(match word {
             "cons" => Listing::Connections,
             "stat" => Listing::Stats,
@@ -51,10 +51,10 @@ pub struct WatchSummary {
 }
 
 /// Gets a session with the path of a watch or a node.
-pub type EachPath<'a> = &'a mut dyn FnMut(SessionId, &str) -> io::Result<()>;
+pub(crate) type EachPath<'a> = &'a mut dyn FnMut(SessionId, &str) -> io::Result<()>;
 
 /// Where the items come from. A method fails if a core does not answer, or if `each` fails.
-pub trait ListingSource {
+pub(crate) trait ListingSource {
     /// All connections.
     fn connections(&self, each: &mut dyn FnMut(&ConnReport) -> io::Result<()>) -> io::Result<()>;
     /// All sessions.

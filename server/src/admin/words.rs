@@ -72,7 +72,7 @@ fn answer_in(mode: &str, word: &str, info: &ServerInfo, report: &ServerReport) -
 ///
 /// # Errors
 /// Those of `source` and `out`.
-pub fn write_listing(
+pub(crate) fn write_listing(
     listing: Listing,
     info: &ServerInfo,
     report: &ServerReport,

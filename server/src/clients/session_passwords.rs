@@ -123,22 +123,22 @@ impl SessionPasswords {
     }
 
     /// Returns true if ZooKeeper can verify the passwords that this member issues.
-    pub fn issues_public(&self) -> bool {
+    pub(crate) fn issues_public(&self) -> bool {
         matches!(self.issuing, Key::Public)
     }
 
     /// Returns true if knowing a session's id is enough to resume it here.
-    pub fn accepts_public(&self) -> bool {
+    pub(crate) fn accepts_public(&self) -> bool {
         self.keys().any(|key| matches!(key, Key::Public))
     }
 
     /// Returns true if any of the keys is a secret.
-    pub fn has_secret(&self) -> bool {
+    pub(crate) fn has_secret(&self) -> bool {
         self.keys().any(|key| matches!(key, Key::Secret(_)))
     }
 
     /// The list with a fingerprint in place of each secret, by which operators can compare members.
-    pub fn fingerprints(&self) -> String {
+    pub(crate) fn fingerprints(&self) -> String {
         self.keys().map(Key::to_string).collect::<Vec<_>>().join(",")
     }
 

@@ -487,7 +487,7 @@ impl Watches {
     }
 
     /// The number of watches of a connection.
-    pub fn count_of(&self, slot: u32) -> u32 {
+    pub(crate) fn count_of(&self, slot: u32) -> u32 {
         self.counts.get(slot as usize).copied().unwrap_or(0)
     }
 

@@ -89,6 +89,7 @@ pub fn check_settings(
 }
 
 /// The same for a process whose variables may have flags of Java.
+#[doc(hidden)]
 pub fn check_settings_in(
     environment: &Environment,
     settings: Vec<Setting>,

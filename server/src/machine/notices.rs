@@ -73,7 +73,7 @@ pub(super) struct Notices {
 
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Updates the status that the next heartbeats carry. Call it every half tick.
-    pub fn refresh_status(&mut self, now: Duration, clients: u64) {
+    pub(crate) fn refresh_status(&mut self, now: Duration, clients: u64) {
         self.notices.clients = Some(clients);
         self.notices.latency.advance(now, &self.stats.syncs, &self.replica.counters().times);
         let Some(peers) = &self.peers else { return };
@@ -164,17 +164,17 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     }
 
     /// Returns true if a member has confirmed that order, or the session has been closed since.
-    pub fn is_intervention_confirmed(&self) -> bool {
+    pub(crate) fn is_intervention_confirmed(&self) -> bool {
         self.notices.pending.is_none() || !self.replica.awaits_end()
     }
 
     /// Takes the connection that an operator wants closed. If it was open, the caller confirms that it is closed.
-    pub fn take_disconnection(&mut self) -> Option<(SessionId, ConnId)> {
+    pub(crate) fn take_disconnection(&mut self) -> Option<(SessionId, ConnId)> {
         self.notices.disconnection.take()
     }
 
     /// See [`ReplicaDriver::take_disconnection`].
-    pub fn confirm_disconnection(&mut self, session: SessionId) {
+    pub(crate) fn confirm_disconnection(&mut self, session: SessionId) {
         self.on_done(Intervention::CloseConnection, session, None);
     }
 

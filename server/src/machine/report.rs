@@ -41,7 +41,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     }
 
     /// Whether the tree has this session. `None` unless this member serves, because its tree proves nothing then.
-    pub fn has_global_session(&self, session: SessionId) -> Option<bool> {
+    pub(crate) fn has_global_session(&self, session: SessionId) -> Option<bool> {
         self.replica.is_serving().then(|| self.exchange.tree.read().sessions().contains_key(&session))
     }
 

@@ -101,7 +101,7 @@ fn client_fields(session: SessionId, who: &Identities, access: &AccessOptions) -
 }
 
 /// Logs what the operator `who` has done to a `session`.
-pub fn log_intervention(
+pub(crate) fn log_intervention(
     access: &AccessOptions,
     who: &Identities,
     operation: &'static str,

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Upper bound for the namespaces with their own series.
-pub const NAMED_MAX: usize = 64;
+pub(crate) const NAMED_MAX: usize = 64;
 /// The series of the remaining ones.
 pub const OTHER: &str = "_other";
 const NAME_BYTES_MAX: usize = 64;

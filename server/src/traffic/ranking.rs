@@ -58,12 +58,12 @@ impl Rates {
     }
 
     /// The largest of these shares.
-    pub fn largest_share(&self, total: &Rates) -> f64 {
+    pub(crate) fn largest_share(&self, total: &Rates) -> f64 {
         self.shares(total).into_iter().fold(0.0, f64::max)
     }
 
     /// The share of all operations or of the bytes, whichever is larger.
-    pub fn overall_share(&self, total: &Rates) -> f64 {
+    pub(crate) fn overall_share(&self, total: &Rates) -> f64 {
         share(self.reads + self.writes, total.reads + total.writes).max(share(self.bytes, total.bytes))
     }
 }

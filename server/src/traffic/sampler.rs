@@ -16,13 +16,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A longer path is cut off, and counts for its ancestors.
-pub const PATH_BYTES_MAX: usize = 256;
+pub(crate) const PATH_BYTES_MAX: usize = 256;
 const PENDING_MAX: usize = 1024;
 /// Under a steady load, a core takes at most this many samples of each measure.
 const SAMPLES_PER_SECOND: f32 = 2000.0;
 
 /// A path as a client has sent it, as bounded text.
-pub fn shortened(path: &[u8]) -> Cow<'_, str> {
+pub(crate) fn shortened(path: &[u8]) -> Cow<'_, str> {
     if path.len() <= PATH_BYTES_MAX
         && let Ok(text) = str::from_utf8(path)
     {
@@ -63,7 +63,7 @@ impl Samples {
 
 /// An operation, or a whole multi, that was selected for a closer look.
 #[derive(Clone, Copy)]
-pub struct Selected {
+pub(crate) struct Selected {
     measure: Measure,
     /// The reciprocal of the probability of that.
     scale: f32,
@@ -94,7 +94,7 @@ impl Stream {
 }
 
 /// The sampler of one core.
-pub struct Sampler {
+pub(crate) struct Sampler {
     shared: Samples,
     random: SmallRng,
     second: u64,
@@ -105,7 +105,7 @@ pub struct Sampler {
 
 impl Sampler {
     /// Each core needs its own `seed`.
-    pub fn new(shared: Samples, seed: u64) -> Sampler {
+    pub(crate) fn new(shared: Samples, seed: u64) -> Sampler {
         Sampler {
             shared,
             random: SmallRng::seed_from_u64(seed),
@@ -118,7 +118,7 @@ impl Sampler {
     /// Selects a request at random, in proportion to `weight`, which need only be an estimate for the total of its
     /// operations. The caller then offers each of them.
     #[inline(always)]
-    pub fn select(&mut self, now: Duration, measure: Measure, weight: usize) -> Option<Selected> {
+    pub(crate) fn select(&mut self, now: Duration, measure: Measure, weight: usize) -> Option<Selected> {
         if now.as_secs() > self.second {
             self.begin_second(now.as_secs());
         }
@@ -147,7 +147,7 @@ impl Sampler {
     }
 
     /// Offers an operation of a selected request.
-    pub fn offer(&mut self, selected: Selected, weight: usize, client: &Arc<Client>, path: &[u8]) {
+    pub(crate) fn offer(&mut self, selected: Selected, weight: usize, client: &Arc<Client>, path: &[u8]) {
         let Selected { measure, scale } = selected;
         let stream = &mut self.streams[measure as usize];
         let weight = weight as f32 * scale;
@@ -169,7 +169,7 @@ impl Sampler {
     }
 
     /// Hands the pending samples over, unless that would mean waiting.
-    pub fn flush(&mut self) {
+    pub(crate) fn flush(&mut self) {
         let locked = match self.pending.len() {
             0 => None,
             PENDING_MAX.. => Some(self.shared.0.lock()),

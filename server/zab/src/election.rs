@@ -74,6 +74,7 @@ const ANSWER_AGAIN: Duration = Duration::from_millis(50);
 
 /// The zxid in the votes of a member that has lost its history. Such votes do not count. (Apache's servers vote with
 /// this zxid if they have no database and no `initialize` file.)
+#[doc(hidden)]
 pub const LOST_HISTORY: Zxid = Zxid(-1);
 
 /// The zxid with which a standalone history without writes ranks. Any write has a greater one, because it needs a
@@ -337,6 +338,7 @@ impl Election {
 
     /// Returns true if the elected leader may count this member towards the quorum that establishes its epoch. False
     /// for a newcomer while a voter is missing, unless this was the ensemble's first election.
+    #[doc(hidden)]
     pub fn may_count(&self) -> bool {
         self.may_count
     }
@@ -351,6 +353,7 @@ impl Election {
     }
 
     /// Returns true if all other voters took part in the last election.
+    #[doc(hidden)]
     pub fn was_complete(&self) -> bool {
         self.membership.ensemble().voters().all(|voter| voter == self.me || self.seen_voters.contains(&voter))
     }

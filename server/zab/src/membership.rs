@@ -135,6 +135,7 @@ impl Membership {
     }
 
     /// Returns true if the pending configuration has another quorum system.
+    #[doc(hidden)]
     pub fn changes_quorums(&self) -> bool {
         self.pending.as_ref().is_some_and(|pending| pending.ensemble() != self.committed.ensemble())
     }

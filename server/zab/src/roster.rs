@@ -123,6 +123,7 @@ impl Roster {
     }
 
     /// The incarnation that was last appointed for `id`.
+    #[doc(hidden)]
     pub fn appointed(&self, id: ServerId) -> Option<Incarnation> {
         self.holders.get(&id).map(|holder| holder.incarnation)
     }

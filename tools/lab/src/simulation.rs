@@ -315,6 +315,7 @@ impl<P: Protocol> Simulation<P> {
     }
 
     /// Runs until a member sends a message that begins with `text`. Needs [`Settings::trace`].
+    #[doc(hidden)]
     pub fn run_until_sent(&mut self, text: &str) -> bool {
         let seen = self.events.len();
         let begins = |event: &Event| matches!(event, Event::Message { text: sent, .. } if sent.starts_with(text));
@@ -470,6 +471,7 @@ impl<P: Protocol> Simulation<P> {
     }
 
     /// What happened so far is only the preparation, and is not drawn.
+    #[doc(hidden)]
     pub fn skip_prologue(&mut self) {
         self.prologue = self.events.len();
     }

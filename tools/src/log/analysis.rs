@@ -282,11 +282,13 @@ impl SegmentStats {
     }
 
     /// Extends the range of zxids to include these.
+    #[doc(hidden)]
     pub fn widen_zxids(&mut self, low: Zxid, high: Zxid) {
         self.zxids = Some(self.zxids.map_or((low, high), |(first, last)| (first.min(low), last.max(high))));
     }
 
     /// Extends the range of times to include these.
+    #[doc(hidden)]
     pub fn widen_times(&mut self, low: i64, high: i64) {
         self.times_ms = Some(self.times_ms.map_or((low, high), |(first, last)| (first.min(low), last.max(high))));
     }

@@ -92,6 +92,7 @@ pub fn headers(segments: &[Segment]) -> Result<Vec<Fault>, Failure> {
 ///
 /// # Errors
 /// When a file cannot be read.
+#[doc(hidden)]
 pub fn locate_gap(segments: &[Segment], end: Position, next: &Extent) -> Result<(PathBuf, u64, String), Failure> {
     let find = |number| segments.iter().find(|segment| segment.number() == number);
     let (segment, at) = match (find(next.prev.at.segment), find(end.segment)) {

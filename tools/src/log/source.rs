@@ -69,6 +69,7 @@ pub fn open_all(dir: &Path) -> Result<Vec<Segment>, Failure> {
 ///
 /// # Errors
 /// When the file is not a segment, cannot be read, or has another format version.
+#[doc(hidden)]
 pub fn open_file(path: &Path) -> Result<Segment, Failure> {
     if !path.is_file() {
         let what = if path.exists() { "not a file" } else { "no such file" };

@@ -76,6 +76,7 @@ pub struct Contents<'a> {
 
 impl Contents<'_> {
     /// Number of records before the first unreadable one.
+    #[doc(hidden)]
     pub fn before_flaw(&self) -> usize {
         self.records.iter().zip(0..).take_while(|(record, index)| record.index == *index).count()
     }
@@ -210,6 +211,7 @@ impl LogStart {
     }
 
     /// True if the log has its very first batch. False if earlier segments were deleted.
+    #[doc(hidden)]
     pub fn is_start(&self) -> bool {
         self.prev == BatchRef::default()
     }

@@ -121,6 +121,7 @@ fn entries(text: &str) -> Vec<&str> {
 ///
 /// # Errors
 /// An entry has another form, or an unknown permission.
+#[doc(hidden)]
 pub fn parse_acl(text: &str) -> Result<Vec<u8>, Error> {
     let entries = entries(text).into_iter().map(parse_entry).collect::<Result<Vec<_>, _>>()?;
     Ok(encode_acls(entries.into_iter()))

@@ -72,6 +72,7 @@ impl Output {
     }
 
     /// The text of an event, with its line breaks.
+    #[doc(hidden)]
     pub fn event_text(&self, event: &Event) -> String {
         if self.json {
             return format!("{}\n", event.json());
@@ -121,6 +122,7 @@ fn visible(bytes: &[u8]) -> String {
 }
 
 /// The metadata of a node as eleven lines, in the format of ZooKeeper's own shell.
+#[doc(hidden)]
 pub struct StatLines<'a>(pub &'a Stat);
 
 impl fmt::Display for StatLines<'_> {
@@ -141,6 +143,7 @@ impl fmt::Display for StatLines<'_> {
 }
 
 /// The text of a result, with the metadata of its node behind it if that `is_wanted`.
+#[doc(hidden)]
 pub fn with_stat(text: impl fmt::Display, stat: &Stat, is_wanted: bool) -> String {
     if is_wanted { format!("{text}\n{}", StatLines(stat)) } else { text.to_string() }
 }
@@ -155,6 +158,7 @@ fn date(time_ms: i64) -> String {
 
 /// The metadata of a node for scripts. Ids are hexadecimal strings, because many JSON parsers keep only 53 bits of a
 /// number.
+#[doc(hidden)]
 pub fn stat_json(stat: &Stat) -> Value {
     json!({
         "czxid": stat.czxid.to_string(),

@@ -101,6 +101,7 @@ impl Trial {
     }
 
     /// Like [`Trial::find`], for a log with this block size.
+    #[doc(hidden)]
     pub fn find_with(home: &Path, dir: &Path, block: BlockSize) -> Option<Trial> {
         Trial::kept_with(home, dir, block).or_else(|| Trial::run_with(dir, block).ok())
     }

@@ -57,6 +57,7 @@ impl SnapshotDir {
     ///
     /// # Errors
     /// As for [`SnapshotDir::check`].
+    #[doc(hidden)]
     pub fn store_high_water_mark(&self, files: &dyn Files, mark: HighWaterMark) -> Result<(), StorageError> {
         self.store_progress(files, mark, Zxid::ZERO)
     }

@@ -96,6 +96,7 @@ pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Tr
 ///
 /// # Errors
 /// As for [`truncate`], and those of `preserve`.
+#[doc(hidden)]
 pub fn truncate_preserving(
     snapshots: &Path,
     options: &LogOptions,

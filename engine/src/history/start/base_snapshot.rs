@@ -177,6 +177,7 @@ impl Selection {
     ///
     /// # Errors
     /// The file that proves a loss.
+    #[doc(hidden)]
     pub fn check_log(&self, log_dir: &Path, log: &Recovered) -> Result<(), Corruption> {
         let start = self.start();
         let last = log.last;

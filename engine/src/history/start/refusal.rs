@@ -139,6 +139,7 @@ impl Reason {
     }
 
     /// How the operator gets a running server.
+    #[doc(hidden)]
     pub fn server_remedy(&self) -> String {
         match self {
             Reason::Loss { loss: Loss::LogEnd { .. }, accepted_by: Some(identity) } => format!(

@@ -50,6 +50,7 @@ pub(super) fn distinct_files(snapshots: &[Corruption], segments: &[Corruption]) 
 }
 
 /// Number of newest transactions that a restore keeps in memory for other members.
+#[doc(hidden)]
 pub const NEWEST: usize = 500;
 
 /// Upper bound for the memory of these transactions, in bytes. The last chunk that was read is kept even if it

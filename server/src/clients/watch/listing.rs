@@ -12,7 +12,7 @@ const PAGE_BYTES: usize = 256 << 10;
 
 impl Watches {
     /// Begins a listing, and abandons the previous one.
-    pub fn begin_listing(&mut self) {
+    pub(crate) fn begin_listing(&mut self) {
         // A number may be used again only when no watcher has it.
         if self.listing == u16::MAX {
             self.listing = 0;
@@ -29,7 +29,7 @@ impl Watches {
 
     /// Passes the next watches to `each`, those of one connection together. `next_slot` is zero at first. Returns its
     /// value for the next page, or `None` after the last one.
-    pub fn page_by_connection(&mut self, mut next_slot: u32, mut each: impl FnMut(u32, &str)) -> Option<u32> {
+    pub(crate) fn page_by_connection(&mut self, mut next_slot: u32, mut each: impl FnMut(u32, &str)) -> Option<u32> {
         let mut bytes = 0;
         for _ in 0..PAGE_ENTRIES {
             if self.cursor == NONE {
@@ -52,7 +52,7 @@ impl Watches {
     }
 
     /// Returns paths with unlisted watches, and where the next page begins. `from` is zero at first.
-    pub fn page_of_paths(&self, from: usize) -> (Vec<Box<str>>, Option<usize>) {
+    pub(crate) fn page_of_paths(&self, from: usize) -> (Vec<Box<str>>, Option<usize>) {
         let mut paths = Vec::new();
         let mut bytes = 0;
         for number in from..self.watchers.end() {
@@ -68,7 +68,7 @@ impl Watches {
     }
 
     /// Marks the watches on the first `paths` as listed, and returns their connections for each of these paths.
-    pub fn take_watchers(&mut self, paths: &[Box<str>]) -> Vec<Vec<u32>> {
+    pub(crate) fn take_watchers(&mut self, paths: &[Box<str>]) -> Vec<Vec<u32>> {
         let mut page = Vec::new();
         let mut entries = 0;
         for path in paths {

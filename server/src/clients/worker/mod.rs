@@ -219,7 +219,7 @@ impl Worker {
     }
 
     /// Records the load together with the other workers. Call it before the first request.
-    pub fn share_load(&mut self, samples: Samples, names: Names) {
+    pub(crate) fn share_load(&mut self, samples: Samples, names: Names) {
         let seed = self.options.seed.wrapping_add(self.options.core.into());
         self.conns.attribution = Attribution::new(samples, names, seed);
     }
@@ -299,7 +299,7 @@ impl Worker {
     }
 
     /// Appends the text of a four-letter word to the output of a connection. Returns false if that is closing.
-    pub fn send_text(&mut self, slot: u32, text: &[u8]) -> bool {
+    pub(crate) fn send_text(&mut self, slot: u32, text: &[u8]) -> bool {
         let (conn, spare_buffers) = self.conns.with_spare_buffers(slot);
         if matches!(conn.phase, Phase::Closing) {
             return false;
@@ -312,7 +312,7 @@ impl Worker {
     }
 
     /// Returns true if the socket has not taken all output of a connection.
-    pub fn has_output(&self, slot: u32) -> bool {
+    pub(crate) fn has_output(&self, slot: u32) -> bool {
         !self.conns[slot].out.rest().is_empty()
     }
 
@@ -440,7 +440,7 @@ impl Worker {
     }
 
     /// The same, for a listing.
-    pub fn watches_mut(&mut self) -> &mut Watches {
+    pub(crate) fn watches_mut(&mut self) -> &mut Watches {
         &mut self.watches
     }
 
@@ -458,12 +458,12 @@ impl Worker {
     }
 
     /// Hands the latest samples of the load over to the shared ones.
-    pub fn flush_samples(&mut self) {
+    pub(crate) fn flush_samples(&mut self) {
         self.conns.attribution.sampler.flush();
     }
 
     /// The bytes of the successful reads in each namespace.
-    pub fn namespace_reads(&self) -> &Namespaces {
+    pub(crate) fn namespace_reads(&self) -> &Namespaces {
         &self.conns.attribution.namespace_reads
     }
 

@@ -335,6 +335,7 @@ impl Leadership {
     }
 
     /// The learners that will be sent the log on disk, each with the transaction after which it needs it.
+    #[doc(hidden)]
     pub fn log_readers(&self) -> impl Iterator<Item = (LinkId, Zxid)> + '_ {
         let reads = |learner: &LearnerHandler| learner.stage == Stage::Pausing || learner.streams_to.is_some();
         self.learners.iter().filter(move |(_, learner)| reads(learner)).map(|(link, learner)| (*link, learner.have))

@@ -76,6 +76,7 @@ pub struct Target {
 }
 
 /// The path that the user knows, for one that the server knows.
+#[doc(hidden)]
 pub fn without_root<'a>(root: &str, path: &'a str) -> &'a str {
     match path.strip_prefix(root) {
         Some("") => "/",
@@ -187,6 +188,7 @@ impl LiveSession {
     ///
     /// # Errors
     /// [`Error::Unavailable`].
+    #[doc(hidden)]
     pub fn wait_connected(&self, limit: Option<Duration>) -> Result<(), Error> {
         self.connected(limit).map(drop)
     }
