@@ -4,7 +4,7 @@
 set -e
 
 if [ $# -gt 0 ]; then
-  echo "$0 takes no arguments; see migration.md beside it" >&2
+  echo "$0 takes no arguments; see the migration guide" >&2
   exit 2
 fi
 

@@ -34,7 +34,7 @@ prints 'belongs to the zookeeper package' on zk1 corral-server --config /etc/zoo
 # Without admin servers, only the flags of the local member can be read.
 prints '^change +zk2:2181 zk3:2181 +its Java flags could not be read' run zk1 migration 'migrate --check' 's/$/ --admin-port 1 || [ $? = 1 ]/'
 # The script can be repeated if it stopped after moving the data.
-on zk1 sed 's/^install -D.*/exit/' /usr/share/doc/corral-server/docs/migrate-in-place.sh >zk1/root/interrupted.sh
+on zk1 sed 's/^install -D.*/exit/' /usr/share/corral/migrate-in-place.sh >zk1/root/interrupted.sh
 on zk1 sh /root/interrupted.sh
 for host in zk1 zk2 zk3; do
   run $host migration migrate-in-place.sh
