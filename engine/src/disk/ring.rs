@@ -514,14 +514,21 @@ mod tests {
 
     #[test]
     fn only_an_operation_that_has_not_run_is_repeated() {
-        for (result, write, sync) in [
-            (-libc::ECANCELED, true, true),
-            (-libc::EAGAIN, true, false),
-            (-libc::EINTR, true, false),
-            (-libc::EIO, false, false),
-            (-libc::ENOSPC, false, false),
-            (0, false, false),
-        ] {
+        struct Case {
+            result: i32,
+            repeats_write: bool,
+            repeats_sync: bool,
+        }
+
+        let cases = [
+            Case { result: -libc::ECANCELED, repeats_write: true, repeats_sync: true },
+            Case { result: -libc::EAGAIN, repeats_write: true, repeats_sync: false },
+            Case { result: -libc::EINTR, repeats_write: true, repeats_sync: false },
+            Case { result: -libc::EIO, repeats_write: false, repeats_sync: false },
+            Case { result: -libc::ENOSPC, repeats_write: false, repeats_sync: false },
+            Case { result: 0, repeats_write: false, repeats_sync: false },
+        ];
+        for Case { result, repeats_write: write, repeats_sync: sync } in cases {
             assert_eq!(was_not_attempted(result, false), write, "a write with {result}");
             assert_eq!(was_not_attempted(result, true), sync, "a sync with {result}");
         }
@@ -580,6 +587,13 @@ mod tests {
     #[test]
     #[ignore = "needs io_uring; .ci/run runs it"]
     fn the_ring_reports_what_happens_on_its_sockets() {
+        #[derive(Debug, PartialEq)]
+        struct Seen {
+            number: u32,
+            is_readable: bool,
+            is_closed: bool,
+        }
+
         let (mut far, mut near) = UnixStream::pair().unwrap();
         let (_silent, epoll) = UnixStream::pair().unwrap();
         let mut ring = Ring::new(LogSync::None).unwrap();
@@ -587,16 +601,19 @@ mod tests {
             assert!(!ring.wait(epoll.as_raw_fd(), timeout).unwrap());
             let mut events = Vec::new();
             ring.take_events(&mut events);
-            events.into_iter().map(|event| (event.number, event.is_readable, event.is_closed)).collect::<Vec<_>>()
+            events
+                .into_iter()
+                .map(|event| Seen { number: event.number, is_readable: event.is_readable, is_closed: event.is_closed })
+                .collect::<Vec<_>>()
         };
         let long = Duration::from_secs(60);
         let none = Duration::ZERO;
         let id = ring.watch(near.as_raw_fd(), 7).unwrap();
-        assert_eq!(events(&mut ring, long), [(7, false, false)]);
+        assert_eq!(events(&mut ring, long), [Seen { number: 7, is_readable: false, is_closed: false }]);
         assert_eq!(events(&mut ring, none), []);
         for _ in 0..3 {
             far.write_all(b"x").unwrap();
-            assert_eq!(events(&mut ring, long), [(7, true, false)]);
+            assert_eq!(events(&mut ring, long), [Seen { number: 7, is_readable: true, is_closed: false }]);
             assert_eq!(events(&mut ring, none), [], "only news count");
             near.read_exact(&mut [0]).unwrap();
         }
@@ -606,7 +623,7 @@ mod tests {
         while !ring.has_events() {}
         ring.completions(&mut Vec::new());
         assert!(ring.has_events());
-        assert_eq!(events(&mut ring, long), [(7, true, false)]);
+        assert_eq!(events(&mut ring, long), [Seen { number: 7, is_readable: true, is_closed: false }]);
 
         // A closed socket stays open for the other side until it is not watched any more. Its last events are gone,
         // too.
@@ -626,7 +643,7 @@ mod tests {
         ring.watch(near.as_raw_fd(), 8).unwrap();
         assert_eq!(events(&mut ring, long).len(), 1);
         drop(far);
-        assert_eq!(events(&mut ring, long), [(8, true, true)]);
+        assert_eq!(events(&mut ring, long), [Seen { number: 8, is_readable: true, is_closed: true }]);
         let ids: Vec<_> = (0..WATCHED_MAX).map(|number| ring.watch(near.as_raw_fd(), number as u32)).collect();
         assert_eq!(ids.iter().flatten().count(), WATCHED_MAX - 1, "one is watched already");
         let reserved = std::iter::from_fn(|| ring.watch_reserved(near.as_raw_fd(), 0));

@@ -563,12 +563,24 @@ mod tests {
 
     #[test]
     fn a_corrupt_segment_header_stops_the_reader_if_the_salt_is_lost() {
+        struct Case {
+            segment: u32,
+            offset: usize,
+            last_zxid: i64,
+        }
+
         let dir = crate::temp_dir();
         let _rig = five_batches(dir.path());
         let segment_path = |number| dir.path().join(segment::file_name(number));
 
         // Without its salt, nothing in a segment can be read.
-        for (number, at, last) in [(2, 9, 10), (2, 20, 4), (3, 20, 8), (1, 20, 0)] {
+        let cases = [
+            Case { segment: 2, offset: 9, last_zxid: 10 },
+            Case { segment: 2, offset: 20, last_zxid: 4 },
+            Case { segment: 3, offset: 20, last_zxid: 8 },
+            Case { segment: 1, offset: 20, last_zxid: 0 },
+        ];
+        for Case { segment: number, offset: at, last_zxid: last } in cases {
             let intact = std::fs::read(segment_path(number)).unwrap();
             let mut corrupt = intact.clone();
             corrupt[at] ^= 1;

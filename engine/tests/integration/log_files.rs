@@ -63,6 +63,12 @@ fn a_released_file_becomes_a_segment_of_any_size() {
 
 #[test]
 fn a_log_keeps_as_many_spares_as_it_needs_between_two_releases() {
+    struct Round {
+        made: usize,
+        released: usize,
+        spares: usize,
+    }
+
     let dir = tempdir();
     let mut factory = factory(dir.path(), SEGMENT);
     let mut next = 0;
@@ -74,7 +80,13 @@ fn a_log_keeps_as_many_spares_as_it_needs_between_two_releases() {
         (0..count).map(make).collect()
     };
     let mut held = make(&mut factory, 12);
-    for (made, released, spares) in [(0, 6, 6), (6, 6, 6), (3, 1, 3), (0, 0, 2)] {
+    let rounds = [
+        Round { made: 0, released: 6, spares: 6 },
+        Round { made: 6, released: 6, spares: 6 },
+        Round { made: 3, released: 1, spares: 3 },
+        Round { made: 0, released: 0, spares: 2 },
+    ];
+    for Round { made, released, spares } in rounds {
         held.extend(make(&mut factory, made));
         let all = contents(dir.path()).len();
         factory.release(held.drain(..released).collect(), Vec::new());

@@ -351,7 +351,20 @@ fn after_a_failure_not_even_an_earlier_write_becomes_durable() {
 /// must survive.
 #[test]
 fn a_late_write_of_a_dead_process_does_not_replace_acknowledged_records() {
-    for (before, blocks, later) in [(3, 1, 1), (3, 1, 2), (3, 2, 5), (0, 1, 1), (14, 1, 3)] {
+    struct Case {
+        before: usize,
+        blocks: usize,
+        later: usize,
+    }
+
+    let cases = [
+        Case { before: 3, blocks: 1, later: 1 },
+        Case { before: 3, blocks: 1, later: 2 },
+        Case { before: 3, blocks: 2, later: 5 },
+        Case { before: 0, blocks: 1, later: 1 },
+        Case { before: 14, blocks: 1, later: 3 },
+    ];
+    for Case { before, blocks, later } in cases {
         let dir = tempdir();
         let (mut life, held) = start(dir.path(), 1);
         for _ in 0..before {

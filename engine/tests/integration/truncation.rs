@@ -386,7 +386,18 @@ fn a_cut_back_to_a_large_snapshot_keeps_the_snapshot_complete() {
 
 #[test]
 fn a_truncation_on_a_nearly_full_disk_needs_space_for_exactly_the_kept_batch() {
-    for (kept_bytes, free_bytes, fits) in [(700_000, 900_000, true), (700_000, 600_000, false), (10, 20_000, true)] {
+    struct Case {
+        kept_bytes: usize,
+        free_bytes: u64,
+        fits: bool,
+    }
+
+    let cases = [
+        Case { kept_bytes: 700_000, free_bytes: 900_000, fits: true },
+        Case { kept_bytes: 700_000, free_bytes: 600_000, fits: false },
+        Case { kept_bytes: 10, free_bytes: 20_000, fits: true },
+    ];
+    for Case { kept_bytes, free_bytes, fits } in cases {
         let mut store = Store::new();
         store.write(&[(1, kept_bytes), (1, 10)]);
         let upto = TxnEntry::decode(&store.history[0]).unwrap().header.zxid;

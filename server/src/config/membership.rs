@@ -75,16 +75,24 @@ mod tests {
 
     #[test]
     fn without_an_identity_file_the_list_follows_the_high_water_mark() {
+        struct Case {
+            marked: Option<u64>,
+            has_snapshots: bool,
+            has_epochs: bool,
+            is_used: bool,
+        }
+
         // The list has the identity 1.
-        for (marked, has_snapshots, has_epochs, is_used) in [
-            (Some(1), true, true, true),
-            (Some(1), true, false, true),
-            (Some(2), true, true, false),
-            (Some(1), false, false, false),
-            (None, true, true, true),
-            (None, false, true, true),
-            (None, true, false, false),
-        ] {
+        let cases = [
+            Case { marked: Some(1), has_snapshots: true, has_epochs: true, is_used: true },
+            Case { marked: Some(1), has_snapshots: true, has_epochs: false, is_used: true },
+            Case { marked: Some(2), has_snapshots: true, has_epochs: true, is_used: false },
+            Case { marked: Some(1), has_snapshots: false, has_epochs: false, is_used: false },
+            Case { marked: None, has_snapshots: true, has_epochs: true, is_used: true },
+            Case { marked: None, has_snapshots: false, has_epochs: true, is_used: true },
+            Case { marked: None, has_snapshots: true, has_epochs: false, is_used: false },
+        ];
+        for Case { marked, has_snapshots, has_epochs, is_used } in cases {
             let case = format!("mark {marked:?}, snapshots {has_snapshots}, epochs {has_epochs}");
             let temporary = tempfile::tempdir().unwrap();
             let data_dir = temporary.path();

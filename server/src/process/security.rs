@@ -152,28 +152,41 @@ mod tests {
 
     #[test]
     fn one_line_says_who_gets_in() {
+        struct Case {
+            settings: String,
+            is_root_open: bool,
+            expected: &'static str,
+            is_warned: bool,
+        }
+
         let login = "sasl.jaasFile=/j enforce.auth.enabled=true enforce.auth.schemes=";
-        for (settings, is_root_open, expected, is_warned) in [
-            ("tickTime=1".to_owned(), true, "clients: anyone; snapshots: anyone that reaches 127.0.0.1", false),
-            (
-                format!("{login}sasl"),
-                true,
-                "clients: with a SASL login; snapshots: anyone that reaches 127.0.0.1",
-                true,
-            ),
-            (
-                format!("{login}sasl,digest"),
-                false,
-                "clients: anyone; snapshots: identities with all permissions on /",
-                false,
-            ),
-            (
-                format!("{login}sasl,x509 admin.snapshot.enabled=false"),
-                true,
-                "clients: with a SASL login or a trusted certificate; snapshots: nobody",
-                false,
-            ),
-        ] {
+        let cases = [
+            Case {
+                settings: "tickTime=1".to_owned(),
+                is_root_open: true,
+                expected: "clients: anyone; snapshots: anyone that reaches 127.0.0.1",
+                is_warned: false,
+            },
+            Case {
+                settings: format!("{login}sasl"),
+                is_root_open: true,
+                expected: "clients: with a SASL login; snapshots: anyone that reaches 127.0.0.1",
+                is_warned: true,
+            },
+            Case {
+                settings: format!("{login}sasl,digest"),
+                is_root_open: false,
+                expected: "clients: anyone; snapshots: identities with all permissions on /",
+                is_warned: false,
+            },
+            Case {
+                settings: format!("{login}sasl,x509 admin.snapshot.enabled=false"),
+                is_root_open: true,
+                expected: "clients: with a SASL login or a trusted certificate; snapshots: nobody",
+                is_warned: false,
+            },
+        ];
+        for Case { settings, is_root_open, expected, is_warned } in cases {
             let settings: Vec<String> = settings.split(' ').map(str::to_owned).collect();
             let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
             let line = access(&config, &SessionPasswords::default(), Some(is_root_open));

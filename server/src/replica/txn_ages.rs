@@ -208,15 +208,20 @@ mod tests {
         let mut ages = TxnAges::default();
         let mut times = Distribution::default();
         // Three in one millisecond, two in the next. The last one begins an epoch.
-        let created = [(1, 1, 100), (1, 2, 100), (1, 3, 100), (1, 4, 101), (2, 1, 101)];
-        for (epoch, counter, ms) in created.iter() {
-            ages.logged(Zxid::new(*epoch, *counter), *ms);
+        let created = [
+            (Zxid::new(1, 1), 100),
+            (Zxid::new(1, 2), 100),
+            (Zxid::new(1, 3), 100),
+            (Zxid::new(1, 4), 101),
+            (Zxid::new(2, 1), 101),
+        ];
+        for (zxid, ms) in created {
+            ages.logged(zxid, ms);
         }
         assert_eq!(ages.created.len(), 3);
-        let mut reach =
-            |epoch, counter, now| step(&ages.created, &mut ages.durable, Zxid::new(epoch, counter), now, &mut times);
-        assert_eq!([reach(1, 2, 110), reach(1, 2, 999), reach(1, 1, 999)], [2, 0, 0]);
-        assert_eq!([reach(2, 0, 120), reach(2, 1, 90)], [2, 1]);
+        let mut reach = |zxid, now| step(&ages.created, &mut ages.durable, zxid, now, &mut times);
+        assert_eq!([reach(Zxid::new(1, 2), 110), reach(Zxid::new(1, 2), 999), reach(Zxid::new(1, 1), 999)], [2, 0, 0]);
+        assert_eq!([reach(Zxid::new(2, 0), 120), reach(Zxid::new(2, 1), 90)], [2, 1]);
         assert_eq!(counts(&times), (4, 10_000, 20_000), "a clock that is behind gives no age");
         assert_eq!([i64::MIN, i64::MAX].map(|created_ms| age(created_ms, 5)), [Some(u64::MAX), None]);
     }

@@ -387,8 +387,20 @@ mod tests {
 
     #[test]
     fn the_slowest_write_of_each_core_is_found() {
+        struct Queued {
+            zxid: i64,
+            core: u16,
+            queue_us: u64,
+        }
+
         let mut timeline = Timeline::default();
-        for (zxid, core, queue) in [(1, 0, 1), (2, 1, 2), (3, 0, 5), (4, 1, 9)] {
+        let writes = [
+            Queued { zxid: 1, core: 0, queue_us: 1 },
+            Queued { zxid: 2, core: 1, queue_us: 2 },
+            Queued { zxid: 3, core: 0, queue_us: 5 },
+            Queued { zxid: 4, core: 1, queue_us: 9 },
+        ];
+        for Queued { zxid, core, queue_us: queue } in writes {
             timeline.sequenced(TimedWrite { core, ..write(Zxid(zxid), us(queue), us(1), us(10)) });
         }
         for (last, txns) in [(2, 2), (4, 2)] {

@@ -164,13 +164,17 @@ fn a_later_request_never_sees_an_older_version() {
 
 #[test]
 fn the_check_notices_a_read_of_an_older_version() {
-    let at = |sent, replied, version| Seen {
-        sent: Duration::from_millis(sent),
-        replied: Duration::from_millis(replied),
-        key: 0,
-        version,
-    };
-    check(vec![at(0, 10, 1), at(5, 6, 0), at(11, 12, 1)]);
-    let goes_back = std::panic::catch_unwind(|| check(vec![at(0, 10, 1), at(11, 12, 0)]));
+    let ms = Duration::from_millis;
+    check(vec![
+        Seen { sent: ms(0), replied: ms(10), key: 0, version: 1 },
+        Seen { sent: ms(5), replied: ms(6), key: 0, version: 0 },
+        Seen { sent: ms(11), replied: ms(12), key: 0, version: 1 },
+    ]);
+    let goes_back = std::panic::catch_unwind(|| {
+        check(vec![
+            Seen { sent: ms(0), replied: ms(10), key: 0, version: 1 },
+            Seen { sent: ms(11), replied: ms(12), key: 0, version: 0 },
+        ])
+    });
     assert!(goes_back.is_err());
 }

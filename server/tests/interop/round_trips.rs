@@ -23,7 +23,7 @@ enum Role {
 
 #[test]
 fn a_sample() {
-    round_trip(Release::V3_9, WITHOUT_DIGESTS, Role::WithTail, true, false);
+    round_trip(Release::V3_9, WITHOUT_DIGESTS, Role::WithTail, Files { has_log_dir: true, has_snapshot: false });
 }
 
 #[test]
@@ -47,20 +47,28 @@ fn with_3_9() {
 #[test]
 #[ignore = "slow; `.ci/full convert` runs it"]
 fn with_short_records() {
-    round_trip(Release::V3_9, WITH_SHORT_RECORDS, Role::Member, false, true);
+    round_trip(Release::V3_9, WITH_SHORT_RECORDS, Role::Member, Files { has_log_dir: false, has_snapshot: true });
 }
 
 fn matrix(release: Release, settings: &[&str]) {
     for settings in settings {
         for role in [Role::Standalone, Role::Member, Role::WithTail] {
-            for bits in 0..4 {
-                round_trip(release, settings, role, bits & 1 == 1, bits & 2 == 2);
+            for has_snapshot in [false, true] {
+                for has_log_dir in [false, true] {
+                    round_trip(release, settings, role, Files { has_log_dir, has_snapshot });
+                }
             }
         }
     }
 }
 
-fn round_trip(release: Release, settings: &str, role: Role, has_log_dir: bool, has_snapshot: bool) {
+/// The files that ZooKeeper leaves for the import.
+struct Files {
+    has_log_dir: bool,
+    has_snapshot: bool,
+}
+
+fn round_trip(release: Release, settings: &str, role: Role, Files { has_log_dir, has_snapshot }: Files) {
     println!("{release:?}, {settings:?}, {role:?}, dataLogDir: {has_log_dir}, snapshot: {has_snapshot}");
     let apache = Implementation::Apache(release);
     let mut ensemble = Ensemble::new(if role == Role::Standalone { 1 } else { 3 }, 0);

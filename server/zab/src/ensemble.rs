@@ -168,8 +168,17 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn grouped(voters: &[(i64, u32, u32)]) -> Result<Ensemble, EnsembleError> {
-        Ensemble::new(voters.iter().map(|(id, weight, group)| (ServerId(*id), voter(*weight, Some(*group)))), [])
+    struct GroupedVoter {
+        id: i64,
+        weight: u32,
+        group: u32,
+    }
+
+    fn grouped(voters: &[GroupedVoter]) -> Result<Ensemble, EnsembleError> {
+        Ensemble::new(
+            voters.iter().map(|GroupedVoter { id, weight, group }| (ServerId(*id), voter(*weight, Some(*group)))),
+            [],
+        )
     }
 
     fn voter(weight: u32, group: Option<u32>) -> Voter {
@@ -211,12 +220,17 @@ mod tests {
     /// The example in Apache's documentation of hierarchical quorums: three groups of three voters.
     #[test]
     fn with_groups_a_quorum_wins_most_groups_by_most_of_their_weight() {
-        let nine: Vec<_> = (1..=9).map(|id| (id, 1, (id as u32 - 1) / 3)).collect();
+        let nine: Vec<_> = (1..=9).map(|id| GroupedVoter { id, weight: 1, group: (id as u32 - 1) / 3 }).collect();
         let ensemble = grouped(&nine).unwrap();
         check(&ensemble, &[1, 2, 4, 5], true);
         check(&ensemble, &[1, 2, 3, 4, 7], false);
         // A group with weight zero does not count, and its members never lead.
-        let ensemble = grouped(&[(1, 1, 1), (2, 3, 1), (3, 0, 2)]).unwrap();
+        let ensemble = grouped(&[
+            GroupedVoter { id: 1, weight: 1, group: 1 },
+            GroupedVoter { id: 2, weight: 3, group: 1 },
+            GroupedVoter { id: 3, weight: 0, group: 2 },
+        ])
+        .unwrap();
         check(&ensemble, &[2], true);
         check(&ensemble, &[1, 3], false);
         assert!(!ensemble.may_lead(ServerId(3)));
@@ -235,7 +249,7 @@ mod tests {
     #[test]
     fn invalid_ensembles_are_refused() {
         assert_eq!(Ensemble::new([], [ServerId(1)]), Err(EnsembleError::NobodyVotes));
-        assert_eq!(grouped(&[(1, 0, 1)]), Err(EnsembleError::NobodyVotes));
+        assert_eq!(grouped(&[GroupedVoter { id: 1, weight: 0, group: 1 }]), Err(EnsembleError::NobodyVotes));
         let voters = [(ServerId(1), voter(1, Some(1))), (ServerId(2), voter(1, None))];
         assert_eq!(Ensemble::new(voters, []), Err(EnsembleError::Ungrouped(ServerId(2))));
         assert_eq!(Ensemble::new(voters, [ServerId(1)]), Err(EnsembleError::Twice(ServerId(1))));

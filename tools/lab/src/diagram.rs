@@ -91,7 +91,15 @@ mod tests {
 
     #[test]
     fn each_event_is_one_line() {
-        let message = |from, to, sent, arrived, is_routine| Event::Message {
+        struct Hello {
+            from: u8,
+            to: u8,
+            sent: u64,
+            arrived: bool,
+            is_routine: bool,
+        }
+
+        let message = |Hello { from, to, sent, arrived, is_routine }| Event::Message {
             from: Id(from),
             to: Id(to),
             text: "HELLO".to_owned(),
@@ -101,8 +109,12 @@ mod tests {
             is_routine,
         };
         let crash = Event::Local { member: Id(2), at: 5, text: "crashes".to_owned(), change: Some(false) };
-        let events =
-            [message(1, 3, 0, true, false), crash, message(3, 2, 10, false, false), message(1, 2, 0, true, true)];
+        let events = [
+            message(Hello { from: 1, to: 3, sent: 0, arrived: true, is_routine: false }),
+            crash,
+            message(Hello { from: 3, to: 2, sent: 10, arrived: false, is_routine: false }),
+            message(Hello { from: 1, to: 2, sent: 0, arrived: true, is_routine: true }),
+        ];
         assert_eq!(
             draw(&events, 3),
             "    ms  1       2       3\n     \

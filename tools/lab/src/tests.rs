@@ -134,19 +134,25 @@ fn a_slow_disk_holds_up_only_those_who_wait_for_all() {
 
 #[test]
 fn costs_are_those_of_the_literature() {
+    struct Steps {
+        rounds: usize,
+        delays: u64,
+        flushes: u64,
+    }
+
     for members in [3, 5, 7] {
         let others = usize::from(members) - 1;
-        let cost = |rounds: usize, delays, flushes| Cost {
+        let cost = |Steps { rounds, delays, flushes }| Cost {
             messages: rounds * others,
             messages_until_all_know: (rounds + 1) * others,
             delays,
             flushes,
         };
-        assert_eq!(count::<TwoPhase>(members), cost(2, 2, 2));
-        assert_eq!(count::<ThreePhase>(members), cost(4, 4, 3));
-        assert_eq!(count::<Paxos>(members), cost(2, 2, 1));
-        assert_eq!(count::<Raft>(members), cost(2, 2, 1));
-        assert_eq!(count::<Zab>(members), cost(2, 2, 1));
+        assert_eq!(count::<TwoPhase>(members), cost(Steps { rounds: 2, delays: 2, flushes: 2 }));
+        assert_eq!(count::<ThreePhase>(members), cost(Steps { rounds: 4, delays: 4, flushes: 3 }));
+        assert_eq!(count::<Paxos>(members), cost(Steps { rounds: 2, delays: 2, flushes: 1 }));
+        assert_eq!(count::<Raft>(members), cost(Steps { rounds: 2, delays: 2, flushes: 1 }));
+        assert_eq!(count::<Zab>(members), cost(Steps { rounds: 2, delays: 2, flushes: 1 }));
     }
 }
 

@@ -127,8 +127,15 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
 
 #[test]
 fn a_destroyed_batch_is_reported_as_lost_transactions() {
+    struct Case {
+        batch: u64,
+        segment: u32,
+        count: usize,
+    }
+
     // One case in the middle of a segment, one at its beginning.
-    for (number, segment, count) in [(4, 1, 2), (15, 2, 3)] {
+    let cases = [Case { batch: 4, segment: 1, count: 2 }, Case { batch: 15, segment: 2, count: 3 }];
+    for Case { batch: number, segment, count } in cases {
         let dir = temp_dir();
         let into = temp_dir();
         let all = temp_dir();

@@ -192,8 +192,20 @@ mod tests {
 
     #[test]
     fn a_slow_disk_gets_more_time_up_to_a_limit() {
+        struct Case {
+            commits: u64,
+            ms: u64,
+            is_over: bool,
+        }
+
         let until = Until { time: Duration::from_millis(100), commits: 16 };
-        for (commits, ms, is_over) in [(1000, 99, false), (16, 100, true), (15, 399, false), (1, 400, true)] {
+        let cases = [
+            Case { commits: 1000, ms: 99, is_over: false },
+            Case { commits: 16, ms: 100, is_over: true },
+            Case { commits: 15, ms: 399, is_over: false },
+            Case { commits: 1, ms: 400, is_over: true },
+        ];
+        for Case { commits, ms, is_over } in cases {
             assert_eq!(until.is_over(commits, Duration::from_millis(ms)), is_over, "{commits} in {ms} ms");
         }
         let warm_up = Until { time: Duration::ZERO, commits: 4 };

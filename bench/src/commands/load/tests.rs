@@ -155,7 +155,15 @@ fn problems(report: &LoadReport) -> Vec<Kind> {
 
 #[test]
 fn unanswered_and_unsent_requests_count_with_the_time_that_they_waited() {
-    for (outstanding, unanswered, unsent) in [(64, 80, 0), (5, 20, 60)] {
+    struct Case {
+        outstanding: u32,
+        unanswered: u64,
+        unsent: u64,
+    }
+
+    let cases =
+        [Case { outstanding: 64, unanswered: 80, unsent: 0 }, Case { outstanding: 5, unanswered: 20, unsent: 60 }];
+    for Case { outstanding, unanswered, unsent } in cases {
         let arguments = format!("--duration 1s --rate 200 --outstanding {outstanding}");
         let report = run(&arguments, Faults::default(), stalling(&[(600, NEVER)]));
         assert_eq!(report.requests, Requests { due: 200, answered: 120, unanswered, unsent, ..Requests::default() });

@@ -227,7 +227,14 @@ mod tests {
         metrics
     }
 
-    fn verdict(conditions: &[&str], runs: usize, slowdown: f64, seed: u64, errors: Option<ErrorRates>) -> Verdict {
+    /// A simulated comparison with this number of runs on each side.
+    struct Trial {
+        runs: usize,
+        slowdown: f64,
+        seed: u64,
+    }
+
+    fn verdict(conditions: &[&str], Trial { runs, slowdown, seed }: Trial, errors: Option<ErrorRates>) -> Verdict {
         let mut random = SmallRng::seed_from_u64(seed);
         let before = side(runs, 1.0, &mut random);
         let after = side(runs, slowdown, &mut random);
@@ -244,7 +251,7 @@ mod tests {
         let runs = line("for round in ").trim_end_matches("; do").split(' ').count();
         let conditions: Vec<&str> = line("corral-bench compare ").split('\'').skip(1).step_by(2).collect();
 
-        let verdict = |slowdown, seed| verdict(&conditions, runs, slowdown, seed, None);
+        let verdict = |slowdown, seed| verdict(&conditions, Trial { runs, slowdown, seed }, None);
         let passed = (0..1000).filter(|seed| verdict(1.0, *seed) == Verdict::Pass).count();
         let caught = (0..1000).filter(|seed| matches!(verdict(1.4, *seed), Verdict::Fail(_))).count();
         println!("of 1000, {passed} unchanged systems passed and {caught} regressions of 40 % failed");
@@ -257,14 +264,17 @@ mod tests {
         let mut undecided = 0;
         let mut passed = 0;
         for seed in 0..500 {
-            let Verdict::Undecided(why) = verdict(&["p99 > 10%"], 4, 1.0, seed, None) else { continue };
+            let Verdict::Undecided(why) = verdict(&["p99 > 10%"], Trial { runs: 4, slowdown: 1.0, seed }, None) else {
+                continue;
+            };
             undecided += 1;
 
             let limit = why.split('\'').nth(1).expect(&why);
-            assert_eq!(verdict(&[limit], 4, 1.0, seed, None), Verdict::Pass, "{why}");
+            assert_eq!(verdict(&[limit], Trial { runs: 4, slowdown: 1.0, seed }, None), Verdict::Pass, "{why}");
 
             let runs = why.split(' ').skip_while(|word| *word != "about").nth(1).expect(&why).parse().unwrap();
-            passed += u32::from(verdict(&["p99 > 10%"], runs, 1.0, !seed, None) == Verdict::Pass);
+            passed +=
+                u32::from(verdict(&["p99 > 10%"], Trial { runs, slowdown: 1.0, seed: !seed }, None) == Verdict::Pass);
         }
 
         println!("{passed} of {undecided} undecided gates passed with the recommended number of runs");
@@ -274,8 +284,13 @@ mod tests {
 
     #[test]
     fn new_errors_pass_only_within_an_explicit_limit() {
-        let verdict =
-            |conditions| verdict(conditions, 8, 1.0, 1, Some(ErrorRates { after: 0.5, ..Default::default() }));
+        let verdict = |conditions| {
+            verdict(
+                conditions,
+                Trial { runs: 8, slowdown: 1.0, seed: 1 },
+                Some(ErrorRates { after: 0.5, ..Default::default() }),
+            )
+        };
         assert!(matches!(verdict(&["p99 > 50%"]), Verdict::Undecided(_)));
         assert!(matches!(verdict(&["errors > 0.1%"]), Verdict::Fail(_)));
         assert_eq!(verdict(&["errors > 0.6%"]), Verdict::Pass);
@@ -284,7 +299,7 @@ mod tests {
     #[test]
     fn new_errors_of_a_rare_operation_prevent_a_pass() {
         let errors = ErrorRates { before: 0.0, after: 0.04, operation_rise: 24.0 };
-        let verdict = verdict(&["p99 > 500%"], 8, 1.0, 1, Some(errors));
+        let verdict = verdict(&["p99 > 500%"], Trial { runs: 8, slowdown: 1.0, seed: 1 }, Some(errors));
         assert!(matches!(&verdict, Verdict::Undecided(why) if why.contains("rose by 24 ")), "{verdict:?}");
     }
 }

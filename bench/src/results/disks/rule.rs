@@ -259,11 +259,19 @@ mod tests {
     use super::super::metrics::tests::round;
     use super::*;
 
-    /// The best of two cells. Each has a median in µs, and freezes for 250 ms so often in so many of ten rounds.
-    fn best(criterion: Criterion, cells: [(f64, u64, usize); 2]) -> Vec<usize> {
+    /// A cell that freezes for 250 ms, `freezes` times per round, in `rounds` of ten rounds.
+    #[derive(Clone, Copy)]
+    struct Behavior {
+        median_us: f64,
+        freezes: u64,
+        rounds: usize,
+    }
+
+    /// The best of two cells.
+    fn best(criterion: Criterion, cells: [Behavior; 2]) -> Vec<usize> {
         let load = "1x1".parse().unwrap();
         let rows = [0, 1].map(|cell| {
-            let (us, freezes, rounds) = cells[cell];
+            let Behavior { median_us: us, freezes, rounds } = cells[cell];
             let mut series = Series::default();
             let latencies = [(us, (3e6 / us) as u64), (250_000.0, freezes)];
             for nth in 0..10 {
@@ -277,15 +285,41 @@ mod tests {
 
     #[test]
     fn the_steadier_cell_wins_if_the_stalls_repeat() {
-        let winners = [10, 3, 2].map(|rounds| best(Criterion::P99, [(2_000.0, 4, rounds), (7_000.0, 0, 0)]));
+        let winners = [10, 3, 2].map(|rounds| {
+            best(
+                Criterion::P99,
+                [
+                    Behavior { median_us: 2_000.0, freezes: 4, rounds },
+                    Behavior { median_us: 7_000.0, freezes: 0, rounds: 0 },
+                ],
+            )
+        });
         assert_eq!(winners, [[1], [1], [0]]);
-        assert_eq!(best(Criterion::Median, [(2_000.0, 4, 10), (7_000.0, 0, 0)]), [0]);
-        assert_eq!(best(Criterion::P99, [(2_000.0, 4, 10); 2]), [0, 1]);
+        assert_eq!(
+            best(
+                Criterion::Median,
+                [
+                    Behavior { median_us: 2_000.0, freezes: 4, rounds: 10 },
+                    Behavior { median_us: 7_000.0, freezes: 0, rounds: 0 }
+                ]
+            ),
+            [0]
+        );
+        assert_eq!(best(Criterion::P99, [Behavior { median_us: 2_000.0, freezes: 4, rounds: 10 }; 2]), [0, 1]);
     }
 
     #[test]
     fn with_the_same_p99_the_cell_that_is_frozen_for_longer_loses() {
-        assert_eq!(best(Criterion::P99, [(1_000.0, 8, 10), (2_000.0, 1, 10)]), [1]);
+        assert_eq!(
+            best(
+                Criterion::P99,
+                [
+                    Behavior { median_us: 1_000.0, freezes: 8, rounds: 10 },
+                    Behavior { median_us: 2_000.0, freezes: 1, rounds: 10 }
+                ]
+            ),
+            [1]
+        );
     }
 
     /// The best of cells on different disks. Each has a median and one stall per round, in µs. Those after the first

@@ -352,14 +352,23 @@ mod tests {
         summary(phases, intervals, &Trends::of(intervals)).split("; the worst interval").next().unwrap().to_owned()
     }
 
-    /// This number of equal intervals.
-    fn part(count: usize, rate: f64, p99_us: f64) -> impl Iterator<Item = (f64, f64)> {
-        std::iter::repeat_n((rate, p99_us), count)
+    /// A stretch of equal intervals.
+    struct Part {
+        count: usize,
+        rate: f64,
+        p99_us: f64,
+    }
+
+    fn run_parts(parts: &[Part]) -> (Vec<Phase>, Vec<IntervalSample>) {
+        run(parts.iter().flat_map(|part| std::iter::repeat_n((part.rate, part.p99_us), part.count)))
     }
 
     #[test]
     fn a_disk_whose_credits_are_used_up_is_slower_from_then_on() {
-        let found = run(part(72, 30_800.0, 600.0).chain(part(108, 3_600.0, 4_000.0)));
+        let found = run_parts(&[
+            Part { count: 72, rate: 30_800.0, p99_us: 600.0 },
+            Part { count: 108, rate: 3_600.0, p99_us: 4_000.0 },
+        ]);
         let phases = &found.0;
         assert_eq!((phases.len(), phases[1].from_s, phases[1].until_s), (2, 720.0, 1_800.0));
         assert_eq!((phases[1].p50_us, phases[1].written_gib), (Some(2_777.8), None));
@@ -372,7 +381,11 @@ mod tests {
 
     #[test]
     fn a_slow_time_in_the_middle_has_an_end() {
-        let found = run(part(60, 30_000.0, 600.0).chain(part(18, 9_000.0, 600.0)).chain(part(102, 30_000.0, 600.0)));
+        let found = run_parts(&[
+            Part { count: 60, rate: 30_000.0, p99_us: 600.0 },
+            Part { count: 18, rate: 9_000.0, p99_us: 600.0 },
+            Part { count: 102, rate: 30_000.0, p99_us: 600.0 },
+        ]);
         let summary_text = headline(&found);
         assert!(summary_text.starts_with("after 10 min 3."), "{summary_text}");
         assert!(summary_text.contains(" times slower, until 13 min: "), "{summary_text}");
@@ -380,12 +393,18 @@ mod tests {
 
     #[test]
     fn the_end_of_a_short_fast_time_is_no_slowdown() {
-        let summary_of = |parts: [(usize, f64, f64); 3]| {
-            headline(&run(parts.into_iter().flat_map(|(count, rate, p99_us)| part(count, rate, p99_us))))
-        };
-        let found = summary_of([(73, 4_000.0, 9_000.0), (16, 12_700.0, 3_000.0), (91, 3_500.0, 9_500.0)]);
+        let summary_of = |parts: [Part; 3]| headline(&run_parts(&parts));
+        let found = summary_of([
+            Part { count: 73, rate: 4_000.0, p99_us: 9_000.0 },
+            Part { count: 16, rate: 12_700.0, p99_us: 3_000.0 },
+            Part { count: 91, rate: 3_500.0, p99_us: 9_500.0 },
+        ]);
         assert_eq!(found, "as fast after 30 min as at the start, and faster in between");
-        let found = summary_of([(9, 9_000.0, 600.0), (93, 30_000.0, 600.0), (78, 9_000.0, 600.0)]);
+        let found = summary_of([
+            Part { count: 9, rate: 9_000.0, p99_us: 600.0 },
+            Part { count: 93, rate: 30_000.0, p99_us: 600.0 },
+            Part { count: 78, rate: 9_000.0, p99_us: 600.0 },
+        ]);
         assert!(found.starts_with("after 17 min 3."), "a slow start: {found}");
         assert!(found.contains(" times slower: "), "a slow start: {found}");
     }
@@ -413,15 +432,21 @@ mod tests {
 
     #[test]
     fn slow_writes_alone_are_a_change_too() {
-        let summary_text = headline(&run(part(90, 30_000.0, 600.0).chain(part(90, 30_000.0, 9_000.0))));
+        let summary_text = headline(&run_parts(&[
+            Part { count: 90, rate: 30_000.0, p99_us: 600.0 },
+            Part { count: 90, rate: 30_000.0, p99_us: 9_000.0 },
+        ]));
         assert!(summary_text.starts_with("after 15 min the p99 was 1"), "{summary_text}");
         assert!(summary_text.contains(" times as high: "), "{summary_text}");
     }
 
     #[test]
     fn a_steady_disk_and_a_slow_beginning_are_told_apart() {
-        assert_eq!(headline(&run(part(180, 30_000.0, 600.0))), "steady for 30 min");
-        let summary_text = headline(&run(part(9, 9_000.0, 600.0).chain(part(171, 30_000.0, 600.0))));
+        assert_eq!(headline(&run_parts(&[Part { count: 180, rate: 30_000.0, p99_us: 600.0 }])), "steady for 30 min");
+        let summary_text = headline(&run_parts(&[
+            Part { count: 9, rate: 9_000.0, p99_us: 600.0 },
+            Part { count: 171, rate: 30_000.0, p99_us: 600.0 },
+        ]));
         assert!(summary_text.starts_with("after 90 s 3."), "{summary_text}");
         assert!(summary_text.ends_with(" times faster than at the start"), "{summary_text}");
         assert_eq!(headline(&run([])), "nothing was measured");

@@ -151,8 +151,13 @@ mod tests {
 
     #[test]
     fn votes_are_ordered_by_epoch_then_zxid_then_id() {
-        let vote = |epoch, zxid, leader| Vote { leader: ServerId(leader), zxid: Zxid(zxid), epoch };
-        let ordered = [Vote::NONE, vote(1, 9, 9), vote(2, 1, 9), vote(2, 2, 1), vote(2, 2, 2)];
+        let ordered = [
+            Vote::NONE,
+            Vote { epoch: 1, zxid: Zxid(9), leader: ServerId(9) },
+            Vote { epoch: 2, zxid: Zxid(1), leader: ServerId(9) },
+            Vote { epoch: 2, zxid: Zxid(2), leader: ServerId(1) },
+            Vote { epoch: 2, zxid: Zxid(2), leader: ServerId(2) },
+        ];
         assert!(ordered.is_sorted_by(|a, b| a < b));
     }
 }

@@ -218,8 +218,18 @@ mod tests {
     use mio::net::TcpStream;
     use std::time::Duration;
 
+    /// Whether a member logs in when it dials, and whether it requires others to log in.
+    struct Policy {
+        dials: bool,
+        is_required: bool,
+    }
+
+    const ACCEPTS_LOGINS: Policy = Policy { dials: false, is_required: false };
+    const LOGS_IN: Policy = Policy { dials: true, is_required: false };
+    const REQUIRES_LOGINS: Policy = Policy { dials: true, is_required: true };
+
     /// A member that logs in with `own`, and lets others in who know `others`.
-    fn member(own: &str, others: &str, dials: bool, is_required: bool) -> PeerSasl {
+    fn member(own: &str, others: &str, Policy { dials, is_required }: Policy) -> PeerSasl {
         let dir = tempfile::tempdir().unwrap();
         let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
         let text = format!(
@@ -269,12 +279,12 @@ mod tests {
 
     #[test]
     fn members_with_the_same_password_accept_each_other() {
-        let member = |dials, is_required| member("secret", "secret", dials, is_required);
+        let member = |policy| member("secret", "secret", policy);
         for (dialing, accepting) in [
-            (member(true, true), member(true, true)),
-            (member(true, false), member(false, false)),
+            (member(REQUIRES_LOGINS), member(REQUIRES_LOGINS)),
+            (member(LOGS_IN), member(ACCEPTS_LOGINS)),
             // The first two steps of a change: nobody has to log in yet.
-            (member(false, false), member(false, false)),
+            (member(ACCEPTS_LOGINS), member(ACCEPTS_LOGINS)),
         ] {
             assert_eq!(meet(&dialing, &accepting), [Ok(vec![]), Ok(b"then the rest".to_vec())]);
         }
@@ -282,8 +292,8 @@ mod tests {
 
     #[test]
     fn others_are_refused() {
-        let trusted = member("secret", "secret", true, true);
-        let stranger = member("guessed", "guessed", true, true);
+        let trusted = member("secret", "secret", REQUIRES_LOGINS);
+        let stranger = member("guessed", "guessed", REQUIRES_LOGINS);
         let [dialing, accepting] = meet(&stranger, &trusted);
         assert_eq!(dialing, Err("it does not accept the login of this member; its log may say why".into()));
         assert!(accepting.unwrap_err().starts_with("its login is refused: "));

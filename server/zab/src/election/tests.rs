@@ -14,10 +14,6 @@ fn ensemble(voters: i64) -> Arc<Ensemble> {
     Arc::new(Ensemble::of_equals((1..=voters).map(ServerId)))
 }
 
-fn vote(leader: i64, zxid: i64, epoch: i64) -> Vote {
-    Vote { leader: ServerId(leader), zxid: Zxid(zxid), epoch }
-}
-
 fn notification(state: PeerState, vote: Vote, round: i64) -> Notification<'static> {
     Notification { state, vote, round, version: VERSION, config: None }
 }
@@ -28,7 +24,8 @@ fn looking() -> Election {
     let mut out = vec![];
     election.start(NOW, Zxid(10), 1, &mut out);
     let sent: Vec<_> = out.iter().map(|(to, message)| (to.0, message.vote, message.round)).collect();
-    assert_eq!(sent, [(2, vote(1, 10, 1), 1), (3, vote(1, 10, 1), 1)]);
+    let for_1 = Vote { leader: ServerId(1), zxid: Zxid(10), epoch: 1 };
+    assert_eq!(sent, [(2, for_1, 1), (3, for_1, 1)]);
     election
 }
 
@@ -45,23 +42,36 @@ fn a_member_that_is_no_candidate_supports_only_a_history_as_new_as_its_own() {
     let mut election = Election::new(ServerId(3), ensemble(3), ElectionTimeouts::default());
     election.set_candidate(false);
     election.start(NOW, Zxid(10), 1, &mut vec![]);
-    assert!(election.vote() < vote(1, 0, 0), "nobody adopts its placeholder");
-    for unfit in [vote(1, 9, 1), vote(3, 10, 1)] {
+    assert!(election.vote() < Vote { leader: ServerId(1), zxid: Zxid(0), epoch: 0 }, "nobody adopts its placeholder");
+    for unfit in
+        [Vote { leader: ServerId(1), zxid: Zxid(9), epoch: 1 }, Vote { leader: ServerId(3), zxid: Zxid(10), epoch: 1 }]
+    {
         deliver(&mut election, 1, notification(Looking, unfit, 1));
         assert_eq!(election.tick(NOW * 2, &mut vec![]), None);
     }
-    deliver(&mut election, 2, notification(Looking, vote(2, 10, 1), 1));
-    assert_eq!(election.tick(NOW * 2, &mut vec![]), Some(Elected { state: Following, vote: vote(2, 10, 1) }));
+    let for_2 = Vote { leader: ServerId(2), zxid: Zxid(10), epoch: 1 };
+    deliver(&mut election, 2, notification(Looking, for_2, 1));
+    assert_eq!(election.tick(NOW * 2, &mut vec![]), Some(Elected { state: Following, vote: for_2 }));
 }
 
 #[test]
 fn a_better_vote_is_adopted_and_sent_on_and_a_worse_one_is_not() {
     let mut election = looking();
     // The other member may not know this vote yet, but it is told only once.
-    for (worse, sent) in [(vote(2, 9, 1), vec![(2, vote(1, 10, 1))]), (vote(3, 99, 0), vec![])] {
+    for (worse, sent) in [
+        (
+            Vote { leader: ServerId(2), zxid: Zxid(9), epoch: 1 },
+            vec![(2, Vote { leader: ServerId(1), zxid: Zxid(10), epoch: 1 })],
+        ),
+        (Vote { leader: ServerId(3), zxid: Zxid(99), epoch: 0 }, vec![]),
+    ] {
         assert_eq!(deliver(&mut election, 2, notification(Looking, worse, 1)), (None, sent));
     }
-    for better in [vote(2, 10, 1), vote(2, 11, 1), vote(3, 1, 2)] {
+    for better in [
+        Vote { leader: ServerId(2), zxid: Zxid(10), epoch: 1 },
+        Vote { leader: ServerId(2), zxid: Zxid(11), epoch: 1 },
+        Vote { leader: ServerId(3), zxid: Zxid(1), epoch: 2 },
+    ] {
         assert_eq!(deliver(&mut election, 2, notification(Looking, better, 1)).1, [(2, better), (3, better)]);
         assert_eq!(election.vote(), better);
     }
@@ -70,25 +80,26 @@ fn a_better_vote_is_adopted_and_sent_on_and_a_worse_one_is_not() {
 #[test]
 fn a_quorum_decides_after_a_pause_without_a_better_vote() {
     let mut election = looking();
-    deliver(&mut election, 2, notification(Looking, vote(2, 10, 1), 1));
+    deliver(&mut election, 2, notification(Looking, Vote { leader: ServerId(2), zxid: Zxid(10), epoch: 1 }, 1));
     let finish = NOW + ElectionTimeouts::default().finish;
     assert_eq!(election.deadline(), Some(finish));
     assert_eq!(election.tick(finish - Duration::from_millis(1), &mut vec![]), None);
     // The vote of member 3 is better. The wait starts again once another member agrees with it.
-    deliver(&mut election, 3, notification(Looking, vote(3, 10, 1), 1));
+    let for_3 = Vote { leader: ServerId(3), zxid: Zxid(10), epoch: 1 };
+    deliver(&mut election, 3, notification(Looking, for_3, 1));
     assert_eq!(election.tick(finish - Duration::from_millis(1), &mut vec![]), None);
     let mut out = vec![];
     let ended = election.tick(finish, &mut out);
-    assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 10, 1) }));
+    assert_eq!(ended, Some(Elected { state: Following, vote: for_3 }));
     // Otherwise its last vote would still count for others that hear it later.
-    assert_eq!(out, [2, 3].map(|voter| (ServerId(voter), notification(Following, vote(3, 10, 1), 1))));
+    assert_eq!(out, [2, 3].map(|voter| (ServerId(voter), notification(Following, for_3, 1))));
     assert_eq!((election.state(), election.deadline()), (Following, None));
 }
 
 #[test]
 fn a_member_waits_only_for_votes_that_can_still_come() {
-    let agrees =
-        |election: &mut Election, from| drop(deliver(election, from, notification(Looking, vote(2, 10, 1), 1)));
+    let for_2 = Vote { leader: ServerId(2), zxid: Zxid(10), epoch: 1 };
+    let agrees = |election: &mut Election, from| drop(deliver(election, from, notification(Looking, for_2, 1)));
     let three = ServerId(3);
     let later = NOW + Duration::from_millis(7);
     let mut all = looking();
@@ -103,7 +114,7 @@ fn a_member_waits_only_for_votes_that_can_still_come() {
     assert_eq!([&all, &before, &after].map(Election::deadline), [Some(NOW), Some(NOW), Some(later)]);
     let mut back = looking();
     back.has_gone(NOW, three);
-    deliver(&mut back, 3, notification(Looking, vote(3, 1, 1), 1));
+    deliver(&mut back, 3, notification(Looking, Vote { leader: ServerId(3), zxid: Zxid(1), epoch: 1 }, 1));
     agrees(&mut back, 2);
     assert_eq!(back.deadline(), Some(NOW + ElectionTimeouts::default().finish), "it runs again");
 }
@@ -115,61 +126,65 @@ fn a_sole_voter_elects_itself() {
     let mut election = Election::new(ServerId(1), ensemble, ElectionTimeouts::default());
     election.start(NOW, Zxid(5), 1, &mut vec![]);
     let ended = election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]);
-    assert_eq!(ended, Some(Elected { state: Leading, vote: vote(1, 5, 1) }));
+    assert_eq!(ended, Some(Elected { state: Leading, vote: Vote { leader: ServerId(1), zxid: Zxid(5), epoch: 1 } }));
 }
 
 /// One server has grown into three. The two new ones are a quorum, but the old one has all the data.
 #[test]
 fn members_without_data_elect_nobody_until_all_voters_take_part() {
     let finish = ElectionTimeouts::default().finish;
+    let for_2 = Vote { leader: ServerId(2), zxid: Zxid(0), epoch: 0 };
     let empty = |is_declared_new: bool| {
         let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
         if is_declared_new {
             election.declare_new();
         }
         election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
-        deliver(&mut election, 2, notification(Looking, vote(2, 0, 0), 1));
+        deliver(&mut election, 2, notification(Looking, for_2, 1));
         let ended = election.tick(NOW + finish, &mut vec![]);
         (election, ended)
     };
-    assert_eq!(empty(true).1, Some(Elected { state: Following, vote: vote(2, 0, 0) }));
+    assert_eq!(empty(true).1, Some(Elected { state: Following, vote: for_2 }));
     let (mut election, ended) = empty(false);
     assert_eq!((ended, election.missing_voters()), (None, vec![ServerId(3)]));
     // The one that has waited longest must hear soon that another member was declared new and leads.
     assert!(election.deadline() <= Some(NOW + 3 * finish));
-    deliver(&mut election, 2, notification(Looking, vote(2, 0, 0), 1));
+    deliver(&mut election, 2, notification(Looking, for_2, 1));
     assert_eq!(election.finish_at, None, "a repeated vote is no news");
-    deliver(&mut election, 3, notification(Looking, vote(3, 7, 0), 1));
-    deliver(&mut election, 2, notification(Looking, vote(3, 7, 0), 1));
+    let for_3_at_zxid_7 = Vote { leader: ServerId(3), zxid: Zxid(7), epoch: 0 };
+    deliver(&mut election, 3, notification(Looking, for_3_at_zxid_7, 1));
+    deliver(&mut election, 2, notification(Looking, for_3_at_zxid_7, 1));
     let ended = election.tick(NOW + finish, &mut vec![]);
-    assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 7, 0) }));
+    assert_eq!(ended, Some(Elected { state: Following, vote: for_3_at_zxid_7 }));
     assert_eq!(election.missing_voters(), []);
 
     let (mut election, _) = empty(false);
-    deliver(&mut election, 3, notification(Looking, vote(3, 0, 0), 1));
-    deliver(&mut election, 2, notification(Looking, vote(3, 0, 0), 1));
+    let for_3_at_zxid_0 = Vote { leader: ServerId(3), zxid: Zxid(0), epoch: 0 };
+    deliver(&mut election, 3, notification(Looking, for_3_at_zxid_0, 1));
+    deliver(&mut election, 2, notification(Looking, for_3_at_zxid_0, 1));
     let ended = election.tick(NOW + 2 * finish, &mut vec![]);
-    assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 0, 0) }), "all three are new");
+    assert_eq!(ended, Some(Elected { state: Following, vote: for_3_at_zxid_0 }), "all three are new");
 }
 
 /// The old server leads already, but the new ones came too late to vote for it.
 #[test]
 fn members_without_data_do_not_elect_each_other_beside_a_leader_with_data() {
+    let for_3 = Vote { leader: ServerId(3), zxid: Zxid(7), epoch: 1 };
     for (is_declared_new, round) in [(false, 1), (false, 4), (true, 1), (true, 4)] {
         let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
         if is_declared_new {
             election.declare_new();
         }
         election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
-        deliver(&mut election, 3, notification(Leading, vote(3, 7, 1), round));
-        deliver(&mut election, 2, notification(Looking, vote(2, 0, 0), 1));
+        deliver(&mut election, 3, notification(Leading, for_3, round));
+        deliver(&mut election, 2, notification(Looking, Vote { leader: ServerId(2), zxid: Zxid(0), epoch: 0 }, 1));
         let ended = election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]);
         assert_eq!((ended, election.missing_voters()), (None, vec![ServerId(3)]));
         // Nobody has followed it, so it looks again.
-        deliver(&mut election, 3, notification(Looking, vote(3, 7, 1), 5));
-        deliver(&mut election, 2, notification(Looking, vote(3, 7, 1), 5));
+        deliver(&mut election, 3, notification(Looking, for_3, 5));
+        deliver(&mut election, 2, notification(Looking, for_3, 5));
         let ended = election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]);
-        assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 7, 1) }));
+        assert_eq!(ended, Some(Elected { state: Following, vote: for_3 }));
     }
 }
 
@@ -187,15 +202,16 @@ fn a_member_without_data_does_not_help_an_old_history_while_a_voter_is_missing()
         let ended = election.tick(NOW + finish, &mut vec![]).map(|elected| elected.vote);
         (ended, election.may_count())
     };
-    let old = vote(2, Zxid::new(4, 7).0, 4);
+    let old = Vote { leader: ServerId(2), zxid: Zxid::new(4, 7), epoch: 4 };
     assert_eq!(elect(old, None), (Some(old), false));
-    assert_eq!(elect(old, Some(vote(3, Zxid::new(4, 6).0, 4))), (Some(old), true));
-    let idle = vote(2, 7, 1);
+    assert_eq!(elect(old, Some(Vote { leader: ServerId(3), zxid: Zxid::new(4, 6), epoch: 4 })), (Some(old), true));
+    let idle = Vote { leader: ServerId(2), zxid: Zxid(7), epoch: 1 };
     assert_eq!(elect(idle, None), (Some(idle), false), "server 2 has stopped before the first transaction of epoch 1");
     // A standalone server has become a member.
-    let standalone = vote(2, 7, 0);
+    let standalone = Vote { leader: ServerId(2), zxid: Zxid(7), epoch: 0 };
     assert_eq!(elect(standalone, None).0, None);
-    assert_eq!(elect(standalone, Some(vote(3, 0, 0))), (Some(standalone), true));
+    let for_3 = Vote { leader: ServerId(3), zxid: Zxid(0), epoch: 0 };
+    assert_eq!(elect(standalone, Some(for_3)), (Some(standalone), true));
 }
 
 #[test]
@@ -210,10 +226,12 @@ fn formerly_standalone_servers_wait_for_all_voters_only_in_their_first_election(
         election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]).is_none()
     };
 
-    assert!(waits(&[Election::declare_founding], vote(2, 7, 0)));
-    assert!(!waits(&[Election::declare_founding, Election::declare_new], vote(2, 7, 0)));
-    assert!(!waits(&[Election::declare_founding], vote(2, 7, 1)), "server 2 has had a leader");
-    assert!(!waits(&[], vote(2, 7, 1)), "ZooKeeper has founded this ensemble, in epoch 1");
+    let for_2_in_epoch_0 = Vote { leader: ServerId(2), zxid: Zxid(7), epoch: 0 };
+    assert!(waits(&[Election::declare_founding], for_2_in_epoch_0));
+    assert!(!waits(&[Election::declare_founding, Election::declare_new], for_2_in_epoch_0));
+    let for_2_in_epoch_1 = Vote { leader: ServerId(2), zxid: Zxid(7), epoch: 1 };
+    assert!(!waits(&[Election::declare_founding], for_2_in_epoch_1), "server 2 has had a leader");
+    assert!(!waits(&[], for_2_in_epoch_1), "ZooKeeper has founded this ensemble, in epoch 1");
 }
 
 #[test]
@@ -221,16 +239,20 @@ fn a_founder_that_has_had_a_leader_votes_with_its_epoch() {
     let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
     election.declare_founding();
     election.start(NOW, Zxid(5), 1, &mut vec![]);
-    assert_eq!(election.vote(), vote(1, 5, 0));
+    assert_eq!(election.vote(), Vote { leader: ServerId(1), zxid: Zxid(5), epoch: 0 });
 
     election.end_founding();
     election.start(NOW, Zxid(5), 1, &mut vec![]);
-    assert_eq!(election.vote(), vote(1, 5, 1));
+    assert_eq!(election.vote(), Vote { leader: ServerId(1), zxid: Zxid(5), epoch: 1 });
 }
 
 #[test]
 fn the_longest_standalone_history_wins_unless_an_epoch_is_established() {
-    for (other, winner) in [(vote(2, 3, 0), 1), (vote(2, 7, 0), 2), (vote(2, 3, 1), 2)] {
+    for (other, winner) in [
+        (Vote { leader: ServerId(2), zxid: Zxid(3), epoch: 0 }, 1),
+        (Vote { leader: ServerId(2), zxid: Zxid(7), epoch: 0 }, 2),
+        (Vote { leader: ServerId(2), zxid: Zxid(3), epoch: 1 }, 2),
+    ] {
         let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
         election.declare_founding();
         election.start(NOW, Zxid(5), 1, &mut vec![]);
@@ -245,7 +267,7 @@ fn the_longest_standalone_history_wins_unless_an_epoch_is_established() {
 fn a_member_without_data_does_not_rely_on_a_follower() {
     let mut newcomer = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
     newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
-    let old = vote(2, Zxid::new(4, 7).0, 4);
+    let old = Vote { leader: ServerId(2), zxid: Zxid::new(4, 7), epoch: 4 };
     deliver(&mut newcomer, 3, notification(Following, old, 1));
     let (ended, _) = deliver(&mut newcomer, 2, notification(Leading, old, 1));
     assert_eq!(ended, Some(Elected { state: Following, vote: old }));
@@ -257,7 +279,7 @@ fn a_member_without_data_does_not_rely_on_a_follower() {
 fn a_member_without_data_counts_for_a_leader_that_needs_all_voters() {
     let mut newcomer = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
     newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
-    let old = vote(2, Zxid::new(4, 7).0, 4);
+    let old = Vote { leader: ServerId(2), zxid: Zxid::new(4, 7), epoch: 4 };
     deliver(&mut newcomer, 3, notification(Following, old, 1));
     newcomer.set_needs_all(ServerId(2), true);
     assert!(deliver(&mut newcomer, 2, notification(Leading, old, 1)).0.is_some());
@@ -269,7 +291,7 @@ fn a_member_without_data_counts_for_a_leader_that_needs_all_voters() {
 fn a_member_without_data_remembers_the_vote_of_one_that_follows_it_first() {
     let mut newcomer = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
     newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
-    let old = vote(2, Zxid::new(4, 7).0, 4);
+    let old = Vote { leader: ServerId(2), zxid: Zxid::new(4, 7), epoch: 4 };
     for state in [Looking, Following, Following] {
         _ = deliver(&mut newcomer, 3, notification(state, old, 1))
     }
@@ -282,33 +304,38 @@ fn a_member_without_data_remembers_the_vote_of_one_that_follows_it_first() {
 fn a_member_without_data_does_not_rely_on_what_another_one_said_before_it_led() {
     let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
     election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
-    deliver(&mut election, 3, notification(Looking, vote(3, 10, 2), 1));
-    deliver(&mut election, 3, notification(Leading, vote(3, 10, 3), 5));
-    deliver(&mut election, 2, notification(Looking, vote(2, 12, 2), 1));
+    deliver(&mut election, 3, notification(Looking, Vote { leader: ServerId(3), zxid: Zxid(10), epoch: 2 }, 1));
+    deliver(&mut election, 3, notification(Leading, Vote { leader: ServerId(3), zxid: Zxid(10), epoch: 3 }, 5));
+    let for_2 = Vote { leader: ServerId(2), zxid: Zxid(12), epoch: 2 };
+    deliver(&mut election, 2, notification(Looking, for_2, 1));
     let ended = election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]);
-    assert_eq!(ended, Some(Elected { state: Following, vote: vote(2, 12, 2) }));
+    assert_eq!(ended, Some(Elected { state: Following, vote: for_2 }));
     assert!(!election.may_count(), "member 3 may have more than member 2");
 }
 
 #[test]
 fn an_elected_member_leads() {
     let mut election = looking();
-    deliver(&mut election, 2, notification(Looking, vote(1, 10, 1), 1));
+    let for_1 = Vote { leader: ServerId(1), zxid: Zxid(10), epoch: 1 };
+    deliver(&mut election, 2, notification(Looking, for_1, 1));
     let ended = election.tick(NOW + Duration::from_secs(1), &mut vec![]);
-    assert_eq!(ended, Some(Elected { state: Leading, vote: vote(1, 10, 1) }));
+    assert_eq!(ended, Some(Elected { state: Leading, vote: for_1 }));
 }
 
 #[test]
 fn a_member_moves_to_a_later_round_and_replies_to_members_in_an_earlier_one() {
     let mut election = looking();
-    deliver(&mut election, 2, notification(Looking, vote(2, 10, 1), 1));
+    deliver(&mut election, 2, notification(Looking, Vote { leader: ServerId(2), zxid: Zxid(10), epoch: 1 }, 1));
     // In the new round the member starts with its own vote, and member 2's vote of the old round no longer
     // counts.
-    let (ended, sent) = deliver(&mut election, 3, notification(Looking, vote(3, 5, 1), 7));
-    assert_eq!((ended, sent), (None, vec![(2, vote(1, 10, 1)), (3, vote(1, 10, 1))]));
+    let for_3_in_epoch_1 = Vote { leader: ServerId(3), zxid: Zxid(5), epoch: 1 };
+    let (ended, sent) = deliver(&mut election, 3, notification(Looking, for_3_in_epoch_1, 7));
+    let for_1 = Vote { leader: ServerId(1), zxid: Zxid(10), epoch: 1 };
+    assert_eq!((ended, sent), (None, vec![(2, for_1), (3, for_1)]));
     assert_eq!((election.round(), election.finish_at), (7, None));
-    let (_, sent) = deliver(&mut election, 2, notification(Looking, vote(3, 99, 9), 1));
-    assert_eq!((sent, election.vote()), (vec![(2, vote(1, 10, 1))], vote(1, 10, 1)));
+    let for_3_in_epoch_9 = Vote { leader: ServerId(3), zxid: Zxid(99), epoch: 9 };
+    let (_, sent) = deliver(&mut election, 2, notification(Looking, for_3_in_epoch_9, 1));
+    assert_eq!((sent, election.vote()), (vec![(2, for_1)], for_1));
 }
 
 /// ZOOKEEPER-1818: a member that joins later cannot know the zxid and the round of the election that the
@@ -316,43 +343,48 @@ fn a_member_moves_to_a_later_round_and_replies_to_members_in_an_earlier_one() {
 #[test]
 fn zookeeper_1818_an_established_leader_is_joined_whatever_its_zxid_and_round() {
     let mut election = looking();
-    assert_eq!(deliver(&mut election, 2, notification(Following, vote(3, 5, 4), 9)).0, None);
-    let ended = deliver(&mut election, 3, notification(Leading, vote(3, 2, 4), 8)).0;
-    assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 2, 4) }));
+    let for_3_at_zxid_5 = Vote { leader: ServerId(3), zxid: Zxid(5), epoch: 4 };
+    assert_eq!(deliver(&mut election, 2, notification(Following, for_3_at_zxid_5, 9)).0, None);
+    let for_3_at_zxid_2 = Vote { leader: ServerId(3), zxid: Zxid(2), epoch: 4 };
+    let ended = deliver(&mut election, 3, notification(Leading, for_3_at_zxid_2, 8)).0;
+    assert_eq!(ended, Some(Elected { state: Following, vote: for_3_at_zxid_2 }));
 }
 
 #[test]
 fn a_leader_that_does_not_confirm_it_is_not_joined() {
     let mut election = Election::new(ServerId(1), ensemble(5), ElectionTimeouts::default());
     election.start(NOW, Zxid(10), 1, &mut vec![]);
+    let for_5 = Vote { leader: ServerId(5), zxid: Zxid(1), epoch: 1 };
     for from in [2, 3, 4] {
         // These members follow member 5, which is silent: it may be dead.
-        assert_eq!(deliver(&mut election, from, notification(Following, vote(5, 1, 1), 3)).0, None, "{from}");
+        assert_eq!(deliver(&mut election, from, notification(Following, for_5, 3)).0, None, "{from}");
     }
-    assert_eq!(deliver(&mut election, 5, notification(Looking, vote(5, 1, 1), 1)).0, None);
-    assert_eq!(
-        deliver(&mut election, 5, notification(Leading, vote(5, 1, 1), 3)).0.map(|ended| ended.state),
-        Some(Following)
-    );
+    assert_eq!(deliver(&mut election, 5, notification(Looking, for_5, 1)).0, None);
+    assert_eq!(deliver(&mut election, 5, notification(Leading, for_5, 3)).0.map(|ended| ended.state), Some(Following));
 }
 
 #[test]
 fn a_leader_is_joined_while_its_follower_synchronizes_but_not_on_an_outdated_vote() {
     let mut election = looking();
-    deliver(&mut election, 2, notification(Following, vote(3, 5, 4), 9));
-    assert_eq!(deliver(&mut election, 3, notification(Leading, vote(3, 5, 3), 9)).0, None);
-    let ended = deliver(&mut election, 3, notification(Leading, vote(3, 5, 5), 9)).0;
-    assert_eq!(ended, Some(Elected { state: Following, vote: vote(3, 5, 5) }));
+    deliver(&mut election, 2, notification(Following, Vote { leader: ServerId(3), zxid: Zxid(5), epoch: 4 }, 9));
+    let for_3_in_epoch_3 = Vote { leader: ServerId(3), zxid: Zxid(5), epoch: 3 };
+    assert_eq!(deliver(&mut election, 3, notification(Leading, for_3_in_epoch_3, 9)).0, None);
+    let for_3_in_epoch_5 = Vote { leader: ServerId(3), zxid: Zxid(5), epoch: 5 };
+    let ended = deliver(&mut election, 3, notification(Leading, for_3_in_epoch_5, 9)).0;
+    assert_eq!(ended, Some(Elected { state: Following, vote: for_3_in_epoch_5 }));
 }
 
 #[test]
 fn a_member_with_a_leader_replies_only_to_members_that_look_for_one() {
     let mut election = looking();
-    deliver(&mut election, 2, notification(Following, vote(3, 5, 4), 9));
-    deliver(&mut election, 3, notification(Leading, vote(3, 5, 4), 9));
+    let for_3_in_epoch_4 = Vote { leader: ServerId(3), zxid: Zxid(5), epoch: 4 };
+    deliver(&mut election, 2, notification(Following, for_3_in_epoch_4, 9));
+    deliver(&mut election, 3, notification(Leading, for_3_in_epoch_4, 9));
     election.established(6);
-    assert_eq!(deliver(&mut election, 2, notification(Looking, vote(2, 99, 99), 50)), (None, vec![(2, vote(3, 5, 6))]));
-    assert_eq!(deliver(&mut election, 3, notification(Leading, vote(3, 5, 6), 9)), (None, vec![]));
+    let for_2 = Vote { leader: ServerId(2), zxid: Zxid(99), epoch: 99 };
+    let for_3_in_epoch_6 = Vote { leader: ServerId(3), zxid: Zxid(5), epoch: 6 };
+    assert_eq!(deliver(&mut election, 2, notification(Looking, for_2, 50)), (None, vec![(2, for_3_in_epoch_6)]));
+    assert_eq!(deliver(&mut election, 3, notification(Leading, for_3_in_epoch_6, 9)), (None, vec![]));
     assert_eq!(
         (election.state(), election.round()),
         (Following, 9),
@@ -368,17 +400,19 @@ fn observers_follow_the_voters_and_never_count() {
     let mut out = vec![];
     observer.start(NOW, Zxid(500), 50, &mut out);
     assert!(out.iter().all(|(to, message)| to.0 < 3 && message.vote == Vote::NONE), "{out:?}");
-    deliver(&mut observer, 8, notification(Looking, vote(8, 1, 1), 1));
+    deliver(&mut observer, 8, notification(Looking, Vote { leader: ServerId(8), zxid: Zxid(1), epoch: 1 }, 1));
     assert_eq!(observer.vote(), Vote::NONE);
-    deliver(&mut observer, 1, notification(Looking, vote(2, 7, 1), 1));
+    let for_2 = Vote { leader: ServerId(2), zxid: Zxid(7), epoch: 1 };
+    deliver(&mut observer, 1, notification(Looking, for_2, 1));
     assert_eq!(observer.finish_at, None, "an observer's vote does not count");
-    deliver(&mut observer, 2, notification(Looking, vote(2, 7, 1), 1));
+    deliver(&mut observer, 2, notification(Looking, for_2, 1));
     let ended = observer.tick(NOW + Duration::from_secs(1), &mut vec![]);
-    assert_eq!(ended, Some(Elected { state: Observing, vote: vote(2, 7, 1) }));
+    assert_eq!(ended, Some(Elected { state: Observing, vote: for_2 }));
     // A voter replies to an observer, but does not count it.
     let mut voter = Election::new(ServerId(1), ensemble, ElectionTimeouts::default());
     voter.start(NOW, Zxid(1), 1, &mut vec![]);
-    assert_eq!(deliver(&mut voter, 9, notification(Looking, Vote::NONE, 1)).1, [(9, vote(1, 1, 1))]);
+    let for_1 = Vote { leader: ServerId(1), zxid: Zxid(1), epoch: 1 };
+    assert_eq!(deliver(&mut voter, 9, notification(Looking, Vote::NONE, 1)).1, [(9, for_1)]);
     assert_eq!(voter.finish_at, None);
 }
 
@@ -393,10 +427,11 @@ fn an_observer_asks_again_soon_while_the_voters_look_for_a_leader() {
         observer.start(NOW, Zxid(5), 1, &mut vec![]);
     }
     let mut now = NOW;
+    let for_2 = Vote { leader: ServerId(2), zxid: Zxid(7), epoch: 1 };
     for _ in 0..20 {
         now = observer.deadline().unwrap();
         observer.tick(now, &mut vec![]);
-        observer.on_notification(now, ServerId(2), &notification(Looking, vote(2, 7, 1), 1), &mut vec![]);
+        observer.on_notification(now, ServerId(2), &notification(Looking, for_2, 1), &mut vec![]);
     }
     assert_eq!(observer.deadline(), Some(now + timeouts.repeat_min));
 }
@@ -422,19 +457,17 @@ fn two_members_do_not_reply_to_each_other_forever() {
 fn a_member_that_lost_its_history_neither_votes_nor_is_elected() {
     let mut election = looking();
     assert_eq!(
-        deliver(&mut election, 2, notification(Looking, Vote { zxid: LOST_HISTORY, ..vote(2, 0, 9) }, 1)),
+        deliver(&mut election, 2, notification(Looking, Vote { leader: ServerId(2), zxid: LOST_HISTORY, epoch: 9 }, 1)),
         (None, vec![])
     );
     let mut forgotten = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
     forgotten.start(NOW, LOST_HISTORY, 0, &mut vec![]);
-    deliver(&mut forgotten, 2, notification(Looking, vote(2, 5, 1), 1));
-    deliver(&mut forgotten, 3, notification(Looking, vote(2, 5, 1), 1));
+    let for_2 = Vote { leader: ServerId(2), zxid: Zxid(5), epoch: 1 };
+    deliver(&mut forgotten, 2, notification(Looking, for_2, 1));
+    deliver(&mut forgotten, 3, notification(Looking, for_2, 1));
     assert_eq!(forgotten.finish_at, None);
-    deliver(&mut forgotten, 3, notification(Following, vote(2, 5, 1), 1));
-    assert!(
-        deliver(&mut forgotten, 2, notification(Leading, vote(2, 5, 1), 1)).0.is_some(),
-        "it may join an existing leader"
-    );
+    deliver(&mut forgotten, 3, notification(Following, for_2, 1));
+    assert!(deliver(&mut forgotten, 2, notification(Leading, for_2, 1)).0.is_some(), "it may join an existing leader");
     // Other members that elect will soon have a leader. This member must ask for it.
     forgotten.start(NOW, LOST_HISTORY, 0, &mut vec![]);
     let mut later = NOW;
@@ -443,10 +476,10 @@ fn a_member_that_lost_its_history_neither_votes_nor_is_elected() {
         assert_eq!(forgotten.tick(later, &mut vec![]), None);
     }
     assert!(forgotten.deadline().unwrap() > later + Duration::from_secs(10), "the interval has grown");
-    forgotten.on_notification(later, ServerId(2), &notification(Looking, vote(2, 5, 1), 9), &mut vec![]);
+    forgotten.on_notification(later, ServerId(2), &notification(Looking, for_2, 9), &mut vec![]);
     assert_eq!(forgotten.deadline(), Some(later + ElectionTimeouts::default().repeat_min));
     // Votes from before it lost its history do not make it leader.
-    let own = vote(1, 5, 1);
+    let own = Vote { leader: ServerId(1), zxid: Zxid(5), epoch: 1 };
     assert_eq!(deliver(&mut forgotten, 2, notification(Following, own, 9)).0, None);
     assert_eq!(deliver(&mut forgotten, 3, notification(Following, own, 9)).0, None);
 }
@@ -457,8 +490,8 @@ fn a_server_of_weight_zero_is_never_elected() {
     let mut election =
         Election::new(ServerId(1), Arc::new(Ensemble::new(voters, []).unwrap()), ElectionTimeouts::default());
     election.start(NOW, Zxid(1), 1, &mut vec![]);
-    deliver(&mut election, 3, notification(Looking, vote(3, 99, 9), 1));
-    assert_eq!(election.vote(), vote(1, 1, 1));
+    deliver(&mut election, 3, notification(Looking, Vote { leader: ServerId(3), zxid: Zxid(99), epoch: 9 }, 1));
+    assert_eq!(election.vote(), Vote { leader: ServerId(1), zxid: Zxid(1), epoch: 1 });
 }
 
 /// Regression: it kept its own vote, so there was no joint quorum if a pending change gave it a weight.
@@ -468,7 +501,8 @@ fn a_server_of_weight_zero_supports_another_one_with_an_older_history() {
     let mut election =
         Election::new(ServerId(2), Arc::new(Ensemble::new(voters, []).unwrap()), ElectionTimeouts::default());
     election.start(NOW, Zxid(9), 1, &mut vec![]);
-    assert_eq!(deliver(&mut election, 1, notification(Looking, vote(1, 8, 1), 1)).1, [(1, vote(1, 8, 1))]);
+    let for_1 = Vote { leader: ServerId(1), zxid: Zxid(8), epoch: 1 };
+    assert_eq!(deliver(&mut election, 1, notification(Looking, for_1, 1)).1, [(1, for_1)]);
 }
 
 #[test]
@@ -503,8 +537,13 @@ impl Network {
     fn new(seed: u64, voters: i64, faults: u32) -> Network {
         let mut random = SmallRng::seed_from_u64(seed);
         let ensemble = ensemble(voters);
-        let histories: Vec<Vote> =
-            (1..=voters).map(|id| vote(id, random.random_range(0..4), random.random_range(0..3))).collect();
+        let histories: Vec<Vote> = (1..=voters)
+            .map(|id| Vote {
+                leader: ServerId(id),
+                zxid: Zxid(random.random_range(0..4)),
+                epoch: random.random_range(0..3),
+            })
+            .collect();
         let members =
             ensemble.voters().map(|id| Election::new(id, ensemble.clone(), ElectionTimeouts::default())).collect();
         Network { random, now: NOW, members, histories, wires: vec![], faults }
@@ -632,15 +671,21 @@ fn after_all_faults_the_members_have_one_leader() {
 /// id.
 #[test]
 fn the_id_in_a_vote_says_nothing_about_the_history() {
-    let ballot = |zxid| ReceivedVote { state: Looking, vote: vote(5, zxid, 1), round: 1, version: VERSION };
-    assert_eq!([10, 11].map(|zxid| ballot(zxid).has_no_more_than(vote(4, 10, 1))), [true, false]);
+    let ballot = |zxid| ReceivedVote {
+        state: Looking,
+        vote: Vote { leader: ServerId(5), zxid: Zxid(zxid), epoch: 1 },
+        round: 1,
+        version: VERSION,
+    };
+    let for_4 = Vote { leader: ServerId(4), zxid: Zxid(10), epoch: 1 };
+    assert_eq!([10, 11].map(|zxid| ballot(zxid).has_no_more_than(for_4)), [true, false]);
 }
 
 /// Regression: server 2 counted server 4, which the candidate could not hear, and servers 1 and 2 passed over the
 /// candidate in turns.
 #[test]
 fn a_candidate_that_another_voter_has_just_elected_is_no_longer_passed_over() {
-    let best = vote(5, 11, 1);
+    let best = Vote { leader: ServerId(5), zxid: Zxid(11), epoch: 1 };
     for (candidate, round, expected) in [(Looking, 1, 5), (Looking, 0, 1), (Leading, 1, 1)] {
         let mut election = Election::new(ServerId(1), ensemble(5), ElectionTimeouts::default());
         election.pass_over([ServerId(5)].into());

@@ -509,9 +509,7 @@ impl Model for Scope {
     }
 }
 
-const fn budget(leaderships: u8, proposals: u8, crashes: u8, breaks: u8) -> Budget {
-    Budget { leaderships, proposals, crashes, breaks }
-}
+const CALM: Budget = Budget { leaderships: 0, proposals: 0, crashes: 0, breaks: 0 };
 
 const fn empty(elections: Elections, voters: i64, budget: Budget) -> Scope {
     Scope {
@@ -539,29 +537,42 @@ fn check(search: Search, scope: Scope, never: &[&str]) {
 
 #[test]
 fn two_servers_never_lose_committed_transactions() {
-    check(BreadthFirst, empty(Forged, 2, budget(2, 2, 1, 1)), &[TWO]);
+    let budget = Budget { leaderships: 2, proposals: 2, crashes: 1, breaks: 1 };
+    check(BreadthFirst, empty(Forged, 2, budget), &[TWO]);
 }
 
 #[test]
 fn three_servers_never_lose_committed_transactions() {
-    check(BreadthFirst, empty(Forged, 3, budget(2, 1, 0, 0)), &[TWO, LOST, TRUNC]);
-    check(BreadthFirst, established(Forged, 3, &[], budget(1, 2, 1, 0)), &[TWO]);
-    check(BreadthFirst, established(Forged, 3, &[], budget(1, 1, 0, 2)), &[LOST, TRUNC]);
+    let budget = Budget { leaderships: 2, proposals: 1, ..CALM };
+    check(BreadthFirst, empty(Forged, 3, budget), &[TWO, LOST, TRUNC]);
+
+    let budget = Budget { leaderships: 1, proposals: 2, crashes: 1, ..CALM };
+    check(BreadthFirst, established(Forged, 3, &[], budget), &[TWO]);
+
+    let budget = Budget { leaderships: 1, proposals: 1, breaks: 2, ..CALM };
+    check(BreadthFirst, established(Forged, 3, &[], budget), &[LOST, TRUNC]);
 }
 
 #[test]
 fn election_synchronization_and_broadcast_work_together() {
-    check(BreadthFirst, empty(Real, 2, budget(2, 1, 1, 0)), &[TWO, LOST, TRUNC]);
-    check(BreadthFirst, established(Real, 3, &[], budget(1, 1, 1, 0)), &[TWO, LOST, TRUNC]);
+    let budget = Budget { leaderships: 2, proposals: 1, crashes: 1, ..CALM };
+    check(BreadthFirst, empty(Real, 2, budget), &[TWO, LOST, TRUNC]);
+
+    let budget = Budget { leaderships: 1, proposals: 1, crashes: 1, ..CALM };
+    check(BreadthFirst, established(Real, 3, &[], budget), &[TWO, LOST, TRUNC]);
 }
 
 #[test]
 fn a_reconfiguration_survives_a_crash() {
     // The ensemble grows from one voter.
-    check(BreadthFirst, established(Real, 1, &[1, 2], budget(1, 1, 1, 0)), &[TWO, DROPPED]);
+    let budget = Budget { leaderships: 1, proposals: 1, crashes: 1, ..CALM };
+    check(BreadthFirst, established(Real, 1, &[1, 2], budget), &[TWO, DROPPED]);
     // The leader leaves.
-    check(BreadthFirst, established(Real, 2, &[1], budget(1, 1, 1, 0)), &[TWO, COMPLETED]);
-    check(BreadthFirst, established(Forged, 3, &[1, 2], budget(1, 0, 1, 0)), &[TWO, LOST, TRUNC]);
+    let budget = Budget { leaderships: 1, proposals: 1, crashes: 1, ..CALM };
+    check(BreadthFirst, established(Real, 2, &[1], budget), &[TWO, COMPLETED]);
+
+    let budget = Budget { leaderships: 1, crashes: 1, ..CALM };
+    check(BreadthFirst, established(Forged, 3, &[1, 2], budget), &[TWO, LOST, TRUNC]);
 }
 
 fn early_commit(change: &'static [i64], budget: Budget) -> Scope {
@@ -570,22 +581,35 @@ fn early_commit(change: &'static [i64], budget: Budget) -> Scope {
 
 #[test]
 fn early_commits_survive_a_crash_a_reconnection_and_a_reconfiguration() {
-    check(BreadthFirst, early_commit(&[], budget(1, 1, 1, 0)), &[TWO, LOST, TRUNC]);
-    check(BreadthFirst, early_commit(&[], budget(0, 1, 0, 1)), &[TWO, LOST, TRUNC]);
-    check(BreadthFirst, early_commit(&[2, 3], budget(0, 1, 0, 0)), &[TWO, LOST, TRUNC, SNAP, COMPLETED, DROPPED]);
+    let budget = Budget { leaderships: 1, proposals: 1, crashes: 1, ..CALM };
+    check(BreadthFirst, early_commit(&[], budget), &[TWO, LOST, TRUNC]);
+
+    let budget = Budget { proposals: 1, breaks: 1, ..CALM };
+    check(BreadthFirst, early_commit(&[], budget), &[TWO, LOST, TRUNC]);
+
+    let budget = Budget { proposals: 1, ..CALM };
+    check(BreadthFirst, early_commit(&[2, 3], budget), &[TWO, LOST, TRUNC, SNAP, COMPLETED, DROPPED]);
 }
 
 #[test]
 fn each_condition_of_an_early_commit_is_needed() {
     let cases = [
-        (Mutation::EarlyCommitsIgnoreTheLeadersDisk, early_commit(&[], budget(0, 2, 0, 0)), "not durable on a quorum"),
-        (Mutation::EarlyCommitsIgnoreTheFollowersDisk, early_commit(&[], budget(0, 1, 0, 0)), "before it is durable"),
         (
-            Mutation::EarlyCommitsIgnoreChanges,
-            early_commit(&[2, 3], budget(0, 0, 0, 0)),
-            "committed, but not activated",
+            Mutation::EarlyCommitsIgnoreTheLeadersDisk,
+            early_commit(&[], Budget { proposals: 2, ..CALM }),
+            "not durable on a quorum",
         ),
-        (Mutation::EarlyCommitsAreTruncated, early_commit(&[], budget(0, 1, 0, 1)), "not durable on a quorum"),
+        (
+            Mutation::EarlyCommitsIgnoreTheFollowersDisk,
+            early_commit(&[], Budget { proposals: 1, ..CALM }),
+            "before it is durable",
+        ),
+        (Mutation::EarlyCommitsIgnoreChanges, early_commit(&[2, 3], CALM), "committed, but not activated"),
+        (
+            Mutation::EarlyCommitsAreTruncated,
+            early_commit(&[], Budget { proposals: 1, breaks: 1, ..CALM }),
+            "not durable on a quorum",
+        ),
     ];
     for (mutation, scope, expected) in cases {
         let checker = Scope { mutation: Some(mutation), ..scope }.checker().spawn_bfs().join();
@@ -596,112 +620,135 @@ fn each_condition_of_an_early_commit_is_needed() {
 
 #[test]
 fn two_hosts_with_one_id_never_make_two_quorums() {
-    check(BreadthFirst, established(Forged, 3, &[], budget(0, 0, 0, 1)).with(Twist::Duplicate), &[TWO, LOST, TRUNC]);
+    let budget = Budget { breaks: 1, ..CALM };
+    check(BreadthFirst, established(Forged, 3, &[], budget).with(Twist::Duplicate), &[TWO, LOST, TRUNC]);
 }
 
 #[test]
 fn a_quorum_elects_a_leader_without_an_unreachable_server() {
-    check(BreadthFirst, established(Forged, 3, &[], budget(0, 1, 1, 0)).with(Twist::Outage), &[TWO, LOST, TRUNC]);
+    let budget = Budget { proposals: 1, crashes: 1, ..CALM };
+    check(BreadthFirst, established(Forged, 3, &[], budget).with(Twist::Outage), &[TWO, LOST, TRUNC]);
 }
 
 #[test]
 fn a_quorum_with_a_promoted_observer_elects_a_leader() {
+    let budget = Budget { crashes: 1, ..CALM };
     check(
         BreadthFirst,
-        established(Forged, 3, &[1, 2, 3, 4], budget(0, 0, 1, 0)).with(Twist::Promotion),
+        established(Forged, 3, &[1, 2, 3, 4], budget).with(Twist::Promotion),
         &[TWO, LOST, TRUNC, COMPLETED, DROPPED],
     );
 }
 
 #[test]
 fn edited_files_never_make_two_quorums() {
-    check(BreadthFirst, established(Forged, 2, &[1, 2, 3], budget(1, 0, 1, 0)).with(Twist::Edit), &[TWO, LOST, TRUNC]);
+    let budget = Budget { leaderships: 1, crashes: 1, ..CALM };
+    check(BreadthFirst, established(Forged, 2, &[1, 2, 3], budget).with(Twist::Edit), &[TWO, LOST, TRUNC]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_early_commit() {
-    check(DepthFirst, early_commit(&[], budget(0, 2, 0, 1)), &[TWO, LOST]);
-    check(DepthFirst, early_commit(&[], budget(1, 2, 1, 0)), &[TWO]);
-    check(DepthFirst, early_commit(&[], budget(1, 1, 0, 2)), &[LOST, TRUNC]);
-    check(DepthFirst, early_commit(&[], budget(1, 1, 1, 1)), &[LOST, TRUNC]);
-    check(DepthFirst, early_commit(&[2, 3], budget(0, 1, 0, 1)), &[TWO, LOST, COMPLETED, DROPPED]);
-    check(DepthFirst, early_commit(&[], budget(0, 1, 0, 1)).with(Twist::Duplicate), &[TWO, LOST, TRUNC]);
+    let budget = Budget { proposals: 2, breaks: 1, ..CALM };
+    check(DepthFirst, early_commit(&[], budget), &[TWO, LOST]);
+
+    let budget = Budget { leaderships: 1, proposals: 2, crashes: 1, ..CALM };
+    check(DepthFirst, early_commit(&[], budget), &[TWO]);
+
+    let budget = Budget { leaderships: 1, proposals: 1, breaks: 2, ..CALM };
+    check(DepthFirst, early_commit(&[], budget), &[LOST, TRUNC]);
+
+    let budget = Budget { leaderships: 1, proposals: 1, crashes: 1, breaks: 1 };
+    check(DepthFirst, early_commit(&[], budget), &[LOST, TRUNC]);
+
+    let budget = Budget { proposals: 1, breaks: 1, ..CALM };
+    check(DepthFirst, early_commit(&[2, 3], budget), &[TWO, LOST, COMPLETED, DROPPED]);
+
+    let budget = Budget { proposals: 1, breaks: 1, ..CALM };
+    check(DepthFirst, early_commit(&[], budget).with(Twist::Duplicate), &[TWO, LOST, TRUNC]);
 }
 
 /// One broken link frees one member. It could establish a second epoch only together with a host that must not count.
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_two_hosts_with_one_id_and_a_second_leader() {
-    check(
-        DepthFirst,
-        established(Forged, 3, &[], budget(1, 1, 0, 1)).with(Twist::Duplicate),
-        &[ESTABLISHED, TWO, LOST, TRUNC],
-    );
+    let budget = Budget { leaderships: 1, proposals: 1, breaks: 1, ..CALM };
+    check(DepthFirst, established(Forged, 3, &[], budget).with(Twist::Duplicate), &[ESTABLISHED, TWO, LOST, TRUNC]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_edited_files_of_three_voters_up_to_5m_transitions() {
-    check(FIVE_MILLION, established(Forged, 3, &[1, 2, 4], budget(1, 0, 2, 0)).with(Twist::Edit), &[]);
+    let budget = Budget { leaderships: 1, crashes: 2, ..CALM };
+    check(FIVE_MILLION, established(Forged, 3, &[1, 2, 4], budget).with(Twist::Edit), &[]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_replacing_one_of_two_voters() {
-    check(DepthFirst, established(Forged, 2, &[2, 3], budget(2, 0, 1, 0)), &[TWO, LOST, TRUNC]);
+    let budget = Budget { leaderships: 2, crashes: 1, ..CALM };
+    check(DepthFirst, established(Forged, 2, &[2, 3], budget), &[TWO, LOST, TRUNC]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_replacing_both_voters() {
-    check(DepthFirst, established(Forged, 2, &[3], budget(2, 0, 1, 0)), &[TWO, LOST, TRUNC]);
+    let budget = Budget { leaderships: 2, crashes: 1, ..CALM };
+    check(DepthFirst, established(Forged, 2, &[3], budget), &[TWO, LOST, TRUNC]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_established_with_a_crash_and_a_broken_link() {
-    check(DepthFirst, established(Forged, 3, &[], budget(1, 1, 1, 1)), &[LOST, TRUNC]);
+    let budget = Budget { leaderships: 1, proposals: 1, crashes: 1, breaks: 1 };
+    check(DepthFirst, established(Forged, 3, &[], budget), &[LOST, TRUNC]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_established_with_two_new_leaders() {
-    check(DepthFirst, established(Forged, 3, &[], budget(2, 1, 1, 0)), &[LOST, TRUNC, TWO]);
+    let budget = Budget { leaderships: 2, proposals: 1, crashes: 1, ..CALM };
+    check(DepthFirst, established(Forged, 3, &[], budget), &[LOST, TRUNC, TWO]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_two_servers_with_three_leaders() {
-    check(DepthFirst, empty(Forged, 2, budget(3, 2, 1, 1)), &[TWO]);
+    let budget = Budget { leaderships: 3, proposals: 2, crashes: 1, breaks: 1 };
+    check(DepthFirst, empty(Forged, 2, budget), &[TWO]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_empty_with_a_crash() {
-    check(DepthFirst, empty(Forged, 3, budget(2, 1, 1, 0)), &[LOST, TRUNC]);
+    let budget = Budget { leaderships: 2, proposals: 1, crashes: 1, ..CALM };
+    check(DepthFirst, empty(Forged, 3, budget), &[LOST, TRUNC]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_empty_with_a_broken_link() {
-    check(DepthFirst, empty(Forged, 3, budget(2, 1, 0, 1)), &[LOST, TRUNC]);
+    let budget = Budget { leaderships: 2, proposals: 1, breaks: 1, ..CALM };
+    check(DepthFirst, empty(Forged, 3, budget), &[LOST, TRUNC]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_empty_with_two_proposals_up_to_5m_transitions() {
-    check(FIVE_MILLION, empty(Forged, 3, budget(2, 2, 1, 0)), &[]);
+    let budget = Budget { leaderships: 2, proposals: 2, crashes: 1, ..CALM };
+    check(FIVE_MILLION, empty(Forged, 3, budget), &[]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_two_new_leaders_and_two_proposals_up_to_5m_transitions() {
-    check(FIVE_MILLION, established(Forged, 3, &[], budget(2, 2, 1, 0)), &[TWO]);
+    let budget = Budget { leaderships: 2, proposals: 2, crashes: 1, ..CALM };
+    check(FIVE_MILLION, established(Forged, 3, &[], budget), &[TWO]);
 }
 
 #[test]
 #[ignore = "slow; run it in release mode"]
 fn larger_scope_both_faults_and_two_proposals_up_to_5m_transitions() {
-    check(FIVE_MILLION, established(Forged, 3, &[], budget(1, 2, 1, 1)), &[]);
+    let budget = Budget { leaderships: 1, proposals: 2, crashes: 1, breaks: 1 };
+    check(FIVE_MILLION, established(Forged, 3, &[], budget), &[]);
 }

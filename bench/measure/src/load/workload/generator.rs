@@ -313,7 +313,14 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    fn requests(workload: &Workload, count: u64, index: usize, seed: u64) -> Vec<(Operation, String)> {
+    /// How many requests to draw, and the index and seed of their generator.
+    struct Sample {
+        count: u64,
+        index: usize,
+        seed: u64,
+    }
+
+    fn requests(workload: &Workload, Sample { count, index, seed }: Sample) -> Vec<(Operation, String)> {
         let mut generator = RequestGenerator::new(workload, index, seed);
         let request = |at| {
             let (operation, request) = generator.next(workload, at);
@@ -333,7 +340,10 @@ mod tests {
     fn a_mixed_workload_has_its_read_ratio() {
         let gets = |read_ratio| {
             let workload = Workload::new(Shape { read_ratio, ..shape(Mix::Mixed, 10) }, "/r");
-            requests(&workload, 10_000, 0, 1).iter().filter(|(operation, _)| *operation == Operation::Get).count()
+            requests(&workload, Sample { count: 10_000, index: 0, seed: 1 })
+                .iter()
+                .filter(|(operation, _)| *operation == Operation::Get)
+                .count()
         };
         assert_eq!((gets(0.0), gets(1.0)), (0, 10_000));
         assert!(gets(0.8).abs_diff(8_000) < 200, "{}", gets(0.8));
@@ -377,14 +387,14 @@ mod tests {
         let workload = Workload::new(shape(Mix::Create, 0), "/r");
         let mut paths = BTreeSet::new();
         for (index, seed) in [(0, 1), (1, 1), (0, 2)] {
-            paths.extend(requests(&workload, 100, index, seed).into_iter().map(|(_, path)| path));
+            paths.extend(requests(&workload, Sample { count: 100, index, seed }).into_iter().map(|(_, path)| path));
         }
         assert_eq!((paths.len(), &**paths.first().unwrap()), (300, "/r/c00000/1-0000000001"));
     }
 
     #[test]
     fn each_workload_has_its_operations() {
-        let of = |mix| requests(&Workload::new(shape(mix, 5), "/r"), 3, 0, 1);
+        let of = |mix| requests(&Workload::new(shape(mix, 5), "/r"), Sample { count: 3, index: 0, seed: 1 });
         let [create, delete, next] = &of(Mix::Ephemeral)[..] else { panic!("three requests") };
         assert_eq!((create.0, delete.0, next.0), (Operation::Create, Operation::Delete, Operation::Create));
         assert!(create.1 == delete.1);
@@ -443,8 +453,9 @@ mod tests {
     #[test]
     fn the_seed_decides_the_requests() {
         let workload = Workload::new(shape(Mix::Mixed, 1000), "/r");
-        assert_eq!(requests(&workload, 50, 0, 4), requests(&workload, 50, 0, 4));
-        assert_ne!(requests(&workload, 50, 0, 4), requests(&workload, 50, 0, 5));
+        let with_seed = |seed| requests(&workload, Sample { count: 50, index: 0, seed });
+        assert_eq!(with_seed(4), with_seed(4));
+        assert_ne!(with_seed(4), with_seed(5));
     }
 
     #[test]

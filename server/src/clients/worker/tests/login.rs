@@ -15,8 +15,16 @@ fn jaas() -> Jaas {
     Jaas::parse(Path::new("jaas.conf"), JAAS, &|_| None).unwrap()
 }
 
+/// How the server treats logins.
+#[derive(Default)]
+struct Setup {
+    enforced: Vec<Scheme>,
+    tolerates_failures: bool,
+    may_block: bool,
+}
+
 /// A server with the user `bob` and the super user `boss`.
-fn rig(enforced: Vec<Scheme>, tolerates_failures: bool, may_block: bool) -> Rig {
+fn rig(Setup { enforced, tolerates_failures, may_block }: Setup) -> Rig {
     let sasl = Some(SaslOptions { super_users: vec!["boss".into()], any_user: None });
     let mut rig = Rig::with(1000, AccessOptions { sasl, enforced, ..AccessOptions::default() });
     rig.worker.options.login = Some(LoginOptions {
@@ -71,7 +79,7 @@ fn who_am_i(rig: &mut Rig, slot: u32) -> String {
 #[test]
 fn a_login_gives_an_identity() {
     for may_block in [false, true] {
-        let mut rig = rig(vec![], false, may_block);
+        let mut rig = rig(Setup { may_block, ..Setup::default() });
         let [bob, boss] = [rig.connect(), rig.connect()];
         assert!(matches!(log_in(&mut rig, bob, "bob"), (0, Some(_))));
         assert!(matches!(log_in(&mut rig, boss, "boss"), (0, Some(_))));
@@ -93,7 +101,7 @@ fn a_wrong_password_is_answered_as_by_apache() {
         (vec![Scheme::Sasl], true, required),
         (vec![], true, 0),
     ] {
-        let mut rig = rig(enforced, tolerates_failures, false);
+        let mut rig = rig(Setup { enforced, tolerates_failures, ..Setup::default() });
         let eve = rig.connect();
         assert_eq!(log_in(&mut rig, eve, "eve"), (expected, None));
         assert_eq!((rig.is_closing(eve), rig.worker.counters().auth_failures), (expected != 0, 1));
@@ -105,7 +113,7 @@ fn a_wrong_password_is_answered_as_by_apache() {
 
 #[test]
 fn a_server_that_wants_logins_serves_only_after_one() {
-    let mut rig = rig(vec![Scheme::Sasl], false, false);
+    let mut rig = rig(Setup { enforced: vec![Scheme::Sasl], ..Setup::default() });
     let [bob, other] = [rig.connect(), rig.connect()];
     log_in(&mut rig, bob, "bob");
     assert_eq!(who_am_i(&mut rig, bob), "8: ok ip:10.1.2.3 sasl:bob @0");
@@ -116,7 +124,7 @@ fn a_server_that_wants_logins_serves_only_after_one() {
 #[test]
 fn without_a_token_the_connection_is_closed_and_nothing_is_sent() {
     for body in [&(-1_i32).to_be_bytes()[..], &[], &[0, 0, 0, 9]] {
-        let mut rig = rig(vec![], false, false);
+        let mut rig = rig(Setup::default());
         let a = rig.connect();
         assert!(!rig.raw(a, &frame(1, OpCode::Sasl.code(), body)));
         assert!(rig.is_closing(a), "{body:?}");
@@ -127,7 +135,7 @@ fn without_a_token_the_connection_is_closed_and_nothing_is_sent() {
 /// A client may send more before its login is over. (Those that exist do not.)
 #[test]
 fn requests_wait_for_a_step_on_another_thread() {
-    let mut rig = rig(vec![], false, true);
+    let mut rig = rig(Setup { may_block: true, ..Setup::default() });
     let a = rig.connect();
     rig.request(a, 1, create("/a"));
     rig.raw(a, &frame(2, OpCode::Sasl.code(), &Request::Sasl(Some(b"")).to_vec()));
@@ -155,7 +163,7 @@ fn requests_wait_for_a_step_on_another_thread() {
 
 #[test]
 fn a_client_may_leave_during_a_step() {
-    let mut rig = rig(vec![], false, true);
+    let mut rig = rig(Setup { may_block: true, ..Setup::default() });
     let a = rig.connect();
     rig.raw(a, &frame(1, OpCode::Sasl.code(), &Request::Sasl(Some(b"")).to_vec()));
     let steps = rig.worker.take_login_steps();
