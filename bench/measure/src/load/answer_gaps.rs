@@ -74,18 +74,25 @@ pub struct Unresponsiveness {
     in_flight: Vec<u64>,
     /// Pings are kept apart from requests, because a server whose log has stalled still answers them.
     longest_ping_ms: u64,
+    /// How long after the end the first reply came, and until when clients went on waiting, in ns.
+    first_late_reply: u64,
+    last_late_wait: u64,
 }
 
 impl Unresponsiveness {
     /// For the time from `from` to `end`, in ns.
     pub fn new(from: u64, end: u64) -> Unresponsiveness {
         let replies = Silence::new(from, end);
-        Unresponsiveness { in_flight: vec![0; replies.bitmap.len()], replies, longest_ping_ms: 0 }
+        let in_flight = vec![0; replies.bitmap.len()];
+        Unresponsiveness { in_flight, replies, longest_ping_ms: 0, first_late_reply: u64::MAX, last_late_wait: 0 }
     }
 
     /// Records a reply at `now`.
     pub fn on_reply(&mut self, now: u64) {
-        self.replies.on_reply(now);
+        match now.checked_sub(self.replies.end) {
+            Some(late) => self.first_late_reply = self.first_late_reply.min(late),
+            None => self.replies.on_reply(now),
+        }
     }
 
     /// Records that a request was in flight from `sent` to `now`.
@@ -93,6 +100,10 @@ impl Unresponsiveness {
         // Most requests do not span a whole millisecond.
         if now < sent + MS {
             return;
+        }
+
+        if (sent..now).contains(&self.replies.end) {
+            self.last_late_wait = self.last_late_wait.max(now - self.replies.end);
         }
 
         let mut ms = sent.saturating_sub(self.replies.from).div_ceil(MS);
@@ -124,17 +135,20 @@ impl Unresponsiveness {
     /// Adds the requests of another thread for the same time.
     pub fn add(&mut self, other: &Unresponsiveness) {
         self.replies.add(&other.replies);
+        self.first_late_reply = self.first_late_reply.min(other.first_late_reply);
+        self.last_late_wait = self.last_late_wait.max(other.last_late_wait);
         self.longest_ping_ms = self.longest_ping_ms.max(other.longest_ping_ms);
         for (mine, theirs) in self.in_flight.iter_mut().zip(&other.in_flight) {
             *mine |= theirs;
         }
     }
 
-    /// For how long clients had been waiting when the measurement ended, in ms.
+    /// The length in ms of the gap in which the measurement ended, including the wait for the last replies.
     pub fn open_ms(&self) -> u64 {
         let Silence { from, end, bitmap } = &self.replies;
         let is_waiting = |ms: &usize| (self.in_flight[ms / 64] & !bitmap[ms / 64]) >> (ms % 64) & 1 == 1;
-        (0..(end.saturating_sub(*from) / MS) as usize).rev().take_while(is_waiting).count() as u64
+        let inside = (0..(end.saturating_sub(*from) / MS) as usize).rev().take_while(is_waiting).count() as u64;
+        inside + self.first_late_reply.min(self.last_late_wait) / MS
     }
 
     /// The longest unresponsive period, in ms.
@@ -205,5 +219,17 @@ mod tests {
         gaps.on_wait(70 * MS, 110 * MS);
         gaps.on_reply(110 * MS);
         assert_eq!(gaps.open_ms(), 30);
+    }
+
+    #[test]
+    fn a_gap_at_the_end_lasts_until_the_next_reply_or_until_the_clients_stop_waiting() {
+        let mut gaps = Unresponsiveness::new(0, 1_000 * MS);
+        gaps.on_wait(550 * MS, 8_000 * MS);
+        assert_eq!((gaps.longest_ms(), gaps.open_ms()), (450, 7_450));
+
+        let mut other_thread = Unresponsiveness::new(0, 1_000 * MS);
+        other_thread.on_reply(1_100 * MS);
+        gaps.add(&other_thread);
+        assert_eq!(gaps.open_ms(), 550);
     }
 }

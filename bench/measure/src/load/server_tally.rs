@@ -8,6 +8,7 @@ use super::answer_gaps::Unresponsiveness;
 use super::intervals::Window;
 use super::workload::Operation;
 use crate::statistics::histogram::{histogram, text};
+use clap::ValueEnum;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +27,8 @@ pub struct ServerTally {
     /// True if it did not serve clients after the run.
     pub down_at_end: bool,
     pub gaps: Unresponsiveness,
-    latencies: [Option<Latencies>; Operation::ALL.len()],
+    /// Indexed by operation.
+    latencies: Vec<Option<Latencies>>,
 }
 
 impl ServerTally {
@@ -37,7 +39,7 @@ impl ServerTally {
             connection_errors: 0,
             down_at_end: false,
             gaps: Unresponsiveness::new(window.from, window.end),
-            latencies: Default::default(),
+            latencies: Operation::value_variants().iter().map(|_| None).collect(),
         }
     }
 
@@ -49,7 +51,7 @@ impl ServerTally {
 
     /// The latencies of each operation that occurred.
     pub fn latencies(&self) -> impl Iterator<Item = (Operation, &Histogram<u64>)> {
-        let all = Operation::ALL.into_iter().zip(&self.latencies);
+        let all = Operation::value_variants().iter().copied().zip(&self.latencies);
         all.filter_map(|(operation, latencies)| Some((operation, &latencies.as_ref()?.0)))
     }
 

@@ -550,6 +550,7 @@ pub(crate) fn describe_tree(layout: Layout, keys: usize) -> String {
 pub(crate) mod tests {
     use super::super::load::slow_writes;
     use super::*;
+    use clap::ValueEnum;
     use corral_engine::disk::durability::Durability;
     use corral_measure::load::measure::InFlight;
     use corral_measure::load::workload::Operation;
@@ -617,7 +618,7 @@ pub(crate) mod tests {
 
         let outcome = Outcome::new(
             Measured {
-                operations: Operation::ALL.map(NamedOperation::from).into(),
+                operations: Operation::value_variants().iter().copied().map(NamedOperation::from).collect(),
                 pauses: Vec::new(),
                 exhausted_quota: None,
                 tally,

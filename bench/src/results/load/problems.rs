@@ -176,7 +176,7 @@ impl LoadReport {
     /// Says so if the run has ended during an outage, whose length is then unknown.
     pub(crate) fn open_gap(&self) -> Option<String> {
         let us = self.open_gap_ms as f64 * 1e3;
-        (us > 0.0).then(|| format!("the run ended {} into a gap; use a longer --duration", time(us)))
+        (us > 0.0).then(|| format!("the run ended in a gap of at least {}; use a longer --duration", time(us)))
     }
 
     /// Names an operation that mostly failed although the server kept up, so that a lower rate would not help.

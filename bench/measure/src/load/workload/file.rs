@@ -260,7 +260,7 @@ fn sizes(value: &Value) -> Result<ValueSizes, String> {
 fn name(value: &Value) -> Result<String, String> {
     let name = scalar(value);
     let is_word = (1..=40).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
-    if !is_word || name == "all" || Operation::ALL.iter().any(|kind| kind.name() == name) {
+    if !is_word || name == "all" || Operation::value_variants().iter().any(|kind| kind.name() == name) {
         return Err("expected up to 40 letters, digits, - and _ that are not the name of a type".to_owned());
     }
     Ok(name)

@@ -185,7 +185,7 @@ impl Shape {
     /// The operations that a run of it counts.
     pub fn named_operations(&self) -> Vec<NamedOperation> {
         match self.recording {
-            Some(_) => Operation::ALL.map(NamedOperation::from).into(),
+            Some(_) => Operation::value_variants().iter().copied().map(NamedOperation::from).collect(),
             None => operation::named(&self.operations()),
         }
     }

@@ -3,10 +3,11 @@
 //! **Invariant**: an operation has the name of its type only if it is the only one of that type.
 
 use super::model::{Action, OperationSpec};
+use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 /// The type of an operation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 #[allow(missing_docs, reason = "the names say it")]
 pub enum Operation {
     Set,
@@ -31,24 +32,6 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// All operations, in the order of their discriminants.
-    pub const ALL: [Operation; 14] = [
-        Operation::Set,
-        Operation::Get,
-        Operation::Multi,
-        Operation::MultiRead,
-        Operation::List,
-        Operation::Create,
-        Operation::Delete,
-        Operation::Exists,
-        Operation::Sync,
-        Operation::Close,
-        Operation::Other,
-        Operation::Event,
-        Operation::Session,
-        Operation::Lock,
-    ];
-
     /// Its name in reports.
     pub fn name(self) -> &'static str {
         match self {
