@@ -566,7 +566,8 @@ const STABLE_LEADER: &str = "syncLimit=120";
 #[test]
 fn a_deposed_leader_rejoins_a_later_epoch_without_a_snapshot() {
     let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set(&format!("{STABLE_LEADER}\ncommitLogCount=1"));
+    // A member that joins last gets a snapshot of the empty tree, and any range of its log is larger than that.
+    ensemble.set(&format!("{STABLE_LEADER}\ncommitLogCount=1\nsnapshotSizeFactor=0"));
     ensemble.start_all(&CORRAL);
     let deposed = ensemble.leader();
     let others = [deposed % 3 + 1, (deposed + 1) % 3 + 1];
