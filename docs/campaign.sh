@@ -2,9 +2,10 @@
 # usage: docs/campaign.sh JARS [DIR]
 #
 # Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds: first on the flat tree, and
-# then on a deep tree of a million keys. Three members of each follow, with clients on all of them. It also compares Corral's writes
-# with the disk's floor and with etcd. It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes
-# about 30 minutes. Nothing else should run meanwhile. It needs Java, jq, etcd with etcdctl, and nghttp2's h2load.
+# then on a deep tree of a million keys. Three members of each follow, with clients on all of them. It also compares the p99 at an
+# equal rate, the memory and the restart time, and Corral's writes with the disk's floor and with etcd.
+# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes
+# about 35 minutes. Nothing else should run meanwhile. It needs Java, jq, etcd with etcdctl, and nghttp2's h2load.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
 # be on the disk to measure and have 20 GB free. The programs are taken from target/release, or from $BIN;
@@ -15,6 +16,7 @@ bin=${BIN:-$docs/../target/release}
 jars=${1:?usage: docs/campaign.sh JARS [DIR]}
 commit=$(git -C "$docs" describe --always)
 rounds=5
+equal_rate=5000
 flat=("set 1 1" "set 16 64")
 for workload in set get mixed multi list create sequential ephemeral watch; do flat+=("$workload 16 16"); done
 deep=("set 8 64" "multi 8 64" "get 8 64" "list 8 64" "production 8 64")
@@ -32,12 +34,13 @@ done
 compgen -G "$jars/zookeeper-*.jar" >/dev/null || fail "$jars has no zookeeper-*.jar; name the folder lib of a release"
 
 work=$(mktemp -d "${2:-$docs/../target}/campaign.XXXXXX")
-declare -A port=([ZooKeeper]=21810 [Corral]=21820) hosts
+declare -A port=([ZooKeeper]=21810 [Corral]=21820) hosts slot
 pids=()
 stop() {
   kill "${pids[@]}" 2>/dev/null || true
   wait
   pids=()
+  slot=()
   rm -rf "$work"/*/data
 }
 trap stop EXIT
@@ -46,7 +49,7 @@ trap stop EXIT
 echo '<configuration><root level="WARN"/></configuration>' >"$work/logback.xml"
 
 # A ZooKeeper that is starting may neither answer nor close the connection.
-srvr() { (exec 3<>"/dev/tcp/127.0.0.1/$1" && echo srvr >&3 && timeout 5 cat <&3) 2>/dev/null; }
+srvr() { (exec 3<>"/dev/tcp/127.0.0.1/$1" && echo srvr >&3 && timeout 0.5 cat <&3) 2>/dev/null; }
 
 # usage: start_member SERVER ID MEMBERS
 start_member() {
@@ -65,7 +68,17 @@ start_member() {
     java -Xms2g -Xmx2g -Dorg.apache.logging.log4j.level=WARN "-Dlogback.configurationFile=$work/logback.xml" -cp "$jars/*" \
       org.apache.zookeeper.server.quorum.QuorumPeerMain "$dir/zoo.cfg" >"$dir/out" 2>&1 &
   fi
-  pids+=($!)
+  # A restarted member replaces its former process.
+  slot[$1-$2]=${slot[$1-$2]:-${#pids[@]}}
+  pids[${slot[$1-$2]}]=$!
+}
+
+# usage: await_member SERVER ID
+await_member() {
+  until [[ $(srvr $((port[$1] + $2))) == *Mode:* ]]; do
+    for pid in "${pids[@]}"; do kill -0 "$pid" 2>/dev/null || fail "a server did not start; see $work/*/out"; done
+    sleep 0.05
+  done
 }
 
 # usage: start MEMBERS
@@ -74,12 +87,7 @@ start() {
     mkdir -p "$work/$server"
     hosts[$server]=$(seq -s , -f '127.0.0.1:%.0f' $((port[$server] + 1)) $((port[$server] + $1)))
     for id in $(seq "$1"); do start_member "$server" "$id" "$1"; done
-    for id in $(seq "$1"); do
-      until [[ $(srvr $((port[$server] + id))) == *Mode:* ]]; do
-        for pid in "${pids[@]}"; do kill -0 "$pid" 2>/dev/null || fail "a server did not start; see $work/*/out"; done
-        sleep 0.1
-      done
-    done
+    for id in $(seq "$1"); do await_member "$server" "$id"; done
   done
 }
 start 1
@@ -170,12 +178,42 @@ measure_references() {
   unset 'pids[-1]'
 }
 
+# The standalone servers have the deep tree, and the JVM is warm. Each file gets ZooKeeper's value and then Corral's.
+measure_operation() {
+  local server process began
+  for round in $(seq $rounds); do
+    echo "round $round of $rounds: an equal rate" >&2
+    for server in ZooKeeper Corral; do
+      settle
+      "$bin/corral-bench" load --hosts "${hosts[$server]}" --workload production --tree deep --reuse --rate $equal_rate \
+        --connections 8 --duration 10s --json "$work/load.json" >"$work/load.out" 2>&1 || [[ $? = [34] ]] ||
+        fail "the load failed; see $work/load.out"
+      jq -e .latency_us.p99 "$work/load.json" >>"$work/p99"
+      awk '/^VmRSS/ { print $2 * 1024 / 1e6 }' "/proc/${pids[${slot[$server-1]}]}/status" >>"$work/memory"
+    done
+  done
+
+  for round in $(seq $rounds); do
+    echo "round $round of $rounds: a restart" >&2
+    for server in ZooKeeper Corral; do
+      settle
+      process=${pids[${slot[$server-1]}]}
+      kill -9 "$process"
+      wait "$process" 2>/dev/null || true
+      began=$(date +%s%3N)
+      start_member "$server" 1 1
+      await_member "$server" 1
+      echo $(($(date +%s%3N) - began)) >>"$work/restart"
+    done
+  done
+}
+
 # usage: reference_row TITLE FILE
 reference_row() {
   jq -rs --arg title "$1" '
     def median: sort | .[length / 2 | floor];
     [range(0; length; 2) as $at | {other: .[$at], own: .[$at + 1]}]
-    | map(.own / .other * 10 | round / 10) as $ratios
+    | map(.own / .other | if . < 1 then . * 100 | round / 100 else . * 10 | round / 10 end) as $ratios
     | "| \($title) | \(map(.other) | median | round) | \(map(.own) | median | round) | "
       + "\($ratios | median) (\($ratios | min)–\($ratios | max)) |"' "$work/$2"
 }
@@ -184,6 +222,7 @@ measure_references
 measure 100 "--duration 2s" "${flat[@]}"
 # The first run on each server fills the tree, and the others reuse it.
 measure 200 "--duration 5s --tree deep --reuse" "${deep[@]}"
+measure_operation
 stop
 start 3
 measure 300 "--duration 5s --tree deep --reuse" "${replicated[@]}"
@@ -192,6 +231,11 @@ read -r all stolen < <(cpu_ticks)
 {
   "$bin/corral-bench" compare --svg "$docs/campaign.svg" --names "ZooKeeper $version,Corral" \
     "$work"/ZooKeeper/[1-9]-[12]*.json -- "$work"/Corral/[1-9]-[12]*.json
+  printf '\n%s\n\n' "The standalone servers with the deep tree, under $equal_rate requests/s of \`production\`:"
+  printf '%s\n' "| Measurement | ZooKeeper $version | Corral | Ratio (range) |" '|---|---:|---:|---:|'
+  reference_row "p99, µs" p99
+  reference_row "Resident memory, MB" memory
+  reference_row "Restart after \`kill -9\`, ms" restart
   printf '\n%s\n\n' "With three members on the same machine and disk, and a third of the connections on each:"
   "$bin/corral-bench" compare --svg "$work/members.svg" --names "ZooKeeper $version,Corral" \
     "$work"/ZooKeeper/[1-9]-3*.json -- "$work"/Corral/[1-9]-3*.json
