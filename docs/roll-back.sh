@@ -3,18 +3,19 @@
 # Read "Rollback" in migration.md, and then run this as root. It stops at the first error, and can be repeated.
 set -e
 
-if [ $# -gt 0 ]; then
-  echo "$0 takes no arguments; see the migration guide" >&2
-  exit 2
-fi
+fail() {
+  echo "$0: $1; see the migration guide" >&2
+  exit 1
+}
+[ $# = 0 ] || fail "it takes no arguments"
 
 if [ ! -d /var/lib/zookeeper/version-2 ]; then
-  test -d /var/lib/corral/version-2
+  [ -d /var/lib/corral/version-2 ] || fail "/var/lib/corral is not converted; run corral-server --revert first"
   mv -T --backup=numbered /var/lib/corral /var/lib/zookeeper
   sed -i s,/var/lib/corral,/var/lib/zookeeper, /etc/corral/zoo.cfg
 fi
 
-test ! -e /var/lib/corral/version-2            # stops here if both directories have data
+[ ! -e /var/lib/corral/version-2 ] || fail "both /var/lib/corral and /var/lib/zookeeper have data, so ZooKeeper was not started"
 ls /var/lib/zookeeper/version-2/snapshot.*     # stops here unless the data is in place
 chown -R zookeeper: /var/lib/zookeeper
 systemctl enable zookeeper

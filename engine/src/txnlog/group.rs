@@ -219,8 +219,8 @@ impl GroupCommit {
         sealed.chain(open).sum()
     }
 
-    /// Hands out each unwritten record once, as a zero-copy slice. [`PlacedBatch::unshared`] returns those that were not
-    /// handed out before their batch was submitted to the disk.
+    /// Hands out each unwritten record once, as a zero-copy slice. [`PlacedBatch::unshared`] returns those that were
+    /// not handed out before their batch was submitted to the disk.
     pub fn share_records(&mut self, mut each: impl FnMut(RecordSlice)) {
         let shared = self.sealed.partition_point(|sealed| sealed.batch.records.are_shared());
         let sealed = self.sealed.range_mut(shared..).map(|sealed| &mut sealed.batch);

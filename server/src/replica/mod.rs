@@ -24,8 +24,8 @@
 //!
 //! 1. The leader checks the request against the tree and the outstanding transactions, assigns a zxid, and
 //!    encodes the transaction into the open batch of the log.
-//! 2. [`Replica::replicate`] takes the transaction as a slice of the batch, and the learners are sent the same slice. This
-//!    happens when the batch goes to the disk, or earlier if the disk is busy.
+//! 2. [`Replica::replicate`] takes the transaction as a slice of the batch, and the learners are sent the same slice.
+//!    This happens when the batch goes to the disk, or earlier if the disk is busy.
 //! 3. When the batch is durable, [`Replica::durable`] counts this as the leader's own acknowledgement.
 //! 4. [`Replica::apply`] applies what a quorum has acknowledged, in order, from these slices, and creates the
 //!    replies.
