@@ -348,6 +348,7 @@ mod tests {
     #[test]
     fn a_service_that_has_not_recovered_does_not_pass() {
         assert_eq!(exit_code("gap > 5s", |report| report.open_gap_ms = 1_900), 3);
+        assert_eq!(exit_code("gap > 5s", |report| report.open_gap_ms = 6_000), 1);
         assert_eq!(exit_code("max > 5s", |report| report.open_gap_ms = 1_900), 3);
         let lose_all = |report: &mut LoadReport| {
             report.by_server = vec![members::Member { down_at_end: true, ..Default::default() }; 3];

@@ -170,7 +170,8 @@ impl LoadReport {
     /// The longest time that clients waited for one server, or for all, without any reply.
     pub(crate) fn gap_us(&self) -> f64 {
         let gaps_ms = self.by_server.iter().map(|member| member.longest_gap_ms);
-        gaps_ms.chain(self.longest_unresponsive_ms).chain(self.outage_ms()).max().unwrap_or(0) as f64 * 1e3
+        gaps_ms.chain(self.longest_unresponsive_ms).chain(self.outage_ms()).fold(self.open_gap_ms, u64::max) as f64
+            * 1e3
     }
 
     /// Says so if the run has ended during an outage, whose length is then unknown.
