@@ -10,12 +10,14 @@ fail() {
 [ $# = 0 ] || fail "it takes no arguments"
 
 if [ ! -d /var/lib/zookeeper/version-2 ]; then
-  [ -d /var/lib/corral/version-2 ] || fail "/var/lib/corral is not converted; run corral-server --revert first"
+  [ -d /var/lib/corral/version-2 ] || fail "/var/lib/corral is not converted; revert it first"
   mv -T --backup=numbered /var/lib/corral /var/lib/zookeeper
   sed -i s,/var/lib/corral,/var/lib/zookeeper, /etc/corral/zoo.cfg
 fi
 
-[ ! -e /var/lib/corral/version-2 ] || fail "both /var/lib/corral and /var/lib/zookeeper have data, so ZooKeeper was not started"
+if [ -e /var/lib/corral/version-2 ] || [ -e /var/lib/corral/corral-snapshots ]; then
+  fail "both /var/lib/corral and /var/lib/zookeeper have data; move away that of the server that did not run last"
+fi
 ls /var/lib/zookeeper/version-2/snapshot.*     # stops here unless the data is in place
 chown -R zookeeper: /var/lib/zookeeper
 systemctl enable zookeeper
