@@ -355,7 +355,8 @@ impl SegmentAllocator {
     }
 
     /// Takes the error of a failed order and stops the retries. For callers that do not wait for disk space.
-    pub(crate) fn take_failure(&mut self) -> Option<StorageError> {
+    #[doc(hidden)]
+    pub fn take_failure(&mut self) -> Option<StorageError> {
         self.shortage.take().map(|shortage| shortage.error)
     }
 

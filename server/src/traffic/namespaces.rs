@@ -1,6 +1,6 @@
 //! Exact counters for each namespace, which is ZooKeeper's word for the first component of a path.
 //!
-//! **Invariants**: the first [`NAMED_MAX`] namespaces keep their counters, and all others share [`OTHER`]. A name needs
+//! **Invariants**: the first `NAMED_MAX` namespaces keep their counters, and all others share [`OTHER`]. A name needs
 //! no escaping in any output.
 
 use crate::stages::distribution::Tally;
