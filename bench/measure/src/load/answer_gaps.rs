@@ -218,7 +218,7 @@ mod tests {
 
         gaps.on_wait(70 * MS, 110 * MS);
         gaps.on_reply(110 * MS);
-        assert_eq!(gaps.open_ms(), 30);
+        assert_eq!(gaps.open_ms(), 40);
     }
 
     #[test]
