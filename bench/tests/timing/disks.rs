@@ -61,7 +61,7 @@ fn the_default_run_takes_three_minutes_and_finds_the_server_near_the_floor() {
     let (code, report, text) = outcome(&bench("disks --json -").current_dir(dir.path()).output().unwrap());
     assert!(code == Some(0), "{:?}: {text}", started.elapsed());
     assert!(started.elapsed().as_secs() < 240, "{:?}: {text}", started.elapsed());
-    let (before_first_result, _) = text.split_once(" s, 1x1: ").expect(&text);
+    let (before_first_result, _) = text.split_once(" s, 1 client: ").expect(&text);
     let seconds: f64 = before_first_result.split_whitespace().next_back().unwrap().parse().expect(&text);
     assert!(seconds < 30.0, "{text}");
     let rows = report["tables"][0]["rows"].as_array().unwrap();

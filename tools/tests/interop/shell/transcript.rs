@@ -136,7 +136,7 @@ pub(super) fn normalize(line: &str, is_old: bool) -> String {
 /// Runs the script with a new server. Returns what the shell prints for each command.
 fn transcript(mut shell: Command, events_at_start: usize) -> Vec<Vec<String>> {
     let dir = temp_dir();
-    let settings = vec!["extendedTypesEnabled=true".to_owned()];
+    let settings = vec!["extendedTypesEnabled=true".to_owned(), "enforceQuota=true".to_owned()];
     let server = Embedded::start(&EmbeddedOptions { dir: dir.path().to_owned(), settings }).unwrap();
     shell.args(["-server", &server.address().to_string()]);
     let mut shell = Shell::start(shell);
