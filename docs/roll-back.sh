@@ -16,7 +16,7 @@ if [ ! -d /var/lib/zookeeper/version-2 ]; then
 fi
 
 if [ -e /var/lib/corral/version-2 ] || [ -e /var/lib/corral/corral-snapshots ]; then
-  fail "both /var/lib/corral and /var/lib/zookeeper have data; move away that of the server that did not run last"
+  fail "both /var/lib/corral and /var/lib/zookeeper have data, and each may have writes that the other lacks, so ZooKeeper was not started"
 fi
 ls /var/lib/zookeeper/version-2/snapshot.*     # stops here unless the data is in place
 chown -R zookeeper: /var/lib/zookeeper
