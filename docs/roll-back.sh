@@ -12,6 +12,8 @@ fail() {
 if [ ! -d /var/lib/zookeeper/version-2 ]; then
   [ -d /var/lib/corral/version-2 ] || fail "/var/lib/corral is not converted; revert it first"
   mv -T --backup=numbered /var/lib/corral /var/lib/zookeeper
+fi
+if [ ! -e /var/lib/corral ]; then
   sed -i s,/var/lib/corral,/var/lib/zookeeper, /etc/corral/zoo.cfg
 fi
 

@@ -55,6 +55,29 @@ migrate() {
   check "ZooKeeper has stopped" exits_with 1 pgrep --exact java
 }
 
+# An operator skips the conversion, and then also restores ZooKeeper's directory from a backup.
+check_refused_rollbacks() {
+  local script=/usr/share/corral/roll-back.sh old=/var/lib/zookeeper/version-2
+  capture refusal.txt exits_with 1 "$script"
+  check "a rollback without a conversion is refused" contains refusal.txt 'is not converted'
+
+  mv "$old" fence
+  install -D /dev/null "$old/snapshot.0"
+  capture refusal.txt exits_with 1 "$script"
+  check "a rollback to stale data is refused" contains refusal.txt 'each may have writes that the other lacks'
+  check "ZooKeeper stays stopped" exits_with 1 pgrep --exact java
+  check "Corral keeps its directory" contains /etc/corral/zoo.cfg '^dataDir=/var/lib/corral'
+  rm -r "$old"
+  mv fence "$old"
+}
+
+# The script was interrupted after it had moved the data.
+check_repeated_rollback() {
+  sed -i s,/var/lib/zookeeper,/var/lib/corral, /etc/corral/zoo.cfg
+  /usr/share/corral/roll-back.sh
+  check "a repeated rollback updates zoo.cfg" contains /etc/corral/zoo.cfg '^dataDir=/var/lib/zookeeper'
+}
+
 main() {
   local stage
   install_package
@@ -70,10 +93,12 @@ main() {
 
   migrate
   check_service migrated
+  check_refused_rollbacks
 
   guide_commands migration.md Rollback >rollback.sh
   sh -e rollback.sh
   await_zookeeper
+  check_repeated_rollback
   check_service reverted
 
   migrate
