@@ -9,7 +9,7 @@ import sys
 import threading
 import time
 
-from helm import TOOLS
+from helm import installed
 
 LOCAL = threading.local()
 
@@ -56,7 +56,7 @@ def start(home):
     def spawn(line):
         program, *arguments = line.split()
         with open(home / f"{program}.log", "w") as log:
-            return subprocess.Popen([TOOLS / "bin" / program, *arguments], cwd=home, env={}, stdout=log, stderr=log)
+            return subprocess.Popen([installed(program), *arguments], cwd=home, env={}, stdout=log, stderr=log)
 
     assert os.getpid() == 1, "the control plane needs its own namespaces; run test_cluster.py as a program"
     network = "link set lo up\nlink add pods address 02:00:00:00:00:01 up type bridge\naddress add 10.250.0.1/16 dev pods\n"

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import control_plane
 from control_plane import api, eventually
-from helm import CLIENT_TLS, QUORUM_SASL, QUORUM_TLS, ROOT, SECURE, TOOLS, HelmError
+from helm import CLIENT_TLS, QUORUM_SASL, QUORUM_TLS, ROOT, SEARCH_PATH, SECURE, HelmError
 from kubelet import Kubelet
 from release import NAME, Release, shell
 
@@ -56,7 +56,7 @@ class Case(unittest.TestCase):
 class Guide(Case):
     def test_the_commands_of_the_guide(self):
         def run(commands):
-            variables = {"PATH": TOOLS / "bin", "HOME": home, "KUBECONFIG": home / "kubeconfig", "HELM_NAMESPACE": release.namespace}
+            variables = {"PATH": SEARCH_PATH, "HOME": home, "KUBECONFIG": home / "kubeconfig", "HELM_NAMESPACE": release.namespace}
             result = subprocess.run(["/bin/sh", "-ec", commands], cwd=home, env=variables, capture_output=True, text=True, check=False)
             self.assertEqual(result.returncode, 0, result.stderr)
 
