@@ -66,7 +66,7 @@ check_refused_rollbacks() {
   capture refusal.txt exits_with 1 "$script"
   check "a rollback to stale data is refused" contains refusal.txt 'each may have writes that the other lacks'
   check "ZooKeeper stays stopped" exits_with 1 pgrep --exact java
-  check "Corral keeps its directory" contains /etc/corral/zoo.cfg '^dataDir=/var/lib/corral'
+  check "Corral keeps its directory" grep -qx dataDir=/var/lib/corral /etc/corral/zoo.cfg
   rm -r "$old"
   mv fence "$old"
 }
@@ -75,7 +75,7 @@ check_refused_rollbacks() {
 check_repeated_rollback() {
   sed -i s,/var/lib/zookeeper,/var/lib/corral, /etc/corral/zoo.cfg
   /usr/share/corral/roll-back.sh
-  check "a repeated rollback updates zoo.cfg" contains /etc/corral/zoo.cfg '^dataDir=/var/lib/zookeeper'
+  check "a repeated rollback updates zoo.cfg" grep -qx dataDir=/var/lib/zookeeper /etc/corral/zoo.cfg
 }
 
 main() {

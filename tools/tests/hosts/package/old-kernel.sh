@@ -20,7 +20,7 @@ main() {
   check "the server uses pwrite" contains server.log 'log mode pwrite / dsync'
 
   capture disks.txt systemd-run --quiet --pipe --wait --property "$filter" \
-    corral-bench disks /mnt/part-xfs --no-html --rounds 1 --duration 300ms --load 1x1 -o preAllocSize=1024
+    corral-bench disks /mnt/part-xfs --verbose --no-html --rounds 1 --duration 300ms --load 1x1 -o preAllocSize=1024
   check "disks names the cause" contains disks.txt 'too old'
   check "disks has no failed cells" lacks disks.txt 'failed|may be better'
 }
