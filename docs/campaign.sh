@@ -4,8 +4,9 @@
 # Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds: first on the flat tree, and
 # then on a deep tree of a million keys. Three members of each follow, with clients on all of them. It also compares the p99 at an
 # equal rate, the memory and the restart time, and Corral's writes with the disk's floor and with etcd.
-# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes
-# about 35 minutes. Nothing else should run meanwhile. It needs Java, jq, etcd with etcdctl, and nghttp2's h2load.
+#
+# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes about 40 minutes.
+# Nothing else should run meanwhile. It needs Java, jq, etcd with etcdctl, and nghttp2's h2load.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
 # be on the disk to measure and have 20 GB free. The programs are taken from target/release, or from $BIN;
@@ -16,7 +17,8 @@ bin=${BIN:-$docs/../target/release}
 jars=${1:?usage: docs/campaign.sh JARS [DIR]}
 commit=$(git -C "$docs" describe --always)
 rounds=5
-equal_rate=5000
+# Both servers must sustain this rate easily, even on a slow machine.
+equal_rate=2000
 flat=("set 1 1" "set 16 64")
 for workload in set get mixed multi list create sequential ephemeral watch; do flat+=("$workload 16 16"); done
 deep=("set 8 64" "multi 8 64" "get 8 64" "list 8 64" "production 8 64")
@@ -109,6 +111,8 @@ settle() {
   done
 }
 
+servers_in_round() { if (($1 % 2)); then echo ZooKeeper Corral; else echo Corral ZooKeeper; fi; }
+
 # usage: measure NUMBER OPTIONS LOAD...
 # Runs all rounds of these loads. Their reports are numbered from NUMBER, which determines the order of the rows.
 measure() {
@@ -116,12 +120,10 @@ measure() {
   read -ra options <<<"$2"
   # Round 0 warms up the JVM and is discarded.
   for round in $(seq 0 $rounds); do
-    order=(ZooKeeper Corral)
-    ((round % 2)) || order=(Corral ZooKeeper)
     for nth in "${!loads[@]}"; do
       read -r workload connections outstanding <<<"${loads[nth]}"
       echo "round $round of $rounds: $workload ${connections}x$outstanding ${options[*]}" >&2
-      for server in "${order[@]}"; do
+      for server in $(servers_in_round "$round"); do
         settle
         # Exit code 3 is a run in which the load generator was the limit, and 4 one in which the server stalled for a second.
         # `compare` names such runs and leaves them out.
@@ -178,32 +180,46 @@ measure_references() {
   unset 'pids[-1]'
 }
 
-# The standalone servers have the deep tree, and the JVM is warm. Each file gets ZooKeeper's value and then Corral's.
-measure_operation() {
-  local server process began
+# usage: load_at_equal_rate SERVER DURATION
+# Prints the exit code. The p99 of an open loop includes a server's stalls and the generator's lag, so no run is left out.
+load_at_equal_rate() {
+  local status=0
+  "$bin/corral-bench" load --hosts "${hosts[$1]}" --workload production --tree deep --reuse --rate $equal_rate \
+    --connections 8 --duration "$2" --json "$work/load.json" >"$work/load.out" 2>&1 || status=$?
+  [[ $status = [034] ]] || fail "the load failed; see $work/load.out"
+  echo $status
+}
+
+# The standalone servers have the deep tree, and the JVM is warm.
+measure_equal_rate() {
   for round in $(seq $rounds); do
     echo "round $round of $rounds: an equal rate" >&2
-    for server in ZooKeeper Corral; do
+    for server in $(servers_in_round "$round"); do
       settle
-      "$bin/corral-bench" load --hosts "${hosts[$server]}" --workload production --tree deep --reuse --rate $equal_rate \
-        --connections 8 --duration 10s --json "$work/load.json" >"$work/load.out" 2>&1 || [[ $? = [34] ]] ||
-        fail "the load failed; see $work/load.out"
-      jq -e .latency_us.p99 "$work/load.json" >>"$work/p99"
-      awk '/^VmRSS/ { print $2 * 1024 / 1e6 }' "/proc/${pids[${slot[$server-1]}]}/status" >>"$work/memory"
+      load_at_equal_rate "$server" 10s >>"$work/$server/exit-codes"
+      cp "$work/load.json" "$work/$server/equal-rate-$round.json"
+      jq -e .latency_us.p99 "$work/load.json" >>"$work/$server/p99"
+      awk '/^VmRSS/ { print $2 * 1024 / 1e6 }' "/proc/${pids[${slot[$server-1]}]}/status" >>"$work/$server/memory"
     done
   done
+}
 
+# Every restart follows writes, so that it has a log to replay.
+measure_restarts() {
+  local process began
   for round in $(seq $rounds); do
     echo "round $round of $rounds: a restart" >&2
-    for server in ZooKeeper Corral; do
+    for server in $(servers_in_round "$round"); do
+      load_at_equal_rate "$server" 5s >/dev/null
       settle
       process=${pids[${slot[$server-1]}]}
       kill -9 "$process"
       wait "$process" 2>/dev/null || true
+
       began=$(date +%s%3N)
       start_member "$server" 1 1
       await_member "$server" 1
-      echo $(($(date +%s%3N) - began)) >>"$work/restart"
+      echo $(($(date +%s%3N) - began)) >>"$work/$server/restart"
     done
   done
 }
@@ -213,16 +229,31 @@ reference_row() {
   jq -rs --arg title "$1" '
     def median: sort | .[length / 2 | floor];
     [range(0; length; 2) as $at | {other: .[$at], own: .[$at + 1]}]
-    | map(.own / .other | if . < 1 then . * 100 | round / 100 else . * 10 | round / 10 end) as $ratios
+    | map(.own / .other | (if . < 0.1 then 1000 elif . < 1 then 100 else 10 end) as $scale | . * $scale | round / $scale) as $ratios
     | "| \($title) | \(map(.other) | median | round) | \(map(.own) | median | round) | "
       + "\($ratios | median) (\($ratios | min)–\($ratios | max)) |"' "$work/$2"
+}
+
+# usage: server_row TITLE FILE
+server_row() {
+  paste "$work/ZooKeeper/$2" "$work/Corral/$2" >"$work/$2"
+  reference_row "$@"
+}
+
+note_invalid_runs() {
+  local count
+  for server in ZooKeeper Corral; do
+    count=$(grep -cv 0 "$work/$server/exit-codes") || continue
+    printf '\n%s\n' "Of $server's $rounds runs, $count had the verdict NOT VALID or FAILED."
+  done
 }
 
 measure_references
 measure 100 "--duration 2s" "${flat[@]}"
 # The first run on each server fills the tree, and the others reuse it.
 measure 200 "--duration 5s --tree deep --reuse" "${deep[@]}"
-measure_operation
+measure_equal_rate
+measure_restarts
 stop
 start 3
 measure 300 "--duration 5s --tree deep --reuse" "${replicated[@]}"
@@ -233,9 +264,10 @@ read -r all stolen < <(cpu_ticks)
     "$work"/ZooKeeper/[1-9]-[12]*.json -- "$work"/Corral/[1-9]-[12]*.json
   printf '\n%s\n\n' "The standalone servers with the deep tree, under $equal_rate requests/s of \`production\`:"
   printf '%s\n' "| Measurement | ZooKeeper $version | Corral | Ratio (range) |" '|---|---:|---:|---:|'
-  reference_row "p99, µs" p99
-  reference_row "Resident memory, MB" memory
-  reference_row "Restart after \`kill -9\`, ms" restart
+  server_row "p99, µs" p99
+  server_row "Resident memory, MB" memory
+  server_row "Restart after \`kill -9\`, ms" restart
+  note_invalid_runs
   printf '\n%s\n\n' "With three members on the same machine and disk, and a third of the connections on each:"
   "$bin/corral-bench" compare --svg "$work/members.svg" --names "ZooKeeper $version,Corral" \
     "$work"/ZooKeeper/[1-9]-3*.json -- "$work"/Corral/[1-9]-3*.json
