@@ -22,5 +22,5 @@ main() {
   capture disks.txt systemd-run --quiet --pipe --wait --property "$filter" \
     corral-bench disks /mnt/part-xfs --verbose --no-html --rounds 1 --duration 300ms --load 1x1 -o preAllocSize=1024
   check "disks names the cause" contains disks.txt 'too old'
-  check "disks has no failed cells" lacks disks.txt 'failed|may be better'
+  check "disks has no failed cells" lacks disks.txt 'failed|could not be measured'
 }
