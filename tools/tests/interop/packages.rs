@@ -2,7 +2,7 @@
 //!
 //! The packages are in `target/packages`, or in the directory `CORRAL_TEST_PACKAGES`, relative to the workspace.
 //!
-//! **Not here**: how large a release may be, and that it is static. The build checks that.
+//! **Not here**: the build checks that a release is static, and `.ci/full release` checks the benchmark's size.
 
 use corral_testkit::output::run;
 use corral_testkit::pages::{assert_links, manual};
