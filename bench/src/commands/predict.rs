@@ -22,13 +22,12 @@ use crate::cli::input::{parse_json, read_as, typed};
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output::Output;
 use crate::commands::load::plan::LoadPlan;
-use crate::host::IS_DEBUG;
 use crate::host::volume::VolumeGuard;
+use crate::host::{cpu_usage, warn_if_debug};
 use crate::results::load::search;
 use crate::results::predict::{Host, Knee, Prediction, PredictionReport, Row, stalls};
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::load::intensity::Load;
-use corral_measure::messages::print_stderr;
 use corral_measure::predict::hosts::{Hosts, MEASURED};
 use corral_measure::predict::world;
 use corral_measure::predict::world::Measured;
@@ -184,11 +183,8 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
     let times = match source {
         Source::Saved(times) => *times,
         Source::Disk(dir) => {
-            if IS_DEBUG {
-                print_stderr(
-                    "WARNING: this is a debug build, so its results are meaningless (use cargo build --release)",
-                );
-            }
+            warn_if_debug();
+            cpu_usage::warn_if_busy();
             let _guard = VolumeGuard::start([&dir], &stop)?;
             let device = FileSystem::of(&dir).map(|system| system.device);
             ServiceTimes { device, ..probe::service_times(&dir, seed, &stop)? }

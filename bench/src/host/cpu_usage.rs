@@ -5,11 +5,26 @@
 
 #![expect(clippy::disallowed_methods, reason = "utilization is measured over an interval")]
 
+use corral_measure::messages::print_stderr;
 use rustix::thread::{CpuSet, sched_getaffinity};
 use std::time::Duration;
 
 /// The kernel counts in ticks of 10 ms.
 const INTERVAL: Duration = Duration::from_millis(200);
+/// From this utilization on, a thread that wakes after a write is likely to wait for another program's time slice.
+const BUSY_PERCENT: f64 = 75.0;
+
+/// The warning for a utilization that distorts a measurement.
+pub(crate) fn warning(percent: Option<f64>) -> Option<String> {
+    let percent = percent.filter(|percent| *percent >= BUSY_PERCENT)?;
+    Some(format!("other programs used up to {percent} % of the CPUs, which delays writes: measure on an idle machine"))
+}
+
+pub(crate) fn warn_if_busy() {
+    if let Some(warning) = warning(busy_percent()) {
+        print_stderr(&format!("WARNING: {warning}"));
+    }
+}
 
 /// Sleeps briefly, and returns the utilization during that time in percent. `None` if the kernel does not report it.
 pub(crate) fn busy_percent() -> Option<f64> {

@@ -42,6 +42,7 @@ pub(crate) use messages::NetworkInfo;
 
 use cgroup::Cgroup;
 use corral_measure::host::root::Root;
+use corral_measure::messages::print_stderr;
 use cpu::Cpu;
 use finding::{Finding, Severity};
 use network::NetworkCard;
@@ -89,7 +90,7 @@ impl Machine {
             memory_mib: host.system.memory_mib.unwrap_or(0),
             client_version: env!("CARGO_PKG_VERSION").to_owned(),
             client_commit: option_env!("CORRAL_COMMIT").map(str::to_owned),
-            build_profile: if IS_DEBUG { "debug" } else { "release" }.to_owned(),
+            build_profile: if cfg!(debug_assertions) { "debug" } else { "release" }.to_owned(),
             unix_seconds: SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()),
             findings: Vec::new(),
             host,
@@ -115,8 +116,11 @@ impl Machine {
     }
 }
 
-/// True for a debug build.
-pub(crate) const IS_DEBUG: bool = cfg!(debug_assertions);
+pub(crate) fn warn_if_debug() {
+    if cfg!(debug_assertions) {
+        print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
+    }
+}
 
 /// The facts about a machine.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -27,7 +27,7 @@ use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output;
 use crate::cli::output::{Output, PageFile};
 use crate::host::volume::VolumeGuard;
-use crate::host::{IS_DEBUG, cpu_usage};
+use crate::host::{cpu_usage, warn_if_debug};
 use crate::numbers::grouped;
 use crate::results::disks::plan::{Cell, Plan, Server};
 use crate::results::disks::report::{DisksReport, Failure};
@@ -74,9 +74,7 @@ pub(crate) fn run(options: &DisksOptions, plan: &Plan) -> Result<(), String> {
 
     let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
     let mut guard = VolumeGuard::start(local_cells.iter().flat_map(Cell::dirs), &stop)?;
-    if IS_DEBUG {
-        print_stderr("WARNING: this is a debug build, so its results are meaningless (use cargo build --release)");
-    }
+    warn_if_debug();
 
     let output = Output::open(options.json.as_deref())?;
     let page = options.html.as_deref().map(PageFile::open).transpose()?;
@@ -161,6 +159,7 @@ fn compare(
 ) -> DisksReport {
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let cpu_busy_percent = cpu_usage::busy_percent();
+    let mut cpu_busy_max_percent = cpu_busy_percent;
 
     let testbed = match hosts {
         Some(hosts) => Testbed::Remote(hosts),
@@ -179,19 +178,22 @@ fn compare(
     }
     print_expected_duration(options, plan, all.len());
 
-    let report = |comparison: &Comparison<'_>| {
+    let report = |comparison: &Comparison<'_>, cpu_busy_max_percent| {
         let (environment, hosts) = comparison.testbed.machines();
         let load_average = load_average.split_whitespace().next().unwrap_or("unknown").to_owned();
         DisksReport {
             cpu_busy_percent,
+            cpu_busy_max_percent,
             load_average,
             skipped: skipped.to_vec(),
             ..comparison.report(environment, hosts)
         }
     };
     let checkpoint = |comparison: &Comparison<'_>| {
+        cpu_busy_max_percent = cpu_busy_max_percent.into_iter().chain(cpu_usage::busy_percent()).reduce(f64::max);
+        let so_far = || report(comparison, cpu_busy_max_percent);
         let why_interrupted = Some("the process was killed, or is still running".to_owned());
-        output.checkpoint(|| DisksReport { interrupted: true, why_interrupted, ..report(comparison) }.concluded());
+        output.checkpoint(|| DisksReport { interrupted: true, why_interrupted, ..so_far() }.concluded());
     };
 
     let mut live = Live::start(passes.len() * all.len(), options.steady.is_some());
@@ -199,7 +201,7 @@ fn compare(
         measurement::measure(subject, options, round, kept, filling, stop, results)
     });
     live.end();
-    report(&comparison)
+    report(&comparison, cpu_busy_max_percent)
 }
 
 /// Tells the user how long the loads of this number of entries will take.

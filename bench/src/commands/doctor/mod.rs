@@ -26,7 +26,7 @@ use crate::host::hardware::Hardware;
 use crate::host::raid::{self, MemberCounters};
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
-use crate::host::{Host, IS_DEBUG, Machine};
+use crate::host::{Host, Machine, warn_if_debug};
 use crate::results::doctor::DoctorReport;
 use crate::results::doctor::verdict::{Measured, OtherWriters, weigh};
 use crate::results::probe::diagnostics::Diagnostics;
@@ -46,9 +46,7 @@ const ROUNDS: u64 = 3;
 pub(crate) fn run(options: &DoctorOptions, server: &Config) -> Result<u8, String> {
     let stop = interrupt::listen(SecondInterrupt::HasNoEffect)?;
     let _guard = VolumeGuard::start([&server.log_dir, &server.data_dir], &stop)?;
-    if IS_DEBUG {
-        print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
-    }
+    warn_if_debug();
     if let Some(notice) = options.notice() {
         print_stderr(&notice);
     }

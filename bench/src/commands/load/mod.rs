@@ -39,7 +39,7 @@ use crate::cli::output::{self, Output, PageFile};
 use crate::cli::progress::Progress;
 use crate::commands::load::plan::LoadPlan;
 use crate::host::volume::VolumeGuard;
-use crate::host::{IS_DEBUG, live_servers};
+use crate::host::{live_servers, warn_if_debug};
 use crate::results::load::checks::Check;
 use crate::results::load::threshold::Objective;
 use crate::results::load::{Outcome, Status};
@@ -81,9 +81,7 @@ pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
     if options.run.hosts.is_empty() {
         print_stderr("testing a temporary embedded server; to test your own servers, use --hosts");
     }
-    if IS_DEBUG {
-        print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
-    }
+    warn_if_debug();
     if let Some(pid) = options.run.server_pid.iter().find(|pid| observe::cpu_time(**pid).is_none()) {
         return Err(format!("there is no process {pid} (--server-pid)"));
     }

@@ -32,12 +32,11 @@ use crate::cli::output::{Output, SCHEMA};
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
-use crate::host::{IS_DEBUG, Machine};
+use crate::host::{Machine, cpu_usage, warn_if_debug};
 use crate::results::probe::floors::FloorsReport;
 use crate::results::probe::metrics::{Floor, Measured, Metrics, best, finalists, write_only};
 use crate::results::probe::verdict::Facts;
 use crate::results::probe::{Parameters, ProbeReport, Refused, cells};
-use corral_measure::messages::print_stderr;
 use corral_measure::probe::files::Files;
 use corral_measure::probe::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan};
 use corral_measure::probe::service_times::ServiceTimes;
@@ -60,9 +59,8 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
         return Ok(hosts::listen(address).map(|()| 0));
     }
     let dirs = options.dirs()?;
-    if IS_DEBUG {
-        print_stderr("WARNING: this is a debug build, so the results are meaningless (use cargo build --release)");
-    }
+    warn_if_debug();
+    cpu_usage::warn_if_busy();
 
     let json = options.json.as_deref();
     let Some(dir) = dirs.first() else {

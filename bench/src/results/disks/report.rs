@@ -16,7 +16,7 @@ use super::plan::{Criterion, Scenario, once};
 use super::ranking::{CellReport, Table};
 use super::sampling::WRITES_PER_ROUND;
 use super::steady::TimeSeries;
-use crate::host::{Machine, zfs};
+use crate::host::{Machine, cpu_usage, zfs};
 use crate::numbers::short;
 use crate::results::load::Kind;
 use crate::results::probe::floors::{self, DiskFloor};
@@ -134,8 +134,9 @@ pub(crate) struct DisksReport {
     /// Load of the machine before the run: the kernel's average over one minute.
     pub load_average: String,
     /// Utilization of the CPUs just before the run.
-    #[serde(default)]
     pub cpu_busy_percent: Option<f64>,
+    /// The highest utilization before the run and after each pass, when the benchmark itself is idle.
+    pub cpu_busy_max_percent: Option<f64>,
     /// The options of the run.
     pub parameters: Parameters,
     /// Number of measurements, and of those before which another program kept the disks busy.
@@ -156,8 +157,6 @@ const ROUNDS_MANY: f64 = 100.0;
 /// After so many seconds at full load, a server on a fast disk reuses its segments instead of filling new ones with
 /// zeros.
 const REUSE_AFTER_S: f64 = 3.0;
-/// From this CPU utilization on, other programs are likely to delay the servers.
-pub(super) const BUSY_PERCENT: f64 = 75.0;
 /// Writes of a cell that a p99 needs, with ten above it.
 const WRITES_MIN: f64 = 1_000.0;
 /// The same for a p99.9.
@@ -329,6 +328,11 @@ impl DisksReport {
         })
     }
 
+    /// A warning if other programs kept the CPUs busy. Older reports have only the utilization at the start.
+    pub(crate) fn cpu_contention(&self) -> Option<String> {
+        cpu_usage::warning(self.cpu_busy_max_percent.or(self.cpu_busy_percent))
+    }
+
     /// Finds the conditions that make the metrics misleading.
     pub(crate) fn with_warnings(mut self) -> DisksReport {
         let mut warnings = slow_disks(&self.hosts);
@@ -337,13 +341,7 @@ impl DisksReport {
             warnings.push("this is a debug build, so its results are meaningless: use cargo build --release".into());
         }
 
-        if let Some(busy) = self.cpu_busy_percent
-            && busy >= BUSY_PERCENT
-        {
-            warnings.push(format!(
-                "other programs were using {busy} % of the CPUs when the run began: expect high variance"
-            ));
-        }
+        warnings.extend(self.cpu_contention());
         if self.disturbed * 10 > self.measurements {
             warnings.push(format!(
                 "another program used the disks before {} of {} measurements: repeat the run when the machine is \

@@ -132,7 +132,12 @@ impl<'a> Comparison<'a> {
     }
 
     /// Runs all passes, unless it is stopped. It calls `checkpoint` after each.
-    pub(crate) fn run(&mut self, mut live: Option<&mut Live>, checkpoint: impl Fn(&Self), measure: &mut Measure<'_>) {
+    pub(crate) fn run(
+        &mut self,
+        mut live: Option<&mut Live>,
+        mut checkpoint: impl FnMut(&Self),
+        measure: &mut Measure<'_>,
+    ) {
         let passes = self.passes();
         let rounds = self.options.rounds;
         // Each round starts with a different fraction of the log segment already filled. The fractions are evenly

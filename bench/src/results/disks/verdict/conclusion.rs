@@ -331,6 +331,9 @@ impl Writer<'_> {
         let reservations = report.reservations(row.cell).into_iter();
         let mut caveats: Vec<String> = reservations.map(|reservation| self.reservation(&name, reservation)).collect();
 
+        if report.cpu_contention().is_some() {
+            caveats.push("Do not rely on this result: CPU contention may have caused it.".to_owned());
+        }
         if let Some(pauses) = report.decisive_pauses() {
             caveats
                 .push(format!("The verdict ignores tail latency that is not the disk's: {}.", describe_pauses(pauses)));

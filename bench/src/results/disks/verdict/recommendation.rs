@@ -3,7 +3,6 @@
 use crate::numbers::{listed, time};
 use crate::results::disks::DisksReport;
 use crate::results::disks::plan::once;
-use crate::results::disks::report::BUSY_PERCENT;
 use crate::results::probe::program::{HARD_DISK_MAX_US, SSD_MAX_US, disk_class};
 use std::path::Path;
 
@@ -33,7 +32,7 @@ pub(crate) fn sentence(report: &DisksReport) -> Option<String> {
             && report.cells[other].log_dirs != cell.log_dirs
             && report.tables.iter().all(|table| table.winner == Some(other) || table.as_good.contains(&other))
     };
-    if report.has_too_few_rounds() && report.time_series.is_empty() {
+    if report.has_too_few_rounds() && report.time_series.is_empty() || report.cpu_contention().is_some() {
         text += ", as a preliminary result";
     } else if advice.alternatives.iter().any(is_elsewhere) || (0..report.cells.len()).any(is_as_good) {
         text += ", although it has no clear lead";
@@ -56,15 +55,16 @@ pub(super) fn fitness(report: &DisksReport, cell: usize) -> Option<String> {
     let mean_us = floor.mean_us.unwrap_or(floor.p50_us);
     let class = disk_class(mean_us);
     let verdict = match tails_us.reduce(f64::max) {
+        Some(..TAIL_MAX_US) if mean_us < SSD_MAX_US => {
+            format!("is fast enough for a coordination service: it is {class}")
+        }
+        // Contention makes a disk look slower than it is.
+        _ if report.cpu_contention().is_some() => "cannot be judged while the CPUs are busy".to_owned(),
         _ if mean_us >= HARD_DISK_MAX_US => format!("is too slow for a coordination service: it is {class}"),
         _ if mean_us >= SSD_MAX_US => format!("suits only a lightly used coordination service: it is {class}"),
-        Some(TAIL_MAX_US..) if report.cpu_busy_percent >= Some(BUSY_PERCENT) => {
-            format!("is {class}, but judging its tail latency needs an idle machine")
-        }
-        Some(TAIL_MAX_US..) => {
+        Some(_) => {
             format!("stalls too long for a busy coordination service: its tail latency exceeds {}", time(TAIL_MAX_US))
         }
-        Some(_) => format!("is fast enough for a coordination service: it is {class}"),
         None => format!("is {class}, but judging its tail latency needs more writes with --load 1x1"),
     };
     Some(format!("This disk ({}) {verdict}", device(report, dir)?))

@@ -122,6 +122,24 @@ fn a_failed_floor_is_a_caveat_only_for_the_recommended_disk() {
     assert_eq!(caveats(1), [""; 0]);
 }
 
+/// Regression: beside a compiler, one of several equal modes was called seven times as fast, without a caveat.
+#[test]
+fn cpu_contention_at_any_time_makes_the_result_preliminary() {
+    let conclusion = |cpu_busy_percent, cpu_busy_max_percent| {
+        let report = two_disks([(509.0, 900.0), (3_630.0, 4_000.0)]);
+        DisksVerdict::new(&DisksReport { cpu_busy_percent, cpu_busy_max_percent, ..report }.concluded()).conclusion
+    };
+
+    let idle = conclusion(Some(2.0), Some(30.0));
+    assert_eq!(idle.recommendation.unwrap(), "Use /a");
+    assert_eq!(idle.caveats, [""; 0]);
+
+    for busy in [conclusion(Some(2.0), Some(100.0)), conclusion(Some(100.0), None)] {
+        assert_eq!(busy.recommendation.unwrap(), "Use /a, as a preliminary result");
+        assert_eq!(busy.caveats, ["Do not rely on this result: CPU contention may have caused it."]);
+    }
+}
+
 #[test]
 fn a_disk_with_a_failed_floor_loses_a_tie() {
     for (failed, healthy) in [(0, 1), (1, 0)] {
