@@ -54,6 +54,8 @@ fn on_a_disk_a_comparison_is_a_row_of_a_table() {
         cell["risks"] = serde_json::json!([]);
     }
     warned["tables"][0]["rows"][0]["machine_pauses"]["tail_us"] = 0.into();
+    assert!(warned["cpu_busy_max_percent"].as_f64() >= warned["cpu_busy_percent"].as_f64());
+    warned["cpu_busy_max_percent"] = 0.into();
     fs::write(dir.path().join("warned.json"), warned.to_string()).unwrap();
     let warned = run(dir.path(), "report --row warned.json");
     assert_eq!(warned.stdout, row.as_bytes());
