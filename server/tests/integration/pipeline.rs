@@ -136,7 +136,8 @@ fn requests_behind_a_close_do_not_delete_its_reply() {
 #[test]
 fn a_small_request_does_not_cause_a_huge_reply() {
     let dir = temp_dir();
-    let server = Server::start(dir.path(), &[]);
+    // The client sends no pings while it waits, and a session lasts at least two ticks.
+    let server = Server::start(dir.path(), &[LONG_TICK]);
     let mut raw = Raw::connect(server.address);
     raw.exchange(&[create("/a")]);
     let names: Vec<String> = (0..10_000).map(|n| format!("/a/child-with-a-name-{n:05}")).collect();
