@@ -1,11 +1,13 @@
-//! Measures the current utilization of the CPUs that this process may use. The load average is no substitute: it lags
-//! by a minute, and also counts threads that wait for a disk.
+//! Measures how much other programs use the CPUs on which this process may run. The load average is no substitute: it
+//! lags by a minute, and also counts threads that wait for a disk.
 //!
 //! **Not here**: stolen time ([`super::cpu`]).
 
 #![expect(clippy::disallowed_methods, reason = "utilization is measured over an interval")]
 
 use corral_measure::messages::print_stderr;
+use corral_measure::probe::commits::process_cpu_us;
+use rustix::param::clock_ticks_per_second;
 use rustix::thread::{CpuSet, sched_getaffinity};
 use std::time::Duration;
 
@@ -28,30 +30,34 @@ pub(crate) fn warn_if_busy() {
 
 /// Sleeps briefly, and returns the utilization during that time in percent. `None` if the kernel does not report it.
 pub(crate) fn busy_percent() -> Option<f64> {
-    let allowed = sched_getaffinity(None).ok()?;
-    let is_allowed = |cpu: usize| cpu < CpuSet::MAX_CPU && allowed.is_set(cpu);
-    let before = std::fs::read_to_string("/proc/stat").ok()?;
+    let before = Ticks::now();
     std::thread::sleep(INTERVAL);
-    between(&before, &std::fs::read_to_string("/proc/stat").ok()?, is_allowed)
+    Ticks::now().busy_percent_since(before)
 }
 
-/// The utilization between two readings of `/proc/stat`.
-fn between(before: &str, after: &str, is_allowed: impl Fn(usize) -> bool) -> Option<f64> {
-    let before = Ticks::sum(before, &is_allowed);
-    let after = Ticks::sum(after, &is_allowed);
-
-    let busy = (after.busy - before.busy).max(0.0);
-    let idle = (after.idle - before.idle).max(0.0);
-    (busy + idle > 0.0).then(|| (busy / (busy + idle) * 100.0).round())
-}
-
-#[derive(Default)]
-struct Ticks {
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Ticks {
     busy: f64,
     idle: f64,
+    /// The part of `busy` that this process has used.
+    own: f64,
 }
 
 impl Ticks {
+    pub(crate) fn now() -> Ticks {
+        let allowed = sched_getaffinity(None).unwrap_or_default();
+        let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
+        let own = process_cpu_us() / 1e6 * clock_ticks_per_second() as f64;
+        Ticks { own, ..Ticks::sum(&stat, |cpu| cpu < CpuSet::MAX_CPU && allowed.is_set(cpu)) }
+    }
+
+    pub(crate) fn busy_percent_since(self, before: Ticks) -> Option<f64> {
+        let busy = (self.busy - before.busy).max(0.0);
+        let idle = (self.idle - before.idle).max(0.0);
+        let others = (busy - (self.own - before.own)).max(0.0);
+        (busy + idle > 0.0).then(|| (others / (busy + idle) * 100.0).round())
+    }
+
     /// Adds up the allowed CPUs in the text of `/proc/stat`.
     fn sum(stat: &str, is_allowed: impl Fn(usize) -> bool) -> Ticks {
         let mut sum = Ticks::default();
@@ -78,8 +84,17 @@ mod tests {
     fn only_allowed_cpus_count_and_waiting_for_a_disk_is_idle() {
         let before = "cpu  900 0 0 900 0 0 0 0\ncpu0 900 0 0 0 0 0 0 0\ncpu1 0 0 0 900 0 0 0 0\nintr 5";
         let after = "cpu  915 0 5 905 15 0 0 0\ncpu0 915 0 5 0 0 0 0 0\ncpu1 0 0 0 905 15 0 0 0\nintr 9";
-        let of = |cpus: &[usize]| between(before, after, |cpu| cpus.contains(&cpu));
+        let of = |cpus: &[usize]| {
+            let [before, after] = [before, after].map(|stat| Ticks::sum(stat, |cpu| cpus.contains(&cpu)));
+            after.busy_percent_since(before)
+        };
         assert_eq!([of(&[0]), of(&[1]), of(&[0, 1]), of(&[7])], [Some(100.0), Some(0.0), Some(50.0), None]);
         assert!(busy_percent().is_some_and(|percent| (0.0..=100.0).contains(&percent)));
+    }
+
+    #[test]
+    fn the_benchmark_itself_is_no_contention() {
+        let after = Ticks { busy: 45.0, idle: 5.0, own: 40.0 };
+        assert_eq!(after.busy_percent_since(Ticks::default()), Some(10.0));
     }
 }

@@ -1,7 +1,7 @@
 //! Checks the verdicts of `probe --for` against disks of known behaviour: a slow one, and one that is frozen half the
 //! time.
 //!
-//! **Not here**: the rules themselves (`src/probe/programs/limit.rs`).
+//! **Not here**: the rules themselves (`src/results/probe/limit.rs`).
 
 #![expect(clippy::disallowed_methods, reason = "a thread freezes the disk on a schedule")]
 
@@ -32,6 +32,25 @@ fn a_slow_disk_is_fast_enough_for_no_program() {
     let (code, report) = probe(disk.path(), &["--for", "etcd"]);
     assert!(code == Some(1), "{report}");
     assert!(report["fits"] == false, "{report}");
+}
+
+#[test]
+fn a_failure_on_busy_cpus_has_a_caveat() {
+    let disk = SlowDisk::new(40, &[]);
+    let probing = thread::spawn(move || probe(disk.path(), &["--for", "etcd"]));
+    thread::scope(|scope| {
+        for _ in 0..2 * thread::available_parallelism().unwrap().get() {
+            scope.spawn(|| {
+                while !probing.is_finished() {
+                    std::hint::spin_loop();
+                }
+            });
+        }
+    });
+
+    let (code, report) = probing.join().unwrap();
+    assert!(code == Some(1), "{report}");
+    assert!(report["verdict"].as_str().unwrap().contains("the disk may be faster than this"), "{report}");
 }
 
 #[test]

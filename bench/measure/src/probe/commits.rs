@@ -181,7 +181,7 @@ fn wait(mut now: Instant, pause: Duration) -> Instant {
 
 /// CPU time of the whole process in µs. Kernel workers do the buffered io_uring writes, and their time counts
 /// for the process.
-fn process_cpu_us() -> f64 {
+pub fn process_cpu_us() -> f64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3
 }

@@ -69,6 +69,8 @@ pub(crate) struct Measured<'a> {
     pub why_volatile: Option<String>,
     /// Why the latencies say nothing about the disk.
     pub why_invalid: Option<String>,
+    /// The warning about other programs that kept the CPUs busy.
+    pub cpu_contention: Option<String>,
     /// The limit, and where it comes from.
     pub limit: Option<Limit>,
 }
@@ -94,7 +96,8 @@ pub(crate) fn disk_class(mean_us: f64) -> &'static str {
 impl ProgramReport {
     pub(crate) fn new(needs: &Needs, measured: Measured<'_>, environment: Machine) -> ProgramReport {
         let Needs { name, .. } = *needs;
-        let Measured { dir: path, device, latencies, commit, why_volatile, why_invalid, limit } = measured;
+        let Measured { dir: path, device, latencies, commit, why_volatile, why_invalid, cpu_contention, limit } =
+            measured;
         let dir = device.map_or(path.to_owned(), |device| format!("{path} (on {device})"));
 
         let us = |ns: u64| tenths(ns as f64 / 1e3);
@@ -118,7 +121,7 @@ impl ProgramReport {
 
         let result = format!("{dir} is {} for {name}", if fits == Some(true) { "fast enough" } else { "too slow" });
         let limit_ms = limit_us.map(ms).unwrap_or_default();
-        let verdict = match (why_volatile, decision) {
+        let mut verdict = match (&why_volatile, decision) {
             (Some(why), _) => format!("{dir} is not suitable for {name}: {why}, so a power loss deletes its log"),
             _ if let Some(why) = &why_invalid => format!("no verdict for {dir}: {why}"),
             (None, None) => {
@@ -144,6 +147,12 @@ impl ProgramReport {
                  {name} gets {rate} commits per second"
             ),
         };
+
+        // Contention only adds latency, so a pass needs no caveat.
+        let blames_disk = fits != Some(true) && why_volatile.is_none() && why_invalid.is_none();
+        if blames_disk && let Some(contention) = cpu_contention {
+            verdict += &format!("; the disk may be faster than this, because {contention}");
+        }
 
         let no_limit = || format!("{name} publishes no p99 limit for disks; use --p99 for a pass or a fail");
         ProgramReport {
@@ -192,9 +201,35 @@ mod tests {
             commit: "256 B".into(),
             why_volatile,
             why_invalid: None,
+            cpu_contention: None,
             limit,
         };
         ProgramReport::new(&Program::Redis.needs(), measured, Machine::inspect())
+    }
+
+    #[test]
+    fn cpu_contention_adds_a_caveat_unless_the_disk_passes() {
+        let mut latencies = histogram();
+        latencies.record_n(4_000_000, 1_000).unwrap();
+        let caveat = "; the disk may be faster than this, because the CPUs were busy";
+
+        for (limit_ms, fits, ending) in
+            [(Some(10), Some(true), "the limit is 10 ms"), (Some(1), Some(false), caveat), (None, None, caveat)]
+        {
+            let measured = Measured {
+                dir: "/disk",
+                device: None,
+                latencies: &latencies,
+                commit: "256 B".into(),
+                why_volatile: None,
+                why_invalid: None,
+                cpu_contention: Some("the CPUs were busy".into()),
+                limit: limit_ms.map(|ms| Limit { p99: Duration::from_millis(ms), source: "--p99".to_owned() }),
+            };
+            let report = ProgramReport::new(&Program::Redis.needs(), measured, Machine::inspect());
+            assert_eq!(report.fits, fits);
+            assert!(report.verdict.ends_with(ending), "{}", report.verdict);
+        }
     }
 
     #[test]
