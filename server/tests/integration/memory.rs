@@ -11,7 +11,9 @@ use corral_proto::response::Response;
 use corral_proto::{EventType, OpCode, Zxid};
 use corral_testkit::crowd::raise_descriptor_limit;
 use corral_testkit::raw::{RawClient, payload};
-use corral_testkit::{Server, WAIT_MAX, create, create_many, eventually, get, high_water_mib, keeper, temp_dir};
+use corral_testkit::{
+    Server, WAIT_MAX, command, create, create_many, eventually, get, high_water_mib, keeper, temp_dir,
+};
 use std::path::Path;
 
 /// Number of packets for as many paths as one client may watch again at once.
@@ -87,8 +89,22 @@ fn in_a_crowd_idle_connections_return_their_buffers() {
 /// Regression: each client had its whole request and its whole reply in memory at the same time.
 #[test]
 fn large_multi_reads_share_one_budget() {
+    // With a fixed threshold, glibc returns every large buffer to the kernel, so only memory in use counts.
+    let in_use = growth_by_multi_reads(&[("MALLOC_MMAP_THRESHOLD_", "131072")]);
+    assert!(in_use < 200, "{in_use} MiB");
+
+    // By default, it retains freed buffers in the arena of each thread. Both bounds are those of the manual.
+    let resident = growth_by_multi_reads(&[]);
+    assert!(resident < 200 + 4 * 64, "{resident} MiB");
+}
+
+/// By how many MiB the peak memory of a server with four cores grows while 32 clients each send a large multiRead.
+fn growth_by_multi_reads(environment: &[(&str, &str)]) -> u64 {
     let dir = temp_dir();
-    let server = Server::start(dir.path(), &["coreThreads=4"]);
+    let mut command = command(dir.path(), &["coreThreads=4"]);
+    command.envs(environment.iter().copied());
+    let server = Server::run(command);
+
     let path = format!("/{}", "p".repeat(100_000));
     create(&mut server.client(), &path, &[7; 200_000]).unwrap();
     let reads = Batch::encode(&[keeper::read(ReadKind::GetData, &path); 80]);
@@ -107,8 +123,7 @@ fn large_multi_reads_share_one_budget() {
             });
         }
     });
-    let grown = high_water_mib(server.pid()) - before;
-    assert!(grown < 4 * 45 + 64, "{grown} MiB");
+    high_water_mib(server.pid()) - before
 }
 
 /// Sets `count` watches like a client that reconnects, in twelve packets.
