@@ -184,10 +184,10 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
         Source::Saved(times) => *times,
         Source::Disk(dir) => {
             warn_if_debug();
-            cpu_usage::warn_if_busy();
             let _guard = VolumeGuard::start([&dir], &stop)?;
             let device = FileSystem::of(&dir).map(|system| system.device);
-            ServiceTimes { device, ..probe::service_times(&dir, seed, &stop)? }
+            let (times, _) = cpu_usage::watch(|| probe::service_times(&dir, seed, &stop))?;
+            ServiceTimes { device, ..times }
         }
         Source::Hosts(hosts, links) => {
             let times = std::array::from_fn(|index| Rc::new(hosts[index].service_times.clone()));

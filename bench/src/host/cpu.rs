@@ -5,6 +5,7 @@
 //!
 //! **Not here**: limits of this process ([`super::cgroup`]).
 
+use super::cpu_usage::Ticks;
 use corral_measure::host::root::{Root, field};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,7 +73,7 @@ impl Cpu {
             energy_preference: cpu("cpu0/cpufreq/energy_performance_preference"),
             idle_states: idle_states(root),
             virtual_machine,
-            stolen_percent: CpuTimes::read(root).map(|times| times.stolen_percent(CpuTimes::default())),
+            stolen_percent: Ticks::of_machine(root).map(Ticks::stolen_percent),
         }
     }
 
@@ -170,38 +171,6 @@ fn idle_states(root: &Root) -> Vec<IdleState> {
     root.names(dir).into_iter().filter_map(state).collect()
 }
 
-/// How long all cores together have run, and how much of that the hypervisor took, in ticks since the start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct CpuTimes {
-    total: u64,
-    stolen: u64,
-}
-
-impl CpuTimes {
-    /// Reads the counters of this machine.
-    pub(crate) fn now() -> CpuTimes {
-        CpuTimes::read(&Root::real()).unwrap_or_default()
-    }
-
-    fn read(root: &Root) -> Option<CpuTimes> {
-        parse_times(&root.text("/proc/stat")?)
-    }
-
-    /// The stolen share of the time since `earlier`, in percent with one decimal.
-    pub(crate) fn stolen_percent(self, earlier: CpuTimes) -> f64 {
-        let total = self.total.saturating_sub(earlier.total);
-        let stolen = self.stolen.saturating_sub(earlier.stolen);
-        (stolen as f64 / total.max(1) as f64 * 1000.0).round() / 10.0
-    }
-}
-
-/// Parses `/proc/stat`. The first line adds up all cores: user, nice, system, idle, iowait, irq, softirq, steal.
-/// The columns after them are already part of the first two.
-fn parse_times(stat: &str) -> Option<CpuTimes> {
-    let columns: Vec<u64> = field(stat, "cpu")?.split_whitespace().map_while(|ticks| ticks.parse().ok()).collect();
-    Some(CpuTimes { total: columns.iter().take(8).sum(), stolen: *columns.get(7)? })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -229,14 +198,5 @@ mod tests {
             let expected = is_virtual.then(|| format!("{maker} {product}"));
             assert_eq!(Cpu::read(&root).virtual_machine, expected);
         }
-    }
-
-    #[test]
-    fn stolen_time_is_a_share_of_the_time_between_two_readings() {
-        let first = parse_times("cpu  100 0 50 800 10 0 0 40 7 0\ncpu0 1 2").unwrap();
-        assert_eq!(first, CpuTimes { total: 1000, stolen: 40 });
-        let second = parse_times("cpu  200 0 50 1670 10 0 0 70 7 0").unwrap();
-        assert_eq!((first.stolen_percent(CpuTimes::default()), second.stolen_percent(first)), (4.0, 3.0));
-        assert_eq!((parse_times("cpu 1 2 3"), first.stolen_percent(second)), (None, 0.0));
     }
 }

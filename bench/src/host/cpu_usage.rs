@@ -1,20 +1,26 @@
-//! Measures how much other programs use the CPUs on which this process may run. The load average is no substitute: it
-//! lags by a minute, and also counts threads that wait for a disk.
-//!
-//! **Not here**: stolen time ([`super::cpu`]).
+//! Measures what takes CPU time from a benchmark: other programs, and the hypervisor. The load average is no
+//! substitute: it lags by a minute, and also counts threads that wait for a disk.
 
-#![expect(clippy::disallowed_methods, reason = "utilization is measured over an interval")]
+#![expect(clippy::disallowed_methods, reason = "utilization is measured over an interval, by another thread")]
 
+use corral_measure::host::root::Root;
 use corral_measure::messages::print_stderr;
 use corral_measure::probe::commits::process_cpu_us;
+use corral_measure::statistics::tenths;
 use rustix::param::clock_ticks_per_second;
 use rustix::thread::{CpuSet, sched_getaffinity};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
 use std::time::Duration;
 
 /// The kernel counts in ticks of 10 ms.
 const INTERVAL: Duration = Duration::from_millis(200);
+/// During a measurement, the counters are read less often.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// From this utilization on, a thread that wakes after a write is likely to wait for another program's time slice.
 const BUSY_PERCENT: f64 = 75.0;
+/// This much CPU steal can determine a p99.
+pub(super) const STOLEN_PERCENT: f64 = 1.0;
 
 /// The warning for a utilization that distorts a measurement.
 pub(crate) fn warning(percent: Option<f64>) -> Option<String> {
@@ -22,57 +28,113 @@ pub(crate) fn warning(percent: Option<f64>) -> Option<String> {
     Some(format!("other programs used up to {percent} % of the CPUs, which delays writes: measure on an idle machine"))
 }
 
-pub(crate) fn warn_if_busy() {
-    if let Some(warning) = warning(busy_percent()) {
-        print_stderr(&format!("WARNING: {warning}"));
-    }
-}
-
 /// Sleeps briefly, and returns the utilization during that time in percent. `None` if the kernel does not report it.
 pub(crate) fn busy_percent() -> Option<f64> {
-    let before = Ticks::now();
-    std::thread::sleep(INTERVAL);
-    Ticks::now().busy_percent_since(before)
+    let before = Ticks::of_allowed_cpus()?;
+    thread::sleep(INTERVAL);
+    Some(Ticks::of_allowed_cpus()?.since(before).others_percent())
 }
 
+/// Runs a measurement. If it competed for CPU time, prints a warning and also returns it.
+pub(crate) fn watch<T>(measure: impl FnOnce() -> Result<T, String>) -> Result<(T, Option<String>), String> {
+    let (running, stopped) = mpsc::channel::<()>();
+    let sampler = thread::Builder::new().spawn(move || {
+        let mut readings = vec![Ticks::of_allowed_cpus()?];
+        while stopped.recv_timeout(WATCH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            readings.push(Ticks::of_allowed_cpus()?);
+        }
+        contention(&readings, Ticks::of_allowed_cpus()?)
+    });
+
+    let measured = measure()?;
+    drop(running);
+    let warning = sampler.ok().and_then(|sampler| sampler.join().ok()?);
+    if let Some(warning) = &warning {
+        print_stderr(&format!("WARNING: {warning}"));
+    }
+    Ok((measured, warning))
+}
+
+/// The warning for a measurement with these periodic readings, and this one at its end.
+fn contention(readings: &[Ticks], end: Ticks) -> Option<String> {
+    let steps = readings.windows(2).map(|pair| pair[1].since(pair[0]));
+    let peak = steps.map(Ticks::others_percent).reduce(f64::max);
+
+    // Only CPUs with work suffer steal, so the idle CPUs of a large host must not dilute it.
+    let run = end.since(*readings.first()?);
+    let elapsed = run.total() / run.cpus;
+    let stolen = percent(run.stolen, elapsed.max(run.busy + run.stolen));
+    let steal = || format!("CPU steal was {stolen} %, which delays writes: ask the provider for dedicated CPUs");
+
+    warning(peak).or((stolen >= STOLEN_PERCENT).then(steal))
+}
+
+fn percent(part: f64, ticks: f64) -> f64 {
+    tenths(100.0 * part / ticks.max(1.0))
+}
+
+/// The sum of some lines of `/proc/stat`.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Ticks {
+    cpus: f64,
     busy: f64,
     idle: f64,
+    stolen: f64,
     /// The part of `busy` that this process has used.
     own: f64,
 }
 
 impl Ticks {
-    pub(crate) fn now() -> Ticks {
-        let allowed = sched_getaffinity(None).unwrap_or_default();
-        let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
+    pub(crate) fn of_machine(root: &Root) -> Option<Ticks> {
+        Ticks::sum(&root.text("/proc/stat")?, str::is_empty)
+    }
+
+    fn of_allowed_cpus() -> Option<Ticks> {
+        let allowed = sched_getaffinity(None).ok()?;
+        let is_allowed = |cpu: &str| cpu.parse().is_ok_and(|cpu: usize| cpu < CpuSet::MAX_CPU && allowed.is_set(cpu));
+        let stat = std::fs::read_to_string("/proc/stat").ok()?;
         let own = process_cpu_us() / 1e6 * clock_ticks_per_second() as f64;
-        Ticks { own, ..Ticks::sum(&stat, |cpu| cpu < CpuSet::MAX_CPU && allowed.is_set(cpu)) }
+        Some(Ticks { own, ..Ticks::sum(&stat, is_allowed)? })
     }
 
-    pub(crate) fn busy_percent_since(self, before: Ticks) -> Option<f64> {
-        let busy = (self.busy - before.busy).max(0.0);
-        let idle = (self.idle - before.idle).max(0.0);
-        let others = (busy - (self.own - before.own)).max(0.0);
-        (busy + idle > 0.0).then(|| (others / (busy + idle) * 100.0).round())
-    }
-
-    /// Adds up the allowed CPUs in the text of `/proc/stat`.
-    fn sum(stat: &str, is_allowed: impl Fn(usize) -> bool) -> Ticks {
+    /// `is_wanted` gets the number of a CPU, which is empty in the line for the whole machine.
+    fn sum(stat: &str, is_wanted: impl Fn(&str) -> bool) -> Option<Ticks> {
         let mut sum = Ticks::default();
-        for (cpu, columns) in stat.lines().filter_map(|line| line.strip_prefix("cpu")?.split_once(' ')) {
-            if !cpu.parse().is_ok_and(&is_allowed) {
-                continue;
-            }
-
+        let lines = stat.lines().filter_map(|line| line.strip_prefix("cpu")?.split_once(' '));
+        for (_, columns) in lines.filter(|(cpu, _)| is_wanted(cpu)) {
             let ticks: Vec<f64> = columns.split_whitespace().map_while(|ticks| ticks.parse().ok()).collect();
-            if let [user, nice, system, idle, iowait, irq, softirq, ..] = ticks[..] {
-                sum.busy += user + nice + system + irq + softirq;
-                sum.idle += idle + iowait;
-            }
+            let [user, nice, system, idle, iowait, irq, softirq, steal] = *ticks.first_chunk()?;
+            sum.cpus += 1.0;
+            sum.busy += user + nice + system + irq + softirq;
+            sum.idle += idle + iowait;
+            sum.stolen += steal;
         }
-        sum
+        (sum.cpus > 0.0).then_some(sum)
+    }
+
+    pub(crate) fn since(self, before: Ticks) -> Ticks {
+        Ticks {
+            cpus: self.cpus,
+            busy: (self.busy - before.busy).max(0.0),
+            idle: (self.idle - before.idle).max(0.0),
+            stolen: (self.stolen - before.stolen).max(0.0),
+            own: self.own - before.own,
+        }
+    }
+
+    fn total(self) -> f64 {
+        self.busy + self.idle + self.stolen
+    }
+
+    pub(crate) fn stolen_percent(self) -> f64 {
+        percent(self.stolen, self.total())
+    }
+
+    /// The share that other programs used of what was available to them. On a shared CPU, the scheduler may give
+    /// this process as much time as them, so that much of it was not available.
+    fn others_percent(self) -> f64 {
+        let others = (self.busy - self.own).max(0.0);
+        percent(others, self.busy + self.idle - self.own.min(others)).round()
     }
 }
 
@@ -82,19 +144,28 @@ mod tests {
 
     #[test]
     fn only_allowed_cpus_count_and_waiting_for_a_disk_is_idle() {
-        let before = "cpu  900 0 0 900 0 0 0 0\ncpu0 900 0 0 0 0 0 0 0\ncpu1 0 0 0 900 0 0 0 0\nintr 5";
-        let after = "cpu  915 0 5 905 15 0 0 0\ncpu0 915 0 5 0 0 0 0 0\ncpu1 0 0 0 905 15 0 0 0\nintr 9";
-        let of = |cpus: &[usize]| {
+        let before = "cpu  900 0 0 900 0 0 0 7\ncpu0 900 0 0 0 0 0 0 7\ncpu1 0 0 0 900 0 0 0 0\nintr 5";
+        let after = "cpu  915 0 5 905 15 0 0 17 3\ncpu0 915 0 5 0 0 0 0 17 3\ncpu1 0 0 0 905 15 0 0 0\nintr 9";
+        let of = |cpus: &[&str]| {
             let [before, after] = [before, after].map(|stat| Ticks::sum(stat, |cpu| cpus.contains(&cpu)));
-            after.busy_percent_since(before)
+            Some(after?.since(before?))
         };
-        assert_eq!([of(&[0]), of(&[1]), of(&[0, 1]), of(&[7])], [Some(100.0), Some(0.0), Some(50.0), None]);
+        let others = [of(&["0"]), of(&["1"]), of(&["0", "1"]), of(&["7"])].map(|run| run.map(Ticks::others_percent));
+        assert_eq!(others, [Some(100.0), Some(0.0), Some(50.0), None]);
+        assert_eq!(of(&[""]).map(Ticks::stolen_percent), Some(20.0));
+        assert!(Ticks::sum("cpu 1 2 3", str::is_empty).is_none());
         assert!(busy_percent().is_some_and(|percent| (0.0..=100.0).contains(&percent)));
     }
 
     #[test]
-    fn the_benchmark_itself_is_no_contention() {
-        let after = Ticks { busy: 45.0, idle: 5.0, own: 40.0 };
-        assert_eq!(after.busy_percent_since(Ticks::default()), Some(10.0));
+    fn a_shared_cpu_and_steal_are_contention_but_the_benchmark_itself_is_not() {
+        let of = |end| contention(&[Ticks::default(), end], end);
+        let alone = Ticks { cpus: 1.0, busy: 100.0, idle: 0.0, stolen: 0.0, own: 90.0 };
+        assert_eq!(of(alone), None);
+        assert!(of(Ticks { own: 50.0, ..alone }).unwrap().contains("up to 100 %"));
+
+        let large_host = Ticks { cpus: 64.0, busy: 20.0, idle: 6_370.0, stolen: 10.0, own: 20.0 };
+        assert!(of(large_host).unwrap().starts_with("CPU steal was 10 %"));
+        assert_eq!(of(Ticks { busy: 2_000.0, idle: 4_390.0, ..large_host }), None);
     }
 }

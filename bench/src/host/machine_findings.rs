@@ -8,6 +8,7 @@
 use super::Host;
 use super::cgroup::Cgroup;
 use super::cpu::Cpu;
+use super::cpu_usage::STOLEN_PERCENT;
 use super::finding::{Finding, Part, info, slow};
 use super::network::NetworkCard;
 use super::storage::Storage;
@@ -19,8 +20,6 @@ use std::cmp::Reverse;
 const WAKE_US: u64 = 50;
 /// Clocks that a program can only read through a system call or from slow hardware.
 const SLOW_CLOCKS: [&str; 6] = ["hpet", "acpi_pm", "jiffies", "refined-jiffies", "pit", "xen"];
-/// Share of stolen time in percent from which it is a finding.
-const STOLEN_PERCENT: f64 = 1.0;
 /// Shares of the time in percent in which it is normal that some process waits for a core, a disk, or memory.
 const CPU_PRESSURE_PERCENT: f64 = 25.0;
 const DISK_PRESSURE_PERCENT: f64 = 25.0;

@@ -21,7 +21,7 @@ pub(crate) use options::DoctorOptions;
 use super::probe::FloorRounds;
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output::{Output, SCHEMA};
-use crate::host::cpu::CpuTimes;
+use crate::host::cpu_usage::Ticks;
 use crate::host::hardware::Hardware;
 use crate::host::raid::{self, MemberCounters};
 use crate::host::storage::Storage;
@@ -31,6 +31,7 @@ use crate::results::doctor::DoctorReport;
 use crate::results::doctor::verdict::{Measured, OtherWriters, weigh};
 use crate::results::probe::diagnostics::Diagnostics;
 use corral_engine::disk::WriteMode;
+use corral_measure::host::root::Root;
 use corral_measure::host::scratch::ScratchDir;
 use corral_measure::messages::print_stderr;
 use corral_measure::probe::trial::find_trial;
@@ -67,7 +68,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
 
     // The load of the machine is read first, because the measurement changes it.
     let mut host = Host::inspect();
-    let before = CpuTimes::now();
+    let before = Ticks::of_machine(&Root::real());
     let log = Storage::inspect(log_dir);
     let snapshots = (log_dir != snapshot_dir).then(|| Storage::inspect(snapshot_dir));
 
@@ -100,7 +101,9 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
         is_log_direct,
         other_writers,
     };
-    host.cpu.stolen_percent = Some(CpuTimes::now().stolen_percent(before));
+    let after = Ticks::of_machine(&Root::real());
+    host.cpu.stolen_percent =
+        Some(before.zip(after).map_or(0.0, |(before, after)| after.since(before).stolen_percent()));
 
     // After the measurement, the disk is warm and its link has left any power-saving state.
     let hardware = Hardware::inspect(&log);

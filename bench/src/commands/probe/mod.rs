@@ -60,14 +60,13 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
     }
     let dirs = options.dirs()?;
     warn_if_debug();
-    cpu_usage::warn_if_busy();
 
     let json = options.json.as_deref();
     let Some(dir) = dirs.first() else {
         let host = options.to.as_deref().expect("clap requires it without a directory");
         // There are five rounds.
         let round = Duration::from_millis(if options.quick { 200 } else { 1_000 });
-        return Ok(hosts::measure(host, round, seed(options.seed), json).map(|()| 0));
+        return Ok(cpu_usage::watch(|| hosts::measure(host, round, seed(options.seed), json)).map(|_| 0));
     };
 
     match options.program() {
@@ -75,7 +74,7 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
             let length = if options.quick { Length::QUICK } else { Length::DEFAULT };
             programs::run(program, dir, options.p99, length, json).map(Ok)
         }
-        None => Ok(floor(dirs, options).map(|()| 0)),
+        None => Ok(cpu_usage::watch(|| floor(dirs, options)).map(|_| 0)),
     }
 }
 

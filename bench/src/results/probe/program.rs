@@ -69,7 +69,7 @@ pub(crate) struct Measured<'a> {
     pub why_volatile: Option<String>,
     /// Why the latencies say nothing about the disk.
     pub why_invalid: Option<String>,
-    /// The warning about other programs that kept the CPUs busy.
+    /// The warning about busy CPUs or CPU steal.
     pub cpu_contention: Option<String>,
     /// The limit, and where it comes from.
     pub limit: Option<Limit>,

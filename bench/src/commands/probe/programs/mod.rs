@@ -14,11 +14,10 @@ use corral_measure::probe::programs::Program;
 use super::progress;
 use crate::cli::interrupt::{self, SecondInterrupt};
 use crate::cli::output::Output;
-use crate::host::Machine;
-use crate::host::cpu_usage::{self, Ticks};
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
+use crate::host::{Machine, cpu_usage};
 use crate::results::probe::limit::{Decision, Limit};
 use crate::results::probe::program::{Measured, ProgramReport};
 use corral_engine::disk::filesystem::FileSystem;
@@ -75,7 +74,8 @@ pub(super) fn run(
 
     let mut writer = Writer::create(needs.pattern, Files::make(dir, 1, &stop)?, &stop)?;
     let quota = QuotaMeter::start();
-    let (latencies, busy_percent) = measure(&mut writer, limit.as_ref().map(|limit| limit.p99), length, &stop)?;
+    let p99_max = limit.as_ref().map(|limit| limit.p99);
+    let (latencies, cpu_contention) = cpu_usage::watch(|| measure(&mut writer, p99_max, length, &stop))?;
 
     let measured = Measured {
         dir: &dir.display().to_string(),
@@ -88,7 +88,7 @@ pub(super) fn run(
             quota.exhausted()
         },
         why_volatile: Storage::inspect(dir).durability.volatile.map(|why| why.to_string()),
-        cpu_contention: cpu_usage::warning(busy_percent),
+        cpu_contention,
         limit,
     };
     drop(writer);
@@ -102,32 +102,28 @@ pub(super) fn run(
     })
 }
 
-/// Commits for the usual time, and longer while the `limit` is undecided. Returns the latencies in ns, and the peak
-/// CPU utilization of other programs in percent.
+/// Commits for the usual time, and longer while the `limit` is undecided. Returns the latencies in ns.
 fn measure(
     writer: &mut Writer<'_>,
     limit: Option<Duration>,
     Length { usual, longest }: Length,
     stop: &AtomicBool,
-) -> Result<(Histogram<u64>, Option<f64>), String> {
+) -> Result<Histogram<u64>, String> {
     let bar =
         progress(usual.as_secs() as usize).with_message("seconds").with_finish(indicatif::ProgressFinish::AndClear);
     let mut latencies = histogram();
-    let mut busy_percent = None;
     let mut elapsed = Duration::ZERO;
     let mut is_extended = false;
 
     loop {
-        let ticks = Ticks::now();
         let step = writer.commit_for(STEP, stop)?;
         if stop.load(Relaxed) {
             if latencies.is_empty() {
                 return Err("interrupted before anything was measured".to_owned());
             }
-            return Ok((latencies, busy_percent));
+            return Ok(latencies);
         }
 
-        busy_percent = busy_percent.into_iter().chain(Ticks::now().busy_percent_since(ticks)).reduce(f64::max);
         elapsed += Duration::from_nanos((step.mean() * step.len() as f64) as u64);
         latencies += step;
         bar.set_position(elapsed.as_secs());
@@ -137,7 +133,7 @@ fn measure(
             continue;
         }
         if elapsed >= longest || limit.is_none_or(|limit| Decision::of(&latencies, limit).fits().is_some()) {
-            return Ok((latencies, busy_percent));
+            return Ok(latencies);
         }
 
         if !is_extended {
