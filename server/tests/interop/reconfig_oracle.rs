@@ -20,7 +20,7 @@ use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
 use corral_testkit::membership::{
     Configuration, NO_CHANGE, OBSERVER, PARTICIPANT, add, bulk, code_of, read_configuration, reconfig, remove,
 };
-use corral_testkit::{connect, eventually};
+use corral_testkit::{connect, eventually, metric};
 use std::fs;
 
 /// In these requests, `@` stands for the network of the ensemble, and `@3` is the address of member 3.
@@ -144,6 +144,9 @@ impl Run {
         let ensemble = &self.ensemble;
         let client = &mut self.client;
         let mut codes = Vec::new();
+        let proposals = || metric(ensemble.address(1), "zk_proposal_count");
+        let before = proposals();
+
         ensemble.pause(2);
         std::thread::scope(|scope| {
             let requests = [Request::Reconfig(NO_CHANGE); 2];
@@ -152,6 +155,9 @@ impl Run {
             let next = ensemble.beside_config(1, "dynamic.next");
             let pending = eventually("the change is proposed", || fs::read_to_string(&next).ok());
             self.transcript.push(format!("next {:?}", pending.replace(&self.network, "@")));
+
+            // The rejection of the second request is a proposal too.
+            eventually("both requests are proposed", || (proposals() >= before + 2.0).then_some(()));
             ensemble.resume(2);
         });
         self.transcript.push(format!("two at once: {codes:?}"));
