@@ -164,6 +164,8 @@ fn a_single_disk_is_first_judged_by_its_class_and_its_stalls() {
         let [dir, kind, device, options] = ["/a", "xfs", "sda", ""].map(str::to_owned);
         report.dir_reports[0].file_system = Some(FileSystem { dir, kind, device, options });
         assert_has(&report.document().headline, &[&format!("This disk (sda) {verdict}")]);
+        let has_caveat = report.document().headline.contains("confirm it on an idle machine");
+        assert_eq!(has_caveat, verdict == "stalls too long");
 
         report.cpu_busy_max_percent = Some(100.0);
         let verdict = if verdict == "is fast enough" { verdict } else { "cannot be judged" };

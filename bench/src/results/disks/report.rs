@@ -566,7 +566,7 @@ pub(crate) mod tests {
     fn busy_cpus_are_a_warning_and_a_high_load_average_is_not() {
         let warns = |load_average: &str, percent| {
             let report = DisksReport { load_average: load_average.into(), cpu_busy_percent: Some(percent), ..report() };
-            report.with_warnings().warnings.concat().contains("% of the CPUs")
+            report.with_warnings().warnings.concat().contains("% of the available CPU time")
         };
         assert_eq!([warns("9999", 3.0), warns("0.01", 98.0)], [false, true]);
     }

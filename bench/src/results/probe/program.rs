@@ -1,7 +1,7 @@
 //! Says what a disk offers the log of a program, and whether it meets the limit: in one sentence, and as JSON.
 //!
 //! **Invariants**: no I/O. A disk whose files a power loss deletes always fails. Any other disk passes or fails only
-//! against a limit.
+//! against a limit. If only its tail latency fails, the verdict always has a caveat.
 //!
 //! **Not here**: measuring.
 
@@ -18,6 +18,9 @@ use serde::{Deserialize, Serialize};
 /// The bounds of the mean commit latency for two of the classes of disks.
 pub(crate) const SSD_MAX_US: f64 = 5_000.0;
 pub(crate) const HARD_DISK_MAX_US: f64 = 30_000.0;
+
+/// For a disk that fails only by its tail latency. No counter reveals every burst that is long enough to cause that.
+pub(crate) const TAIL_CAVEAT: &str = "but other programs can cause such a tail, so confirm it on an idle machine";
 
 /// The result of `probe --for`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -103,6 +106,7 @@ impl ProgramReport {
         let us = |ns: u64| tenths(ns as f64 / 1e3);
         let changes = latencies.len();
         let mean_us = latencies.mean() / 1e3;
+        let p50_us = us(latencies.value_at_quantile(0.5));
         let max_us = us(latencies.max());
         let p99_us = |of: &Histogram<u64>| (changes >= P99_COMMITS).then(|| us(of.value_at_quantile(0.99)));
         let commits_per_s = tenths(1e6 / mean_us.max(1e-3));
@@ -152,6 +156,8 @@ impl ProgramReport {
         let blames_disk = fits != Some(true) && why_volatile.is_none() && why_invalid.is_none();
         if blames_disk && let Some(contention) = cpu_contention {
             verdict += &format!("; the disk may be faster than this, because {contention}");
+        } else if blames_disk && fits == Some(false) && limit_us.is_some_and(|limit_us| p50_us < limit_us) {
+            verdict += &format!("; only the tail fails, {TAIL_CAVEAT}");
         }
 
         let no_limit = || format!("{name} publishes no p99 limit for disks; use --p99 for a pass or a fail");
@@ -167,7 +173,7 @@ impl ProgramReport {
             commit,
             changes,
             mean_us: tenths(mean_us),
-            p50_us: us(latencies.value_at_quantile(0.5)),
+            p50_us,
             p99_us: p99_us(latencies),
             corrected_p99_us: p99_us(&corrected(latencies)),
             max_us,
@@ -191,13 +197,16 @@ mod tests {
     fn report(count: u64, us: u64, why_volatile: Option<&str>, limit_ms: Option<u64>) -> ProgramReport {
         let mut latencies = histogram();
         latencies.record_n(us * 1_000, count).unwrap();
+        report_of(&latencies, why_volatile, limit_ms)
+    }
 
+    fn report_of(latencies: &Histogram<u64>, why_volatile: Option<&str>, limit_ms: Option<u64>) -> ProgramReport {
         let why_volatile = why_volatile.map(str::to_owned);
         let limit = limit_ms.map(|ms| Limit { p99: Duration::from_millis(ms), source: "--p99".to_owned() });
         let measured = Measured {
             dir: "/disk",
             device: None,
-            latencies: &latencies,
+            latencies,
             commit: "256 B".into(),
             why_volatile,
             why_invalid: None,
@@ -229,6 +238,28 @@ mod tests {
             let report = ProgramReport::new(&Program::Redis.needs(), measured, Machine::inspect());
             assert_eq!(report.fits, fits);
             assert!(report.verdict.ends_with(ending), "{}", report.verdict);
+        }
+    }
+
+    /// Regression test: a burst of CPU contention was too short to be detected, and the disk was blamed.
+    #[test]
+    fn a_failure_of_the_tail_alone_has_a_caveat_without_detected_contention() {
+        // With and without enough commits for a p99.
+        for fast_commits in [10_000, 100] {
+            let mut latencies = histogram();
+            latencies.record_n(200_000, fast_commits).unwrap();
+            latencies.record_n(20_000_000, 5).unwrap();
+
+            let failed = report_of(&latencies, None, Some(2));
+            assert_eq!(failed.fits, Some(false));
+            assert!(failed.verdict.ends_with(TAIL_CAVEAT), "{}", failed.verdict);
+
+            let within_limit = report_of(&latencies, None, Some(50));
+            let volatile = report_of(&latencies, Some("tmpfs is in memory"), Some(2));
+            let always_slow = report(fast_commits, 4_000, None, Some(2));
+            for other in [within_limit, volatile, always_slow] {
+                assert!(!other.verdict.contains(TAIL_CAVEAT), "{}", other.verdict);
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use crate::numbers::{listed, time};
 use crate::results::disks::DisksReport;
 use crate::results::disks::plan::once;
-use crate::results::probe::program::{HARD_DISK_MAX_US, SSD_MAX_US, disk_class};
+use crate::results::probe::program::{HARD_DISK_MAX_US, SSD_MAX_US, TAIL_CAVEAT, disk_class};
 use std::path::Path;
 
 /// The p99 that etcd recommends for a disk.
@@ -63,7 +63,8 @@ pub(super) fn fitness(report: &DisksReport, cell: usize) -> Option<String> {
         _ if mean_us >= HARD_DISK_MAX_US => format!("is too slow for a coordination service: it is {class}"),
         _ if mean_us >= SSD_MAX_US => format!("suits only a lightly used coordination service: it is {class}"),
         Some(_) => {
-            format!("stalls too long for a busy coordination service: its tail latency exceeds {}", time(TAIL_MAX_US))
+            let limit = time(TAIL_MAX_US);
+            format!("stalls too long for a busy coordination service: its tail latency exceeds {limit}, {TAIL_CAVEAT}")
         }
         None => format!("is {class}, but judging its tail latency needs more writes with --load 1x1"),
     };
