@@ -5,7 +5,7 @@
 use corral_testkit::bench::{
     bench, children, finish, interrupt, load, load_at, measure, outcome, problems, ready_workers, server, text, worker,
 };
-use corral_testkit::stub::Stub;
+use corral_testkit::stub::{Fault, Stub};
 use corral_testkit::{Process, succeed, temp_dir, wait_until};
 use serde_json::Value;
 use std::thread;
@@ -68,7 +68,8 @@ fn the_report_says_that_a_worker_was_lost() {
 
 #[test]
 fn an_interrupt_is_no_outage() {
-    let stub = Stub::start(&[]);
+    // A server that replies at once can saturate the generator, which would rightly be reported as a problem.
+    let stub = Stub::by_request(|_| Some(Fault::Slow(Duration::from_micros(200))));
     let run = Process::spawn(&mut load(&[&stub], "--duration 10m --connections 2 --json -"));
     wait_until("the load has begun", || stub.writes() > 100);
     let output = interrupt(run);
