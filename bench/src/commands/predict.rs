@@ -231,13 +231,14 @@ fn predict(
         }
         world::run(hosts, LoadPlan::default().shape, load, ANSWERS, seed)
     };
-    let is_within =
-        |measured: &Measured| u128::from(measured.latencies.value_at_quantile(0.99)) <= options.p99.as_nanos();
+    let limit_ns = options.p99.as_nanos();
+    let is_within = |run: &Measured, quantile| u128::from(run.latencies.value_at_quantile(quantile)) <= limit_ns;
 
     let saturated = run(Load::Closed { connections: 16, outstanding: 64 }, seed)?;
-    // If a single client waits too long, no rate is low enough.
-    let is_possible = is_within(&run(Load::Closed { connections: 1, outstanding: 1 }, seed)?);
+    let single = run(Load::Closed { connections: 1, outstanding: 1 }, seed)?;
     let has_stalls = (0..hosts.len()).any(|host| stalls::invalidate(&hosts.times(host).stalls, options.p99));
+    // If a single client waits too long, no rate is low enough. With stalls, only its median is reliable.
+    let is_possible = is_within(&single, if has_stalls { 0.5 } else { 0.99 });
 
     let mut steps = Vec::new();
     // The search ends sooner if it begins near the result.
@@ -246,7 +247,7 @@ fn predict(
         && let Some(rate) = search::next(&steps, (saturated.per_s / 8.0).ceil())
     {
         let measured = run(Load::Open(rate), seed.wrapping_add(steps.len() as u64))?;
-        steps.push((rate, is_within(&measured) && measured.per_s >= 0.99 * rate));
+        steps.push((rate, is_within(&measured, 0.99) && measured.per_s >= 0.99 * rate));
     }
     let (sustained_per_s, broken_per_s) = search::bounds(&steps);
 
@@ -271,18 +272,33 @@ mod tests {
     use clap::{Args, FromArgMatches};
     use corral_measure::statistics::omission::StalledTime;
 
+    const STALLS: StalledTime = StalledTime { measured_s: 4.0, stalled_s: 0.4, longest_s: 0.4 };
+
+    fn knee(times: ServiceTimes, p99: &str) -> Knee {
+        let command = PredictOptions::augment_args(clap::Command::new("predict"));
+        let matches = command.get_matches_from(["predict", ".", "--load", "16x64", "--p99", p99]);
+        let options = PredictOptions::from_arg_matches(&matches).unwrap();
+        let hosts = Hosts::alike(&Rc::new(times), 1, Duration::ZERO);
+        predict(&hosts, None, &options, 1, &AtomicBool::new(false)).unwrap().knee
+    }
+
     #[test]
     fn a_stalling_disk_gets_no_capacity() {
-        let command = PredictOptions::augment_args(clap::Command::new("predict"));
-        let matches = command.get_matches_from(["predict", ".", "--load", "16x64", "--p99", "150ms"]);
-        let options = PredictOptions::from_arg_matches(&matches).unwrap();
-        let stalls = StalledTime { measured_s: 4.0, stalled_s: 0.4, longest_s: 0.4 };
-        let times = Rc::new(ServiceTimes { stalls, ..ServiceTimes::constant(100.0, 200.0, 20.0) });
-
-        let hosts = Hosts::alike(&times, 1, Duration::ZERO);
-        let knee = predict(&hosts, None, &options, 1, &AtomicBool::new(false)).unwrap().knee;
+        let knee = knee(ServiceTimes { stalls: STALLS, ..ServiceTimes::constant(100.0, 200.0, 20.0) }, "150ms");
         assert_eq!(knee.sustained_per_s, None);
         assert!(knee.is_unknown);
+    }
+
+    /// Regression test: the report called the tail latency unpredictable, and then ruled out every rate because of it.
+    #[test]
+    fn with_stalls_only_the_median_rules_out_every_rate() {
+        let mut times = ServiceTimes::constant(100.0, 200.0, 20.0);
+        times.paced_us = serde_json::from_str(r#"{"0": 100, "50": 100, "90": 100, "100": 20000}"#).unwrap();
+        let stalling = ServiceTimes { stalls: STALLS, ..times.clone() };
+
+        let knees = [knee(times, "2ms"), knee(stalling.clone(), "2ms"), knee(stalling, "50us")];
+        assert!(knees.iter().all(|knee| knee.sustained_per_s.is_none()), "{knees:?}");
+        assert_eq!(knees.map(|knee| knee.is_unknown), [false, true, false]);
     }
 
     #[test]

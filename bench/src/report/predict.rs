@@ -17,7 +17,8 @@ impl PredictionReport {
         }
         let has_stalls = !self.warnings.is_empty();
         if has_stalls {
-            line("Its capacity and tail latency cannot be predicted; measure them with `load --dir DIR --sweep`.\n");
+            line("Its capacity and tail latency cannot be predicted; measure them with `load --dir DIR --sweep`.");
+            line("Other programs can also cause stalls, so use an idle machine.\n");
         }
 
         let one = self.service_times.iter().map(|times| ("disk", times));
@@ -73,7 +74,7 @@ impl PredictionReport {
         line(&format!(
             "\nPredicted, not measured: in our tests, the real p50 of one server with few clients was up to 16 % \
              higher. The CPU time per write is an assumption. The disk's p50 was {} us across the probe's \
-             rounds; if that range is wide, repeat the prediction.",
+             rounds; if that range is wide, or other programs were running, repeat the prediction.",
             ranges.join(", ")
         ));
         if !self.links.is_empty() {
