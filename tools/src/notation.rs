@@ -7,6 +7,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use corral_proto::acl::{AclList, perms};
+use corral_table::is_terminal_control;
 use serde::Serialize;
 use std::borrow::Cow;
 use std::fmt;
@@ -94,14 +95,6 @@ pub fn letters(bits: i32) -> String {
 #[deprecated(note = "renamed to `is_terminal_control`")]
 pub fn is_obeyed(c: char) -> bool {
     is_terminal_control(c)
-}
-
-/// True for characters that a terminal obeys instead of showing them: control characters, and those that change the
-/// direction of the text around them.
-#[doc(hidden)]
-pub fn is_terminal_control(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Returns the text unchanged, or quoted and escaped if it is empty or contains whitespace, characters that a terminal

@@ -7,6 +7,7 @@
 //! **Not here**: the contents.
 
 use corral_measure::messages::cannot_write;
+use corral_table::printable_json;
 use serde::Serialize;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, IsTerminal, Write};
@@ -64,7 +65,7 @@ impl Output {
 
     /// Writes the report. An error is one line.
     pub(crate) fn write(self, table: &str, report: &impl Serialize) -> Result<(), String> {
-        let json = || serde_json::to_string_pretty(report).expect("a report is JSON") + "\n";
+        let json = || printable_json(serde_json::to_string_pretty(report).expect("a report is JSON")) + "\n";
         match self.0 {
             Json::Nowhere => print(table),
             Json::Stdout => {

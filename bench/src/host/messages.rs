@@ -11,6 +11,7 @@ use super::cpu::Cpu;
 use super::finding::Finding;
 use super::machine_findings::of_messages;
 use super::network::NetworkCard;
+use corral_table::masked;
 use serde::{Deserialize, Serialize};
 
 /// The facts. Other versions may have more or fewer of them.
@@ -33,22 +34,18 @@ impl NetworkInfo {
 
     /// The name of the host.
     pub(crate) fn name(&self) -> String {
-        printable(&self.name)
+        masked(&self.name)
     }
 
     /// What delays its messages, beginning with what can cost most.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let mut found = of_messages(&self.cpu, &self.cgroup, &self.network);
         for Finding { what, remedy, .. } in &mut found {
-            *what = printable(what);
-            *remedy = printable(remedy);
+            *what = masked(what);
+            *remedy = masked(remedy);
         }
         found
     }
-}
-
-fn printable(text: &str) -> String {
-    text.replace(char::is_control, "?")
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use super::charts::axis::Axis;
 use super::table::NONE;
 use crate::numbers::time;
 use crate::results::disks::verdict::best::Best;
+use corral_table::is_terminal_control;
 use maud::{PreEscaped, html};
 
 const WIDTH: f64 = 480.0;
@@ -69,7 +70,7 @@ pub(crate) fn draw(best: &Best<'_>) -> String {
 
 /// Text without what SVG does not allow, cut to `most` letters.
 pub(crate) fn plain(text: &str, most: usize) -> String {
-    let allowed = |c: char| if c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}') { ' ' } else { c };
+    let allowed = |c: char| if is_terminal_control(c) || matches!(c, '\u{fffe}' | '\u{ffff}') { ' ' } else { c };
     let text: String = text.trim().chars().map(allowed).collect();
     match text.char_indices().nth(most) {
         Some(_) => text.chars().take(most - 1).chain(['…']).collect(),

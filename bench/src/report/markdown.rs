@@ -7,6 +7,7 @@
 
 use crate::numbers::{cell, grouped};
 use crate::results::disks::verdict::best::{Best, Percentile};
+use corral_table::is_terminal_control;
 
 /// The head of the table. Times are in µs.
 pub(crate) const HEAD: &str =
@@ -40,7 +41,7 @@ fn time(percentile: Percentile, decimals: usize) -> String {
 fn code(text: Option<&str>) -> String {
     let plain = |c: char| match c {
         '`' => '\'',
-        c if c.is_control() || c.is_whitespace() => ' ',
+        c if is_terminal_control(c) || c.is_whitespace() => ' ',
         c => c,
     };
     let text: String = text.unwrap_or_default().chars().map(plain).collect();

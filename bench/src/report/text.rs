@@ -3,7 +3,7 @@
 //! **Invariants**: control characters are escaped. What is meant to be copied is never wrapped.
 
 use super::document::{Document, Section};
-use corral_table::printable;
+use corral_table::{printable, wrapped};
 use std::path::Path;
 
 /// The width of a label, with the space after it.
@@ -50,31 +50,4 @@ fn put_facts(out: &mut String, section: &Section) {
 pub(super) fn line(out: &mut String, label: &str, text: &str) {
     *out += &printable(&format!("{label:<width$} {text}", width = LABEL - 1));
     out.push('\n');
-}
-
-/// Breaks a text into lines at spaces, except before a unit.
-fn wrapped(text: &str, width: usize) -> Vec<String> {
-    let text = printable(text);
-    let words: Vec<&str> = text.split_terminator(' ').collect();
-    let phrases =
-        words.chunk_by(|_, next| matches!(next.trim_end_matches(['.', ',', ';', ')']), "µs" | "ms" | "s" | "%"));
-
-    let mut lines: Vec<String> = Vec::new();
-    for phrase in phrases.map(|phrase| phrase.join(" ")) {
-        match lines.last_mut() {
-            Some(line) if line.len() + phrase.len() < width => *line += &format!(" {phrase}"),
-            _ => lines.push(phrase),
-        }
-    }
-    lines
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_line_does_not_break_before_a_unit() {
-        assert_eq!(wrapped("it took 8.58 ms.", 13), ["it took", "8.58 ms."]);
-    }
 }

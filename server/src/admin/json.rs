@@ -2,6 +2,7 @@
 //!
 //! **Invariant**: the keys of the outermost object keep their order.
 
+use corral_table::printable_json;
 use serde_json::Value;
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -62,7 +63,7 @@ impl<'a> JsonWriter<'a> {
     pub(super) fn key(&mut self, key: &str) -> io::Result<()> {
         let object = self.open.last_mut().expect("an object was begun");
         let comma = if std::mem::take(&mut object.is_empty) { "" } else { "," };
-        write!(self.out, "{comma}\n{:1$}{2} : ", "", self.indentation(), Value::from(key))
+        write!(self.out, "{comma}\n{:1$}{2} : ", "", self.indentation(), printable_json(Value::from(key)))
     }
 
     pub(super) fn fields(&mut self, fields: &[(Cow<'_, str>, Value)]) -> io::Result<()> {
@@ -92,7 +93,7 @@ impl<'a> JsonWriter<'a> {
             }
             _ => {
                 self.separate_item()?;
-                write!(self.out, "{value}")
+                self.out.write_all(printable_json(value).as_bytes())
             }
         }
     }
@@ -111,6 +112,11 @@ impl<'a> JsonWriter<'a> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn keys_and_values_cannot_control_a_terminal() {
+        assert_eq!(object(&[("/\u{9b}".into(), json!("\u{202e}"))]), "{\n  \"/\\u009b\" : \"\\u202e\"\n}\n");
+    }
 
     /// The expected text is from Apache's server.
     #[test]

@@ -9,8 +9,8 @@
 //! **Not here**: which writes are remembered ([`crate::stages::slowest`]).
 
 use super::report::ServerReport;
-use crate::requests::audit::on_one_line;
 use crate::stages::{Stage, TimedWrite, WriteOrigin};
+use corral_table::masked;
 use jiff::Timestamp;
 use std::fmt::Write;
 
@@ -23,8 +23,7 @@ pub(super) fn slow(report: &ServerReport, shows_clients: bool) -> String {
     for write in &report.slowest_writes() {
         let WriteOrigin { client, path } =
             if shows_clients { write.origin.clone().unwrap_or_default() } else { Default::default() };
-        let _ =
-            writeln!(out, "{}\t{}\t{}\t{}", line(write, report), client.session, client.address, on_one_line(&path));
+        let _ = writeln!(out, "{}\t{}\t{}\t{}", line(write, report), client.session, client.address, masked(&path));
     }
     out
 }

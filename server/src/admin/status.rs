@@ -19,6 +19,7 @@ use super::units::{bytes, duration, short, time};
 use crate::stages::{Stage, Stages, TimedWrite};
 use corral_engine::histogram::{Histogram, Summary};
 use corral_net::tls::date;
+use corral_table::printable;
 use jiff::Timestamp;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use std::time::Duration;
@@ -405,8 +406,8 @@ fn slow_write(write: &TimedWrite, report: &ServerReport) -> Markup {
             td.note {
                 (format!("{:?}", write.op)) ", " (bytes(write.bytes as u64))
                 @if let Some(origin) = &write.origin {
-                    " " bdi { (origin.path) } br;
-                    bdi.detail { (origin.client.session) " " (origin.client.address) " " (origin.client.identity) }
+                    " " bdi { (printable(&origin.path)) } br;
+                    bdi.detail { (origin.client.session) " " (origin.client.address) " " (printable(&origin.client.identity)) }
                 }
             }
             td.note { (write.beside.names().collect::<Vec<_>>().join(", ")) }

@@ -11,6 +11,7 @@ use super::slow::slow;
 use crate::config::FourLetterWords;
 use crate::requests::session::round_up;
 use corral_proto::OpCode;
+use corral_table::masked;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
@@ -97,24 +98,19 @@ pub(crate) fn write_listing(
         }
         Listing::WatchesBySession => {
             let mut last = None;
-            source.watches_by_session(&mut |session, path| grouped(out, &mut last, session, watched(path)))?;
+            source.watches_by_session(&mut |session, path| grouped(out, &mut last, session, path))?;
             writeln!(out)
         }
         Listing::WatchesByPath => {
             let mut last = None;
-            source.watches_by_path(&mut |session, path| grouped(out, &mut last, watched(path), session))?;
+            source.watches_by_path(&mut |session, path| grouped(out, &mut last, path.to_owned(), session))?;
             writeln!(out)
         }
     }
 }
 
-/// A watch can be on an invalid path. It is listed as ZooKeeper does, except for what could fake a line or an escape
-/// sequence.
-fn watched(path: &str) -> String {
-    path.replace(['\n', '\r', '\t', '\u{1b}', '\u{9b}', '\u{9d}'], "?")
-}
-
-/// Writes `item` indented, below its `heading` if that differs from the `last` one.
+/// Writes `item` indented, below its `heading` if that differs from the `last` one. Either can be a client's path, which
+/// must not fake a line or control a terminal.
 fn grouped<K: Clone + Display + PartialEq>(
     out: &mut dyn io::Write,
     last: &mut Option<K>,
@@ -122,9 +118,9 @@ fn grouped<K: Clone + Display + PartialEq>(
     item: impl Display,
 ) -> io::Result<()> {
     if begins_group(last, heading.clone()) {
-        writeln!(out, "{heading}")?;
+        writeln!(out, "{}", masked(&heading.to_string()))?;
     }
-    writeln!(out, "\t{item}")
+    writeln!(out, "\t{}", masked(&item.to_string()))
 }
 
 fn version_lines(mode: &str) -> String {
@@ -284,9 +280,10 @@ mod tests {
     use crate::admin::report::{CoreReport, ReplicaReport};
 
     #[test]
-    fn a_watched_path_cannot_fake_a_line_or_control_the_terminal() {
-        assert_eq!(watched("/a b/é\\"), "/a b/é\\");
-        assert_eq!(watched("/a\n\t0x1\u{1b}[2J"), "/a??0x1?[2J");
+    fn a_listed_path_cannot_fake_a_line_or_control_the_terminal() {
+        let mut out = Vec::new();
+        grouped(&mut out, &mut None, "/a b/é\\\u{202e}", "/a\n\t0x1\u{1b}[2J\u{7}\u{90}").unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), "/a b/é\\?\n\t/a??0x1?[2J??\n");
     }
 
     #[test]

@@ -11,6 +11,7 @@
 use super::stderr::StderrWriter;
 use crate::requests::audit;
 use clap::ValueEnum;
+use corral_table::{is_terminal_control, printable_json};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
@@ -140,11 +141,11 @@ impl Logger {
         if self.format == Format::Json {
             let json =
                 serde_json::json!({ "time": time(), "level": level.as_str(), "target": target, "message": message });
-            return format!("{json}\n");
+            return printable_json(json) + "\n";
         }
 
         let target = if target == audit::TARGET { "audit: " } else { "" };
-        let message = message.replace(|c: char| c.is_control() && c != '\t', " ");
+        let message = message.replace(|c: char| is_terminal_control(c) && c != '\t', " ");
         match self.format {
             Format::Journal => format!("<{}>{target}{message}\n", priority(level)),
             _ => format!("{} {level:>5} {target}{message}\n", time()),
@@ -274,15 +275,15 @@ mod tests {
         let now: Timestamp = "2026-02-03T04:05:06.789Z".parse().unwrap();
         let writer = StderrWriter::new();
         let line = |format, zone| {
-            Logger { format, zone, writer: writer.clone() }.line(now, Level::WARN, "corral", "one\ntwo\tthree")
+            Logger { format, zone, writer: writer.clone() }.line(now, Level::WARN, "corral", "one\ntwo\tthree\u{202e}!")
         };
-        assert_eq!(line(Format::Text, TimeZone::UTC), "2026-02-03T04:05:06.789000Z  WARN one two\tthree\n");
+        assert_eq!(line(Format::Text, TimeZone::UTC), "2026-02-03T04:05:06.789000Z  WARN one two\tthree !\n");
         let east = TimeZone::fixed(jiff::tz::offset(2));
-        assert_eq!(line(Format::Text, east), "2026-02-03T06:05:06.789000+02:00  WARN one two\tthree\n");
-        assert_eq!(line(Format::Journal, TimeZone::UTC), "<4>one two\tthree\n");
+        assert_eq!(line(Format::Text, east), "2026-02-03T06:05:06.789000+02:00  WARN one two\tthree !\n");
+        assert_eq!(line(Format::Journal, TimeZone::UTC), "<4>one two\tthree !\n");
         let json: serde_json::Value = serde_json::from_str(&line(Format::Json, TimeZone::UTC)).unwrap();
-        assert_eq!((&json["level"], &json["message"]), (&"WARN".into(), &"one\ntwo\tthree".into()));
-        assert_eq!(line(Format::Json, TimeZone::UTC).matches('\n').count(), 1);
+        assert_eq!((&json["level"], &json["message"]), (&"WARN".into(), &"one\ntwo\tthree\u{202e}!".into()));
+        assert_eq!(line(Format::Json, TimeZone::UTC).matches(is_terminal_control).count(), 1);
     }
 
     #[test]

@@ -3,10 +3,11 @@
 //! **Not here**: checks between settings (`resolve`), the known keys ([`super::keys`]).
 
 use super::ConfigError;
-use super::file::{Origin, Setting, one_line};
+use super::file::{Origin, Setting};
 use super::keys::{self, Key, KeySupport, Kind};
 pub(super) use crate::settings::bad;
 use crate::settings::{COMMENTS, QUOTES, has_comment};
+use corral_table::printable;
 use std::path::Path;
 use std::time::Duration;
 
@@ -41,8 +42,8 @@ impl EffectiveSettings {
                 // It requests nothing that this server lacks.
                 KeySupport::NotYet | KeySupport::Ignored(_) if is_off(known.kind, &setting.value) => {}
                 KeySupport::NotYet if key.starts_with("authProvider.") && keys::is_built_in(&setting.value) => {}
-                KeySupport::NotYet => not_yet.push(one_line(&key)),
-                KeySupport::Ignored(why) if why == keys::ENSEMBLE_ONLY && peers => not_yet.push(one_line(&key)),
+                KeySupport::NotYet => not_yet.push(printable(&key)),
+                KeySupport::Ignored(why) if why == keys::ENSEMBLE_ONLY && peers => not_yet.push(printable(&key)),
                 KeySupport::Supported { .. } | KeySupport::Ignored(_) => {}
                 KeySupport::Refused { except: Some(value), .. } if value.eq_ignore_ascii_case(&setting.value) => {}
                 KeySupport::Refused { reason, except: allowed } => {
@@ -62,7 +63,7 @@ impl EffectiveSettings {
     pub(super) fn overruled(&self, all: &[Setting]) -> impl Iterator<Item = String> {
         all.iter().filter_map(|Setting { key, value, origin }| {
             let last = self.get(key).filter(|last| last.origin != Origin::CommandLine && last.value != *value)?;
-            Some(format!("{origin}: {} has no effect here: it is set again in {}", one_line(key), last.origin))
+            Some(format!("{origin}: {} has no effect here: it is set again in {}", printable(key), last.origin))
         })
     }
 

@@ -7,7 +7,7 @@ const PREFIX: &str = "# corral-source: ";
 
 /// The comment line that attributes the next setting to `variable`.
 pub(crate) fn source_comment(variable: &str) -> String {
-    format!("{PREFIX}{}\n", super::file::one_line(variable))
+    format!("{PREFIX}{}\n", corral_table::printable(variable))
 }
 
 /// Replaces the origins of those `settings` that have such a comment in `text`, from which they were parsed.

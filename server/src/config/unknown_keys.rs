@@ -8,9 +8,9 @@
 //!
 //! **Not here**: the error for the keys that remain ([`super::effective`]).
 
-use super::file::one_line;
 use super::security::is_security_key;
 use super::{Environment, Setting, keys};
+use corral_table::printable;
 
 /// The variable that names the image whose conventions apply. The container's entry point sets it.
 pub(crate) const IMAGE_VARIABLE: &str = "CORRAL_IMAGE";
@@ -53,7 +53,7 @@ fn warning_if_harmless(setting: &Setting, environment: &Environment) -> Option<S
         }
         Some(_) => return None,
     };
-    Some(format!("{origin}: {}: unknown key, ignored as in ZooKeeper; {advice}", one_line(key)))
+    Some(format!("{origin}: {}: unknown key, ignored as in ZooKeeper; {advice}", printable(key)))
 }
 
 /// Returns true if the name of a key or a variable suggests a security setting.

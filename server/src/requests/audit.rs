@@ -17,6 +17,7 @@ use corral_proto::response::Response;
 use corral_proto::{
     Acl, AclList, CreateMode, Decoder, IdList, MultiOp, MultiResult, OpCode, ReplyHeader, Request, SessionId,
 };
+use corral_table::masked;
 
 /// The target of the log messages.
 pub const TARGET: &str = "audit";
@@ -58,7 +59,7 @@ impl Change<'_> {
 
     fn line(&self, client: &str, result: &str) -> String {
         let Change { operation, path, details } = self;
-        let path = path.map(|path| format!("\tznode={}", on_one_line(path))).unwrap_or_default();
+        let path = path.map(|path| format!("\tznode={}", masked(path))).unwrap_or_default();
         format!("{client}\toperation={operation}{path}{details}\tresult={result}")
     }
 }
@@ -97,7 +98,7 @@ fn client_fields(session: SessionId, who: &Identities, access: &AccessOptions) -
     let infos = IdList::from_encoded(&infos).expect("encoded by the previous line");
     let users: Vec<&str> = infos.iter().map(|(_, user)| user).filter(|user| !user.is_empty()).collect();
     let ip = infos.iter().find(|(scheme, _)| *scheme == "ip").map_or("", |(_, ip)| ip);
-    format!("session={session}\tuser={}\tip={ip}", on_one_line(&users.join(",")))
+    format!("session={session}\tuser={}\tip={ip}", masked(&users.join(",")))
 }
 
 /// Logs what the operator `who` has done to a `session`.
@@ -251,12 +252,7 @@ fn describe(acl: AclList<'_>) -> String {
         format!("{}:{}:{granted}", scheme.unwrap_or("null"), id.unwrap_or("null"))
     };
 
-    let masked = mask_hashes(acl);
-    let acl = AclList::from_encoded(&masked).expect("encoded by the previous line");
-    on_one_line(&acl.iter().map(entry).collect::<Vec<_>>().join(","))
-}
-
-/// Replaces control characters, which could fake fields and lines.
-pub(crate) fn on_one_line(text: &str) -> String {
-    text.replace(char::is_control, "?")
+    let without_hashes = mask_hashes(acl);
+    let acl = AclList::from_encoded(&without_hashes).expect("encoded by the previous line");
+    masked(&acl.iter().map(entry).collect::<Vec<_>>().join(","))
 }

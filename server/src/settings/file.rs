@@ -14,6 +14,7 @@
 //! settings of the same key (`effective`).
 
 use super::ConfigError;
+use corral_table::printable;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -47,10 +48,10 @@ impl Origin {
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Origin::File { path, line: 0 } => f.write_str(&one_line(&path.to_string_lossy())),
-            Origin::File { path, line } => write!(f, "{}:{line}", one_line(&path.to_string_lossy())),
+            Origin::File { path, line: 0 } => f.write_str(&printable(&path.to_string_lossy())),
+            Origin::File { path, line } => write!(f, "{}:{line}", printable(&path.to_string_lossy())),
             Origin::CommandLine => f.write_str("-o"),
-            Origin::Java(location) => f.write_str(&one_line(location)),
+            Origin::Java(location) => f.write_str(&printable(location)),
         }
     }
 }
@@ -86,19 +87,6 @@ impl Setting {
             &self.value
         }
     }
-}
-
-/// Escapes control characters, so that an error message stays on one line.
-pub(crate) fn one_line(text: &str) -> String {
-    let mut out = String::new();
-    for c in text.chars() {
-        if c.is_control() {
-            out.extend(c.escape_default());
-        } else {
-            out.push(c);
-        }
-    }
-    out
 }
 
 /// White space within a line, as Java's properties files define it.

@@ -6,6 +6,7 @@ pub(crate) mod file;
 pub(crate) mod parsed;
 pub mod text;
 
+use corral_table::printable;
 use file::{Origin, Setting};
 use std::io;
 use std::path::PathBuf;
@@ -14,7 +15,7 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// A file could not be read.
-    #[error("{}: cannot be read: {source}", file::one_line(&path.to_string_lossy()))]
+    #[error("{}: cannot be read: {source}", printable(&path.to_string_lossy()))]
     Read {
         /// The path of the file.
         path: PathBuf,
@@ -30,7 +31,7 @@ pub enum ConfigError {
         why: String,
     },
     /// A key that neither Apache nor Corral has.
-    #[error("{origin}: {}: unknown key; {}", file::one_line(key), match nearest {
+    #[error("{origin}: {}: unknown key; {}", printable(key), match nearest {
         Some(nearest) => format!("did you mean {nearest}?"),
         None => "no known key is similar".to_owned(),
     })]
@@ -43,7 +44,7 @@ pub enum ConfigError {
         nearest: Option<&'static str>,
     },
     /// A value that the key does not allow, or that contradicts other settings.
-    #[error("{origin}: {}: {wrong}; allowed: {allowed}", file::one_line(key))]
+    #[error("{origin}: {}: {wrong}; allowed: {allowed}", printable(key))]
     BadValue {
         /// Where it is set.
         origin: Origin,
@@ -56,7 +57,7 @@ pub enum ConfigError {
     },
     /// A setting that requests a feature which does not exist here and which cannot be ignored safely. The
     /// message does not repeat the value, because it may be a password.
-    #[error("{origin}: {}: {reason}; allowed: {}", file::one_line(key), allowed.unwrap_or("none, remove this key"))]
+    #[error("{origin}: {}: {reason}; allowed: {}", printable(key), allowed.unwrap_or("none, remove this key"))]
     Refused {
         /// Where it is set.
         origin: Origin,
@@ -68,7 +69,7 @@ pub enum ConfigError {
         allowed: Option<&'static str>,
     },
     /// A key that a configuration file must set.
-    #[error("{}: {key}: is not set; allowed: {allowed}", file::one_line(&path.to_string_lossy()))]
+    #[error("{}: {key}: is not set; allowed: {allowed}", printable(&path.to_string_lossy()))]
     Missing {
         /// The file.
         path: PathBuf,

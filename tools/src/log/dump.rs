@@ -15,6 +15,7 @@ use crate::failure::Failure;
 use crate::time;
 use corral_engine::txnlog::reader::{OpenSegment, TailKind};
 use corral_proto::{SessionId, Zxid};
+use corral_table::printable_json;
 use std::io::Write;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -289,8 +290,8 @@ fn print(record: &Record<'_>, options: &Options, out: &mut dyn Write) -> Result<
     }
 
     if options.json {
-        serde_json::to_writer(&mut *out, &view).map_err(std::io::Error::from)?;
-        writeln!(out)?;
+        let json = serde_json::to_string(&view).map_err(std::io::Error::from)?;
+        writeln!(out, "{}", printable_json(json))?;
     } else {
         writeln!(out, "{view}")?;
     }

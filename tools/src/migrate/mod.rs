@@ -19,6 +19,7 @@ use corral_proto::response::Response;
 use corral_server::cli::client_options::ClientOptions;
 use corral_server::config::text;
 use corral_table::Table;
+use corral_table::printable_json;
 use rules::{Finding, Severity};
 use serde_json::json;
 use server::{ServerView, TIMEOUT};
@@ -179,7 +180,8 @@ fn print_json(servers: &[ServerView], findings: &[Finding], out: &mut dyn Write)
         })
     };
     let servers: Vec<_> = servers.iter().map(describe).collect();
-    Ok(writeln!(out, "{:#}", json!({"servers": servers, "findings": findings}))?)
+    let report = json!({"servers": servers, "findings": findings});
+    Ok(writeln!(out, "{}", printable_json(format_args!("{report:#}")))?)
 }
 
 fn print(servers: &[ServerView], findings: &[Finding], out: &mut dyn Write) -> Result<(), Failure> {

@@ -5,10 +5,10 @@
 
 use super::error::Error;
 use super::session::event::Event;
-use crate::notation::is_terminal_control;
 use crate::time;
 use anstyle::{AnsiColor, Style};
 use corral_proto::Stat;
+use corral_table::{is_terminal_control, printable_json};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ impl Output {
     /// The output cannot be written.
     pub fn answer(&self, json: &Value, text: impl fmt::Display) -> Result<(), Error> {
         if self.json {
-            writeln!(io::stdout(), "{json}")?;
+            writeln!(io::stdout(), "{}", printable_json(json))?;
         } else {
             self.bytes(text.to_string().as_bytes())?;
         }
@@ -75,7 +75,7 @@ impl Output {
     #[doc(hidden)]
     pub fn event_text(&self, event: &Event) -> String {
         if self.json {
-            return format!("{}\n", event.json());
+            return format!("{}\n", printable_json(event.json()));
         }
 
         let text = visible(event.to_string().as_bytes());
@@ -86,13 +86,17 @@ impl Output {
 
     /// Prints a warning on stderr.
     pub fn warning(&self, text: &str) {
-        if self.json { eprintln!("{}", json!({ "warning": text })) } else { eprintln!("[Warning]: {text}") }
+        if self.json {
+            eprintln!("{}", printable_json(json!({ "warning": text })))
+        } else {
+            eprintln!("[Warning]: {}", visible(text.as_bytes()))
+        }
     }
 
     /// Prints an error on stderr. In text, `prefix` is in front of it.
     pub fn error(&self, prefix: &str, error: &Error) {
         if self.json {
-            eprintln!("{}", json!({ "error": error.name(), "message": error.to_string() }));
+            eprintln!("{}", printable_json(json!({ "error": error.name(), "message": error.to_string() })));
             return;
         }
 

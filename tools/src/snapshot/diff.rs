@@ -18,6 +18,7 @@ use corral_engine::snapshot::reader::load;
 use corral_engine::tree::usage::UsageWalk;
 use corral_proto::SessionId;
 use corral_server::admin::usage::{Growth, ROWS, most_specific};
+use corral_table::printable_json;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -119,7 +120,7 @@ fn changed_fields(a: &Map<String, Value>, b: &Map<String, Value>) -> Map<String,
 
 fn print(out: &mut dyn Write, json: bool, kind: &str, name: &str, fields: &Map<String, Value>) -> Result<(), Failure> {
     if json {
-        writeln!(out, "{}", json!({"difference": kind, "name": name, "fields": fields}))?;
+        writeln!(out, "{}", printable_json(json!({"difference": kind, "name": name, "fields": fields})))?;
         return Ok(());
     }
 

@@ -8,6 +8,7 @@ use super::source;
 use crate::failure::Failure;
 use corral_engine::StorageError;
 use corral_engine::snapshot::reader::{SnapshotItem, read};
+use corral_table::printable_json;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
@@ -82,7 +83,7 @@ fn print(item: SnapshotItem<'_>, options: &Options, out: &mut dyn Write) -> io::
         SnapshotItem::Node(path, image) if selects_all || options.path.iter().any(|root| is_below(path, root)) => {
             let view = View::new(path, &image, options.data);
             if options.json {
-                writeln!(out, "{}", serde_json::to_string(&view).expect("a node is JSON"))
+                writeln!(out, "{}", printable_json(serde_json::to_string(&view).expect("a node is JSON")))
             } else {
                 writeln!(out, "{view}")
             }

@@ -4,8 +4,8 @@
 #![expect(clippy::disallowed_methods, reason = "the queries, the signals and the keyboard each need a thread")]
 
 use super::gather::{Members, View};
-use super::render::{Limits, lines};
-use console::{Key, Term, style, truncate_str};
+use super::render::{Limits, fitted, lines};
+use console::{Key, Term, style};
 use crossbeam::channel::{Sender, bounded};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
 use signal_hook::consts::{SIGINT, SIGQUIT, SIGTERM};
@@ -101,7 +101,7 @@ impl Screen {
         let width = usize::from(width);
         let height = usize::from(height).saturating_sub(1);
 
-        let with_rows = |rows| wrapped(&lines(&self.view, Some(Limits { width, rows })), width);
+        let with_rows = |rows| lines(&self.view, Some(Limits { width, rows }));
         let fitting = (2..=ROWS_MAX).rfind(|rows| with_rows(*rows).len() <= height).unwrap_or(1);
         let all = with_rows(if self.shows_all { usize::MAX } else { fitting });
         self.scrolled = self.scrolled.min(all.len().saturating_sub(height));
@@ -109,7 +109,7 @@ impl Screen {
         let verdict_lines = all.iter().take_while(|line| !line.is_empty()).count();
         terminal.move_cursor_to(0, 0)?;
         for (index, line) in all.iter().enumerate().skip(self.scrolled).take(height) {
-            let mut line = style(truncate_str(line, width, ""));
+            let mut line = style(line);
             if index < verdict_lines {
                 line =
                     if self.view.overview.verdict.is_healthy == Some(false) { line.bold().red() } else { line.bold() };
@@ -123,23 +123,7 @@ impl Screen {
         let more = if below > 0 { format!(" ({below} more lines)") } else { String::new() };
         let keys = format!("q quit   space {space}   a all rows   ↑↓ scroll{more}");
         terminal.clear_to_end_of_screen()?;
-        terminal.write_str(&style(truncate_str(&keys, width, "")).dim().to_string())?;
+        terminal.write_str(&style(&fitted(&keys, width)[0]).dim().to_string())?;
         terminal.flush()
     }
-}
-
-/// Breaks the sentences that are wider than the terminal.
-fn wrapped(lines: &[String], width: usize) -> Vec<String> {
-    let mut out = Vec::new();
-    for line in lines {
-        let mut rest = line.as_str();
-        while let Some((end, _)) = rest.char_indices().nth(width)
-            && let Some(space) = rest[..end].rfind(' ')
-        {
-            out.push(rest[..space].to_owned());
-            rest = &rest[space + 1..];
-        }
-        out.push(rest.to_owned());
-    }
-    out
 }

@@ -16,7 +16,7 @@ use corral_proto::SessionId;
 use corral_server::admin::protected::{Protected, parse_session};
 use corral_server::cli::client_options::ClientOptions;
 use corral_server::replica::Intervention;
-use corral_table::printable;
+use corral_table::{printable, printable_json};
 use gather::{Members, View};
 use serde_json::json;
 use std::io::{IsTerminal, Write};
@@ -83,7 +83,7 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
 
     let view = await_growth(&members, view, warn);
     if options.json {
-        return Ok(writeln!(out, "{}", json!(view))?);
+        return Ok(writeln!(out, "{}", printable_json(json!(view)))?);
     }
     for line in render::lines(&view, None) {
         writeln!(out, "{line}")?;

@@ -1,4 +1,5 @@
-//! Renders text tables. Each column is as wide as its widest cell.
+//! Renders text tables, in which each column is as wide as its widest cell. The functions that escape and measure a
+//! cell serve all other output, too.
 //!
 //! **Invariants**: cells never touch, and no line ends with a space. A row is one line: control characters, which a
 //! path or a server's reply may contain, are escaped.
@@ -20,6 +21,10 @@
 //! );
 //! assert_eq!(table.to_string(), expected);
 //! ```
+
+mod text;
+
+pub use text::{elided, is_terminal_control, masked, printable, printable_json, truncated, width, wrapped};
 
 use std::fmt;
 
@@ -76,12 +81,20 @@ impl Table {
         self.rows.push(Vec::new());
     }
 
-    /// Shortens the first column so that the lines have at most `width` characters, if the other columns allow that.
-    pub fn fit(&mut self, width: usize) {
-        let others: usize = self.widths().iter().skip(1).map(|width| width + self.gap).sum();
-        let available = width.saturating_sub(others);
-        for cell in self.rows.iter_mut().filter_map(|row| row.first_mut()) {
-            *cell = elided(cell, available);
+    /// Makes the lines at most `width_max` cells wide. The first column is shortened, down to `first_min` cells. If
+    /// that is not enough, columns are dropped from the right, because a part of a number would be a wrong number.
+    pub fn fit(&mut self, width_max: usize, first_min: usize) {
+        let widths = self.widths();
+        let Some(first) = widths.first() else { return };
+        let others = |count: usize| widths[1..count].iter().map(|width| width + self.gap).sum::<usize>();
+        let count = (1..=widths.len()).rfind(|count| first_min.min(*first) + others(*count) <= width_max).unwrap_or(1);
+        let available = width_max - others(count);
+
+        for row in &mut self.rows {
+            row.truncate(count);
+            if let Some(cell) = row.first_mut() {
+                *cell = elided(cell, available);
+            }
         }
     }
 
@@ -90,11 +103,11 @@ impl Table {
     }
 
     fn widths(&self) -> Vec<usize> {
-        let width = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
+        let column_width = |column: usize| {
+            let cells = self.rows.iter().filter_map(|row| row.get(column)).map(|cell| width(cell));
             cells.chain(self.min_widths.get(column).copied()).max().unwrap_or(0)
         };
-        (0..self.column_count()).map(width).collect()
+        (0..self.column_count()).map(column_width).collect()
     }
 }
 
@@ -105,7 +118,7 @@ impl fmt::Display for Table {
 
         for row in &self.rows {
             let padded = |(column, cell): (usize, &String)| {
-                let padding = " ".repeat(widths[column] - cell.chars().count());
+                let padding = " ".repeat(widths[column] - width(cell));
                 if self.left.contains(&column) { format!("{cell}{padding}") } else { padding + cell }
             };
             // A column without any text takes no space.
@@ -114,34 +127,6 @@ impl fmt::Display for Table {
         }
         Ok(())
     }
-}
-
-/// The text with its control characters escaped.
-pub fn printable(text: &str) -> String {
-    let mut escaped = String::new();
-    for c in text.chars() {
-        if c.is_control() {
-            escaped.extend(c.escape_default());
-        } else {
-            escaped.push(c);
-        }
-    }
-    escaped
-}
-
-/// Replaces the middle of a text that is longer than `width`. Paths and settings differ mostly at their ends, so more
-/// of the end is kept.
-pub fn elided(text: &str, width: usize) -> String {
-    const DOTS: &str = "...";
-    let length = text.chars().count();
-    if length <= width.max(DOTS.len()) {
-        return text.to_owned();
-    }
-
-    let kept = width.saturating_sub(DOTS.len());
-    let start = text.chars().take(kept / 3);
-    let end = text.chars().skip(length - (kept - kept / 3));
-    start.chain(DOTS.chars()).chain(end).collect()
 }
 
 #[cfg(test)]
@@ -168,8 +153,22 @@ mod tests {
     fn a_long_name_loses_its_middle() {
         let mut table = Table::new();
         table.row("/mnt/a/very/long/path/nvme0", ["12"]);
-        table.fit(19);
+        table.fit(19, 0);
         assert_eq!(table.to_string(), "/mnt...th/nvme0  12\n");
-        assert_eq!([elided("abc", 0), elided("abcdef", 0)], ["abc", "..."]);
+    }
+
+    #[test]
+    fn a_number_is_shown_whole_or_not_at_all() {
+        let fitted = |width_max| {
+            let mut table = Table::new();
+            table.row("/a/一二三四五六", ["12 %", "100 %"]);
+            table.row("/b", ["1 %", "2 %"]);
+            table.fit(width_max, 8);
+            table.to_string()
+        };
+        assert_eq!(fitted(28), "/a/一二三四五六  12 %  100 %\n/b                1 %    2 %\n");
+        assert_eq!(fitted(22), "/a...五六  12 %  100 %\n/b          1 %    2 %\n");
+        assert_eq!(fitted(15), "/a...五六  12 %\n/b          1 %\n");
+        assert_eq!(fitted(9), "/a...五六\n/b\n");
     }
 }

@@ -22,7 +22,7 @@ fn the_members_are_merged_and_their_clients_text_stays_text() {
     ensemble.await_all();
     let hosts = [1, 2, 3].map(|id| ensemble.address(id).to_string()).join(",");
 
-    let path = "/\u{1b}[2J\u{202e}\n";
+    let path = "/\u{1b}[2J\u{202e}\n\u{9b}";
     let [client, _other] = [2, 3].map(|id| {
         let mut client = connect(&[ensemble.address(id)]);
         client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"\x1b]0;bob:secret") }).unwrap();
@@ -35,7 +35,9 @@ fn the_members_are_merged_and_their_clients_text_stays_text() {
     assert!(report.contains("The clients of 2 of 3 members"), "{report}");
     assert!(report.contains(r"/\u{1b}[2J\u{202e}\n"), "{report}");
     assert!(!report.contains(['\u{1b}', '\u{202e}']), "{report:?}");
-    let json: Value = serde_json::from_str(&top(&["--hosts", &hosts, "--json"]).expect_success()).unwrap();
+    let json = top(&["--hosts", &hosts, "--json"]).expect_success();
+    assert!(!json.contains(['\u{1b}', '\u{202e}', '\u{9b}']), "{json:?}");
+    let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["load"]["paths"][0]["name"], path);
     assert_eq!(json["load"]["sessions"].as_array().unwrap().len(), 2);
 

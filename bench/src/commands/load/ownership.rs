@@ -6,6 +6,8 @@
 //!
 //! **Not here**: locks and deletion ([`super::claim`]).
 
+use corral_table::is_terminal_control;
+
 /// The data of a root, and of its ancestors, if a run created them.
 pub(super) const ROOT_MARKER: &[u8] = b"corral-bench";
 /// The name of a run's node is this prefix and a session id.
@@ -45,7 +47,7 @@ pub(super) fn has_run_name(path: &str) -> bool {
 /// Classifies the node at `path` by its `data`. `is_own_root` says whether its parent has the [`ROOT_MARKER`].
 pub(super) fn classify<'a>(path: &str, data: &'a [u8], is_own_root: bool) -> Ownership<'a> {
     let Ok(text) = str::from_utf8(data) else { return Ownership::Foreign };
-    if !has_run_name(path) || text.contains(char::is_control) {
+    if !has_run_name(path) || text.contains(is_terminal_control) {
         return Ownership::Foreign;
     }
     if let Some(owner) = text.strip_prefix(&marker_prefix(path)) {

@@ -5,6 +5,7 @@
 //! **Not here**: the choice ([`super::decision`]).
 
 use super::ranking::CellReport;
+use corral_table::is_terminal_control;
 use serde::{Deserialize, Serialize};
 use std::path::{Component, Path};
 
@@ -42,7 +43,8 @@ fn config_path(dir: &Path) -> String {
     let absolute = if leads_up { dir.canonicalize() } else { std::path::absolute(dir) };
 
     // In a properties file, a line break would begin another setting, and a backslash an escape sequence.
-    let escaped = |c: char| if c.is_control() || c == '\\' { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
+    let escaped =
+        |c: char| if is_terminal_control(c) || c == '\\' { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
     absolute.unwrap_or_else(|_| dir.to_owned()).to_string_lossy().chars().map(escaped).collect()
 }
 

@@ -6,6 +6,7 @@
 //!
 //! **Not here**: querying the server, and why it may refuse ([`crate::commands::load::observe`]).
 
+use corral_table::is_terminal_control;
 use serde::{Deserialize, Serialize};
 
 /// Where a server runs. A volume on several disks has a list in each of the fields about the disk.
@@ -30,7 +31,7 @@ impl ServerEnvironment {
     pub(crate) fn parse(reply: &str) -> ServerEnvironment {
         let fact = |key: &str| {
             let value = reply.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))?.trim();
-            (!matches!(value, "" | "unknown" | "<NA>")).then(|| value.replace(char::is_control, " "))
+            (!matches!(value, "" | "unknown" | "<NA>")).then(|| value.replace(is_terminal_control, " "))
         };
         ServerEnvironment {
             host_name: fact("host.name"),

@@ -1,6 +1,7 @@
 //! Draws the tables of an [`Overview`](crate::admin::overview::Overview).
 
 use crate::admin::overview::{Row, Section, Table};
+use corral_table::printable;
 use maud::{Markup, html};
 
 /// Further rows of a ranking are folded away.
@@ -37,7 +38,7 @@ fn content(columns: &[&str], rows: &[Row]) -> Markup {
             @for row in rows {
                 tr.problem[row.is_problem] {
                     th scope="row" style=[row.share.map(|share| format!("--share:{:.1}%", 100.0 * share))] {
-                        bdi { (row.name) } " " bdi.detail { (row.detail) }
+                        bdi { (printable(&row.name)) } " " bdi.detail { (printable(&row.detail)) }
                     }
                     @for cell in &row.cells { td { (cell) } }
                 }

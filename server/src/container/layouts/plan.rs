@@ -6,6 +6,7 @@ use crate::config::Environment;
 use crate::config::generated::source_comment;
 use crate::container::volumes::Container;
 use crate::conversion::apache::directory::log_zxid;
+use corral_table::is_terminal_control;
 use std::path::{Path, PathBuf};
 
 /// The image whose variables and directories apply.
@@ -142,7 +143,7 @@ impl Properties {
     pub(crate) fn text(&self) -> String {
         let escape = |text: &str, special: &str| -> String {
             let escaped = |c: char| match c {
-                c if c.is_control() => format!("\\u{:04x}", u32::from(c)),
+                c if is_terminal_control(c) => format!("\\u{:04x}", u32::from(c)),
                 c if c == '\\' || special.contains(c) => format!("\\{c}"),
                 c => c.into(),
             };

@@ -6,6 +6,7 @@
 //! - Unit tests that stand apart from their module are in its `tests.rs` or `tests` directory.
 //! - Unsafe code stands only in the directories of a short list.
 //! - Only tests and [`SIMULATIONS`] create a `Durable` without a write.
+//! - Only [`CONTROL_FILTERS`] decide by themselves what a control character is.
 //! - No temporary directory is created in the working directory, which for a test is among the sources.
 //! - Comments fit into [`COLUMNS_MAX`] columns, except in tables and code blocks.
 //! - A name in backticks in a comment exists: in the code, or in another program ([`FOREIGN`]).
@@ -25,8 +26,8 @@ pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("net", &["corral-proto"]),
     ("tools/testkit", &["corral-proto", "corral-engine", "corral-net"]),
     ("server/zab", &["corral-proto", "corral-engine"]),
-    ("server", &["corral-proto", "corral-engine", "corral-net", "corral-zab"]),
-    ("bench/measure", &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
+    ("server", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-zab"]),
+    ("bench/measure", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
     ("bench", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-server", "corral-measure"]),
     ("tools/lab", &["corral-table", "corral-proto", "corral-engine", "corral-zab"]),
     ("tools/sim", &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
@@ -133,6 +134,9 @@ const UNSAFE: [&str; 7] = [
 /// call `Durable::simulated`.
 const SIMULATIONS: [&str; 2] = ["server/zab/src/harness/", "tools/lab/"];
 
+/// The definition of unsafe characters, and a stored record whose text must not change.
+const CONTROL_FILTERS: [&str; 2] = ["tools/table/src/text.rs", "engine/src/disk/trial/mod.rs"];
+
 /// Names of Apache ZooKeeper, of the kernel and of others that comments mention.
 pub(crate) const FOREIGN: &str = "AlgorithmIdentifier AuditEvent AuthenticationHelper BinaryInputArchive BlueThrottle C6 CAP_IPC_LOCK ContainerManager DEFER_TASKRUN \
     DataTree Date DigestCalculator EncryptedPrivateKeyInfo ExpiryQueue FOLLOWERINFO FS_IOC_SHUTDOWN FastLeaderElection INFORM INFORMANDACTIVATE KerberosName \
@@ -191,6 +195,10 @@ pub(crate) fn violations(name: &str, text: &str) -> Vec<String> {
     let may_simulate = is_test(name) || SIMULATIONS.iter().any(|dir| name.starts_with(dir));
     if !may_simulate && without_tests(text).lines().filter(is_code).any(|line| line.contains("Durable::simulated")) {
         complain("calls `Durable::simulated`; take the proof from a completed write of the log".to_owned());
+    }
+    let has_filter = ["char::is_control", ".is_control()"].iter().any(|call| without_tests(text).contains(call));
+    if has_filter && !is_test(name) && !CONTROL_FILTERS.contains(&name) {
+        complain("has its own filter for control characters; use `corral_table::is_terminal_control`".to_owned());
     }
     if ["tempdir_in(\".\")", "new_in(\".\")"].iter().any(|call| text.contains(call)) {
         complain("creates temporary files among the sources; use `temp_dir()`".to_owned());
@@ -445,6 +453,11 @@ mod tests {
     #[test]
     fn temporary_files_among_the_sources_are_reported() {
         assert_eq!(violations("net/src/a.rs", "//! Head.\nfn a() { tempdir_in(\".\") }\n").len(), 1);
+    }
+
+    #[test]
+    fn another_filter_for_control_characters_is_reported() {
+        assert_eq!(violations("net/src/a.rs", "//! Head.\nfn a(c: char) { c.is_control() }\n").len(), 1);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use super::operation::{self, Operation};
 use super::values::ValueSizes;
 use clap::ValueEnum;
 use corral_server::config::text;
+use corral_table::is_terminal_control;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -74,7 +75,7 @@ impl WorkloadFile {
     pub(super) fn parse(text: &str) -> Result<WorkloadFile, String> {
         parse_document(text).map_err(|Mistake { offset, message }| {
             let line = 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
-            format!("line {line}: {}", message.replace(char::is_control, " "))
+            format!("line {line}: {}", message.replace(is_terminal_control, " "))
         })
     }
 }
