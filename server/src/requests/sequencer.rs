@@ -465,7 +465,7 @@ impl Sequencer {
         self.check_quota(tree, request.node.path, 0, data_len as i64 - node.data_len as i64)?;
         check_version(node.stat.version, expected)?;
 
-        let version = node.stat.version.wrapping_add(1);
+        let version = next_version(node.stat.version);
         node.stat = StatPersisted { version, mzxid: context.zxid, mtime: context.time_ms, ..node.stat };
         self.outstanding.set_data(tree, context.zxid, request.node.path, node, request.content);
         Ok(Decision::Ready(Txn::SetData { path: request.node.path, data: request.content.data, version }))
@@ -486,7 +486,7 @@ impl Sequencer {
         check_version(node.stat.aversion, expected)?;
 
         let before = node.stat;
-        let version = before.aversion.wrapping_add(1);
+        let version = next_version(before.aversion);
         node.stat.aversion = version;
         node.acl = (&*acl).into();
         self.outstanding.set_stat(tree, context.zxid, request.node.path, node, &before);
@@ -725,6 +725,12 @@ fn check_quota_limit(path: &str, unit: &str, usage: i64, increase: i64, soft: i6
 
 fn check_version(actual: i32, expected: i32) -> Result<(), ErrorCode> {
     if expected == -1 || expected == actual { Ok(()) } else { Err(ErrorCode::BadVersion) }
+}
+
+/// The data or ACL version after `current`. It wraps, and skips -1, which in a request means any version. The txn
+/// carries the result, so the members agree even if another leader would have chosen -1.
+fn next_version(current: i32) -> i32 {
+    if current == -2 { 0 } else { current.wrapping_add(1) }
 }
 
 #[cfg(test)]

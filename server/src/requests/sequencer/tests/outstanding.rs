@@ -280,15 +280,15 @@ fn a_parent_with_its_last_number_keeps_a_pzxid_from_the_future() {
     assert_eq!(rig.stat("/q").pzxid, Zxid(1000));
 }
 
-/// Section 5.3 of the protocol reference: a version wraps like Java's `int`. The version -1 cannot be told from
-/// "any version".
+/// A version wraps like Java's `int`, but skips -1 (ZOOKEEPER-4743). An older leader does assign -1, which must be
+/// applied as it is.
 #[test]
-fn versions_wrap_and_minus_one_means_any_version() {
+fn versions_wrap_and_skip_minus_one() {
     for applied in [false, true] {
         let mut rig = Rig::new();
         rig.request(create("/a", 0));
         rig.apply();
-        for (version, next) in [(i32::MAX, i32::MIN), (-2, -1), (-1, 0)] {
+        for (version, next) in [(i32::MAX, i32::MIN), (-2, 0), (-1, 0)] {
             rig.decided += 1;
             let header = TxnHeader { session: US, cxid: Xid(1), zxid: Zxid(rig.decided), time_ms: 0 };
             let txn = Txn::SetData { path: "/a", data: None, version };
@@ -297,6 +297,7 @@ fn versions_wrap_and_minus_one_means_any_version() {
             let header = TxnHeader { zxid: Zxid(rig.decided), ..header };
             let txn = Txn::SetAcl { path: "/a", acl: AclList::OPEN, version };
             rig.tree.apply(&TxnEntry { header, txn, digest: None }, None);
+            assert_eq!((rig.stat("/a").version, rig.stat("/a").aversion), (version, version));
             assert_eq!(rig.request(set("/a", version.wrapping_sub(1))), "BadVersion");
             assert_eq!(rig.request(set_acl("/a", AclList::OPEN, version.wrapping_sub(1))), "BadVersion");
             assert_eq!(rig.request(set("/a", version)), format!("set /a v{next}"));
