@@ -12,6 +12,7 @@ use crate::mutation::{self, Mutation};
 use crate::requests::reaper::Reaper;
 use crate::requests::sequencer::Sequencer;
 use crate::requests::session::{ConnId, Sessions};
+use crate::traffic::namespaces::Names;
 use corral_engine::Tree;
 use corral_proto::{SessionId, Zxid};
 use corral_zab::message::Message;
@@ -51,11 +52,14 @@ pub(super) struct LeaderState {
 }
 
 impl LeaderState {
-    pub(super) fn new(options: &ReplicaOptions, now: Duration) -> LeaderState {
+    pub(super) fn new(options: &ReplicaOptions, namespaces: &Names, now: Duration) -> LeaderState {
+        let mut sequencer = Sequencer::new(options.access.clone(), options.rules);
+        sequencer.share_namespaces(namespaces.clone());
+
         LeaderState {
             sessions: Sessions::new(options.peer.tick),
             closed_sessions: ClosedSessions::new(&options.peer),
-            sequencer: Sequencer::new(options.access.clone(), options.rules),
+            sequencer,
             reaper: Reaper::new(options.reaping, now),
             was_stale: false,
             handshakes: Vec::new(),

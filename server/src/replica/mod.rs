@@ -272,7 +272,7 @@ impl Replica {
         };
 
         if replica.options.peer.is_standalone {
-            replica.role = Role::Leading(Box::new(LeaderState::new(&replica.options, now)));
+            replica.role = Role::Leading(Box::new(LeaderState::new(&replica.options, replica.namespaces(), now)));
             replica.serve(tree, now);
         } else {
             reconfig::publish_members(&replica.zab, tree);
@@ -510,6 +510,9 @@ impl Replica {
             _ => return,
         };
         self.stats.count_write(path, data.len());
+        if matches!(txn, Txn::Delete { .. } | Txn::DeleteContainer { .. }) {
+            self.namespaces().on_deleted(path);
+        }
 
         if !self.options.rules.enforces_quotas
             && let Some(subtree) = quota::hard_limited_by(path, data)

@@ -174,7 +174,7 @@ impl Replica {
         match state {
             PeerState::Leading => {
                 tracing::info!("LEADING - {how}, in round {}", self.zab.election().round());
-                self.role = Role::Leading(Box::new(LeaderState::new(&self.options, now)));
+                self.role = Role::Leading(Box::new(LeaderState::new(&self.options, self.namespaces(), now)));
             }
             PeerState::Following => tracing::info!("FOLLOWING - {how}: server {leader} was elected"),
             _ => tracing::info!("OBSERVING - {how}: server {leader} was elected"),

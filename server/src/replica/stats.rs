@@ -9,7 +9,8 @@ use super::txn_ages::{LogPosition, TxnAges, TxnTimes};
 use super::{Now, Replica, Role};
 use crate::requests::throttle::ThrottleState;
 use crate::stages::distribution::Tally;
-use crate::traffic::namespaces::Namespaces;
+use crate::traffic::namespaces::{Names, Namespaces};
+use corral_engine::Tree;
 use corral_engine::histogram::Histogram;
 use corral_proto::peer::PeerState;
 use corral_proto::{SessionId, Zxid};
@@ -176,6 +177,25 @@ impl Replica {
     /// The counters since the start.
     pub fn counters(&self) -> &ReplicaCounters {
         &self.stats.counters
+    }
+
+    /// Counts writes under the same names as the workers count reads. Call it before the first request.
+    pub(crate) fn share_namespaces(&mut self, names: Names) {
+        if let Role::Leading(leading) = &mut self.role {
+            leading.sequencer.share_namespaces(names.clone());
+        }
+        self.stats.counters.namespace_writes = Namespaces::sharing(names);
+    }
+
+    pub(super) fn namespaces(&self) -> &Names {
+        self.stats.counters.namespace_writes.names()
+    }
+
+    /// Releases the series of the namespaces that `tree` lacks. The tree may be incomplete unless this member serves.
+    pub fn release_deleted_namespaces(&self, tree: &Tree) {
+        if self.serving {
+            self.namespaces().retain_existing(tree);
+        }
     }
 
     /// Records how far the transactions are. Called in every turn, after the disk has reported.

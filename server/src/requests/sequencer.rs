@@ -19,7 +19,7 @@ use crate::mutation::{self, Mutation};
 use crate::options::AccessOptions;
 pub use crate::options::SequencerOptions;
 use crate::requests::identity::Identities;
-use crate::traffic::namespaces::Namespaces;
+use crate::traffic::namespaces::{Names, Namespaces};
 use corral_engine::Tree;
 use corral_engine::tree::quota::Quota;
 use corral_engine::tree::{BUILT_IN, CONFIG, Hint, path};
@@ -657,6 +657,11 @@ impl Sequencer {
             self.quota_refusals.record(path.as_bytes(), 1);
         }
         checked
+    }
+
+    /// Counts refused writes under these names from now on.
+    pub(crate) fn share_namespaces(&mut self, names: Names) {
+        self.quota_refusals = Namespaces::sharing(names);
     }
 
     /// The writes that were refused because of a hard quota.

@@ -116,3 +116,27 @@ fn the_cores_agree_on_a_bounded_set_of_namespaces() {
     assert_eq!(counts, [("a", 3), ("ab", 1), (OTHER, 3)]);
     assert_eq!(second.iter().filter(|(name, _)| *name != OTHER).count(), NAMED_MAX - 2);
 }
+
+#[test]
+fn a_deleted_namespace_makes_room_on_every_core() {
+    let names = Names::default();
+    let mut cores = [Namespaces::sharing(names.clone()), Namespaces::sharing(names.clone())];
+    let mut record = |name: &str| {
+        cores.each_mut().map(|core| {
+            core.record(format!("/{name}/a-rather-long-path").as_bytes(), 1);
+            core.iter().find(|(known, _)| *known == name).map(|(_, tally)| tally.count)
+        })
+    };
+    for number in 0..NAMED_MAX {
+        record(&number.to_string());
+    }
+
+    names.on_deleted("/0/child");
+    assert_eq!(record("app"), [None; 2]);
+    names.on_deleted("/0");
+    assert_eq!(record("app"), [Some(1); 2]);
+    assert_eq!(record("app"), [Some(2); 2]);
+    names.on_deleted("/app");
+    assert_eq!(record("app"), [Some(1); 2], "a new node begins at zero");
+    assert_eq!(record("0"), [None; 2]);
+}

@@ -3,12 +3,13 @@
 use corral_net::client::{BlockingClient, four_letter_word};
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::multi::{MultiReadRequest, ReadOp};
-use corral_proto::request::{PathWatch, SetAclRequest, SetDataRequest};
+use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetAclRequest, SetDataRequest};
 use corral_proto::{Acl, AclList, ErrorCode, MultiOp, MultiRequest, Request, SessionId};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::operator::{
     admin, assert_expired, await_disconnection, check_that_sessions_end, enable_admin, order, query,
 };
+use corral_testkit::pinned::names_in;
 use corral_testkit::{
     Server, WAIT_MAX, connect, create, create_many, eventually, get, high_water_mib, http, set, temp_dir,
 };
@@ -236,6 +237,39 @@ fn the_slowest_writes_of_a_learner_have_all_stages_and_name_their_origin() {
         assert!(stages["sequence"].as_f64() > Some(0.0), "{write}");
         assert!(stages["log"].as_f64() > Some(0.0), "{write}");
     }
+}
+
+#[test]
+fn reads_and_writes_share_their_namespaces_and_deleted_ones_leave() {
+    let dir = temp_dir();
+    let server = start(dir.path(), &[]);
+    let series = |metric: &str| -> Vec<String> {
+        let names = names_in(server.address, "mntr");
+        names.iter().filter_map(|name| Some(name.strip_prefix("zk_cnt_")?.strip_suffix(metric)?.to_owned())).collect()
+    };
+
+    let mut client = server.client();
+    for number in 0..100 {
+        let path = format!("/deleted{number}");
+        create(&mut client, &path, b"").unwrap();
+        get(&mut client, &path).unwrap();
+        client.request(&Request::Delete(PathVersion { path: &path, version: -1 })).unwrap();
+    }
+    create(&mut client, "/app", b"").unwrap();
+    get(&mut client, "/app").unwrap();
+    assert_eq!([series("_read_per_namespace"), series("_write_per_namespace")], [["app"], ["app"]]);
+
+    let mut owner = server.client();
+    for number in 0..100 {
+        let path = format!("/ephemeral{number}");
+        owner
+            .request(&Request::Create(CreateRequest { path: &path, data: None, acl: AclList::OPEN, flags: 1 }))
+            .unwrap();
+    }
+    get(&mut owner, "/ephemeral99").unwrap();
+    assert_eq!(series("_read_per_namespace"), ["_other", "app"]);
+    owner.request(&Request::CloseSession).unwrap();
+    assert_eq!(series("_write_per_namespace"), ["_other", "app"]);
 }
 
 #[test]

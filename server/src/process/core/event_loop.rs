@@ -98,7 +98,8 @@ impl Core {
         let conns = Conns::new(index, shared.clone(), registry()?);
         let (driver, core_zero_io) = match startup {
             Some(startup) => {
-                let (driver, core_zero_io) = CoreZeroIo::new(&shared, registry()?, startup, seed)?;
+                let (mut driver, core_zero_io) = CoreZeroIo::new(&shared, registry()?, startup, seed)?;
+                driver.replica.share_namespaces(shared.namespaces.clone());
                 (Some(driver), Some(core_zero_io))
             }
             None => (None, None),

@@ -196,14 +196,14 @@ impl ServerState {
 
     /// The quotas of each namespace. `None` while the tree is locked for long, because monitoring must not wait.
     fn quota_totals(&self) -> Option<QuotaTotals> {
-        let mut totals = QuotaTotals::default();
+        let mut totals = QuotaTotals::sharing(&self.namespaces);
         let mut after = String::new();
         loop {
             let tree = self.exchange.tree.try_read_for(TREE_LOCK_TIMEOUT)?;
             let paths: Vec<&str> = tree.quota_paths_after(&after).take(QUOTAS_PER_LOCK).collect();
             let Some(last) = paths.last() else { return Some(totals) };
             for quota in paths.iter().filter_map(|path| tree.quota(path)) {
-                totals.add(quota);
+                totals.add(&tree, quota);
             }
             after = last.to_string();
         }
