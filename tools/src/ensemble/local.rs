@@ -45,6 +45,12 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The file in the directory of an ensemble with `user:password` of its super user. Only its owner can read it.
 const SUPER_USER: &str = "super-user";
 
+/// The file in the directory of a member with its process id and nothing else, for scripts and earlier releases.
+const PID: &str = "pid";
+
+/// The file that tells the process of a member from a later one with the same id.
+const PROCESS: &str = "pid.identity";
+
 /// One member, as its files describe it.
 #[derive(Debug)]
 pub(super) struct LocalMember {
@@ -89,10 +95,29 @@ impl LocalMember {
 
     /// Its process id, if it is running.
     pub(super) fn pid(&self) -> Option<Pid> {
-        let pid: i32 = std::fs::read_to_string(self.dir.join("pid")).ok()?.trim().parse().ok()?;
-        // Another process may have this id now. Ours has the member's configuration file on its command line.
+        let pid: i32 = std::fs::read_to_string(self.dir.join(PID)).ok()?.trim().parse().ok()?;
         let process = Pid::from_raw(pid)?;
-        has_argument(pid, &self.config()).then_some(process)
+
+        // Another process may have this id now. Releases up to 0.3.0 record only the id, and their members are
+        // recognized by the configuration file on their command line.
+        let recorded = std::fs::read_to_string(self.dir.join(PROCESS)).unwrap_or_default();
+        let is_ours = if recorded.starts_with(&format!("{pid} ")) {
+            self.process_record(pid) == Some(recorded)
+        } else {
+            has_argument(pid, &self.config())
+        };
+        is_ours.then_some(process)
+    }
+
+    /// The contents of [`PROCESS`] for a running process. The path keeps a copy of the directory from claiming it.
+    fn process_record(&self, pid: i32) -> Option<String> {
+        Some(format!("{}\n{}\n", process_identity(pid)?, self.dir.display()))
+    }
+
+    /// Records the process that was just started for it.
+    fn record_process(&self, pid: u32) -> std::io::Result<()> {
+        std::fs::write(self.dir.join(PROCESS), self.process_record(pid.cast_signed()).unwrap_or_default())?;
+        std::fs::write(self.dir.join(PID), format!("{pid}\n"))
     }
 
     /// Its client address, if it is running. Otherwise another program may have its port.
@@ -121,15 +146,8 @@ impl LocalMember {
         command.stdout(log.try_clone().map_err(failed)?).stderr(log);
 
         // In its own process group the server keeps running when this tool and the terminal are gone.
-        let mut child = command.process_group(0).spawn().map_err(failed)?;
-        std::fs::write(self.dir.join("pid"), format!("{}\n", child.id())).map_err(failed)?;
-
-        // A process that has just been spawned does not have the server's command line yet, so `pid` does not
-        // recognize it. Wait until it does, or until the process has ended.
-        while self.pid().is_none() && child.try_wait().map_err(failed)?.is_none() {
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
+        let child = command.process_group(0).spawn().map_err(failed)?;
+        self.record_process(child.id()).map_err(failed)
     }
 
     /// Sends it a signal, if it is running.
@@ -396,45 +414,93 @@ impl Target for Local {
     }
 }
 
-/// Returns true if this process is alive and has `argument` on its command line.
-///
-/// While a wrapper script executes the server, the command line reads as empty or truncated. A mismatch therefore
-/// counts only if it is stable. Unlike such a process, a zombie or a kernel thread has no executable.
-fn has_argument(pid: i32, argument: &Path) -> bool {
-    const READS_MAX: usize = 1_000;
-    let mut previous = Vec::new();
-    for _ in 0..READS_MAX {
-        let Ok(command) = std::fs::read(format!("/proc/{pid}/cmdline")) else { break };
-        if command.split(|byte| *byte == 0).any(|word| word == argument.as_os_str().as_encoded_bytes()) {
-            return true;
-        }
+/// Identifies a process by its id, the boot of the machine and its start time. Executing another program changes none
+/// of them, and no other process has the same. `None` if it has ended.
+fn process_identity(pid: i32) -> Option<String> {
+    let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
+    let stat = String::from_utf8_lossy(&stat);
+    // The name is the second field, and may contain spaces and parentheses. The numbers are those of proc(5).
+    let (_, after_name) = stat.rsplit_once(')')?;
+    let field = |number: usize| after_name.split_whitespace().nth(number - 3);
+    let (state, threads, start_time) = (field(3)?, field(20)?, field(22)?);
 
-        let is_stable = command.ends_with(&[0]) && command == previous;
-        if is_stable || std::fs::read_link(format!("/proc/{pid}/exe")).is_err() {
-            break;
-        }
-        previous = command;
-        std::thread::sleep(std::time::Duration::from_millis(1));
+    // The main thread can be a zombie while other threads still hold the ports.
+    if matches!(state, "Z" | "X") && matches!(threads, "0" | "1") {
+        return None;
     }
-    false
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    Some(format!("{pid} {} {start_time}", boot.trim()))
+}
+
+/// Returns true if this process is alive and has `argument` on its command line. That is unreliable while it executes
+/// another program.
+fn has_argument(pid: i32, argument: &Path) -> bool {
+    let command = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    command.split(|byte| *byte == 0).any(|word| word == argument.as_os_str().as_encoded_bytes())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use corral_testkit::{eventually, temp_dir};
+
+    fn member(dir: &Path) -> LocalMember {
+        let client = SocketAddr::from(([127, 0, 0, 1], 0));
+        LocalMember { id: 1, dir: dir.to_owned(), client, is_observer: false, admin: None }
+    }
 
     /// Regression: a member was reported as stopped while its wrapper script executed the server.
     #[test]
     fn a_process_is_recognized_while_it_executes_another_program() {
-        let script = r#"exec sh -c "$0" "$0" zoo.cfg"#;
-        let mut child = Command::new("sh").args(["-c", script, script, "zoo.cfg"]).spawn().unwrap();
-        let pid = i32::try_from(child.id()).unwrap();
-        let has = |argument| has_argument(pid, Path::new(argument));
-        corral_testkit::eventually("the shell has started", || has("zoo.cfg").then_some(()));
-        let misses = (0..5_000).filter(|_| !has("zoo.cfg")).count();
-        let has_other = has("other.cfg");
+        let dir = temp_dir();
+        let member = member(dir.path());
+        let script = r#"exec sh -c "$0" "$0""#;
+        let mut child = Command::new("sh").args(["-c", script, script]).spawn().unwrap();
+        member.record_process(child.id()).unwrap();
+
+        let misses = (0..5_000).filter(|_| member.pid().is_none()).count();
+        child.kill().unwrap();
+        assert_eq!(misses, 0);
+
+        eventually("the zombie counts as ended", || member.pid().is_none().then_some(()));
+        child.wait().unwrap();
+        assert_eq!(member.pid(), None);
+    }
+
+    #[test]
+    fn neither_a_reused_id_nor_a_copied_directory_identifies_a_process() {
+        let dirs = [temp_dir(), temp_dir()];
+        let [original, copy] = dirs.each_ref().map(|dir| member(dir.path()));
+        original.record_process(std::process::id()).unwrap();
+        assert!(original.pid().is_some());
+
+        for file in [PID, PROCESS] {
+            std::fs::copy(original.dir.join(file), copy.dir.join(file)).unwrap();
+        }
+        assert_eq!(copy.pid(), None);
+
+        let record = std::fs::read_to_string(original.dir.join(PROCESS)).unwrap();
+        let with_other_start_time = record.replacen('\n', "1\n", 1);
+        std::fs::write(original.dir.join(PROCESS), with_other_start_time).unwrap();
+        assert_eq!(original.pid(), None);
+    }
+
+    #[test]
+    fn a_member_that_an_earlier_release_has_started_is_recognized_by_its_command_line() {
+        let dir = temp_dir();
+        let member = member(dir.path());
+        let mut shell = Command::new("sh");
+        let mut child = shell.args(["-c", "read line"]).arg(member.config()).stdin(Stdio::piped()).spawn().unwrap();
+        std::fs::write(member.dir.join(PID), format!("{}\n", child.id())).unwrap();
+        eventually("the shell has started", || member.pid());
+
+        // An earlier release leaves the record of the previous start as it is.
+        member.record_process(std::process::id()).unwrap();
+        std::fs::write(member.dir.join(PID), format!("{}\n", child.id())).unwrap();
+        assert_eq!(member.pid(), Some(Pid::from_child(&child)));
+
         child.kill().unwrap();
         child.wait().unwrap();
-        assert_eq!((misses, has_other, has("zoo.cfg")), (0, false, false));
+        assert_eq!(member.pid(), None);
     }
 }

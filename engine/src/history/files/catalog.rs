@@ -268,10 +268,11 @@ pub const ENTRIES: &[Entry] = &[
         purpose: "The configuration of a server that Pravega's operator or `corral-tool ensemble` manages",
     },
     Entry {
-        names: &["pid", "server.log"],
+        names: &["pid", "pid.identity", "server.log"],
         locations: &[DataDir],
         class: Class::State,
-        purpose: "The process id and the log messages of a member that `corral-tool ensemble` has started",
+        purpose: "The process id, the start time and the log messages of a member that `corral-tool ensemble` has \
+                  started",
     },
     Entry {
         names: &["damaged-*"],
