@@ -3,11 +3,13 @@
 //! **Invariant**: messages cannot fill the disk. A call site that logs repeatedly is rate-limited to one message per
 //! second, and its next message says how many were suppressed. The audit log is not rate-limited.
 //!
-//! **Not here**: waiting for whoever reads the messages (`super::stderr`), the transaction log
-//! ([`corral_engine::txnlog`]), the contents of the audit log ([`crate::requests::audit`]).
+//! **Not here**: the names of targets ([`super::log_targets`]), waiting for whoever reads the messages
+//! (`super::stderr`), the transaction log ([`corral_engine::txnlog`]), the contents of the audit log
+//! ([`crate::requests::audit`]).
 
 #![expect(clippy::disallowed_methods, reason = "messages have a time, and systemd describes stderr in the environment")]
 
+use super::log_targets::{is_selected, targets_of, unmatched_filters};
 use super::stderr::StderrWriter;
 use crate::requests::audit;
 use clap::ValueEnum;
@@ -21,7 +23,7 @@ use std::time::{Duration, Instant};
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, Subscriber};
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{Targets, filter_fn};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 /// The options of the command line for log messages.
@@ -87,10 +89,17 @@ impl Logger {
 
         let limited = LimitedLogger { logger: logger.clone(), callsites: Mutex::default() };
         let mut levels = options.levels;
+        // These bypass the filter, which may well select nothing at all.
+        for warning in unmatched_filters(&levels) {
+            logger.write(Level::WARN, SETTINGS, &warning);
+        }
         if levels.iter().all(|(target, _)| target != audit::TARGET) {
             levels = levels.with_target(audit::TARGET, Level::INFO);
         }
-        let subscriber = tracing_subscriber::registry().with(limited.with_filter(levels));
+
+        // The result is cached for each call site.
+        let filter = filter_fn(move |metadata| is_selected(&levels, metadata));
+        let subscriber = tracing_subscriber::registry().with(limited.with_filter(filter));
         tracing::subscriber::set_global_default(subscriber).expect("a process installs one logger");
         logger
     }
@@ -139,6 +148,7 @@ impl Logger {
         };
 
         if self.format == Format::Json {
+            let target = &targets_of(target)[0];
             let json =
                 serde_json::json!({ "time": time(), "level": level.as_str(), "target": target, "message": message });
             return printable_json(json) + "\n";

@@ -387,7 +387,7 @@ pub(crate) fn import_cycles(files: &[(String, String)]) -> Vec<String> {
 }
 
 /// The path of the module that a file holds.
-fn module(name: &str) -> Vec<&str> {
+pub(crate) fn module(name: &str) -> Vec<&str> {
     let mut parts: Vec<&str> = name.trim_end_matches(".rs").split('/').collect();
     parts.pop_if(|last| ["mod", "lib", "main"].contains(last));
     parts
