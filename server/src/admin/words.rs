@@ -109,8 +109,8 @@ pub(crate) fn write_listing(
     }
 }
 
-/// Writes `item` indented, below its `heading` if that differs from the `last` one. Either can be a client's path, which
-/// must not fake a line or control a terminal.
+/// Writes `item` indented, below its `heading` if that differs from the `last` one. Either can be a client's path,
+/// which must not fake a line or control a terminal.
 fn grouped<K: Clone + Display + PartialEq>(
     out: &mut dyn io::Write,
     last: &mut Option<K>,

@@ -1,10 +1,10 @@
 //! The targets of log messages, which `--log` selects and the JSON format shows.
 //!
-//! A target begins as the path of the module that logs. Once it is pinned in [`PINNED`] it is a released name, which
+//! A target begins as the path of the module that logs. Once it is pinned in `PINNED` it is a released name, which
 //! stays when the code moves.
 //!
 //! **Invariant**: a filter selects a message by every target that the message has had. For that, whoever moves a module
-//! that logs adds a row to [`MOVES`]. The test of the released names fails until then.
+//! that logs adds a row to `MOVES`. The test of the released names fails until then.
 
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::Targets;
