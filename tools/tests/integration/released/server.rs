@@ -8,7 +8,9 @@ use corral_testkit::local_ensemble::{Kind, LocalEnsemble};
 use corral_testkit::operator::query;
 use corral_testkit::own_certificate::certify;
 use corral_testkit::pinned::{Names, assert_pinned, names_in};
-use corral_testkit::{Server, built, connect, create, create_many, get, http, metric, temp_dir, wait_until};
+use corral_testkit::{
+    Server, built, connect, create, create_many, eventually, get, http, metric, temp_dir, wait_until,
+};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
@@ -73,15 +75,16 @@ fn metrics_and_routes_are_pinned() {
             if ACTIONS.contains(&route) || route == "system_properties" && address != standalone.address {
                 continue;
             }
-            let mut json = query(admin, route);
-            if route == "top" {
-                // What it has depends on how far the walks of the tree have come.
-                json["tree"].take();
-            }
+            let json = eventually("the tree has been walked", || {
+                Some(query(admin, route)).filter(|json| route != "top" || json["tree"].is_object())
+            });
             let has_data_keys = |path: &str| path.contains("_to_") || path == "voting_view.current_config";
             route_fields.extend(fields(&json, route, &has_data_keys).into_iter().map(without_id));
         }
     }
+
+    // These fields exist only after a second walk of the tree.
+    route_fields.retain(|name| !name.contains(".growth.") && !(name.contains(".fastest_by_") && name.contains("[]")));
     for (list, names) in [("mntr", mntr), ("metrics", metrics), ("routes", routes), ("route-fields", route_fields)] {
         assert_pinned(list, &names);
     }
