@@ -228,6 +228,20 @@ impl StoredHistory {
         Epochs::peek(&self.layout.data_dir, &self.layout.log_home)
     }
 
+    /// Returns true if the server last ran standalone, so that no ensemble can have more than its log.
+    pub fn is_standalone(&self) -> bool {
+        // Each of these two records alone can outlive the time as a standalone server.
+        let has_left_ensemble = self.inventory.epochs.as_ref().is_ok_and(|epochs| epochs.standalone_from().is_some())
+            && HighWaterMark::is_standalone(&self.layout.data_dir);
+        has_left_ensemble || matches!(self.promised(), Ok(None))
+    }
+
+    /// The last commit point that the server has recorded, or zero. More may have been committed since.
+    pub fn recorded_commit_point(&self) -> Zxid {
+        let recorded = self.identity.and_then(|history| HighWaterMark::commit_point(&self.layout.data_dir, history));
+        recorded.unwrap_or_default()
+    }
+
     /// Returns true if this member has quarantined its history and has none yet, or is replacing it by that of its
     /// leader. A corrupt file with the epochs is no reason against a copy.
     pub fn needs_resync(&self) -> bool {

@@ -4,6 +4,7 @@
 
 use super::ReplicaDriver;
 use crate::admin::report::{LearnerReport, ReplicaReport, SessionLists};
+use crate::replica::{Confirmation, Now};
 use corral_engine::disk::{Disk, LogIo};
 use corral_proto::{SessionId, Zxid};
 use corral_zab::LinkId;
@@ -43,6 +44,18 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Whether the tree has this session. `None` unless this member serves, because its tree proves nothing then.
     pub(crate) fn has_global_session(&self, session: SessionId) -> Option<bool> {
         self.replica.is_serving().then(|| self.exchange.tree.read().sessions().contains_key(&session))
+    }
+
+    /// See [`Replica::confirm_commit_point`](crate::replica::Replica::confirm_commit_point).
+    pub fn confirm_commit_point(&mut self, now: Now, request: u64) -> Confirmation {
+        // The log is closed while a leader's history replaces it.
+        if !self.replica.is_serving() {
+            return Confirmation::NotServing;
+        }
+
+        let exchange = self.exchange.clone();
+        let direct = self.direct_port(now);
+        direct.replica.confirm_commit_point(&exchange.tree.read(), direct.log, now, request)
     }
 
     /// All sessions, with their expiry times.

@@ -10,7 +10,7 @@
 //! | `pinning`, `dedicated` | CPU affinity, and the other tuning for a dedicated host |
 //! | `resolver`, `moving_port` | name resolution and rebinding, which must not block a core |
 //! | `state` | the state that all threads share, and the queues between them |
-//! | `directory_monitor`, `storage_jobs` | the threads that monitor the directories, take snapshots and scrub |
+//! | `backups`, `directory_monitor`, `storage_jobs` | the threads that answer backups, monitor the directories, take snapshots and scrub |
 //! | `peers` | connections to other members: handshakes, votes, and transfers to learners |
 //! | `clients` | client sockets and their TLS handshakes |
 //! | `admin` | the HTTP admin server |
@@ -26,6 +26,7 @@
 //! | `scrub` | hard links named `damaged-…`, which preserve corrupt files for analysis | log and snapshots on the disk |
 //! | `compact` | the compacted form of full segments, if purging is disabled | those segments |
 //! | `dir-monitor` | metadata files, such as `corral-identity`, if another program deletes them | the directories, once a second |
+//! | `backups` | a member's commit point, for a backup that requests one | the requests, ten times a second |
 //! | `heap-trim` | nothing; it returns free heap memory to the kernel after the tree has shrunk | |
 //! | `transfer` | a snapshot or log range for one learner | the tree (like `snapshot`), or the log on the disk |
 //! | `tls-N` | TLS client connections, until their handshake completes | |
@@ -56,6 +57,7 @@ mod resolver;
 
 mod state;
 
+mod backups;
 mod directory_monitor;
 mod storage_jobs;
 

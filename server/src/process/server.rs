@@ -5,6 +5,7 @@
 //! **Not here**: recovery, and everything else that happens before the threads start ([`super::start`]).
 
 use super::admin::http::Http;
+use super::backups;
 use super::clients::listening::Listeners;
 use super::clients::tls_acceptor::TlsAcceptor;
 use super::core::environment::{MemberStartup, StartupState};
@@ -41,6 +42,7 @@ use crossbeam::channel::{Receiver, Sender, bounded};
 use crossbeam::queue::{ArrayQueue, SegQueue};
 use mio::Poll;
 use parking_lot::Mutex;
+use std::fs::File;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -79,6 +81,8 @@ pub struct Server {
     admin_address: Option<SocketAddr>,
     /// End the watch over the certificates when they are dropped.
     _watches: [Option<Sender<()>>; 2],
+    /// Ends the thread that answers backups when it is dropped.
+    _backups: Option<Sender<()>>,
     /// The last request for reports by [`Server::is_alive`].
     liveness_request: Option<Wanted>,
 }
@@ -97,6 +101,8 @@ pub(super) struct Opened {
     /// Only if clients can log in.
     pub(super) logins: Option<LoginOptions>,
     pub(super) session_passwords: SessionPasswords,
+    /// The locked file in which a member replies to backups, if an earlier run has left one.
+    pub(super) backup_reply: Option<File>,
 }
 
 /// Creates the epoll instance of each core, and the handle through which other threads reach it.
@@ -173,8 +179,7 @@ impl Server {
         mut info: ServerInfo,
         seed: u64,
     ) -> Result<Server, String> {
-        let Opened { store, restored, listeners, own, certificates, peer_certificates, logins, session_passwords } =
-            opened;
+        let Opened { store, restored, listeners, own, certificates, peer_certificates, logins, .. } = opened;
         let corruptions = restored.corruptions();
         let Restored { tree, recovered, newest, .. } = restored;
         let membership = config.members.clone().zip(own);
@@ -231,7 +236,7 @@ impl Server {
             }),
             peer_certificates,
             logins: Logins::new(logins),
-            session_passwords,
+            session_passwords: opened.session_passwords,
             lanes: Default::default(),
             samples: Samples::new(Samples::CAPACITY),
             namespaces: Default::default(),
@@ -240,6 +245,7 @@ impl Server {
             info: Mutex::new(Arc::new(info)),
         });
         Logins::start_threads(&shared)?;
+        let backups = membership.is_some().then(|| backups::answer(&shared, opened.backup_reply)).transpose()?;
 
         let (result, ended) = bounded(cores);
         let admin_address = http.as_ref().and_then(Http::admin_address);
@@ -250,6 +256,7 @@ impl Server {
             secure_address,
             admin_address,
             _watches: watches,
+            _backups: backups,
             liveness_request: None,
         };
 

@@ -260,7 +260,7 @@ impl Replica {
     }
 
     /// Appends the transaction of a request that fails without being decided.
-    fn append_error(&mut self, log: &mut GroupCommit, now: Now, source: TxnSource, error: ErrorCode) {
+    pub(super) fn append_error(&mut self, log: &mut GroupCommit, now: Now, source: TxnSource, error: ErrorCode) {
         self.append_txn(log, now, source, |_, _, append| append(Txn::Error(error.code()), None));
     }
 

@@ -18,7 +18,8 @@
 //! - `outbox`, `actions`: the output for the workers and for the caller;
 //! - `stats`, `txn_ages`: the metrics.
 //!
-//! `reconfig` maintains `/zookeeper/config`, and `keeper` negotiates the extensions of ClickHouse Keeper.
+//! `reconfig` maintains `/zookeeper/config`, `keeper` negotiates the extensions of ClickHouse Keeper, and `barrier`
+//! confirms a commit point for a backup.
 //!
 //! A write takes these steps on the leader:
 //!
@@ -40,6 +41,7 @@
 //! ([`crate::clients::worker`]) and of members ([`crate::process`]).
 
 mod actions;
+mod barrier;
 mod clients;
 mod following;
 mod intervention;
@@ -56,6 +58,7 @@ mod txn_ages;
 mod verification;
 
 pub use crate::options::LocalSessions;
+pub use barrier::Confirmation;
 pub use following::failing_substitute;
 pub use intervention::Intervention;
 pub use reconfig::with_logged_change;
@@ -72,6 +75,7 @@ use crate::requests::session::{ConnId, Sessions};
 use crate::requests::throttle::{Throttle, ThrottleOptions};
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use actions::ActionQueue;
+use barrier::Barrier;
 use bytes::BytesMut;
 use corral_engine::Tree;
 use corral_engine::tree::{Applied, Change, quota};
@@ -167,6 +171,7 @@ pub struct Replica {
     local_sessions: Sessions,
     /// See [`Replica::await_end`].
     awaited_end: Option<SessionId>,
+    barrier: Option<Barrier>,
     request_numbers: RequestNumbers,
     /// See [`Replica::take_proposed`].
     proposed: Vec<(Xid, Zxid)>,
@@ -260,6 +265,7 @@ impl Replica {
             session_gate: SessionGate::new(options.first_session, throttle),
             local_sessions: Sessions::new(options.peer.tick),
             awaited_end: None,
+            barrier: None,
             request_numbers: RequestNumbers::new(options.peer.me, options.seed),
             proposed: Vec::new(),
             reads_buffer: BytesMut::new(),
@@ -535,6 +541,10 @@ impl Replica {
     ) {
         let session = entry.header.session;
         let zxid = entry.header.zxid;
+        if let Some(barrier) = &mut self.barrier {
+            barrier.on_applied(&entry.header);
+        }
+
         if let Txn::CreateSession { timeout_ms } = entry.txn {
             self.session_opened(session, timeout_ms, from, now);
             if let TxnOrigin::Client(client) = from {

@@ -149,6 +149,7 @@ impl Replica {
 
     fn leave_role(&mut self, now: Duration) {
         self.role = Role::Idle;
+        self.barrier = None;
         self.proposals.detach_clients();
 
         if self.serving {

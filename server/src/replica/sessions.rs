@@ -64,7 +64,7 @@ impl SessionGate {
     }
 
     /// Returns an id that no session in `tree` has.
-    fn next_id(&mut self, tree: &Tree) -> SessionId {
+    pub(super) fn next_id(&mut self, tree: &Tree) -> SessionId {
         self.ids.next(|id| tree.sessions().contains_key(&id))
     }
 

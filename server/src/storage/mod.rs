@@ -7,6 +7,7 @@
 //! ([`crate::process`]).
 
 pub(crate) mod bootstrap_policy;
+pub mod commit_point;
 pub(crate) mod directories;
 mod export;
 pub(crate) mod forecast;

@@ -7,6 +7,7 @@
 use corral_net::Endpoint;
 use corral_proto::request::{CreateRequest, SetDataRequest};
 use corral_proto::{AclList, ErrorCode, MultiOp, MultiRequest, Request};
+use corral_testkit::backups::assert_confirmed_backup_has;
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, ZOOKEEPER_3_8, rounds};
 use corral_testkit::identities::{self, check_identities};
 use corral_testkit::operator::{check_that_sessions_end, enable_admin};
@@ -49,6 +50,21 @@ fn a_corral_member_ends_any_session_under_a_zookeeper_leader() {
     ensemble.start_each(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER]);
     assert_ne!(ensemble.leader(), 1);
     check_that_sessions_end(&ensemble, 1);
+}
+
+#[test]
+fn a_backup_gets_its_commit_point_from_a_zookeeper_leader() {
+    let mut ensemble = Ensemble::new(4, 1);
+    ensemble.start_each(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER, &CORRAL]);
+    assert_ne!(ensemble.leader(), 1);
+
+    let mut client = connect(&[ensemble.address(2)]);
+    for id in [1, 4] {
+        let path = format!("/before-{id}");
+        create(&mut client, &path, b"").unwrap();
+        assert_confirmed_backup_has(ensemble.dir(id), &path);
+    }
+    ensemble.check_digests();
 }
 
 /// Compares the names of all commands and fields, for followers and for leaders.

@@ -1,10 +1,11 @@
 //! Rolling upgrades from the last release, and downgrades to it. `.ci/full upgrade` builds that release and runs these
 //! tests.
 
-use corral_testkit::built;
+use corral_testkit::backups::{CAVEAT, assert_confirmed_backup_has, back_up};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::load::Load;
 use corral_testkit::membership::NO_CHANGE;
+use corral_testkit::{built, connect, create, temp_dir};
 use std::path::PathBuf;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -59,4 +60,27 @@ fn a_disk_is_replaced_under_a_released_leader() {
     ensemble.kill(3);
     load.await_more(20);
     load.finish(&ensemble);
+}
+
+#[test]
+#[ignore = "needs the released server; part of `.ci/full upgrade`"]
+fn a_backup_is_confirmed_under_a_released_leader_but_not_after_a_downgrade() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.corral = released();
+    for id in [3, 2] {
+        ensemble.start(id, &CORRAL);
+    }
+    ensemble.corral = built("corral-server");
+    ensemble.start(1, &CORRAL);
+    ensemble.await_all();
+    assert_ne!(ensemble.leader(), 1);
+    create(&mut connect(&[ensemble.address(2)]), "/before", b"").unwrap();
+    assert_confirmed_backup_has(ensemble.dir(1), "/before");
+
+    ensemble.kill(1);
+    ensemble.corral = released();
+    ensemble.start(1, &CORRAL);
+    ensemble.await_all();
+    let dir = temp_dir();
+    assert!(back_up(ensemble.dir(1), &dir.path().join("backup")).expect_exit(0).contains(CAVEAT));
 }

@@ -2,6 +2,7 @@
 //! that fail.
 
 mod addresses;
+mod backups;
 mod dedicated;
 mod disks;
 mod early_commit;

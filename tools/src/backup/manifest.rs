@@ -3,6 +3,8 @@
 //! It has names and sizes. The files carry their own checksums, which a restore verifies as it reads them. Directories,
 //! timestamps and permissions are left out, because object stores do not keep them.
 //!
+//! For a member of an ensemble it also records how much of each base is known to be committed ([`MemberEnd`]).
+//!
 //! The manifest is a lower bound. A backup has more after an interrupted run, or after a run of Corral 0.2.0, which
 //! knows no manifest. Appending renames a segment, so segments are listed without the end offset in their names.
 //!
@@ -15,6 +17,7 @@ use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::replace_file;
 use corral_engine::history::cluster_id::Origin;
+use corral_proto::Zxid;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
@@ -33,6 +36,36 @@ pub struct Manifest {
     pub(super) has_origin: bool,
     /// The [files](Base::files) of each base, by its name.
     bases: BTreeMap<String, BTreeMap<String, u64>>,
+    /// How the last run on each base has ended, by its name. Corral 0.3.0 neither records nor keeps this.
+    #[serde(default)]
+    ends: BTreeMap<String, MemberEnd>,
+}
+
+/// What is known about the end of a member's base.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+pub(super) struct MemberEnd {
+    /// It is a commit point that the ensemble has confirmed during the run.
+    pub(super) is_confirmed: bool,
+    /// The transactions up to this zxid are known to be committed.
+    committed: i64,
+}
+
+impl MemberEnd {
+    pub(super) fn new(is_confirmed: bool, Zxid(committed): Zxid) -> MemberEnd {
+        MemberEnd { is_confirmed, committed }
+    }
+
+    pub(super) fn committed(self) -> Zxid {
+        Zxid(self.committed)
+    }
+
+    /// Says what a copy that ends with `last` without a confirmation may lack, and what it may have in excess.
+    pub(super) fn caveat(self, last: Zxid) -> String {
+        let committed = self.committed();
+        let is_partly_known = Zxid::ZERO < committed && committed < last;
+        let after = if is_partly_known { format!(" after transaction {committed}") } else { String::new() };
+        format!("the ensemble may have more than this copy, and its end{after} may be uncommitted")
+    }
 }
 
 impl Manifest {
@@ -69,7 +102,20 @@ impl Manifest {
         // The operator may delete bases, and a new base may reuse the name of a deleted one.
         let present: Vec<String> = Base::list(backup)?.iter().map(Base::name).collect();
         manifest.bases.retain(|name, _| present.contains(name));
+        manifest.ends.retain(|name, _| present.contains(name));
         Ok(manifest)
+    }
+
+    /// What is known about the end of `base`, if it is a member's.
+    pub(super) fn end_of(&self, base: &Base) -> Option<MemberEnd> {
+        self.ends.get(&base.name()).copied()
+    }
+
+    /// Records how a run on a member's `base` has ended. Returns that, with what earlier runs knew to be committed.
+    pub(super) fn set_end(&mut self, base: &Base, end: MemberEnd) -> MemberEnd {
+        let known = self.ends.entry(base.name()).or_default();
+        *known = MemberEnd { committed: known.committed.max(end.committed), ..end };
+        *known
     }
 
     /// Records the contents of `backup` after a successful run, which has completed its newest base.

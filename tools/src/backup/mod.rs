@@ -2,9 +2,11 @@
 //!
 //! The first run copies the newest snapshot and the log after it: a [base]. Later runs are incremental and append the
 //! new part of the log. If the server has already deleted that part, or has truncated the transactions that the backup
-//! ends with, a new base is started. A backup can therefore have gaps between its bases. A run succeeds only if it has
-//! copied everything that was durable on the server when the run began, and if a stopped server could start with its
-//! data.
+//! ends with, a new base is started. A backup can therefore have gaps between its bases.
+//!
+//! A run on a running member succeeds only if it ends at a commit point that the ensemble has confirmed after the run
+//! began. Any other run must copy everything that was durable on the server when it began, and a stopped server must be
+//! able to start with its data. For a member, that proves nothing about the ensemble, and the run says so.
 //!
 //! - [`base`] finds the parts of a backup.
 //! - `source` reads the server's data, and knows where it must end.
@@ -37,7 +39,8 @@ use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
-use manifest::Manifest;
+use corral_server::storage::commit_point::Requester;
+use manifest::{Manifest, MemberEnd};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use source::{End, Extended, Source};
@@ -83,10 +86,11 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     };
     let _lock = claim(to, identity)?;
 
-    let copied = copy(&Source { files: &server.files }, to, warn);
+    let source = Source { files: &server.files, member: Requester::find(from)? };
+    let copied = copy(&source, to, warn);
 
     // A running server has its data in memory, and its frequent incremental backups must read only the new log.
-    if server.files.hold()?.is_none() {
+    if source.member.is_some() || server.files.hold()?.is_none() {
         return Ok(writeln!(out, "{}", copied?)?);
     }
 
@@ -110,30 +114,60 @@ fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<St
     // A killed run may have renamed its base backup without syncing the directory.
     sync_dir(&RealFiles, to)?;
 
-    let summary = copy_history(source, to, &manifest, warn)?;
+    // This is read first, because a later commit point could be that of a history which has replaced the copied end.
+    let committed = source.files.recorded_commit_point();
+    let Outcome { base, last, added } = copy_history(source, to, &manifest, warn)?;
 
-    manifest.standalone = matches!(source.files.promised(), Ok(None));
+    let is_confirmed = source.member.is_some();
+    manifest.standalone = !is_confirmed && source.files.is_standalone();
+    let is_complete = is_confirmed || manifest.standalone;
+    if !manifest.standalone {
+        let committed = if is_confirmed { last } else { committed.min(last) };
+        let end = manifest.set_end(&base, MemberEnd::new(is_confirmed, committed));
+        if !is_confirmed {
+            warn(&format!(
+                "this member is stopped or runs Corral 0.3.0 or earlier, so it has confirmed no commit point: {}",
+                end.caveat(last)
+            ));
+        }
+    }
     manifest.commit(to)?;
-    Ok(summary)
+
+    let dir = base.dir.display();
+    Ok(match added {
+        Some(added) => format!("{dir}: {} added, up to {last}", counted(added, "transaction")),
+        None if is_complete => format!("{dir}: a complete copy, up to transaction {last}"),
+        None => format!("{dir}: a copy of this member's data, up to transaction {last}"),
+    })
 }
 
-/// Extends the newest base, or starts a new one. Returns a line that says where the copy ends.
+/// Where a successful run has ended.
+struct Outcome {
+    base: Base,
+    last: Zxid,
+    /// The number of transactions that were appended. `None` for a new base.
+    added: Option<u64>,
+}
+
+/// Extends the newest base, or starts a new one.
 fn copy_history(
     source: &Source<'_>,
     to: &Path,
     manifest: &Manifest,
     warn: &mut dyn FnMut(&str),
-) -> Result<String, Failure> {
-    if let Some(newest) = Base::list(to)?.first()
-        && let Some(summary) = extend_base(source, newest, manifest, warn)?
+) -> Result<Outcome, Failure> {
+    // A new base needs a later commit point, but this one fails before a snapshot is copied.
+    let upto = source.confirm()?;
+    if let Some(newest) = Base::list(to)?.into_iter().next()
+        && let Some(outcome) = extend_base(source, newest, upto, manifest, warn)?
     {
-        return Ok(summary);
+        return Ok(outcome);
     }
 
     let copied = source.copy(to, warn)?;
     match copied.incomplete_reason {
         Some(why) => Err(incomplete(&copied.dir, copied.last, &why)),
-        None => Ok(format!("{}: a complete copy, up to transaction {}", copied.dir.display(), copied.last)),
+        None => Ok(Outcome { base: Base { dir: copied.dir }, last: copied.last, added: None }),
     }
 }
 
@@ -150,15 +184,16 @@ fn copy_cluster_id(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -
     Ok(())
 }
 
-/// Appends the new transactions to `base`. Returns a line that says where the copy ends, or `None` if a new base backup
-/// is needed.
+/// Appends the new transactions to `base`, up to the commit point `upto` if there is one. Returns `None` if a new base
+/// backup is needed.
 fn extend_base(
     source: &Source<'_>,
-    base: &Base,
+    base: Base,
+    upto: Option<Zxid>,
     manifest: &Manifest,
     warn: &mut dyn FnMut(&str),
-) -> Result<Option<String>, Failure> {
-    if let Some(why) = manifest.missing_from(base)? {
+) -> Result<Option<Outcome>, Failure> {
+    if let Some(why) = manifest.missing_from(&base)? {
         warn(&format!("{why}; starting a new base backup"));
         return Ok(None);
     }
@@ -177,13 +212,10 @@ fn extend_base(
         Err(error) => return Err(error.into()),
     };
 
-    let Extended { added, end } = source.extend(base, &mut log)?;
+    let Extended { added, end } = source.extend(&base, &mut log, upto)?;
     let last = log.last();
     match end {
-        End::Complete => {
-            let added = counted(added, "transaction");
-            Ok(Some(format!("{}: {added} added, up to {last}", base.dir.display())))
-        }
+        End::Complete => Ok(Some(Outcome { base, last, added: Some(added) })),
         End::Gone => {
             warn("the server no longer has the transactions after the last backup; starting a new base backup");
             Ok(None)

@@ -5,6 +5,7 @@
 //! **Not here**: which transaction that is (`restore_point`).
 
 use super::base::Base;
+use super::manifest::MemberEnd;
 use super::replay::Replay;
 use super::restore_point::{RestorePoint, Target, find};
 use super::verifier::Verifier;
@@ -107,6 +108,7 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
 
     // A standalone server also has a later epoch after its counter has wrapped.
     if last.epoch() > 0 && !verifier.manifest.standalone {
+        report_end(verifier.manifest.end_of(&base).unwrap_or_default(), last, out, warn)?;
         warn(&format!(
             "this backup is from an ensemble. If only one member is restored, it resynchronizes to the current data \
              of the others. To restore the ensemble, stop all members, move their data away, and for each one run \
@@ -116,6 +118,20 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
             if *allow_incomplete { " --allow-incomplete" } else { "" }
         ));
     }
+    Ok(())
+}
+
+/// Repeats how the backup of a member has ended. `last` is the last restored transaction.
+fn report_end(end: MemberEnd, last: Zxid, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+    let committed = end.committed();
+    if end.is_confirmed && last <= committed {
+        return Ok(writeln!(
+            out,
+            "the backup reaches transaction {committed}, a commit point that the ensemble confirmed"
+        )?);
+    }
+
+    warn(&format!("this backup does not end at a confirmed commit point: {}", end.caveat(last)));
     Ok(())
 }
 

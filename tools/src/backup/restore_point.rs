@@ -7,7 +7,7 @@
 //!
 //! Bases are consecutive, possibly with gaps. But a server that was restored from an older copy has abandoned part of
 //! its history, and the next base reuses zxids of the previous one. The earlier base is then used for the times that
-//! the abandoned part covers.
+//! the abandoned part covers, unless that part may be an uncommitted end that a member has truncated.
 //!
 //! **Invariant**: the backup is only read.
 
@@ -158,7 +158,9 @@ fn find_time(
         let Timed { zxid: upto, time_ms: passed_ms } = candidate;
 
         // The history that was given up counts as long as it went on.
-        let is_better = |best_ms: i64| is_other_history && upto < scan.last && passed_ms > best_ms;
+        let may_be_uncommitted = verifier.manifest.end_of(&base).is_some_and(|end| upto > end.committed());
+        let is_better =
+            |best_ms: i64| is_other_history && !may_be_uncommitted && upto < scan.last && passed_ms > best_ms;
         match &mut found {
             None => {
                 if upto == scan.last

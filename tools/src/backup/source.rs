@@ -1,7 +1,11 @@
-//! Reads the log and snapshots of a possibly running server, up to everything that was durable when the read began.
+//! Reads the log and snapshots of a possibly running server.
+//!
+//! A running member is read up to a commit point that its ensemble has confirmed. Any other server is read up to
+//! everything that was durable when the read began.
 //!
 //! Reaching the end of the readable log does not prove that the copy is complete. Each read therefore ends with one of
-//! three outcomes ([`End`]), and is compared with what the server is known to have logged ([`StoredHistory::missing`]).
+//! three outcomes ([`End`]), and is compared with the commit point, or else with what the server is known to have
+//! logged ([`StoredHistory::missing`]).
 //!
 //! **Invariant**: the server's files are only read.
 //!
@@ -21,6 +25,8 @@ use corral_engine::snapshot::fuzzy_range;
 use corral_engine::txnlog::{LiveLogReader, LogRecord, Stop};
 use corral_engine::{Corruption, StorageError, snapshot};
 use corral_proto::Zxid;
+use corral_server::storage::commit_point::Requester;
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Seek, SeekFrom};
 use std::ops::ControlFlow::{Break, Continue};
@@ -33,17 +39,21 @@ const ATTEMPTS_MAX: usize = 5;
 const UNFINISHED: &str = "unfinished";
 /// The longest pause before the last look at a write in flight. The pauses before it are half as long, and so on.
 const BACKOFF_MAX: Duration = Duration::from_secs(4);
+/// How long a member may take to confirm a commit point. An election takes far less.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes at the end of a snapshot that are compared. They have the footer, whose checksum covers the whole file.
 const FOOTER_BYTES: u64 = 4096;
 
 /// The history of a server.
 pub(super) struct Source<'a> {
     pub(super) files: &'a StoredHistory,
+    /// Only for a running member that confirms commit points.
+    pub(super) member: Option<Requester>,
 }
 
 /// How a reading of the log has ended.
 pub(super) enum End {
-    /// Everything was read that was durable when the reading began.
+    /// Everything was read up to the commit point or, without one, that was durable when the reading began.
     Complete,
     /// The server has deleted what comes next, or has another history.
     Gone,
@@ -86,9 +96,24 @@ fn is_gone(error: &StorageError) -> bool {
 }
 
 impl Source<'_> {
-    /// Adds the transactions after its end to `log`, which is that of `base`. It ends where the server's log cannot be
-    /// read on.
-    pub(super) fn extend(&self, base: &Base, log: &mut CopiedLog) -> Result<Extended, Failure> {
+    /// Gets a commit point that includes everything that the ensemble has committed so far. Returns `None` if the
+    /// server cannot be asked.
+    pub(super) fn confirm(&self) -> Result<Option<Zxid>, Failure> {
+        let Some(member) = &self.member else { return Ok(None) };
+        match member.confirm(CONFIRMATION_TIMEOUT)? {
+            Ok(commit_point) => Ok(Some(commit_point)),
+            Err(why) => Err(Failure::Failed(format!(
+                "{}: this member has confirmed no commit point within {} s: {why}. Back up \
+                 another member, or stop this one to copy what it has",
+                self.files.layout().data_dir.display(),
+                CONFIRMATION_TIMEOUT.as_secs()
+            ))),
+        }
+    }
+
+    /// Adds the transactions after its end to `log`, which is that of `base`. It ends at the commit point `upto`, or
+    /// where the server's log cannot be read on.
+    pub(super) fn extend(&self, base: &Base, log: &mut CopiedLog, upto: Option<Zxid>) -> Result<Extended, Failure> {
         let last = log.last();
         // The server may have dropped a write that it had not acknowledged, or may be an older copy of itself, and have
         // used the zxid again. So the last transaction must be the same on both sides.
@@ -99,7 +124,7 @@ impl Source<'_> {
         }
 
         let after = if copied.is_some() { Zxid(last.0 - 1) } else { last };
-        let end = self.read(base, after, |record| {
+        let end = self.read(base, after, upto, |record| {
             if let Some(bytes) = &copied
                 && record.entry.header.zxid == last
             {
@@ -196,8 +221,14 @@ impl Source<'_> {
         let start = selection.start();
         let end = selection.base.map_or(Zxid::ZERO, |(_, footer)| footer.end);
 
+        // A snapshot that a member still has after a confirmation holds nothing uncommitted, and nothing later.
+        let upto = self.confirm()?;
+        if upto.is_some() && !self.has_snapshot(base.snapshot()?.as_deref())? {
+            return Ok(None);
+        }
+
         let mut log = CopiedLog::open(&base.log(), start)?;
-        let incomplete_reason = match self.read(base, start, |record| log.append(record))? {
+        let incomplete_reason = match self.read(base, start, upto, |record| log.append(record))? {
             End::Complete => None,
             End::Gone => return Ok(None),
             End::Incomplete(why) => Some(why),
@@ -214,11 +245,13 @@ impl Source<'_> {
         }
     }
 
-    /// Passes the transactions after `from` to `each`, for a copy in `base`.
+    /// Passes the transactions after `from` to `each`, for a copy in `base`, up to the commit point `upto` if there is
+    /// one.
     fn read(
         &self,
         base: &Base,
         from: Zxid,
+        upto: Option<Zxid>,
         mut each: impl FnMut(&LogRecord<'_>) -> Result<(), Failure>,
     ) -> Result<End, Failure> {
         let mut reader = match self.open(from) {
@@ -231,18 +264,22 @@ impl Source<'_> {
 
         let mut backoff = Duration::from_millis(1);
         let mut is_awaited = false;
+        let mut has_commit_point = false;
         loop {
             let mut copied = Ok(());
             let next = reader.next_batch(|record| {
-                if copied.is_ok() && record.entry.header.zxid > from {
+                let zxid = record.entry.header.zxid;
+                has_commit_point |= Some(zxid) == upto;
+                if copied.is_ok() && zxid > from && upto.is_none_or(|upto| zxid <= upto) {
                     copied = each(&record);
                 }
             });
             copied?;
 
             match next {
+                Ok(Continue(())) if upto.is_some_and(|upto| reader.last() >= upto) => break,
                 // This write was in flight, and so were all after it.
-                Ok(Continue(())) if is_awaited => break,
+                Ok(Continue(())) if is_awaited && upto.is_none() => break,
                 Ok(Continue(())) => {}
                 Ok(Break(Stop::End(..))) => break,
                 // Nobody was answered for a write that its server did not finish.
@@ -261,6 +298,14 @@ impl Source<'_> {
             }
         }
 
+        if let Some(position) = reader.batch_position() {
+            base.save_log_position(position);
+        }
+        if has_commit_point { Ok(End::Complete) } else { self.judge_end(base, from, upto, reader.last()) }
+    }
+
+    /// Judges a reading after `from` that has ended with `last`, and not at a commit point.
+    fn judge_end(&self, base: &Base, from: Zxid, upto: Option<Zxid>, last: Zxid) -> Result<End, Failure> {
         // A member says so before it gives anything up.
         if self.files.needs_resync() {
             return Err(Failure::Failed(format!(
@@ -270,16 +315,21 @@ impl Source<'_> {
             )));
         }
 
-        if let Some(position) = reader.batch_position() {
-            base.save_log_position(position);
-        }
-
         // The log is empty because a leader's snapshot has replaced the history that the base continues.
-        if reader.last() == Zxid::ZERO && from > base.start()? && self.has_snapshot_after(from)? {
+        if last == Zxid::ZERO && from > base.start()? && self.has_snapshot_after(from)? {
             return Ok(End::Gone);
         }
 
-        let Some(why) = self.files.missing(from, reader.last())? else { return Ok(End::Complete) };
+        match upto {
+            Some(upto) if last > upto || self.has_snapshot_after(upto)? => return Ok(End::Gone),
+            Some(upto) => {
+                let why = format!("the log ends with transaction {last}, before the commit point {upto}");
+                return Ok(unreadable(&why));
+            }
+            None => {}
+        }
+
+        let Some(why) = self.files.missing(from, last)? else { return Ok(End::Complete) };
         Ok(End::Incomplete(format!("{why}; if the server has a separate dataLogDir, specify it with --log-dir")))
     }
 
@@ -295,9 +345,9 @@ impl Source<'_> {
     }
 }
 
-fn unreadable(stop: &Stop) -> End {
+fn unreadable(why: &dyn Display) -> End {
     End::Incomplete(format!(
-        "{stop}; if the server is running, it still has the rest in memory: make it take a snapshot \
+        "{why}; if the server is running, it still has the rest in memory: make it take a snapshot \
          (/commands/snapshot?streaming=false on its admin port), and run this again"
     ))
 }

@@ -82,8 +82,13 @@ impl Ensemble {
 
     /// An ensemble of `count` voters, between which the network can be cut. It needs root.
     pub fn with_cuttable_network(count: usize) -> Ensemble {
+        Ensemble::with_cuttable_network_and_observers(count, 0)
+    }
+
+    /// The same, but the last `observers` of the members do not vote.
+    pub fn with_cuttable_network_and_observers(count: usize, observers: usize) -> Ensemble {
         let [_, b, c] = own_net();
-        Ensemble::in_net([10, b, c], Some(Network::new([10, b, c], count)), count, 0)
+        Ensemble::in_net([10, b, c], Some(Network::new([10, b, c], count)), count, observers)
     }
 
     fn in_net(net: [u8; 3], network: Option<Network>, count: usize, observers: usize) -> Ensemble {

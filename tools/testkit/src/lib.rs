@@ -9,7 +9,7 @@
 //! | measure outages | [`availability`] |
 //! | inject faults, as root | [`network`], [`image`], [`slow_disk`] |
 //! | configure security | [`tls`], [`own_certificate`], [`sasl`], [`kdc`] |
-//! | run the tools and the benchmark | [`output`], [`local_ensemble`], [`shell`], [`mod@bench`], [`stub`] |
+//! | run the tools and the benchmark | [`output`], [`backups`], [`local_ensemble`], [`shell`], [`mod@bench`], [`stub`] |
 //! | run other programs, and wait | [`external`], [`Process`], [`eventually`] |
 //!
 //! **Invariants**: no process, mount or namespace outlives its test, even after a panic. Tests share no address or
@@ -43,6 +43,7 @@ mod process;
 mod server;
 
 pub mod availability;
+pub mod backups;
 pub mod bench;
 pub mod browser;
 pub mod crowd;

@@ -19,6 +19,7 @@ mod live;
 mod log;
 mod log_corruption;
 mod log_judgement;
+mod member_backups;
 mod members;
 mod migrate;
 mod notices;

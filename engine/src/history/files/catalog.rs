@@ -57,6 +57,11 @@ pub struct Entry {
     pub purpose: &'static str,
 }
 
+/// The file that a backup locks to request a commit point from a running member.
+pub const BACKUP_REQUEST: &str = "corral-backup-request";
+/// The file in which the member replies.
+pub const BACKUP_REPLY: &str = "corral-backup-reply";
+
 const HOMES: &[Location] = &[DataDir, LogHome];
 
 /// All entries. The first match counts, so temporary names precede the names that they are derived from.
@@ -102,6 +107,12 @@ pub const ENTRIES: &[Entry] = &[
         locations: &[DataDir],
         class: Class::Disposable,
         purpose: "The number of unclean shutdowns, for the metrics",
+    },
+    Entry {
+        names: &[BACKUP_REQUEST, BACKUP_REPLY],
+        locations: &[DataDir],
+        class: Class::Disposable,
+        purpose: "The files through which a [backup](../backup.md#what-a-backup-contains) gets a commit point from a running member",
     },
     Entry {
         names: &["kerberos-replay-cache"],

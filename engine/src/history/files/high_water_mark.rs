@@ -73,7 +73,7 @@ impl HighWaterMark {
     }
 
     /// Returns true if a standalone server has written the mark in `dir`.
-    pub(super) fn is_standalone(dir: &Path) -> bool {
+    pub(crate) fn is_standalone(dir: &Path) -> bool {
         let Ok(Some(file)) = MetadataFile::read(dir, FILE) else { return false };
         file.required("role", |role| (role == STANDALONE).then_some(())).is_ok()
     }

@@ -5,7 +5,7 @@ use crate::clients::worker::Worker;
 use crate::machine::ReplicaDriver;
 use crate::process::clients::conns::{Conns, ProductionMachine};
 use crate::process::state::core_calls::CalledCore;
-use crate::replica::{Intervention, Now};
+use crate::replica::{Confirmation, Intervention, Now};
 use corral_proto::SessionId;
 use std::ops::Range;
 
@@ -50,5 +50,12 @@ impl CalledCore for Inspected<'_> {
 
     fn has_global_session(&self, session: SessionId) -> Option<bool> {
         self.machine.driver.as_ref()?.has_global_session(session)
+    }
+
+    fn confirm_commit_point(&mut self, request: u64) -> Confirmation {
+        match &mut self.machine.driver {
+            Some(driver) => driver.confirm_commit_point(self.now, request),
+            None => Confirmation::NotServing,
+        }
     }
 }

@@ -6,7 +6,7 @@
 use super::ServerState;
 use crate::admin::report::{ConnReport, SessionLists};
 use crate::clients::worker::Worker;
-use crate::replica::Intervention;
+use crate::replica::{Confirmation, Intervention};
 use crate::requests::session::ConnId;
 use corral_proto::SessionId;
 use crossbeam::channel::{RecvTimeoutError, bounded};
@@ -33,6 +33,7 @@ pub(crate) trait CalledCore {
     fn is_intervention_confirmed(&self) -> bool;
     /// `None` while the member does not serve.
     fn has_global_session(&self, session: SessionId) -> Option<bool>;
+    fn confirm_commit_point(&mut self, request: u64) -> Confirmation;
 }
 
 pub(crate) type CoreCall = Box<dyn FnOnce(&mut dyn CalledCore) + Send>;

@@ -9,6 +9,7 @@
 //! **Not here**: how a request becomes a transaction, how a worker handles replies (both have their own
 //! tests).
 
+mod barrier;
 mod determinism;
 mod expiry;
 mod hostile;

@@ -57,6 +57,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
             "resolver",
             "moving_port",
             "state",
+            "backups",
             "directory_monitor",
             "storage_jobs",
             "peers",

@@ -1,0 +1,110 @@
+//! Backups of the members of an ensemble: those that end at a confirmed commit point, and those that cannot.
+//!
+//! **Not here**: partitions, which need root (`server/tests/system/backups.rs`).
+
+use corral_engine::txnlog::LiveLogReader;
+use corral_net::client::{BlockingClient, Session};
+use corral_proto::{Request, Txn, Zxid};
+use corral_testkit::backups::{CAVEAT, assert_confirmed_backup_has, back_up, restore};
+use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::{WAIT_MAX, connect, create, eventually, temp_dir, wait_until};
+use std::fs;
+use std::path::Path;
+
+const CORRAL: Implementation = Implementation::Corral;
+
+/// The time of the transaction that creates `path`, if the member has logged it.
+fn logged_at(data_dir: &Path, path: &str) -> Option<i64> {
+    let mut reader = LiveLogReader::open(&data_dir.join("corral-log"), Zxid(i64::MAX)).ok()?;
+    let mut time_ms = None;
+    loop {
+        let read = reader.next_batch(|record| {
+            if matches!(record.entry.txn, Txn::Create(node) if node.path == path) {
+                time_ms = Some(record.entry.header.time_ms);
+            }
+        });
+        if read.ok()?.is_break() {
+            return time_ms;
+        }
+    }
+}
+
+#[test]
+fn every_role_confirms_a_commit_point_without_a_login() {
+    let mut ensemble = Ensemble::new(4, 1);
+    ensemble.set("enforce.auth.enabled=true\nenforce.auth.schemes=digest\nlocalSessionsEnabled=true");
+    ensemble.start_all(&CORRAL);
+    let mut client = BlockingClient::connect(ensemble.address(1), Session::new(WAIT_MAX), WAIT_MAX).unwrap();
+    client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"u:p") }).unwrap();
+
+    for id in 1..=4 {
+        let path = format!("/before-{id}");
+        create(&mut client, &path, b"").unwrap();
+        assert_confirmed_backup_has(ensemble.dir(id), &path);
+    }
+
+    // A job that deletes old files finds this one.
+    let reply = ensemble.dir(1).join("corral-backup-reply");
+    fs::remove_file(&reply).unwrap();
+    wait_until("the member has written the file again", || reply.metadata().is_ok_and(|file| file.len() > 0));
+    create(&mut client, "/later", b"").unwrap();
+    assert_confirmed_backup_has(ensemble.dir(1), "/later");
+}
+
+#[test]
+fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start_all(&CORRAL);
+    let deposed = ensemble.leader();
+    let others: Vec<usize> = (1..=3).filter(|id| *id != deposed).collect();
+    let data = ensemble.dir(deposed).to_owned();
+    let dir = temp_dir();
+    let backup = dir.path().join("backup");
+
+    let mut clients = [(); 2].map(|()| connect(&[ensemble.address(deposed)]));
+    create(&mut clients[0], "/kept", b"").unwrap();
+    back_up(&data, &backup).expect_success();
+
+    // The followers die with the proposals in their sockets.
+    for id in &others {
+        ensemble.pause(*id);
+    }
+    let mut lost_ms = Vec::new();
+    std::thread::scope(|scope| {
+        for (path, client) in ["/lost-1", "/lost-2"].into_iter().zip(&mut clients) {
+            scope.spawn(move || create(client, path, b"").expect_err("there is no quorum"));
+            lost_ms.push(eventually("the leader has logged it", || logged_at(&data, path)));
+        }
+        for id in 1..=3 {
+            ensemble.kill(id);
+        }
+    });
+
+    let stopped = back_up(&data, &backup);
+    assert!(stopped.expect_exit(0).contains(CAVEAT), "{}", stopped.err);
+    let restored = restore(&backup, &[]);
+    assert!(restored.paths.contains("/lost-2"));
+    assert!(restored.run.err.contains(CAVEAT), "{}", restored.run.err);
+
+    let first = back_up(&data, &dir.path().join("first"));
+    assert!(first.expect_exit(0).contains(CAVEAT), "{}", first.err);
+    assert!(!first.out.contains("complete"), "{}", first.out);
+
+    for id in &others {
+        ensemble.start(*id, &CORRAL);
+    }
+    ensemble.await_serving(others[0]);
+    create(&mut connect(&[ensemble.address(others[0])]), "/later", b"").unwrap();
+    ensemble.start(deposed, &CORRAL);
+    ensemble.await_all();
+
+    assert!(back_up(&data, &backup).expect_exit(0).contains("starting a new base backup"));
+    let during_the_end = lost_ms[0].to_string();
+    for options in [&[][..], &["--time", &during_the_end]] {
+        let restored = restore(&backup, options);
+        assert!(restored.paths.contains("/kept"));
+        assert!(!restored.paths.contains("/lost-1"), "{options:?}");
+        assert_eq!(restored.paths.contains("/later"), options.is_empty());
+        assert!(!restored.run.err.contains(CAVEAT), "{}", restored.run.err);
+    }
+}
