@@ -13,7 +13,7 @@ use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_proto::{Jute, TreeDigest, Txn, TxnEntry, Zxid};
-use simd_adler32::adler32;
+use simd_adler32::{Adler32, adler32};
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -26,6 +26,8 @@ const MAGIC: &[u8; 4] = b"ZKLG";
 const HEAD: usize = 12;
 /// The last byte of a record.
 const END: u8 = b'B';
+/// Bytes that are read at once. A longer record is allocated only after its checksum was verified.
+const CHUNK: usize = 1 << 20;
 
 /// How far a history has been read.
 #[derive(Clone, Copy, Debug)]
@@ -191,10 +193,14 @@ impl<'a> LogFile<'a> {
             return Ok(NextRecord::Invalid("a record has an invalid length"));
         }
 
+        let wrong_checksum = NextRecord::Invalid("the checksum of a record is wrong");
+        if len as usize > CHUNK && !self.is_whole_at(self.at + HEAD as u64, len, sum)? {
+            return Ok(wrong_checksum);
+        }
         bytes.resize(len as usize + 1, 0);
         self.reader.read_exact(bytes)?;
         if !is_whole(sum, bytes) {
-            return Ok(NextRecord::Invalid("the checksum of a record is wrong"));
+            return Ok(wrong_checksum);
         }
 
         bytes.pop();
@@ -208,9 +214,9 @@ impl<'a> LogFile<'a> {
 
         let file = self.reader.get_ref();
         let mut at = self.at + 1;
-        let mut chunk = vec![0; 1 << 20];
+        let mut chunk = vec![0; CHUNK];
         while self.size.saturating_sub(at) > HEAD as u64 {
-            let chunk = &mut chunk[..(1 << 20).min(self.size - at) as usize];
+            let chunk = &mut chunk[..(CHUNK as u64).min(self.size - at) as usize];
             file.read_exact_at(chunk, at)?;
 
             for (head, at) in chunk.windows(HEAD).zip(at..) {
@@ -220,19 +226,33 @@ impl<'a> LogFile<'a> {
                     continue;
                 }
 
-                let mut last = [0];
-                file.read_exact_at(&mut last, begin + u64::from(len))?;
-                if last == [END] {
-                    let mut bytes = vec![0; len as usize + 1];
-                    file.read_exact_at(&mut bytes, begin)?;
-                    if is_whole(sum, &bytes) {
-                        return Ok(Some(at));
-                    }
+                if self.is_whole_at(begin, len, sum)? {
+                    return Ok(Some(at));
                 }
             }
             at += (chunk.len() - HEAD + 1) as u64;
         }
         Ok(None)
+    }
+
+    /// Like [`is_whole`], for the transaction of `len` bytes at offset `begin`. It is read in chunks.
+    fn is_whole_at(&self, begin: u64, len: u32, sum: u64) -> io::Result<bool> {
+        let file = self.reader.get_ref();
+        let end = begin + u64::from(len);
+        let mut last = [0];
+        file.read_exact_at(&mut last, end)?;
+        if last != [END] {
+            return Ok(false);
+        }
+
+        let mut actual = Adler32::new();
+        let mut chunk = Vec::new();
+        for at in (begin..end).step_by(CHUNK) {
+            chunk.resize(CHUNK.min((end - at) as usize), 0);
+            file.read_exact_at(&mut chunk, at)?;
+            actual.write(&chunk);
+        }
+        Ok(u64::from(actual.finish()) == sum)
     }
 }
 
@@ -297,5 +317,28 @@ impl LogWriter {
         self.file.flush().map_err(io)?;
         self.file.get_ref().sync_all().map_err(io)?;
         sync_dir(&RealFiles, self.path.parent().unwrap_or(&self.path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_record_is_allocated_only_if_its_checksum_is_valid() {
+        let dir = corral_testkit::temp_dir();
+        let path = dir.path().join("log.1");
+        let entry = vec![7; 2 * CHUNK + 1];
+        let valid = u64::from(adler32(&&entry[..]));
+
+        for sum in [valid, valid ^ 1] {
+            let len = (entry.len() as u32).to_be_bytes();
+            fs::write(&path, [&MAGIC[..], &[0; 12], &sum.to_be_bytes(), &len, &entry, &[END]].concat()).unwrap();
+
+            let mut bytes = Vec::new();
+            let next = LogFile::open(&path).unwrap().read_record(&mut bytes).unwrap();
+            assert_eq!(matches!(next, NextRecord::Valid), sum == valid);
+            assert_eq!(bytes.capacity() > 0, sum == valid);
+        }
     }
 }

@@ -20,6 +20,8 @@ use std::path::{Path, PathBuf};
 
 /// Upper bound for one node, in bytes. Memory is used only for bytes that the file has.
 const NODE_BYTES_MAX: usize = 1 << 30;
+/// Snappy needs at least three bytes for a copy of 64, so a block that claims to expand more than this is corrupt.
+const SNAPPY_RATIO_MAX: usize = 22;
 /// Bytes that are read or written at once.
 const CHUNK: usize = 1 << 20;
 /// Marks a snapshot that has everything its server had. It stands where Apache's servers write a number that nobody
@@ -232,7 +234,9 @@ impl<R: Read> Read for Snappy<R> {
 
             let mut packed = Vec::new();
             self.file.by_ref().take(len).read_to_end(&mut packed)?;
-            if snap::raw::decompress_len(&packed).map_err(invalid)? > NODE_BYTES_MAX {
+            if snap::raw::decompress_len(&packed).map_err(invalid)?
+                > NODE_BYTES_MAX.min(SNAPPY_RATIO_MAX * packed.len())
+            {
                 return Err(invalid("a block has an invalid size"));
             }
             self.block = snap::raw::Decoder::new().decompress_vec(&packed).map_err(invalid)?;
