@@ -14,7 +14,6 @@ use corral_engine::history::compaction::compact;
 use corral_engine::history::purge::purge;
 use corral_engine::history::retention::{SnapshotOutcome, take_snapshot_after};
 use corral_engine::history::scrub::{ScrubOrder, check};
-use corral_engine::snapshot::spare;
 use corral_engine::snapshot::writer::{LogDependency, SnapshotOptions};
 use rustix::process::setpriority_process;
 use std::path::{Path, PathBuf};
@@ -81,9 +80,8 @@ impl HistoryThreads {
         compacted.or_else(|| self.scrubber.result().map(JobEvent::Scrub))
     }
 
-    /// Frees the file that the next snapshot would recycle. Returns true if there was one.
-    pub(crate) fn delete_spare_snapshot(&self) -> bool {
-        spare::delete(&RealFiles, &self.snapshot_dir)
+    pub(crate) fn snapshot_dir(&self) -> &Path {
+        &self.snapshot_dir
     }
 
     pub(crate) fn interrupt_snapshot(&mut self) {

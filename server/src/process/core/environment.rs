@@ -20,6 +20,7 @@ use crate::process::peers::handshake::PeerHandshake;
 use crate::process::peers::ports::Ports;
 use crate::process::peers::socket::PeerSocket;
 use crate::process::peers::transfers;
+use crate::process::state::background::REPORT_EVERY;
 use crate::process::state::background_activity::BackgroundActivity;
 use crate::process::state::{LINKS, ServerState};
 use crate::process::storage_jobs::HistoryThreads;
@@ -33,10 +34,12 @@ use crate::storage::store::Store;
 use crate::storage::unclean_shutdowns;
 use corral_engine::disk::LogIo;
 use corral_engine::disk::device::Device;
+use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::pwrite::Pwrite;
 use corral_engine::history::History;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::snapshot::received::ReceivedSnapshot;
+use corral_engine::snapshot::spare;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_engine::{Corruption, StorageError};
@@ -60,9 +63,6 @@ use std::time::Duration;
 /// Extra bytes that a packet may have beyond a request. The transaction that closes a session lists all its
 /// ephemeral nodes.
 const DATA_EXTRA: usize = 32 << 20;
-
-/// How often `core-0` says that it is alive while another thread works on the history.
-const REPORT_EVERY: Duration = Duration::from_millis(100);
 
 /// Everything that `core-0` needs to start.
 pub(crate) struct StartupState {
@@ -453,7 +453,10 @@ impl Jobs for ThreadEnvironment {
     }
 
     fn wait_for_space(&mut self, error: &StorageError, pause: Duration) -> bool {
-        if self.core_zero_io().jobs.delete_spare_snapshot() {
+        let dir = self.core_zero_io().jobs.snapshot_dir().to_owned();
+        let mut has_freed = false;
+        let _ = self.run_blocking(&mut || has_freed = spare::delete(&RealFiles, &dir));
+        if has_freed {
             return true;
         }
 

@@ -16,11 +16,14 @@ use std::time::Duration;
 
 /// A thread hangs if a job that was cancelled has no result for this long.
 const HANG_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often `core-0` shows that it is alive while it waits for another thread.
+pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(100);
 /// Results that may wait for `core-0`.
 const RESULTS: usize = 64;
 
 /// The way to the thread. Dropping it cancels the job in progress, and waits for its end unless the thread hangs.
 pub(crate) struct Background<Job, Outcome> {
+    shared: Arc<ServerState>,
     jobs: Option<Sender<Job>>,
     /// Each result, and whether its job has ended with it.
     results: Receiver<(Outcome, bool)>,
@@ -54,20 +57,27 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
         let (outbox, results) = bounded(RESULTS);
         let cancel = Arc::new(AtomicBool::new(false));
 
-        let shared = shared.clone();
+        let state = shared.clone();
         let cancelled = cancel.clone();
         let thread = spawn(name, move || {
             let report = |outcome, is_last| {
                 // The other end takes all results, even while it is dropped.
                 let _ = outbox.send((outcome, is_last));
-                shared.cores[0].wake_up.wake();
+                state.cores[0].wake_up.wake();
             };
             for job in inbox {
                 let outcome = work(job, &Run { cancel: &cancelled, report: &report });
                 report(outcome, true);
             }
         })?;
-        Ok(Background { jobs: Some(jobs), results, thread: Some(thread), cancel, is_busy: false })
+        Ok(Background {
+            shared: shared.clone(),
+            jobs: Some(jobs),
+            results,
+            thread: Some(thread),
+            cancel,
+            is_busy: false,
+        })
     }
 
     /// Starts a job. Returns false if one is in progress.
@@ -111,16 +121,21 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
         self.cancel.store(false, Ordering::Relaxed);
     }
 
-    /// Waits for the end of the job in progress. Returns its last result.
+    /// Waits for the end of the job in progress. Returns its last result. The server counts as alive meanwhile.
     pub(crate) fn finish(&mut self) -> Option<Outcome> {
         let mut last = None;
         while self.is_busy {
-            let Ok((outcome, is_last)) = self.results.recv() else {
-                self.is_busy = false;
-                return None;
-            };
-            self.is_busy = !is_last;
-            last = Some(outcome);
+            match self.results.recv_timeout(REPORT_EVERY) {
+                Ok((outcome, is_last)) => {
+                    self.is_busy = !is_last;
+                    last = Some(outcome);
+                }
+                Err(RecvTimeoutError::Timeout) => self.shared.repeat_report(),
+                Err(RecvTimeoutError::Disconnected) => {
+                    self.is_busy = false;
+                    return None;
+                }
+            }
         }
         last
     }
