@@ -49,10 +49,16 @@ corral_engine::probes! {
     ConfigFileNotRewritten,
     /// A server has announced an election address that the configuration does not have.
     AddressAnnounced,
+    /// A learner has stopped reading a snapshot, because the queue to its disk was full.
+    SnapshotQueuePausesLink,
+    /// That queue has stayed full, and the learner has given up the file.
+    ReceivedFileGivenUp,
 }
 
 /// The name of every probe of the engine, the protocol and the server, with its hits in this thread since the last
 /// call.
 pub fn take_hits() -> Vec<(&'static str, u64)> {
-    [corral_engine::coverage::Probe::take_hits(), corral_zab::coverage::Probe::take_hits(), Probe::take_hits()].concat()
+    let engine = corral_engine::coverage::Probe::take_hits();
+    let snapshots = corral_engine::snapshot::coverage::Probe::take_hits();
+    [engine, corral_zab::coverage::Probe::take_hits(), Probe::take_hits(), snapshots].concat()
 }

@@ -10,7 +10,8 @@
 //! **Not here**: crash-safe sequences of these steps ([`super::replace_file`], [`super::removal`] and their
 //! callers); the writes of the log ([`super::Disk`]).
 
-use super::{WriteMode, filesystem, in_place};
+use super::thresholds::Thresholds;
+use super::{WriteMode, filesystem, in_place, lease};
 use rustix::fs::{CWD, FallocateFlags, RenameFlags, fallocate, renameat_with, syncfs};
 use rustix::io::Errno;
 use std::fmt;
@@ -70,6 +71,17 @@ pub trait Files: fmt::Debug + Send + Sync {
 
     /// Free bytes for new files in a directory. `u64::MAX` if the file system does not say.
     fn room(&self, dir: &Path) -> io::Result<u64>;
+
+    /// Returns true if this or another process has the file open. Fails if the file system cannot tell.
+    fn is_open_elsewhere(&self, path: &Path) -> io::Result<bool> {
+        lease::is_open_elsewhere(path)
+    }
+
+    /// The sizes from which snapshots on this disk are recycled, read by several threads, and so on.
+    #[doc(hidden)]
+    fn thresholds(&self) -> Thresholds {
+        Thresholds::PRODUCTION
+    }
 }
 
 /// The real file system.

@@ -19,7 +19,21 @@ thread_local! {
 
 /// The heap memory of one simulated process.
 #[derive(Clone, Copy, Debug)]
-pub struct Account(&'static AtomicUsize);
+pub struct Account(&'static Usage);
+
+#[derive(Debug, Default)]
+struct Usage {
+    bytes: AtomicUsize,
+    peak: AtomicUsize,
+}
+
+impl Usage {
+    /// `change` wraps around if it is negative.
+    fn add(&self, change: usize) {
+        let bytes = self.bytes.fetch_add(change, Ordering::Relaxed).wrapping_add(change);
+        self.peak.fetch_max(bytes, Ordering::Relaxed);
+    }
+}
 
 impl Account {
     /// Opens an account. It is never freed, because allocations may outlive their owner.
@@ -30,7 +44,12 @@ impl Account {
     /// Bytes that were allocated on this account and are not freed yet. Always 0 unless [`Metered`] is the global
     /// allocator.
     pub fn bytes(self) -> usize {
-        self.0.load(Ordering::Relaxed)
+        self.0.bytes.load(Ordering::Relaxed)
+    }
+
+    /// The most bytes that this account has had at once.
+    pub fn peak(self) -> usize {
+        self.0.peak.load(Ordering::Relaxed)
     }
 
     /// Charges what `work` allocates to the account.
@@ -113,8 +132,8 @@ impl Metered {
             return block;
         }
 
-        if let Some(Account(bytes)) = account {
-            bytes.fetch_add(layout.size(), Ordering::Relaxed);
+        if let Some(Account(usage)) = account {
+            usage.add(layout.size());
         }
 
         // SAFETY: the block has the layout `whole`, which begins with the header.
@@ -144,8 +163,8 @@ unsafe impl GlobalAlloc for Metered {
         // SAFETY: `memory` came from this allocator with `layout`, so its header is in front of it.
         unsafe {
             let block = memory.sub(header);
-            if let Some(Account(bytes)) = block.cast::<Option<Account>>().read() {
-                bytes.fetch_sub(layout.size(), Ordering::Relaxed);
+            if let Some(Account(usage)) = block.cast::<Option<Account>>().read() {
+                usage.bytes.fetch_sub(layout.size(), Ordering::Relaxed);
             }
             System.dealloc(block, whole);
         }
@@ -162,8 +181,8 @@ unsafe impl GlobalAlloc for Metered {
             if block.is_null() {
                 return block;
             }
-            if let Some(Account(bytes)) = block.cast::<Option<Account>>().read() {
-                bytes.fetch_add(size.wrapping_sub(layout.size()), Ordering::Relaxed);
+            if let Some(Account(usage)) = block.cast::<Option<Account>>().read() {
+                usage.add(size.wrapping_sub(layout.size()));
             }
             block.add(header)
         }

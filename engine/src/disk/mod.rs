@@ -66,6 +66,8 @@ pub mod ring_support;
 #[cfg(feature = "simulated-disk")]
 pub mod simulated;
 pub mod stack;
+#[doc(hidden)]
+pub mod thresholds;
 pub mod trial;
 
 pub use block_size::BlockSize;

@@ -22,6 +22,7 @@
 use super::files::{Files, RealFiles};
 use super::inode_pin::InodePin;
 use super::metered::UnmeteredMutex;
+use super::thresholds::Thresholds;
 use super::{BlockSize, Completion, Disk, Write, WriteMode, WriteTimes};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -55,6 +56,7 @@ struct State {
     root: PathBuf,
     rng: SmallRng,
     physical: BlockSize,
+    thresholds: Thresholds,
     nodes: Vec<Node>,
     /// Names that one node took over from another, and the change by which it did.
     taken: Vec<Taken>,
@@ -401,6 +403,7 @@ impl SimulatedDisk {
             root: root.to_owned(),
             rng: SmallRng::seed_from_u64(seed),
             physical: BlockSize::MAX,
+            thresholds: Thresholds::PRODUCTION,
             nodes: Vec::new(),
             taken: Vec::new(),
             changes: 0,
@@ -434,6 +437,12 @@ impl SimulatedDisk {
     /// Sets the physical block size. The default is the largest.
     pub fn set_physical(&self, block: BlockSize) {
         self.0.lock().physical = block;
+    }
+
+    /// Sets what [`Files::thresholds`] returns.
+    #[doc(hidden)]
+    pub fn set_thresholds(&self, thresholds: Thresholds) {
+        self.0.lock().thresholds = thresholds;
     }
 
     /// Makes the power fail after `steps` further file operations.
@@ -752,6 +761,16 @@ impl Files for SimulatedDisk {
         let is_there = |inode: u64| nodes.iter().any(|node| node.inode == inode);
         taken.retain(|taken| is_there(taken.by) && is_there(taken.from));
         Ok(())
+    }
+
+    /// Now and then, a simulated backup program reads the file. The kernel cannot be asked, because this disk keeps all
+    /// files open.
+    fn is_open_elsewhere(&self, _: &Path) -> io::Result<bool> {
+        Ok(self.0.lock().rng.random_ratio(1, 4))
+    }
+
+    fn thresholds(&self) -> Thresholds {
+        self.0.lock().thresholds
     }
 
     fn room(&self, _: &Path) -> io::Result<u64> {

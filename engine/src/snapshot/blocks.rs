@@ -3,29 +3,42 @@
 //! One thread reads the file in order. Each header has the checksum that the next block continues, so workers can check
 //! the blocks independently. The caller gets them in order, and so the first error in the file.
 //!
-//! **Invariants**: a length is compared with the rest of the file before memory is allocated for it. At most
+//! **Invariants**: no unverified number sizes an allocation above [`REUSED_BYTES_MAX`]. A larger block is allocated
+//! only after its checksum was verified, and its uncompressed size only as far as the data confirms it. At most
 //! [`BLOCKS_IN_FLIGHT`] blocks are in memory, and no further one is read while they exceed [`BYTES_IN_FLIGHT`].
 //!
 //! **Not here**: the records in a block ([`super::reader`]).
 
-use super::format::{BLOCK_BYTES, BlockHeader, Compression, Footer, Header, Kind};
+use super::coverage::Probe;
+use super::format::{BLOCK_BYTES, BLOCK_MAGIC, BlockHeader, Compression, Footer, Header, Kind};
 use crate::error::StorageError;
 use crossbeam::channel::{Receiver, Sender, bounded, unbounded};
+use lz4_flex::block::DecompressError;
 use std::fs::File;
-use std::io::Read;
+use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::thread::Builder;
+use zstd::zstd_safe::{self, zstd_sys::ZSTD_ErrorCode};
 
 /// Three workers keep up with the one thread that inserts small nodes. The fourth is for larger values.
 const WORKERS: usize = 4;
 const BLOCKS_IN_FLIGHT: usize = 2 * WORKERS;
 /// Compressed and uncompressed bytes together.
 const BYTES_IN_FLIGHT: u64 = 32 << 20;
-/// A smaller file is read without threads.
-const THREADED_BYTES_MIN: u64 = 256 << 10;
 /// The buffers of a larger block are not reused.
 pub(super) const REUSED_BYTES_MAX: usize = 4 * BLOCK_BYTES;
+/// The buffer for a larger payload is this many times as large as the compressed data, or as a buffer that it has
+/// overflowed.
+const GROWTH: usize = 8;
+/// Bytes that are read at once to verify a checksum, or to search for a header.
+const CHUNK_BYTES: usize = 128 << 10;
+/// Upper bound for the footer with its header, compressed or not.
+const FOOTER_BYTES_MAX: usize = 128;
+
+const TRUNCATED: &str = "the file ends before its footer";
+const WRONG_CHECKSUM: &str = "the checksum of a block is wrong";
+const WRONG_SIZE: &str = "the size of a block does not match its header";
 
 /// A block, and its buffers.
 pub(super) struct Block {
@@ -35,12 +48,14 @@ pub(super) struct Block {
     pub(super) payload: Vec<u8>,
     stored: Vec<u8>,
     prev_crc: u32,
+    /// Its checksum was verified while it was read, and its payload was not kept.
+    is_skipped: bool,
 }
 
 impl Block {
     fn new() -> Block {
         let header = BlockHeader { kind: Kind::Sessions, stored_len: 0, raw_len: 0, count: 0, crc: 0 };
-        Block { begins: 0, header, payload: Vec::new(), stored: Vec::new(), prev_crc: 0 }
+        Block { begins: 0, header, payload: Vec::new(), stored: Vec::new(), prev_crc: 0, is_skipped: false }
     }
 
     pub(super) fn ends(&self) -> u64 {
@@ -58,18 +73,52 @@ impl Block {
                 std::mem::swap(&mut self.stored, &mut self.payload);
                 self.payload.len()
             }
-            Compression::Zstd => zstd::bulk::decompress_to_buffer(&self.stored, resized(&mut self.payload, len))
-                .map_err(|why| why.to_string())?,
-            Compression::Lz4 => lz4_flex::block::decompress_into(&self.stored, resized(&mut self.payload, len))
-                .map_err(|why| why.to_string())?,
+            Compression::Zstd => self.decompress_with(decompress_zstd)?,
+            Compression::Lz4 => self.decompress_with(decompress_lz4)?,
         };
-        if actual == len { Ok(()) } else { Err("the size of a block does not match its header".to_owned()) }
+        if actual == len { Ok(()) } else { Err(WRONG_SIZE.to_owned()) }
+    }
+
+    /// Returns the size of the payload. The buffer approaches the size in the header only as the data overflows it.
+    fn decompress_with(&mut self, codec: Codec) -> Result<usize, String> {
+        let claimed = self.header.raw_len as usize;
+        let mut len = claimed.min(REUSED_BYTES_MAX.max(GROWTH * self.stored.len()));
+        loop {
+            match codec(&self.stored, resized(&mut self.payload, len))? {
+                Some(actual) => return Ok(actual),
+                None if len == claimed => return Err(WRONG_SIZE.to_owned()),
+                None => len = claimed.min(GROWTH * len),
+            }
+        }
+    }
+}
+
+/// Decompresses into a buffer. Returns the size of the result, or `None` if the buffer is too small.
+type Codec = fn(&[u8], &mut [u8]) -> Result<Option<usize>, String>;
+
+fn decompress_zstd(stored: &[u8], into: &mut [u8]) -> Result<Option<usize>, String> {
+    // zstd returns its error codes negated.
+    const TOO_SMALL: usize = (ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall as usize).wrapping_neg();
+
+    match zstd_safe::decompress(into, stored) {
+        Ok(len) => Ok(Some(len)),
+        Err(TOO_SMALL) => Ok(None),
+        Err(code) => Err(zstd_safe::get_error_name(code).to_owned()),
+    }
+}
+
+fn decompress_lz4(stored: &[u8], into: &mut [u8]) -> Result<Option<usize>, String> {
+    match lz4_flex::block::decompress_into(stored, into) {
+        Ok(len) => Ok(Some(len)),
+        Err(DecompressError::OutputTooSmall { .. }) => Ok(None),
+        Err(why) => Err(why.to_string()),
     }
 }
 
 /// A large buffer is a new allocation, which takes no memory until it is written.
 fn resized(buffer: &mut Vec<u8>, len: usize) -> &mut [u8] {
     if len > REUSED_BYTES_MAX {
+        drop(std::mem::take(buffer));
         *buffer = vec![0; len];
     }
     buffer.resize(len, 0);
@@ -86,10 +135,12 @@ pub(super) struct SnapshotFile<'a> {
 
 impl SnapshotFile<'_> {
     fn check(&self, block: &mut Block) -> Result<(), StorageError> {
-        if block.header.checksum(&block.stored, block.prev_crc) != block.header.crc {
-            return Err(corrupt(self.path, block.begins, "the checksum of a block is wrong"));
+        if !block.is_skipped {
+            if block.header.checksum(&block.stored, block.prev_crc) != block.header.crc {
+                return Err(corrupt(self.path, block.begins, WRONG_CHECKSUM));
+            }
+            block.decompress(self.header.compression).map_err(|why| corrupt(self.path, block.begins, why))?;
         }
-        block.decompress(self.header.compression).map_err(|why| corrupt(self.path, block.begins, why))?;
 
         if block.header.kind == Kind::Footer && block.ends() != self.size {
             return Err(corrupt(self.path, block.ends(), "unexpected data follows the footer"));
@@ -97,22 +148,44 @@ impl SnapshotFile<'_> {
         Ok(())
     }
 
-    /// What looks like the footer at the end of `file`. Its checksum cannot be verified without the block before it.
-    pub(super) fn unchecked_footer(&self, file: &File) -> Option<Footer> {
-        let mut tail = [0; 128];
-        file.read_exact_at(&mut tail, self.size.checked_sub(128)?).ok()?;
+    /// The footer of `file`, if its checksum continues that of the block before it. Reads only these two blocks.
+    pub(super) fn verified_footer(&self, file: &File) -> Option<Footer> {
+        let (begins, header) = header_of_block_before(file, self.size)?;
+        if header.kind != Kind::Footer || header.stored_len.max(header.raw_len) as usize > FOOTER_BYTES_MAX {
+            return None;
+        }
 
-        (0..tail.len()).find_map(|at| {
-            let (header, stored) = tail[at..].split_first_chunk()?;
-            let header = BlockHeader::parse(header).ok()?;
-            if header.kind != Kind::Footer || header.raw_len as usize > tail.len() {
-                return None;
+        let (_, previous) = header_of_block_before(file, begins)?;
+        let mut block = Block { begins, header, prev_crc: previous.crc, ..Block::new() };
+        let stored = resized(&mut block.stored, header.stored_len as usize);
+        file.read_exact_at(stored, begins + BlockHeader::LEN as u64).ok()?;
+        self.check(&mut block).ok()?;
+        Footer::parse(&block.payload).ok()
+    }
+}
+
+/// Searches backwards for the header of a block that ends at offset `end`. Returns it with its offset.
+fn header_of_block_before(file: &File, end: u64) -> Option<(u64, BlockHeader)> {
+    let mut chunk = Vec::new();
+    let mut upto = end;
+    loop {
+        let from = upto.saturating_sub(CHUNK_BYTES as u64);
+        file.read_exact_at(resized(&mut chunk, (upto - from) as usize), from).ok()?;
+
+        for at in memchr::memmem::find_iter(&chunk, &BLOCK_MAGIC.to_be_bytes()) {
+            let begins = from + at as u64;
+            if let Some(Ok(header)) = chunk[at..].first_chunk().map(BlockHeader::parse)
+                && begins + BlockHeader::LEN as u64 + u64::from(header.stored_len) == end
+            {
+                return Some((begins, header));
             }
+        }
 
-            let mut block = Block { header, stored: stored.to_vec(), ..Block::new() };
-            block.decompress(self.header.compression).ok()?;
-            Footer::parse(&block.payload).ok()
-        })
+        if from == 0 {
+            return None;
+        }
+        // The chunks overlap, so that each header is whole in one of them.
+        upto = from + BlockHeader::LEN as u64;
     }
 }
 
@@ -129,7 +202,7 @@ fn read_part(
     into: &mut Vec<u8>,
 ) -> Result<(), StorageError> {
     if size - at < len as u64 {
-        return Err(corrupt(path, at, "the file ends before its footer"));
+        return Err(corrupt(path, at, TRUNCATED));
     }
     reader.read_exact(resized(into, len)).map_err(StorageError::io("read the snapshot", path))
 }
@@ -142,13 +215,23 @@ type Outcome<T> = Result<Slot<T>, StorageError>;
 pub(super) struct Blocks<'a, R> {
     pub(super) file: SnapshotFile<'a>,
     reader: R,
+    /// The file that `reader` reads, unless it is a stream.
+    seekable: Option<&'a File>,
     at: u64,
     crc: u32,
 }
 
+impl<'a> Blocks<'a, &'a File> {
+    /// Reads the header of a snapshot of `size` bytes.
+    pub(super) fn of_file(path: &'a Path, size: u64, file: &'a File) -> Result<Blocks<'a, &'a File>, StorageError> {
+        Ok(Blocks { seekable: Some(file), ..Blocks::of_stream(path, size, file)? })
+    }
+}
+
 impl<'a, R: Read> Blocks<'a, R> {
-    /// Reads the header of a snapshot of `size` bytes. `path` is only for errors.
-    pub(super) fn open(path: &'a Path, size: u64, mut reader: R) -> Result<Blocks<'a, R>, StorageError> {
+    /// Like [`Blocks::of_file`], but large blocks have no payload, because a stream cannot be read twice. `path` is
+    /// only for errors.
+    pub(super) fn of_stream(path: &'a Path, size: u64, mut reader: R) -> Result<Blocks<'a, R>, StorageError> {
         let mut bytes = Vec::new();
         read_part(&mut reader, path, size, 0, Header::LEN, &mut bytes)?;
         if let Some(version) = Header::other_version(&bytes) {
@@ -156,7 +239,7 @@ impl<'a, R: Read> Blocks<'a, R> {
         }
 
         let (header, crc) = Header::decode(&bytes).map_err(|why| corrupt(path, 0, why))?;
-        Ok(Blocks { file: SnapshotFile { path, size, header }, reader, at: Header::LEN as u64, crc })
+        Ok(Blocks { file: SnapshotFile { path, size, header }, reader, seekable: None, at: Header::LEN as u64, crc })
     }
 
     fn read(&mut self, block: &mut Block) -> Result<(), StorageError> {
@@ -170,7 +253,33 @@ impl<'a, R: Read> Blocks<'a, R> {
 
         let payload_at = self.at + BlockHeader::LEN as u64;
         self.at = block.ends();
-        read_part(&mut self.reader, path, size, payload_at, block.header.stored_len as usize, &mut block.stored)
+        let len = block.header.stored_len as usize;
+        block.is_skipped = false;
+        if len > REUSED_BYTES_MAX {
+            self.verify_in_chunks(block, payload_at)?;
+            let Some(mut file) = self.seekable else {
+                block.is_skipped = true;
+                return Ok(());
+            };
+            file.seek(SeekFrom::Start(payload_at)).map_err(StorageError::io("read the snapshot", path))?;
+        }
+        read_part(&mut self.reader, path, size, payload_at, len, &mut block.stored)
+    }
+
+    /// Reads past the payload of `block`, and verifies its checksum, and with it its length.
+    fn verify_in_chunks(&mut self, block: &mut Block, payload_at: u64) -> Result<(), StorageError> {
+        let SnapshotFile { path, size, .. } = self.file;
+        if block.ends() > size {
+            return Err(corrupt(path, payload_at, TRUNCATED));
+        }
+
+        let mut crc = block.header.checksum(&[], block.prev_crc);
+        for at in (payload_at..block.ends()).step_by(CHUNK_BYTES) {
+            let len = CHUNK_BYTES.min((block.ends() - at) as usize);
+            read_part(&mut self.reader, path, size, at, len, &mut block.stored)?;
+            crc = crc32c::crc32c_append(crc, &block.stored);
+        }
+        if crc == block.header.crc { Ok(()) } else { Err(corrupt(path, block.begins, WRONG_CHECKSUM)) }
     }
 
     /// Passes each checked block to `each`, up to the footer. Everything happens on this thread.
@@ -188,8 +297,10 @@ impl<'a, R: Read> Blocks<'a, R> {
     }
 
     /// Like [`Blocks::check_each`], but workers check the blocks and `prepare` them. A `T` is reused for later blocks.
+    /// A file of less than `threaded_bytes_min` is read without threads.
     pub(super) fn prepare_each<T: Default + Send>(
         self,
+        threaded_bytes_min: u64,
         prepare: impl Fn(&Block, &mut T) + Sync,
         mut each: impl FnMut(&Block, &T) -> Result<(), StorageError>,
     ) -> Result<(), StorageError>
@@ -197,7 +308,7 @@ impl<'a, R: Read> Blocks<'a, R> {
         R: Send,
     {
         let file = self.file;
-        if file.size < THREADED_BYTES_MIN {
+        if file.size < threaded_bytes_min {
             let mut prepared = T::default();
             return self.check_each(|block| {
                 prepare(block, &mut prepared);
@@ -205,6 +316,7 @@ impl<'a, R: Read> Blocks<'a, R> {
             });
         }
 
+        Probe::SnapshotReadInParallel.hit();
         let no_thread = StorageError::io("start the reader thread for", file.path);
         let prepare = &prepare;
         std::thread::scope(|scope| {

@@ -159,7 +159,7 @@ pub struct BlockHeader {
     pub crc: u32,
 }
 
-const BLOCK_MAGIC: u32 = u32::from_be_bytes(*b"CoSb");
+pub(super) const BLOCK_MAGIC: u32 = u32::from_be_bytes(*b"CoSb");
 
 /// A block is written at the latest when its payload has this many bytes.
 #[doc(hidden)]

@@ -17,6 +17,8 @@
 
 mod block_writer;
 mod blocks;
+#[doc(hidden)]
+pub mod coverage;
 pub mod format;
 pub mod fuzzy_range;
 pub mod reader;

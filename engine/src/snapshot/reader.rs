@@ -8,6 +8,7 @@ use super::blocks::{Block, Blocks, REUSED_BYTES_MAX, SnapshotFile, corrupt};
 use super::format::{Footer, Header, Kind, NodeRecord, RecordError, decode_record};
 use super::fuzzy_range;
 use crate::chunk::with_prefaulting;
+use crate::disk::thresholds::Thresholds;
 use crate::error::StorageError;
 use crate::tree::image::{Builder, NodeBatch, NodeImage};
 use crate::tree::{RECORD_OVERHEAD, Tree};
@@ -67,10 +68,11 @@ pub fn read(
     mut each: impl FnMut(SnapshotItem<'_>) -> Result<(), String>,
 ) -> Result<Summary, StorageError> {
     let (file, size) = open(path)?;
-    let blocks = Blocks::open(path, size, &file)?;
+    let blocks = Blocks::of_file(path, size, &file)?;
     let mut contents = Contents::new(blocks.file);
 
     blocks.prepare_each(
+        Thresholds::PRODUCTION.threaded_bytes_min,
         |_, ()| (),
         |block, ()| {
             contents.take(block, &mut each).map_err(|error| corrupt(path, block.begins, error))?;
@@ -87,13 +89,13 @@ fn open(path: &Path) -> Result<(File, u64), StorageError> {
     Ok((file, size))
 }
 
-/// Checks the blocks of a snapshot of `size` bytes that comes from `reader`, without looking at the nodes. `path` is
-/// only for errors.
+/// Checks the blocks of a snapshot of `size` bytes that comes from `reader`, without looking at the nodes. Of a block
+/// of more than 4 MiB, only the checksum is verified. `path` is only for errors.
 ///
 /// # Errors
 /// As [`read`].
 pub fn check(path: &Path, size: u64, reader: impl Read) -> Result<(), StorageError> {
-    Blocks::open(path, size, reader)?.check_each(|_| Ok(()))
+    Blocks::of_stream(path, size, reader)?.check_each(|_| Ok(()))
 }
 
 /// Why the contents of a block with a valid checksum cannot be used.
@@ -256,13 +258,22 @@ impl Contents<'_> {
 ///
 /// # Errors
 /// As [`read`].
-pub fn load(path: &Path, seed: u64, mut progress: impl FnMut(ReadProgress)) -> Result<(Tree, Summary), StorageError> {
+pub fn load(path: &Path, seed: u64, progress: impl FnMut(ReadProgress)) -> Result<(Tree, Summary), StorageError> {
+    load_with(Thresholds::PRODUCTION, path, seed, progress)
+}
+
+pub(crate) fn load_with(
+    thresholds: Thresholds,
+    path: &Path,
+    seed: u64,
+    mut progress: impl FnMut(ReadProgress),
+) -> Result<(Tree, Summary), StorageError> {
     let (file, size) = open(path)?;
-    let blocks = Blocks::open(path, size, &file)?;
+    let blocks = Blocks::of_file(path, size, &file)?;
     let mut contents = Contents::new(blocks.file);
 
-    // The footer may be corrupt, so its count must be plausible.
-    let footer = blocks.file.unchecked_footer(&file);
+    // The count sizes the index, so it must have a valid checksum, and be plausible.
+    let footer = blocks.file.verified_footer(&file);
     let nodes = footer.map_or(0, |footer| footer.nodes.min(footer.raw_bytes / RECORD_OVERHEAD).min(size / 2));
     let mut tree = Builder::new(seed);
     tree.reserve(nodes as usize);
@@ -272,7 +283,7 @@ pub fn load(path: &Path, seed: u64, mut progress: impl FnMut(ReadProgress)) -> R
         *prepared = PreparedBlock::new(block, nodes);
     };
     let build = || {
-        blocks.prepare_each(prepare, |block, prepared| {
+        blocks.prepare_each(thresholds.threaded_bytes_min, prepare, |block, prepared| {
             contents.build(block, prepared.as_ref(), &mut tree).map_err(|error| corrupt(path, block.begins, error))?;
             if let Some(done) = contents.progress(block) {
                 progress(done);

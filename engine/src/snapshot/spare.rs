@@ -6,28 +6,26 @@
 //! **Invariants**: only a snapshot that would be deleted becomes the spare. It is overwritten only when it has durably
 //! lost its name, has no other, and is not open anywhere.
 
+use super::coverage::Probe;
 use crate::disk::bulk::BulkFile;
 use crate::disk::files::Files;
-use crate::disk::lease;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{fs, io};
 
 const NAME: &str = "spare.new";
 
-/// A smaller file is freed without a stall.
-const BYTES_MIN: u64 = 1 << 20;
-
 /// Makes a purged snapshot the spare. Returns false if the caller must delete it instead.
 pub(crate) fn keep(files: &dyn Files, snapshot: &Path) -> bool {
     let spare = snapshot.with_file_name(NAME);
-    is_reusable(snapshot) && !spare.exists() && files.rename(snapshot, &spare).is_ok()
+    is_reusable(files, snapshot) && !spare.exists() && files.rename(snapshot, &spare).is_ok()
 }
 
-fn is_reusable(path: &Path) -> bool {
+fn is_reusable(files: &dyn Files, path: &Path) -> bool {
+    let bytes_min = files.thresholds().recycled_bytes_min;
     let is_own =
-        fs::symlink_metadata(path).is_ok_and(|file| file.is_file() && file.nlink() == 1 && file.len() >= BYTES_MIN);
-    is_own && lease::is_open_elsewhere(path).is_ok()
+        fs::symlink_metadata(path).is_ok_and(|file| file.is_file() && file.nlink() == 1 && file.len() >= bytes_min);
+    is_own && files.is_open_elsewhere(path).is_ok()
 }
 
 /// Opens the file for a new snapshot at `path`: the spare if it may be overwritten, or else a new one.
@@ -39,12 +37,14 @@ pub(super) fn reuse_or_create(files: &dyn Files, path: &Path) -> io::Result<Bulk
     }
 
     files.sync_dir(path.parent().unwrap_or(path))?;
-    let is_unused = is_reusable(&spare) && matches!(lease::is_open_elsewhere(&spare), Ok(false));
+    let is_unused = is_reusable(files, &spare) && matches!(files.is_open_elsewhere(&spare), Ok(false));
     if is_unused && permissions(&spare) == permissions(path) && files.rename(&spare, path).is_ok() {
+        Probe::SnapshotRecycled.hit();
         return BulkFile::open(files, path);
     }
 
     // A reader keeps the contents of an unlinked file.
+    Probe::SpareSnapshotInUse.hit();
     let _ = files.remove(&spare);
     Ok(created)
 }

@@ -1,5 +1,6 @@
 //! Tests of snapshots: written, read back, truncated and corrupted.
 
+use super::blocks::Blocks;
 use super::format::{BLOCK_BYTES, BLOCK_BYTES_MAX, BlockHeader, Compression, Kind};
 use super::received::ReceivedSnapshot;
 use super::writer::{SnapshotOptions, take, write_when_durable};
@@ -68,6 +69,9 @@ fn a_snapshot_gives_the_tree_back_in_every_compression() {
         assert!(summary.blocks > 3, "{summary:?}");
         assert!(summary.footer.nodes == 6004, "{summary:?}");
         assert_eq!(summary.header.wall_ms, 99);
+        let file = fs::File::open(&taken.path).unwrap();
+        let blocks = Blocks::of_file(&taken.path, taken.file_bytes, &file).unwrap();
+        assert_eq!(blocks.file.verified_footer(&file), Some(taken.footer), "the footer is known before the load");
         let others = summary.footer.raw_bytes - back.snapshot_bytes();
         assert!(others < 100, "beside the nodes there are one session and two lists: {others} bytes");
     }
@@ -279,6 +283,39 @@ fn a_received_snapshot_has_the_tree_once_it_is_finished_and_is_deleted_unless_it
         drop(file);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
+}
+
+/// Regression: the caller waited for a writer whose disk had stalled.
+#[test]
+fn a_received_snapshot_is_given_up_instead_of_waiting_for_its_writer() {
+    let tree = grown(2000);
+    let stat = tree.persisted(tree.find("/n1").unwrap());
+    let value = vec![0; 1 << 20];
+    let dir = crate::temp_dir();
+    let mut file = ReceivedSnapshot::new(&options(&dir, Compression::None), tree.last_applied(), 0);
+    let writer = file.detach_writer();
+    let files = || fs::read_dir(dir.path()).unwrap().count();
+
+    receive(&tree, &mut file);
+    assert_eq!(files(), 0, "only the writer uses the disk");
+    writer.step();
+    assert_eq!(files(), 1);
+
+    let mut is_full_after = |nodes| {
+        for _ in 0..nodes {
+            file.node("/large", Some(&value), 0, stat);
+        }
+        file.is_queue_full()
+    };
+    assert!(!is_full_after(3));
+    assert!(is_full_after(3));
+    assert!(!is_full_after(20), "a caller that does not pause loses the file");
+
+    assert!(writer.has_work());
+    writer.step();
+    assert_eq!(files(), 0);
+    file.finish(tree.digest());
+    assert_eq!(file.durable_file(), None);
 }
 
 #[test]

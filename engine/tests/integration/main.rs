@@ -16,6 +16,7 @@ mod power_cut;
 mod power_loss;
 mod quarantine;
 mod restore;
+mod snapshot_corruption;
 mod starts;
 mod truncation;
 mod unsynced_log;

@@ -53,6 +53,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     ) -> Result<(), TurnError> {
         let Some(peers) = &mut self.peers else { return Ok(()) };
         peers.links.poll_streams();
+        if let Some(arrival) = &mut peers.arrival {
+            arrival.apply_backpressure(now.uptime, self.options.tick / 2);
+        }
 
         while let Some(event) = environment.next_peer_event() {
             self.on_peer_event(now, event, environment);
@@ -63,7 +66,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             self.accept(now, environment);
         }
 
-        if !Probe::BacklogPausesLink.hit_if(self.is_behind()) {
+        if !Probe::BacklogPausesLink.hit_if(self.is_behind()) && !self.peers().is_arrival_paused() {
             for link in self.peers().links.take_dirty() {
                 if self.peers().links.is_paused(link) {
                     self.peers().links.event(link, false, false);
@@ -140,7 +143,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let Some(peers) = &self.peers else { return false };
         peers.is_accept_ready
             || environment.has_peer_events()
-            || (peers.links.has_dirty() && !self.is_behind())
+            || (peers.links.has_dirty() && !self.is_behind() && !peers.is_arrival_paused())
             || (peers.links.has_chunks() && !mutation::is_on(Mutation::TransfersWaitForATimer))
     }
 

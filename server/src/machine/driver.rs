@@ -480,10 +480,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         // A snapshot that was due in the last turn but was not started waits for something else, usually for
         // this member to serve.
         let snapshot = self.maintenance.deadline().filter(|at| *at > self.last_turn);
+        let arrival = self.peers.as_ref().and_then(|peers| peers.deadline(self.last_turn));
 
         let deadlines =
             [expiry, reaping, role, self.log().deadline(), snapshot, self.alarm.deadline(), self.scrubbing.deadline()];
-        deadlines.into_iter().flatten().min()
+        deadlines.into_iter().flatten().chain(arrival).min()
     }
 
     /// Returns true when no write is in flight.

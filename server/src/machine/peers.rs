@@ -4,6 +4,7 @@
 //! **Not here**: the messages on the links ([`super::actions`]).
 
 use super::links::{FlushProgress, Links};
+use crate::coverage::Probe;
 use crate::replica::{Now, Replica};
 use crate::transfer::{SnapshotDecoder, TreeSample};
 use corral_engine::history::epochs::Epochs;
@@ -11,6 +12,10 @@ use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::tree::summary::WriteSummary;
 use corral_zab::LinkId;
 use std::io::{Read, Write};
+use std::time::Duration;
+
+/// How often a paused arrival checks whether the queue of its file has space again.
+const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A snapshot that is being received. Meanwhile the member has no tree of its own in memory.
 pub(super) struct Arrival {
@@ -21,6 +26,30 @@ pub(super) struct Arrival {
     pub(super) replaced: Option<TreeSample>,
     /// The summary of that tree, if it is the data of a standalone server.
     pub(super) standalone: Option<WriteSummary>,
+    /// Since when the link is not read, because the queue of `file` is full.
+    pub(super) paused_since: Option<Duration>,
+}
+
+impl Arrival {
+    /// Pauses the link while the queue of the file is full, so that a disk that is slower than the network sets the
+    /// pace. After `pause_max` the file is given up instead, because the leader would soon drop this member.
+    pub(super) fn apply_backpressure(&mut self, now: Duration, pause_max: Duration) {
+        if !Probe::SnapshotQueuePausesLink.hit_if(self.file.is_queue_full()) {
+            self.paused_since = None;
+            return;
+        }
+
+        let paused = now.saturating_sub(*self.paused_since.get_or_insert(now));
+        if Probe::ReceivedFileGivenUp.hit_if(paused >= pause_max) {
+            tracing::warn!(
+                "the snapshot disk has stalled for {} ms; the leader's snapshot is written again when all of it has \
+                 arrived",
+                paused.as_millis()
+            );
+            self.file.give_up();
+            self.paused_since = None;
+        }
+    }
 }
 
 /// The links to other members, and the state that belongs to them.
@@ -37,6 +66,16 @@ pub(super) struct Peers<S> {
 impl<S: Read + Write> Peers<S> {
     pub(super) fn new(links: Links<S>, epochs: Epochs) -> Peers<S> {
         Peers { links, epochs, arrival: None, is_accept_ready: false, foreign_servers: 0 }
+    }
+
+    /// Returns true while the disk holds up a snapshot that arrives.
+    pub(super) fn is_arrival_paused(&self) -> bool {
+        self.arrival.as_ref().is_some_and(|arrival| arrival.paused_since.is_some())
+    }
+
+    /// When the turn after the one at `last_turn` is due, if no event comes first.
+    pub(super) fn deadline(&self, last_turn: Duration) -> Option<Duration> {
+        self.is_arrival_paused().then_some(last_turn + QUEUE_POLL_INTERVAL)
     }
 
     /// Flushes a link. The replica counts it as a sign of life if the other side takes any bytes, and continues when a

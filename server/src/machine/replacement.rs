@@ -24,7 +24,7 @@ use corral_engine::disk::Disk;
 use corral_engine::disk::aligned::release_free_memory;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::history::purge::{PurgeOrder, collapse, purge};
-use corral_engine::history::restore::restore;
+use corral_engine::history::restore::restore_with;
 use corral_engine::history::{adoption, superseded};
 use corral_engine::snapshot::fuzzy_range;
 use corral_engine::snapshot::received::ReceivedSnapshot;
@@ -84,7 +84,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let restored = off_thread(environment, || {
             // A snapshot whose directory sync has failed is visible, and the log is about to continue from it.
             sync_dir(&*snapshots.files, &snapshots.dir)?;
-            restore(&snapshots.dir, &log.dir, *seed, &mut observer)
+            restore_with(snapshots.files.thresholds(), &snapshots.dir, &log.dir, *seed, &mut observer)
         })?;
 
         let corruptions = restored.corruptions();
@@ -128,12 +128,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let decoder = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
         let mut file = ReceivedSnapshot::new(&self.options.snapshots, zxid, environment.now().wall_ms);
         environment.write_in_background(&mut file);
-        self.peers().arrival = Some(Arrival { link, decoder, file, replaced, standalone });
+        self.peers().arrival = Some(Arrival { link, decoder, file, replaced, standalone, paused_since: None });
         Ok(())
     }
 
     /// Returns true while a leader's snapshot arrives.
-    pub fn receives_snapshot(&self) -> bool {
+    pub(super) fn receives_snapshot(&self) -> bool {
         self.peers.as_ref().is_some_and(|peers| peers.arrival.is_some())
     }
 
@@ -143,9 +143,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         link: LinkId,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
-        if self.peers().arrival.take_if(|arrival| arrival.link == link).is_none() {
-            return Ok(());
+        let Some(mut arrival) = self.peers().arrival.take_if(|arrival| arrival.link == link) else { return Ok(()) };
+        if arrival.file.has_begun() {
+            environment.run_blocking(&mut || arrival.file.discard()).map_err(TurnError::BlockingJob)?;
         }
+        drop(arrival);
 
         Probe::TreeReloaded.hit();
         tracing::warn!(
@@ -194,7 +196,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
-        let Arrival { link, decoder, mut file, replaced, standalone } =
+        let Arrival { link, decoder, mut file, replaced, standalone, .. } =
             self.peers().arrival.take().expect("called only when a snapshot is complete");
         let zab = self.replica.zab();
         let fuzzy_range = decoder.fuzzy_range(zab.learner().map_or(zab.epochs().accepted, |(_, own)| own.epoch()));
@@ -334,7 +336,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         };
 
         // The file would move to the quarantine with its directory.
-        received.discard();
+        environment.run_blocking(&mut || received.discard()).map_err(TurnError::BlockingJob)?;
         Probe::HistoryGivenUp.hit();
         environment.observe(TurnEvent::GivesUpHistory);
         let epochs = &mut self.peers.as_mut().expect("a snapshot comes from a leader").epochs;

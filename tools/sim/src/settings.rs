@@ -7,6 +7,7 @@
 //! **Not here**: the faults ([`super::plan`]); what differs between members or restarts, such as the number of cores
 //! (`member`).
 
+use corral_engine::disk::thresholds::Thresholds;
 use corral_server::budget::Bounds;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -67,6 +68,8 @@ pub struct Settings {
     pub drill: Option<Drill>,
     /// Leaders name the end of a snapshot's fuzzy range, which ZooKeeper does not.
     pub names_fuzzy_ends: bool,
+    /// The sizes from which snapshots are recycled, read by several threads, and written while they arrive.
+    pub thresholds: Thresholds,
 }
 
 /// An operation or an outage that spans many timeouts.
@@ -114,6 +117,14 @@ impl Settings {
         backlog: 1 << 10,
     };
 
+    /// Thresholds so low that simulated trees reach them.
+    pub const LOW_THRESHOLDS: Thresholds = Thresholds {
+        recycled_bytes_min: 1,
+        threaded_bytes_min: 1,
+        received_block_bytes: 256,
+        received_queue_bytes: 512,
+    };
+
     /// Small values, fast links and production bounds, for runs with a script.
     pub const PLAIN: Settings = Settings {
         bounds: Bounds::PRODUCTION,
@@ -139,6 +150,7 @@ impl Settings {
         has_production_timeouts: false,
         drill: None,
         names_fuzzy_ends: true,
+        thresholds: Thresholds::PRODUCTION,
     };
 
     /// A time that is given for short ticks, in proportion to the ticks of this run.
@@ -188,6 +200,7 @@ impl Settings {
             client_retries: random.random(),
             is_contended: matches!(seed % 8, 0 | 7),
             has_keeper_extensions: seed >= KEEPER_SEEDS,
+            thresholds: if seed.is_multiple_of(7) { Settings::LOW_THRESHOLDS } else { Thresholds::PRODUCTION },
             ..Settings::PLAIN
         }
     }

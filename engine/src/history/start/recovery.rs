@@ -10,6 +10,7 @@ use super::refusal::Refusal;
 use super::restore::{self, Progress, Restored};
 use super::start_plan::{Contents, StartPlan, Step};
 use crate::coverage::Probe;
+use crate::disk::thresholds::Thresholds;
 use crate::error::{Corruption, StorageError};
 use crate::txnlog::Recovered;
 use std::path::Path;
@@ -42,7 +43,22 @@ impl StartPlan {
     /// # Errors
     /// Acknowledged writes cannot be recovered, or a file cannot be read.
     pub fn recover(self, seed: u64, progress: impl FnMut(Progress<'_>)) -> Result<Recovery, Refusal> {
-        let restored = Corruption::catch(restore::restore_from(&self.snapshots(), self.log(), seed, progress))?;
+        self.recover_with(Thresholds::PRODUCTION, seed, progress)
+    }
+
+    /// Like [`StartPlan::recover`], with the thresholds of a disk.
+    ///
+    /// # Errors
+    /// As for [`StartPlan::recover`].
+    #[doc(hidden)]
+    pub fn recover_with(
+        self,
+        thresholds: Thresholds,
+        seed: u64,
+        progress: impl FnMut(Progress<'_>),
+    ) -> Result<Recovery, Refusal> {
+        let restored =
+            Corruption::catch(restore::restore_from(thresholds, &self.snapshots(), self.log(), seed, progress))?;
 
         self.conclude(restored, |restored, provenance| {
             let partial_tree = restored.snapshot.as_ref().and_then(|(file, _)| {
@@ -100,7 +116,7 @@ impl StartPlan {
             return Ok((Verified { selection, recovered, has_digest_mismatch: false }, Provenance::Own));
         }
 
-        let (restored, provenance) = restore::restore_from(&snapshots, self.log(), 0, |_| ())?;
+        let (restored, provenance) = restore::restore_from(Thresholds::PRODUCTION, &snapshots, self.log(), 0, |_| ())?;
         let has_digest_mismatch = restored.tree.differences() > 0;
         Ok((Verified { selection, recovered, has_digest_mismatch }, provenance))
     }

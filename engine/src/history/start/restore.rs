@@ -8,6 +8,7 @@
 use super::base_snapshot::{Continuation, Selection, Snapshots};
 use super::provenance::{LaterDigests, Provenance};
 use crate::coverage::Probe;
+use crate::disk::thresholds::Thresholds;
 use crate::error::{Corruption, StorageError};
 use crate::snapshot::reader::{self, ReadProgress};
 use crate::tree::Tree;
@@ -77,13 +78,29 @@ pub fn restore(
     seed: u64,
     progress: impl FnMut(Progress<'_>),
 ) -> Result<Restored, StorageError> {
-    let (restored, _) = restore_from(&Snapshots::list(snapshots)?, Some(log), seed, progress)?;
+    restore_with(Thresholds::PRODUCTION, snapshots, log, seed, progress)
+}
+
+/// Like [`restore`], with the thresholds of a disk.
+///
+/// # Errors
+/// As [`restore`].
+#[doc(hidden)]
+pub fn restore_with(
+    thresholds: Thresholds,
+    snapshots: &Path,
+    log: &Path,
+    seed: u64,
+    progress: impl FnMut(Progress<'_>),
+) -> Result<Restored, StorageError> {
+    let (restored, _) = restore_from(thresholds, &Snapshots::list(snapshots)?, Some(log), seed, progress)?;
     Ok(restored)
 }
 
 /// Like [`restore`]. Without a `log`, the result is that of an empty one. Also returns where the base snapshot comes
 /// from.
 pub(super) fn restore_from(
+    thresholds: Thresholds,
     snapshots: &Snapshots,
     log: Option<&Path>,
     seed: u64,
@@ -92,7 +109,8 @@ pub(super) fn restore_from(
     let mut loaded = None;
     let selection = snapshots.select(|_, path| {
         progress(Progress::Snapshot(path, ReadProgress::default()));
-        let (tree, summary) = reader::load(path, seed, |done| progress(Progress::Snapshot(path, done)))?;
+        let (tree, summary) =
+            reader::load_with(thresholds, path, seed, |done| progress(Progress::Snapshot(path, done)))?;
         loaded = Some(tree);
         Ok(Some(summary.footer))
     })?;

@@ -63,7 +63,7 @@ use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Number of snapshots to keep.
@@ -174,6 +174,7 @@ impl SimulatedMember {
         let physical = [BlockSize::MIN, BlockSize::MAX][random.random_range(0..2)];
         sim_disk.set_physical(physical);
         sim_disk.set_capacity(settings.volume_bytes);
+        sim_disk.set_thresholds(settings.thresholds);
 
         SimulatedMember {
             id: ServerId(index as i64 + 1),
@@ -309,7 +310,7 @@ impl SimulatedMember {
 
         let plan = StartPlan::new(Inventory::read(&layout)?, layout)?;
         let seed = self.random.random();
-        let recovery = plan.recover(seed, |_| ())?;
+        let recovery = plan.recover_with(files.thresholds(), seed, |_| ())?;
         let (mut history, mut restored) = recovery.apply(files.clone(), new, seed)?;
         assert!(history.take_unfinished().is_empty(), "no file is that large");
 
@@ -420,6 +421,8 @@ impl SimulatedMember {
                 snapshots,
                 log_dir: log_options.dir,
                 snapshot_job: None,
+                received_writer: Weak::new(),
+                is_writing_received: false,
                 job_events: VecDeque::new(),
                 learner_port: None,
                 votes: (!is_alone).then(|| VoteThread::new(&members, &self.settings)),

@@ -9,6 +9,7 @@ use corral_engine::disk::cold_read::Series;
 use corral_engine::disk::metered::Account;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::scrub::{ScrubOrder, check};
+use corral_engine::snapshot::received::QueueWriter;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::allocator::SegmentMaker;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
@@ -58,6 +59,10 @@ pub(in super::super) struct ProcessState {
     pub(in super::super) log_dir: PathBuf,
     /// The snapshot in progress.
     pub(in super::super) snapshot_job: Option<Job>,
+    /// Writes a leader's snapshot while it arrives. In production it has its own thread.
+    pub(in super::super) received_writer: Weak<QueueWriter>,
+    /// Its next step is planned.
+    pub(in super::super) is_writing_received: bool,
     /// What jobs have found or done.
     pub(in super::super) job_events: VecDeque<JobEvent>,
     /// The members as `core-0` has stored them last, and their files.

@@ -16,6 +16,7 @@ use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::History;
 use corral_engine::history::purge::purge;
 use corral_engine::history::scrub::ScrubOrder;
+use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_proto::peer::{PacketKind, Vote};
 use corral_server::clients::worker::Worker;
@@ -29,7 +30,7 @@ use corral_zab::{Membership, PeerPort};
 use crossbeam::channel::Sender;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 /// True if a host with this server id counts toward a quorum for a transaction.
 fn counts_for(members: &[SimulatedMember], voter: ServerId, zxid: Zxid) -> bool {
@@ -456,6 +457,10 @@ impl Jobs for SimulatedEnvironment<'_> {
         let nodes = self.process.exchange.tree.read().len() as u64;
         self.world.now += Duration::from_micros(100 * self.world.plan.settings.weight * nodes);
         Ok(())
+    }
+
+    fn write_in_background(&mut self, file: &mut ReceivedSnapshot) {
+        self.process.received_writer = Arc::downgrade(&file.detach_writer());
     }
 
     fn wait_for_space(&mut self, error: &StorageError, pause: Duration) -> bool {

@@ -112,6 +112,8 @@ enum Event {
     DiskDone(LifeId),
     Supply(LifeId),
     Snapshot(LifeId),
+    /// The writer of a leader's snapshot takes a step.
+    WriteReceived(LifeId),
     Transfer(LifeId, u64),
     /// Another thread has something for `core-0`.
     Prompt(LifeId),
@@ -504,7 +506,7 @@ impl World {
         let Some((member, core)) = self.thread_of(&event) else { return Some(event) };
         let SimulatedMember { paused_until, hung_until, life, .. } = &self.members[member];
         let is_blocked = core == Some(0) && life.as_ref().is_some_and(|life| life.process.waits_for_disk);
-        let needs_disk = is_blocked || matches!(event, Event::DiskDone(_));
+        let needs_disk = is_blocked || matches!(event, Event::DiskDone(_) | Event::WriteReceived(_));
         if *paused_until > self.now || needs_disk && *hung_until > self.now {
             self.stalled.push((member, event));
             return None;
@@ -528,6 +530,7 @@ impl World {
             Event::DiskDone(life)
             | Event::Supply(life)
             | Event::Snapshot(life)
+            | Event::WriteReceived(life)
             | Event::Transfer(life, _)
             | Event::Votes(life)
             | Event::Found(life, ..) => Some((life.member, None)),
@@ -586,6 +589,7 @@ impl World {
             }
             Event::Supply(id) if self.is_alive(id) => self.supply(id),
             Event::Snapshot(id) if self.is_alive(id) => self.take_snapshot(id),
+            Event::WriteReceived(id) if self.is_alive(id) => self.write_received(id),
             Event::Transfer(id, number) if self.is_alive(id) => self.transfer(id, number),
             Event::Prompt(id) if self.is_alive(id) => self.prompt(id),
             Event::LearnerConnected(id) if self.is_alive(id) => {

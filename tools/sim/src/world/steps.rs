@@ -117,10 +117,7 @@ impl World {
 
         let calls = self.members[index].sim_disk.file_calls() - calls_before - elsewhere;
         let syncs_a_change = self.members[index].is_unsynced && machine.driver.as_ref().is_some_and(is_reconfiguring);
-        // In production, another thread writes a snapshot that arrives.
-        let receives = machine.driver.as_ref().is_some_and(|driver| driver.receives_snapshot());
-        let has_reason =
-            changes_history || receives || syncs_a_change || machine.driver.as_ref().map(epochs) != epochs_before;
+        let has_reason = changes_history || syncs_a_change || machine.driver.as_ref().map(epochs) != epochs_before;
         assert!(calls == 0 || has_reason, "waiting: a core makes {calls} calls on files, and has nothing new to store");
         if calls > 0 {
             process.busy_until[core] = self.now + FILE_TIME * calls as u32;
@@ -231,7 +228,37 @@ impl World {
             self.at(at, Event::Supply(process.id));
         }
 
+        self.plan_received_write(process);
         self.plan_wires();
+    }
+
+    /// Plans the next step of the writer of a leader's snapshot. Until the faults end, some steps stall.
+    fn plan_received_write(&mut self, process: &mut ProcessState) {
+        if process.is_writing_received || !process.received_writer.upgrade().is_some_and(|writer| writer.has_work()) {
+            return;
+        }
+
+        process.is_writing_received = true;
+        let stalls = !self.faults_ended && self.random.random_ratio(1, 8);
+        let at = self.within(if stalls { 4 * self.plan.settings.tick().as_micros() as u64 } else { 300 });
+        self.at(at, Event::WriteReceived(process.id));
+    }
+
+    /// Writes one block of a leader's snapshot, or deletes its file. This does not wake `core-0`.
+    pub(super) fn write_received(&mut self, id: LifeId) {
+        let process = &mut self.members[id.member].life.as_mut().expect("it lives").process;
+        process.is_writing_received = false;
+        let Some(writer) = process.received_writer.upgrade() else { return };
+
+        self.begin_operation(id.member, Operation::Snapshot);
+        writer.step();
+        if self.end_operation(id.member) {
+            return self.crash_if_due(id.member);
+        }
+
+        let mut life = self.members[id.member].life.take().expect("it lives");
+        self.plan_received_write(&mut life.process);
+        self.members[id.member].life = Some(life);
     }
 
     /// The segment maker makes or releases one segment.
