@@ -7,8 +7,13 @@
 //! loses wake-ups with `DEFER_TASKRUN`, and an eventfd takes 10 to 15 % longer for one client.) A few sockets can be
 //! watched by the ring itself ([`Ring::watch`]), which saves the way through epoll.
 //!
-//! Kernels before 6.1 lack these flags. There the ring has none, and is used only for writes, syncs and the one-shot
-//! poll. Completions then interrupt the thread, and appear in the queue without a system call.
+//! Linux counts a sleep in the ring as iowait and as I/O pressure while any request is pending, and a poll always is.
+//! So a wait without a write in flight passes `NO_IOWAIT`. Kernels before 6.15 lack that flag, and there such a wait
+//! sleeps outside the ring. The ring then uses `COOP_TASKRUN` instead of `DEFER_TASKRUN`: a completion ends that sleep,
+//! and appears in the queue without a further system call.
+//!
+//! Kernels before 6.1 behave alike without any flags. There the ring is used only for writes, syncs and the one-shot
+//! poll.
 //!
 //! The kernel hands syncs and some writes to worker threads, and cancels them if it cannot start one
 //! (`io_uring/io-wq.c`). A server then repeats the whole write with blocking calls, which need no thread
@@ -16,7 +21,8 @@
 //!
 //! **Invariants**: the memory and the file of a write stay alive until its completion was collected; a short
 //! write is an error (a block is written completely or not at all); if the mode needs a sync after a write, the
-//! write is reported only after the sync has succeeded; a sync that ran and failed is not repeated.
+//! write is reported only after the sync has succeeded; a sync that ran and failed is not repeated; a wait counts as
+//! I/O only while a write is in flight.
 //!
 //! **Not here**: `SQPOLL`, and linked or drained operations. Each was measured slower (`docs/internals/design.md`).
 
@@ -24,10 +30,13 @@
 
 use super::{Completion, Disk, LogSync, Write, WriteTimes, pwrite};
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
-use io_uring::{IoUring, cqueue, opcode, squeue};
+use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
+use rustix::event::{PollFd, PollFlags, epoll};
+use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
-use std::os::fd::{AsRawFd, RawFd};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -47,6 +56,12 @@ const RESERVED_MAX: usize = 16;
 
 /// How long writes bypass the ring after a cancellation. The kernel can take tens of milliseconds for each one.
 const BYPASS: Duration = Duration::from_secs(60);
+
+/// epoll rounds a timeout up to whole milliseconds, which is too coarse for those below this one.
+const EPOLL_TIMEOUT_MIN: Duration = Duration::from_millis(10);
+
+/// epoll takes at most 24 days as its timeout.
+const SLEEP_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The next number of a ring or a watch. None is used twice in a process, so a watch of one ring means nothing to
 /// another.
@@ -95,6 +110,9 @@ impl SocketEvent {
 pub struct Ring {
     id: RingId,
     ring: IoUring,
+    /// An epoll instance that contains only the ring, for waits without a write in flight. `None` if the kernel has
+    /// `NO_IOWAIT`.
+    idle_epoll: Option<OwnedFd>,
     sync: LogSync,
     in_flight: VecDeque<InFlight>,
     done: Vec<Completion>,
@@ -120,7 +138,7 @@ struct InFlight {
 /// Checks whether this process may use io_uring: creates a ring and waits for an operation that does nothing. A
 /// system call filter may allow the first and refuse the second.
 pub fn supported() -> io::Result<()> {
-    let mut ring = build(ENTRIES)?;
+    let (mut ring, _) = build_best()?;
     // SAFETY: the operation refers to no memory.
     unsafe { ring.submission().push(&opcode::Nop::new().build()) }.expect("the queue is empty");
     match ring.submit_and_wait(1) {
@@ -129,12 +147,36 @@ pub fn supported() -> io::Result<()> {
     }
 }
 
-fn build(entries: u32) -> io::Result<IoUring> {
-    let ring = match IoUring::builder().setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag().build(entries)
-    {
-        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => IoUring::new(entries)?,
-        built => built?,
+/// When the kernel posts completions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TaskRun {
+    /// When the thread asks for them. Only a sleep in the ring notices them, so this needs `NO_IOWAIT`.
+    Deferred,
+    /// When the thread next returns from the kernel. They end any sleep.
+    Cooperative,
+    /// At once, by interrupting the thread.
+    Interrupting,
+}
+
+/// Creates the fastest kind of ring with which this kernel can keep idle waits out of iowait.
+fn build_best() -> io::Result<(IoUring, TaskRun)> {
+    let task_run = match build(TaskRun::Deferred) {
+        Ok(ring) if ring.params().is_feature_no_iowait() => return Ok((ring, TaskRun::Deferred)),
+        Ok(_) => TaskRun::Cooperative,
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => TaskRun::Interrupting,
+        Err(error) => return Err(error),
     };
+    Ok((build(task_run)?, task_run))
+}
+
+fn build(task_run: TaskRun) -> io::Result<IoUring> {
+    let mut builder = IoUring::builder();
+    let builder = match task_run {
+        TaskRun::Deferred => builder.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag(),
+        TaskRun::Cooperative => builder.setup_single_issuer().setup_coop_taskrun().setup_taskrun_flag(),
+        TaskRun::Interrupting => &mut builder,
+    };
+    let ring: IoUring = builder.build(ENTRIES)?;
 
     // A wait with a timeout needs the first feature. The second rules out the early implementation, whose workers
     // were kernel threads.
@@ -142,6 +184,13 @@ fn build(entries: u32) -> io::Result<IoUring> {
         return Err(io::Error::from_raw_os_error(libc::EINVAL));
     }
     Ok(ring)
+}
+
+/// Creates an epoll instance that is ready while `ring` has completions.
+fn epoll_of(ring: &IoUring) -> io::Result<OwnedFd> {
+    let instance = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+    epoll::add(&instance, ring, epoll::EventData::new_u64(0), epoll::EventFlags::IN)?;
+    Ok(instance)
 }
 
 /// Returns true if an operation with this result has not run. A sync that was interrupted has run, and may have
@@ -157,10 +206,16 @@ fn was_not_attempted(result: i32, is_sync: bool) -> bool {
 impl Ring {
     /// Creates a ring. Only the calling thread may use it.
     pub fn new(sync: LogSync) -> io::Result<Ring> {
-        let ring = build(ENTRIES)?;
+        let (ring, task_run) = build_best()?;
+        Ring::with(ring, task_run, sync)
+    }
+
+    fn with(ring: IoUring, task_run: TaskRun, sync: LogSync) -> io::Result<Ring> {
+        let idle_epoll = if task_run == TaskRun::Deferred { None } else { Some(epoll_of(&ring)?) };
         Ok(Ring {
             id: RingId(next_number()),
             ring,
+            idle_epoll,
             sync,
             in_flight: VecDeque::new(),
             done: Vec::new(),
@@ -262,12 +317,22 @@ impl Ring {
     /// `timeout` has passed. Returns true if `epoll` is readable. On false the caller can skip its call of
     /// `epoll_wait`.
     pub fn wait(&mut self, epoll: RawFd, timeout: Duration) -> io::Result<bool> {
-        self.arm_poll(epoll);
-
         // [`Disk::completions`] may have found some after the caller took the last ones.
-        let timespec = Timespec::from(if self.events.is_empty() { timeout } else { Duration::ZERO });
+        let timeout = if self.events.is_empty() { timeout } else { Duration::ZERO };
+        if self.idle_epoll.is_some() && self.in_flight.is_empty() && !timeout.is_zero() {
+            return self.wait_outside(epoll, timeout);
+        }
+
+        self.arm_poll(epoll);
         self.record_start();
-        match self.ring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&timespec)) {
+
+        let mut flags = EnterFlags::GETEVENTS | EnterFlags::EXT_ARG;
+        flags.set(EnterFlags::NO_IOWAIT, self.idle_epoll.is_none() && self.in_flight.is_empty());
+        let timespec = Timespec::from(timeout);
+        let arguments = SubmitArgs::new().timespec(&timespec);
+        let queued = self.ring.submission().len() as u32;
+        // SAFETY: with `EXT_ARG` the kernel expects these arguments, and they outlive the call.
+        match unsafe { self.ring.submitter().enter(queued, 1, flags.bits(), Some(&arguments)) } {
             Ok(_) => {}
             Err(error)
                 if matches!(error.raw_os_error(), Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN)) => {}
@@ -276,6 +341,37 @@ impl Ring {
 
         self.reap();
         Ok(!self.poll_armed)
+    }
+
+    /// [`Ring::wait`] without a write in flight, on a kernel that would count a sleep in the ring as iowait.
+    fn wait_outside(&mut self, epoll: RawFd, timeout: Duration) -> io::Result<bool> {
+        // Only a call of the ring submits changed watches, and moves completions that did not fit into the queue.
+        let needs_call = !self.ring.submission().is_empty() || self.ring.submission().cq_overflow();
+        if needs_call {
+            return self.wait(epoll, Duration::ZERO);
+        }
+
+        // SAFETY: the descriptor is only polled, and only during this call.
+        let epoll = unsafe { BorrowedFd::borrow_raw(epoll) };
+        let mut polled = [PollFd::new(&epoll, PollFlags::IN), PollFd::new(&self.ring, PollFlags::IN)];
+        let timespec = rustix::event::Timespec::try_from(timeout.min(SLEEP_MAX)).expect("it is small enough");
+        let slept = match &self.idle_epoll {
+            // A completion interrupts both calls. The kernel restarts ppoll, which epoll_wait avoids.
+            Some(idle_epoll) if self.poll_armed && timeout >= EPOLL_TIMEOUT_MIN => {
+                epoll::wait(idle_epoll, &mut [MaybeUninit::uninit()], Some(&timespec)).map(drop)
+            }
+            _ => rustix::event::poll(&mut polled, Some(&timespec)).map(drop),
+        };
+        if let Err(error) = slept
+            && error != Errno::INTR
+        {
+            return Err(error.into());
+        }
+
+        let is_readable = !polled[0].revents().is_empty();
+        let was_armed = self.poll_armed;
+        self.reap();
+        Ok(is_readable || (was_armed && !self.poll_armed))
     }
 
     /// Submits what is queued without sleeping. From now on, [`Ring::has_events`] tells when [`Ring::wait`] would
@@ -511,6 +607,93 @@ mod tests {
     use std::sync::Arc;
 
     const BLOCK: usize = BlockSize::MIN.bytes();
+    const LONG: Duration = Duration::from_secs(60);
+
+    /// A ring as this kernel gets it, and one as each older kernel does.
+    fn rings(sync: LogSync) -> Vec<Ring> {
+        let (_, best) = build_best().unwrap();
+        let all = [TaskRun::Deferred, TaskRun::Cooperative, TaskRun::Interrupting];
+        let supported = all.into_iter().skip_while(|task_run| *task_run != best);
+        supported.map(|task_run| Ring::with(build(task_run).unwrap(), task_run, sync).unwrap()).collect()
+    }
+
+    /// Waits in `ring` until another thread has seen this one asleep and has called `wake`. Returns whether the kernel
+    /// may count that sleep as iowait, and the result of the wait.
+    fn observe_wait(ring: &mut Ring, epoll: RawFd, wake: impl FnOnce() + Send) -> (bool, bool) {
+        let thread = std::fs::canonicalize("/proc/thread-self").unwrap();
+        let observe = move || {
+            let late = Instant::now() + LONG;
+            loop {
+                assert!(Instant::now() < late, "the thread does not sleep");
+                // The number of the system call in which the thread is blocked, and its arguments.
+                let call = std::fs::read_to_string(thread.join("syscall")).unwrap();
+                let fields: Vec<&str> = call.split(' ').collect();
+                let is_in = |number: libc::c_long| fields[0] == number.to_string();
+                if [libc::SYS_io_uring_enter, libc::SYS_epoll_pwait, libc::SYS_ppoll].into_iter().any(is_in) {
+                    wake();
+                    let flags = u64::from_str_radix(&fields[4][2..], 16).unwrap();
+                    return is_in(libc::SYS_io_uring_enter) && flags & u64::from(EnterFlags::NO_IOWAIT.bits()) == 0;
+                }
+                std::thread::yield_now();
+            }
+        };
+
+        std::thread::scope(|scope| {
+            let observer = scope.spawn(observe);
+            let is_readable = ring.wait(epoll, LONG).unwrap();
+            (observer.join().unwrap(), is_readable)
+        })
+    }
+
+    #[test]
+    #[ignore = "needs io_uring; .ci/run runs it"]
+    fn a_wait_counts_as_io_only_while_a_write_is_in_flight() {
+        for mut ring in rings(LogSync::None) {
+            let (mut far, mut epoll) = UnixStream::pair().unwrap();
+            for is_armed in [false, true] {
+                if is_armed {
+                    ring.begin_polling(epoll.as_raw_fd());
+                }
+                let (is_iowait, is_readable) =
+                    observe_wait(&mut ring, epoll.as_raw_fd(), || far.write_all(b"x").unwrap());
+                assert!(!is_iowait, "armed: {is_armed}");
+                assert!(is_readable, "armed: {is_armed}");
+                epoll.read_exact(&mut [0]).unwrap();
+            }
+
+            // A write to a full socket stays in flight.
+            let (full, mut reader) = UnixStream::pair().unwrap();
+            full.set_nonblocking(true).unwrap();
+            let filled: usize = std::iter::from_fn(|| (&full).write(&[0; BLOCK]).ok()).sum();
+            full.set_nonblocking(false).unwrap();
+            let file = Arc::new(OwnedFd::from(full).into());
+            ring.submit(Write { token: 1, file, offset: 0, data: Bytes::from_static(b"data") });
+            let drain = || reader.read_exact(&mut vec![0; filled]).unwrap();
+            let (is_iowait, _) = observe_wait(&mut ring, epoll.as_raw_fd(), drain);
+            assert!(is_iowait);
+        }
+    }
+
+    #[test]
+    #[ignore = "needs io_uring; .ci/run runs it"]
+    fn a_watched_socket_ends_an_idle_wait() {
+        for mut ring in rings(LogSync::None) {
+            let (mut far, near) = UnixStream::pair().unwrap();
+            let (_silent, epoll) = UnixStream::pair().unwrap();
+            if ring.watch(near.as_raw_fd(), 7).is_none() {
+                continue;
+            }
+            ring.wait(epoll.as_raw_fd(), LONG).unwrap();
+            ring.take_events(&mut Vec::new());
+
+            let (is_iowait, is_readable) = observe_wait(&mut ring, epoll.as_raw_fd(), || far.write_all(b"x").unwrap());
+            assert!(!is_iowait);
+            assert!(!is_readable);
+            let mut events = Vec::new();
+            ring.take_events(&mut events);
+            assert!(matches!(events[..], [SocketEvent { number: 7, is_readable: true, .. }]), "{events:?}");
+        }
+    }
 
     #[test]
     fn only_an_operation_that_has_not_run_is_repeated() {
@@ -563,8 +746,13 @@ mod tests {
     #[test]
     #[ignore = "needs io_uring; .ci/run runs it"]
     fn polling_sees_sockets_and_writes_without_a_wait() {
+        for ring in rings(LogSync::None) {
+            check_polling(ring);
+        }
+    }
+
+    fn check_polling(mut ring: Ring) {
         let (mut here, there) = UnixStream::pair().unwrap();
-        let mut ring = Ring::new(LogSync::None).unwrap();
         ring.begin_polling(there.as_raw_fd());
         assert!(!ring.has_events());
         here.write_all(b"x").unwrap();
@@ -587,6 +775,14 @@ mod tests {
     #[test]
     #[ignore = "needs io_uring; .ci/run runs it"]
     fn the_ring_reports_what_happens_on_its_sockets() {
+        for ring in rings(LogSync::None) {
+            if ring.ring.params().is_setup_single_issuer() {
+                check_watches(ring);
+            }
+        }
+    }
+
+    fn check_watches(mut ring: Ring) {
         #[derive(Debug, PartialEq)]
         struct Seen {
             number: u32,
@@ -596,7 +792,6 @@ mod tests {
 
         let (mut far, mut near) = UnixStream::pair().unwrap();
         let (_silent, epoll) = UnixStream::pair().unwrap();
-        let mut ring = Ring::new(LogSync::None).unwrap();
         let events = |ring: &mut Ring, timeout| {
             assert!(!ring.wait(epoll.as_raw_fd(), timeout).unwrap());
             let mut events = Vec::new();
