@@ -20,9 +20,8 @@ use std::cmp::Reverse;
 const WAKE_US: u64 = 50;
 /// Clocks that a program can only read through a system call or from slow hardware.
 const SLOW_CLOCKS: [&str; 6] = ["hpet", "acpi_pm", "jiffies", "refined-jiffies", "pit", "xen"];
-/// Shares of the time in percent in which it is normal that some process waits for a core, a disk, or memory.
+/// Shares of the time in percent in which it is normal that some process waits for a core, or for memory.
 const CPU_PRESSURE_PERCENT: f64 = 25.0;
-const DISK_PRESSURE_PERCENT: f64 = 25.0;
 const MEMORY_PRESSURE_PERCENT: f64 = 1.0;
 /// A card that holds packets back for less time than this, in µs, is no finding. A write between hosts takes a few
 /// hundred.
@@ -206,6 +205,8 @@ fn network(cards: &[NetworkCard]) -> Vec<Finding> {
 }
 
 /// What processes waited for in the last ten seconds. After a benchmark, these were its own.
+///
+/// I/O pressure is no finding: it covers all disks, and also programs that only sleep in io_uring.
 pub(crate) fn load(system: &System) -> Vec<Finding> {
     let pressure = system.waited_percent;
     let mut found = Vec::new();
@@ -213,11 +214,6 @@ pub(crate) fn load(system: &System) -> Vec<Finding> {
         && percent > CPU_PRESSURE_PERCENT
     {
         found.push(contention("busy-cores", "a core", percent, "find the processes with top"));
-    }
-    if let Some(percent) = pressure.disk
-        && percent > DISK_PRESSURE_PERCENT
-    {
-        found.push(contention("busy-disks", "a disk", percent, "find the processes with iotop or pidstat -d"));
     }
     if let Some(percent) = pressure.memory
         && percent > MEMORY_PRESSURE_PERCENT

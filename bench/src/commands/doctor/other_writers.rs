@@ -1,4 +1,4 @@
-//! Who else writes to the disk: counts the disk's writes in a second in which this process does nothing.
+//! Who else uses the disk: reads the disk's own counters over a second in which this process does nothing.
 //!
 //! **Invariants**: processes of other users are named only if this process may read their counters.
 
@@ -10,13 +10,14 @@ use corral_measure::host::disk_stat::DiskStat;
 use std::collections::BTreeMap;
 use std::fs;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const TIME: Duration = Duration::from_secs(1);
 
 impl OtherWriters {
     /// Watches the disks of a stack for a second, and reports the busiest.
     pub(crate) fn watch(stack: &StorageStack) -> Option<OtherWriters> {
+        let start = Instant::now();
         let mut disks = Vec::new();
         for disk in stack.disks() {
             let files = &stack.state(disk).counter_files;
@@ -31,18 +32,23 @@ impl OtherWriters {
         let processes = written_by_processes();
         thread::sleep(TIME);
 
-        let written = disks.into_iter().filter_map(|(files, before)| {
-            let after = DiskStat::read(files)?;
+        let mut written = None;
+        let mut busy_ms = 0.0_f64;
+        for (files, before) in disks {
+            let Some(after) = DiskStat::read(files) else { continue };
             let bytes = (after.written_kib - before.written_kib) * 1024.0;
-            Some((bytes as u64, (after.writes - before.writes) as u64))
-        });
-        let (bytes, writes) = written.max()?;
+            written = written.max(Some((bytes as u64, (after.writes - before.writes) as u64)));
+            busy_ms = busy_ms.max(after.busy_ms - before.busy_ms);
+        }
+        let (bytes, writes) = written?;
+        // The times of a disk's paths add up.
+        let busy_percent = (100 * busy_ms as u64 / start.elapsed().as_millis() as u64).min(100);
 
         let grown = written_by_processes().into_iter().filter_map(|(process, bytes)| {
             let more = bytes.checked_sub(*processes.get(&process)?)?;
             (more > 0).then_some((more, process))
         });
-        Some(OtherWriters { writes, bytes, biggest: grown.max().map(|(_, process)| process) })
+        Some(OtherWriters { writes, bytes, biggest: grown.max().map(|(_, process)| process), busy_percent })
     }
 }
 

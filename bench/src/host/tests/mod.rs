@@ -264,7 +264,7 @@ fn the_disk_of_a_cloud_machine() {
     let found = sample.host.findings(&log, None);
     let expected = ["no-journal", "mounted-discard", "volatile-cache"];
     assert_eq!(ids(&found), (expected.to_vec(), vec![]));
-    assert_eq!(ids(&sample.host.load_findings()).0, ["busy-cores", "busy-disks"]);
+    assert_eq!(ids(&sample.host.load_findings()).0, ["busy-cores"], "I/O pressure says nothing about a disk");
 }
 
 #[test]

@@ -16,6 +16,8 @@ const NOISE_US: f64 = 5.0;
 const ROTATION_MIN_US: f64 = 1_000.0;
 /// So many writes per second are normal on a machine that does nothing.
 const QUIET_WRITES: u64 = 20;
+/// A disk that others keep busy for more than this share of the time, in percent, is a finding.
+const BUSY_PERCENT: u64 = 25;
 
 /// Everything that was measured.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -45,6 +47,9 @@ pub(crate) struct OtherWriters {
     pub bytes: u64,
     /// Name and id of the process that wrote most in that time, to any disk.
     pub biggest: Option<String>,
+    /// Share of the time in percent in which the busiest disk had a request of any kind in flight.
+    #[serde(default)]
+    pub busy_percent: u64,
 }
 
 impl Measured {
@@ -94,6 +99,7 @@ pub(crate) fn weigh(
     found.extend(unsynced(measured, mode, durability).or_else(|| log_mode(measured, mode, &found)));
     found.extend(slow_after_pause(measured, &found));
     found.extend(measured.other_writers.as_ref().and_then(|others| disturbed(measured, others)));
+    found.extend(measured.other_writers.as_ref().and_then(busy_disk));
     found.extend(growing_file(measured));
     found.extend(stalls(measured));
     sort(&mut found);
@@ -195,6 +201,20 @@ fn disturbed(measured: &Measured, others: &OtherWriters) -> Option<Finding> {
         "give the log a dedicated disk",
     );
     Some(finding.costing(measured.disturbance_us()))
+}
+
+fn busy_disk(others: &OtherWriters) -> Option<Finding> {
+    let percent = others.busy_percent;
+    if percent <= BUSY_PERCENT {
+        return None;
+    }
+
+    Some(slow(
+        "busy-disks",
+        format!("other processes kept the log's disk busy for {percent} % of a second"),
+        "a commit waits in the same queue",
+        "find the processes with iotop or pidstat -d",
+    ))
 }
 
 /// All other costs are differences of medians, in which a stall of any length is one commit.
@@ -367,7 +387,8 @@ pub(crate) mod tests {
         let mut bad = measured();
         bad.diagnostics.after_pause_us = Some(450.0);
         bad.diagnostics.growing_us = Some(205.0);
-        bad.other_writers = Some(OtherWriters { writes: 500, bytes: 1 << 20, biggest: Some("cat (7)".into()) });
+        bad.other_writers =
+            Some(OtherWriters { writes: 500, bytes: 1 << 20, biggest: Some("cat (7)".into()), busy_percent: 5 });
         let found = by_default(vec![], &bad);
         let expected = [
             ("slow-after-pause", Severity::Slow, Some(350.0)),
@@ -383,6 +404,16 @@ pub(crate) mod tests {
         let found = by_default(known(), &bad);
         assert_eq!(costs(&found)[0], ("deep-sleep", Severity::Slow, Some(350.0)), "the cause is known");
         assert!(found.iter().all(|finding| finding.id != "slow-after-pause"));
+    }
+
+    #[test]
+    fn a_disk_is_busy_by_its_own_counters_even_without_writes() {
+        let with_busy = |busy_percent| {
+            let other_writers = Some(OtherWriters { busy_percent, ..OtherWriters::default() });
+            by_default(vec![], &Measured { other_writers, ..measured() })
+        };
+        assert_eq!(costs(&with_busy(25)), []);
+        assert_eq!(costs(&with_busy(90)), [("busy-disks", Severity::Slow, None)]);
     }
 
     #[test]
