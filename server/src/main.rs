@@ -98,7 +98,7 @@ fn main() -> ExitCode {
     warn_of_settings(&launch.warnings);
     let (config, warnings) = match config::load_in(&launch.environment, file.as_deref(), &settings, &defaults) {
         Ok(loaded) => loaded,
-        Err(error) => return fail(&logger, load_exit_code(&error, file.as_deref()), &error.to_string()),
+        Err(error) => return fail(&logger, load_exit_code(&error, file.as_deref(), &settings), &error.to_string()),
     };
     warn_of_settings(&warnings);
 
@@ -199,13 +199,16 @@ fn serve(
 }
 
 /// The exit code for an error in loading the configuration. Only a mistake in the operator's settings is final. A file
-/// that is unreadable, or that belongs to the data, may be on a disk that returns.
-fn load_exit_code(error: &ConfigError, config_file: Option<&Path>) -> u8 {
+/// that has an I/O error, or that is missing from a data directory, may be on a disk that returns.
+fn load_exit_code(error: &ConfigError, config_file: Option<&Path>, settings: &[String]) -> u8 {
     let is_config_file = |path: &Path| config_file == Some(path);
     let is_final = match error {
         ConfigError::Read { path, source } => {
-            use ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
-            is_config_file(path) && matches!(source.kind(), NotFound | IsADirectory | NotADirectory | PermissionDenied)
+            use ErrorKind::{InvalidFilename, IsADirectory, NotADirectory, NotFound, PermissionDenied};
+            let is_wrong_path =
+                matches!(source.kind(), NotFound | InvalidFilename | IsADirectory | NotADirectory | PermissionDenied);
+            let belongs_to_data = || is_stored_file(path) || config::is_in_data_directory(path, config_file, settings);
+            is_wrong_path && (is_config_file(path) || !belongs_to_data())
         }
         ConfigError::Syntax { origin, .. }
         | ConfigError::UnknownKey { origin, .. }

@@ -1,8 +1,37 @@
 //! Finds data directories whose contents a restarted server may not find again. Only their paths are examined, because
-//! the configuration may be that of another host.
+//! the configuration may be that of another host. Also tells which files would be missing together with a data directory.
 
 use super::Setting;
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
+
+/// How deeply symbolic links are followed.
+const LINKS_MAX: u32 = 8;
+
+/// Returns true if `file` is in `dataDir` or `dataLogDir` on this host.
+pub(super) fn contains(settings: &[Setting], file: &Path) -> bool {
+    let file = real_path(file, LINKS_MAX);
+    let last = |key: &str| settings.iter().rfind(|setting| setting.key == key);
+    let mut dirs = ["dataDir", "dataLogDir"].into_iter().filter_map(last);
+    dirs.any(|dir| file.starts_with(real_path(Path::new(&dir.value), LINKS_MAX)))
+}
+
+/// Like [`Path::canonicalize`], but the path and the targets of its links need not exist.
+fn real_path(path: &Path, links_left: u32) -> PathBuf {
+    let mut real = PathBuf::new();
+    for component in std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).components() {
+        if component == Component::ParentDir {
+            real.pop();
+            continue;
+        }
+
+        let next = real.join(component);
+        real = match next.read_link() {
+            Ok(target) if links_left > 0 => real_path(&real.join(target), links_left - 1),
+            _ => next,
+        };
+    }
+    real
+}
 
 /// What is wrong with the place of `dataDir` and `dataLogDir`, each with its remedy.
 pub fn unsafe_data_paths(settings: &[Setting]) -> Vec<(String, &'static str)> {

@@ -74,6 +74,23 @@ impl EffectiveSettings {
         self.0.iter().find(|setting| setting.key == key)
     }
 
+    /// Returns true if `value` means the same as the setting of `key`, or as its default if it is not set. A default
+    /// that depends on something else equals no value.
+    pub(super) fn has_value(&self, key: &str, value: &str) -> bool {
+        let Some(known) = keys::find(key) else { return false };
+        let effective = match (self.get(key), known.support) {
+            (Some(setting), _) => setting.value.as_str(),
+            (None, KeySupport::Supported { default, .. }) if !default.contains('(') => default,
+            (None, _) => return false,
+        };
+
+        match known.kind {
+            Kind::Bool | Kind::Role(_) => value.eq_ignore_ascii_case(effective),
+            Kind::Int(..) => keys::parse_int(value).is_some_and(|number| keys::parse_int(effective) == Some(number)),
+            _ => value == effective,
+        }
+    }
+
     /// The setting of the boolean `key`, if it is set and turned on.
     pub(super) fn enabled(&self, key: &str) -> Option<&Setting> {
         let setting = self.get(key)?;

@@ -129,11 +129,11 @@ fn effect_of(property: Setting, settings: &[Setting], warnings: &mut Vec<String>
     }
 
     if !is_known {
-        let nearest = keys::nearest(key);
+        // It is an error later, unless its value is in effect anyway.
         if is_misspelt_security_key(key) {
-            return Err(ConfigError::UnknownKey { origin, key: key.to_owned(), nearest });
+            return Ok(Effect::WeakerThanFile(Setting { key: key.to_owned(), value, origin }));
         }
-        let hint = nearest.map_or(String::new(), |nearest| format!("; did you mean {nearest}?"));
+        let hint = keys::nearest(key).map_or(String::new(), |nearest| format!("; did you mean {nearest}?"));
         warnings.push(format!("{origin}: {name} is an unknown property, and has no effect{hint}"));
         return Ok(Effect::Ignored);
     }

@@ -2,7 +2,9 @@
 //!
 //! **Not here**: their precedence ([`super::java_settings`]), what the settings mean (`resolve`).
 
-use super::{Config, ConfigError, Defaults, Environment, Setting, file, java_settings, resolve, text, unknown_keys};
+use super::{
+    Config, ConfigError, Defaults, Environment, Setting, data_paths, file, java_settings, resolve, text, unknown_keys,
+};
 use std::io;
 use std::path::Path;
 
@@ -31,12 +33,19 @@ pub fn load_in(
 ) -> Result<(Config, Vec<String>), ConfigError> {
     let mut settings = settings(path, overrides)?;
     let dropped = unknown_keys::drop_harmless(&mut settings, environment);
-    let merged = java_settings::merge(settings, path, environment, &text::read)?;
+    let mut merged = java_settings::merge(settings, path, environment, &text::read)?;
+    let redundant = unknown_keys::drop_redundant(&mut merged.settings);
     let (mut config, warnings) = resolve::resolve(merged.settings, path, defaults, text::read)?;
     if let Some(jaas) = &mut config.jaas {
         jaas.properties = merged.properties;
     }
-    Ok((config, [dropped, merged.skipped, merged.warnings, warnings].concat()))
+    Ok((config, [dropped, redundant, merged.skipped, merged.warnings, warnings].concat()))
+}
+
+/// Returns true if `file` is in the `dataDir` or `dataLogDir` of this configuration. None of them needs to exist.
+#[doc(hidden)]
+pub fn is_in_data_directory(file: &Path, path: Option<&Path>, overrides: &[String]) -> bool {
+    settings(path, overrides).is_ok_and(|settings| data_paths::contains(&settings, file))
 }
 
 /// All settings, those of the command line last.
@@ -130,6 +139,7 @@ pub fn review_settings(
         }
         Err(error) => review.errors.push(error),
     }
+    review.warnings.extend(unknown_keys::drop_redundant(&mut settings));
 
     loop {
         let error = match resolve::resolve(settings.clone(), path, defaults, &read) {
@@ -276,7 +286,7 @@ mod tests {
         assert_eq!((id(&listed).unwrap(), id(&alone).unwrap()), (7, 0));
         write(dir.path(), "myid", "8\n");
         let error = id(&listed).unwrap_err().to_string();
-        let expected = format!("{}/myid:1: myid: server 8 is not in the list", dir.path().display());
+        let expected = format!("{}:3: server.8: server 8 is not in the list", listed.display());
         assert!(error.starts_with(&expected), "{error}");
         assert_eq!(id(&alone).unwrap(), 0);
     }

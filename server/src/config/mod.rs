@@ -49,7 +49,9 @@ pub use crate::settings::text;
 pub use data_paths::unsafe_data_paths;
 pub use host::HostConfig;
 pub use java_flags::{split_jvm_options, why_java_only};
-pub use loading::{Review, check, check_in, check_settings, check_settings_in, load, load_in, review_settings};
+pub use loading::{
+    Review, check, check_in, check_settings, check_settings_in, is_in_data_directory, load, load_in, review_settings,
+};
 pub use membership::retire_foreign_members;
 pub use peer_sasl::PeerSaslConfig;
 pub use peer_tls::{Https, MemberTls, PeerTlsConfig};

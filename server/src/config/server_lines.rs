@@ -84,18 +84,28 @@ pub(super) fn own_line<'a>(
 
     let remembered = merged.own_line.as_ref().map(member).transpose()?;
     let own = remembered.into_iter().chain(listed.iter().cloned()).find(|line| line.id == id);
-    let own = own.ok_or_else(|| wrong_id(path, format!("server {id} is not in the list of servers"), listed))?;
+    let own = own.ok_or_else(|| missing_line(id, &path, listed))?;
     Ok(Some(ServerLine { is_reconfigured: merged.is_from_data_dir, ..own }))
 }
 
-fn wrong_id(path: PathBuf, wrong: String, listed: &[ServerLine<'_>]) -> ConfigError {
-    let numbers: Vec<String> = listed.iter().map(|member| member.id.to_string()).collect();
+/// The error that the servers, of which there is at least one, lack the valid `id` in the file `my_id`. It is located
+/// in the list, which may be the operator's or the stored one.
+fn missing_line(id: ServerId, my_id: &Path, listed: &[ServerLine<'_>]) -> ConfigError {
     ConfigError::BadValue {
-        origin: Origin::File { path, line: 1 },
-        key: "myid".into(),
-        wrong,
-        allowed: numbers.join(", "),
+        origin: listed[0].setting.origin.clone(),
+        key: format!("server.{id}"),
+        wrong: format!("server {id} is not in the list of servers, but {} has this id", my_id.display()),
+        allowed: format!("a line for it, or one of {} in that file", ids(listed)),
     }
+}
+
+fn wrong_id(path: PathBuf, wrong: String, listed: &[ServerLine<'_>]) -> ConfigError {
+    ConfigError::BadValue { origin: Origin::File { path, line: 1 }, key: "myid".into(), wrong, allowed: ids(listed) }
+}
+
+fn ids(listed: &[ServerLine<'_>]) -> String {
+    let numbers: Vec<String> = listed.iter().map(|member| member.id.to_string()).collect();
+    numbers.join(", ")
 }
 
 /// The ensemble of the `listed` servers, in which this one has the line `own`. `None` for a standalone server.
@@ -538,7 +548,12 @@ mod tests {
         );
         for (id, text, error) in [
             ("", THREE, "/d/myid:1: myid: \"\" is not a server number; allowed: 1, 2, 3"),
-            ("4", THREE, "/d/myid:1: myid: server 4 is not in the list of servers; allowed: 1, 2, 3"),
+            (
+                "4",
+                THREE,
+                "zoo.cfg:3: server.4: server 4 is not in the list of servers, but /d/myid has this id; \
+                 allowed: a line for it, or one of 1, 2, 3 in that file",
+            ),
             ("one", THREE, "/d/myid:1: myid: \"one\" is not a server number; allowed: 1, 2, 3"),
             (
                 "1",

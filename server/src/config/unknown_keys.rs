@@ -1,13 +1,16 @@
 //! Decides which unknown keys of a configuration file are dropped with a warning, and which stop the server.
 //!
 //! ZooKeeper ignores every unknown key, so files that it has run with may have some. A key that resembles no known one
-//! is dropped. A likely typo is an error, except in a container, where changing the image must be enough.
+//! is dropped. A likely typo is an error, except in a container, where changing the image must be enough, and except
+//! where the key that it resembles has that value anyway.
 //!
-//! **Invariants**: a dropped key is named in a warning. A key that looks like a security setting is never dropped, and
-//! neither is one on the command line.
+//! **Invariants**: a dropped key is named in a warning. A key that looks like a security setting is dropped only if
+//! correcting its name would change nothing. A key on the command line is never dropped.
 //!
 //! **Not here**: the error for the keys that remain ([`super::effective`]).
 
+use super::effective::EffectiveSettings;
+use super::file::Origin;
 use super::security::is_security_key;
 use super::{Environment, Setting, keys};
 use corral_table::printable;
@@ -32,6 +35,31 @@ pub(super) fn drop_harmless(settings: &mut Vec<Setting>, environment: &Environme
         }
     }
     warnings
+}
+
+/// Removes the misnamed keys whose value is the effective one of the key that was meant. `settings` are those of all
+/// sources. Returns a warning for each.
+pub(super) fn drop_redundant(settings: &mut Vec<Setting>) -> Vec<String> {
+    let effective = EffectiveSettings::new(settings.clone());
+    let mut warnings = Vec::new();
+    for setting in std::mem::take(settings) {
+        match warning_if_redundant(&setting, &effective) {
+            Some(warning) => warnings.push(warning),
+            None => settings.push(setting),
+        }
+    }
+    warnings
+}
+
+fn warning_if_redundant(Setting { key, value, origin }: &Setting, effective: &EffectiveSettings) -> Option<String> {
+    // A line without a value may be the rest of a secret.
+    if *origin == Origin::CommandLine || value.is_empty() || keys::find(key).is_some() {
+        return None;
+    }
+
+    let meant = keys::nearest(key).filter(|meant| effective.has_value(meant, value))?;
+    let key = printable(key);
+    Some(format!("{origin}: {key}: unknown key, ignored as in ZooKeeper; {meant} has this value anyway, so remove it"))
 }
 
 /// Returns true if the key of `setting` is probably a secret, which no message may quote.
@@ -108,9 +136,54 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_security_setting_is_always_an_error() {
+    fn a_misnamed_key_with_the_effective_value_gets_a_warning() {
+        for (lines, meant) in [
+            ("quorum.auth.learner.loginContext=QuorumLearner", "quorum.auth.learner.saslLoginContext"),
+            ("quorum.auth.server.loginContext=QuorumServer", "quorum.auth.server.saslLoginContext"),
+            (
+                "quorum.auth.server.loginContext=Peers\nquorum.auth.server.saslLoginContext=Peers",
+                "quorum.auth.server.saslLoginContext",
+            ),
+            ("portUnifcation=FALSE", "portUnification"),
+            ("TICKTIME=0xbb8", "tickTime"),
+        ] {
+            let warnings = start(lines, false).unwrap();
+            assert!(warnings.contains(&format!("ignored as in ZooKeeper; {meant} has this value")), "{warnings}");
+        }
+    }
+
+    #[test]
+    fn a_misnamed_key_with_another_value_is_an_error() {
+        for lines in [
+            "quorum.auth.learner.loginContext=Peers",
+            "quorum.auth.learner.loginContext=quorumlearner",
+            "quorum.auth.server.loginContext=QuorumServer\nquorum.auth.server.saslLoginContext=Peers",
+            "secureClientport=(none)",
+        ] {
+            assert!(start(lines, true).unwrap_err().contains("unknown key; did you mean"), "{lines}");
+        }
+    }
+
+    #[test]
+    fn java_flags_count_for_the_effective_value_and_may_be_misnamed_themselves() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("zoo.cfg");
+        let load = |line: &str, flag: &str| {
+            std::fs::write(&path, format!("dataDir=/d\nclientPort=2181\n{line}\n")).unwrap();
+            let environment = [("SERVER_JVMFLAGS".to_owned(), format!("-Dzookeeper.{flag}"))].into();
+            load_in(&environment, Some(&path), &[], &Defaults { cores: 1 })
+        };
+
+        assert!(load("skipAcl=yes", "skipACL=yes").is_ok());
+        assert!(load("skipAcl=no", "skipACL=yes").is_err());
+        assert!(load("", "skipAcl=no").is_ok());
+        assert!(load("skipACL=yes", "skipAcl=no").is_err());
+    }
+
+    #[test]
+    fn a_misspelt_security_setting_is_an_error_even_in_a_container() {
         for line in
-            ["SSL.QUORUM=true", "requireTls=true", "portUnifcation=true", "SKIPACL=no", "my.auth=1", "sessionSecret=a"]
+            ["SSL.QUORUM=true", "requireTls=true", "portUnifcation=true", "SKIPACL=yes", "my.auth=1", "sessionSecret=a"]
         {
             assert!(start(line, true).unwrap_err().contains("unknown key"), "{line}");
         }

@@ -19,6 +19,8 @@ Without a file, a server runs standalone on 127.0.0.1:2181 with its data in `./c
   prefix. The [Java flags](security-settings.md#java-system-properties) in `java.env` and `JVMFLAGS` work, too.
 - An unknown key is an error if it resembles a known key or a security setting, or is given with `-o`. Any other unknown key
   gets a warning, as does a misspelt key [in a container](container-image.md#variables-and-keys-without-effect) unless it concerns security.
+- A misnamed key in the file or in a Java flag only gets a warning if its value equals the effective value of the key that it
+  resembles, as with `quorum.auth.learner.loginContext=QuorumLearner`.
 - An invalid value is an error that names the allowed ones.
 - `corral-server --check-config --config zoo.cfg` prints all errors and warnings, and each security setting with its
   source. It starts nothing, and reports [what a start would do with the data](failures.md#check-before-a-start).

@@ -45,6 +45,27 @@ fn the_unit_gives_up_only_on_an_invalid_configuration() {
     }
 }
 
+/// Regression: the exit code was 3, so the unit retried these mistakes for ever.
+#[test]
+fn a_mistake_that_concerns_another_file_has_an_exit_code_that_the_unit_does_not_retry() {
+    let dir = temp_dir();
+    let data = dir.path().join("data");
+    let dynamic = |path: &str| format!("dynamicConfigFile={}", dir.path().join(path).display());
+    for typo in ["zoo.cfg.dynamc", "data.cfg", "data/../members"] {
+        assert_refused(&data, &[&dynamic(typo)], 2, &[typo, "cannot be read"]);
+    }
+
+    // These are on volumes that are not mounted.
+    std::os::unix::fs::symlink("data/members", dir.path().join("link")).unwrap();
+    assert_refused(&data, &[&dynamic("link")], 3, &["cannot be read"]);
+    let log_dir = format!("dataLogDir={}", dir.path().join("log").display());
+    assert_refused(&data, &[&log_dir, &dynamic("log/members")], 3, &["cannot be read"]);
+
+    std::fs::create_dir(&data).unwrap();
+    std::fs::write(data.join("myid"), "3").unwrap();
+    assert_refused(&data, &["server.1=127.0.0.1:1:2", "server.2=127.0.0.1:3:4"], 2, &["server.3", "myid"]);
+}
+
 /// Regression: the exit code was 2, so a member stayed down after its disk had returned.
 #[test]
 fn a_fault_in_the_data_directory_has_an_exit_code_that_the_unit_retries() {
