@@ -53,6 +53,12 @@ groups:
         annotations:
           summary: "the log disk of {{ $labels.instance }} is almost full"
           runbook: docs/troubleshooting.md#disk-full
+      - alert: CorralMemoryLimitNear
+        # The page cache is not counted as used. Without a limit, both metrics are 0.
+        expr: cgroup_memory_used_bytes{job!=""} > 0.8 * cgroup_memory_limit_bytes{job!=""}
+        annotations:
+          summary: "{{ $labels.instance }} is close to its memory limit, at which the kernel kills it"
+          runbook: docs/troubleshooting.md#memory-limit
       - alert: CorralSnapshotsFail
         expr: increase(snapshot_failures{job!=""}[1h]) > 0
         annotations:

@@ -31,6 +31,7 @@
 //! # Modules
 //!
 //! Each module imports only from those listed above it:
+//! - `cgroup`: the memory limit of the container or service, from the kernel's files;
 //! - `settings`, `membership_store`: the syntax of configuration files, and the members that are stored with the data;
 //! - [`options`], [`config`]: the configuration;
 //! - `transfer`: the snapshots and log ranges that a leader sends to a learner; the protocol itself is in
@@ -47,11 +48,13 @@
 //! - [`process`]: threads, sockets and startup;
 //! - `container`: the container image's entry point and health checks.
 //!
-//! All modules up to `machine` are free of clocks, sockets and threads, and access files only through the
+//! All modules from `settings` to `machine` are free of clocks, sockets and threads, and access files only through the
 //! engine. The clippy configuration enforces this.
 
 #[doc(hidden)]
 pub mod budget;
+#[doc(hidden)]
+pub mod cgroup;
 #[doc(hidden)]
 pub mod coverage;
 #[doc(hidden)]

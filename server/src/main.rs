@@ -18,10 +18,11 @@ use corral_server::config::{self, ConfigError, Defaults, Origin};
 use corral_server::container::{self, Launch};
 use corral_server::membership_store::is_stored_file;
 use corral_server::os::host_defaults;
+use corral_server::process::memory_monitor::MemoryMonitor;
 use corral_server::process::security;
 use corral_server::process::start::{StartError, start_with};
 use corral_server::storage::{self, risks};
-use crossbeam::channel::{Receiver, Sender, bounded, select};
+use crossbeam::channel::{Receiver, Sender, after, bounded, never, select, tick};
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit};
 use sd_notify::NotifyState;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
@@ -33,7 +34,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 /// A coordination server that speaks the Apache ZooKeeper protocols.
 ///
@@ -158,7 +158,8 @@ fn serve(
 
     launch.prepare(&mut config);
     let data_dir = config.data_dir.clone();
-    let (mut server, banner) = match start_with(config, launch.dropped_voters) {
+    let mut memory = MemoryMonitor::default();
+    let (mut server, banner) = match memory.during(|| start_with(config, launch.dropped_voters)) {
         Ok(started) => started,
         Err(error @ StartError::Store(_)) => return fail(logger, EXIT_UNUSABLE_DATA, &error.to_string()),
         Err(error @ StartError::Ports(_)) => return fail(logger, EXIT_CANNOT_BIND, &error.to_string()),
@@ -174,7 +175,8 @@ fn serve(
 
     // Without systemd this does nothing.
     let _ = sd_notify::notify(&[NotifyState::Ready]);
-    let check_every = sd_notify::watchdog_enabled().map_or(Duration::MAX, |limit| limit / 4);
+    let watchdog = sd_notify::watchdog_enabled().map_or_else(never, |limit| tick(limit / 4));
+    let mut memory_check = after(memory.check());
     let failure = loop {
         select! {
             recv(signals) -> signal => {
@@ -182,7 +184,8 @@ fn serve(
                 break None;
             }
             recv(server.ended()) -> ended => break ended.ok().and_then(Result::err),
-            default(check_every) => if server.is_alive() {
+            recv(memory_check) -> _ => memory_check = after(memory.check()),
+            recv(watchdog) -> _ => if server.is_alive() {
                 let _ = sd_notify::notify(&[NotifyState::Watchdog]);
             }
         }

@@ -6,11 +6,10 @@
 //!
 //! **Not here**: limits of the process itself ([`super::system`]).
 
-use corral_engine::disk::filesystem::MountEntry;
 use corral_measure::host::root::{Root, field};
+use corral_server::cgroup::{directories, memory_limit};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::path::Path;
 
 /// The limits. `None` is no limit.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -40,9 +39,7 @@ impl Cgroup {
                 limits.throttled_percent = read("cpu.stat").and_then(|text| throttled_percent(&text));
             }
 
-            let memory = read("memory.max").or_else(|| read("memory.limit_in_bytes"));
-            let memory = memory.and_then(|text| text.parse().ok()).filter(|bytes| *bytes < UNLIMITED_BYTES);
-            limits.memory_bytes = limits.memory_bytes.into_iter().chain(memory).min();
+            limits.memory_bytes = limits.memory_bytes.into_iter().chain(memory_limit(read)).min();
             limits.io.extend(io_limits(read));
         }
         limits
@@ -53,7 +50,7 @@ impl Cgroup {
 pub(super) fn groups(root: &Root) -> Vec<String> {
     let mounts = root.text("/proc/self/mountinfo").unwrap_or_default();
     let groups = root.text("/proc/self/cgroup").unwrap_or_default();
-    folders(&mounts, &groups)
+    directories(&mounts, &groups)
 }
 
 /// The CPU quota of the group whose files `read` returns.
@@ -89,33 +86,6 @@ fn throttled(limits: [(&str, Option<String>); 4]) -> Vec<String> {
     devices.into_iter().map(|(device, limits)| device + &limits).collect()
 }
 
-/// The first version writes "no limit" as a number near 2^63.
-const UNLIMITED_BYTES: u64 = 1 << 60;
-
-fn folders(mounts: &str, groups: &str) -> Vec<String> {
-    let mut folders = Vec::new();
-    for mount in mounts.lines().filter_map(MountEntry::parse) {
-        let [kind, _, options] = &mount.file_system[..] else { continue };
-
-        // Each line of /proc/self/cgroup is "number:controllers:group". The second version names no controllers.
-        let belongs = |controllers: &str| match *kind {
-            "cgroup2" => controllers.is_empty(),
-            "cgroup" => {
-                !controllers.is_empty()
-                    && controllers.split(',').all(|name| options.split(',').any(|option| option == name))
-            }
-            _ => false,
-        };
-        let mut memberships = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-        let Some((_, group)) = memberships.find(|(controllers, _)| belongs(controllers)) else { continue };
-
-        // In a container, the mount may show only the groups below its root.
-        let below = Path::new(group).strip_prefix(&mount.root).unwrap_or(Path::new(""));
-        folders.extend(below.ancestors().map(|group| format!("{}/{}", mount.point.display(), group.display())));
-    }
-    folders
-}
-
 /// Parses `50000 100000` (µs of CPU time in each period of so many µs) as a number of cores. `max` and `-1` mean
 /// no limit.
 fn cores(quota: &str) -> Option<f64> {
@@ -133,24 +103,6 @@ fn throttled_percent(stat: &str) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_escaped_root_matches_its_group() {
-        let mount = r"42 32 0:39 /my\134x2dpod /cgroup rw - cgroup2 cgroup2 rw";
-        assert_eq!(folders(mount, r"0::/my\x2dpod/zk"), ["/cgroup/zk", "/cgroup/"]);
-    }
-
-    #[test]
-    fn both_versions_of_groups_are_found_with_the_groups_above_them() {
-        let new = "42 32 0:39 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw,nsdelegate";
-        assert_eq!(folders(new, "0::/pods/zk"), ["/sys/fs/cgroup/pods/zk", "/sys/fs/cgroup/pods", "/sys/fs/cgroup/"]);
-        let old = "33 32 0:30 /docker/7f /sys/fs/cgroup/cpu,cpuacct ro - cgroup cgroup rw,cpu,cpuacct\n\
-                   34 32 0:31 / /sys/fs/cgroup/pids rw - cgroup cgroup rw,pids";
-        let found = folders(old, "4:cpu,cpuacct:/docker/7f\n0::/other");
-        assert_eq!(found, ["/sys/fs/cgroup/cpu,cpuacct/"], "the group is the top of what the container sees");
-        assert!(folders("", "0::/").is_empty());
-        assert!(folders(new, "").is_empty());
-    }
 
     /// Regression test: limits of the first version were not found.
     #[test]

@@ -4,6 +4,7 @@
 //! **Not here**: the configuration (`conf`).
 
 use super::report::VERSION;
+use crate::cgroup::CgroupMemory;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_engine::disk::stack::StorageStack;
@@ -70,14 +71,19 @@ pub fn user_name() -> String {
     user(rustix::process::getuid().as_raw()).name
 }
 
-/// Free, maximum and total memory of the machine, in MB. Maximum and total are equal, because this process
-/// has no limit of its own.
+/// Free, maximum and total memory in MB: that of the cgroup if it has a limit, but at most that of the machine. Maximum
+/// and total are equal, because there is no heap of a fixed size.
 pub(super) fn memory() -> [(&'static str, String); 3] {
     let system = rustix::system::sysinfo();
-    let mb = |units: u64| format!("{}MB", (units * u64::from(system.mem_unit)) >> 20);
-    let free = mb(system.freeram as u64);
-    let total = mb(system.totalram as u64);
-    [("os.memory.free", free), ("os.memory.max", total.clone()), ("os.memory.total", total)]
+    let bytes = |units: u64| units * u64::from(system.mem_unit);
+    let machine_total = bytes(system.totalram as u64);
+    let (free, total) = match CgroupMemory::read() {
+        Some(memory) if memory.limit_bytes < machine_total => (memory.free_bytes(), memory.limit_bytes),
+        _ => (bytes(system.freeram as u64), machine_total),
+    };
+
+    let mb = |bytes: u64| format!("{}MB", bytes >> 20);
+    [("os.memory.free", mb(free)), ("os.memory.max", mb(total)), ("os.memory.total", mb(total))]
 }
 
 /// What this process uses.

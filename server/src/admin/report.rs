@@ -3,6 +3,7 @@
 use super::health::MemberStatus;
 use super::storage::StorageStats;
 use crate::budget::BudgetState;
+use crate::cgroup::CgroupMemory;
 use crate::clients::worker::{ConnCounters, WorkerCounters, WorkerStats};
 use crate::config::{HostConfig, Members, Setting};
 use crate::replica::{ElectionCounters, ReplicaCounters};
@@ -333,6 +334,8 @@ pub struct ServerReport {
     pub open_descriptors: u64,
     /// Upper bound for file descriptors.
     pub descriptors_max: u64,
+    /// The memory limit of the cgroup. `None` if there is none.
+    pub cgroup_memory: Option<CgroupMemory>,
     /// Requests for a snapshot over HTTP that failed, and those that came too early.
     pub downloads_failed: [u64; 2],
     /// The quotas of each namespace.

@@ -16,6 +16,7 @@ use super::environment::process;
 use super::overview::Overview;
 use super::report::{READ_ONLY, ServerInfo, ServerReport};
 use super::units::{bytes, duration, short, time};
+use crate::cgroup::CgroupMemory;
 use crate::stages::{Stage, Stages, TimedWrite};
 use corral_engine::histogram::{Histogram, Summary};
 use corral_net::tls::date;
@@ -169,6 +170,13 @@ fn warnings(report: &ServerReport) -> Vec<String> {
         && let Some((dir, _)) = &report.storage.reading
     {
         all.push(format!("{} has been unresponsive for {}.", dir.display(), duration(waits)));
+    }
+
+    if let Some(memory) = report.cgroup_memory
+        && memory.used_percent() >= CgroupMemory::WARN_PERCENT
+    {
+        let limit = bytes(memory.limit_bytes);
+        all.push(format!("Memory is at {} % of the cgroup's limit of {limit}.", memory.used_percent()));
     }
 
     let of_clients = report.tls.as_ref().map(|tls| ("clients", &tls.certificate));

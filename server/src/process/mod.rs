@@ -11,6 +11,7 @@
 //! | `resolver`, `moving_port` | name resolution and rebinding, which must not block a core |
 //! | `state` | the state that all threads share, and the queues between them |
 //! | `backups`, `directory_monitor`, `storage_jobs` | the threads that answer backups, monitor the directories, take snapshots and scrub |
+//! | `memory_monitor` | the warning before the memory limit of the cgroup is reached |
 //! | `peers` | connections to other members: handshakes, votes, and transfers to learners |
 //! | `clients` | client sockets and their TLS handshakes |
 //! | `admin` | the HTTP admin server |
@@ -40,6 +41,7 @@
 //! | `resolve` | nothing | one host name |
 //! | `history` | a learner's log and snapshots (its *history*), to carry out a `SNAP` or `TRUNC` while `core-0` waits | |
 //! | `replay` | nothing | the snapshot and the log, ahead of the thread that rebuilds the tree at startup |
+//! | `memory` | nothing | the cgroup's memory usage at startup; later the main thread reads it |
 //! | `clean-up` | at startup, deletes large temporary files that a crash left incomplete | |
 //! | `first-acl` | in a container, the root's ACL of a new ensemble, as a client | |
 //! | `log-lines` | stderr | log messages of all threads |
@@ -59,6 +61,8 @@ mod state;
 
 mod backups;
 mod directory_monitor;
+#[doc(hidden)]
+pub mod memory_monitor;
 mod storage_jobs;
 
 mod peers;

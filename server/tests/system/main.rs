@@ -8,6 +8,7 @@ mod disks;
 mod early_commit;
 mod in_place;
 mod learners;
+mod memory_limit;
 mod mounts;
 mod partition;
 mod read_faults;

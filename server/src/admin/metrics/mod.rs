@@ -239,6 +239,7 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
     let all = report.totals();
     let latency = all.latency();
     let process = process();
+    let memory = report.cgroup_memory.unwrap_or_default();
     let stats = report.stats();
 
     vec![
@@ -307,6 +308,8 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
         gauge("open_file_descriptor_count", "Open files and connections.", report.open_descriptors),
         gauge("max_file_descriptor_count", "Limit of open files and connections.", report.descriptors_max),
         gauge("process_resident_memory_bytes", "Resident memory of this process.", process.resident_bytes),
+        gauge("cgroup_memory_limit_bytes", "Memory limit of the cgroup, or 0 if there is none.", memory.limit_bytes),
+        gauge("cgroup_memory_used_bytes", "Unreclaimable memory that counts against that limit.", memory.used_bytes),
         counter(
             "process_cpu_seconds_total",
             "CPU time used by this process, in seconds.",

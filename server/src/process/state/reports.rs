@@ -9,6 +9,7 @@
 
 use super::ServerState;
 use crate::admin::report::{CoreReport, Extra, ServerReport};
+use crate::cgroup::CgroupMemory;
 use crate::os::{descriptors_max, open_descriptors};
 use crate::replica::Now;
 use crate::traffic::namespaces::QuotaTotals;
@@ -222,6 +223,7 @@ impl ServerState {
             storage: self.storage.lock().clone(),
             open_descriptors: open_descriptors(),
             descriptors_max: descriptors_max(),
+            cgroup_memory: if wanted.is_brief { None } else { CgroupMemory::read() },
             downloads_failed: self.downloads_failed.each_ref().map(|count| count.load(Ordering::Relaxed)),
             tls: self.tls.as_ref().map(|tls| tls.report()),
             peer_certificate: self.peer_certificates.as_ref().map(|certificates| certificates.report()),

@@ -60,6 +60,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
             "backups",
             "directory_monitor",
             "storage_jobs",
+            "memory_monitor",
             "peers",
             "clients",
             "admin",
@@ -78,6 +79,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
             "mutation",
             "coverage",
             "sync",
+            "cgroup",
             "settings",
             "membership_store",
             "options",
@@ -146,7 +148,7 @@ pub(crate) const FOREIGN: &str = "AlgorithmIdentifier AuditEvent AuthenticationH
     authWriteRequest checkSession checkWatches chown cpu_set_t electionEpoch epoll_wait finalizeWait \
     generatePasswd getGlobalOutstandingLimit initConfigInZKDatabase is_read_closed isolcpus powersave proposal_latency resync \
     schedutil sd server_write_committed_time_ms setWatches setWatches2 stime totalOrderPredicate utime whoAmI \
-    max_map_count writeback QuorumPeer QuorumVerifier committedLog";
+    max_map_count writeback QuorumPeer QuorumVerifier committedLog COOP_TASKRUN CorralMemoryLimitNear";
 
 /// All Rust files below `root`, sorted, without build output (`target`) and hidden directories.
 ///
