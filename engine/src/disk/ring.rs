@@ -609,7 +609,8 @@ mod tests {
     const BLOCK: usize = BlockSize::MIN.bytes();
     const LONG: Duration = Duration::from_secs(60);
 
-    /// A ring as this kernel gets it, and one as each older kernel does.
+    /// A ring as this kernel gets it, and one as each older kernel does. Keep them all until the end of a test,
+    /// because the teardown of a ring interrupts the next sleep of its thread.
     fn rings(sync: LogSync) -> Vec<Ring> {
         let (_, best) = build_best().unwrap();
         let all = [TaskRun::Deferred, TaskRun::Cooperative, TaskRun::Interrupting];
@@ -648,14 +649,13 @@ mod tests {
     #[test]
     #[ignore = "needs io_uring; .ci/run runs it"]
     fn a_wait_counts_as_io_only_while_a_write_is_in_flight() {
-        for mut ring in rings(LogSync::None) {
+        for ring in &mut rings(LogSync::None) {
             let (mut far, mut epoll) = UnixStream::pair().unwrap();
             for is_armed in [false, true] {
                 if is_armed {
                     ring.begin_polling(epoll.as_raw_fd());
                 }
-                let (is_iowait, is_readable) =
-                    observe_wait(&mut ring, epoll.as_raw_fd(), || far.write_all(b"x").unwrap());
+                let (is_iowait, is_readable) = observe_wait(ring, epoll.as_raw_fd(), || far.write_all(b"x").unwrap());
                 assert!(!is_iowait, "armed: {is_armed}");
                 assert!(is_readable, "armed: {is_armed}");
                 epoll.read_exact(&mut [0]).unwrap();
@@ -669,7 +669,7 @@ mod tests {
             let file = Arc::new(OwnedFd::from(full).into());
             ring.submit(Write { token: 1, file, offset: 0, data: Bytes::from_static(b"data") });
             let drain = || reader.read_exact(&mut vec![0; filled]).unwrap();
-            let (is_iowait, _) = observe_wait(&mut ring, epoll.as_raw_fd(), drain);
+            let (is_iowait, _) = observe_wait(ring, epoll.as_raw_fd(), drain);
             assert!(is_iowait);
         }
     }
@@ -677,7 +677,7 @@ mod tests {
     #[test]
     #[ignore = "needs io_uring; .ci/run runs it"]
     fn a_watched_socket_ends_an_idle_wait() {
-        for mut ring in rings(LogSync::None) {
+        for ring in &mut rings(LogSync::None) {
             let (mut far, near) = UnixStream::pair().unwrap();
             let (_silent, epoll) = UnixStream::pair().unwrap();
             if ring.watch(near.as_raw_fd(), 7).is_none() {
@@ -686,7 +686,7 @@ mod tests {
             ring.wait(epoll.as_raw_fd(), LONG).unwrap();
             ring.take_events(&mut Vec::new());
 
-            let (is_iowait, is_readable) = observe_wait(&mut ring, epoll.as_raw_fd(), || far.write_all(b"x").unwrap());
+            let (is_iowait, is_readable) = observe_wait(ring, epoll.as_raw_fd(), || far.write_all(b"x").unwrap());
             assert!(!is_iowait);
             assert!(!is_readable);
             let mut events = Vec::new();
@@ -746,12 +746,12 @@ mod tests {
     #[test]
     #[ignore = "needs io_uring; .ci/run runs it"]
     fn polling_sees_sockets_and_writes_without_a_wait() {
-        for ring in rings(LogSync::None) {
+        for ring in &mut rings(LogSync::None) {
             check_polling(ring);
         }
     }
 
-    fn check_polling(mut ring: Ring) {
+    fn check_polling(ring: &mut Ring) {
         let (mut here, there) = UnixStream::pair().unwrap();
         ring.begin_polling(there.as_raw_fd());
         assert!(!ring.has_events());
@@ -775,14 +775,14 @@ mod tests {
     #[test]
     #[ignore = "needs io_uring; .ci/run runs it"]
     fn the_ring_reports_what_happens_on_its_sockets() {
-        for ring in rings(LogSync::None) {
+        for ring in &mut rings(LogSync::None) {
             if ring.ring.params().is_setup_single_issuer() {
                 check_watches(ring);
             }
         }
     }
 
-    fn check_watches(mut ring: Ring) {
+    fn check_watches(ring: &mut Ring) {
         #[derive(Debug, PartialEq)]
         struct Seen {
             number: u32,
@@ -804,12 +804,12 @@ mod tests {
         let long = Duration::from_secs(60);
         let none = Duration::ZERO;
         let id = ring.watch(near.as_raw_fd(), 7).unwrap();
-        assert_eq!(events(&mut ring, long), [Seen { number: 7, is_readable: false, is_closed: false }]);
-        assert_eq!(events(&mut ring, none), []);
+        assert_eq!(events(ring, long), [Seen { number: 7, is_readable: false, is_closed: false }]);
+        assert_eq!(events(ring, none), []);
         for _ in 0..3 {
             far.write_all(b"x").unwrap();
-            assert_eq!(events(&mut ring, long), [Seen { number: 7, is_readable: true, is_closed: false }]);
-            assert_eq!(events(&mut ring, none), [], "only news count");
+            assert_eq!(events(ring, long), [Seen { number: 7, is_readable: true, is_closed: false }]);
+            assert_eq!(events(ring, none), [], "only news count");
             near.read_exact(&mut [0]).unwrap();
         }
 
@@ -818,7 +818,7 @@ mod tests {
         while !ring.has_events() {}
         ring.completions(&mut Vec::new());
         assert!(ring.has_events());
-        assert_eq!(events(&mut ring, long), [Seen { number: 7, is_readable: true, is_closed: false }]);
+        assert_eq!(events(ring, long), [Seen { number: 7, is_readable: true, is_closed: false }]);
 
         // A closed socket stays open for the other side until it is not watched any more. Its last events are gone,
         // too.
@@ -831,14 +831,14 @@ mod tests {
         let late = Instant::now() + long;
         while far.read(&mut [0]).is_err() {
             assert!(Instant::now() < late, "the socket stays open");
-            assert_eq!(events(&mut ring, none), []);
+            assert_eq!(events(ring, none), []);
         }
 
         let (far, near) = UnixStream::pair().unwrap();
         ring.watch(near.as_raw_fd(), 8).unwrap();
-        assert_eq!(events(&mut ring, long).len(), 1);
+        assert_eq!(events(ring, long).len(), 1);
         drop(far);
-        assert_eq!(events(&mut ring, long), [Seen { number: 8, is_readable: true, is_closed: true }]);
+        assert_eq!(events(ring, long), [Seen { number: 8, is_readable: true, is_closed: true }]);
         let ids: Vec<_> = (0..WATCHED_MAX).map(|number| ring.watch(near.as_raw_fd(), number as u32)).collect();
         assert_eq!(ids.iter().flatten().count(), WATCHED_MAX - 1, "one is watched already");
         let reserved = std::iter::from_fn(|| ring.watch_reserved(near.as_raw_fd(), 0));

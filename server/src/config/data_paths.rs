@@ -1,5 +1,7 @@
 //! Finds data directories whose contents a restarted server may not find again. Only their paths are examined, because
-//! the configuration may be that of another host. Also tells which files would be missing together with a data directory.
+//! the configuration may be that of another host.
+//!
+//! Also tells which files on this host would be missing together with a data directory.
 
 use super::Setting;
 use std::path::{Component, Path, PathBuf};
@@ -15,7 +17,7 @@ pub(super) fn contains(settings: &[Setting], file: &Path) -> bool {
     dirs.any(|dir| file.starts_with(real_path(Path::new(&dir.value), LINKS_MAX)))
 }
 
-/// Like [`Path::canonicalize`], but the path and the targets of its links need not exist.
+/// The absolute path without symbolic links. Neither the path nor the targets of its links need to exist.
 fn real_path(path: &Path, links_left: u32) -> PathBuf {
     let mut real = PathBuf::new();
     for component in std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).components() {
