@@ -264,9 +264,10 @@ fn check(launch: &Launch, file: Option<&Path>, settings: &[String], defaults: &D
     }
 
     // An error here is among those that were just printed.
-    let Ok((config, _)) = config::load_in(&launch.environment, file, settings, defaults) else {
+    let Ok((mut config, _)) = config::load_in(&launch.environment, file, settings, defaults) else {
         return ExitCode::from(EXIT_INVALID_CONFIG);
     };
+    launch.apply_defaults(&mut config);
     if let Err(error) = check_files(launch, &config) {
         print_line(&format!("error: {error}"));
         return ExitCode::from(EXIT_INVALID_CONFIG);

@@ -1,7 +1,9 @@
 //! The commands of the admin server: the content of the four-letter words, as JSON with ZooKeeper's field names.
 //!
-//! **Not here**: HTTP ([`super::http`]), the metrics of `monitor` ([`super::metrics`]).
+//! **Not here**: their names and who may use them (`command_table`), HTTP ([`super::http`]), the metrics of `monitor`
+//! ([`super::metrics`]).
 
+use super::command_table::Command;
 use super::environment::memory;
 use super::json::{self, JsonWriter};
 use super::listings::{Listing, ListingSource, WatchSummary, begins_group};
@@ -18,44 +20,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-/// The names of the commands, each with its short names. The first short name is the four-letter word that
-/// says the same, if there is one.
-const COMMANDS: [(&str, &[&str]); 33] = [
-    ("close_connection", &[]),
-    ("configuration", &["conf", "config"]),
-    ("connection_stat_reset", &["crst"]),
-    ("connections", &["cons"]),
-    ("dirs", &[]),
-    ("dump", &[]),
-    ("end_session", &[]),
-    ("environment", &["envi", "env"]),
-    ("get_trace_mask", &["gtmk"]),
-    ("hash", &[]),
-    ("initial_configuration", &["icfg"]),
-    ("is_read_only", &["isro"]),
-    ("last_snapshot", &["lsnp"]),
-    ("leader", &["lead"]),
-    ("monitor", &["mntr"]),
-    ("observer_connection_stat_reset", &["orst"]),
-    ("observers", &["obsr"]),
-    ("restore", &["rest"]),
-    ("ruok", &[]),
-    ("server_stats", &["srvr"]),
-    ("set_trace_mask", &["stmk"]),
-    ("shed_connections", &["shed"]),
-    ("slowest_writes", &["slow"]),
-    ("snapshot", &["snap"]),
-    ("stat_reset", &["srst"]),
-    ("stats", &["stat"]),
-    ("system_properties", &["sysp"]),
-    ("top", &["tops"]),
-    ("voting_view", &[]),
-    ("watch_summary", &["wchs"]),
-    ("watches", &["wchc"]),
-    ("watches_by_path", &["wchp"]),
-    ("zabstate", &[]),
-];
-
 /// The fields of a response.
 type Fields = Vec<(Cow<'static, str>, Value)>;
 
@@ -63,14 +27,9 @@ fn fields<K: Into<Cow<'static, str>>>(all: impl IntoIterator<Item = (K, Value)>)
     all.into_iter().map(|(key, value)| (key.into(), value)).collect()
 }
 
-/// The names of all commands, in order.
-pub(super) fn names() -> impl Iterator<Item = &'static str> {
-    COMMANDS.iter().map(|(name, _)| *name)
-}
-
 /// The full name of a command. `None` if there is no such command.
-pub(super) fn full_name(requested: &str) -> Option<&'static str> {
-    find(requested).map(|(name, _)| name)
+fn full_name(requested: &str) -> Option<&'static str> {
+    Command::find(requested).map(|command| command.name)
 }
 
 /// The response to a command that has these fields of its own.
@@ -79,13 +38,9 @@ pub(super) fn outcome(own: &[(&'static str, Value)], command: &str, error: Optio
     json::object(&fields(own.iter().cloned().chain(rest)))
 }
 
-fn find(requested: &str) -> Option<(&'static str, &'static [&'static str])> {
-    COMMANDS.into_iter().find(|(name, short)| *name == requested || short.contains(&requested))
-}
-
 /// The four-letter word that says the same as the command `requested`, or else its name.
 pub(super) fn word_of(requested: &str) -> Option<&'static str> {
-    find(requested).map(|(name, short)| *short.first().unwrap_or(&name))
+    Command::find(requested).map(|command| *command.aliases.first().unwrap_or(&command.name))
 }
 
 /// The response to `top`.

@@ -4,6 +4,7 @@
 //!
 //! **Not here**: routing ([`super::pages`]), sockets and timeouts ([`crate::process`]).
 
+use httparse::Status;
 use std::fmt::Write;
 
 /// Upper bound in bytes for a request with its headers and its body.
@@ -21,8 +22,43 @@ pub struct Request {
     pub query: String,
     /// The header `Authorization`.
     pub authorization: Option<String>,
+    /// The name or address by which the client knows the server, without the port and without brackets.
+    pub host: Option<String>,
+    /// It has a header that browsers add, and that a web page cannot remove.
+    pub is_from_browser: bool,
+    /// A proxy has marked it as the request of another client.
+    pub is_forwarded: bool,
+    /// How the client can be sent a body whose length is not known in advance.
+    pub framing: Framing,
     /// The content. Empty if there is none, or if it is too long to be read.
     pub body: Vec<u8>,
+}
+
+/// How the end of a streamed body is marked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Framing {
+    /// By an empty chunk, which is missing after a failure.
+    Chunked,
+    /// By closing the connection, for HTTP/1.0. A failure must reset the connection instead.
+    UntilClose,
+}
+
+impl Framing {
+    /// The bytes to send for a part of the body.
+    pub fn encode(self, part: Vec<u8>, is_last: bool) -> Vec<u8> {
+        if self == Framing::UntilClose {
+            return part;
+        }
+
+        let mut out = Vec::new();
+        if !part.is_empty() {
+            out = [format!("{:x}\r\n", part.len()).as_bytes(), &part, b"\r\n"].concat();
+        }
+        if is_last {
+            out.extend_from_slice(b"0\r\n\r\n");
+        }
+        out
+    }
 }
 
 /// The method of a request.
@@ -47,7 +83,7 @@ pub struct Response {
     pub headers: Vec<(&'static str, String)>,
     /// The content.
     pub body: String,
-    /// The bytes that are sent after the body. `None` if they end with the connection.
+    /// The bytes that are sent after the body. `None` if their number is not known yet.
     pub rest_bytes: Option<u64>,
 }
 
@@ -60,8 +96,8 @@ impl Request {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut request = httparse::Request::new(&mut headers);
         let head = match request.parse(bytes) {
-            Ok(httparse::Status::Complete(head)) => head,
-            Ok(httparse::Status::Partial) if bytes.len() < REQUEST_MAX => return Ok(None),
+            Ok(Status::Complete(head)) => head,
+            Ok(Status::Partial) if bytes.len() < REQUEST_MAX => return Ok(None),
             Ok(_) | Err(httparse::Error::TooManyHeaders) => {
                 return Err(Response::text("431 Request Header Fields Too Large", "the request is too long\n"));
             }
@@ -74,29 +110,102 @@ impl Request {
             "POST" => Method::Post,
             _ => return Err(Response::not_allowed()),
         };
-        let target = request.path.unwrap_or_default().split('#').next().unwrap_or_default();
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let (authority, path, query) = split_target(request.path.unwrap_or_default());
 
         let header = |name: &str| {
             let header = request.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
             header.map(|header| String::from_utf8_lossy(header.value).into_owned())
         };
-        let end = header("content-length").and_then(|len| head.checked_add(len.trim().parse().ok()?));
-        let body = match end.filter(|end| *end <= REQUEST_MAX) {
-            Some(end) if bytes.len() < end => return Ok(None),
-            Some(end) => bytes[head..end].to_vec(),
-            None => Vec::new(),
+        let received = &bytes[head..bytes.len().min(REQUEST_MAX).max(head)];
+        let body = match (header("transfer-encoding"), header("content-length")) {
+            (Some(coding), _) if coding.trim().eq_ignore_ascii_case("chunked") => match decode_chunks(received)? {
+                None if bytes.len() < REQUEST_MAX => return Ok(None),
+                body => body,
+            },
+            (Some(_), _) => return Err(Response::text("501 Not Implemented", "the only transfer coding is chunked\n")),
+            (None, length) => match length.and_then(|length| length.trim().parse::<usize>().ok()) {
+                Some(length) if length > REQUEST_MAX.saturating_sub(head) => None,
+                Some(length) if length > received.len() => return Ok(None),
+                length => length.map(|length| received[..length].to_vec()),
+            },
         };
 
-        let authorization = header("authorization");
-        Ok(Some(Request { method, path: path.to_owned(), query: query.to_owned(), authorization, body }))
+        let has_any = |names: &[&str]| names.iter().any(|name| header(name).is_some());
+        let authority = authority.map(str::to_owned).or_else(|| header("host"));
+        Ok(Some(Request {
+            method,
+            path: path.to_owned(),
+            query: query.to_owned(),
+            authorization: header("authorization"),
+            host: authority.map(|authority| host_of(&authority).to_owned()),
+            is_from_browser: has_any(&["origin", "sec-fetch-site"]),
+            is_forwarded: has_any(&["forwarded", "x-forwarded-for", "x-real-ip"]),
+            framing: if request.version == Some(0) { Framing::UntilClose } else { Framing::Chunked },
+            body: body.unwrap_or_default(),
+        }))
     }
+}
+
+/// The authority, the path and the query of a request target. Only the absolute form has an authority.
+fn split_target(target: &str) -> (Option<&str>, &str, &str) {
+    let target = target.split('#').next().unwrap_or_default();
+    let (resource, query) = target.split_once('?').unwrap_or((target, ""));
+
+    let is_http = |scheme: &str| scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
+    let Some((_, rest)) = resource.split_once("://").filter(|(scheme, _)| is_http(scheme)) else {
+        return (None, resource, query);
+    };
+    let (authority, path) = rest.find('/').map_or((rest, "/"), |slash| rest.split_at(slash));
+    (Some(authority), path, query)
+}
+
+fn host_of(authority: &str) -> &str {
+    let host = match authority.strip_prefix('[') {
+        Some(rest) => rest.split(']').next(),
+        None => authority.split(':').next(),
+    };
+    host.unwrap_or_default()
+}
+
+/// Decodes a chunked body, and skips its trailer fields. `None` if it is incomplete.
+fn decode_chunks(mut bytes: &[u8]) -> Result<Option<Vec<u8>>, Response> {
+    let invalid = || Response::text("400 Bad Request", "invalid request: malformed chunked body\n");
+    let mut body = Vec::new();
+    loop {
+        let Status::Complete((start, size)) = httparse::parse_chunk_size(bytes).map_err(|_| invalid())? else {
+            return Ok(None);
+        };
+        bytes = &bytes[start..];
+        if size == 0 {
+            break;
+        }
+
+        let size = usize::try_from(size).unwrap_or(usize::MAX);
+        let Some((chunk, rest)) = bytes.split_at_checked(size).filter(|(_, rest)| rest.len() >= 2) else {
+            return Ok(None);
+        };
+        body.extend_from_slice(chunk);
+        bytes = rest.strip_prefix(b"\r\n").ok_or_else(invalid)?;
+    }
+
+    let mut trailers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let end = httparse::parse_headers(bytes, &mut trailers).map_err(|_| invalid())?;
+    Ok(end.is_complete().then_some(body))
 }
 
 impl Response {
     /// A successful response.
     pub fn ok(content_type: &'static str, body: String) -> Response {
         Response { status: "200 OK", content_type, headers: Vec::new(), body, rest_bytes: Some(0) }
+    }
+
+    /// The head of a successful response whose body is streamed.
+    pub fn streamed(content_type: &'static str, framing: Framing) -> Response {
+        let mut response = Response { rest_bytes: None, ..Response::ok(content_type, String::new()) };
+        if framing == Framing::Chunked {
+            response.headers.push(("Transfer-Encoding", "chunked".to_owned()));
+        }
+        response
     }
 
     /// A response in plain text.
@@ -145,9 +254,17 @@ mod tests {
         for len in 0..whole.len() {
             assert_eq!(Request::parse(&whole[..len]), Ok(None), "{len}");
         }
-        let [path, query, authorization] = ["/commands/stat", "a=b", "digest a:b"].map(str::to_owned);
-        let request =
-            Request { method: Method::Get, path, query, authorization: Some(authorization), body: Vec::new() };
+        let request = Request {
+            method: Method::Get,
+            path: "/commands/stat".to_owned(),
+            query: "a=b".to_owned(),
+            authorization: Some("digest a:b".to_owned()),
+            host: Some("x".to_owned()),
+            is_from_browser: false,
+            is_forwarded: false,
+            framing: Framing::Chunked,
+            body: Vec::new(),
+        };
         assert_eq!(Request::parse(whole), Ok(Some(request)));
     }
 
@@ -162,6 +279,44 @@ mod tests {
         for length in ["0", "-1", "x", "100000", "18446744073709551615", "99999999999999999999"] {
             assert_eq!(body(format!("POST /a HTTP/1.1\r\nContent-Length: {length}\r\n\r\nabc").as_bytes()), b"");
         }
+    }
+
+    #[test]
+    fn a_chunked_body_is_decoded() {
+        let chunked = |body: &str| format!("POST /a HTTP/1.1\r\nTransfer-Encoding: Chunked\r\n\r\n{body}").into_bytes();
+        let whole = chunked("2;name=value\r\nab\r\nA\r\n0123456789\r\n0\r\nTrailer: x\r\n\r\n");
+        for len in 0..whole.len() {
+            assert_eq!(Request::parse(&whole[..len]), Ok(None), "{len}");
+        }
+        assert_eq!(Request::parse(&whole).unwrap().unwrap().body, b"ab0123456789");
+
+        let endless = chunked(&format!("ffffffffffffffff\r\n{}", "a".repeat(REQUEST_MAX)));
+        assert_eq!(Request::parse(&endless).unwrap().unwrap().body, b"");
+        for malformed in ["x\r\n", "1\r\nabc\r\n", "0\r\n\0\r\n\r\n"] {
+            assert_eq!(status(&chunked(malformed)), "400", "{malformed:?}");
+        }
+        assert_eq!(status(b"POST /a HTTP/1.1\r\nTransfer-Encoding: gzip, chunked\r\n\r\n"), "501");
+    }
+
+    #[test]
+    fn a_target_in_absolute_form_replaces_the_host_header() {
+        for (target, expected) in [
+            ("http://zk1:8080/commands/stat?a=b", ["zk1", "/commands/stat", "a=b"]),
+            ("HTTPS://[::1]:8080?a=/b", ["::1", "/", "a=/b"]),
+            ("/a/http://b", ["header", "/a/http://b", ""]),
+        ] {
+            let bytes = format!("GET {target} HTTP/1.1\r\nHost: header\r\n\r\n");
+            let request = Request::parse(bytes.as_bytes()).unwrap().unwrap();
+            assert_eq!([request.host.unwrap(), request.path, request.query], expected);
+        }
+    }
+
+    #[test]
+    fn only_the_last_chunk_is_empty() {
+        let encode = |part: &[u8], is_last| Framing::Chunked.encode(part.to_vec(), is_last);
+        assert_eq!(encode(b"", false), b"");
+        assert_eq!(encode(b"", true), b"0\r\n\r\n");
+        assert_eq!(encode(b"0123456789", false), b"a\r\n0123456789\r\n");
     }
 
     #[test]

@@ -3,6 +3,8 @@
 //!
 //! **Not here**: collecting the numbers from the cores, and sockets ([`crate::process`]).
 
+pub(crate) mod authorization;
+pub(crate) mod command_table;
 pub mod commands;
 pub mod environment;
 pub mod exact_snapshot;

@@ -2,6 +2,7 @@
 //!
 //! **Not here**: the output of the commands (`super::commands`), HTTP ([`super::http`]).
 
+use super::command_table::COMMANDS;
 use super::http::Response;
 use super::overview::Overview;
 use super::report::{Extra, ServerInfo, ServerReport};
@@ -62,7 +63,8 @@ impl Page {
             Page::Metrics => Response::ok(prometheus::CONTENT_TYPE, prometheus::exposition(info, report)),
             Page::Status => Response::ok(HTML, status::page(info, report, overview, readings)),
             Page::Commands(path) => {
-                let links = html! { @for name in commands::names() { a href={ (path) "/" (name) } { (name) } br; } };
+                let names = COMMANDS.iter().map(|command| command.name);
+                let links = html! { @for name in names { a href={ (path) "/" (name) } { (name) } br; } };
                 Response::ok(HTML, links.into_string())
             }
         }

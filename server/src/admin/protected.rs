@@ -1,37 +1,15 @@
-//! The commands that require authentication: `snapshot`, `restore`, and those that disconnect clients.
+//! The parameters and the responses of the protected commands, which change state or reveal data.
 //!
-//! As with Apache, the header `Authorization` has a scheme and its data, like `digest user:password`, or `x509` for the
-//! certificate of an HTTPS connection. The identity needs all permissions on the root node.
-//!
-//! **Not here**: how a snapshot is made ([`super::exact_snapshot`]), how connections are closed ([`crate::process`]).
+//! **Not here**: who may use them (`authorization`), how a snapshot is made ([`super::exact_snapshot`]), how
+//! connections are closed ([`crate::process`]).
 
+use super::command_table::Command;
+pub use super::command_table::Protected;
 use super::commands;
 use super::http::{Method, Request, Response};
 use super::words::NOT_SERVING;
-use crate::options::AccessOptions;
-use crate::replica::Intervention;
-use crate::requests::identity::Identities;
-use corral_engine::Tree;
-use corral_proto::acl::perms;
 use corral_proto::{SessionId, Zxid};
 use serde_json::Value;
-use std::net::IpAddr;
-
-/// A command that needs an identity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protected {
-    /// Makes a snapshot. `is_sent`: and sends it.
-    Snapshot {
-        /// The snapshot is the response. Otherwise it stays on the server.
-        is_sent: bool,
-    },
-    /// Replaces the tree. This is not supported.
-    Restore,
-    /// Closes a share of the client connections. The sessions live on.
-    ShedConnections,
-    /// Ends one session, or closes its connection.
-    Intervene(Intervention),
-}
 
 /// Why no connection is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,72 +26,14 @@ impl Protected {
     /// The command that is requested. `None` if it is another one.
     pub fn find(request: &Request, command_path: &str) -> Option<Protected> {
         let name = request.path.strip_prefix(command_path)?.strip_prefix('/')?;
-        match commands::full_name(name)? {
-            "snapshot" if request.method != Method::Post => {
-                let streaming = request.query.split('&').find_map(|parameter| parameter.strip_prefix("streaming="));
-                let is_sent = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
-                Some(Protected::Snapshot { is_sent })
-            }
-            "restore" => Some(Protected::Restore),
-            "shed_connections" => Some(Protected::ShedConnections),
-            "end_session" => Some(Protected::Intervene(Intervention::EndSession)),
-            "close_connection" => Some(Protected::Intervene(Intervention::CloseConnection)),
-            _ => None,
-        }
+        let command = Command::find(name)?.protected()?;
+        (command != Protected::Snapshot || request.method != Method::Post).then_some(command)
     }
 
-    /// The full name of the command.
-    pub fn name(self) -> &'static str {
-        match self {
-            Protected::Snapshot { .. } => "snapshot",
-            Protected::Restore => "restore",
-            Protected::ShedConnections => "shed_connections",
-            Protected::Intervene(Intervention::EndSession) => "end_session",
-            Protected::Intervene(Intervention::CloseConnection) => "close_connection",
-        }
-    }
-
-    /// Checks that the sender of the request may do this.
-    ///
-    /// # Errors
-    /// The response.
-    pub fn check(
-        self,
-        authorization: Option<&str>,
-        remote: IpAddr,
-        access: &AccessOptions,
-        tree: &Tree,
-    ) -> Result<(), Response> {
-        self.check_sender(authorization, &Identities::from_address(remote), access, tree).map(drop)
-    }
-
-    /// The same for a sender whose connection has given it these identities: its address, and the subject of its
-    /// certificate. Returns all its identities.
-    ///
-    /// # Errors
-    /// The response.
-    pub fn check_sender(
-        self,
-        authorization: Option<&str>,
-        sender: &Identities,
-        access: &AccessOptions,
-        tree: &Tree,
-    ) -> Result<Identities, Response> {
-        let refused = |status, why| Err(self.failed(status, why));
-        let Some(authorization) = authorization else {
-            return refused("401 Unauthorized", "Auth info is missing for the command");
-        };
-
-        let (scheme, data) = authorization.split_once(' ').unwrap_or((authorization, ""));
-        let data = if data.is_empty() { None } else { Some(data.as_bytes()) };
-        let Some(identities) = access.authenticate(sender, scheme, data) else {
-            return refused("401 Unauthorized", "Not authenticated");
-        };
-
-        if !owns_root(&identities, access, tree) {
-            return refused("403 Forbidden", "Not authorized");
-        }
-        Ok(identities)
+    /// Returns true if a request for a snapshot wants it as the response. Otherwise it stays on the server.
+    pub fn wants_download(request: &Request) -> bool {
+        let streaming = request.query.split('&').find_map(|parameter| parameter.strip_prefix("streaming="));
+        streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"))
     }
 
     /// The response while the server does not serve clients.
@@ -207,41 +127,35 @@ pub fn parse_session(text: &str) -> Option<SessionId> {
     }
 }
 
-/// Returns true if these identities have all permissions on the root node, and so may use the protected commands.
-pub fn owns_root(identities: &Identities, access: &AccessOptions, tree: &Tree) -> bool {
-    let acl = tree.acl(tree.find("/").expect("every tree has a root"));
-    [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN]
-        .into_iter()
-        .all(|permission| access.allows(identities, acl, permission))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use corral_proto::acl::encode_acls;
-    use corral_proto::{Acl, AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid};
+
+    fn request(method_and_target: &str, body: &str) -> Request {
+        let bytes = format!("{method_and_target} HTTP/1.1\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        Request::parse(bytes.as_bytes()).unwrap().unwrap()
+    }
 
     #[test]
     fn the_parameter_streaming_is_apaches() {
-        let found = |method, path: &str, query: &str| {
-            let path = path.to_owned();
-            let query = query.to_owned();
-            let request = Request { method, path, query, authorization: None, body: Vec::new() };
-            Protected::find(&request, "/commands")
-        };
         for (query, is_sent) in [("", true), ("streaming=true", true), ("a=b&streaming=false", false), ("a", true)] {
-            assert_eq!(found(Method::Get, "/commands/snap", query), Some(Protected::Snapshot { is_sent }), "{query}");
+            assert_eq!(Protected::wants_download(&request(&format!("GET /snap?{query}"), "")), is_sent, "{query}");
         }
-        assert_eq!(found(Method::Post, "/commands/rest", ""), Some(Protected::Restore));
-        assert_eq!(found(Method::Get, "/commands/shed", ""), Some(Protected::ShedConnections));
-        assert_eq!(found(Method::Get, "/commands/stat", ""), None);
+    }
+
+    #[test]
+    fn a_command_is_protected_under_each_of_its_names() {
+        let found = |line| Protected::find(&request(line, ""), "/commands");
+        assert_eq!(found("GET /commands/snap"), Some(Protected::Snapshot));
+        assert_eq!(found("POST /commands/rest"), Some(Protected::Restore));
+        assert_eq!(found("GET /commands/shed"), Some(Protected::ShedConnections));
+        assert_eq!(found("GET /commands/stat"), None);
     }
 
     #[test]
     fn the_percentage_is_in_the_body() {
         let percentage = |method, body: &str| {
-            let (path, query) = Default::default();
-            let request = Request { method, path, query, authorization: None, body: body.into() };
+            let request = Request { method, ..request("GET /", body) };
             Protected::ShedConnections.percentage(&request).map_err(|response| response.status[..3].to_owned())
         };
         for (body, expected) in [("0", 0), ("100", 100), ("\"33\"", 33)] {
@@ -253,35 +167,5 @@ mod tests {
             assert_eq!(percentage(Method::Post, body), Err("400".to_owned()), "{body}");
         }
         assert_eq!(percentage(Method::Get, r#"{"percentage": 1}"#), Err("405".to_owned()));
-    }
-
-    #[test]
-    fn an_identity_needs_all_permissions_on_the_root() {
-        let mut tree = Tree::new(1);
-        let access = AccessOptions::default();
-        let status = |tree: &Tree, authorization| {
-            let checked = Protected::Restore.check(authorization, [127, 0, 0, 1].into(), &access, tree);
-            checked.map_or_else(|response| response.status, |()| "200")
-        };
-        // These statuses are from Apache's server.
-        for (authorization, expected) in [
-            (None, "401 Unauthorized"),
-            (Some("foo bar"), "401 Unauthorized"),
-            (Some("digest"), "401 Unauthorized"),
-            (Some("digest u:p"), "200"),
-            (Some("ip"), "200"),
-        ] {
-            assert_eq!(status(&tree, authorization), expected, "{authorization:?}");
-        }
-        let own = Acl { perms: perms::ALL, scheme: Some("digest"), id: Some("u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=") };
-        let read = Acl { perms: perms::READ, scheme: Some("world"), id: Some("anyone") };
-        let acl = encode_acls([own, read].into_iter());
-        let header = TxnHeader { session: SessionId(1), cxid: Xid(0), zxid: Zxid(1), time_ms: 0 };
-        let txn = Txn::SetAcl { path: "/", acl: AclList::from_encoded(&acl).unwrap(), version: 1 };
-        tree.apply(&TxnEntry { header, txn, digest: None }, None);
-        assert_eq!(
-            [Some("digest u:p"), Some("ip")].map(|identities| status(&tree, identities)),
-            ["200", "403 Forbidden"]
-        );
     }
 }

@@ -342,6 +342,8 @@ pub struct ServerReport {
     pub quotas: QuotaTotals,
     /// The memory of the samples of the load.
     pub sample_bytes: usize,
+    /// The memory of the listings that are buffered for slow readers.
+    pub listing_backlog_bytes: usize,
     /// TLS for clients. `None` if there is none.
     pub tls: Option<TlsReport>,
     /// The certificate for other servers and for operators. `None` without TLS for them.

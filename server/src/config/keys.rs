@@ -665,6 +665,9 @@ pub const KEYS: &[Key] = &[
     supported("admin.idleTimeout", Kind::Int(1, I32), "30000",
         "milliseconds after which the admin server closes an idle connection"),
     supported("admin.snapshot.enabled", Kind::Bool, "true", "operators may download a snapshot from the admin server"),
+    supported("admin.trustOpenAcl", Kind::Bool, "(depends on the setup)",
+        "an open ACL on / lets other hosts use the protected admin commands; false by default if clients must \
+         authenticate, sessions have a secret, or the container image opens the port"),
     supported("admin.rateLimiterIntervalInMS", COUNT, "300",
         "minimum interval between snapshot downloads, in milliseconds"),
     ignored("admin.restore.enabled", Kind::Bool, "no request replaces the data of a running server"),
@@ -672,7 +675,8 @@ pub const KEYS: &[Key] = &[
     supported("metricsProvider.className", Kind::OneOf(&[PROMETHEUS, NO_PROVIDER, "org.apache.zookeeper.metrics.impl.NullMetricsProvider"]),
         NO_PROVIDER, "the Prometheus provider opens a separate metrics port; the admin server always serves metrics"),
     supported("metricsProvider.httpHost", Kind::Host, "0.0.0.0", "address of the metrics port"),
-    supported("metricsProvider.httpPort", Kind::Int(0, 65_535), "7000", "metrics port; 0 is any free port"),
+    supported("metricsProvider.httpPort", Kind::Int(0, 65_535), "7000",
+        "metrics port; 0 is any free port; the default stays closed if metricsProvider.httpsPort is set"),
     // Apache passes all keys with this prefix to the metrics provider's class.
     not_yet("metricsProvider.*", Kind::Text), java("metricsProvider.exportJvmInfo"),
     java("metricsProvider.numWorkerThreads"), java("metricsProvider.maxQueueSize"),

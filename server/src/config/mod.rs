@@ -223,6 +223,18 @@ impl Config {
         effective::EffectiveSettings::new(self.settings.clone()).flag("replica.earlyCommit")
     }
 
+    /// Gives a key of the admin server the container image's default, unless it is set. Returns true if it was not.
+    pub(crate) fn set_admin_default(&mut self, key: &str, value: &str) -> bool {
+        if self.settings.iter().any(|setting| setting.key == key) {
+            return false;
+        }
+
+        let origin = Origin::File { path: "the image's default".into(), line: 0 };
+        self.settings.push(Setting { key: key.to_owned(), value: value.to_owned(), origin });
+        self.http = resolve::http(&effective::EffectiveSettings::new(self.settings.clone()));
+        true
+    }
+
     /// Removes the evidence of a loss that does not count with this configuration.
     pub(crate) fn discount_evidence(&self, inventory: &mut Inventory) {
         inventory.trusts_digests = self.rules.digests;

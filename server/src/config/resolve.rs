@@ -22,7 +22,7 @@ use super::parsing::parse_config;
 use super::peer_sasl::peer_sasl;
 use super::peer_tls::{https, peer_tls};
 use super::sasl::{jaas, sasl};
-use super::security::without_effect;
+use super::security::{metrics_tls_only, without_effect};
 use super::server_lines;
 use super::tls::tls;
 use super::{
@@ -325,10 +325,11 @@ fn sequencer_options(given: &EffectiveSettings) -> SequencerOptions {
     }
 }
 
-fn http(given: &EffectiveSettings) -> HttpConfig {
+pub(super) fn http(given: &EffectiveSettings) -> HttpConfig {
     let listen = |is_on: bool, host: &str, port: &str| is_on.then(|| (given.text(host).to_owned(), given.int(port)));
     let path = given.text("admin.commandURL").trim_matches('/');
-    let has_metrics_port = given.text("metricsProvider.className") == keys::PROMETHEUS;
+    let has_metrics_port =
+        given.text("metricsProvider.className") == keys::PROMETHEUS && metrics_tls_only(given).is_none();
     HttpConfig {
         admin: listen(given.flag("admin.enableServer"), "admin.serverAddress", "admin.serverPort"),
         metrics: listen(has_metrics_port, "metricsProvider.httpHost", "metricsProvider.httpPort"),

@@ -1,19 +1,22 @@
 //! The security settings as a whole: which keys they are, and which of them have no effect in their combination.
 //!
-//! **Invariant**: a security setting that provides no protection gets a warning that says how to make it effective.
+//! **Invariants**: a security setting that provides no protection gets a warning that says how to make it effective. A
+//! setting that would protect a port in ZooKeeper, and is not supported here, keeps that port closed.
 //!
 //! **Not here**: checks that need the stores or the JAAS file ([`crate::process`]).
 
 use super::effective::EffectiveSettings;
-use super::{Config, Https, Setting};
+use super::{Config, Https, Setting, keys};
 use crate::options::Scheme;
 use corral_net::tls::ClientAuth;
+use corral_table::printable;
 
 /// How the keys begin that decide who may connect, who is who, and who may do what.
 const KEYS: &str = "ssl sasl. secureClientPort client.portUnification portUnification quorum.auth. kerberos. security. enforce.auth. \
     sessionRequireClientSASLAuth allowSaslFailedClients requireClientAuthScheme letAnySaslUserDoX superUser zookeeper.superUser \
     authProvider DigestAuthenticationProvider. SASLAuthenticationProvider. X509AuthenticationProvider. IPAuthenticationProvider. \
-    skipACL admin.forceHttps admin.portUnification admin.needClientAuth admin.snapshot.enabled audit. fips-mode sessionPassword.";
+    skipACL admin.forceHttps admin.portUnification admin.needClientAuth admin.snapshot.enabled admin.trustOpenAcl \
+    audit. fips-mode sessionPassword.";
 /// The audit loggers that come with ZooKeeper. They write what this server writes.
 const AUDIT_LOGGERS: &str = "org.apache.zookeeper.audit.";
 
@@ -34,6 +37,37 @@ impl Config {
         }
         effective
     }
+
+    /// Returns true if no client can connect without a trusted certificate.
+    pub(crate) fn needs_client_certificate(&self) -> bool {
+        self.client_port.is_none() && self.tls.as_ref().is_some_and(|tls| tls.options.client_auth == ClientAuth::Need)
+    }
+
+    /// Returns true if clients must log in or show a certificate.
+    pub(crate) fn authenticates_clients(&self) -> bool {
+        !self.access.enforced.is_empty() || self.needs_client_certificate()
+    }
+
+    /// The value of `admin.trustOpenAcl`, if it is set.
+    pub(crate) fn trusts_open_acl(&self) -> Option<bool> {
+        let given = EffectiveSettings::new(self.settings.clone());
+        keys::parse_bool(&given.get("admin.trustOpenAcl")?.value)
+    }
+
+    /// The value of a boolean key, or its default.
+    pub(crate) fn is_on(&self, key: &str) -> bool {
+        EffectiveSettings::new(self.settings.clone()).flag(key)
+    }
+}
+
+/// The setting that asks for metrics over TLS, which is not supported, unless a plaintext port is requested too.
+pub(super) fn metrics_tls_only(given: &EffectiveSettings) -> Option<&Setting> {
+    if given.text("metricsProvider.className") != keys::PROMETHEUS || given.get("metricsProvider.httpPort").is_some() {
+        return None;
+    }
+
+    let port = given.get("metricsProvider.httpsPort").filter(|port| port.value != "-1");
+    port.or_else(|| given.family("metricsProvider.ssl.").next())
 }
 
 /// One warning for each setting without effect.
@@ -103,6 +137,14 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
             }
         }
     }
+
+    if let Some(Setting { key, origin, .. }) = metrics_tls_only(given) {
+        warnings.push(format!(
+            "{origin}: {} is not supported, so the metrics port stays closed; scrape /metrics of the admin server with \
+             admin.forceHttps=true, or set metricsProvider.httpPort to serve metrics without TLS",
+            printable(key)
+        ));
+    }
     warnings
 }
 
@@ -151,6 +193,25 @@ mod tests {
         let settings = ["secureClientPort=2", "ssl.keyStore.location=/k", "ssl.clientAuth=none"].map(str::to_owned);
         let (_, reported) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
         assert!(reported[0].contains("does not close the plain port 2181"), "{reported:?}");
+    }
+
+    #[test]
+    fn unsupported_tls_for_metrics_keeps_the_plaintext_port_closed() {
+        for (settings, expected) in [
+            ("httpsPort=7443", None),
+            ("ssl.keyStore.location=/k", None),
+            ("httpsPort=7443 httpPort=7001", Some(7001)),
+            ("httpsPort=-1", Some(7000)),
+        ] {
+            let settings = format!("className={} {settings}", super::keys::PROMETHEUS);
+            let settings: Vec<String> =
+                settings.split(' ').map(|setting| format!("metricsProvider.{setting}")).collect();
+            let (config, warnings) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
+
+            assert_eq!(config.http.metrics.map(|(_, port)| port), expected, "{settings:?}");
+            let is_reported = warnings.iter().any(|warning| warning.contains("the metrics port stays closed"));
+            assert_eq!(is_reported, expected.is_none(), "{warnings:?}");
+        }
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod probes;
 mod runtime_dir;
 mod volumes;
 
+use crate::admin::command_table::data_keys;
 use crate::cli::logging::warn_of_settings;
 use crate::config::{self, Config, Environment, IMAGE_VARIABLE};
 use crate::os::variables;
@@ -316,26 +317,29 @@ impl Launch {
         Ok(warnings)
     }
 
-    /// Applies the image's defaults to the configuration, and tells the health checks where the server will listen.
-    pub fn prepare(&self, config: &mut Config) {
-        self.warn_of_replaced_digest(config);
-
+    /// Applies the image's defaults to the configuration.
+    pub fn apply_defaults(&self, config: &mut Config) {
         let is_set = |key| config.settings.iter().any(|setting| setting.key == key);
         // Rolling an image back is one command, and it also reaches the members that were added since.
         config.fences_data_dir |= self.environment.contains_key(IMAGE_VARIABLE) && !is_set("datadir.fence");
         // The layout has put the log where ZooKeeper's image has it.
         config.is_log_dir_set |= self.is_generated;
 
+        // The operator has not chosen to open the port, so it must not give other hosts more than statistics.
         if self.exposes_admin
-            && !is_set("admin.serverAddress")
-            && let Some((host, _)) = &mut config.http.admin
+            && config.http.admin.is_some()
+            && config.set_admin_default("admin.serverAddress", "0.0.0.0")
         {
-            "0.0.0.0".clone_into(host);
-            // Anyone could download nodes that ACLs protect, which ZooKeeper up to 3.8 does not allow.
-            if !is_set("admin.snapshot.enabled") {
-                config.http.snapshot_interval = None;
+            for key in data_keys().chain(["admin.trustOpenAcl"]) {
+                config.set_admin_default(key, "false");
             }
         }
+    }
+
+    /// Applies the image's defaults, and tells the health checks where the server will listen.
+    pub fn prepare(&self, config: &mut Config) {
+        self.warn_of_replaced_digest(config);
+        self.apply_defaults(config);
 
         if let Some(dir) = &self.runtime_dir
             && let Err(why) = probes::publish(dir, config)
@@ -408,4 +412,27 @@ fn explain_write_error(dir: &Path, error: &io::Error) -> String {
         _ => "mount a writable volume there".to_owned(),
     };
     format!("{}: uid {uid} cannot write there: {error}; {advice}", dir.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::authorization::Policy;
+
+    #[test]
+    fn a_port_that_the_image_opens_does_not_trust_an_open_acl() {
+        for (setting, host, trusts_open_acl, has_snapshots) in [
+            ("tickTime=1", "0.0.0.0", false, false),
+            ("admin.snapshot.enabled=true", "0.0.0.0", false, true),
+            ("admin.trustOpenAcl=true", "0.0.0.0", true, false),
+            ("admin.serverAddress=::", "::", true, true),
+        ] {
+            let (mut config, _) = config::load(None, &[setting.to_owned()], &config::Defaults { cores: 1 }).unwrap();
+            Launch { exposes_admin: true, ..Launch::default() }.apply_defaults(&mut config);
+
+            assert_eq!(config.http.admin, Some((host.to_owned(), 8080)), "{setting}");
+            assert_eq!(Policy::new(&config, false).trusts_open_acl, trusts_open_acl, "{setting}");
+            assert_eq!(config.http.snapshot_interval.is_some(), has_snapshots, "{setting}");
+        }
+    }
 }

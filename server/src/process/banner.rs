@@ -3,17 +3,15 @@
 
 use super::security;
 use super::server::Server;
-use crate::admin::protected::owns_root;
+use crate::admin::authorization;
 use crate::config::processors::listed;
 use crate::config::{Config, HostConfig, Https};
-use crate::requests::identity::Identities;
 use crate::storage::store::Store;
 use corral_engine::Tree;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_engine::txnlog::Recovered;
 use std::fmt::Write;
-use std::net::Ipv4Addr;
 use std::path::Path;
 
 /// The text of the banner, without a final newline.
@@ -87,8 +85,7 @@ fn host_tuning(host: &HostConfig) -> Vec<String> {
 
 /// Returns true if the ACL of `/` gives all permissions to whoever connects.
 pub(super) fn is_root_open(config: &Config, server: &Server) -> bool {
-    let stranger = Identities::from_address(Ipv4Addr::UNSPECIFIED.into());
-    owns_root(&stranger, &config.access, &server.shared.exchange.tree.read())
+    authorization::is_root_open(&config.access, &server.shared.exchange.tree.read())
 }
 
 /// The store's directories, log mode and segment size as text.

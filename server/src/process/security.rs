@@ -6,11 +6,14 @@
 //! [`crate::auth::logins`], [`super::peers::sasl`]).
 
 use super::peers::sasl;
+use crate::admin::authorization::Policy;
+use crate::admin::command_table::{Access, COMMANDS};
 use crate::auth::{certificates, logins, session_secrets};
 use crate::clients::session_passwords::SessionPasswords;
 use crate::config::{Config, Https};
 use crate::options::Scheme;
 use corral_net::tls::ClientAuth;
+use corral_zab::server_spec::is_loopback;
 
 /// What `--check-config` prints about security.
 #[derive(Clone, Debug, Default)]
@@ -34,7 +37,7 @@ pub fn check(config: &Config) -> Result<Summary, String> {
     warnings.extend(peer_certificates.iter().flat_map(|certificates| certificates.warnings()));
     let logins = logins::load(config, &mut warnings)?;
     let session_passwords = session_secrets::load(config)?;
-    warnings.extend(open_snapshots(config));
+    warnings.extend(open_commands(config, &session_passwords));
 
     let settings = config.security_settings();
     let mut lines: Vec<String> = settings
@@ -60,22 +63,51 @@ pub fn check(config: &Config) -> Result<Summary, String> {
     Ok(Summary { lines, warnings })
 }
 
-/// Says in one line who may connect, download a snapshot, and resume a session. `is_root_open`: the ACL of `/` gives
-/// everybody all permissions, if that is known.
+/// Says in one line who may connect, use the protected admin commands, and resume a session. `is_root_open`: the ACL of
+/// `/` gives everybody all permissions, if that is known.
 pub(super) fn access(config: &Config, passwords: &SessionPasswords, is_root_open: Option<bool>) -> String {
-    let clients = clients(config).unwrap_or_else(|| "anyone".to_owned());
-    let members = if config.members.is_some() { format!("; members: {}", members(config)) } else { String::new() };
+    let mut parts = vec![format!("clients: {}", clients(config).as_deref().unwrap_or("anyone"))];
+    if config.members.is_some() {
+        parts.push(format!("members: {}", members(config)));
+    }
 
-    let operators = if needs_operator_certificate(config) { "any trusted certificate" } else { "anyone" };
-    let snapshots = match (snapshot_host(config), is_root_open) {
-        (None, _) => "nobody".to_owned(),
-        (Some(_), Some(false)) => "identities with all permissions on /".to_owned(),
-        (Some(host), Some(true)) => format!("{operators} that reaches {host}"),
-        (Some(host), None) => format!("{operators} that reaches {host}, unless the ACL of / is restricted"),
+    let policy = Policy::new(config, passwords.has_secret());
+    let operators = match is_root_open {
+        Some(false) => "identities with all permissions on /".to_owned(),
+        Some(true) => operators_with_open_acl(config, &policy),
+        None => format!("{}, unless the ACL of / is restricted", operators_with_open_acl(config, &policy)),
     };
 
-    let sessions = sessions(config, passwords).map_or(String::new(), |who| format!("; sessions: {who}"));
-    format!("clients: {clients}{members}; snapshots: {snapshots}{sessions}")
+    let mut changing = Vec::new();
+    for command in COMMANDS {
+        match (command.access, policy.is_enabled(command)) {
+            (Access::RevealsData { what, .. }, true) => parts.push(format!("{what}: {operators}")),
+            (Access::RevealsData { what, .. }, false) => parts.push(format!("{what}: nobody")),
+            (Access::ChangesState(_), true) => changing.push(command.name),
+            (Access::ChangesState(_), false) | (Access::Public | Access::Unsupported(_), _) => {}
+        }
+    }
+    if !changing.is_empty() {
+        parts.push(format!("{}: {operators}", changing.join(", ")));
+    }
+
+    parts.extend(sessions(config, passwords).map(|who| format!("sessions: {who}")));
+    parts.join("; ")
+}
+
+/// Who may use the protected admin commands while the ACL of `/` is open.
+fn operators_with_open_acl(config: &Config, policy: &Policy<'_>) -> String {
+    let host = config.http.admin.as_ref().map_or("", |(host, _)| host);
+    if needs_operator_certificate(config) {
+        return format!("any trusted certificate that reaches {host}");
+    }
+    if policy.trusts_open_acl || is_loopback(host) {
+        return format!("anyone that reaches {host}");
+    }
+
+    let asks_for_certificate = config.http.https != Https::Off && config.is_on("admin.needClientAuth");
+    let others = if asks_for_certificate { " or with a trusted certificate" } else { "" };
+    format!("anyone on this host{others}")
 }
 
 /// Who may resume a session. `None` for a server that trusts its network anyway.
@@ -85,36 +117,41 @@ fn sessions(config: &Config, passwords: &SessionPasswords) -> Option<String> {
         return Some(format!("{who} (secrets {})", passwords.fingerprints()));
     }
 
-    let enforces_authentication = !config.access.enforced.is_empty() || clients(config).is_some();
-    enforces_authentication.then(|| format!("{who} (set sessionPassword.secrets)"))
+    config.authenticates_clients().then(|| format!("{who} (set sessionPassword.secrets)"))
 }
 
-/// The address of the admin server, if it serves snapshots.
-fn snapshot_host(config: &Config) -> Option<&str> {
-    match &config.http.admin {
-        Some((host, _)) if config.http.snapshot_interval.is_some() => Some(host),
-        _ => None,
-    }
-}
-
-/// A warning if clients must authenticate, but a snapshot needs nothing except an open ACL on `/`.
-pub(super) fn open_snapshots(config: &Config) -> Option<String> {
-    let host = snapshot_host(config)?;
-    if clients(config).is_none() || needs_operator_certificate(config) {
+/// A warning if clients or sessions are protected, but admin commands need nothing except an open ACL on `/`.
+pub(super) fn open_commands(config: &Config, passwords: &SessionPasswords) -> Option<String> {
+    let policy = Policy::new(config, passwords.has_secret());
+    if !policy.is_secured || needs_operator_certificate(config) {
         return None;
     }
 
+    let mut names = Vec::new();
+    for command in COMMANDS {
+        if matches!(command.access, Access::ChangesState(_) | Access::RevealsData { .. }) && policy.is_enabled(command)
+        {
+            names.push(command.name);
+        }
+    }
+    if names.is_empty() {
+        return None;
+    }
+
+    let protection =
+        if config.authenticates_clients() { "clients must authenticate" } else { "sessions have a secret" };
     Some(format!(
-        "clients must authenticate, but while the ACL of / is open, anyone who reaches the admin server on {host} can download all \
-         nodes; restrict that ACL, or set admin.snapshot.enabled=false"
+        "{protection}, but while the ACL of / is open, {} can use the admin commands {}; restrict that ACL, or set \
+         admin.enableServer=false",
+        operators_with_open_acl(config, &policy),
+        names.join(", ")
     ))
 }
 
 /// What a client needs. `None`: nothing that it could not make up.
 fn clients(config: &Config) -> Option<String> {
     let enforced = &config.access.enforced;
-    let needs_certificate = config.client_port.is_none()
-        && config.tls.as_ref().is_some_and(|tls| tls.options.client_auth == ClientAuth::Need);
+    let needs_certificate = config.needs_client_certificate();
     // Every client has an address, and can send some password.
     let needs_login =
         !enforced.is_empty() && enforced.iter().all(|scheme| matches!(scheme, Scheme::Sasl | Scheme::X509));
@@ -164,36 +201,58 @@ mod tests {
             Case {
                 settings: "tickTime=1".to_owned(),
                 is_root_open: true,
-                expected: "clients: anyone; snapshots: anyone that reaches 127.0.0.1",
+                expected: "clients: anyone; snapshots: anyone that reaches 127.0.0.1; CHANGES: anyone that reaches 127.0.0.1",
                 is_warned: false,
             },
             Case {
                 settings: format!("{login}sasl"),
                 is_root_open: true,
-                expected: "clients: with a SASL login; snapshots: anyone that reaches 127.0.0.1",
+                expected: "clients: with a SASL login; snapshots: anyone that reaches 127.0.0.1; \
+                           CHANGES: anyone that reaches 127.0.0.1",
                 is_warned: true,
+            },
+            Case {
+                settings: format!("{login}sasl admin.serverAddress=0.0.0.0"),
+                is_root_open: true,
+                expected: "clients: with a SASL login; snapshots: anyone on this host; CHANGES: anyone on this host",
+                is_warned: true,
+            },
+            Case {
+                settings: format!("{login}sasl admin.serverAddress=:: admin.trustOpenAcl=true"),
+                is_root_open: true,
+                expected: "clients: with a SASL login; snapshots: anyone that reaches ::; CHANGES: anyone that reaches ::",
+                is_warned: true,
+            },
+            Case {
+                settings: format!("{login}sasl admin.enableServer=false"),
+                is_root_open: true,
+                expected: "clients: with a SASL login; snapshots: nobody",
+                is_warned: false,
             },
             Case {
                 settings: format!("{login}sasl,digest"),
                 is_root_open: false,
-                expected: "clients: anyone; snapshots: identities with all permissions on /",
-                is_warned: false,
+                expected: "clients: anyone; snapshots: identities with all permissions on /; \
+                           CHANGES: identities with all permissions on /",
+                is_warned: true,
             },
             Case {
                 settings: format!("{login}sasl,x509 admin.snapshot.enabled=false"),
                 is_root_open: true,
-                expected: "clients: with a SASL login or a trusted certificate; snapshots: nobody",
-                is_warned: false,
+                expected: "clients: with a SASL login or a trusted certificate; snapshots: nobody; \
+                           CHANGES: anyone that reaches 127.0.0.1",
+                is_warned: true,
             },
         ];
         for Case { settings, is_root_open, expected, is_warned } in cases {
             let settings: Vec<String> = settings.split(' ').map(str::to_owned).collect();
             let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
             let line = access(&config, &SessionPasswords::default(), Some(is_root_open));
+            let line = line.replace("close_connection, end_session, shed_connections", "CHANGES");
             let sessions = "; sessions: any client that knows the id (set sessionPassword.secrets)";
             assert_eq!(line.strip_suffix(sessions).unwrap_or(&line), expected);
             assert_eq!(line.ends_with(sessions), !config.access.enforced.is_empty());
-            assert_eq!(open_snapshots(&config).is_some(), is_warned);
+            assert_eq!(open_commands(&config, &SessionPasswords::default()).is_some(), is_warned);
         }
     }
 }

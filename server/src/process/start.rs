@@ -274,7 +274,7 @@ fn serve(
         .map_err(StartError::System)?;
 
     if banner::is_root_open(config, &server)
-        && let Some(warning) = security::open_snapshots(config)
+        && let Some(warning) = security::open_commands(config, &server.shared.session_passwords)
     {
         logging::warn_of_settings(&[warning]);
     }

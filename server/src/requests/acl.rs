@@ -32,7 +32,7 @@ impl AccessOptions {
     /// Returns true if the client is `super`, or an entry of the ACL gives the permission to one of its
     /// identities.
     #[cold]
-    fn grants_to(&self, who: &Identities, acl: AclList<'_>, wanted: i32) -> bool {
+    pub(crate) fn grants_to(&self, who: &Identities, acl: AclList<'_>, wanted: i32) -> bool {
         let identities: SmallVec<[(&str, &str); 4]> = who.list().iter().collect();
         if identities.iter().any(|(scheme, _)| *scheme == SUPER) {
             return true;

@@ -14,8 +14,8 @@ use corral_testkit::{
     Server, WAIT_MAX, connect, create, create_many, eventually, get, high_water_mib, http, set, temp_dir,
 };
 use serde_json::Value;
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::{ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 
 fn start(dir: &Path, settings: &[&str]) -> Server {
@@ -139,6 +139,91 @@ fn listings_take_little_memory_and_a_stalled_reader_blocks_no_other_one() {
     let growth = high_water_mib(server.pid()).saturating_sub(before);
     assert!(growth < 12, "listings of 30 MB have taken {growth} MiB");
     assert_eq!(query(admin, "top")["holders"][0]["watches"], 10_000);
+}
+
+/// A server with a listing of 30 MB, which exceeds the buffers of a socket, and the client that has the watches.
+fn start_with_long_listing(dir: &Path) -> (Server, BlockingClient) {
+    let server = start(dir, &["tickTime=600000", "admin.idleTimeout=600000"]);
+    let paths: Vec<String> = (0..10_000).map(|number| format!("/{number:03000}")).collect();
+    let mut client = server.client();
+    watch_all(&mut client, &paths);
+    (server, client)
+}
+
+/// Requests the watches over HTTP/1.1 and HTTP/1.0, and returns when both responses have begun.
+fn begin_listings(admin: SocketAddr) -> [TcpStream; 2] {
+    ["1.1", "1.0"].map(|version| {
+        let stream = http::send(admin, &format!("GET /commands/watches HTTP/{version}\r\n\r\n"));
+        stream.peek(&mut [0]).unwrap();
+        stream
+    })
+}
+
+/// Regression: a listing was cut off when another one had waited for five seconds.
+#[test]
+fn a_slow_reader_gets_its_whole_listing_while_others_are_served() {
+    let dir = temp_dir();
+    let (server, client) = start_with_long_listing(dir.path());
+    let admin = server.admin.unwrap();
+
+    let slow = begin_listings(admin);
+    let _crowd: Vec<TcpStream> = (0..40).map(|_| TcpStream::connect(admin).unwrap()).collect();
+    assert_eq!(query(admin, "dump")["error"], Value::Null);
+    assert!(server.metric("zk_listing_backlog_bytes") > 0.0);
+
+    for stream in slow {
+        let listing: Value = serde_json::from_slice(&http::receive(stream).unwrap().body).unwrap();
+        assert_eq!(rows(&listing["session_id_to_watched_paths"][client.session().id.0.to_string()]).count(), 10_000);
+    }
+    assert_eq!(server.metric("zk_listing_backlog_bytes"), 0.0);
+}
+
+#[test]
+fn a_client_can_tell_that_a_listing_is_incomplete() {
+    let dir = temp_dir();
+    let (server, _client) = start_with_long_listing(dir.path());
+
+    let streams = begin_listings(server.admin.unwrap());
+    server.kill();
+
+    let errors = streams.map(|stream| http::receive(stream).err().map(|error| error.kind()));
+    assert_eq!(errors, [Some(ErrorKind::UnexpectedEof), Some(ErrorKind::ConnectionReset)]);
+}
+
+#[test]
+fn an_open_acl_lets_only_local_programs_end_the_sessions_of_a_secured_server() {
+    let dir = temp_dir();
+    let server = start(dir.path(), &[&format!("sessionPassword.secrets={}", "s".repeat(32))]);
+    let admin = server.admin.unwrap();
+    let warning = "anyone that reaches 127.0.0.1 can use the admin commands close_connection, end_session";
+    eventually("the start warns", || server.log_text().contains(warning).then_some(()));
+
+    let mut client = server.client();
+    let body = format!("{{\"session\": \"{}\"}}", client.session().id);
+    let send = |method_and_host: &str, headers: &str| {
+        let head =
+            format!("{method_and_host}/commands/end_session HTTP/1.1\r\nTransfer-Encoding: chunked\r\n{headers}");
+        http::exchange(admin, &format!("{head}\r\n{:x}\r\n{body}\r\n0\r\n\r\n", body.len()))
+    };
+
+    let forwarded = send("POST ", "Authorization: ip\r\nX-Forwarded-For: 192.0.2.1\r\n");
+    assert_eq!(forwarded.status, 403);
+    assert!(forwarded.text().contains("admin.trustOpenAcl=true"), "{}", forwarded.text());
+
+    // A page of another origin can send a form, or ask whether it may add the header.
+    assert_eq!(send("POST ", "Origin: http://page.example\r\n").status, 401);
+    let preflight = send("OPTIONS ", "Origin: http://page.example\r\nAccess-Control-Request-Method: POST\r\n");
+    assert_eq!(preflight.status, 405);
+    assert!(!preflight.headers.contains("Access-Control"), "{}", preflight.headers);
+
+    // After DNS rebinding, it can add the header without asking.
+    assert_eq!(send("POST ", "Authorization: ip\r\nOrigin: http://page.example\r\n").status, 403);
+    let download = "GET /commands/snapshot HTTP/1.1\r\nHost: page.example:8080\r\nAuthorization: ip\r\n\r\n";
+    assert_eq!(http::exchange(admin, download).status, 403);
+    client.request(&Request::Ping).unwrap();
+
+    assert_eq!(send("POST http://localhost", "Authorization: ip\r\n").status, 200);
+    assert_expired(client);
 }
 
 #[test]

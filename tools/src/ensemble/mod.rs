@@ -209,7 +209,7 @@ pub(crate) struct AdminOptions {
     /// 'ssh -W localhost:8080 {host}'. By default, the admin server listens only on localhost
     #[arg(long, value_name = "COMMAND", requires = "hosts", conflicts_with = "admin_port")]
     admin_via: Option<String>,
-    /// Credentials with all permissions on the root node, if its ACL does not grant them to everyone
+    /// Credentials of the superuser, or of a user to whom the ACL of the root node grants all permissions
     #[arg(long, value_name = "USER:PASSWORD")]
     auth: Option<String>,
 }

@@ -304,6 +304,11 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
             help: "Bytes buffered under each memory limit, for the client, learner or core that uses the most.",
             value: Value::Each("limit", report.held().map(|held| (held.what.to_owned(), held.bytes as u64)).collect()),
         },
+        gauge(
+            "listing_backlog_bytes",
+            "Memory of the listings that are buffered for slow readers.",
+            report.listing_backlog_bytes,
+        ),
         gauge("uptime", "Time since startup, in ms.", report.uptime_ms),
         gauge("open_file_descriptor_count", "Open files and connections.", report.open_descriptors),
         gauge("max_file_descriptor_count", "Limit of open files and connections.", report.descriptors_max),

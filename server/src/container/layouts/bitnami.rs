@@ -2,6 +2,7 @@
 
 use super::plan::{FirstAcl, Layout, MyId, Plan, Properties, Source};
 use super::variables::{Mapping, Variables};
+use crate::admin::command_table::data_keys;
 use crate::config::Environment;
 use crate::container::volumes::Container;
 use std::path::Path;
@@ -158,7 +159,9 @@ fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
     {
         properties.set("admin.enableServer", "true", LAYOUT);
         properties.set("admin.serverAddress", "127.0.0.1", LAYOUT);
-        properties.set("admin.snapshot.enabled", "false", LAYOUT);
+        for key in data_keys() {
+            properties.set(key, "false", LAYOUT);
+        }
     }
 
     if properties.get("clientPort") == Some("off") {

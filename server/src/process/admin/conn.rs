@@ -1,13 +1,15 @@
 //! One connection of the admin server: it receives a request, authorizes it, and sends the response.
 //!
-//! **Invariants**: no step blocks. A protected command begins only after it is authorized.
+//! **Invariants**: no step blocks. A protected command begins only after it is authorized. A client can tell an
+//! incomplete response from a complete one, however the connection ends.
 //!
 //! **Not here**: HTTP messages ([`crate::admin::http`]), the pages ([`crate::admin::pages`]), how a snapshot is made
 //! (`downloads`), how connections are closed for an operator (`shedding`).
 
 use super::downloads::{Download, DownloadError, Downloads, FinishedSnapshot};
 use super::intervention::{self, Order};
-use crate::admin::http::{Method, Request, Response};
+use crate::admin::authorization::{Policy, Sender};
+use crate::admin::http::{Framing, Method, Request, Response};
 use crate::admin::listings::Listing;
 use crate::admin::pages::Page;
 use crate::admin::protected::Protected;
@@ -21,6 +23,7 @@ use crate::requests::identity::Identities;
 use corral_net::WakeUp;
 use corral_net::tls::{Certificate, PortKind, Stream, begins_tls};
 use mio::net::TcpStream;
+use socket2::SockRef;
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, Shutdown};
@@ -42,6 +45,8 @@ pub(super) struct Conn {
     pub(super) only_metrics: bool,
     /// When bytes were last received or sent.
     last_activity: Duration,
+    /// Present while a body of unknown length is being sent.
+    streaming: Option<Framing>,
     state: State,
 }
 
@@ -73,16 +78,18 @@ enum State {
 /// The part of a response that is not in memory.
 enum Rest {
     File(FileBody),
-    Job(StreamedReply),
+    Job(StreamedReply, Framing),
 }
 
 /// What the next chunk of a job means.
 #[derive(Clone, Copy)]
 enum JobOutput {
-    /// It is sent as it is.
-    Bytes,
+    /// It is the whole response.
+    Response,
     /// It begins the body of a response.
-    Json { is_head: bool },
+    Json { is_head: bool, framing: Framing },
+    /// It continues that body.
+    Body(Framing),
     /// The overview for the status page is ready.
     Overview { is_head: bool },
 }
@@ -98,7 +105,7 @@ impl Conn {
     pub(super) fn new(socket: TcpStream, remote: IpAddr, only_metrics: bool, https: Https, now: Duration) -> Conn {
         let is_plain = only_metrics || https == Https::Off;
         let state = if is_plain { State::Receiving(Vec::new()) } else { State::Arriving };
-        Conn { stream: Stream::Plain(socket), remote, only_metrics, last_activity: now, state }
+        Conn { stream: Stream::Plain(socket), remote, only_metrics, last_activity: now, streaming: None, state }
     }
 
     /// Returns true until it is clear whether the connection uses TLS.
@@ -137,9 +144,17 @@ impl Conn {
         }
     }
 
-    /// The bytes of memory that its response takes.
+    /// The bytes of memory that its response takes. One that is sent in parts has its own bound.
     pub(super) fn unsent(&self) -> usize {
-        if let State::Sending(response, ..) = &self.state { response.len() } else { 0 }
+        match &self.state {
+            State::Sending(response, _, None) if !self.is_streaming() => response.len(),
+            _ => 0,
+        }
+    }
+
+    /// Returns true while a long listing is being sent.
+    pub(super) fn is_streaming(&self) -> bool {
+        self.streaming.is_some()
     }
 
     pub(super) fn is_download(&self) -> bool {
@@ -230,13 +245,15 @@ impl Conn {
                 State::Awaiting(reply, _) => {
                     let Some(chunk) = reply.take().or(is_late.then_some(Chunk::Failed)) else { return true };
                     self.last_activity = now;
-                    self.on_chunk(chunk, shared, config);
+                    if !self.on_chunk(chunk, shared, config) {
+                        return false;
+                    }
                     continue;
                 }
                 State::Sending(bytes, sent, rest) => {
                     if *sent == bytes.len() {
-                        if let Some(Rest::Job(reply)) = rest.take_if(|rest| matches!(rest, Rest::Job(_))) {
-                            self.state = State::Awaiting(reply, JobOutput::Bytes);
+                        if let Some(Rest::Job(reply, framing)) = rest.take_if(|rest| matches!(rest, Rest::Job(..))) {
+                            self.state = State::Awaiting(reply, JobOutput::Body(framing));
                             continue;
                         }
                         if !refill(bytes, rest) {
@@ -275,32 +292,47 @@ impl Conn {
         }
     }
 
-    /// Continues with the chunk that this connection has awaited.
-    fn on_chunk(&mut self, chunk: Chunk, shared: &ServerState, config: &HttpConfig) {
-        let State::Awaiting(reply, output) = std::mem::replace(&mut self.state, State::Draining) else { return };
-        let (bytes, rest) = match (chunk, output) {
-            (Chunk::More(bytes), _) => (bytes, Some(Rest::Job(reply))),
-            (Chunk::Last(bytes), _) => (bytes, None),
-            // The JSON stays incomplete, so the client knows that something is missing.
-            (Chunk::Failed, JobOutput::Bytes) => return self.shut(),
-            (Chunk::Failed, JobOutput::Json { is_head } | JobOutput::Overview { is_head }) => {
-                self.state = sending(Response::text("503 Service Unavailable", STUCK), is_head, config);
-                return;
+    /// Continues with the chunk that this connection has awaited. Returns false if the connection is to be closed.
+    fn on_chunk(&mut self, chunk: Chunk, shared: &ServerState, config: &HttpConfig) -> bool {
+        let State::Awaiting(reply, output) = std::mem::replace(&mut self.state, State::Draining) else { return false };
+        let (bytes, is_last) = match (chunk, output) {
+            (Chunk::More(bytes), _) => (bytes, false),
+            (Chunk::Last(bytes), _) => (bytes, true),
+            (Chunk::Failed, JobOutput::Response | JobOutput::Body(_)) => return false,
+            (Chunk::Failed, JobOutput::Json { is_head, .. } | JobOutput::Overview { is_head }) => {
+                self.state = sending(Response::text("503 Service Unavailable", NO_LISTING), is_head, config);
+                return true;
             }
         };
+        let rest = |framing| (!is_last).then_some(Rest::Job(reply, framing));
 
         self.state = match output {
-            JobOutput::Bytes => State::Sending(bytes, 0, rest),
+            JobOutput::Response => State::Sending(bytes, 0, None),
+            JobOutput::Body(framing) => State::Sending(framing.encode(bytes, is_last), 0, rest(framing)),
             JobOutput::Overview { is_head } => {
                 State::Waiting { page: Page::Status, is_head, wanted: shared.want_reports(&[]) }
             }
-            JobOutput::Json { is_head } => {
-                let rest_bytes = rest.is_none().then_some(bytes.len() as u64);
-                let head =
-                    encoded(Response { rest_bytes, ..Response::ok("application/json", String::new()) }, true, config);
-                if is_head { State::Sending(head, 0, None) } else { State::Sending([head, bytes].concat(), 0, rest) }
+            JobOutput::Json { is_head, .. } if is_last => {
+                let body = String::from_utf8_lossy(&bytes).into_owned();
+                sending(Response::ok(JSON, body), is_head, config)
+            }
+            JobOutput::Json { is_head: true, framing } => sending(Response::streamed(JSON, framing), true, config),
+            JobOutput::Json { is_head: false, framing } => {
+                self.set_streaming(Some(framing));
+                let head = encoded(Response::streamed(JSON, framing), true, config);
+                State::Sending([head, framing.encode(bytes, false)].concat(), 0, rest(framing))
             }
         };
+        true
+    }
+
+    /// Begins or ends a streamed body. Without chunks, closing the socket in between resets the connection, even if the
+    /// process is killed.
+    fn set_streaming(&mut self, framing: Option<Framing>) {
+        if framing.or(self.streaming) == Some(Framing::UntilClose) {
+            let _ = SockRef::from(self.stream.socket()).set_linger(framing.map(|_| Duration::ZERO));
+        }
+        self.streaming = framing;
     }
 
     /// Begins to answer a request.
@@ -342,21 +374,25 @@ impl Conn {
             Some(page) if !self.only_metrics || page == Page::Metrics => page,
             _ => return Err(Response::text("404 Not Found", "there is no such page\n")),
         };
-        Ok(begin_page(page, request.method == Method::Head, shared))
+        Ok(begin_page(page, request, shared))
     }
 
     /// Checks that the client may run a protected command, and logs a refusal. Returns its identities.
     fn authorize(&self, command: Protected, request: &Request, shared: &ServerState) -> Result<Identities, Response> {
         let remote = self.remote;
-        let access = &shared.config.access;
-        let subject = self.stream.certificate().and_then(Certificate::parse).map(|certificate| certificate.subject);
-        let sender = Identities::from_address(remote);
-        let sender = subject.as_ref().and_then(|subject| access.certify(&sender, subject)).unwrap_or(sender);
+        let sender = Sender {
+            remote,
+            local: self.stream.socket().local_addr().map_or(remote, |address| address.ip()),
+            uses_tls: !matches!(self.stream, Stream::Plain(_)),
+            subject: self.stream.certificate().and_then(Certificate::parse).map(|certificate| certificate.subject),
+        };
+        let info = shared.info();
+        let host_name = info.environment.iter().find(|(key, _)| *key == "host.name").map_or("", |(_, name)| name);
 
-        let authorization = request.authorization.as_deref();
-        let checked = command.check_sender(authorization, &sender, access, &shared.exchange.tree.read());
+        let policy = Policy::new(&shared.config, shared.session_passwords.has_secret());
+        let checked = policy.authorize(command, request, &sender, host_name, &shared.exchange.tree.read());
         if let Err(response) = &checked {
-            let subject = subject.as_ref().map_or(String::new(), |subject| format!(" ({subject:.200})"));
+            let subject = sender.subject.as_ref().map_or(String::new(), |subject| format!(" ({subject:.200})"));
             tracing::warn!(
                 "the admin command {} from {remote}{subject} is refused: {}",
                 command.name(),
@@ -365,7 +401,7 @@ impl Conn {
             if let Protected::Intervene(what) = command
                 && let Ok(session) = command.session(request)
             {
-                intervention::audit(shared, what, &sender, session, false);
+                intervention::audit(shared, what, &sender.identities(&shared.config.access), session, false);
             }
         }
         checked
@@ -373,6 +409,7 @@ impl Conn {
 
     /// Ends the stream to the client.
     fn shut(&mut self) {
+        self.set_streaming(None);
         self.stream.say_goodbye();
         let _ = self.stream.socket().shutdown(Shutdown::Write);
         self.state = State::Draining;
@@ -384,6 +421,8 @@ const FILE_PART: u64 = 256 << 10;
 const NO_RESTORE: &str = "the data of a running server cannot be replaced; `corral-tool import SNAPSHOT NEW_DIR` \
     creates a new data directory from a snapshot, and `corral-tool restore` creates one from a backup";
 const STUCK: &str = "a core thread of this server has not responded for 5 s\n";
+const NO_LISTING: &str = "a core thread does not respond, or earlier listings are still being read; try again later\n";
+const JSON: &str = "application/json";
 
 /// Returns true if the client has closed the connection. What it sends is ignored.
 fn has_disconnected(stream: &mut Stream<TcpStream>) -> bool {
@@ -426,7 +465,9 @@ fn own_wake_up(shared: &ServerState) -> Arc<WakeUp> {
 }
 
 /// Starts the work that a page needs.
-fn begin_page(page: Page, is_head: bool, shared: &ServerState) -> State {
+fn begin_page(page: Page, request: &Request, shared: &ServerState) -> State {
+    let is_head = request.method == Method::Head;
+    let json = JobOutput::Json { is_head, framing: request.framing };
     let reader = own_wake_up(shared);
     let word = page.word().unwrap_or_default();
     match page {
@@ -438,13 +479,13 @@ fn begin_page(page: Page, is_head: bool, shared: &ServerState) -> State {
             let reply = Lane::Lists.run(shared, reader, |shared, out| {
                 out.write_all(commands::top(&*shared.refresh_overview()?).as_bytes())
             });
-            State::Awaiting(reply, JobOutput::Json { is_head })
+            State::Awaiting(reply, json)
         }
         Page::Command(name) if let Some(listing) = Listing::of_word(word) => {
             let reply = Lane::of(listing).run(shared, reader, move |shared, out| {
                 commands::write_listing(&name, listing, &shared.wait_for_report()?, shared, out)
             });
-            State::Awaiting(reply, JobOutput::Json { is_head })
+            State::Awaiting(reply, json)
         }
         page => State::Waiting { wanted: shared.want_reports(page.extras()), page, is_head },
     }
@@ -464,7 +505,7 @@ fn begin_command(
     downloads: &mut Downloads,
 ) -> Result<State, Response> {
     let is_sent = match command {
-        Protected::Snapshot { is_sent } => is_sent,
+        Protected::Snapshot => Protected::wants_download(request),
         Protected::ShedConnections => {
             let percentage = command.percentage(request)?;
             return Ok(State::Shedding(Shedding::new(shared, percentage)));
@@ -475,7 +516,7 @@ fn begin_command(
             let reply = Lane::Interventions.run(shared, own_wake_up(shared), move |shared, out| {
                 out.write_all(&encoded(order.execute(shared), false, &config))
             });
-            return Ok(State::Awaiting(reply, JobOutput::Bytes));
+            return Ok(State::Awaiting(reply, JobOutput::Response));
         }
         Protected::Restore => return Err(command.failed("501 Not Implemented", NO_RESTORE)),
     };

@@ -27,6 +27,8 @@ use std::time::Duration;
 
 /// Upper bound for the open connections of one port.
 const CONNS_MAX: usize = 32;
+/// This many connections that are sending a listing are never evicted.
+const SPARED_LISTINGS: usize = CONNS_MAX / 2;
 /// Upper bound in bytes for all responses that are not sent yet, unless there is only one.
 const UNSENT_MAX: usize = 64 << 20;
 
@@ -221,13 +223,17 @@ impl Http {
     }
 }
 
-/// Closes the oldest connection of a port that has reached its limit. A download is never evicted.
+/// Closes the oldest connection of a port that has reached its limit. A download and the oldest listings are spared.
 fn evict_if_full(conns: &mut Vec<Conn>, only_metrics: bool) {
     let is_same_port = |conn: &Conn| conn.only_metrics == only_metrics;
-    if conns.iter().filter(|conn| is_same_port(conn)).count() == CONNS_MAX {
-        let oldest = conns.iter().position(|conn| is_same_port(conn) && !conn.is_download());
-        conns.remove(oldest.expect("there is only one download"));
+    if conns.iter().filter(|conn| is_same_port(conn)).count() < CONNS_MAX {
+        return;
     }
+
+    let spared: Vec<usize> = (0..conns.len()).filter(|nth| conns[*nth].is_streaming()).take(SPARED_LISTINGS).collect();
+    let may_go = |nth: &usize| is_same_port(&conns[*nth]) && !conns[*nth].is_download() && !spared.contains(nth);
+    let oldest = (0..conns.len()).find(may_go);
+    conns.remove(oldest.expect("there is only one download"));
 }
 
 fn listen(host: &str, port: u16) -> io::Result<listener::Listener> {

@@ -220,6 +220,7 @@ impl ServerState {
             wall_ms,
             quotas: if wanted.is_brief { QuotaTotals::default() } else { self.quota_totals().unwrap_or_default() },
             sample_bytes: if wanted.is_brief { 0 } else { self.samples.bytes() },
+            listing_backlog_bytes: self.lanes.iter().map(|lane| lane.backlog_bytes()).sum(),
             storage: self.storage.lock().clone(),
             open_descriptors: open_descriptors(),
             descriptors_max: descriptors_max(),

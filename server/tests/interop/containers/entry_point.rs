@@ -71,6 +71,8 @@ fn a_member_without_peers_is_alive_and_names_its_ineffective_settings() {
     let request = "GET /commands/snapshot HTTP/1.0\r\nAuthorization: digest any:thing\r\n\r\n";
     let refusal = http::exchange(runtime.address(1, 8080), request).body;
     assert!(String::from_utf8_lossy(&refusal).contains("admin.snapshot.enabled is false"));
+    let request = "POST /commands/end_session HTTP/1.0\r\nAuthorization: ip\r\n\r\n";
+    assert!(http::exchange(runtime.address(1, 8080), request).text().contains("admin.trustOpenAcl=true"));
     assert!(runtime.volume("data").join("version-2").is_file(), "new volumes are fenced");
     let output = container.stop();
     assert!(output.contains("superDigest has no effect, because CORRAL_SUPER_PASSWORD replaces it"), "{output}");

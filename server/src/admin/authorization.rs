@@ -1,0 +1,312 @@
+//! Decides who may use the protected commands of the admin server.
+//!
+//! As with Apache, the header `Authorization` has a scheme and its data, like `digest user:password`, or `x509` for the
+//! certificate of an HTTPS connection. The identity needs all permissions on the root node. By default everybody has
+//! them, so a sender that has proved nothing is subject to further rules.
+//!
+//! **Invariants**: where [`Policy::trusts_open_acl`] is false, an open ACL authorizes only requests from this host. A
+//! web page on this host cannot send a protected command:
+//!
+//! - A page of another origin needs a preflight request to set `Authorization`, and the server refuses `OPTIONS`.
+//! - DNS rebinding gives a page the server's origin. Browsers still add `Origin` to a `POST`, and every request names
+//!   the page's domain in `Host`.
+//!
+//! **Not here**: which commands are protected (`command_table`), the text of the `access` line ([`crate::process`]).
+
+use super::command_table::{Command, Protected};
+use super::http::{Request, Response};
+use crate::config::Config;
+use crate::options::{AccessOptions, Scheme};
+use crate::requests::identity::Identities;
+use corral_engine::Tree;
+use corral_proto::AclList;
+use corral_proto::acl::perms;
+use std::net::{IpAddr, Ipv4Addr};
+
+const PERMISSIONS: [i32; 5] = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
+
+const WEB_PAGE: &str = "a web page may not send this command; use a client that sends no Origin header, such as curl";
+const FOREIGN_NAME: &str = "the Host header does not name this server, so a web page may have sent the request; address \
+                            the server as localhost or by its IP address, or restrict the ACL of / and send credentials";
+const OPEN_ACL: &str = "the ACL of / is open, which authorizes only requests from the server's own host; send the \
+                        command to localhost there, restrict that ACL and send credentials, or set admin.trustOpenAcl=true";
+
+/// The settings that decide who may use the protected commands.
+pub(crate) struct Policy<'a> {
+    config: &'a Config,
+    /// Clients must authenticate, or sessions have a secret. An open admin server would bypass both.
+    pub(crate) is_secured: bool,
+    /// An open ACL on `/` authorizes other hosts, too.
+    pub(crate) trusts_open_acl: bool,
+}
+
+/// What its connection says about the sender of a request.
+pub(crate) struct Sender {
+    pub(crate) remote: IpAddr,
+    /// The server's end of the connection.
+    pub(crate) local: IpAddr,
+    pub(crate) uses_tls: bool,
+    /// The subject of its certificate, which the handshake has verified.
+    pub(crate) subject: Option<String>,
+}
+
+impl Sender {
+    /// The identities that it has without the header `Authorization`.
+    pub(crate) fn identities(&self, access: &AccessOptions) -> Identities {
+        let address = Identities::from_address(self.remote);
+        self.subject.as_ref().and_then(|subject| access.certify(&address, subject)).unwrap_or(address)
+    }
+}
+
+impl<'a> Policy<'a> {
+    pub(crate) fn new(config: &'a Config, has_session_secret: bool) -> Policy<'a> {
+        let is_secured = has_session_secret || config.authenticates_clients();
+        Policy { config, is_secured, trusts_open_acl: config.trusts_open_acl().unwrap_or(!is_secured) }
+    }
+
+    /// Returns false if the command or the whole admin server is turned off.
+    pub(crate) fn is_enabled(&self, command: &Command) -> bool {
+        self.config.http.admin.is_some() && command.key().is_none_or(|key| self.config.is_on(key))
+    }
+
+    /// Checks that the sender of a request may use `command`, and returns all its identities. `host_name` is the name
+    /// of this machine.
+    ///
+    /// # Errors
+    /// The response.
+    pub(crate) fn authorize(
+        &self,
+        command: Protected,
+        request: &Request,
+        sender: &Sender,
+        host_name: &str,
+        tree: &Tree,
+    ) -> Result<Identities, Response> {
+        let access = &self.config.access;
+        let refused = |status, why: &str| Err(command.failed(status, why));
+        let Some(authorization) = &request.authorization else {
+            return refused("401 Unauthorized", "Auth info is missing for the command");
+        };
+        if request.is_from_browser {
+            return refused("403 Forbidden", WEB_PAGE);
+        }
+
+        let (scheme, data) = authorization.split_once(' ').unwrap_or((authorization, ""));
+        let data = if data.is_empty() { None } else { Some(data.as_bytes()) };
+        let Some(identities) = access.authenticate(&sender.identities(access), scheme, data) else {
+            return refused("401 Unauthorized", "Not authenticated");
+        };
+
+        let acl = root_acl(tree);
+        if !has_all_permissions(&identities, access, acl) {
+            return refused("403 Forbidden", "Not authorized");
+        }
+        if let Some(key) = command.row().key()
+            && !self.config.is_on(key)
+        {
+            return refused("503 Service Unavailable", &format!("{key} is false"));
+        }
+
+        if sender.subject.is_none()
+            && needs_no_credentials(&identities, sender, access, acl)
+            && let Some(why) = self.refusal_without_credentials(request, sender, host_name, tree)
+        {
+            return refused("403 Forbidden", why);
+        }
+        Ok(identities)
+    }
+
+    /// Why a request is refused although the ACL of `/` allows it for the sender's address.
+    fn refusal_without_credentials(
+        &self,
+        request: &Request,
+        sender: &Sender,
+        host_name: &str,
+        tree: &Tree,
+    ) -> Option<&'static str> {
+        // A container's port forwarder may give remote clients the container's own address, so only loopback counts.
+        let is_loopback = sender.remote.to_canonical().is_loopback();
+        let is_local = is_loopback && !request.is_forwarded;
+        if !is_local && !self.trusts_open_acl && is_root_open(&self.config.access, tree) {
+            return Some(OPEN_ACL);
+        }
+
+        // Other hosts may know the server by any name. With TLS, a browser checks the name against the certificate.
+        let may_be_rebound = (is_loopback || sender.remote == sender.local) && !sender.uses_tls;
+        let is_foreign = request.host.as_ref().is_some_and(|host| !self.is_own_name(host, host_name));
+        (may_be_rebound && is_foreign).then_some(FOREIGN_NAME)
+    }
+
+    /// Returns true if `host` is an address, or a name whose DNS records no stranger controls.
+    fn is_own_name(&self, host: &str, host_name: &str) -> bool {
+        let Config { http, members, client_address, .. } = self.config;
+        let configured = [
+            http.admin.as_ref().map(|(host, _)| host.as_str()),
+            members.as_ref().and_then(|members| members.all.get(&members.me)).map(|member| &*member.host),
+            client_address.as_deref(),
+        ];
+
+        let mut names = ["localhost", host_name].into_iter().chain(configured.into_iter().flatten());
+        host.parse::<IpAddr>().is_ok() || names.any(|name| name.eq_ignore_ascii_case(host))
+    }
+}
+
+/// Returns true if the ACL of `/` gives all permissions to whoever connects.
+pub(crate) fn is_root_open(access: &AccessOptions, tree: &Tree) -> bool {
+    let stranger = Identities::from_address(Ipv4Addr::UNSPECIFIED.into());
+    has_all_permissions(&stranger, access, root_acl(tree))
+}
+
+fn root_acl(tree: &Tree) -> AclList<'_> {
+    tree.acl(tree.find("/").expect("every tree has a root"))
+}
+
+fn has_all_permissions(identities: &Identities, access: &AccessOptions, acl: AclList<'_>) -> bool {
+    PERMISSIONS.into_iter().all(|permission| access.allows(identities, acl, permission))
+}
+
+/// Returns true if the sender's address is enough for the ACL, and it has not proved to be the superuser or a user to
+/// whom the ACL grants everything by name.
+fn needs_no_credentials(identities: &Identities, sender: &Sender, access: &AccessOptions, acl: AclList<'_>) -> bool {
+    let proved: Vec<_> = identities.list().iter().filter(|(scheme, _)| *scheme != Scheme::Ip.name()).collect();
+    let proved = Identities::NOBODY.with(&proved).unwrap_or(Identities::NOBODY);
+    let is_named = PERMISSIONS.into_iter().all(|permission| access.grants_to(&proved, acl, permission));
+
+    !is_named && has_all_permissions(&Identities::from_address(sender.remote), access, acl)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::command_table::COMMANDS;
+    use super::*;
+    use crate::config::{Defaults, load};
+    use corral_proto::acl::encode_acls;
+    use corral_proto::{Acl, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+
+    const OWN: &str = "192.0.2.1";
+    const OTHER: &str = "192.0.2.2";
+    const IP: &str = "Authorization: ip";
+    const PASSWORD: &str = "Authorization: digest u:p";
+    const DIGEST: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
+    const LOGINS: &str = "enforce.auth.enabled=true enforce.auth.schemes=digest";
+    const ANYONE: (&str, &str, i32) = ("world", "anyone", perms::ALL);
+
+    struct Rig {
+        config: Config,
+        has_secret: bool,
+        tree: Tree,
+        subject: Option<String>,
+    }
+
+    impl Rig {
+        fn new(settings: &str, root_acl: &[(&str, &str, i32)]) -> Rig {
+            let settings: Vec<String> = settings.split_whitespace().map(str::to_owned).collect();
+            let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
+
+            let entries = root_acl.iter().map(|&(scheme, id, perms)| Acl { perms, scheme: Some(scheme), id: Some(id) });
+            let acl = encode_acls(entries);
+            let header = TxnHeader { session: SessionId(1), cxid: Xid(0), zxid: Zxid(1), time_ms: 0 };
+            let txn = Txn::SetAcl { path: "/", acl: AclList::from_encoded(&acl).unwrap(), version: 1 };
+            let mut tree = Tree::new(1);
+            tree.apply(&TxnEntry { header, txn, digest: None }, None);
+            Rig { config, has_secret: false, tree, subject: None }
+        }
+
+        /// The status for a request with these headers, which must be the same for all protected commands.
+        fn status(&self, remote: &str, headers: &[&str]) -> u16 {
+            let headers: String = headers.iter().flat_map(|header| [*header, "\r\n"]).collect();
+            let request = Request::parse(format!("GET / HTTP/1.1\r\n{headers}\r\n").as_bytes()).unwrap().unwrap();
+            let sender = Sender {
+                remote: remote.parse().unwrap(),
+                local: OWN.parse().unwrap(),
+                uses_tls: self.subject.is_some(),
+                subject: self.subject.clone(),
+            };
+
+            let policy = Policy::new(&self.config, self.has_secret);
+            let status = |command| match policy.authorize(command, &request, &sender, "zk1", &self.tree) {
+                Ok(_) => 200,
+                Err(response) => response.status[..3].parse().unwrap(),
+            };
+            let mut statuses: Vec<u16> = COMMANDS.iter().filter_map(Command::protected).map(status).collect();
+            statuses.dedup();
+            assert_eq!(statuses.len(), 1, "{statuses:?}");
+            statuses[0]
+        }
+    }
+
+    #[test]
+    fn an_identity_needs_all_permissions_on_the_root() {
+        let open = Rig::new("", &[ANYONE]);
+        // These statuses are from Apache's server.
+        assert_eq!(open.status(OTHER, &[]), 401);
+        for (header, expected) in
+            [("Authorization: foo bar", 401), ("Authorization: digest", 401), (PASSWORD, 200), (IP, 200)]
+        {
+            assert_eq!(open.status(OTHER, &[header]), expected, "{header}");
+        }
+
+        let restricted = Rig::new("", &[("digest", DIGEST, perms::ALL), ("world", "anyone", perms::READ)]);
+        assert_eq!([PASSWORD, IP].map(|header| restricted.status("127.0.0.1", &[header])), [200, 403]);
+    }
+
+    #[test]
+    fn an_open_acl_authorizes_only_this_host_of_a_secured_server() {
+        let certificates = "secureClientPort=1 ssl.keyStore.location=/k ssl.trustStore.location=/t";
+        let mut only_tls = Rig::new(certificates, &[ANYONE]);
+        only_tls.config.client_port = None;
+
+        for rig in [
+            only_tls,
+            Rig::new(LOGINS, &[ANYONE]),
+            Rig::new(LOGINS, &[("ip", "0.0.0.0/0", perms::ALL), ("ip", "::/0", perms::ALL)]),
+            Rig::new(&format!("{LOGINS} skipACL=yes"), &[("digest", "other:hash", perms::ALL)]),
+            Rig::new("admin.trustOpenAcl=false", &[ANYONE]),
+            Rig { has_secret: true, ..Rig::new("", &[ANYONE]) },
+        ] {
+            for (remote, expected) in
+                [(OTHER, 403), (OWN, 403), ("127.0.0.1", 200), ("::1", 200), ("::ffff:127.0.0.1", 200)]
+            {
+                assert_eq!([IP, PASSWORD].map(|header| rig.status(remote, &[header])), [expected; 2], "{remote}");
+            }
+            assert_eq!(rig.status("127.0.0.1", &[IP, "X-Forwarded-For: 192.0.2.2"]), 403);
+        }
+    }
+
+    #[test]
+    fn each_remedy_authorizes_another_host() {
+        let super_user = format!("{LOGINS} DigestAuthenticationProvider.superDigest={DIGEST}");
+        for (rig, header) in [
+            (Rig::new(&format!("{LOGINS} admin.trustOpenAcl=true"), &[ANYONE]), IP),
+            (Rig::new(&super_user, &[ANYONE]), PASSWORD),
+            (Rig::new(LOGINS, &[ANYONE, ("digest", DIGEST, perms::ALL)]), PASSWORD),
+            (
+                Rig::new(LOGINS, &[("world", "anyone", perms::ALL - perms::ADMIN), ("digest", DIGEST, perms::ADMIN)]),
+                PASSWORD,
+            ),
+            (Rig::new(LOGINS, &[("ip", OTHER, perms::ALL)]), IP),
+            (Rig { subject: Some("CN=bob".to_owned()), ..Rig::new(LOGINS, &[ANYONE]) }, IP),
+        ] {
+            assert_eq!(rig.status(OTHER, &[header]), 200);
+        }
+    }
+
+    #[test]
+    fn a_web_page_is_refused() {
+        let open = Rig::new("admin.trustOpenAcl=true", &[ANYONE]);
+        let by_address = Rig::new("", &[("ip", "127.0.0.1", perms::ALL), ("ip", OWN, perms::ALL)]);
+        for rig in [&open, &by_address] {
+            for header in ["Origin: null", "Sec-Fetch-Site: same-origin", "Host: zk1.example:8080"] {
+                assert_eq!(["127.0.0.1", OWN].map(|remote| rig.status(remote, &[IP, header])), [403; 2], "{header}");
+            }
+            for header in ["Host: LOCALHOST:8080", "Host: 127.0.0.1", "Host: [::1]:8080", "Host: zk1:8080"] {
+                assert_eq!(rig.status("127.0.0.1", &[IP, header]), 200, "{header}");
+            }
+        }
+        assert_eq!(open.status(OTHER, &[IP, "Host: zk1.example"]), 200);
+
+        let restricted = Rig::new("", &[("digest", DIGEST, perms::ALL)]);
+        assert_eq!(restricted.status("127.0.0.1", &[PASSWORD, "Host: zk1.example"]), 200);
+        assert_eq!(restricted.status(OTHER, &[PASSWORD, "Origin: http://zk1.example"]), 403);
+    }
+}
