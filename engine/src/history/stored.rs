@@ -16,7 +16,7 @@ use super::inventory::Inventory;
 use super::layout::{DataLayout, LOG_DIR, SNAPSHOT_DIR};
 use super::refusal::Refusal;
 use super::start_plan::{Identities, StartPlan};
-use super::{History, adoption, from_backup, log_location};
+use super::{History, adoption, catalog, from_backup, log_location};
 use crate::error::StorageError;
 use crate::txnlog::segment;
 use corral_proto::Zxid;
@@ -230,10 +230,17 @@ impl StoredHistory {
 
     /// Returns true if the server last ran standalone, so that no ensemble can have more than its log.
     pub fn is_standalone(&self) -> bool {
-        // Each of these two records alone can outlive the time as a standalone server.
-        let has_left_ensemble = self.inventory.epochs.as_ref().is_ok_and(|epochs| epochs.standalone_from().is_some())
-            && HighWaterMark::is_standalone(&self.layout.data_dir);
-        has_left_ensemble || matches!(self.promised(), Ok(None))
+        let data_dir = &self.layout.data_dir;
+        let is_marked = HighWaterMark::is_standalone(data_dir);
+        match &self.inventory.epochs {
+            // A member has no epochs before its first start, or after a restore. Images give any server a `myid`.
+            Ok(epochs) if epochs.promised().is_none() => {
+                is_marked || !["myid", catalog::BACKUP_REPLY].iter().any(|name| data_dir.join(name).exists())
+            }
+            // Each of these two records alone can outlive the time as a standalone server.
+            Ok(epochs) => is_marked && epochs.standalone_from().is_some(),
+            Err(_) => false,
+        }
     }
 
     /// The last commit point that the server has recorded, or zero. More may have been committed since.

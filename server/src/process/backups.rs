@@ -10,7 +10,6 @@ use crate::os::spawn;
 use crate::replica::Confirmation;
 use crate::storage::commit_point::Responder;
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded};
-use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -18,53 +17,49 @@ use std::time::Duration;
 
 /// The interval at which it checks for requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval doubles up to this one while a request outlasts its rounds, as that of a suspended backup does.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// The interval at which it asks `core-0` during a round.
 const ROUND_INTERVAL: Duration = Duration::from_millis(10);
-/// The pause before it creates the files again, after they were deleted or could not be created.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of polls after which it checks again that its files are in place.
+const POLLS_PER_CHECK: u64 = 10;
 
-/// Answers backups until the result is dropped. `announced` is the reply file, if the start has locked it.
-pub(super) fn answer(shared: &Arc<ServerState>, announced: Option<File>) -> Result<Sender<()>, String> {
-    let path = &shared.config.data_dir;
-    let data_dir = File::open(path).map_err(|error| format!("cannot open {}: {error}", path.display()))?;
-    let opened = Responder::open(&data_dir, announced);
-
+/// Answers backups until the result is dropped.
+pub(super) fn answer(shared: &Arc<ServerState>, responder: Responder) -> Result<Sender<()>, String> {
     let (owner, stop) = bounded(0);
-    let mut thread = BackupThread {
-        shared: Arc::downgrade(shared),
-        data_dir,
-        path: path.clone(),
-        stop,
-        rounds: 0,
-        has_warned: false,
-    };
-    spawn("backups", move || thread.run(opened))?;
+    let data_dir = shared.config.data_dir.clone();
+    let thread = BackupThread { shared: Arc::downgrade(shared), responder, data_dir, stop, has_warned: false };
+    spawn("backups", move || thread.run())?;
     Ok(owner)
 }
 
 struct BackupThread {
     shared: Weak<ServerState>,
-    /// The open directory keeps the files off a volume that is later mounted over it.
-    data_dir: File,
-    path: PathBuf,
+    responder: Responder,
+    data_dir: PathBuf,
     stop: Receiver<()>,
-    /// Numbers the requests to the replica. The numbers in the reply file begin again if it is deleted.
-    rounds: u64,
     has_warned: bool,
 }
 
 impl BackupThread {
-    fn run(&mut self, mut opened: io::Result<Responder>) {
-        loop {
-            match opened {
-                Ok(responder) => self.answer_requests(responder),
-                Err(error) => self.warn_once(&error),
+    fn run(mut self) {
+        let mut interval = POLL_INTERVAL;
+        for poll in 0.. {
+            if poll % POLLS_PER_CHECK == 0 {
+                let result = self.responder.maintain();
+                self.warn_once(result);
             }
 
-            if !self.pause(RETRY_INTERVAL) {
+            let is_requested = self.responder.is_requested();
+            if is_requested {
+                let result = self.run_round();
+                self.warn_once(result);
+            }
+
+            if !self.pause(interval) {
                 return;
             }
-            opened = Responder::open(&self.data_dir, None);
+            interval = if is_requested { POLL_INTERVAL_MAX.min(2 * interval) } else { POLL_INTERVAL };
         }
     }
 
@@ -73,41 +68,28 @@ impl BackupThread {
         self.stop.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
     }
 
-    fn warn_once(&mut self, error: &io::Error) {
-        if !std::mem::replace(&mut self.has_warned, true) {
+    fn warn_once(&mut self, result: io::Result<()>) {
+        if let Err(error) = result
+            && !std::mem::replace(&mut self.has_warned, true)
+        {
             tracing::warn!(
-                "cannot use the files corral-backup-* in {}: {error}; backups of this member get no commit point until \
-                 the server can write them",
-                self.path.display()
+                "cannot write the files corral-backup-* in {}: {error}; backups of this member fail until that works",
+                self.data_dir.display()
             );
         }
     }
 
-    /// Returns when the server stops or the files are deleted.
-    fn answer_requests(&mut self, mut responder: Responder) {
-        while self.pause(POLL_INTERVAL) && !responder.is_deleted() {
-            if responder.is_requested()
-                && let Err(error) = self.run_round(&mut responder)
-            {
-                self.warn_once(&error);
-            }
-        }
-    }
-
     /// Goes on until a commit point is confirmed, or no backup waits any more.
-    fn run_round(&mut self, responder: &mut Responder) -> io::Result<()> {
-        responder.begin_round()?;
-        self.rounds += 1;
-
-        let round = self.rounds;
+    fn run_round(&mut self) -> io::Result<()> {
+        let round = self.responder.begin_round()?;
         while let Some(shared) = self.shared.upgrade() {
             let confirmation = shared.on_core(0, move |core| core.confirm_commit_point(round));
             let confirmation = confirmation.unwrap_or(Confirmation::NotServing);
             drop(shared);
-            responder.report(confirmation)?;
+            self.responder.report(confirmation)?;
 
             let is_confirmed = matches!(confirmation, Confirmation::Confirmed(_));
-            if is_confirmed || !self.pause(ROUND_INTERVAL) || !responder.is_requested() {
+            if is_confirmed || !self.pause(ROUND_INTERVAL) || !self.responder.is_requested() {
                 break;
             }
         }

@@ -31,6 +31,7 @@ use crate::config::Config;
 use crate::machine::{CoreExchange, Host};
 use crate::os::{descriptors_max, open_descriptors, spawn};
 use crate::requests::audit::log_server;
+use crate::storage::commit_point::Responder;
 use crate::storage::store::Store;
 use crate::traffic::sampler::Samples;
 use corral_engine::history::epochs::Epochs;
@@ -42,7 +43,6 @@ use crossbeam::channel::{Receiver, Sender, bounded};
 use crossbeam::queue::{ArrayQueue, SegQueue};
 use mio::Poll;
 use parking_lot::Mutex;
-use std::fs::File;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -101,8 +101,8 @@ pub(super) struct Opened {
     /// Only if clients can log in.
     pub(super) logins: Option<LoginOptions>,
     pub(super) session_passwords: SessionPasswords,
-    /// The locked file in which a member replies to backups, if an earlier run has left one.
-    pub(super) backup_reply: Option<File>,
+    /// Only a member answers backups.
+    pub(super) responder: Option<Responder>,
 }
 
 /// Creates the epoll instance of each core, and the handle through which other threads reach it.
@@ -245,7 +245,7 @@ impl Server {
             info: Mutex::new(Arc::new(info)),
         });
         Logins::start_threads(&shared)?;
-        let backups = membership.is_some().then(|| backups::answer(&shared, opened.backup_reply)).transpose()?;
+        let backups = opened.responder.map(|responder| backups::answer(&shared, responder)).transpose()?;
 
         let (result, ended) = bounded(cores);
         let admin_address = http.as_ref().and_then(Http::admin_address);

@@ -25,7 +25,7 @@ use crate::config::Config;
 use crate::config::FourLetterWords;
 use crate::config::processors::listed;
 use crate::requests::audit::log_server;
-use crate::storage::commit_point;
+use crate::storage::commit_point::Responder;
 use crate::storage::directories::nearest_existing;
 use crate::storage::prepared::{Applied, Prepared, RecoveryTimes};
 use crate::storage::risks;
@@ -40,7 +40,6 @@ use corral_engine::history::restore::Restored;
 use corral_net::tls::{PeerOptions, ServerOptions, TlsError};
 use rand::{Rng, SeedableRng};
 use rustix::thread::sched_getaffinity;
-use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,14 +99,23 @@ fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(S
     let credentials = Credentials::load(&config)?;
     config.host = dedicated::claim(&config.host, nearest_existing(&config.log_dir.join(LOG_DIR)));
 
-    let backup_reply = config.members.as_ref().and_then(|_| commit_point::announce(&config.data_dir));
+    let responder = announce_to_backups(&config);
     let prepared = Prepared::new(&config, dropped_voters, seed).map_err(StorageError::from)?;
     let sockets = Sockets::open(&config)?;
     credentials.check_replay_cache(&config)?;
 
     let (data, sockets) = apply_plan(&config, prepared, sockets)?;
     data.report(&config);
-    serve(&config, credentials, data, sockets, backup_reply, seed)
+
+    // The start may have created the directory.
+    let responder = responder.or_else(|| announce_to_backups(&config));
+    serve(&config, credentials, data, sockets, responder, seed)
+}
+
+/// Makes the backups of a member wait for its commit point. A standalone server's log is all that they need.
+fn announce_to_backups(config: &Config) -> Option<Responder> {
+    config.members.as_ref()?;
+    Responder::announce(&config.data_dir).ok()
 }
 
 /// The certificates, logins and secrets for clients and peers.
@@ -239,7 +247,7 @@ fn serve(
     credentials: Credentials,
     data: Data,
     sockets: Sockets,
-    backup_reply: Option<File>,
+    responder: Option<Responder>,
     seed: u64,
 ) -> Result<(Server, String), StartError> {
     let Credentials { certificates, peer_certificates, logins, session_passwords, handshake } = credentials;
@@ -265,7 +273,7 @@ fn serve(
         peer_certificates,
         logins,
         session_passwords,
-        backup_reply,
+        responder,
     };
     let pinning = Pinning::new(&config.host.processors, sched_getaffinity(None).unwrap_or_default());
     let server = pinning

@@ -1,13 +1,14 @@
-//! How a backup asks a running member for a commit point, through two files in its `dataDir`.
+//! How a backup asks a running member for a commit point, through its `dataDir`.
 //!
-//! The backup holds a shared lock on the request file while it waits. As long as anybody does, the member runs numbered
-//! rounds of confirmation, and reports their progress in the reply file. It locks that file for as long as it runs,
-//! which tells it apart from a stopped member and from an earlier release.
+//! A member locks that directory from the beginning of its start, which tells it apart from a stopped member and from
+//! an earlier release. A backup holds a shared lock on the request file while it waits. As long as anybody does, the
+//! member runs numbered rounds of confirmation, and reports their progress in the reply file.
 //!
 //! Unlike a socket, this needs only read access, works across containers and on a read-only mount, and leaves nothing
 //! in the directory that a program could fail to copy.
 //!
-//! **Invariant**: a backup accepts only the result of a round that began after its request.
+//! **Invariants**: a backup accepts only the result of a round that began after its request. Whatever happens to the
+//! two files, a running member is not taken for a stopped one.
 //!
 //! **Not here**: how a round confirms a commit point ([`crate::replica`]), and the member's thread
 //! ([`crate::process`]).
@@ -18,10 +19,11 @@ use crate::replica::Confirmation;
 use corral_engine::StorageError;
 use corral_engine::history::catalog::{BACKUP_REPLY, BACKUP_REQUEST};
 use corral_proto::Zxid;
-use rustix::fs::{Mode, OFlags, openat};
+use rustix::fs::{AtFlags, Mode, OFlags, fstat, openat, statat, unlinkat};
+use rustix::io::Errno;
 use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -30,26 +32,26 @@ const READ_INTERVAL: Duration = Duration::from_millis(5);
 /// A member that has not updated the reply for this long does not respond.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// The size of a reply. It is constant, so that overwriting one needs no free space.
-const REPLY_BYTES: usize = 79;
+const REPLY_BYTES: usize = 62;
 
 /// The contents of the reply file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Reply {
     /// Counts the writes of the file, which shows that the member is alive.
     updates: u64,
-    /// The newest round that has begun.
-    begun: u64,
-    /// The newest round that has confirmed a commit point, and that point.
-    confirmed: u64,
-    commit_point: Zxid,
-    is_serving: bool,
+    round: u64,
+    confirmation: Confirmation,
 }
 
 impl Reply {
-    /// A line of hexadecimal numbers. It ends with a checksum, because a read can overlap a write.
+    /// One line, which ends with a checksum because a read can overlap a write.
     fn encode(self) -> String {
-        let Reply { updates, begun, confirmed, commit_point: Zxid(zxid), is_serving } = self;
-        let fields = format!("{updates:016x} {begun:016x} {confirmed:016x} {zxid:016x} {}", u8::from(is_serving));
+        let (state, Zxid(zxid)) = match self.confirmation {
+            Confirmation::NotServing => ('n', Zxid::ZERO),
+            Confirmation::Pending => ('p', Zxid::ZERO),
+            Confirmation::Confirmed(zxid) => ('c', zxid),
+        };
+        let fields = format!("{:016x} {:016x} {zxid:016x} {state}", self.updates, self.round);
         format!("{fields} {:08x}\n", crc32c::crc32c(fields.as_bytes()))
     }
 
@@ -59,15 +61,14 @@ impl Reply {
         file.read_exact_at(&mut bytes, 0).ok()?;
         let line = str::from_utf8(&bytes).ok()?;
 
-        let mut fields = line.split(' ');
-        let mut next = || u64::from_str_radix(fields.next()?, 16).ok();
-        let reply = Reply {
-            updates: next()?,
-            begun: next()?,
-            confirmed: next()?,
-            commit_point: Zxid(next()? as i64),
-            is_serving: next()? == 1,
+        let [updates, round, zxid, state, _] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+        let number = |digits| u64::from_str_radix(digits, 16).ok();
+        let confirmation = match state {
+            "n" => Confirmation::NotServing,
+            "p" => Confirmation::Pending,
+            _ => Confirmation::Confirmed(Zxid(number(zxid)? as i64)),
         };
+        let reply = Reply { updates: number(updates)?, round: number(round)?, confirmation };
         (reply.encode() == line).then_some(reply)
     }
 }
@@ -87,148 +88,153 @@ pub enum Unconfirmed {
 /// A backup's way to a running member.
 #[derive(Debug)]
 pub struct Requester {
-    request: PathBuf,
-    reply: File,
+    data_dir: PathBuf,
 }
 
 impl Requester {
     /// Returns `None` unless a member that answers requests runs in `data_dir`.
     ///
     /// # Errors
-    /// When the reply file exists, but cannot be opened or locked.
+    /// When the directory cannot be opened.
     pub fn find(data_dir: &Path) -> Result<Option<Requester>, StorageError> {
-        let path = data_dir.join(BACKUP_REPLY);
-        let reply = match File::open(&path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(StorageError::io("open", &path)(error)),
-        };
-
-        match reply.try_lock_shared() {
-            Ok(()) => {
-                let _ = reply.unlock();
-                Ok(None)
-            }
-            Err(TryLockError::WouldBlock) => Ok(Some(Requester { request: data_dir.join(BACKUP_REQUEST), reply })),
-            Err(TryLockError::Error(error)) => Err(StorageError::io("lock", &path)(error)),
-        }
+        let dir = File::open(data_dir).map_err(StorageError::io("open", data_dir))?;
+        let is_running = matches!(dir.try_lock_shared(), Err(TryLockError::WouldBlock));
+        let _ = dir.unlock();
+        Ok(is_running.then(|| Requester { data_dir: data_dir.to_owned() }))
     }
 
     /// Waits for a commit point that includes everything that the ensemble has committed before this call.
     ///
     /// # Errors
-    /// The outer one is a file that cannot be used, and the inner one is the member's state after `timeout`.
+    /// The outer one is a file that cannot be opened, and the inner one is the member's state after `timeout`.
     pub fn confirm(&self, timeout: Duration) -> Result<Result<Zxid, Unconfirmed>, StorageError> {
         let deadline = Instant::now() + timeout;
-        let request = File::open(&self.request).map_err(StorageError::io("open", &self.request))?;
-
         let mut first: Option<Reply> = None;
-        let mut latest = (Reply::default(), Instant::now());
+        let mut latest: Option<(Reply, Instant)> = None;
+        let mut _request = None;
+
+        // The files are opened again each time, because the member may have yet to create or replace them.
         while Instant::now() < deadline {
-            if let Some(reply) = Reply::read(&self.reply) {
-                if reply.confirmed > first.get_or_insert(reply).begun {
-                    return Ok(Ok(reply.commit_point));
+            if let Some(reply) = self.open(BACKUP_REPLY)?.as_ref().and_then(Reply::read) {
+                let first = *first.get_or_insert(reply);
+                if let Confirmation::Confirmed(zxid) = reply.confirmation
+                    && reply.round != first.round
+                {
+                    return Ok(Ok(zxid));
                 }
-                if reply != latest.0 {
-                    latest = (reply, Instant::now());
+                if reply != latest.map_or(first, |(latest, _)| latest) {
+                    latest = Some((reply, Instant::now()));
                 }
             }
 
-            // This is repeated, because the member locks the file for a moment whenever it checks for requests.
-            if let Err(TryLockError::Error(error)) = request.try_lock_shared() {
-                return Err(StorageError::io("lock", &self.request)(error));
+            // The member locks this file for a moment whenever it checks for requests.
+            if let Some(request) = self.open(BACKUP_REQUEST)?
+                && request.try_lock_shared().is_ok()
+            {
+                _request = Some(request);
             }
             std::thread::sleep(READ_INTERVAL);
         }
 
-        let (reply, updated) = latest;
-        if first.is_none_or(|first| first == reply) || updated.elapsed() > SILENCE_MAX {
-            return Ok(Err(Unconfirmed::NoResponse));
+        Ok(Err(match latest.filter(|(_, updated)| updated.elapsed() <= SILENCE_MAX) {
+            None => Unconfirmed::NoResponse,
+            Some((Reply { confirmation: Confirmation::NotServing, .. }, _)) => Unconfirmed::NotServing,
+            Some(_) => Unconfirmed::NoCommit,
+        }))
+    }
+
+    fn open(&self, name: &str) -> Result<Option<File>, StorageError> {
+        let path = self.data_dir.join(name);
+        match File::open(&path) {
+            Ok(file) => Ok(Some(file)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(StorageError::io("open", &path)(error)),
         }
-        Ok(Err(if reply.is_serving { Unconfirmed::NoCommit } else { Unconfirmed::NotServing }))
     }
 }
 
-/// Locks the reply file of an earlier run, so that a backup waits for a member that is still loading its data. This
-/// changes nothing in the directory.
-pub(crate) fn announce(data_dir: &Path) -> Option<File> {
-    let reply = File::options().read(true).write(true).open(data_dir.join(BACKUP_REPLY)).ok()?;
-    reply.try_lock().ok()?;
-    Some(reply)
-}
-
-/// The member's end.
+/// The member's end. It holds the lock on the directory until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Responder {
-    request: File,
-    reply_file: File,
+    /// Files are created through this descriptor, which keeps them off a volume that is later mounted over it.
+    data_dir: File,
+    request_file: Option<File>,
+    reply_file: Option<File>,
     reply: Reply,
 }
 
 impl Responder {
-    /// Creates the files in the opened `data_dir`. `announced` is the result of [`announce`].
-    pub(crate) fn open(data_dir: &File, announced: Option<File>) -> io::Result<Responder> {
-        let open = |name: &str| {
-            let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC | OFlags::NOFOLLOW;
-            openat(data_dir, name, flags, Mode::from_raw_mode(0o666)).map(File::from)
-        };
-        let request = open(BACKUP_REQUEST)?;
-        let reply_file = match announced {
-            Some(file) => file,
-            None => open(BACKUP_REPLY)?,
-        };
-        reply_file.try_lock()?;
-
+    /// Locks `data_dir`, so that backups wait for this member. This changes nothing in the directory.
+    pub(crate) fn announce(data_dir: &Path) -> io::Result<Responder> {
         // A backup may have been waiting since before a restart, so the numbers go on.
-        let reply = Reply::read(&reply_file).unwrap_or_default();
-        let mut responder = Responder { request, reply_file, reply };
+        let earlier = File::open(data_dir.join(BACKUP_REPLY)).ok().as_ref().and_then(Reply::read);
+        let round = earlier.map_or(0, |reply| reply.round);
+        let reply = Reply { updates: 0, round, confirmation: Confirmation::NotServing };
 
-        // This allocates the file's block. On a full disk the lock is still needed, so that backups fail.
-        let _ = responder.publish(reply);
-        Ok(responder)
+        let data_dir = File::open(data_dir)?;
+        let _ = data_dir.try_lock();
+        Ok(Responder { data_dir, request_file: None, reply_file: None, reply })
     }
 
-    /// Returns true if another program has deleted one of the files.
-    pub(crate) fn is_deleted(&self) -> bool {
-        [&self.request, &self.reply_file].iter().any(|file| file.metadata().is_ok_and(|file| file.nlink() == 0))
+    /// Takes the lock if a backup was testing it at the start, and creates the files if they are missing or were
+    /// replaced. Call it regularly, between rounds.
+    pub(crate) fn maintain(&mut self) -> io::Result<()> {
+        let _ = self.data_dir.try_lock();
+
+        if !self.is_named(self.request_file.as_ref(), BACKUP_REQUEST) {
+            self.request_file = Some(self.create(BACKUP_REQUEST)?);
+        }
+        if !self.is_named(self.reply_file.as_ref(), BACKUP_REPLY) {
+            self.reply_file = Some(self.create(BACKUP_REPLY)?);
+            self.report(Confirmation::NotServing)?;
+        }
+        Ok(())
+    }
+
+    fn is_named(&self, file: Option<&File>, name: &str) -> bool {
+        let Some(Ok(opened)) = file.map(fstat) else { return false };
+        statat(&self.data_dir, name, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|named| named.st_ino == opened.st_ino)
+    }
+
+    /// Opens or creates a file. It replaces one that it cannot open, as after a start as another user.
+    fn create(&self, name: &str) -> io::Result<File> {
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC | OFlags::NOFOLLOW;
+        let open = || openat(&self.data_dir, name, flags, Mode::from_raw_mode(0o666));
+
+        let file = match open() {
+            Err(Errno::ACCESS | Errno::LOOP) if unlinkat(&self.data_dir, name, AtFlags::empty()).is_ok() => open(),
+            opened => opened,
+        };
+        Ok(file?.into())
     }
 
     /// Returns true while a backup waits.
     pub(crate) fn is_requested(&self) -> bool {
-        match self.request.try_lock() {
-            Ok(()) => {
-                let _ = self.request.unlock();
-                false
-            }
-            Err(error) => matches!(error, TryLockError::WouldBlock),
-        }
+        let Some(file) = &self.request_file else { return false };
+        let is_locked = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
+        let _ = file.unlock();
+        is_locked
     }
 
-    /// Begins a round. Its confirmation must be requested after this call.
-    pub(crate) fn begin_round(&mut self) -> io::Result<()> {
-        self.publish(Reply { begun: self.reply.begun.wrapping_add(1), ..self.reply })
+    /// Begins a round, and returns its number. Its confirmation must be requested after this call.
+    pub(crate) fn begin_round(&mut self) -> io::Result<u64> {
+        self.reply.round = self.reply.round.wrapping_add(1);
+        self.report(Confirmation::Pending)?;
+        Ok(self.reply.round)
     }
 
     /// Reports the progress of the current round.
     pub(crate) fn report(&mut self, confirmation: Confirmation) -> io::Result<()> {
-        let mut reply = Reply { is_serving: confirmation != Confirmation::NotServing, ..self.reply };
-        if let Confirmation::Confirmed(zxid) = confirmation {
-            reply.confirmed = reply.begun;
-            reply.commit_point = zxid;
-        }
-        self.publish(reply)
-    }
-
-    fn publish(&mut self, reply: Reply) -> io::Result<()> {
-        self.reply = Reply { updates: reply.updates.wrapping_add(1), ..reply };
-        self.reply_file.write_all_at(self.reply.encode().as_bytes(), 0)
+        self.reply = Reply { updates: self.reply.updates + 1, confirmation, ..self.reply };
+        let file = self.reply_file.as_ref().ok_or(ErrorKind::NotFound)?;
+        file.write_all_at(self.reply.encode().as_bytes(), 0)
     }
 }
 
 impl Drop for Responder {
     fn drop(&mut self) {
         // In a program that embeds the server, a child process shares the file between `fork` and `exec`.
-        let _ = self.reply_file.unlock();
+        let _ = self.data_dir.unlock();
     }
 }
 
@@ -236,15 +242,23 @@ impl Drop for Responder {
 mod tests {
     use super::*;
     use corral_testkit::{WAIT_MAX, temp_dir, wait_until};
+    use std::fs;
 
-    fn open(dir: &Path) -> Responder {
-        Responder::open(&File::open(dir).unwrap(), announce(dir)).unwrap()
+    fn start(dir: &Path) -> Responder {
+        let mut responder = Responder::announce(dir).unwrap();
+        responder.maintain().unwrap();
+        responder
+    }
+
+    fn confirm(responder: &mut Responder, zxid: Zxid) {
+        responder.begin_round().unwrap();
+        responder.report(Confirmation::Confirmed(zxid)).unwrap();
     }
 
     #[test]
     fn a_backup_ignores_the_round_that_was_under_way_even_across_a_restart() {
         let dir = temp_dir();
-        let mut responder = open(dir.path());
+        let mut responder = start(dir.path());
         responder.begin_round().unwrap();
         assert!(!responder.is_requested());
 
@@ -254,38 +268,50 @@ mod tests {
         responder.report(Confirmation::Confirmed(Zxid(5))).unwrap();
         drop(responder);
 
-        let mut responder = open(dir.path());
-        responder.begin_round().unwrap();
-        responder.report(Confirmation::Confirmed(Zxid(8))).unwrap();
+        confirm(&mut start(dir.path()), Zxid(8));
         assert_eq!(backup.join().unwrap(), Ok(Zxid(8)));
     }
 
     #[test]
-    fn only_a_running_member_is_found_and_a_starting_one_confirms_nothing() {
+    fn a_starting_member_is_found_and_confirms_nothing() {
         let dir = temp_dir();
-        assert!(announce(dir.path()).is_none());
-        assert!(Requester::find(dir.path()).unwrap().is_none());
+        for _ in 0..2 {
+            assert!(Requester::find(dir.path()).unwrap().is_none());
 
-        let mut responder = open(dir.path());
-        responder.begin_round().unwrap();
-        responder.report(Confirmation::Confirmed(Zxid(5))).unwrap();
-        drop(responder);
-        assert!(Requester::find(dir.path()).unwrap().is_none());
+            let mut responder = Responder::announce(dir.path()).unwrap();
+            let requester = Requester::find(dir.path()).unwrap().unwrap();
+            assert_eq!(requester.confirm(READ_INTERVAL * 4).unwrap(), Err(Unconfirmed::NoResponse));
 
-        let _starting = announce(dir.path()).unwrap();
+            responder.maintain().unwrap();
+            confirm(&mut responder, Zxid(5));
+        }
+    }
+
+    #[test]
+    fn files_that_were_moved_away_or_cannot_be_opened_are_replaced() {
+        let dir = temp_dir();
+        let mut responder = start(dir.path());
+        fs::rename(dir.path().join(BACKUP_REPLY), dir.path().join("moved")).unwrap();
+        fs::remove_file(dir.path().join(BACKUP_REQUEST)).unwrap();
+        std::os::unix::fs::symlink("moved", dir.path().join(BACKUP_REQUEST)).unwrap();
         let requester = Requester::find(dir.path()).unwrap().unwrap();
-        assert_eq!(requester.confirm(READ_INTERVAL * 4).unwrap(), Err(Unconfirmed::NoResponse));
+
+        responder.maintain().unwrap();
+        let backup = std::thread::spawn(move || requester.confirm(WAIT_MAX).unwrap());
+        wait_until("the backup waits", || responder.is_requested());
+        confirm(&mut responder, Zxid(8));
+        assert_eq!(backup.join().unwrap(), Ok(Zxid(8)));
     }
 
     #[test]
     fn a_torn_reply_is_not_read() {
         let file = tempfile::tempfile().unwrap();
-        let reply = Reply { updates: 9, begun: 4, confirmed: 3, commit_point: Zxid::new(2, 7), is_serving: true };
+        let reply = Reply { updates: 9, round: 4, confirmation: Confirmation::Confirmed(Zxid::new(2, 7)) };
         file.write_all_at(reply.encode().as_bytes(), 0).unwrap();
         assert_eq!(Reply::read(&file), Some(reply));
 
-        let next = Reply { confirmed: 4, commit_point: Zxid::new(2, 9), ..reply }.encode();
-        file.write_all_at(&next.as_bytes()[..REPLY_BYTES - 20], 0).unwrap();
+        let next = Reply { updates: 10, round: 5, confirmation: Confirmation::Pending }.encode();
+        file.write_all_at(&next.as_bytes()[..34], 0).unwrap();
         assert_eq!(Reply::read(&file), None);
     }
 }

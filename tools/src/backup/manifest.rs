@@ -118,6 +118,11 @@ impl Manifest {
         *known
     }
 
+    /// Records that a standalone server has continued `base`, and has thereby committed all of it.
+    pub(super) fn forget_end(&mut self, base: &Base) {
+        self.ends.remove(&base.name());
+    }
+
     /// Records the contents of `backup` after a successful run, which has completed its newest base.
     ///
     /// # Errors

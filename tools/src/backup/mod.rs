@@ -35,6 +35,7 @@ use base::Base;
 use copied_log::CopiedLog;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
+use corral_engine::history::StoredHistory;
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::{Corruption, StorageError};
@@ -121,7 +122,9 @@ fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<St
     let is_confirmed = source.member.is_some();
     manifest.standalone = !is_confirmed && source.files.is_standalone();
     let is_complete = is_confirmed || manifest.standalone;
-    if !manifest.standalone {
+    if manifest.standalone {
+        manifest.forget_end(&base);
+    } else {
         let committed = if is_confirmed { last } else { committed.min(last) };
         let end = manifest.set_end(&base, MemberEnd::new(is_confirmed, committed));
         if !is_confirmed {
@@ -240,6 +243,12 @@ fn claim(to: &Path, identity: Identity) -> Result<File, Failure> {
         && !to.is_dir()
     {
         return Err(failure.into());
+    }
+
+    // A running member holds the lock that is taken below.
+    if StoredHistory::is_data_dir(to) {
+        let why = "is the data directory of a server; specify a different directory for the backup";
+        return Err(Failure::Usage(format!("{} {why}", to.display())));
     }
 
     // Only one of them may write the file that is locked below. A medium that cannot lock a directory does without

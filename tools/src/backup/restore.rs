@@ -107,8 +107,12 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     writeln!(out, "{}: {}{time}", to.display(), summary(&tree))?;
 
     // A standalone server also has a later epoch after its counter has wrapped.
-    if last.epoch() > 0 && !verifier.manifest.standalone {
-        report_end(verifier.manifest.end_of(&base).unwrap_or_default(), last, out, warn)?;
+    let is_of_ensemble = last.epoch() > 0 && !verifier.manifest.standalone;
+    if let Some(end) = verifier.manifest.end_of(&base).or(is_of_ensemble.then(MemberEnd::default)) {
+        report_end(end, last, out, warn)?;
+    }
+
+    if is_of_ensemble {
         warn(&format!(
             "this backup is from an ensemble. If only one member is restored, it resynchronizes to the current data \
              of the others. To restore the ensemble, stop all members, move their data away, and for each one run \
@@ -121,17 +125,15 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     Ok(())
 }
 
-/// Repeats how the backup of a member has ended. `last` is the last restored transaction.
+/// Repeats how the backup of a member has ended. `last` is the last restored transaction. An earlier one that is known
+/// to be committed needs no warning.
 fn report_end(end: MemberEnd, last: Zxid, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let committed = end.committed();
     if end.is_confirmed && last <= committed {
-        return Ok(writeln!(
-            out,
-            "the backup reaches transaction {committed}, a commit point that the ensemble confirmed"
-        )?);
+        writeln!(out, "its base backup ends with transaction {committed}, a commit point that the ensemble confirmed")?;
+    } else if last >= committed {
+        warn(&format!("this backup does not end at a confirmed commit point: {}", end.caveat(last)));
     }
-
-    warn(&format!("this backup does not end at a confirmed commit point: {}", end.caveat(last)));
     Ok(())
 }
 

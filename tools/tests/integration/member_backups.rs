@@ -7,7 +7,7 @@ use corral_net::client::{BlockingClient, Session};
 use corral_proto::{Request, Txn, Zxid};
 use corral_testkit::backups::{CAVEAT, assert_confirmed_backup_has, back_up, restore};
 use corral_testkit::ensemble::{Ensemble, Implementation};
-use corral_testkit::{WAIT_MAX, connect, create, eventually, temp_dir, wait_until};
+use corral_testkit::{WAIT_MAX, connect, create, eventually, temp_dir};
 use std::fs;
 use std::path::Path;
 
@@ -43,12 +43,14 @@ fn every_role_confirms_a_commit_point_without_a_login() {
         assert_confirmed_backup_has(ensemble.dir(id), &path);
     }
 
-    // A job that deletes old files finds this one.
-    let reply = ensemble.dir(1).join("corral-backup-reply");
-    fs::remove_file(&reply).unwrap();
-    wait_until("the member has written the file again", || reply.metadata().is_ok_and(|file| file.len() > 0));
+    // A job that deletes old files finds these.
+    for name in ["corral-backup-request", "corral-backup-reply"] {
+        fs::remove_file(ensemble.dir(1).join(name)).unwrap();
+    }
     create(&mut client, "/later", b"").unwrap();
     assert_confirmed_backup_has(ensemble.dir(1), "/later");
+
+    assert!(back_up(ensemble.dir(1), ensemble.dir(2)).expect_exit(2).contains("is the data directory of a server"));
 }
 
 #[test]
@@ -107,4 +109,9 @@ fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it(
         assert_eq!(restored.paths.contains("/later"), options.is_empty());
         assert!(!restored.run.err.contains(CAVEAT), "{}", restored.run.err);
     }
+
+    // A member is not taken for a standalone server when it has no epochs, as after a restore.
+    ensemble.kill(deposed);
+    fs::remove_file(data.join("epochs")).unwrap();
+    assert!(back_up(&data, &dir.path().join("second")).err.contains(CAVEAT));
 }
