@@ -84,7 +84,9 @@ fn metrics_and_routes_are_pinned() {
     }
 
     // These fields exist only after a second walk of the tree.
-    route_fields.retain(|name| !name.contains(".growth.") && !(name.contains(".fastest_by_") && name.contains("[]")));
+    let is_about_growth =
+        |name: &str| name.contains(".growth.") || name.contains(".fastest_by_") && name.contains("[]");
+    route_fields.retain(|name| !is_about_growth(name));
     for (list, names) in [("mntr", mntr), ("metrics", metrics), ("routes", routes), ("route-fields", route_fields)] {
         assert_pinned(list, &names);
     }
