@@ -609,8 +609,7 @@ mod tests {
     const BLOCK: usize = BlockSize::MIN.bytes();
     const LONG: Duration = Duration::from_secs(60);
 
-    /// A ring as this kernel gets it, and one as each older kernel does. Keep them all until the end of a test,
-    /// because the teardown of a ring interrupts the next sleep of its thread.
+    /// A ring as this kernel gets it, and one as each older kernel does.
     fn rings(sync: LogSync) -> Vec<Ring> {
         let (_, best) = build_best().unwrap();
         let all = [TaskRun::Deferred, TaskRun::Cooperative, TaskRun::Interrupting];
@@ -641,7 +640,13 @@ mod tests {
 
         std::thread::scope(|scope| {
             let observer = scope.spawn(observe);
-            let is_readable = ring.wait(epoll, LONG).unwrap();
+            // The teardown of an earlier ring of this thread interrupts a sleep, which then has no result.
+            let late = Instant::now() + LONG;
+            let mut is_readable = false;
+            while !is_readable && ring.events.is_empty() && !ring.has_completions() {
+                is_readable = ring.wait(epoll, LONG).unwrap();
+                assert!(Instant::now() < late, "the wake-up was lost");
+            }
             (observer.join().unwrap(), is_readable)
         })
     }
