@@ -18,10 +18,11 @@ use super::http::{Request, Response};
 use crate::config::Config;
 use crate::options::{AccessOptions, Scheme};
 use crate::requests::identity::Identities;
+use crate::requests::scheme::SUPER;
 use corral_engine::Tree;
 use corral_proto::AclList;
 use corral_proto::acl::perms;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 const PERMISSIONS: [i32; 5] = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
 
@@ -107,34 +108,37 @@ impl<'a> Policy<'a> {
             return refused("503 Service Unavailable", &format!("{key} is false"));
         }
 
-        if sender.subject.is_none()
-            && needs_no_credentials(&identities, sender, access, acl)
-            && let Some(why) = self.refusal_without_credentials(request, sender, host_name, tree)
-        {
-            return refused("403 Forbidden", why);
+        // An entry in an open ACL proves nothing, because any client can add one for itself.
+        let is_superuser = identities.list().iter().any(|(scheme, _)| scheme == SUPER);
+        let is_trusted = is_superuser || sender.subject.is_some();
+        if !is_trusted && !self.trusts_open_acl && !self.is_local(request, sender) && is_root_open(access, tree) {
+            return refused("403 Forbidden", OPEN_ACL);
+        }
+
+        if needs_no_credentials(&identities, sender, access, acl) && self.may_be_rebound(request, sender, host_name) {
+            return refused("403 Forbidden", FOREIGN_NAME);
         }
         Ok(identities)
     }
 
-    /// Why a request is refused although the ACL of `/` allows it for the sender's address.
-    fn refusal_without_credentials(
-        &self,
-        request: &Request,
-        sender: &Sender,
-        host_name: &str,
-        tree: &Tree,
-    ) -> Option<&'static str> {
-        // A container's port forwarder may give remote clients the container's own address, so only loopback counts.
-        let is_loopback = sender.remote.to_canonical().is_loopback();
-        let is_local = is_loopback && !request.is_forwarded;
-        if !is_local && !self.trusts_open_acl && is_root_open(&self.config.access, tree) {
-            return Some(OPEN_ACL);
-        }
+    /// Returns true if a request comes from this host.
+    fn is_local(&self, request: &Request, sender: &Sender) -> bool {
+        // A container's port forwarder may give remote clients the container's own address. So that address counts
+        // only if the admin server does not listen on loopback.
+        let is_wildcard = |host: &str| host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
+        let has_one_address = self.config.http.admin.as_ref().is_some_and(|(host, _)| !is_wildcard(host));
 
-        // Other hosts may know the server by any name. With TLS, a browser checks the name against the certificate.
-        let may_be_rebound = (is_loopback || sender.remote == sender.local) && !sender.uses_tls;
+        let is_own = sender.remote.to_canonical().is_loopback() || (has_one_address && sender.remote == sender.local);
+        is_own && !request.is_forwarded
+    }
+
+    /// Returns true if a web page may have sent a request by DNS rebinding.
+    fn may_be_rebound(&self, request: &Request, sender: &Sender, host_name: &str) -> bool {
+        // Programs on other hosts may know the server by any name. A browser can seem to be on another host, as behind
+        // a published port. With TLS, it checks the name against the certificate.
+        let is_own = sender.remote.to_canonical().is_loopback() || sender.remote == sender.local;
         let is_foreign = request.host.as_ref().is_some_and(|host| !self.is_own_name(host, host_name));
-        (may_be_rebound && is_foreign).then_some(FOREIGN_NAME)
+        (is_own || request.has_browser_agent) && !sender.uses_tls && is_foreign
     }
 
     /// Returns true if `host` is an address, or a name whose DNS records no stranger controls.
@@ -153,8 +157,8 @@ impl<'a> Policy<'a> {
 
 /// Returns true if the ACL of `/` gives all permissions to whoever connects.
 pub(crate) fn is_root_open(access: &AccessOptions, tree: &Tree) -> bool {
-    let stranger = Identities::from_address(Ipv4Addr::UNSPECIFIED.into());
-    has_all_permissions(&stranger, access, root_acl(tree))
+    let strangers = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()].map(Identities::from_address);
+    strangers.iter().any(|stranger| has_all_permissions(stranger, access, root_acl(tree)))
 }
 
 fn root_acl(tree: &Tree) -> AclList<'_> {
@@ -200,6 +204,7 @@ mod tests {
 
     impl Rig {
         fn new(settings: &str, root_acl: &[(&str, &str, i32)]) -> Rig {
+            let settings = format!("admin.serverAddress=0.0.0.0 {settings}");
             let settings: Vec<String> = settings.split_whitespace().map(str::to_owned).collect();
             let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
 
@@ -259,6 +264,7 @@ mod tests {
         for rig in [
             only_tls,
             Rig::new(LOGINS, &[ANYONE]),
+            Rig::new(LOGINS, &[ANYONE, ("digest", DIGEST, perms::ALL)]),
             Rig::new(LOGINS, &[("ip", "0.0.0.0/0", perms::ALL), ("ip", "::/0", perms::ALL)]),
             Rig::new(&format!("{LOGINS} skipACL=yes"), &[("digest", "other:hash", perms::ALL)]),
             Rig::new("admin.trustOpenAcl=false", &[ANYONE]),
@@ -274,12 +280,22 @@ mod tests {
     }
 
     #[test]
+    fn an_acl_that_is_open_only_to_ipv6_counts_as_open() {
+        assert_eq!(Rig::new(LOGINS, &[("ip", "::/0", perms::ALL)]).status("2001:db8::2", &[IP]), 403);
+    }
+
+    #[test]
+    fn the_only_address_of_the_admin_server_counts_as_this_host() {
+        let rig = Rig::new(&format!("{LOGINS} admin.serverAddress={OWN}"), &[ANYONE]);
+        assert_eq!([OWN, OTHER].map(|remote| rig.status(remote, &[IP])), [200, 403]);
+    }
+
+    #[test]
     fn each_remedy_authorizes_another_host() {
         let super_user = format!("{LOGINS} DigestAuthenticationProvider.superDigest={DIGEST}");
         for (rig, header) in [
             (Rig::new(&format!("{LOGINS} admin.trustOpenAcl=true"), &[ANYONE]), IP),
             (Rig::new(&super_user, &[ANYONE]), PASSWORD),
-            (Rig::new(LOGINS, &[ANYONE, ("digest", DIGEST, perms::ALL)]), PASSWORD),
             (
                 Rig::new(LOGINS, &[("world", "anyone", perms::ALL - perms::ADMIN), ("digest", DIGEST, perms::ADMIN)]),
                 PASSWORD,
@@ -304,6 +320,7 @@ mod tests {
             }
         }
         assert_eq!(open.status(OTHER, &[IP, "Host: zk1.example"]), 200);
+        assert_eq!(open.status(OTHER, &[IP, "Host: zk1.example", "User-Agent: Mozilla/5.0"]), 403);
 
         let restricted = Rig::new("", &[("digest", DIGEST, perms::ALL)]);
         assert_eq!(restricted.status("127.0.0.1", &[PASSWORD, "Host: zk1.example"]), 200);

@@ -226,6 +226,13 @@ fn has_same_words(a: &str, b: &str) -> bool {
     true
 }
 
+/// Returns true if `key` differs from `known` only in case, or by leaving out words.
+pub(super) fn says_no_more_than(key: &str, known: &str) -> bool {
+    let key = key.strip_prefix("zookeeper.").unwrap_or(key);
+    let known_words = words(known);
+    key.eq_ignore_ascii_case(known) || words(key).iter().all(|word| known_words.contains(word))
+}
+
 /// The words of a name such as `tickTime`, in lower case.
 fn words(name: &str) -> Vec<String> {
     let mut words = vec![String::new()];

@@ -66,8 +66,11 @@ pub(super) fn metrics_tls_only(given: &EffectiveSettings) -> Option<&Setting> {
         return None;
     }
 
-    let port = given.get("metricsProvider.httpsPort").filter(|port| port.value != "-1");
-    port.or_else(|| given.family("metricsProvider.ssl.").next())
+    // Any key of this family is accepted, so one in the wrong case is not reported as a typo.
+    given.family("metricsProvider.").find(|Setting { key, value, .. }| {
+        let key = key.to_ascii_lowercase();
+        (key == "metricsprovider.httpsport" && value != "-1") || key.starts_with("metricsprovider.ssl.")
+    })
 }
 
 /// One warning for each setting without effect.
@@ -199,6 +202,7 @@ mod tests {
     fn unsupported_tls_for_metrics_keeps_the_plaintext_port_closed() {
         for (settings, expected) in [
             ("httpsPort=7443", None),
+            ("httpsport=7443", None),
             ("ssl.keyStore.location=/k", None),
             ("httpsPort=7443 httpPort=7001", Some(7001)),
             ("httpsPort=-1", Some(7000)),

@@ -58,6 +58,12 @@ fn warning_if_redundant(Setting { key, value, origin }: &Setting, effective: &Ef
     }
 
     let meant = keys::nearest(key).filter(|meant| effective.has_value(meant, value))?;
+
+    // `admin.enableSsl` resembles `admin.enableServer`, but asks for a protection that it does not give.
+    if looks_like_security(key) && !keys::says_no_more_than(key, meant) {
+        return None;
+    }
+
     let key = printable(key);
     Some(format!("{origin}: {key}: unknown key, ignored as in ZooKeeper; {meant} has this value anyway, so remove it"))
 }
@@ -153,12 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn a_misnamed_key_with_another_value_is_an_error() {
+    fn a_misnamed_key_with_another_value_or_another_meaning_is_an_error() {
         for lines in [
             "quorum.auth.learner.loginContext=Peers",
             "quorum.auth.learner.loginContext=quorumlearner",
             "quorum.auth.server.loginContext=QuorumServer\nquorum.auth.server.saslLoginContext=Peers",
             "secureClientport=(none)",
+            "admin.enableSsl=true",
+            "quorum.auth.enableSsl=false",
         ] {
             assert!(start(lines, true).unwrap_err().contains("unknown key; did you mean"), "{lines}");
         }

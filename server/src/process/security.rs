@@ -140,8 +140,13 @@ pub(super) fn open_commands(config: &Config, passwords: &SessionPasswords) -> Op
 
     let protection =
         if config.authenticates_clients() { "clients must authenticate" } else { "sessions have a secret" };
+    let remedy = if config.access.skip {
+        "remove skipACL and restrict that ACL"
+    } else {
+        "restrict that ACL, which until then any client can take over"
+    };
     Some(format!(
-        "{protection}, but while the ACL of / is open, {} can use the admin commands {}; restrict that ACL, or set \
+        "{protection}, but while the ACL of / is open, {} can use the admin commands {}; {remedy}, or set \
          admin.enableServer=false",
         operators_with_open_acl(config, &policy),
         names.join(", ")
