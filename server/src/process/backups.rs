@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// The interval at which it asks `core-0` during a round.
 const ROUND_INTERVAL: Duration = Duration::from_millis(10);
-/// The number of polls after which it checks again that its files are in place.
+/// It checks that its files are in place before each round, and after this many polls without one.
 const POLLS_PER_CHECK: u64 = 10;
 
 /// Answers backups until the result is dropped.
@@ -45,15 +45,22 @@ impl BackupThread {
     fn run(mut self) {
         let mut interval = POLL_INTERVAL;
         for poll in 0.. {
-            if poll % POLLS_PER_CHECK == 0 {
+            let is_requested = self.responder.is_requested();
+            if is_requested || poll % POLLS_PER_CHECK == 0 {
                 let result = self.responder.maintain();
                 self.warn_once(result);
             }
-
-            let is_requested = self.responder.is_requested();
             if is_requested {
                 let result = self.run_round();
                 self.warn_once(result);
+            }
+
+            if poll == POLLS_PER_CHECK && !self.responder.has_lock() {
+                tracing::warn!(
+                    "another program has locked {}, so backups may take this member for a stopped one; let that \
+                     program lock another file",
+                    self.data_dir.display()
+                );
             }
 
             if !self.pause(interval) {

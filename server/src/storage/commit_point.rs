@@ -158,6 +158,7 @@ impl Requester {
 pub(crate) struct Responder {
     /// Files are created through this descriptor, which keeps them off a volume that is later mounted over it.
     data_dir: File,
+    has_lock: bool,
     request_file: Option<File>,
     reply_file: Option<File>,
     reply: Reply,
@@ -172,14 +173,14 @@ impl Responder {
         let reply = Reply { updates: 0, round, confirmation: Confirmation::NotServing };
 
         let data_dir = File::open(data_dir)?;
-        let _ = data_dir.try_lock();
-        Ok(Responder { data_dir, request_file: None, reply_file: None, reply })
+        let has_lock = data_dir.try_lock().is_ok();
+        Ok(Responder { data_dir, has_lock, request_file: None, reply_file: None, reply })
     }
 
     /// Takes the lock if a backup was testing it at the start, and creates the files if they are missing or were
     /// replaced. Call it regularly, between rounds.
     pub(crate) fn maintain(&mut self) -> io::Result<()> {
-        let _ = self.data_dir.try_lock();
+        self.has_lock = self.has_lock || self.data_dir.try_lock().is_ok();
 
         if !self.is_named(self.request_file.as_ref(), BACKUP_REQUEST) {
             self.request_file = Some(self.create(BACKUP_REQUEST)?);
@@ -189,6 +190,11 @@ impl Responder {
             self.report(Confirmation::NotServing)?;
         }
         Ok(())
+    }
+
+    /// Returns false as long as another program keeps the directory locked.
+    pub(crate) fn has_lock(&self) -> bool {
+        self.has_lock
     }
 
     fn is_named(&self, file: Option<&File>, name: &str) -> bool {
@@ -301,6 +307,20 @@ mod tests {
         wait_until("the backup waits", || responder.is_requested());
         confirm(&mut responder, Zxid(8));
         assert_eq!(backup.join().unwrap(), Ok(Zxid(8)));
+    }
+
+    #[test]
+    fn the_lock_is_taken_once_another_program_releases_it() {
+        let dir = temp_dir();
+        let other = File::open(dir.path()).unwrap();
+        other.lock_shared().unwrap();
+        let mut responder = start(dir.path());
+        assert!(!responder.has_lock());
+
+        other.unlock().unwrap();
+        responder.maintain().unwrap();
+        assert!(responder.has_lock());
+        assert!(Requester::find(dir.path()).unwrap().is_some());
     }
 
     #[test]

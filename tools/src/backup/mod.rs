@@ -36,6 +36,7 @@ use copied_log::CopiedLog;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::StoredHistory;
+use corral_engine::history::catalog::BACKUP_REPLY;
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::{Corruption, StorageError};
@@ -87,7 +88,10 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     };
     let _lock = claim(to, identity)?;
 
-    let source = Source { files: &server.files, member: Requester::find(from)? };
+    // On data that no member has used, the lock that reveals one belongs to another program.
+    let may_be_member = !server.files.is_standalone() || from.join(BACKUP_REPLY).exists();
+    let member = if may_be_member { Requester::find(from)? } else { None };
+    let source = Source { files: &server.files, member };
     let copied = copy(&source, to, warn);
 
     // A running server has its data in memory, and its frequent incremental backups must read only the new log.
@@ -129,7 +133,7 @@ fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<St
         let end = manifest.set_end(&base, MemberEnd::new(is_confirmed, committed));
         if !is_confirmed {
             warn(&format!(
-                "this member is stopped or runs Corral 0.3.0 or earlier, so it has confirmed no commit point: {}",
+                "this member is stopped, or cannot be asked for a commit point, as with Corral 0.3.0 or earlier: {}",
                 end.caveat(last)
             ));
         }

@@ -46,9 +46,9 @@ fn every_role_confirms_a_commit_point_without_a_login() {
     // A job that deletes old files finds these.
     for name in ["corral-backup-request", "corral-backup-reply"] {
         fs::remove_file(ensemble.dir(1).join(name)).unwrap();
+        create(&mut client, &format!("/{name}"), b"").unwrap();
+        assert_confirmed_backup_has(ensemble.dir(1), &format!("/{name}"));
     }
-    create(&mut client, "/later", b"").unwrap();
-    assert_confirmed_backup_has(ensemble.dir(1), "/later");
 
     assert!(back_up(ensemble.dir(1), ensemble.dir(2)).expect_exit(2).contains("is the data directory of a server"));
 }

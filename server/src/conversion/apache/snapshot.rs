@@ -174,6 +174,11 @@ impl Source<'_> {
     /// Reads more bytes. Returns false at the end.
     fn fill(&mut self) -> io::Result<bool> {
         self.bytes.drain(..std::mem::take(&mut self.at));
+
+        // The format has no checksum before its end, so a corrupt length makes a node seem as long as the file.
+        if self.bytes.try_reserve(CHUNK).is_err() {
+            return Err(invalid("a node does not fit into the memory, so its length is probably corrupt"));
+        }
         Ok(self.reader.by_ref().take(CHUNK as u64).read_to_end(&mut self.bytes)? > 0)
     }
 
