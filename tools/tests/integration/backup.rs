@@ -16,6 +16,7 @@ use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use corral_testkit::backups::CAVEAT;
 use corral_testkit::output::{Run, run};
 use corral_testkit::{StopGuard, build_dir, succeed, temp_dir, wait_until};
 use corral_tools::backup::manifest::Manifest;
@@ -204,7 +205,8 @@ fn a_restore_says_what_the_other_members_of_an_ensemble_need() {
     write_backup(&backup, &[(0x2_0000_0001, 100), (0x2_0000_0002, 200)]);
     let run = tool(&["restore"], &[&backup, &new]);
     assert!(run.code == Some(0), "{run:?}");
-    assert!(run.err.lines().count() == 1, "{run:?}");
+    assert!(run.err.lines().count() == 2, "{run:?}");
+    assert!(run.err.contains(CAVEAT), "the manifest records no commit point: {run:?}");
     let command = format!("`corral-tool restore {} NEW_DIR --zxid 0x200000002`", quoted_path(&backup));
     assert!(run.err.contains("stop all members"), "{run:?}");
     assert!(run.err.contains(&command), "{run:?}");
@@ -348,7 +350,12 @@ fn a_leaders_snapshot_is_copied_only_when_it_is_whole() {
         epochs.set_incomplete(true).unwrap();
         assert!(tool(&[what], &[&data, &new]).expect_exit(1).contains("leader"), "{what}");
         epochs.set_incomplete(false).unwrap();
-        tool(&[what], &[&data, &new]).expect_success();
+        let run = tool(&[what], &[&data, &new]);
+        if what == "backup" {
+            assert!(run.expect_exit(0).contains(CAVEAT), "{run:?}");
+        } else {
+            run.expect_success();
+        }
         fs::remove_dir_all(&new).unwrap();
     }
 }
