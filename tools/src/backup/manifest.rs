@@ -3,7 +3,7 @@
 //! It has names and sizes. The files carry their own checksums, which a restore verifies as it reads them. Directories,
 //! timestamps and permissions are left out, because object stores do not keep them.
 //!
-//! For a member of an ensemble it also records how much of each base is known to be committed ([`MemberEnd`]).
+//! For a member of an ensemble it also records how much of each base is known to be committed.
 //!
 //! The manifest is a lower bound. A backup has more after an interrupted run, or after a run of Corral 0.2.0, which
 //! knows no manifest. Appending renames a segment, so segments are listed without the end offset in their names.
