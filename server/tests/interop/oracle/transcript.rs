@@ -149,6 +149,9 @@ impl Run {
             let number = self.known.iter().position(|session| line.contains(&session.to_string()));
             let number = number.expect("only the clients have watches and ephemeral nodes");
             *line = line.replace(&self.known[number].to_string(), &format!("session {number}"));
+
+            // Ours lists `?` for a character that could control a terminal.
+            *line = corral_table::masked(line);
         }
         lines.sort();
         lines
