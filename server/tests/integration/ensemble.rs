@@ -169,7 +169,10 @@ fn a_client_is_heard_that_came_before_its_server_took_over_another_history() {
     }
     ensemble.wipe(1);
     ensemble.start(1, &CORRAL);
-    let mut early = eventually("member 1 listens", || TcpStream::connect(ensemble.address(1)).ok());
+    // An earlier connection could reach the socket with which the start tests the port, and would be reset.
+    let answer = || corral_net::client::four_letter_word(ensemble.address(1), "srvr", WAIT_MAX).ok();
+    eventually("member 1 answers", || answer().filter(|text| text.contains("not currently serving")));
+    let mut early = TcpStream::connect(ensemble.address(1)).unwrap();
     for id in [2, 3].iter() {
         ensemble.start(*id, &CORRAL);
     }
