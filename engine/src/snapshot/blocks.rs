@@ -15,7 +15,7 @@ use crate::error::StorageError;
 use crossbeam::channel::{Receiver, Sender, bounded, unbounded};
 use lz4_flex::block::DecompressError;
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::thread::Builder;
@@ -102,9 +102,18 @@ fn decompress_zstd(stored: &[u8], into: &mut [u8]) -> Result<Option<usize>, Stri
 
     match zstd_safe::decompress(into, stored) {
         Ok(len) => Ok(Some(len)),
-        Err(TOO_SMALL) => Ok(None),
+        // zstd also blames the buffer for a corrupt length within its stream.
+        Err(TOO_SMALL) if zstd_overflows(stored, into.len()) => Ok(None),
+        Err(TOO_SMALL) => Err(WRONG_SIZE.to_owned()),
         Err(code) => Err(zstd_safe::get_error_name(code).to_owned()),
     }
+}
+
+/// Returns true if `stored` really decompresses to more than `len` bytes.
+fn zstd_overflows(stored: &[u8], len: usize) -> bool {
+    let Ok(decoder) = zstd::Decoder::with_buffer(stored) else { return false };
+    let wanted = len as u64 + 1;
+    io::copy(&mut decoder.take(wanted), &mut io::sink()).is_ok_and(|produced| produced == wanted)
 }
 
 fn decompress_lz4(stored: &[u8], into: &mut [u8]) -> Result<Option<usize>, String> {

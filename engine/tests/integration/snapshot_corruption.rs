@@ -60,6 +60,15 @@ fn seeded_changes_are_read_under_a_memory_cap() {
     }
 }
 
+/// Regression: zstd reported a corrupt stream as a buffer that is too small, and the buffer grew to the claimed size.
+#[test]
+fn a_buffer_grows_only_after_the_data_has_filled_it() {
+    let dir = tempdir();
+    let originals = Originals::write(dir.path());
+    let found_by_the_fuzzer = [0x2b, 0x2f, 0x45, 0x36, 0x45, 0x3b, 0xb3, 0x40];
+    assert!(peak(|| originals.read_changed(&found_by_the_fuzzer)) < MEMORY_CAP);
+}
+
 /// Regression: the index was sized by counts whose checksum was not verified, and every start ran out of memory.
 #[test]
 fn the_counts_of_a_corrupt_footer_reserve_nothing() {
