@@ -69,8 +69,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// Statistics for operators. Nothing in them grows with the clients.
     pub fn report(&self) -> ReplicaReport {
-        self.replica.release_deleted_namespaces(&self.exchange.tree.read());
-
         let digests = self.exchange.tree.read().past_digests().collect();
         ReplicaReport {
             elections: self.replica.elections().clone(),

@@ -422,7 +422,9 @@ fn process_identity(pid: i32) -> Option<String> {
     // The name is the second field, and may contain spaces and parentheses. The numbers are those of proc(5).
     let (_, after_name) = stat.rsplit_once(')')?;
     let field = |number: usize| after_name.split_whitespace().nth(number - 3);
-    let (state, threads, start_time) = (field(3)?, field(20)?, field(22)?);
+    let state = field(3)?;
+    let threads = field(20)?;
+    let start_time = field(22)?;
 
     // The main thread can be a zombie while other threads still hold the ports.
     if matches!(state, "Z" | "X") && matches!(threads, "0" | "1") {
@@ -458,7 +460,10 @@ mod tests {
         let mut child = Command::new("sh").args(["-c", script, script]).spawn().unwrap();
         member.record_process(child.id()).unwrap();
 
-        let misses = (0..5_000).filter(|_| member.pid().is_none()).count();
+        let mut misses = 0;
+        for _ in 0..5_000 {
+            misses += u32::from(member.pid().is_none());
+        }
         child.kill().unwrap();
         assert_eq!(misses, 0);
 

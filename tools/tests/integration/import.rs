@@ -63,6 +63,24 @@ fn a_damaged_byte_before_the_last_record_is_an_error_and_never_a_shorter_log() {
     }
 }
 
+/// Regression: the import aborted when it had buffered as much of such a node as the limit allowed.
+#[test]
+fn a_corrupt_length_of_a_node_is_reported_under_a_memory_limit() {
+    let dir = temp_dir();
+    let path = dir.path().join("snapshot.1");
+    let no_sessions_and_acls = [0; 8];
+    let root_path = [0; 4];
+    let data_len = (1_u32 << 29).to_be_bytes();
+    fs::write(&path, [&HEADER[..], &no_sessions_and_acls, &root_path, &data_len].concat()).unwrap();
+    fs::File::options().write(true).open(&path).unwrap().set_len(1 << 28).unwrap();
+
+    let mut import = Command::new("sh");
+    import.args(["-c", r#"ulimit -d 100000 && exec "$0" import "$@""#, env!("CARGO_BIN_EXE_corral-tool")]);
+    let import = run(import.args([path, dir.path().join("new")]));
+    let error = import.expect_exit(1);
+    assert!(error.contains("a node does not fit into the memory"), "{error}");
+}
+
 /// A directory with an Apache server's files.
 fn apache(dir: &Path, log: &[u8]) {
     fs::create_dir_all(dir.join("version-2")).unwrap();

@@ -296,3 +296,23 @@ pub fn write(files: &dyn Files, dir: &Path, tree: &Tree, accepted: u32) -> Resul
     sync_dir(files, dir)?;
     Ok(path)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snappy_block_that_claims_more_than_it_can_hold_is_not_allocated() {
+        let stream = |block: &[u8]| [b"\x82SNAPPY\0", &[0; 8][..], &(block.len() as u32).to_be_bytes(), block].concat();
+        let read = |file: &[u8]| {
+            let mut snappy = Snappy { file, is_begun: false, block: Vec::new(), at: 0 };
+            io::copy(&mut snappy, &mut io::sink()).map_err(|error| error.to_string())
+        };
+
+        let most_compressible = snap::raw::Encoder::new().compress_vec(&vec![0; CHUNK]).unwrap();
+        assert_eq!(read(&stream(&most_compressible)), Ok(CHUNK as u64));
+
+        let claims_512_mib = [0x80, 0x80, 0x80, 0x80, 0x02, 0, 0];
+        assert_eq!(read(&stream(&claims_512_mib)), Err("a block has an invalid size".to_owned()));
+    }
+}

@@ -409,6 +409,10 @@ impl Core {
 
     fn collect_report(&mut self) -> CoreReport {
         self.machine.clients.worker.flush_samples();
+        if let Some(driver) = &self.machine.driver {
+            driver.replica.release_deleted_namespaces(&self.shared.exchange.tree.read());
+        }
+
         let slowest_writes = self.environment.conns.slowest_writes();
         let clients = &self.machine.clients;
         let driver = self.machine.driver.as_ref();

@@ -21,9 +21,27 @@ pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(100);
 /// Results that may wait for `core-0`.
 const RESULTS: usize = 64;
 
+/// The thread that gives the jobs.
+pub(crate) trait Owner: Send + Sync + 'static {
+    /// Wakes it, because a result has arrived.
+    fn wake(&self);
+    /// Shows that it is alive while it waits for a job.
+    fn show_alive(&self);
+}
+
+impl Owner for ServerState {
+    fn wake(&self) {
+        self.cores[0].wake_up.wake();
+    }
+
+    fn show_alive(&self) {
+        self.repeat_report();
+    }
+}
+
 /// The way to the thread. Dropping it cancels the job in progress, and waits for its end unless the thread hangs.
 pub(crate) struct Background<Job, Outcome> {
-    shared: Arc<ServerState>,
+    owner: Arc<dyn Owner>,
     jobs: Option<Sender<Job>>,
     /// Each result, and whether its job has ended with it.
     results: Receiver<(Outcome, bool)>,
@@ -49,7 +67,7 @@ impl<Outcome> Run<'_, Outcome> {
 impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
     /// Starts the thread. `work` carries out a job and returns its last result.
     pub(crate) fn start(
-        shared: &Arc<ServerState>,
+        owner: &Arc<impl Owner>,
         name: &str,
         mut work: impl FnMut(Job, &Run<'_, Outcome>) -> Outcome + Send + 'static,
     ) -> Result<Background<Job, Outcome>, String> {
@@ -57,27 +75,20 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
         let (outbox, results) = bounded(RESULTS);
         let cancel = Arc::new(AtomicBool::new(false));
 
-        let state = shared.clone();
+        let woken = owner.clone();
         let cancelled = cancel.clone();
         let thread = spawn(name, move || {
             let report = |outcome, is_last| {
                 // The other end takes all results, even while it is dropped.
                 let _ = outbox.send((outcome, is_last));
-                state.cores[0].wake_up.wake();
+                woken.wake();
             };
             for job in inbox {
                 let outcome = work(job, &Run { cancel: &cancelled, report: &report });
                 report(outcome, true);
             }
         })?;
-        Ok(Background {
-            shared: shared.clone(),
-            jobs: Some(jobs),
-            results,
-            thread: Some(thread),
-            cancel,
-            is_busy: false,
-        })
+        Ok(Background { owner: owner.clone(), jobs: Some(jobs), results, thread: Some(thread), cancel, is_busy: false })
     }
 
     /// Starts a job. Returns false if one is in progress.
@@ -130,7 +141,7 @@ impl<Job: Send + 'static, Outcome: Send + 'static> Background<Job, Outcome> {
                     self.is_busy = !is_last;
                     last = Some(outcome);
                 }
-                Err(RecvTimeoutError::Timeout) => self.shared.repeat_report(),
+                Err(RecvTimeoutError::Timeout) => self.owner.show_alive(),
                 Err(RecvTimeoutError::Disconnected) => {
                     self.is_busy = false;
                     return None;
@@ -168,5 +179,34 @@ impl<Job, Outcome> Drop for Background<Job, Outcome> {
         if ended && let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl Owner for Sender<()> {
+        fn wake(&self) {}
+
+        fn show_alive(&self) {
+            let _ = self.try_send(());
+        }
+    }
+
+    /// Regression: the watchdog was not fed while `core-0` waited for a cancelled snapshot on a stalled disk.
+    #[test]
+    fn the_owner_counts_as_alive_while_a_cancelled_job_stalls() {
+        let (owner, signs_of_life) = bounded(1);
+        let (ended, has_seen_life) = bounded(1);
+        let stall = move |(), _: &Run<'_, ()>| {
+            let sign = signs_of_life.recv_timeout(corral_testkit::WAIT_MAX);
+            ended.send(sign.is_ok()).unwrap();
+        };
+
+        let mut background = Background::start(&Arc::new(owner), "stalled", stall).unwrap();
+        assert!(background.begin(()));
+        background.interrupt();
+        assert_eq!(has_seen_life.try_recv(), Ok(true));
     }
 }
