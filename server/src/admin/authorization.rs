@@ -52,6 +52,15 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
+    fn is_loopback(&self) -> bool {
+        self.remote.to_canonical().is_loopback()
+    }
+
+    /// Returns true if both ends of the connection have the same address.
+    fn has_own_address(&self) -> bool {
+        self.remote.to_canonical() == self.local.to_canonical()
+    }
+
     /// The identities that it has without the header `Authorization`.
     pub(crate) fn identities(&self, access: &AccessOptions) -> Identities {
         let address = Identities::from_address(self.remote);
@@ -128,17 +137,16 @@ impl<'a> Policy<'a> {
         let is_wildcard = |host: &str| host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
         let has_one_address = self.config.http.admin.as_ref().is_some_and(|(host, _)| !is_wildcard(host));
 
-        let is_own = sender.remote.to_canonical().is_loopback() || (has_one_address && sender.remote == sender.local);
+        let is_own = sender.is_loopback() || (has_one_address && sender.has_own_address());
         is_own && !request.is_forwarded
     }
 
-    /// Returns true if a web page may have sent a request by DNS rebinding.
+    /// Returns true if a web page on this host may have sent a request by DNS rebinding.
     fn may_be_rebound(&self, request: &Request, sender: &Sender, host_name: &str) -> bool {
-        // Programs on other hosts may know the server by any name. A browser can seem to be on another host, as behind
-        // a published port. With TLS, it checks the name against the certificate.
-        let is_own = sender.remote.to_canonical().is_loopback() || sender.remote == sender.local;
+        // Other hosts may know the server by any name. With TLS, a browser checks the name against the certificate.
+        let is_own = sender.is_loopback() || sender.has_own_address();
         let is_foreign = request.host.as_ref().is_some_and(|host| !self.is_own_name(host, host_name));
-        (is_own || request.has_browser_agent) && !sender.uses_tls && is_foreign
+        is_own && !sender.uses_tls && is_foreign
     }
 
     /// Returns true if `host` is an address, or a name whose DNS records no stranger controls.
@@ -223,7 +231,8 @@ mod tests {
             let request = Request::parse(format!("GET / HTTP/1.1\r\n{headers}\r\n").as_bytes()).unwrap().unwrap();
             let sender = Sender {
                 remote: remote.parse().unwrap(),
-                local: OWN.parse().unwrap(),
+                // A wildcard listener reports its end in this form.
+                local: format!("::ffff:{OWN}").parse().unwrap(),
                 uses_tls: self.subject.is_some(),
                 subject: self.subject.clone(),
             };
@@ -320,7 +329,7 @@ mod tests {
             }
         }
         assert_eq!(open.status(OTHER, &[IP, "Host: zk1.example"]), 200);
-        assert_eq!(open.status(OTHER, &[IP, "Host: zk1.example", "User-Agent: Mozilla/5.0"]), 403);
+        assert_eq!(open.status(OTHER, &[IP, "Host: zk1.example", "User-Agent: Mozilla/5.0"]), 200);
 
         let restricted = Rig::new("", &[("digest", DIGEST, perms::ALL)]);
         assert_eq!(restricted.status("127.0.0.1", &[PASSWORD, "Host: zk1.example"]), 200);

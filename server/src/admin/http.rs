@@ -26,8 +26,6 @@ pub struct Request {
     pub host: Option<String>,
     /// It has a header that browsers add, and that a web page cannot remove.
     pub is_from_browser: bool,
-    /// Its `User-Agent` is that of a browser, or of a program that imitates one.
-    pub has_browser_agent: bool,
     /// A proxy has marked it as the request of another client.
     pub is_forwarded: bool,
     /// How the client can be sent a body whose length is not known in advance.
@@ -141,7 +139,6 @@ impl Request {
             authorization: header("authorization"),
             host: authority.map(|authority| host_of(&authority).to_owned()),
             is_from_browser: has_any(&["origin", "sec-fetch-site"]),
-            has_browser_agent: header("user-agent").is_some_and(|agent| agent.starts_with("Mozilla/")),
             is_forwarded: has_any(&["forwarded", "x-forwarded-for", "x-real-ip"]),
             framing: if request.version == Some(0) { Framing::UntilClose } else { Framing::Chunked },
             body: body.unwrap_or_default(),
@@ -264,7 +261,6 @@ mod tests {
             authorization: Some("digest a:b".to_owned()),
             host: Some("x".to_owned()),
             is_from_browser: false,
-            has_browser_agent: false,
             is_forwarded: false,
             framing: Framing::Chunked,
             body: Vec::new(),

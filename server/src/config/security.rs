@@ -66,10 +66,10 @@ pub(super) fn metrics_tls_only(given: &EffectiveSettings) -> Option<&Setting> {
         return None;
     }
 
-    // Any key of this family is accepted, so one in the wrong case is not reported as a typo.
+    // Any key of this family is accepted, so a misspelled one is not reported as a typo.
     given.family("metricsProvider.").find(|Setting { key, value, .. }| {
         let key = key.to_ascii_lowercase();
-        (key == "metricsprovider.httpsport" && value != "-1") || key.starts_with("metricsprovider.ssl.")
+        (key.starts_with("metricsprovider.https") && value != "-1") || key.starts_with("metricsprovider.ssl.")
     })
 }
 
@@ -203,6 +203,7 @@ mod tests {
         for (settings, expected) in [
             ("httpsPort=7443", None),
             ("httpsport=7443", None),
+            ("https.port=7443", None),
             ("ssl.keyStore.location=/k", None),
             ("httpsPort=7443 httpPort=7001", Some(7001)),
             ("httpsPort=-1", Some(7000)),

@@ -25,7 +25,7 @@ use crate::config::Config;
 use crate::config::FourLetterWords;
 use crate::config::processors::listed;
 use crate::requests::audit::log_server;
-use crate::storage::commit_point::Responder;
+use crate::storage::commit_point::{self, Responder};
 use crate::storage::directories::nearest_existing;
 use crate::storage::prepared::{Applied, Prepared, RecoveryTimes};
 use crate::storage::risks;
@@ -235,6 +235,7 @@ fn open_epochs(config: &Config, history: &History, restored: &Restored) -> Resul
         return history.epochs_for(restored).map(Some);
     }
 
+    commit_point::withdraw(&config.data_dir);
     if let Err(error) = history.mark_standalone(restored.recovered.last) {
         tracing::warn!("cannot record that this member's data runs standalone: {error}");
     }

@@ -153,6 +153,13 @@ impl Requester {
     }
 }
 
+/// Deletes the files that a former member has left, which would make a backup wait for a standalone server's reply.
+pub(crate) fn withdraw(data_dir: &Path) {
+    for name in [BACKUP_REPLY, BACKUP_REQUEST] {
+        let _ = std::fs::remove_file(data_dir.join(name));
+    }
+}
+
 /// The member's end. It holds the lock on the directory until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Responder {

@@ -79,6 +79,7 @@ fn a_corrupt_length_of_a_node_is_reported_under_a_memory_limit() {
     let import = run(import.args([path, dir.path().join("new")]));
     let error = import.expect_exit(1);
     assert!(error.contains("a node does not fit into the memory"), "{error}");
+    assert!(!error.contains("is corrupt at"), "an older snapshot would be imported instead: {error}");
 }
 
 /// A directory with an Apache server's files.

@@ -7,7 +7,8 @@ use corral_net::client::{BlockingClient, Session};
 use corral_proto::{Request, Txn, Zxid};
 use corral_testkit::backups::{CAVEAT, assert_confirmed_backup_has, back_up, restore};
 use corral_testkit::ensemble::{Ensemble, Implementation};
-use corral_testkit::{WAIT_MAX, connect, create, eventually, temp_dir};
+
+use corral_testkit::{Server, WAIT_MAX, connect, create, eventually, temp_dir};
 use std::fs;
 use std::path::Path;
 
@@ -114,4 +115,19 @@ fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it(
     ensemble.kill(deposed);
     fs::remove_file(data.join("epochs")).unwrap();
     assert!(back_up(&data, &dir.path().join("second")).err.contains(CAVEAT));
+}
+
+/// Regression: the backup waited for a reply, because the job's lock and the leftover file looked like a member.
+#[test]
+fn a_former_member_is_backed_up_as_a_standalone_server_while_a_job_locks_its_directory() {
+    let dir = temp_dir();
+    let data = dir.path().join("data");
+    Server::start(&data, &[]).kill();
+    fs::write(data.join("corral-backup-reply"), "").unwrap();
+
+    let server = Server::start(&data, &[]);
+    create(&mut server.client(), "/kept", b"").unwrap();
+    let job = fs::File::open(&data).unwrap();
+    job.lock().unwrap();
+    back_up(&data, &dir.path().join("backup")).expect_success();
 }

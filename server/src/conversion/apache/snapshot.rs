@@ -175,9 +175,12 @@ impl Source<'_> {
     fn fill(&mut self) -> io::Result<bool> {
         self.bytes.drain(..std::mem::take(&mut self.at));
 
-        // The format has no checksum before its end, so a corrupt length makes a node seem as long as the file.
+        // The format has no checksum before its end, so a corrupt length makes a node seem as long as the file. But
+        // the node may be intact, so this error must not make the import fall back to an older snapshot.
         if self.bytes.try_reserve(CHUNK).is_err() {
-            return Err(invalid("a node does not fit into the memory, so its length is probably corrupt"));
+            let why =
+                "a node does not fit into the memory; raise the memory limit, or move the file away if it is corrupt";
+            return Err(io::Error::new(io::ErrorKind::OutOfMemory, why));
         }
         Ok(self.reader.by_ref().take(CHUNK as u64).read_to_end(&mut self.bytes)? > 0)
     }
