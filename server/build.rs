@@ -26,7 +26,7 @@ fn main() {
 }
 
 fn record_commit() {
-    for sources in ["zab/src", "../engine/src", "../net"] {
+    for sources in ["machine/src", "zab/src", "../engine/src", "../net"] {
         println!("cargo::rerun-if-changed={sources}");
     }
 

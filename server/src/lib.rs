@@ -30,36 +30,24 @@
 //!
 //! # Modules
 //!
-//! Each module imports only from those listed above it:
+//! Requests are handled by the deterministic core, [`corral_machine`]. This crate connects it to the world. Each module
+//! imports only from those listed above it:
 //! - `cgroup`: the memory limit of the container or service, from the kernel's files;
 //! - `settings`, `membership_store`: the syntax of configuration files, and the members that are stored with the data;
-//! - [`options`], [`config`]: the configuration;
-//! - `transfer`: the snapshots and log ranges that a leader sends to a learner; the protocol itself is in
-//!   [`corral_zab`];
-//! - `traffic`: the attribution of requests to clients and paths;
-//! - `requests`: processing of one request: validation, access control, sessions, transactions, replies;
-//! - `clients`: client connections, the order of their requests, and their watches;
-//! - `replica`: one member of the ensemble: it votes, orders, logs, applies and replies;
+//! - [`config`]: the configuration;
 //! - `admin`: metrics, four-letter words and the admin server's pages;
-//! - `machine`: the order in which a core does all of this in one event-loop iteration;
 //! - `progress`, `conversion`: the import and export of Apache ZooKeeper's data, with progress messages;
 //! - `os`, `cli`: wrappers around the operating system, and the command-line support of all programs;
 //! - `auth`, `storage`: loading certificates and logins, and opening the data directories;
 //! - [`process`]: threads, sockets and startup;
 //! - `container`: the container image's entry point and health checks.
-//!
-//! All modules from `settings` to `machine` are free of clocks, sockets and threads, and access files only through the
-//! engine. The clippy configuration enforces this.
+
+pub use corral_machine::options;
+#[doc(hidden)]
+pub use corral_machine::{budget, clients, coverage, machine, mutation, replica, requests, stages, traffic, transfer};
 
 #[doc(hidden)]
-pub mod budget;
-#[doc(hidden)]
 pub mod cgroup;
-#[doc(hidden)]
-pub mod coverage;
-#[doc(hidden)]
-pub mod mutation;
-mod sync;
 
 mod settings;
 
@@ -67,10 +55,6 @@ mod settings;
 pub mod membership_store;
 
 pub mod config;
-pub mod options;
-
-#[doc(hidden)]
-pub mod transfer;
 
 /// The former paths of [`corral_zab`] and `transfer`.
 #[doc(hidden)]
@@ -80,25 +64,7 @@ pub mod consensus {
 }
 
 #[doc(hidden)]
-pub mod traffic;
-
-#[doc(hidden)]
-pub mod requests;
-
-#[doc(hidden)]
-pub mod clients;
-
-#[doc(hidden)]
-pub mod replica;
-
-#[doc(hidden)]
-pub mod stages;
-
-#[doc(hidden)]
 pub mod admin;
-
-#[doc(hidden)]
-pub mod machine;
 
 mod progress;
 

@@ -1,10 +1,11 @@
-//! The status of each member, and the verdict about the ensemble that the status page and `corral-tool top` share.
+//! The verdict about the ensemble that the status page and `corral-tool top` share.
 //!
 //! **Invariant**: what is not known is `None`, and never a reason for a verdict.
 //!
 //! **Not here**: how the members exchange their status ([`crate::machine`]).
 
 use super::units::time;
+pub use corral_machine::status::{MemberStatus, Role};
 use serde::{Deserialize, Serialize};
 
 /// A log is slow from this latency on, if another one is [`SLOW_FACTOR`] times as fast.
@@ -13,103 +14,37 @@ const SLOW_FACTOR: u64 = 5;
 /// Any log is slow from this latency on, and so are acknowledgements if others come much sooner.
 const VERY_SLOW_US: u64 = 100_000;
 
-/// What a member does.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[expect(missing_docs, reason = "most are ZooKeeper's roles")]
-pub enum Role {
-    Standalone,
-    Leader,
-    Follower,
-    Observer,
-    Synchronizing,
-    /// It has no leader.
-    Looking,
-    /// It is not connected to the leader.
-    Missing,
-    /// A tool cannot query it.
-    Unreachable,
-    #[default]
-    #[serde(other)]
-    Unknown,
+fn name(member: &MemberStatus) -> String {
+    member.id.map_or_else(|| format!("the server at {}", member.host), |id| format!("server {id}"))
 }
 
-impl Role {
-    /// The role of a server that reports this mode in `srvr`.
-    pub fn of_mode(mode: Option<&str>) -> Role {
-        let serving = [Role::Standalone, Role::Leader, Role::Follower, Role::Observer];
-        serving.into_iter().find(|role| mode == Some(&role.name())).unwrap_or(Role::Looking)
-    }
-
-    pub(super) fn name(self) -> String {
-        format!("{self:?}").to_lowercase()
-    }
-
-    /// Returns true if a member in this role serves clients.
-    pub fn serves(self) -> bool {
-        matches!(self, Role::Standalone | Role::Leader | Role::Follower | Role::Observer)
-    }
-}
-
-/// One member. Latencies are those of the last ten seconds, or of the last few writes.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct MemberStatus {
-    /// Its server id.
-    pub id: Option<i64>,
-    /// Its host, perhaps with its client port.
-    pub host: String,
-    /// What it does.
-    pub role: Role,
-    /// The proposals that it has not acknowledged.
-    pub lag: Option<u64>,
-    /// The median latency of its log writes, or the age of one that is stuck.
-    pub log_latency_us: Option<u64>,
-    /// The mean time from a proposal to its acknowledgement.
-    pub ack_latency_us: Option<u64>,
-    /// For how long it has missed heartbeats.
-    pub silent_us: Option<u64>,
-    /// From an observer: for how long the member that it is connected to has missed heartbeats.
-    pub upstream_silent_us: Option<u64>,
-    /// Whether its log has no space.
-    pub is_log_full: bool,
-    /// Its connections.
-    pub clients: Option<u64>,
-}
-
-impl MemberStatus {
-    fn name(&self) -> String {
-        self.id.map_or_else(|| format!("the server at {}", self.host), |id| format!("server {id}"))
-    }
-
-    /// What is wrong with it, as a phrase that follows its name.
-    pub(super) fn problem(&self, all: &[MemberStatus]) -> Option<String> {
-        let us = |us: u64| time(us as f64 * 1e3);
-        match self.role {
-            Role::Missing => return Some("is not connected to the leader".to_owned()),
-            Role::Unreachable => return Some("cannot be reached".to_owned()),
-            Role::Synchronizing => return Some("is still synchronizing with the leader".to_owned()),
-            _ if self.is_log_full => return Some("cannot write, because its log disk is full".to_owned()),
-            Role::Looking => return Some("has no leader".to_owned()),
-            _ if let Some(silence) = self.silent_us => return Some(format!("has been silent for {}", us(silence))),
-            _ if let Some(silence) = self.upstream_silent_us => {
-                return Some(format!("has received no heartbeat for {}", us(silence)));
-            }
-            _ => {}
+/// What is wrong with a member, as a phrase that follows its name.
+pub(super) fn problem(member: &MemberStatus, all: &[MemberStatus]) -> Option<String> {
+    let us = |us: u64| time(us as f64 * 1e3);
+    match member.role {
+        Role::Missing => return Some("is not connected to the leader".to_owned()),
+        Role::Unreachable => return Some("cannot be reached".to_owned()),
+        Role::Synchronizing => return Some("is still synchronizing with the leader".to_owned()),
+        _ if member.is_log_full => return Some("cannot write, because its log disk is full".to_owned()),
+        Role::Looking => return Some("has no leader".to_owned()),
+        _ if let Some(silence) = member.silent_us => return Some(format!("has been silent for {}", us(silence))),
+        _ if let Some(silence) = member.upstream_silent_us => {
+            return Some(format!("has received no heartbeat for {}", us(silence)));
         }
-
-        let log = self.log_latency_us.unwrap_or(0);
-        let best_log = all.iter().filter_map(|member| member.log_latency_us).min().unwrap_or(0);
-        if log >= VERY_SLOW_US || log >= SLOW_LOG_US && log / SLOW_FACTOR >= best_log {
-            return Some(format!("is slow, because its log disk takes {} per write", us(log)));
-        }
-
-        let ack = self.ack_latency_us?;
-        let best_ack = all.iter().filter_map(|member| member.ack_latency_us).min()?;
-        let suspects = if self.log_latency_us.is_some() { "network or CPU" } else { "disk, network or CPU" };
-        let is_slow = ack >= VERY_SLOW_US && ack / SLOW_FACTOR >= best_ack;
-        is_slow.then(|| format!("is slow, because its {suspects} delays acknowledgements by {}", us(ack)))
+        _ => {}
     }
+
+    let log = member.log_latency_us.unwrap_or(0);
+    let best_log = all.iter().filter_map(|other| other.log_latency_us).min().unwrap_or(0);
+    if log >= VERY_SLOW_US || log >= SLOW_LOG_US && log / SLOW_FACTOR >= best_log {
+        return Some(format!("is slow, because its log disk takes {} per write", us(log)));
+    }
+
+    let ack = member.ack_latency_us?;
+    let best_ack = all.iter().filter_map(|other| other.ack_latency_us).min()?;
+    let suspects = if member.log_latency_us.is_some() { "network or CPU" } else { "disk, network or CPU" };
+    let is_slow = ack >= VERY_SLOW_US && ack / SLOW_FACTOR >= best_ack;
+    is_slow.then(|| format!("is slow, because its {suspects} delays acknowledgements by {}", us(ack)))
 }
 
 /// The health of an ensemble.
@@ -124,7 +59,7 @@ pub struct Verdict {
 impl Verdict {
     /// Names the members that are slow or missing, and the cause.
     pub fn of(members: &[MemberStatus]) -> Verdict {
-        let describe = |member: &MemberStatus| Some(format!("{} {}", member.name(), member.problem(members)?));
+        let describe = |member: &MemberStatus| Some(format!("{} {}", name(member), problem(member, members)?));
         let count = |role| members.iter().filter(|member| member.role == role).count();
         let unknown = count(Role::Unknown);
         let mut problems: Vec<String> = members.iter().filter_map(describe).collect();

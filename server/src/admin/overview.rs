@@ -5,7 +5,7 @@
 //!
 //! **Not here**: collecting it ([`crate::process`]).
 
-use super::health::{MemberStatus, Verdict};
+use super::health::{self, MemberStatus, Verdict};
 use super::units::{bytes, duration, short, time};
 use super::usage::{EXPLAINED, ROWS, Subtree, TreeUsage, is_below};
 use crate::stages::client::Client;
@@ -120,7 +120,7 @@ impl Overview {
                 count(member.clients),
             ],
             share: None,
-            is_problem: member.problem(&self.members).is_some(),
+            is_problem: health::problem(member, &self.members).is_some(),
         };
         Table {
             columns: &["server", "role", "lag", "log latency", "clients"],

@@ -28,6 +28,10 @@ const MOVES: &[(&str, &str)] = &[
     ("corral_server::machine::member", "corral_server::machine::driver"),
     ("corral_server::machine::replacement", "corral_server::machine::truncation"),
     ("corral_server::process::admin::http", "corral_server::process::admin::conn"),
+    ("corral_server::clients", "corral_machine::clients"),
+    ("corral_server::machine", "corral_machine::machine"),
+    ("corral_server::replica", "corral_machine::replica"),
+    ("corral_server::requests", "corral_machine::requests"),
 ];
 
 /// The targets of the messages of `module`. The first one is shown, and all of them can be selected.

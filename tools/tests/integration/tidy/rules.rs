@@ -19,14 +19,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The crates, lowest layer first, each with the workspace crates that it may use.
-pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
+pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 13] = [
     ("tools/table", &[]),
     ("net/proto", &[]),
     ("engine", &["corral-proto"]),
     ("net", &["corral-proto"]),
     ("tools/testkit", &["corral-proto", "corral-engine", "corral-net"]),
     ("server/zab", &["corral-proto", "corral-engine"]),
-    ("server", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-zab"]),
+    ("server/machine", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-zab"]),
+    ("server", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-machine"]),
     ("bench/measure", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
     ("bench", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-server", "corral-measure"]),
     ("tools/lab", &["corral-table", "corral-proto", "corral-engine", "corral-zab"]),
@@ -47,7 +48,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
 ];
 
 /// The modules directly below a large crate or module, lowest layer first. Each may use only those before it.
-pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
+pub(crate) const LAYERS: [(&str, &str, &[&str]); 8] = [
     (
         "server",
         "process/",
@@ -73,26 +74,22 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 7] = [
         ],
     ),
     (
+        "server/machine",
+        "",
+        &[
+            "mutation", "coverage", "sync", "options", "budget", "stages", "traffic", "transfer", "requests",
+            "clients", "replica", "status", "machine",
+        ],
+    ),
+    (
         "server",
         "",
         &[
-            "mutation",
-            "coverage",
-            "sync",
             "cgroup",
             "settings",
             "membership_store",
-            "options",
             "config",
-            "budget",
-            "stages",
-            "traffic",
-            "transfer",
-            "requests",
-            "clients",
-            "replica",
             "admin",
-            "machine",
             "progress",
             "conversion",
             "os",
@@ -487,8 +484,8 @@ mod tests {
     #[test]
     fn uses_of_higher_layers_are_reported() {
         let fine = "use crate::requests::sequencer;\n// crate::process\n";
-        assert!(uses_above("server", "replica/mod.rs", fine).is_empty());
-        assert_eq!(uses_above("server", "requests/acl.rs", "fn a() { crate::replica::b() }\n").len(), 1);
+        assert!(uses_above("server/machine", "replica/mod.rs", fine).is_empty());
+        assert_eq!(uses_above("server/machine", "requests/acl.rs", "fn a() { crate::replica::b() }\n").len(), 1);
         assert_eq!(uses_above("bench", "results/load/mod.rs", "use crate::{host::Machine, report::draw};\n").len(), 1);
         assert_eq!(uses_above("bench", "loose.rs", "").len(), 1);
         assert_eq!(

@@ -1,0 +1,442 @@
+//! The table of a worker's connections, and the accounting that must change together with their queues.
+//!
+//! Every part of the worker answers, defers or disconnects through [`Connections`]. If a closed connection has very
+//! many watches, a tombstone keeps its slot while they are removed in steps, one in each turn of the core.
+//!
+//! **Invariants**:
+//! - A slot is not reused while it has watches, and a [`ConnId`] never resolves to a later connection in its slot.
+//! - A request is counted as unanswered exactly while it is in [`Conn::waiting`], whose length changes only here.
+//! - No request passes a deferred request of its connection, and the end of a deferral schedules a retry.
+//! - A connection that was answered or hung up on is listed by the next [`Connections::take_dirty`].
+//!
+//! **Not here**: when a request is executed ([`super::dispatch`]), when a socket is closed (`corral_server::process`), the
+//! end of its session ([`crate::replica`]).
+
+use super::attribution::Attribution;
+use super::conn::{Conn, Latencies, PendingRequest, Phase, RequestKind};
+use super::incoming::Incoming;
+use super::queue::{ByteQueue, SpareBuffers};
+use super::retry_queue::RetryQueue;
+use super::stats::{WorkerCounters, WorkerStats};
+use crate::budget::{Bounds, BudgetState, LargeRequests};
+use crate::clients::watch::Watches;
+use crate::requests::identity::Identities;
+use crate::requests::is_write;
+use crate::requests::session::ConnId;
+use crate::stages::distribution::{Distribution, Tally};
+use crate::traffic::ranking::Measure;
+use corral_proto::response::Response;
+use corral_proto::{Jute, OpCode, ReplyHeader, Xid, Zxid};
+use slab::Slab;
+use std::ops::{Index, IndexMut};
+use std::time::Duration;
+
+/// The watches of a closed connection that are removed in one step. That takes about 0.1 ms.
+pub(super) const CLOSE_STEP: usize = 1024;
+
+/// The connections of one worker, indexed by slot.
+pub(super) struct Connections {
+    slots: Slab<Conn>,
+    generations: u32,
+    /// Slots of connections that are gone, and whose watches are still being removed.
+    tombstones: Vec<u32>,
+    unanswered: Unanswered,
+    retries: RetryQueue,
+    /// Connections that have output, must be closed, or may be read again.
+    dirty: Vec<u32>,
+    spare_buffers: SpareBuffers,
+    counters: WorkerCounters,
+    stats: WorkerStats,
+    pub(super) attribution: Attribution,
+}
+
+/// Opening, finding and closing connections.
+impl Connections {
+    pub(super) fn new(large_requests: LargeRequests, spare_bytes_max: usize) -> Connections {
+        Connections {
+            slots: Slab::new(),
+            generations: 0,
+            tombstones: Vec::new(),
+            unanswered: Unanswered { count: 0, large: large_requests },
+            retries: RetryQueue::default(),
+            dirty: Vec::new(),
+            spare_buffers: SpareBuffers::new(spare_bytes_max),
+            counters: WorkerCounters::default(),
+            stats: WorkerStats::default(),
+            attribution: Attribution::default(),
+        }
+    }
+
+    /// Adds a connection, and returns its slot.
+    pub(super) fn insert(&mut self, who: Identities, bounds: &Bounds) -> u32 {
+        let conn = Conn::new(self.next_generation(), who, bounds);
+        self.slots.insert(conn) as u32
+    }
+
+    fn next_generation(&mut self) -> u32 {
+        self.generations = self.generations.wrapping_add(1);
+        self.generations
+    }
+
+    /// The slot of a connection. `None` if the connection is gone.
+    #[inline]
+    pub(super) fn slot(&self, id: ConnId) -> Option<u32> {
+        let conn = self.slots.get(id.slot as usize)?;
+        (conn.generation == id.generation).then_some(id.slot)
+    }
+
+    pub(super) fn contains(&self, slot: u32) -> bool {
+        self.slots.contains(slot as usize)
+    }
+
+    /// The connections with their slots, including tombstones.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &Conn)> {
+        self.slots.iter().map(|(slot, conn)| (slot as u32, conn))
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u32, &mut Conn)> {
+        self.slots.iter_mut().map(|(slot, conn)| (slot as u32, conn))
+    }
+
+    /// Sends no more on this connection and closes it when all output is sent.
+    pub(super) fn hang_up(&mut self, slot: u32) {
+        self.slots[slot as usize].phase = Phase::Closing;
+        self.dirty.push(slot);
+    }
+
+    /// Hangs up on every connection that satisfies the predicate.
+    pub(super) fn hang_up_if(&mut self, predicate: impl Fn(&Conn) -> bool) {
+        for (slot, conn) in &mut self.slots {
+            if predicate(conn) {
+                conn.phase = Phase::Closing;
+                self.dirty.push(slot as u32);
+            }
+        }
+    }
+
+    /// Removes a connection that is gone, and the first [`CLOSE_STEP`] of its watches.
+    pub(super) fn remove(&mut self, slot: u32, watches: &mut Watches, bounds: &Bounds) -> Conn {
+        let are_watches_removed = watches.close(slot, CLOSE_STEP);
+        let mut conn = if are_watches_removed {
+            self.slots.remove(slot as usize)
+        } else {
+            self.tombstones.push(slot);
+            // No reply that is under way belongs to this generation.
+            let mut tombstone = Conn::new(self.next_generation(), Identities::NOBODY, bounds);
+            tombstone.phase = Phase::Closing;
+            std::mem::replace(&mut self.slots[slot as usize], tombstone)
+        };
+
+        self.unanswered.remove_all(&conn);
+        self.stats.close(&conn);
+        self.spare_buffers.may_keep(&mut conn.kept, 0);
+        conn
+    }
+
+    pub(super) fn has_tombstones(&self) -> bool {
+        !self.tombstones.is_empty()
+    }
+
+    /// Removes some watches of closed connections: a step for each connection.
+    pub(super) fn continue_closing(&mut self, watches: &mut Watches) {
+        self.tombstones.retain(|slot| {
+            let is_done = watches.close(*slot, CLOSE_STEP);
+            if is_done {
+                self.slots.remove(*slot as usize);
+            }
+            !is_done
+        });
+    }
+}
+
+/// Unanswered requests.
+impl Connections {
+    /// Closes the connection and returns false if there is no capacity for a request of this length.
+    #[inline]
+    pub(super) fn admit(&mut self, slot: u32, len: usize) -> bool {
+        let has_capacity = self.unanswered.large.has_capacity(len);
+        if !has_capacity {
+            self.counters.large_requests_rejected += 1;
+            self.hang_up(slot);
+        }
+        has_capacity
+    }
+
+    /// Reserves memory for a frame of which only a part has arrived, if it is admitted.
+    pub(super) fn begin_frame(&mut self, slot: u32, len: usize) {
+        if self.slots[slot as usize].receiving == 0 && self.admit(slot, len) {
+            self.slots[slot as usize].receiving = len;
+            self.unanswered.large.hold(len);
+        }
+    }
+
+    /// Releases the reservation for a frame that is complete. Returns false if there was none.
+    #[inline]
+    pub(super) fn end_frame(&mut self, slot: u32) -> bool {
+        let reserved = std::mem::take(&mut self[slot].receiving);
+        if reserved > 0 {
+            self.unanswered.large.release(reserved);
+        }
+        reserved > 0
+    }
+
+    /// Holds a request behind the others of its connection.
+    pub(super) fn hold(&mut self, slot: u32, kind: RequestKind, request: Incoming<'_>, since: Duration) {
+        let Incoming { xid, op, frame } = request;
+        let conn = &mut self.slots[slot as usize];
+        conn.held.hold(frame.len());
+        conn.frames.put_frame(|out| out.extend_from_slice(frame));
+        conn.waiting.push_back(PendingRequest::Held { xid, op, since, bytes: frame.len(), kind });
+        self.unanswered.add(frame.len());
+    }
+
+    /// Adds a request to the queue of a connection.
+    #[inline]
+    pub(super) fn insert_request(&mut self, slot: u32, index: usize, request: PendingRequest) {
+        let bytes = request.bytes();
+        self[slot].waiting.insert(index, request);
+        self.unanswered.add(bytes);
+    }
+
+    /// Removes the oldest request from the queue of a connection.
+    #[inline]
+    pub(super) fn pop_request(&mut self, slot: u32) -> Option<PendingRequest> {
+        let request = self[slot].waiting.pop_front()?;
+        self.unanswered.remove(request.bytes());
+        Some(request)
+    }
+
+    /// Makes the other requests of a connection wait for the current one, until [`Connections::end_deferral`].
+    pub(super) fn defer(&mut self, slot: u32, request: Incoming<'_>, since: Duration) {
+        let bytes = request.frame.len();
+        self.slots[slot as usize].waiting.push_front(PendingRequest::Deferred { xid: request.xid, since, bytes });
+        self.unanswered.add(bytes);
+    }
+
+    /// Returns the xid of the deferred request, and when it was read, so that the caller answers it. `None`
+    /// if the connection is closing, and so has got its last message.
+    pub(super) fn end_deferral(&mut self, slot: u32) -> Option<(Xid, Duration)> {
+        let conn = &mut self.slots[slot as usize];
+        let Some(PendingRequest::Deferred { xid, since, bytes }) = conn.waiting.pop_front() else {
+            unreachable!("nothing passes a request that is set aside");
+        };
+        self.unanswered.remove(bytes);
+
+        if !matches!(conn.phase, Phase::Open(_)) {
+            return None;
+        }
+        self.retries.push_ready(slot);
+        Some((xid, since))
+    }
+
+    /// The number of unanswered requests.
+    pub(super) fn outstanding(&self) -> usize {
+        self.unanswered.count
+    }
+
+    pub(super) fn retries(&self) -> &RetryQueue {
+        &self.retries
+    }
+
+    pub(super) fn retries_mut(&mut self) -> &mut RetryQueue {
+        &mut self.retries
+    }
+}
+
+/// Output and its buffers.
+impl Connections {
+    /// Queues the reply to a request that was read at `since`.
+    pub(super) fn answer(
+        &mut self,
+        now: Duration,
+        since: Duration,
+        slot: u32,
+        op: OpCode,
+        header: ReplyHeader,
+        body: &Response<'_>,
+    ) {
+        let out = &mut self.slots[slot as usize].out;
+        out.put_frame(|out| {
+            header.encode(out);
+            body.encode(out);
+        });
+        self.count_answer(now, since, slot, op, header.xid, header.zxid);
+    }
+
+    /// Accounts for a reply that the caller has appended to the output.
+    #[inline]
+    pub(super) fn count_answer(&mut self, now: Duration, since: Duration, slot: u32, op: OpCode, xid: Xid, zxid: Zxid) {
+        let conn = &mut self.slots[slot as usize];
+        assert!(zxid.0 <= 0 || zxid >= conn.counters.last_zxid, "the zxids that a client sees never go back");
+
+        let us = now.saturating_sub(since).as_micros() as u64;
+        conn.counters.answered(now, us, op, xid, zxid);
+        self.counters.sent += 1;
+        if !conn.dirty {
+            conn.dirty = true;
+            self.dirty.push(slot);
+        }
+        self.stats.record_latency(is_write(op), us);
+    }
+
+    /// A connection, and the buffers that its output can borrow for a large reply.
+    #[inline]
+    pub(super) fn with_spare_buffers(&mut self, slot: u32) -> (&mut Conn, &mut SpareBuffers) {
+        (&mut self.slots[slot as usize], &mut self.spare_buffers)
+    }
+
+    /// The same with the attribution of its load.
+    #[inline]
+    pub(super) fn with_attribution(&mut self, slot: u32) -> (&mut Conn, &mut SpareBuffers, &mut Attribution) {
+        (&mut self.slots[slot as usize], &mut self.spare_buffers, &mut self.attribution)
+    }
+
+    /// Records that a connection has output, or may be read again.
+    #[inline]
+    pub(super) fn mark_dirty(&mut self, slot: u32) {
+        self.dirty.push(slot);
+    }
+
+    pub(super) fn dirty_count(&self) -> usize {
+        self.dirty.len()
+    }
+
+    pub(super) fn take_dirty(&mut self, into: &mut Vec<u32>) {
+        into.append(&mut self.dirty);
+    }
+
+    /// The output of a connection, and whether to close the connection after it. `None` if the connection is
+    /// gone.
+    #[inline]
+    pub(super) fn output(&mut self, slot: u32) -> Option<(&mut ByteQueue, bool)> {
+        let conn = self.slots.get_mut(slot as usize)?;
+        conn.dirty = false;
+        let closing = matches!(conn.phase, Phase::Closing);
+        Some((&mut conn.out, closing))
+    }
+
+    /// Releases the memory of the output that the socket has taken. `was_oversized` says that the client has just read
+    /// an oversized reply, and `deferred_events` is the size of the events that wait outside of the output.
+    #[inline]
+    pub(super) fn on_sent(&mut self, slot: u32, was_oversized: bool, deferred_events: usize) {
+        let conn = &mut self.slots[slot as usize];
+        self.spare_buffers.take_from(&mut conn.out);
+        if was_oversized {
+            conn.out.shrink();
+        }
+        if let Some(bytes) = conn.idle_bytes()
+            && !self.spare_buffers.may_keep(&mut conn.kept, bytes)
+        {
+            conn.shrink();
+        }
+
+        // No more bytes of events can be unread than bytes in all.
+        let unread = conn.out.rest().len() + deferred_events;
+        let read = conn.events.held().saturating_sub(unread);
+        conn.events.release(read);
+
+        if conn.waits_to_be_read && !conn.has_unread_replies() {
+            conn.waits_to_be_read = false;
+            self.retries.push_ready(slot);
+        }
+    }
+
+    pub(super) fn free_spare_buffers(&mut self) {
+        self.spare_buffers.free();
+        for (_, conn) in &mut self.slots {
+            let kept = std::mem::take(&mut conn.kept);
+            if kept > 0 && conn.idle_bytes().is_some() {
+                conn.shrink();
+            }
+        }
+    }
+
+    pub(super) fn spare_buffers_held(&self) -> BudgetState {
+        self.spare_buffers.held()
+    }
+}
+
+/// Metrics.
+impl Connections {
+    /// See [`Attribution::read`].
+    #[inline]
+    pub(super) fn attribute_read(&mut self, now: Duration, slot: u32, op: OpCode, path: &[u8], result_bytes: usize) {
+        self.attribution.read(now, &mut self.slots[slot as usize].requester(), op, path, result_bytes);
+    }
+
+    /// Records other load that a connection causes.
+    pub(super) fn attribute(&mut self, now: Duration, slot: u32, measure: Measure, path: &[u8], weight: usize) {
+        self.attribution.record(now, &mut self.slots[slot as usize].requester(), measure, path, weight);
+    }
+
+    pub(super) fn stats(&self) -> &WorkerStats {
+        &self.stats
+    }
+
+    pub(super) fn stats_mut(&mut self) -> &mut WorkerStats {
+        &mut self.stats
+    }
+
+    /// The counters, with the latencies from the statistics.
+    pub(super) fn counters(&self) -> WorkerCounters {
+        let latencies = |all: Tally| Latencies { count: all.count, sum_us: all.sum, min_us: all.min, max_us: all.max };
+        let reads = latencies(self.stats.reads.all());
+        let writes = latencies(self.stats.writes.all());
+        WorkerCounters { reads, writes, ..self.counters }
+    }
+
+    pub(super) fn counters_mut(&mut self) -> &mut WorkerCounters {
+        &mut self.counters
+    }
+
+    pub(super) fn reset_counters(&mut self) {
+        self.counters.received = 0;
+        self.counters.sent = 0;
+        self.stats.reads = Distribution::default();
+        self.stats.writes = Distribution::default();
+    }
+}
+
+impl Index<u32> for Connections {
+    type Output = Conn;
+
+    #[inline]
+    fn index(&self, slot: u32) -> &Conn {
+        &self.slots[slot as usize]
+    }
+}
+
+impl IndexMut<u32> for Connections {
+    #[inline]
+    fn index_mut(&mut self, slot: u32) -> &mut Conn {
+        &mut self.slots[slot as usize]
+    }
+}
+
+/// The unanswered requests of all connections.
+#[derive(Debug)]
+struct Unanswered {
+    count: usize,
+    large: LargeRequests,
+}
+
+impl Unanswered {
+    #[inline]
+    fn add(&mut self, bytes: usize) {
+        self.count += 1;
+        self.large.hold(bytes);
+    }
+
+    fn remove(&mut self, bytes: usize) {
+        self.count -= 1;
+        self.large.release(bytes);
+    }
+
+    /// The connection is gone, and with it all its requests.
+    fn remove_all(&mut self, conn: &Conn) {
+        self.large.release(conn.receiving);
+        for request in &conn.waiting {
+            self.remove(request.bytes());
+        }
+    }
+}

@@ -1,0 +1,689 @@
+//! One member of the ensemble, as a state machine. Its input is requests, messages of other members,
+//! durability notices and the time. Its output is log records, actions, commits and replies. It opens no
+//! socket and no file, and it reads no clock and no random source.
+//!
+//! The protocol is a [`ZabPeer`]. The replica adds the tree and the sessions. A standalone server always leads, and its
+//! writes take the same path. This file applies committed transactions, and three others handle the events:
+//!
+//! - `protocol` drives ZAB and follows its changes of role;
+//! - `clients` orders or forwards requests;
+//! - `sessions` opens, resumes and expires sessions, and `intervention` ends one for an operator.
+//!
+//! They coordinate parts that own their state:
+//!
+//! - `leading`, `following`: what a leader or a learner keeps for clients, until its role ends;
+//! - `read_only`: whether reads are served without a quorum;
+//! - `proposals`: the transactions that are logged but not applied;
+//! - `verification`: the checks that the tree is what the member claims;
+//! - `outbox`, `actions`: the output for the workers and for the caller;
+//! - `stats`, `txn_ages`: the metrics.
+//!
+//! `reconfig` maintains `/zookeeper/config`, `keeper` negotiates the extensions of ClickHouse Keeper, and `barrier`
+//! confirms a commit point for a backup.
+//!
+//! A write takes these steps on the leader:
+//!
+//! 1. The leader checks the request against the tree and the outstanding transactions, assigns a zxid, and
+//!    encodes the transaction into the open batch of the log.
+//! 2. [`Replica::replicate`] takes the transaction as a slice of the batch, and the learners are sent the same slice.
+//!    This happens when the batch goes to the disk, or earlier if the disk is busy.
+//! 3. When the batch is durable, [`Replica::durable`] counts this as the leader's own acknowledgement.
+//! 4. [`Replica::apply`] applies what a quorum has acknowledged, in order, from these slices, and creates the
+//!    replies.
+//!
+//! **Invariants**: a member applies only what is committed. What is committed is durable on a quorum and,
+//! unless this member leads, also here. Proposals are applied in the order of their zxids, each once.
+//! Requests of a session keep their order. A reply is created only when its transaction is in the tree.
+//! Clients are served only by a leader whose epoch is established, or by a learner that has caught up with
+//! it. Read-only clients are the exception.
+//!
+//! **Not here**: threads, the log's disk ([`corral_engine::txnlog::Log`]), the connections of clients
+//! ([`crate::clients::worker`]) and of members (`corral_server::process`).
+
+mod actions;
+mod barrier;
+mod clients;
+mod following;
+mod intervention;
+mod keeper;
+mod leading;
+mod outbox;
+mod proposals;
+mod protocol;
+mod read_only;
+mod reconfig;
+mod sessions;
+mod stats;
+mod txn_ages;
+mod verification;
+
+pub use crate::options::LocalSessions;
+pub use barrier::Confirmation;
+pub use following::failing_substitute;
+pub use intervention::Intervention;
+pub use reconfig::with_logged_change;
+pub use stats::{ElectionCounters, ReplicaCounters};
+pub use txn_ages::TxnTimes;
+
+use crate::clients::delivery::Delivery;
+use crate::mutation::{self, Mutation};
+use crate::options::{AccessOptions, ReaperOptions, SequencerOptions};
+use crate::requests::answer::build_reply;
+use crate::requests::audit::log_ephemerals;
+use crate::requests::outstanding::Outstanding;
+use crate::requests::session::{ConnId, Sessions};
+use crate::requests::throttle::{Throttle, ThrottleOptions};
+use crate::requests::{ReadsWithWrite, WriteRequest};
+use actions::ActionQueue;
+use barrier::Barrier;
+use bytes::BytesMut;
+use corral_engine::Tree;
+use corral_engine::tree::{Applied, Change, quota};
+use corral_engine::txnlog::GroupCommit;
+use corral_engine::txnlog::group::RecordSlice;
+use corral_proto::response::Response;
+use corral_proto::{ErrorCode, OpCode, ServerId, SessionId, Txn, TxnEntry, Xid, Zxid};
+use corral_zab::committed_log::CommittedLog;
+use corral_zab::message::{MemberEpochs, Record};
+use corral_zab::roster::Credentials;
+use corral_zab::{Action, Membership, PeerOptions, ZabPeer};
+use following::{FollowerState, RequestNumbers};
+use leading::LeaderState;
+use outbox::Outbox;
+use proposals::{Proposal, Proposals};
+use read_only::ReadOnlyMode;
+use sessions::SessionGate;
+use stats::StatsRecorder;
+use std::sync::Arc;
+use std::time::Duration;
+use verification::Verifier;
+
+/// What a write in flight is charged beside its own bytes: its entries in the queues of the replica, the sequencer and
+/// the links.
+const WRITE_OVERHEAD: usize = 256;
+
+/// The time of a step. The caller reads both clocks once per step.
+#[derive(Clone, Copy, Debug)]
+pub struct Now {
+    /// Time since the server's start. It never goes back. All time-outs and measurements use it.
+    pub uptime: Duration,
+    /// Milliseconds since the Unix epoch, for the times that clients see.
+    pub wall_ms: i64,
+}
+
+/// The settings of a replica.
+#[derive(Clone, Debug)]
+pub struct ReplicaOptions {
+    /// The settings of the protocol. Its tick is also the unit of session expiry.
+    pub peer: PeerOptions,
+    /// The members at the start. A standalone server is the only one.
+    pub membership: Membership,
+    /// Whether a leader also serves clients (`leaderServes`).
+    pub leader_serves: bool,
+    /// See [`ZabPeer::enable_early_commit`].
+    pub early_commit: bool,
+    /// How long this member must be without a quorum until it serves read-only clients. `None`: it never does.
+    pub read_only_after: Option<Duration>,
+    /// Whether new sessions are local.
+    pub local_sessions: LocalSessions,
+    /// The first session id to assign ([`crate::requests::session::first_id`]).
+    pub first_session: SessionId,
+    /// A random seed, for the throttle and for the numbers of forwarded requests.
+    pub seed: u64,
+    /// Authentication and access control.
+    pub access: AccessOptions,
+    /// Which optional features are on: TTL nodes, digests, quotas.
+    pub rules: SequencerOptions,
+    /// How the leader deletes empty containers and expired TTL nodes.
+    pub reaping: ReaperOptions,
+    /// How many sessions clients may open or resume here in a given time. `None`: any number.
+    pub throttle: Option<ThrottleOptions>,
+    /// The number of workers.
+    pub cores: usize,
+}
+
+/// Bounds the work of one call of [`Replica::apply`].
+#[derive(Clone, Copy, Debug)]
+pub struct ApplyLimits {
+    /// The number of transactions.
+    pub txns: usize,
+    /// The total size of their records. The last transaction may exceed it.
+    pub bytes: usize,
+}
+
+/// What the member keeps for its clients in the role of its peer.
+enum Role {
+    /// It has no leader, or is not connected to it yet.
+    Idle,
+    Following(Box<FollowerState>),
+    Leading(Box<LeaderState>),
+}
+
+/// The state machine of a member.
+pub struct Replica {
+    options: ReplicaOptions,
+    zab: ZabPeer,
+    role: Role,
+    /// True while clients are served. Read-only clients do not count.
+    serving: bool,
+    read_only: ReadOnlyMode,
+    session_gate: SessionGate,
+    local_sessions: Sessions,
+    /// See [`Replica::await_end`].
+    awaited_end: Option<SessionId>,
+    barrier: Option<Barrier>,
+    request_numbers: RequestNumbers,
+    /// See [`Replica::take_proposed`].
+    proposed: Vec<(Xid, Zxid)>,
+    /// For [`ReadsWithWrite::of`].
+    reads_buffer: BytesMut,
+    proposals: Proposals,
+    verifier: Verifier,
+    /// The output for clients.
+    outbox: Outbox,
+    /// The output for other members and for the disk.
+    actions: ActionQueue,
+    stats: StatsRecorder,
+}
+
+/// The request from which a transaction results.
+struct TxnSource {
+    session: SessionId,
+    cxid: Xid,
+    from: TxnOrigin,
+    /// The reads that are answered right before the transaction is applied.
+    reads: Option<ReadsWithWrite>,
+}
+
+impl TxnSource {
+    /// A transaction that a leader creates by itself, for no session.
+    const LEADER: TxnSource = TxnSource::of_session(SessionId::NONE, TxnOrigin::Nobody);
+
+    /// A transaction that has no request number, such as the creation or the expiry of a session.
+    const fn of_session(session: SessionId, from: TxnOrigin) -> TxnSource {
+        TxnSource { session, cxid: Xid(0), from, reads: None }
+    }
+}
+
+/// Where a transaction came from, as far as this member must know.
+#[derive(Clone, Copy)]
+enum TxnOrigin {
+    Client(PendingClient),
+    /// A client of another member, a leader itself, or a client that is gone.
+    Nobody,
+}
+
+/// A client that waits for a reply.
+#[derive(Clone, Copy)]
+struct PendingClient {
+    conn: ConnId,
+    xid: Xid,
+    op: OpCode,
+    /// The request would create an ephemeral node in a local session. Its transaction is an error that only holds the
+    /// reply's place.
+    is_refused: bool,
+}
+
+impl PendingClient {
+    fn of(request: &WriteRequest<'_>) -> PendingClient {
+        PendingClient { conn: request.conn, xid: request.xid, op: request.op, is_refused: false }
+    }
+}
+
+/// A `sync` that is answered when everything up to `zxid` is applied.
+struct WaitingSync {
+    zxid: Zxid,
+    client: PendingClient,
+    path: Option<Box<str>>,
+}
+
+impl Replica {
+    /// Creates a member. `tree` must have everything in its log, and `history` has the newest transactions of
+    /// the log. A standalone server leads at once. Sessions that were open before a restart get their full
+    /// timeout again.
+    pub fn new(
+        options: ReplicaOptions,
+        epochs: MemberEpochs,
+        history: CommittedLog,
+        tree: &mut Tree,
+        now: Duration,
+    ) -> Replica {
+        let mut actions = ActionQueue::default();
+        let mut zab =
+            ZabPeer::new(options.peer, options.membership.clone(), epochs, history, now, actions.step_output());
+        zab.enable_checked_trunc();
+        if options.early_commit {
+            zab.enable_early_commit();
+        }
+
+        let throttle = options.throttle.map(|throttle| Throttle::new(throttle, options.seed, now));
+        let mut replica = Replica {
+            zab,
+            role: Role::Idle,
+            serving: false,
+            read_only: ReadOnlyMode::new(options.read_only_after),
+            session_gate: SessionGate::new(options.first_session, throttle),
+            local_sessions: Sessions::new(options.peer.tick),
+            awaited_end: None,
+            barrier: None,
+            request_numbers: RequestNumbers::new(options.peer.me, options.seed),
+            proposed: Vec::new(),
+            reads_buffer: BytesMut::new(),
+            proposals: Proposals::default(),
+            verifier: Verifier::new(tree),
+            outbox: Outbox::new(options.cores),
+            actions,
+            stats: StatsRecorder::default(),
+            options,
+        };
+
+        if replica.options.peer.is_standalone {
+            replica.role = Role::Leading(Box::new(LeaderState::new(&replica.options, replica.namespaces(), now)));
+            replica.serve(tree, now);
+        } else {
+            reconfig::publish_members(&replica.zab, tree);
+            replica.stats.on_unavailable(now);
+            replica.read_only.schedule(&replica.zab, now);
+            replica.step(now, |_, _| ());
+        }
+        replica
+    }
+
+    /// Takes the next records of the log, and sends them to the learners. They are slices of the memory that is written
+    /// to the disk.
+    pub fn replicate(&mut self, records: impl Iterator<Item = RecordSlice>) {
+        for RecordSlice { zxid, bytes, held } in records {
+            self.proposals.attach_record(zxid, bytes.clone());
+            if let Role::Leading(leading) = &mut self.role {
+                leading.record_proposal(bytes.len());
+                self.stats.count_proposal();
+            }
+
+            self.actions.broadcast(&mut self.zab, zxid, Record { bytes, held });
+        }
+
+        if let Role::Leading(leading) = &mut self.role {
+            leading.answer_renewals(&self.zab, &mut self.actions);
+        }
+    }
+
+    /// The former name of [`Replica::replicate`].
+    #[deprecated(note = "renamed to `replicate`")]
+    pub fn cut(&mut self, records: impl Iterator<Item = RecordSlice>) {
+        self.replicate(records);
+    }
+
+    /// The newest transaction that is durable on this member.
+    pub fn durable_upto(&self) -> Zxid {
+        self.zab.durable_upto()
+    }
+
+    /// The newest committed transaction. Unless this member leads, it is also durable here.
+    pub fn committed(&self) -> Zxid {
+        self.zab.committed()
+    }
+
+    /// Returns true while clients are served. Read-only clients do not count.
+    pub fn is_serving(&self) -> bool {
+        self.serving
+    }
+
+    /// Returns true if a committed transaction waits to be applied.
+    pub fn has_committed(&self) -> bool {
+        self.serving && self.proposals.can_apply(&self.zab)
+    }
+
+    /// Sets whether a leader, too, applies only what is in its own log.
+    pub fn set_waits_for_log(&mut self, waits: bool) {
+        self.proposals.set_waits_for_log(waits);
+    }
+
+    /// Applies committed transactions to the tree and creates the replies, until one of the `limits` is reached.
+    /// If `changes` is given, adds the changes for watches to it.
+    pub fn apply(
+        &mut self,
+        tree: &mut Tree,
+        limits: ApplyLimits,
+        now: Duration,
+        mut changes: Option<&mut Vec<Change>>,
+    ) {
+        let mut applied_bytes = 0;
+        let mut prefetched = 0;
+        for _ in 0..limits.txns {
+            if !self.has_committed() || applied_bytes >= limits.bytes {
+                break;
+            }
+
+            if prefetched == 0 {
+                prefetched = self.proposals.prefetch(tree, self.outstanding_txns());
+            }
+            prefetched -= 1;
+
+            // A `sync` is answered in order: after the writes before it, and before those after it.
+            self.answer_syncs(tree);
+            applied_bytes += self.apply_one(tree, now, changes.as_deref_mut());
+            self.compare(tree, now);
+        }
+
+        self.answer_syncs(tree);
+        if let Role::Leading(leading) = &mut self.role {
+            leading.resume_handshakes(tree, &mut self.outbox);
+        }
+    }
+
+    /// Applies what is committed and starts to serve clients.
+    pub fn serve(&mut self, tree: &mut Tree, now: Duration) {
+        if self.zab.serves() {
+            self.catch_up(tree, self.committed(), now);
+        }
+        // The role may have ended since the peer requested this.
+        if !self.zab.serves() {
+            return;
+        }
+
+        tree.set_fuzzy(false);
+        tree.set_tentative(false);
+        if !self.options.rules.digests {
+            tree.stop_digests();
+        }
+        if !self.options.peer.is_standalone {
+            // An epoch start is not a transaction, but clients may have seen its zxid on other members.
+            tree.begin_epoch(Zxid::new(self.epochs().current, 0));
+        }
+        reconfig::publish_members(&self.zab, tree);
+        self.check_position(tree);
+
+        match &mut self.role {
+            Role::Leading(leading) => leading.serve(tree, now),
+            Role::Following(_) => {}
+            _ => panic!("only a leader or a learner serves"),
+        }
+
+        assert!(!self.is_read_only(), "read-only service ends before full service begins");
+        self.serving = true;
+        self.publish_features();
+        self.stats.on_serving(&mut self.role, now);
+        self.compare(tree, now);
+    }
+
+    /// While this member is being synchronized: the newest transaction that it can apply already. `None` if there is
+    /// none.
+    pub fn lags(&self) -> Option<Zxid> {
+        if self.serving || self.is_read_only() || !self.follows() {
+            return None;
+        }
+
+        let oldest = self.proposals.front()?;
+        let limit = self.zab.catch_up_limit();
+        (oldest.zxid <= limit).then_some(limit)
+    }
+
+    /// Returns true if this member is connected to its leader.
+    pub fn follows(&self) -> bool {
+        matches!(self.role, Role::Following(_))
+    }
+
+    /// Applies what is logged up to `upto` while no clients are served. If the leader's epoch is
+    /// not established, these transactions may be undone later, like those that a restart finds in the log.
+    pub fn catch_up(&mut self, tree: &mut Tree, upto: Zxid, now: Duration) {
+        assert!(!self.serving, "no clients are served, because they would miss changes");
+
+        let mut prefetched = 0;
+        while self.proposals.front().is_some_and(|proposal| proposal.zxid <= upto) {
+            tree.set_tentative(true);
+            if prefetched == 0 {
+                prefetched = self.proposals.prefetch(tree, self.outstanding_txns());
+            }
+            prefetched -= 1;
+            self.apply_one(tree, now, None);
+        }
+    }
+
+    /// What the sequencer knows about the proposals, if this member has sequenced them.
+    fn outstanding_txns(&self) -> Option<&Outstanding> {
+        match &self.role {
+            Role::Leading(leading) if self.serving => Some(leading.sequencer.outstanding()),
+            _ => None,
+        }
+    }
+
+    /// Applies the oldest proposal and creates its replies. Returns the size of its record.
+    fn apply_one(&mut self, tree: &mut Tree, now: Duration, changes: Option<&mut Vec<Change>>) -> usize {
+        let Proposal { zxid, from, record, mut reads, .. } =
+            self.proposals.pop().expect("the caller has checked that there is one");
+        // On a leader, a quorum of others may be faster than the leader's own disk. A learner reports a
+        // transaction as committed only when it is durable.
+        let leads = matches!(self.role, Role::Leading(_));
+        assert!(leads || zxid <= self.durable_upto(), "committed transactions are in the log");
+        debug_assert!(!self.serving || zxid <= self.committed(), "clients see only committed transactions");
+
+        let (entry, parts) =
+            TxnEntry::decode_with_parts(&record).expect("it was checked when received, or encoded here");
+        assert!(entry.header.zxid == zxid, "the record has the zxid of its proposal");
+        if matches!(from, TxnOrigin::Nobody) {
+            self.stats.count_remote_txn();
+        }
+
+        if !mutation::is_on(Mutation::ReadsSeeTheWriteBehindThem)
+            && let Some(reads) = reads.take()
+        {
+            self.outbox.answer_reads(tree, &self.options.access, reads);
+        }
+        if matches!(entry.txn, Txn::CloseSession { .. })
+            && let Some(user) = &self.options.access.audited_by
+        {
+            log_ephemerals(user, entry.header.session, &tree.ephemerals(entry.header.session));
+        }
+
+        let is_own = leads && self.serving;
+        let applied = match self.outstanding_txns() {
+            Some(outstanding) => tree.apply_planned(&entry, &parts, outstanding.plan(zxid), changes),
+            None => tree.apply_planned(&entry, &parts, std::iter::empty(), changes),
+        };
+        assert!(
+            !is_own || entry.digest.is_none_or(|digest| digest == tree.digest()),
+            "after {zxid} the tree has the digest that the leader predicted"
+        );
+        self.verifier.on_applied(tree);
+        if !matches!(applied, Applied::Nothing) {
+            for txn in parts.iter().chain([&entry.txn]) {
+                self.on_node_written(txn);
+            }
+        }
+
+        // Only the mutation leaves reads unanswered until now.
+        if let Some(reads) = reads {
+            self.outbox.answer_reads(tree, &self.options.access, reads);
+        }
+        debug_assert!(tree.last_applied() >= zxid, "a transaction is in the tree before it is answered");
+        self.complete_request(&entry, &parts, &applied, from, now);
+
+        if let Role::Leading(leading) = &mut self.role {
+            leading.sequencer.applied(zxid);
+        }
+        self.step(now, |zab, out| zab.applied(now, zxid, out));
+        record.len()
+    }
+
+    /// Counts an applied transaction, or a part of a multi, and warns if it sets a quota that has no effect.
+    fn on_node_written(&mut self, txn: &Txn<'_>) {
+        let (path, data) = match *txn {
+            Txn::Create(node) | Txn::Create2(node) | Txn::CreateContainer(node) | Txn::CreateTtl(node, _) => {
+                (node.path, node.data.unwrap_or_default())
+            }
+            Txn::SetData { path, data, .. } => (path, data.unwrap_or_default()),
+            Txn::Delete { path } | Txn::DeleteContainer { path } => (path, &[][..]),
+            _ => return,
+        };
+        self.stats.count_write(path, data.len());
+        if matches!(txn, Txn::Delete { .. } | Txn::DeleteContainer { .. }) {
+            self.namespaces().on_deleted(path);
+        }
+
+        if !self.options.rules.enforces_quotas
+            && let Some(subtree) = quota::hard_limited_by(path, data)
+        {
+            tracing::warn!(
+                "the hard quota of {subtree:?} is not enforced while this server leads; set enforceQuota=true on all \
+                 servers"
+            );
+        }
+    }
+
+    /// Updates the sessions after a transaction was applied, and replies to the local client that requested it.
+    fn complete_request(
+        &mut self,
+        entry: &TxnEntry<'_>,
+        parts: &[Txn<'_>],
+        applied: &Applied,
+        from: TxnOrigin,
+        now: Duration,
+    ) {
+        let session = entry.header.session;
+        let zxid = entry.header.zxid;
+        if let Some(barrier) = &mut self.barrier {
+            barrier.on_applied(&entry.header);
+        }
+
+        if let Txn::CreateSession { timeout_ms } = entry.txn {
+            self.session_opened(session, timeout_ms, from, now);
+            if let TxnOrigin::Client(client) = from {
+                self.outbox.accept_session(client.conn, session, timeout_ms);
+            }
+            return;
+        }
+
+        let closes_session = matches!(entry.txn, Txn::CloseSession { .. });
+        let former_owner = if closes_session { self.session_closed(session, now) } else { None };
+        let TxnOrigin::Client(client) = from else {
+            if let Some(conn) = former_owner {
+                self.outbox.close(conn);
+            }
+            return;
+        };
+
+        if client.is_refused {
+            let error = ErrorCode::EphemeralOnLocalSession.code();
+            self.outbox.reply(client, zxid, error, &Response::Empty, false);
+        } else if matches!(entry.txn, Txn::Error(code) if ends_connection(code)) {
+            self.outbox.close(client.conn);
+        } else {
+            let (error, body) = build_reply(&entry.txn, parts, applied);
+            self.outbox.reply(client, zxid, error, &body, closes_session);
+        }
+    }
+
+    /// Records that a transaction was appended to `log`. Its leader has created it at `created_ms`. `reads` are
+    /// answered right before it is applied.
+    fn logged(&mut self, log: &GroupCommit, created_ms: i64, from: TxnOrigin, reads: Option<ReadsWithWrite>) {
+        let zxid = log.last();
+        self.stats.on_logged(zxid, created_ms);
+
+        let charge = charge(log.last_held(), reads.as_ref());
+        self.proposals.push(zxid, from, reads, charge);
+    }
+
+    /// The bytes that are charged for writes in flight: on a leader those that are not applied yet, on a learner those
+    /// that it has forwarded and that have not come back. The charge does not end with a write's connection.
+    pub fn in_flight_bytes(&self) -> usize {
+        match &self.role {
+            Role::Following(following) => following.forwarded_charge(),
+            _ => self.proposals.total_charge(),
+        }
+    }
+
+    /// The number of the request that was last forwarded to the leader.
+    pub fn last_forwarded(&self) -> Xid {
+        self.request_numbers.last()
+    }
+
+    /// Takes the numbers and zxids of the forwarded requests whose proposals have arrived.
+    pub fn take_proposed(&mut self) -> impl Iterator<Item = (Xid, Zxid)> {
+        self.proposed.drain(..)
+    }
+
+    /// Returns true if there are actions to carry out.
+    pub fn has_actions(&self) -> bool {
+        !self.actions.is_empty()
+    }
+
+    /// Returns true if one of them stores a membership. It must be carried out before the log is written or the tree
+    /// changes.
+    pub fn has_unstored_membership(&self) -> bool {
+        self.actions.has_unstored_membership()
+    }
+
+    /// See [`ZabPeer::declare_founding`].
+    pub fn declare_founding(&mut self, now: Duration) {
+        self.actions.discard_notifications();
+        self.step(now, |zab, out| zab.declare_founding(now, out));
+    }
+
+    /// See [`ZabPeer::take_credentials`].
+    pub fn take_credentials(&mut self) -> Option<Credentials> {
+        self.zab.take_credentials()
+    }
+
+    /// Takes the peer's actions since the last call that need sockets or files.
+    pub fn take_actions(&mut self) -> Vec<Action> {
+        self.actions.take()
+    }
+
+    /// Takes what must be delivered to worker `core` since the last call, including `changes`. `applied` is
+    /// the time at which they were in the tree.
+    pub fn take_delivery(&mut self, core: usize, changes: Option<&Arc<[Change]>>, applied: Duration) -> Delivery {
+        Delivery { changes: changes.cloned(), applied, ..self.outbox.take(core) }
+    }
+
+    /// Returns true if there is a delivery for any worker.
+    pub fn has_deliveries(&self) -> bool {
+        !self.outbox.is_empty()
+    }
+
+    /// Returns true if there is a delivery for worker `core`.
+    pub fn has_delivery(&self, core: usize) -> bool {
+        !self.outbox.items(core).is_empty()
+    }
+
+    /// This member's server id.
+    pub fn id(&self) -> ServerId {
+        self.options.peer.me
+    }
+
+    /// The state machine of the protocol.
+    pub fn zab(&self) -> &ZabPeer {
+        &self.zab
+    }
+
+    /// The epochs and the end of the log.
+    pub fn epochs(&self) -> MemberEpochs {
+        self.zab.epochs()
+    }
+
+    /// When this member must stop serving unless its lease is renewed ([`ZabPeer::lease_end`]).
+    pub fn lease_end(&self) -> Option<Duration> {
+        if self.serving { self.zab.lease_end() } else { None }
+    }
+
+    fn tick_time(&self) -> Duration {
+        self.options.peer.tick
+    }
+}
+
+/// Returns true for errors after which the connection is closed without a reply: its session has moved to
+/// another connection or is gone.
+fn ends_connection(code: i32) -> bool {
+    matches!(ErrorCode::from_code(code), Some(ErrorCode::SessionMoved | ErrorCode::SessionExpired))
+}
+
+/// The charge for a write of this size, and for the reads that go with it.
+fn charge(bytes: usize, reads: Option<&ReadsWithWrite>) -> usize {
+    WRITE_OVERHEAD + bytes + reads.map_or(0, |reads| reads.frames.len())
+}
+
+fn millis(ms: i32) -> Duration {
+    Duration::from_millis(ms.max(0) as u64)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,317 @@
+//! The metrics that a replica reports to operators.
+//!
+//! **Invariant**: metrics never influence what the replica does. The other files only report events.
+//!
+//! **Not here**: metrics of the surrounding machine, such as its disk ([`crate::machine`]), and output
+//! (`corral_server::admin`).
+
+use super::txn_ages::{LogPosition, TxnAges, TxnTimes};
+use super::{Now, Replica, Role};
+use crate::requests::throttle::ThrottleState;
+use crate::stages::distribution::Tally;
+use crate::traffic::namespaces::{Names, Namespaces};
+use corral_engine::Tree;
+use corral_engine::histogram::Histogram;
+use corral_proto::peer::PeerState;
+use corral_proto::{SessionId, Zxid};
+use corral_zab::{LinkId, Phase, ZabPeer};
+use std::time::Duration;
+
+/// Counters since the start. Times are in µs.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicaCounters {
+    /// Transactions handed to the log.
+    pub logged: u64,
+    /// The bytes of path and data of the applied writes in each namespace.
+    pub namespace_writes: Namespaces,
+    /// The times of transactions.
+    pub times: TxnTimes,
+    /// How long this member did not serve, each time.
+    pub unavailable: Tally,
+    /// The same for the times that ended with its own leadership.
+    pub unavailable_as_leader: Tally,
+    /// How long it took to get a leader's history, each time.
+    pub synchronized: Tally,
+    /// Clients that wanted to resume a session here.
+    pub resumed: u64,
+    /// As a leader: learners' requests to revalidate such sessions.
+    pub revalidated: u64,
+    /// Clients that were sent away, because this member did not serve.
+    pub sent_away: u64,
+    /// How often it stopped leading because a voter looked for a leader again.
+    pub leaderships_abandoned: u64,
+}
+
+/// The elections in which a member took part.
+#[derive(Clone, Debug, Default)]
+pub struct ElectionCounters {
+    /// How many there were.
+    pub count: u64,
+    /// How long they took, in ns.
+    pub times: Histogram,
+    /// When the current one began.
+    since: Option<Duration>,
+    /// When this member was elected. `None` unless it leads.
+    pub leads_since: Option<Duration>,
+}
+
+/// Turns the events of a replica into its metrics.
+#[derive(Default)]
+pub(super) struct StatsRecorder {
+    counters: ReplicaCounters,
+    elections: ElectionCounters,
+    ages: TxnAges,
+    /// The number of proposals made since the start.
+    proposed: u64,
+    /// Since when this member has not served. `None` if it serves.
+    unavailable_since: Option<Duration>,
+}
+
+impl StatsRecorder {
+    /// Records that an election begins.
+    pub(super) fn on_looking(&mut self, now: Duration) {
+        self.elections.count += 1;
+        self.elections.since = Some(now);
+        self.elections.leads_since = None;
+    }
+
+    /// Records this member's new role. Returns the duration of the election, or `None` if there was none.
+    pub(super) fn on_elected(&mut self, now: Duration, state: PeerState) -> Option<Duration> {
+        self.elections.leads_since = (state == PeerState::Leading).then_some(now);
+
+        let began = self.elections.since.take()?;
+        let duration = now.saturating_sub(began);
+        self.elections.times.time(duration);
+        Some(duration)
+    }
+
+    /// Records that this member does not serve from now on.
+    pub(super) fn on_unavailable(&mut self, now: Duration) {
+        self.unavailable_since = Some(now);
+    }
+
+    /// Records that this member begins to serve.
+    pub(super) fn on_serving(&mut self, role: &mut Role, now: Duration) {
+        self.ages.forget();
+        let Some(since) = self.unavailable_since.take() else { return };
+
+        let downtime = now.saturating_sub(since);
+        self.counters.unavailable.time(downtime);
+        match role {
+            Role::Following(following) => {
+                if let Some(since) = following.synchronizes_since.take() {
+                    self.counters.synchronized.time(now.saturating_sub(since));
+                }
+            }
+            _ => self.counters.unavailable_as_leader.time(downtime),
+        }
+    }
+
+    /// Records that a transaction, which its leader created at `created_ms`, was appended to the log.
+    pub(super) fn on_logged(&mut self, zxid: Zxid, created_ms: i64) {
+        self.counters.logged += 1;
+        self.ages.logged(zxid, created_ms);
+    }
+
+    /// Records that a learner has acknowledged everything up to `zxid`.
+    pub(super) fn on_acknowledged(&mut self, zab: &ZabPeer, link: LinkId, zxid: Zxid, now: Now) {
+        let Some(leadership) = zab.leadership() else { return };
+        // Only voters are counted, so their number is limited.
+        if leadership.acknowledged(link).is_some()
+            && let Some(voter) = leadership.learner(link)
+            && let Some(us) = self.ages.age_us(zxid, now.wall_ms)
+        {
+            self.counters.times.acknowledged.entry(voter).or_default().record(us);
+        }
+    }
+
+    #[inline]
+    pub(super) fn count_write(&mut self, path: &str, data_bytes: usize) {
+        self.counters.namespace_writes.record(path.as_bytes(), (path.len() + data_bytes) as u64);
+    }
+
+    /// Records the ages of the transactions that were logged, became durable or were committed since the last call.
+    fn record_ages(&mut self, zab: &ZabPeer, now: Now) {
+        let position =
+            LogPosition { logged: zab.epochs().last, durable: zab.durable_upto(), committed: zab.committed() };
+        let times = &mut self.counters.times;
+        match zab.learner() {
+            None => self.ages.record_as_leader(position, now.wall_ms, times),
+            Some((_, learner)) if learner.is_observer() => self.ages.record_as_observer(position, now.wall_ms, times),
+            Some(_) => self.ages.record_as_follower(position, now.wall_ms, times),
+        }
+    }
+
+    /// Counts a proposal of this leader.
+    pub(super) fn count_proposal(&mut self) {
+        self.proposed += 1;
+    }
+
+    /// Counts an applied transaction that no client of this member waits for.
+    pub(super) fn count_remote_txn(&mut self) {
+        self.ages.count_other();
+    }
+
+    /// Counts an attempt to resume a session here.
+    pub(super) fn count_resumption(&mut self) {
+        self.counters.resumed += 1;
+    }
+
+    /// Counts a learner's request to revalidate a session.
+    pub(super) fn count_revalidation(&mut self) {
+        self.counters.revalidated += 1;
+    }
+
+    /// Counts a client that was refused because this member does not serve.
+    pub(super) fn count_refused_client(&mut self) {
+        self.counters.sent_away += 1;
+    }
+
+    /// Counts a leadership that ended because a voter started an election.
+    pub(super) fn count_abandoned_leadership(&mut self) {
+        self.counters.leaderships_abandoned += 1;
+    }
+}
+
+impl Replica {
+    /// The counters since the start.
+    pub fn counters(&self) -> &ReplicaCounters {
+        &self.stats.counters
+    }
+
+    /// Counts writes under the same names as the workers count reads. Call it before the first request.
+    pub fn share_namespaces(&mut self, names: Names) {
+        if let Role::Leading(leading) = &mut self.role {
+            leading.sequencer.share_namespaces(names.clone());
+        }
+        self.stats.counters.namespace_writes = Namespaces::sharing(names);
+    }
+
+    pub(super) fn namespaces(&self) -> &Names {
+        self.stats.counters.namespace_writes.names()
+    }
+
+    /// Releases the series of the namespaces that `tree` lacks. The tree may be incomplete unless this member serves.
+    pub fn release_deleted_namespaces(&self, tree: &Tree) {
+        if self.serving {
+            self.namespaces().retain_existing(tree);
+        }
+    }
+
+    /// Records how far the transactions are. Called in every turn, after the disk has reported.
+    pub fn record_steps(&mut self, now: Now) {
+        if !self.serving {
+            return self.stats.ages.forget();
+        }
+        if self.has_committed() {
+            self.stats.ages.begin_apply_wait(now.uptime);
+        }
+
+        self.stats.record_ages(&self.zab, now);
+    }
+
+    /// Records that everything up to `upto` is in the tree.
+    pub fn record_applied(&mut self, upto: Zxid, now: Now) {
+        self.stats.ages.record_applied(upto, now, &mut self.stats.counters.times);
+        if !self.has_committed() {
+            self.stats.ages.end_apply_wait();
+        }
+    }
+
+    /// The number of sessions that only this member knows.
+    pub fn local_sessions(&self) -> usize {
+        self.local_sessions.len()
+    }
+
+    /// The number of sessions that this member tracks: on a leader all, on a learner those of its own
+    /// clients.
+    pub fn sessions(&self) -> usize {
+        match &self.role {
+            Role::Leading(leading) => leading.sessions.len(),
+            Role::Following(following) => following.sessions(),
+            _ => 0,
+        }
+    }
+
+    /// The sessions by the time at which they expire. Empty unless this member leads.
+    pub fn expiries(&self) -> Vec<(Duration, Vec<SessionId>)> {
+        match &self.role {
+            Role::Leading(leading) => leading.sessions.buckets().collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// The writes that this leader has refused because of a quota.
+    pub fn quota_refusals(&self) -> Namespaces {
+        match &self.role {
+            Role::Leading(leading) => leading.sequencer.quota_refusals().clone(),
+            _ => Namespaces::default(),
+        }
+    }
+
+    /// The size in bytes of the newest, the smallest and the largest proposal. `None` if this member does not
+    /// lead or has not proposed anything.
+    pub fn proposal_bytes(&self) -> Option<[usize; 3]> {
+        match &self.role {
+            Role::Leading(leading) => leading.proposal_bytes,
+            _ => None,
+        }
+    }
+
+    /// Resets these sizes.
+    pub fn reset_proposal_bytes(&mut self) {
+        if let Role::Leading(leading) = &mut self.role {
+            leading.proposal_bytes = None;
+        }
+    }
+
+    /// The number of proposals that this member has made as a leader.
+    pub fn proposed(&self) -> u64 {
+        self.stats.proposed
+    }
+
+    /// From a leader: the number of `sync` requests of its own clients that wait.
+    pub fn pending_syncs(&self) -> usize {
+        if let Role::Leading(leading) = &self.role { leading.syncs.len() } else { 0 }
+    }
+
+    /// The state of the limit on new and resumed sessions.
+    pub fn throttle(&self) -> ThrottleState {
+        self.session_gate.throttle_state()
+    }
+
+    /// The number of logged transactions that are not applied yet.
+    pub fn outstanding(&self) -> usize {
+        self.proposals.len()
+    }
+
+    /// The role of this member. For a leader also the number of synchronized learners that vote, and of those
+    /// that do not. `None` while no clients are served, or only read-only ones.
+    pub fn state(&self) -> Option<(PeerState, (usize, usize))> {
+        if !self.serving {
+            return None;
+        }
+
+        let learners = self.zab.leadership().map_or((0, 0), |leadership| leadership.synchronized());
+        Some((self.zab.state(), learners))
+    }
+
+    /// The phase of the protocol, in Apache's words. Empty for a standalone server.
+    pub fn phase(&self) -> &'static str {
+        if self.options.peer.is_standalone {
+            return "";
+        }
+
+        match self.zab.phase() {
+            Phase::Election => "election",
+            Phase::Discovery => "discovery",
+            Phase::Broadcast if self.serving => "broadcast",
+            Phase::Synchronization | Phase::Broadcast => "synchronization",
+        }
+    }
+
+    /// The elections since the start.
+    pub fn elections(&self) -> &ElectionCounters {
+        &self.stats.elections
+    }
+}
