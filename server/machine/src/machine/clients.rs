@@ -204,6 +204,7 @@ mod tests {
     use crate::clients::worker::Port;
     use crate::machine::Host;
     use crate::requests::acl::AccessOptions;
+    use crate::requests::prepared::PreparedWrites;
     use corral_engine::Tree;
     use corral_proto::request::SetDataRequest;
     use corral_proto::{ConnectRequest, Jute, OpCode, ReplyHeader, Request, RequestHeader, Xid, Zxid};
@@ -314,9 +315,11 @@ mod tests {
     fn the_nodes_of_many_writes_are_found_only_if_the_tree_is_free() {
         let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
         let body = SetDataRequest { path: "/a", data: None, version: -1 }.to_vec();
+        let mut decoded = PreparedWrites::default();
+        let shape = decoded.decode(OpCode::SetData, &body, usize::MAX).shape.unwrap();
         let mut left_after = |writes| {
             for _ in 0..writes {
-                clients.request_batch.prepared.push(OpCode::SetData, &body, usize::MAX);
+                clients.request_batch.prepared.push(decoded.only(shape, &body), usize::MAX);
             }
             clients.find_nodes();
             clients.request_batch.prepared.without_nodes()

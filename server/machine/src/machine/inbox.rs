@@ -14,7 +14,7 @@ use crate::budget::{Budget, BudgetState};
 use crate::mutation::{self, Mutation};
 use crate::requests::WriteRequest;
 use crate::requests::identity::Identities;
-use crate::requests::prepared::{PreparedWrites, Shape};
+use crate::requests::prepared::{PreparedWrite, PreparedWrites, Shape};
 use crate::requests::session::ConnId;
 use crate::sync::{Mutex, NO_PANIC, SegQueue};
 use corral_proto::{OpCode, SessionId, Xid, Zxid};
@@ -148,18 +148,18 @@ impl RequestBatch {
         self.messages.push_back(message);
     }
 
-    /// Prepares a write if the result fits into this batch. Otherwise the sequencer will do that.
-    fn prepare(&mut self, op: OpCode, body: &[u8]) -> Option<Shape> {
+    /// Keeps the decoded form of a write if that fits into this batch. Otherwise the sequencer decodes it again.
+    fn prepare(&mut self, write: PreparedWrite<'_>) -> Option<Shape> {
         let before = self.prepared.bytes();
-        let shape = self.prepared.push(op, body, self.held.max().saturating_sub(self.held.held()));
+        let shape = self.prepared.push(write, self.held.max().saturating_sub(self.held.held()));
         self.held.hold(self.prepared.bytes() - before);
         shape
     }
 
     /// Adds a write. It is prepared only for a replica that `sequences` it.
     pub(super) fn write(&mut self, request: &WriteRequest<'_>, handed: HandOverTiming, sequences: bool) {
-        let WriteRequest { conn, session, identities, xid, op, body, received_at, reads, .. } = *request;
-        let shape = if sequences { self.prepare(op, body) } else { None };
+        let WriteRequest { conn, session, identities, xid, op, body, prepared, received_at, reads } = *request;
+        let shape = prepared.filter(|_| sequences).and_then(|write| self.prepare(write));
 
         self.bytes.extend_from_slice(body);
         self.bytes.extend_from_slice(reads);

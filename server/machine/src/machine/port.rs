@@ -177,12 +177,6 @@ impl<'a> ReplicaPort<'a> {
         matches!(self.route, Route::Direct(_))
     }
 
-    /// Queues a write for the replica. The caller has checked for capacity.
-    pub(super) fn enqueue(&mut self, request: &WriteRequest<'_>) {
-        let handed = self.time_hand_over(request);
-        self.append(request, handed);
-    }
-
     fn append(&mut self, request: &WriteRequest<'_>, handed: HandOverTiming) {
         match &mut self.route {
             Route::Direct(direct) => {
@@ -240,10 +234,10 @@ impl Port for ReplicaPort<'_> {
         !self.is_direct() && self.exchange.has_waiting_writer()
     }
 
-    fn write(&mut self, tree: &Tree, request: &WriteRequest<'_>) {
+    fn hand_over(&mut self, tree: Option<&Tree>, request: &WriteRequest<'_>) {
         let handed = self.time_hand_over(request);
-        match &mut self.route {
-            Route::Direct(direct) if direct.is_clear() => {
+        match (&mut self.route, tree) {
+            (Route::Direct(direct), Some(tree)) if direct.is_clear() => {
                 self.mark = direct.write(self.exchange, tree, request, handed)
             }
             _ => self.append(request, handed),

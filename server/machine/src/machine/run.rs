@@ -49,7 +49,7 @@ impl Run<'_> {
         }
         if self.tree.is_none() && !self.port.is_direct() && self.port.has_capacity() {
             let applied = || self.exchange.delivered_to(self.core);
-            let flow = self.worker.frame_without_tree(read_at, slot, frame, applied, |write| self.port.enqueue(write));
+            let flow = self.worker.frame_without_tree(&mut self.port, read_at, slot, frame, applied);
             if let Some(flow) = flow {
                 return flow;
             }

@@ -3,7 +3,7 @@
 //! **Invariants**: the reply to a revalidation never overtakes the proposal of an earlier request; at most
 //! [`WAITING_MAX`] handshakes wait for a transaction.
 //!
-//! **Not here**: when transactions are committed ([`corral_zab`]), requests of clients ([`super::clients`]).
+//! **Not here**: when transactions are committed ([`corral_zab`]), requests of clients ([`super::writes`]).
 
 use super::actions::ActionQueue;
 use super::outbox::Outbox;

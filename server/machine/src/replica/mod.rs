@@ -6,7 +6,7 @@
 //! writes take the same path. This file applies committed transactions, and three others handle the events:
 //!
 //! - `protocol` drives ZAB and follows its changes of role;
-//! - `clients` orders or forwards requests;
+//! - `writes` sequences or forwards requests;
 //! - `sessions` opens, resumes and expires sessions, and `intervention` ends one for an operator.
 //!
 //! They coordinate parts that own their state:
@@ -42,7 +42,6 @@
 
 mod actions;
 mod barrier;
-mod clients;
 mod following;
 mod intervention;
 mod keeper;
@@ -56,6 +55,7 @@ mod sessions;
 mod stats;
 mod txn_ages;
 mod verification;
+mod writes;
 
 pub use crate::options::LocalSessions;
 pub use barrier::Confirmation;

@@ -1,6 +1,6 @@
 //! The transactions that are logged but not applied, in the order of their zxids.
 //!
-//! A proposal is queued when it is appended to the log, gets its record when the log's batch is cut, and is removed
+//! A proposal is queued when it is appended to the log, gets its record when it is replicated, and is removed
 //! when it is applied.
 //!
 //! **Invariants**: the proposals that have their record are a prefix of the queue, and only they can be applied; the
@@ -25,7 +25,7 @@ const LONE_PREFETCH_BYTES_MIN: usize = 512;
 pub(super) struct Proposal {
     pub(super) zxid: Zxid,
     pub(super) from: TxnOrigin,
-    /// Its record, a slice of the log's memory. Empty until it is cut.
+    /// Its record, a slice of the log's memory. Empty until it is replicated.
     pub(super) record: Bytes,
     /// Reads that are answered right before it is applied.
     pub(super) reads: Option<ReadsWithWrite>,

@@ -4,7 +4,7 @@
 //! **Invariant**: a replica serves no clients while its peer does not, except for reads ([`super::read_only`]). Clients
 //! that were connected are disconnected and must connect again.
 //!
-//! **Not here**: the protocol, its roles and its timeouts ([`corral_zab`]); requests of clients ([`super::clients`]).
+//! **Not here**: the protocol, its roles and its timeouts ([`corral_zab`]); requests of clients ([`super::writes`]).
 
 use super::following::FollowerState;
 use super::keeper::{self, leaders_features};

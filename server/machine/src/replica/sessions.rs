@@ -16,10 +16,10 @@
 //! one, but never one that it has closed, so an expired global session cannot write. (Apache's leaders let it.)
 //!
 //! **Not here**: the handshake on the connection ([`crate::clients::worker`]), the table of sessions
-//! ([`crate::requests::session`]), requests ([`super::clients`]).
+//! ([`crate::requests::session`]), requests ([`super::writes`]).
 
-use super::clients::{Ordered, Scope};
 use super::following::{Forwarded, SessionClient};
+use super::writes::{Scope, Unsequenced};
 use super::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource, charge, millis};
 use crate::options::LocalSessions;
 use crate::requests::identity::Identities;
@@ -267,9 +267,14 @@ impl Replica {
 
     pub(super) fn order_expiry(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, session: SessionId) {
         let source = TxnSource::of_session(session, TxnOrigin::Nobody);
-        let request =
-            Ordered { source, identities: &Identities::NOBODY, op: OpCode::CloseSession, body: &[], prepared: None };
-        self.order(tree, log, now, request);
+        let request = Unsequenced {
+            source,
+            identities: &Identities::NOBODY,
+            op: OpCode::CloseSession,
+            body: &[],
+            prepared: None,
+        };
+        self.sequence(tree, log, now, request);
     }
 
     /// The earliest time at which [`Replica::expire`] has something to do. `None` while too many sessions are

@@ -8,27 +8,33 @@
 
 use super::acl::AccessOptions;
 use super::identity::Identities;
+use super::prepared::{Action, PreparedWrite, Shape};
 use super::sequencer::ACL_GROWTH_MAX;
 use corral_engine::Tree;
-use corral_engine::tree::{BUILT_IN, path};
+use corral_engine::tree::BUILT_IN;
 use corral_proto::acl::perms;
-use corral_proto::{ErrorCode, OpCode, Request};
+use corral_proto::{ErrorCode, OpCode};
 
 /// The error with which a write is refused. `None` if the leader must decide.
 pub fn early_refusal(
     access: &AccessOptions,
     who: &Identities,
     tree: &Tree,
-    op: OpCode,
-    body: &[u8],
+    write: PreparedWrite<'_>,
 ) -> Option<ErrorCode> {
-    let (path, wanted, acl) = match Request::decode(op, body).ok()? {
-        Request::Create(request) | Request::Create2(request) => {
-            (parent(request.path)?, perms::CREATE, Some(request.acl))
+    if write.shape != Shape::Single {
+        return None;
+    }
+
+    let operation = write.operation(tree, 0);
+    let parent = operation.parent.filter(|_| !BUILT_IN.contains(&operation.node.path));
+    let (node, wanted, acl) = match operation.action {
+        Action::Create(options) if matches!(options.op, OpCode::Create | OpCode::Create2) => {
+            (parent?, perms::CREATE, Some(operation.acl()))
         }
-        Request::Delete(request) => (parent(request.path)?, perms::DELETE, None),
-        Request::SetData(request) => (request.path, perms::WRITE, None),
-        Request::SetAcl(request) => (request.path, perms::ADMIN, Some(request.acl)),
+        Action::Delete { .. } => (parent?, perms::DELETE, None),
+        Action::SetData { .. } => (operation.node, perms::WRITE, None),
+        Action::SetAcl { .. } => (operation.node, perms::ADMIN, Some(operation.acl())),
         _ => return None,
     };
 
@@ -36,14 +42,6 @@ pub fn early_refusal(
         return Some(ErrorCode::InvalidAcl);
     }
 
-    let id = tree.find(path)?;
+    let id = tree.find(node.path)?;
     access.check(who, tree.acl(id), wanted).err()
-}
-
-/// The parent whose ACL decides whether `child` may be created or deleted. `None` if the leader must decide.
-fn parent(child: &str) -> Option<&str> {
-    if BUILT_IN.contains(&child) || child.contains('\0') {
-        return None;
-    }
-    path::split(child).map(|(parent, _)| parent)
 }

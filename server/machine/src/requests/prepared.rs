@@ -1,8 +1,8 @@
 //! The part of a write's work that needs no ordering, and that the client's core can therefore do: decoding the
 //! request, validating its paths, computing the checksums of its data, and finding its nodes.
 //!
-//! A write that arrives on `core-0` is prepared there, by the same code. Preparing refuses nothing. It only records
-//! what is wrong, because the order of the sequencer's checks decides which error a client gets.
+//! A leader decodes the writes that its learners forward by the same code. Invalid paths and flags are only recorded,
+//! because the order of the sequencer's checks decides which error a client gets.
 //!
 //! **Invariant**: a request becomes the same txn wherever it was prepared, and however stale its hints are.
 //!
@@ -12,9 +12,9 @@ use corral_engine::Tree;
 use corral_engine::tree::digest::ContentChecksum;
 use corral_engine::tree::prefetch::{Access, BATCH};
 use corral_engine::tree::{Hint, path};
-use corral_proto::keeper::{Batch, Write};
+use corral_proto::keeper::{Batch, Features, Write};
 use corral_proto::request::CreateRequest;
-use corral_proto::{AclList, CreateMode, MultiOp, OpCode, Request};
+use corral_proto::{AclList, CreateMode, JuteError, MultiOp, OpCode, Request};
 use std::cell::Cell;
 use std::ops::Range;
 
@@ -96,8 +96,8 @@ struct Decoded<'a> {
 }
 
 impl<'a> Decoded<'a> {
-    fn single(op: OpCode, body: &'a [u8]) -> Option<Decoded<'a>> {
-        let standard = match Request::decode(op, body).ok()? {
+    fn single(request: Request<'a>) -> Option<Decoded<'a>> {
+        let standard = match request {
             Request::Create(create) => MultiOp::Create(create),
             Request::Create2(create) => MultiOp::Create2(create),
             Request::CreateContainer(create) => MultiOp::CreateContainer(create),
@@ -171,7 +171,7 @@ impl Span {
 }
 
 /// An [`Operation`] in a form that can be sent to another core. Its data and its ACL stay in the request's body.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Stored {
     action: Action,
     /// The place of the path in [`PreparedWrites::paths`].
@@ -214,6 +214,17 @@ impl Shape {
     }
 }
 
+/// The result of [`PreparedWrites::decode`].
+#[derive(Clone, Copy, Debug)]
+pub struct Decoding {
+    /// `None` if the operations were not stored, because they take too much memory.
+    pub shape: Option<Shape>,
+    /// The extensions of ClickHouse Keeper that it uses.
+    pub extensions: Features,
+    /// Why its body is invalid.
+    pub error: Option<JuteError>,
+}
+
 /// The operations of a queue of requests.
 #[derive(Debug, Default)]
 pub struct PreparedWrites {
@@ -243,48 +254,51 @@ impl PreparedWrites {
         size_of_val(&self.operations[..]) + self.paths.len()
     }
 
-    /// Prepares a request for another core, unless that takes more than `bytes_max` of memory.
-    pub fn push(&mut self, op: OpCode, body: &[u8], bytes_max: usize) -> Option<Shape> {
-        let first = self.operations.len();
-        let shape = self.decode(op, body, self.bytes().saturating_add(bytes_max))?;
-
-        for stored in &mut self.operations[first..] {
-            let has_final_path = match stored.action {
-                Action::Create(options) => options.mode.is_some_and(|mode| !mode.sequential),
-                action => matches!(action, Action::SetData { .. }),
-            };
-            if has_final_path {
-                let data = stored.data.map(|data| &body[data.range()]);
-                stored.checksum = ContentChecksum::of(&self.paths[stored.path.range()], data);
-            }
-        }
-        Some(shape)
-    }
-
-    /// Prepares a request that is sequenced at once. That computes its checksums faster, together with the stats.
-    pub(super) fn prepare_here<'a>(&'a mut self, op: OpCode, body: &'a [u8]) -> PreparedWrite<'a> {
-        let shape = self.decode(op, body, usize::MAX).expect("there is no limit");
-        self.take(shape, body)
-    }
-
-    /// Appends the operations of a request, unless the memory in use would exceed `limit`.
-    fn decode(&mut self, op: OpCode, body: &[u8], limit: usize) -> Option<Shape> {
+    /// Decodes a request, and appends its operations unless they take more than `bytes_max` of memory.
+    pub fn decode(&mut self, op: OpCode, body: &[u8], bytes_max: usize) -> Decoding {
         let operations_before = self.operations.len();
         let paths_before = self.paths.len();
+        let limit = self.bytes().saturating_add(bytes_max);
 
         let mut fits = true;
-        let shape = decode_request(op, body, |decoded| {
+        let mut extensions = Features::NONE;
+        let shape = decode_request(op, body, &mut extensions, |decoded| {
             fits &= self.bytes() + size_of::<Stored>() + decoded.path.len() <= limit;
             if fits {
                 self.store(body, decoded);
             }
         });
 
-        if !fits || shape == Shape::Malformed {
+        if !fits || shape.is_err() {
             self.operations.truncate(operations_before);
             self.paths.truncate(paths_before);
         }
-        fits.then_some(shape)
+        Decoding { shape: fits.then(|| shape.unwrap_or(Shape::Malformed)), extensions, error: shape.err() }
+    }
+
+    /// Appends a write for another core, with its checksums, unless that takes more than `bytes_max` of memory. It must
+    /// be the only write in its own queue. A write that stays on its core gets its checksums from the sequencer, which
+    /// computes them faster, together with the stats.
+    pub fn push(&mut self, write: PreparedWrite<'_>, bytes_max: usize) -> Option<Shape> {
+        let PreparedWrite { shape, body, queue, .. } = write;
+        assert_eq!(queue.operations.len(), shape.operations(), "the write is alone in its queue");
+        if queue.bytes() > bytes_max {
+            return None;
+        }
+
+        for stored in &queue.operations {
+            let has_final_path = match stored.action {
+                Action::Create(options) => options.mode.is_some_and(|mode| !mode.sequential),
+                action => matches!(action, Action::SetData { .. }),
+            };
+            let data = stored.data.map(|data| &body[data.range()]);
+            let checksum =
+                if has_final_path { ContentChecksum::of(&queue.paths[stored.path.range()], data) } else { None };
+            let path = Span { start: stored.path.start + self.paths.len() as u32, ..stored.path };
+            self.operations.push(Stored { path, checksum, ..stored.clone() });
+        }
+        self.paths.push_str(&queue.paths);
+        Some(shape)
     }
 
     fn store(&mut self, body: &[u8], Decoded { action, path, data, acl }: Decoded<'_>) {
@@ -359,14 +373,20 @@ impl PreparedWrites {
         later.clear();
     }
 
-    /// Takes the oldest request, for which [`PreparedWrites::push`] was given `body` and has returned `shape`.
+    /// Takes the oldest request, which has this `shape` and `body`.
     pub fn take<'a>(&'a mut self, shape: Shape, body: &'a [u8]) -> PreparedWrite<'a> {
         let first = self.taken;
         self.taken += shape.operations();
         PreparedWrite { shape, body, queue: self, first }
     }
 
-    pub(super) fn clear(&mut self) {
+    /// The only request in this queue.
+    pub fn only<'a>(&'a self, shape: Shape, body: &'a [u8]) -> PreparedWrite<'a> {
+        PreparedWrite { shape, body, queue: self, first: 0 }
+    }
+
+    /// Removes all requests, and frees the memory of large ones.
+    pub fn clear(&mut self) {
         self.operations.clear();
         self.operations.shrink_to(RETAINED_BYTES / size_of::<Stored>());
         self.paths.clear();
@@ -405,22 +425,27 @@ impl<'a> PreparedWrite<'a> {
     }
 }
 
-/// Passes the operations of a request to `each`. A malformed multi may have some.
-fn decode_request<'a>(op: OpCode, body: &'a [u8], mut each: impl FnMut(Decoded<'a>)) -> Shape {
+/// Passes the operations of a request to `each`, and adds the `extensions` that they use. A malformed multi may have
+/// some.
+fn decode_request<'a>(
+    op: OpCode,
+    body: &'a [u8],
+    extensions: &mut Features,
+    mut each: impl FnMut(Decoded<'a>),
+) -> Result<Shape, JuteError> {
     match op {
-        OpCode::CloseSession => Shape::CloseSession,
+        OpCode::CloseSession => Ok(Shape::CloseSession),
         OpCode::Multi => {
-            let mut has_extensions = false;
-            let batch = Batch::decode_with(body, |write| {
-                has_extensions |= !matches!(write, Write::Standard(_));
+            let batch = Batch::decode_with(body, |write: Write<'a>| {
+                *extensions = extensions.union(write.feature());
                 each(Decoded::part(write));
-            });
-            batch.map_or(Shape::Malformed, |batch| Shape::Multi { count: batch.iter().len() as u32, has_extensions })
+            })?;
+            Ok(Shape::Multi { count: batch.iter().len() as u32, has_extensions: *extensions != Features::NONE })
         }
         _ => {
-            let Some(decoded) = Decoded::single(op, body) else { return Shape::Malformed };
+            let Some(decoded) = Decoded::single(Request::decode(op, body)?) else { return Ok(Shape::Malformed) };
             each(decoded);
-            Shape::Single
+            Ok(Shape::Single)
         }
     }
 }

@@ -56,7 +56,7 @@ pub struct Sequencer {
     /// See [`Sequencer::take_search_work`].
     search_work: usize,
     quota_refusals: Namespaces,
-    /// Memory for [`Sequencer::prepare`], which is empty between its calls.
+    /// Memory for [`Sequencer::decode_and_sequence`], which is empty between its calls.
     scratch: PreparedWrites,
 }
 
@@ -189,8 +189,8 @@ impl Sequencer {
         &self.outstanding
     }
 
-    /// Like [`Sequencer::sequence`], for a request that no other core has prepared.
-    pub fn prepare<R>(
+    /// Like [`Sequencer::sequence`], for a request that is still encoded, such as one that a learner has forwarded.
+    pub fn decode_and_sequence<R>(
         &mut self,
         tree: &Tree,
         context: TxnContext<'_>,
@@ -199,7 +199,8 @@ impl Sequencer {
         then: impl FnOnce(Txn<'_>, Option<TreeDigest>) -> R,
     ) -> R {
         let mut scratch = std::mem::take(&mut self.scratch);
-        let result = self.sequence(tree, context, scratch.prepare_here(op, body), then);
+        let shape = scratch.decode(op, body, usize::MAX).shape.expect("there is no limit");
+        let result = self.sequence(tree, context, scratch.only(shape, body), then);
 
         scratch.clear();
         self.scratch = scratch;

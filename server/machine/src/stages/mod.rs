@@ -5,7 +5,7 @@
 //!
 //! | stage | from … to |
 //! |---|---|
-//! | `decode` | the end of the previous request, or of the socket read → frame and header are decoded. The body is decoded in `sequence`. Not recorded if the request had to wait or follows reads in the same chunk: this time is then part of `queue` |
+//! | `decode` | the end of the previous request, or of the socket read → the request is decoded. Not recorded if the request had to wait or follows reads in the same chunk: this time is then part of `queue` |
 //! | `queue` | waiting behind earlier requests of its chunk or connection, and the way to `core-0` |
 //! | `sequence` | checked against the tree and the outstanding txns, turned into a txn, encoded into the open batch. On a learner: until the leader's proposal arrives |
 //! | `log` | waiting until the batch is closed and written, and until it and everything before it is durable on this server |

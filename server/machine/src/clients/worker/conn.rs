@@ -6,6 +6,7 @@ use super::incoming::Incoming;
 use super::piggyback::{WritesInFlight, has_small_reply};
 use super::queue::ByteQueue;
 use crate::budget::{Bounds, Budget, BudgetState};
+use crate::requests::goes_to_replica;
 use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;
 use crate::stages::TimedWrite;
@@ -122,15 +123,12 @@ pub struct UnsentReplies {
 pub(super) enum RequestKind {
     /// A write. It goes to the replica and takes the reads before it along.
     Write,
-    /// A write with an extension of ClickHouse Keeper. It is scheduled like any other.
+    /// A sent write that has turned out to use an extension of ClickHouse Keeper.
     ExtendedWrite,
     /// A `sync`. It goes to the replica.
     Sync,
     /// A read. It can go along with a write if its reply is small.
     Read { sets_watch: bool },
-    /// A write that this server would refuse now ([`early_refusal`](crate::requests::early_check::early_refusal)). It
-    /// waits for its turn, because an earlier write may change that.
-    Doubtful,
     /// Any other request. It waits for its turn.
     Other,
     /// It is too short for a request. When its turn comes, the connection is closed.
@@ -140,14 +138,11 @@ pub(super) enum RequestKind {
 }
 
 impl RequestKind {
-    /// Returns true if the replica may get the request before earlier ones are answered.
-    pub(super) fn is_for_replica(self) -> bool {
-        matches!(self, RequestKind::Write | RequestKind::ExtendedWrite | RequestKind::Sync)
-    }
-
-    /// Returns true if the replica may get the request when its turn comes.
-    pub(super) fn needs_capacity(self) -> bool {
-        self.is_for_replica() || self == RequestKind::Doubtful
+    /// The kind of a request that the replica must answer. `None` for all others.
+    #[inline]
+    pub(super) fn for_replica(request: Incoming<'_>) -> Option<RequestKind> {
+        let op = request.op.filter(|op| goes_to_replica(*op))?;
+        Some(if op == OpCode::Sync { RequestKind::Sync } else { RequestKind::Write })
     }
 }
 
@@ -339,40 +334,40 @@ impl Conn {
         Requester { session, identities: &self.identities, cached: &mut self.described }
     }
 
-    /// The index and kind of the first held request for the replica. `None` if too many reads are before it.
-    fn next_for_replica(&self) -> Option<(usize, RequestKind)> {
-        let mut held = self.waiting.iter().enumerate().skip(self.sent).take(READS_MAX + 1);
-        held.find_map(|(index, request)| match request {
-            PendingRequest::Held { kind, .. } if kind.is_for_replica() => Some((index, *kind)),
-            _ => None,
-        })
-    }
-
-    /// The index of the held request that can be handled next. If the replica has no request of this
-    /// connection, that is the first one. Otherwise it is the next request for the replica, if the reads
-    /// before it can go along.
-    pub(super) fn next_runnable(&self, tree: &Tree) -> Option<usize> {
-        if self.has_unread_replies() || !matches!(self.phase, Phase::Open(_)) || self.sent == self.waiting.len() {
+    /// The index of the held request that may be handled next. If the replica has no request of this connection, that is
+    /// the first one. Otherwise it is the next request for the replica, unless too many reads are before it.
+    pub(super) fn next_held(&self) -> Option<usize> {
+        if self.has_unread_replies() || !matches!(self.phase, Phase::Open(_)) {
             return None;
         }
         if self.sent == 0 {
-            return matches!(self.waiting[0], PendingRequest::Held { .. }).then_some(0);
+            return matches!(self.waiting.front()?, PendingRequest::Held { .. }).then_some(0);
         }
 
-        let (index, kind) = self.next_for_replica()?;
-        self.may_pass(tree, index, kind).then_some(index)
+        let mut held = self.waiting.range(self.sent..).take(READS_MAX + 1);
+        let reads = held.position(|held| {
+            matches!(held, PendingRequest::Held { kind: RequestKind::Write | RequestKind::Sync, .. })
+        })?;
+        Some(self.sent + reads)
+    }
+
+    /// The held request at `index`.
+    pub(super) fn held_at(&self, index: usize) -> Incoming<'_> {
+        let PendingRequest::Held { xid, op, .. } = self.waiting[index] else { unreachable!("the replica has it") };
+        Incoming { xid, op, frame: split_frames(self.frames.rest()).nth(index - self.sent).expect("its frame is held") }
     }
 
     /// Returns true if the request at `index` may be sent while earlier ones have no reply. That requires that the held
-    /// requests before it can be piggybacked on it.
-    pub(super) fn may_pass(&self, tree: &Tree, index: usize, kind: RequestKind) -> bool {
+    /// requests before it can be piggybacked on it, which only the tree can show.
+    pub(super) fn may_pass(&self, tree: Option<&Tree>, index: usize, kind: RequestKind) -> bool {
         let read_count = index - self.sent;
         if read_count == 0 {
-            return kind.is_for_replica();
+            return true;
         }
 
-        let is_write = matches!(kind, RequestKind::Write | RequestKind::ExtendedWrite);
-        if !is_write || self.reads_sent + read_count > READS_MAX || self.has_unread_replies() {
+        let Some(tree) = tree else { return false };
+        let has_space = self.reads_sent + read_count <= READS_MAX && !self.has_unread_replies();
+        if self.sent == 0 || kind != RequestKind::Write || !has_space {
             return false;
         }
 

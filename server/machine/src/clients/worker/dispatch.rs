@@ -1,51 +1,41 @@
-//! Decides for each request whether it is answered now, sent to the replica, or held, and retries the held ones.
+//! Takes the frames of connections, carries out the decision about each request, and retries the held ones.
 //!
-//! Two kinds of requests are rejected before they are ordered: large requests when their memory budget is exhausted,
-//! and writes that fail the early ACL check. The reply to such a write is still sent in request order.
+//! A large request for which there is no memory closes its connection before any decision.
 //!
-//! **Invariant**: a request is executed only if no earlier request of its connection is unanswered. Until then it is
-//! held, or sent to the replica behind the earlier ones.
-//!
-//! **Not here**: the content of replies ([`super::reads`]), the replica's results ([`super::deliver`]).
+//! **Not here**: the decision ([`super::decision`]), the content of replies ([`super::reads`]), the replica's results
+//! ([`super::deliver`]).
 
 use super::attribution::{REPLY_HEADER_BYTES, Requester, first_path};
 use super::conn::{Conn, PendingRequest, Phase, RequestKind};
+use super::decision::{Decision, DecodedWrite, Rejection, Situation};
 use super::ephemerals::EphemeralScan;
-use super::extended_writes::{ExtendedWrite, is_extended_write};
 use super::incoming::Incoming;
 use super::long_reads::Query;
 use super::multi_read::MultiRead;
+use super::queue::ByteQueue;
 use super::reads::{self, View};
 use super::slices::LOOKUP_COST;
 use super::{HELD_MAX, Port, Worker, keeper, login, piggyback};
-use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
-use crate::requests::early_check::early_refusal;
-use crate::requests::{WriteRequest, goes_to_replica, is_write};
+use crate::requests::{WriteRequest, is_write};
 use crate::traffic::ranking::Measure;
 use corral_engine::Tree;
 use corral_net::split_frames;
-use corral_proto::keeper::Features;
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, JuteError, OpCode, ReplyHeader, Request, Xid, Zxid};
+use corral_proto::{ErrorCode, OpCode, ReplyHeader, Request, Xid, Zxid};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-/// A request that is about to be sent to the replica.
-struct Outgoing<'a> {
+/// A request that is up for a decision.
+#[derive(Clone, Copy)]
+struct Candidate<'a> {
+    slot: u32,
     /// Its index in [`Conn::waiting`].
     index: usize,
-    kind: RequestKind,
     /// When it was read.
     since: Duration,
     /// The request itself, or `None` if it is held at `index`.
     request: Option<Incoming<'a>>,
-}
-
-/// What can be done with a request without the tree.
-enum TreelessStep {
-    AnswerPing(Zxid),
-    Send(RequestKind),
 }
 
 impl Worker {
@@ -105,56 +95,52 @@ impl Worker {
 
     /// Like [`Worker::frame`], for a ping or a write that does not have to wait. For any other frame, this changes
     /// nothing and returns `None`. `applied` returns the tree's last zxid, if this worker has had all deliveries up to
-    /// it, and `submit` must have capacity for a write.
+    /// it.
     pub fn frame_without_tree(
         &mut self,
+        port: &mut impl Port,
         now: Duration,
         slot: u32,
         frame: &[u8],
         applied: impl FnOnce() -> Option<Zxid>,
-        submit: impl FnOnce(&WriteRequest<'_>),
     ) -> Option<ControlFlow<()>> {
+        let conn = &self.conns[slot];
         let request = Incoming::read(frame)?;
-        let step = self.step_without_tree(slot, request, applied)?;
+        let is_ping = request.op == Some(OpCode::Ping) && request.body().is_empty() && conn.waiting.is_empty();
+        // Writes that wait for capacity go first, and they are retried under the lock.
+        let would_overtake = !is_ping && self.waits_to_write();
+        if !matches!(conn.phase, Phase::Open(_)) || request.keeper_op().is_some() || would_overtake {
+            return None;
+        }
 
-        self.count_frame(slot, frame);
-        if self.admit_request(slot, frame) {
-            self.activity.record(&mut self.conns[slot], now);
-            match step {
-                TreelessStep::AnswerPing(zxid) => {
+        let candidate = Candidate { slot, index: conn.waiting.len(), since: now, request: Some(request) };
+        match self.decide(None, port, now, candidate) {
+            Decision::Send(write) => {
+                if self.accept_without_tree(now, slot, frame) {
+                    self.send(None, port, candidate, write);
+                }
+            }
+            Decision::Execute if is_ping => {
+                let zxid = applied().filter(|zxid| *zxid >= self.conns[slot].counters.last_zxid)?;
+                if self.accept_without_tree(now, slot, frame) {
                     let header = ReplyHeader { xid: Xid::PING, zxid, error: 0 };
                     self.conns.answer(now, now, slot, OpCode::Ping, header, &Response::Empty);
                 }
-                TreelessStep::Send(kind) => {
-                    let index = self.conns[slot].sent;
-                    self.submit(slot, Outgoing { index, kind, since: now, request: Some(request) }, submit);
-                }
             }
+            _ => return None,
         }
         Some(self.after_frame(slot))
     }
 
-    fn step_without_tree(
-        &self,
-        slot: u32,
-        request: Incoming<'_>,
-        applied: impl FnOnce() -> Option<Zxid>,
-    ) -> Option<TreelessStep> {
-        let conn = &self.conns[slot];
-        let access = &self.options.access;
-        if !matches!(conn.phase, Phase::Open(_)) || !access.is_authenticated(&conn.identities) {
-            return None;
+    /// Counts a request as activity. Returns false if its connection was closed instead.
+    #[inline]
+    fn accept_without_tree(&mut self, now: Duration, slot: u32, frame: &[u8]) -> bool {
+        self.count_frame(slot, frame);
+        let is_counted = self.count_request(slot, frame);
+        if is_counted {
+            self.activity.record(&mut self.conns[slot], now);
         }
-
-        if request.op == Some(OpCode::Ping) && request.body().is_empty() && conn.waiting.is_empty() {
-            return applied().filter(|zxid| *zxid >= conn.counters.last_zxid).map(TreelessStep::AnswerPing);
-        }
-
-        let would_overtake = conn.sent < conn.waiting.len() || self.waits_to_write();
-        if would_overtake || access.checks_early || request.keeper_op().is_some() {
-            return None;
-        }
-        kind_for_replica(self.features, request).map(TreelessStep::Send)
+        is_counted
     }
 
     #[inline]
@@ -167,7 +153,7 @@ impl Worker {
 
     /// Counts a request. Closes its connection and returns false if there is no memory for it.
     #[inline]
-    fn admit_request(&mut self, slot: u32, frame: &[u8]) -> bool {
+    fn count_request(&mut self, slot: u32, frame: &[u8]) -> bool {
         let is_admitted = self.conns.admit(slot, frame.len());
         if is_admitted {
             self.conns.counters_mut().received += 1;
@@ -185,9 +171,9 @@ impl Worker {
         if self.wants_more(slot) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     }
 
-    /// Executes a new request, sends it to the replica behind the earlier ones, or holds it.
+    /// Handles a new request.
     fn on_request(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32, frame: &[u8]) {
-        if !self.admit_request(slot, frame) {
+        if !self.count_request(slot, frame) {
             return;
         }
 
@@ -206,70 +192,42 @@ impl Worker {
             self.activity.record(conn, now);
         }
 
-        if conn.waiting.is_empty()
-            || (mutation::is_on(Mutation::ReadsOvertakeWrites) && !classify(self.features, request).is_for_replica())
-        {
-            return self.execute(tree, port, now, now, slot, request);
-        }
-
-        let mut kind = classify(self.features, request);
-        if kind == RequestKind::Write && self.early_refusal(tree, slot, request).is_some() {
-            kind = RequestKind::Doubtful;
-        }
-
-        let conn = &self.conns[slot];
-        let index = conn.waiting.len();
-        if conn.sent > 0 && conn.may_pass(tree, index, kind) && port.has_capacity() {
-            self.send(tree, port, slot, Outgoing { index, kind, since: now, request: Some(request) });
-        } else {
-            self.conns.hold(slot, kind, request, now);
+        let candidate = Candidate { slot, index: conn.waiting.len(), since: now, request: Some(request) };
+        match self.decide(Some(tree), port, now, candidate) {
+            Decision::Send(write) => self.send(Some(tree), port, candidate, write),
+            Decision::Execute => self.execute(tree, now, now, slot, request),
+            Decision::Reject(why) => self.reject(tree, now, now, slot, request, why),
+            wait @ (Decision::Wait | Decision::WaitForCapacity) => {
+                self.conns.hold(slot, classify(request), request, now);
+                // Any other request is retried after the reply to the one before it.
+                if matches!(wait, Decision::WaitForCapacity) && candidate.index == 0 {
+                    self.conns.retries_mut().push_stalled_write(slot);
+                }
+            }
         }
     }
 
-    /// Handles a request that has no unanswered request before it.
-    fn execute(
-        &mut self,
-        tree: &Tree,
-        port: &mut impl Port,
-        now: Duration,
-        since: Duration,
-        slot: u32,
-        request: Incoming<'_>,
-    ) {
+    #[inline]
+    fn decide(&mut self, tree: Option<&Tree>, port: &impl Port, now: Duration, candidate: Candidate<'_>) -> Decision {
+        let Candidate { slot, index, since, request } = candidate;
+        let conn = &self.conns[slot];
+        let situation = Situation {
+            request: request.unwrap_or_else(|| conn.held_at(index)),
+            index,
+            waited: now.saturating_sub(since),
+            conn,
+            options: &self.options,
+            offered: self.features,
+            tree,
+            has_capacity: port.has_capacity(),
+        };
+        situation.decide(&mut self.decoded)
+    }
+
+    /// Answers a request that does not go to the replica.
+    #[inline]
+    fn execute(&mut self, tree: &Tree, now: Duration, since: Duration, slot: u32, request: Incoming<'_>) {
         let Incoming { xid, op, .. } = request;
-        let identities = &self.conns[slot].identities;
-        let is_auth_request = matches!(op, Some(OpCode::Auth | OpCode::Sasl));
-        if !is_auth_request && !self.options.access.is_authenticated(identities) {
-            tracing::warn!(
-                target: "corral_server::clients::worker",
-                "a client at {} is refused: it has not authenticated as this server requires",
-                login::describe(identities)
-            );
-            let error = ErrorCode::SessionClosedRequireSaslAuth;
-            return self.auth_exchange(now, since, slot, xid).reject(op.unwrap_or(OpCode::Error), error);
-        }
-
-        let is_exempt = is_auth_request || matches!(op, None | Some(OpCode::Ping | OpCode::CloseSession));
-        let is_late = self.options.throttled_after.is_some_and(|limit| now.saturating_sub(since) > limit);
-        if is_late && !is_exempt {
-            self.conns.counters_mut().throttled += 1;
-            return self.reject(now, since, slot, request, tree.last_applied(), ErrorCode::ThrottledOp);
-        }
-
-        if let Some(error) = self.early_refusal(tree, slot, request) {
-            return self.reject(now, since, slot, request, Zxid::ZERO, error);
-        }
-
-        if let Some(kind) = kind_for_replica(self.features, request) {
-            if port.has_capacity() {
-                self.send(tree, port, slot, Outgoing { index: 0, kind, since, request: Some(request) });
-            } else {
-                self.conns.hold(slot, kind, request, since);
-                self.conns.retries_mut().push_stalled_write(slot);
-            }
-            return;
-        }
-
         match op {
             // Apache closes the connection without a reply if it cannot read the body of `sasl` or `auth`.
             // For other operations it replies with an error.
@@ -285,27 +243,36 @@ impl Worker {
         }
     }
 
-    /// The error with which this server refuses a write without forwarding it to the leader.
-    #[inline]
-    fn early_refusal(&self, tree: &Tree, slot: u32, request: Incoming<'_>) -> Option<ErrorCode> {
-        let access = &self.options.access;
-        if !access.checks_early {
-            return None;
-        }
-        early_refusal(access, &self.conns[slot].identities, tree, request.op?, request.body())
-    }
-
     /// Answers a request with an error instead of executing it, and records the failure in the audit log.
     fn reject(
         &mut self,
+        tree: &Tree,
         now: Duration,
         since: Duration,
         slot: u32,
         request: Incoming<'_>,
-        zxid: Zxid,
-        error: ErrorCode,
+        why: Rejection,
     ) {
         let op = request.op.unwrap_or(OpCode::Error);
+        let (zxid, error) = match why {
+            Rejection::Unauthenticated => {
+                tracing::warn!(
+                    target: "corral_server::clients::worker",
+                    "a client at {} is refused: it has not authenticated as this server requires",
+                    login::describe(&self.conns[slot].identities)
+                );
+                let error = ErrorCode::SessionClosedRequireSaslAuth;
+                return self.auth_exchange(now, since, slot, request.xid).reject(op, error);
+            }
+            // It is answered like a read that cannot be decoded.
+            Rejection::Malformed => return self.read(tree, now, since, slot, op, request),
+            Rejection::Throttled => {
+                self.conns.counters_mut().throttled += 1;
+                (tree.last_applied(), ErrorCode::ThrottledOp)
+            }
+            Rejection::Denied(error) => (Zxid::ZERO, error),
+        };
+
         let conn = &self.conns[slot];
         if let Some((session, _)) = conn.session
             && self.options.access.audited_by.is_some()
@@ -381,13 +348,10 @@ impl Worker {
         }
     }
 
-    /// Sends a request to the replica, together with the held reads before it. The caller has checked for capacity.
-    fn send(&mut self, tree: &Tree, port: &mut impl Port, slot: u32, outgoing: Outgoing<'_>) {
-        self.submit(slot, outgoing, |write| port.write(tree, write));
-    }
-
-    fn submit(&mut self, slot: u32, outgoing: Outgoing<'_>, submit: impl FnOnce(&WriteRequest<'_>)) {
-        let Outgoing { index, kind, since, request } = outgoing;
+    /// Hands a request over to the replica, together with the held reads before it.
+    fn send(&mut self, tree: Option<&Tree>, port: &mut impl Port, candidate: Candidate<'_>, write: DecodedWrite) {
+        let Candidate { slot, index, since, request } = candidate;
+        let DecodedWrite { shape, extended } = write;
         let (conn, _, attribution) = self.conns.with_attribution(slot);
         let Phase::Open(session) = conn.phase else { return };
 
@@ -399,7 +363,6 @@ impl Worker {
 
         let is_new = request.is_some();
         let request = request.unwrap_or_else(|| conn.waiting[index].incoming(held));
-        let extended = (kind == RequestKind::ExtendedWrite).then(|| ExtendedWrite::new(request));
         let body = extended.as_ref().map_or(request.body(), |write| &write.multi);
         let xid = request.xid;
         let bytes = request.frame.len();
@@ -409,30 +372,26 @@ impl Worker {
             conn.audited.push_back((conn.identities.clone(), body.into()));
         }
 
-        for read in split_frames(reads).filter_map(Incoming::read) {
-            conn.sent_paths.put_frame(|out| out.extend_from_slice(first_path(OpCode::GetData, read.body())));
-        }
         let path = first_path(op, body);
-        conn.sent_paths.put_frame(|out| out.extend_from_slice(path));
+        remember_paths(&mut conn.sent_paths, reads, path);
         let mut requester = Requester { session, identities: &conn.identities, cached: &mut conn.described };
         attribution.write(since, &mut requester, op, path, body);
 
-        let id = conn.id(self.options.core, slot);
-        submit(&WriteRequest {
-            conn: id,
+        let write = WriteRequest {
+            conn: conn.id(self.options.core, slot),
             session,
             identities: &conn.identities,
             xid,
             op,
             body,
-            prepared: None,
+            prepared: shape.map(|shape| self.decoded.only(shape, body)),
             received_at: since,
             reads,
-        });
-        if let Some(write) = extended {
-            conn.extended_writes.push_back(write);
-        }
+        };
+        port.hand_over(tree, &write);
 
+        let kind = if extended.is_some() { RequestKind::ExtendedWrite } else { classify(request) };
+        conn.extended_writes.extend(extended);
         conn.writes_in_flight.add(bytes);
         conn.sent += read_count + 1;
         let sent = PendingRequest::Sent { xid, since, bytes, kind };
@@ -459,28 +418,41 @@ impl Worker {
         loop {
             let conn = &mut self.conns[slot];
             conn.waits_to_be_read = conn.has_unread_replies();
-            let Some(index) = conn.next_runnable(tree) else { return ControlFlow::Continue(()) };
+            let Some(index) = conn.next_held() else { return ControlFlow::Continue(()) };
             let PendingRequest::Held { since, bytes, kind, .. } = conn.waiting[index] else {
                 unreachable!("sent requests are in front")
             };
-
-            if kind.needs_capacity() && !port.has_capacity() {
-                self.conns.retries_mut().push_stalled_write(slot);
-                return ControlFlow::Continue(());
-            }
-            if conn.sent > 0 {
-                self.send(tree, port, slot, Outgoing { index, kind, since, request: None });
-                continue;
-            }
             if kind == RequestKind::Unreadable {
                 self.conns.hang_up(slot);
                 return ControlFlow::Continue(());
             }
 
+            let candidate = Candidate { slot, index, since, request: None };
+            let rejection = match self.decide(Some(tree), port, now, candidate) {
+                Decision::Wait => return ControlFlow::Continue(()),
+                Decision::WaitForCapacity => {
+                    self.conns.retries_mut().push_stalled_write(slot);
+                    return ControlFlow::Continue(());
+                }
+                Decision::Send(write) => {
+                    self.send(Some(tree), port, candidate, write);
+                    if index == 0 && self.slice.should_yield(port) {
+                        return ControlFlow::Break(());
+                    }
+                    continue;
+                }
+                Decision::Reject(why) => Some(why),
+                Decision::Execute => None,
+            };
+
+            let conn = &mut self.conns[slot];
             let mut frames = std::mem::take(&mut conn.frames);
             conn.held.release(bytes);
-            let held = self.conns.pop_request(slot).expect("it was looked at above");
-            self.execute(tree, port, now, since, slot, held.incoming(frames.rest()));
+            let request = self.conns.pop_request(slot).expect("it was looked at above").incoming(frames.rest());
+            match rejection {
+                Some(why) => self.reject(tree, now, since, slot, request, why),
+                None => self.execute(tree, now, since, slot, request),
+            }
 
             frames.advance_and_shrink(4 + bytes);
             let newly_held = std::mem::replace(&mut self.conns[slot].frames, frames);
@@ -531,32 +503,10 @@ impl Worker {
     }
 }
 
-/// Returns true if the replica must answer the request. A request with an unreadable body is refused here
-/// when its turn comes, like a read. (An Apache leader would leave it without a reply.) Exception: a create
-/// or delete without a path becomes a transaction, as with Apache.
-fn is_for_replica(op: OpCode, body: &[u8]) -> bool {
-    if !goes_to_replica(op) {
-        return false;
-    }
-
-    match Request::decode(op, body) {
-        Ok(_) => true,
-        Err(JuteError::Null(_)) => matches!(op, OpCode::Create | OpCode::Create2 | OpCode::Delete),
-        Err(_) => false,
-    }
-}
-
-/// The kind of a request that the replica must answer. `None` for all others.
-fn kind_for_replica(offered: Features, request: Incoming<'_>) -> Option<RequestKind> {
-    let op = request.op?;
-    if is_for_replica(op, request.body()) && request.keeper_op().is_none() {
-        return Some(if op == OpCode::Sync { RequestKind::Sync } else { RequestKind::Write });
-    }
-    is_extended_write(offered, request).then_some(RequestKind::ExtendedWrite)
-}
-
-fn classify(offered: Features, request: Incoming<'_>) -> RequestKind {
-    if let Some(kind) = kind_for_replica(offered, request) {
+/// How a request is scheduled, as far as its header and its path tell.
+#[inline]
+fn classify(request: Incoming<'_>) -> RequestKind {
+    if let Some(kind) = RequestKind::for_replica(request) {
         return kind;
     }
 
@@ -564,4 +514,12 @@ fn classify(offered: Features, request: Incoming<'_>) -> RequestKind {
         Some(sets_watch) if !keeper::may_be_extended_read(request) => RequestKind::Read { sets_watch },
         _ => RequestKind::Other,
     }
+}
+
+/// Queues the paths of piggybacked `reads` and of their write, for the statistics about their replies.
+fn remember_paths(sent_paths: &mut ByteQueue, reads: &[u8], write_path: &[u8]) {
+    for read in split_frames(reads).filter_map(Incoming::read) {
+        sent_paths.put_frame(|out| out.extend_from_slice(first_path(OpCode::GetData, read.body())));
+    }
+    sent_paths.put_frame(|out| out.extend_from_slice(write_path));
 }

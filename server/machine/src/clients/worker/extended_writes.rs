@@ -6,8 +6,8 @@
 
 use super::incoming::Incoming;
 use crate::requests::keeper::outcomes;
-use corral_proto::keeper::{Batch, Features, OpResult, Write};
-use corral_proto::{Decoder, Jute, MultiResult, OpCode, ReplyHeader};
+use corral_proto::keeper::{Batch, OpResult, Write};
+use corral_proto::{Decoder, Jute, MultiResult, ReplyHeader};
 
 /// An extended write that the replica has not answered yet.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(super) struct ExtendedWrite {
 }
 
 impl ExtendedWrite {
-    /// `request` must be one for which [`is_extended_write`] returns true.
+    /// `request` must be a valid write of Keeper, or a multi.
     pub(super) fn new(request: Incoming<'_>) -> ExtendedWrite {
         match request.decode_keeper_op::<Write<'_>>() {
             Some(write) => ExtendedWrite { multi: Batch::encode(&[write]), is_single: true },
@@ -58,11 +58,4 @@ impl ExtendedWrite {
         }
         Some(out)
     }
-}
-
-/// Returns true if a request that is no valid standard write is an extended one, with only `offered` operations.
-pub(super) fn is_extended_write(offered: Features, request: Incoming<'_>) -> bool {
-    let is_valid = |writes: Batch<'_, Write<'_>>| writes.iter().all(|write| offered.contains(write.feature()));
-    request.op == Some(OpCode::Multi)
-        && (request.keeper_op().is_some() || Batch::decode(request.body()).is_ok_and(is_valid))
 }

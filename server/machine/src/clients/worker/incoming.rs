@@ -1,6 +1,6 @@
 //! A request of a client with its header read.
 //!
-//! **Not here**: the body of a standard request. Whoever answers the request decodes it.
+//! **Not here**: the body of a standard request. A write is decoded for its decision, a read for its reply.
 
 use corral_proto::keeper::{CHECK_NOT_EXISTS, FILTERED_LIST, Operation, REMOVE_RECURSIVE};
 use corral_proto::{Decoder, OpCode, RequestHeader, Xid};

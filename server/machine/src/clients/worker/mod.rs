@@ -7,8 +7,8 @@
 //! the replica with the second write, and is answered right before that write is applied. So a pipeline of reads
 //! and writes needs no more disk writes than one of writes alone.
 //!
-//! Frames enter in `dispatch`, and the replica's results in `deliver`. The parts that own state, such as the table of
-//! connections and the queues of long reads, do not know the [`Worker`], which passes them what they need.
+//! Frames enter in `dispatch`, which carries out what `decision` says, and the replica's results enter in `deliver`.
+//! The parts that own state do not know the [`Worker`], which passes them what they need.
 //!
 //! **Invariants** (R1–R3 of the design):
 //! - Replies leave in request order.
@@ -28,6 +28,7 @@
 mod attribution;
 mod conn;
 mod connections;
+mod decision;
 mod deliver;
 mod dispatch;
 mod ephemerals;
@@ -67,6 +68,7 @@ use crate::mutation::{self, Mutation};
 use crate::options::{AccessOptions, MultiReadLimits};
 use crate::requests::WriteRequest;
 use crate::requests::identity::Identities;
+use crate::requests::prepared::PreparedWrites;
 use crate::requests::session::ConnId;
 use crate::stages::client::Client;
 use crate::traffic::namespaces::{Names, Namespaces};
@@ -132,8 +134,8 @@ pub trait Port {
     fn blocks_writer(&self) -> bool {
         false
     }
-    /// Sends a write to the replica. The caller has checked for capacity.
-    fn write(&mut self, tree: &Tree, request: &WriteRequest<'_>);
+    /// Hands a write over to `core-0`. The caller has checked for capacity, and passes the tree if it has locked it.
+    fn hand_over(&mut self, tree: Option<&Tree>, request: &WriteRequest<'_>);
     /// Requests a signal when the transaction that a new client has `seen` is applied. Returns false if this member has
     /// not even logged it, or if the queue to the replica is full.
     fn await_txn(&mut self, tree: &Tree, conn: ConnId, seen: Zxid) -> bool;
@@ -154,6 +156,8 @@ pub struct Worker {
     large_reads: LargeReads,
     slice: ReadSlice,
     in_flight: InFlight,
+    /// The operations of the write that is being handed over.
+    decoded: PreparedWrites,
     activity: SessionActivity,
     logins: Logins,
     session_passwords: SessionPasswords,
@@ -183,6 +187,7 @@ impl Worker {
             large_reads: LargeReads::default(),
             slice: ReadSlice::new(SliceLimits::PRODUCTION),
             in_flight,
+            decoded: PreparedWrites::default(),
             activity: SessionActivity::default(),
             logins: Logins::default(),
             session_passwords: SessionPasswords::default(),

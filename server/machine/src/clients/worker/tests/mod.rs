@@ -81,7 +81,7 @@ impl Port for Script {
         self.is_contended
     }
 
-    fn write(&mut self, _tree: &Tree, request: &WriteRequest<'_>) {
+    fn hand_over(&mut self, _tree: Option<&Tree>, request: &WriteRequest<'_>) {
         let WriteRequest { conn, session, identities: who, xid, op, body, reads, .. } = *request;
         let who = who.clone();
         let body = body.to_vec();
@@ -346,9 +346,9 @@ impl Rig {
         let zxid = Zxid(self.zxid);
         let header = TxnHeader { session, cxid: xid, zxid, time_ms: 0 };
         let context = TxnContext { zxid, time_ms: header.time_ms, session, identities: who };
-        let bytes = self
-            .sequencer
-            .prepare(&self.tree, context, op, body, |txn, digest| TxnEntry { header, txn, digest }.to_vec());
+        let bytes = self.sequencer.decode_and_sequence(&self.tree, context, op, body, |txn, digest| {
+            TxnEntry { header, txn, digest }.to_vec()
+        });
 
         let (entry, parts) = TxnEntry::decode_with_parts(&bytes).expect("encoded here");
         let applied = self.tree.apply(&entry, Some(&mut self.changes));

@@ -61,7 +61,9 @@ impl Rig {
 
     /// Sequences a request from its encoded body and returns the log entry.
     fn entry(&mut self, session: SessionId, op: OpCode, body: &[u8]) -> Vec<u8> {
-        self.sequence(session, PreparedWrites::default().prepare_here(op, body))
+        let mut decoded = PreparedWrites::default();
+        let shape = decoded.decode(op, body, usize::MAX).shape.unwrap();
+        self.sequence(session, decoded.only(shape, body))
     }
 
     fn sequence(&mut self, session: SessionId, write: PreparedWrite<'_>) -> Vec<u8> {

@@ -171,7 +171,9 @@ proptest! {
             let mut own = PreparedWrites::default();
             let mut shapes = Vec::new();
             for (_, op, body) in requests {
-                shapes.push(own.push(*op, body, 400));
+                let mut decoded = PreparedWrites::default();
+                let shape = decoded.decode(*op, body, 800).shape;
+                shapes.push(shape.and_then(|shape| own.push(decoded.only(shape, body), 400)));
                 own.find_nodes(&late.tree);
                 mailbox.append(&mut own);
             }

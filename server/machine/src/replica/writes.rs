@@ -1,5 +1,5 @@
-//! Requests of clients. A leader decides them. A learner forwards them to its leader. This file also has the
-//! requests that a leader gets from its learners.
+//! The writes and `sync` requests of clients. A learner forwards them to its leader. On the leader, those of its own
+//! clients and the forwarded ones meet in [`Replica::sequence`].
 //!
 //! **Invariants**: a request is not carried out if another connection owns its session. Every forwarded
 //! request becomes a transaction, even if only an error, because the learner waits for one. Apache's learners
@@ -29,8 +29,8 @@ use corral_zab::LinkId;
 use corral_zab::message::Message;
 use std::time::Duration;
 
-/// A request that a leader is about to decide.
-pub(super) struct Ordered<'a> {
+/// A write that a leader is about to sequence.
+pub(super) struct Unsequenced<'a> {
     pub(super) source: TxnSource,
     pub(super) identities: &'a Identities,
     pub(super) op: OpCode,
@@ -76,7 +76,7 @@ impl Replica {
         }
     }
 
-    /// Orders the request of a leader's own client.
+    /// Takes the request of a leader's own client.
     fn request_as_leader(
         &mut self,
         tree: &Tree,
@@ -102,7 +102,7 @@ impl Replica {
         if client.is_refused {
             self.append_error(log, now, source, ErrorCode::SessionExpired);
         } else {
-            self.order(tree, log, now, Ordered { source, identities, op, body, prepared: request.prepared });
+            self.sequence(tree, log, now, Unsequenced { source, identities, op, body, prepared: request.prepared });
         }
     }
 
@@ -167,13 +167,13 @@ impl Replica {
         }
     }
 
-    /// Decides a request and appends the resulting transaction to the log.
-    pub(super) fn order(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: Ordered<'_>) {
+    /// Turns a write into the next transaction, and appends that to the open batch of the log.
+    pub(super) fn sequence(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: Unsequenced<'_>) {
         if request.op == OpCode::Reconfig {
             return self.reconfigure(tree, log, now, request);
         }
 
-        let Ordered { source, identities, op, body, prepared } = request;
+        let Unsequenced { source, identities, op, body, prepared } = request;
         let session = source.session;
         if op == OpCode::CloseSession && !self.delete_excess_ephemerals(tree, log, now, session) {
             return;
@@ -186,14 +186,14 @@ impl Replica {
             let context = TxnContext { zxid, time_ms: now.wall_ms, session, identities };
             match prepared {
                 Some(write) => leading.sequencer.sequence(tree, context, write, append),
-                None => leading.sequencer.prepare(tree, context, op, body, append),
+                None => leading.sequencer.decode_and_sequence(tree, context, op, body, append),
             }
         });
     }
 
     /// Decides a `reconfig` request, and appends the resulting transaction to the log.
-    fn reconfigure(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: Ordered<'_>) {
-        let Ordered { source, identities, body, .. } = request;
+    fn reconfigure(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: Unsequenced<'_>) {
+        let Unsequenced { source, identities, body, .. } = request;
         let session = source.session;
         let checked = check_reconfig(&self.zab, session, body);
 
@@ -371,7 +371,12 @@ impl Replica {
                     return self.append_error(log, now, source, error);
                 }
                 let identities = Identities::from_encoded(message.auth.clone());
-                self.order(tree, log, now, Ordered { source, identities: &identities, op, body, prepared: None });
+                self.sequence(
+                    tree,
+                    log,
+                    now,
+                    Unsequenced { source, identities: &identities, op, body, prepared: None },
+                );
             }
             // What is left of a write that was shed while it waited for admission.
             Some(OpCode::Error) => self.append_error(log, now, source, ErrorCode::ThrottledOp),

@@ -1,0 +1,145 @@
+//! Decides what happens to a request: whether it waits, is refused, goes to the replica, or is executed on this core.
+//!
+//! Every request passes [`Situation::decide`] right before it is sent or executed, whether it is new or was held, and
+//! with or without the tree's lock. A new admission check belongs in [`Situation::check`].
+//!
+//! **Invariants**: a request is executed or refused only if no earlier request of its connection is unanswered; a write
+//! is decoded only once nothing else keeps it from being sent.
+//!
+//! **Not here**: carrying out a decision ([`super::dispatch`]).
+
+use super::WorkerOptions;
+use super::conn::{Conn, RequestKind};
+use super::extended_writes::ExtendedWrite;
+use super::incoming::Incoming;
+use crate::mutation::{self, Mutation};
+use crate::requests::early_check::early_refusal;
+use crate::requests::prepared::{Decoding, PreparedWrites, Shape};
+use corral_engine::Tree;
+use corral_proto::keeper::Features;
+use corral_proto::{ErrorCode, JuteError, OpCode};
+use std::time::Duration;
+
+/// What happens to a request next.
+pub(super) enum Decision {
+    /// It waits for earlier requests of its connection, or the decision needs the tree.
+    Wait,
+    /// It waits until the replica has capacity.
+    WaitForCapacity,
+    Reject(Rejection),
+    Send(DecodedWrite),
+    /// This core answers it.
+    Execute,
+}
+
+/// Why a request fails without being executed.
+pub(super) enum Rejection {
+    Unauthenticated,
+    /// It has waited longer than `throttled_op_wait_time`.
+    Throttled,
+    /// An Apache leader would leave such a write without a reply.
+    Malformed,
+    /// The early ACL check has failed.
+    Denied(ErrorCode),
+}
+
+/// A request for the replica that has passed all checks.
+pub(super) struct DecodedWrite {
+    /// See [`Decoding::shape`].
+    pub(super) shape: Option<Shape>,
+    pub(super) extended: Option<ExtendedWrite>,
+}
+
+/// A request, and everything on which the decision about it depends.
+pub(super) struct Situation<'a> {
+    pub(super) request: Incoming<'a>,
+    /// The number of unanswered requests before it.
+    pub(super) index: usize,
+    /// The time since it was read.
+    pub(super) waited: Duration,
+    pub(super) conn: &'a Conn,
+    pub(super) options: &'a WorkerOptions,
+    pub(super) offered: Features,
+    /// `None` unless this core holds the tree's lock.
+    pub(super) tree: Option<&'a Tree>,
+    pub(super) has_capacity: bool,
+}
+
+impl Situation<'_> {
+    /// Decides about the request. The operations of a write that is to be sent are left in `decoded`.
+    #[inline]
+    pub(super) fn decide(&self, decoded: &mut PreparedWrites) -> Decision {
+        let Situation { request, index, conn, tree, .. } = *self;
+        let kind = RequestKind::for_replica(request);
+        let is_first = index == 0 || (mutation::is_on(Mutation::ReadsOvertakeWrites) && kind.is_none());
+        if !is_first && !kind.is_some_and(|kind| conn.may_pass(tree, index, kind)) {
+            return Decision::Wait;
+        }
+
+        match self.check(kind.is_some(), decoded) {
+            Ok(decision) => decision,
+            Err(rejection) if is_first => Decision::Reject(rejection),
+            // Replies leave in request order. The check is repeated, because an earlier write may change its result.
+            Err(_) => Decision::Wait,
+        }
+    }
+
+    /// The admission checks, in the order that determines the error.
+    #[inline]
+    fn check(&self, is_for_replica: bool, decoded: &mut PreparedWrites) -> Result<Decision, Rejection> {
+        let Situation { request, conn, options, tree, .. } = *self;
+        let is_login = matches!(request.op, Some(OpCode::Auth | OpCode::Sasl));
+        if !is_login && !options.access.is_authenticated(&conn.identities) {
+            return Err(Rejection::Unauthenticated);
+        }
+
+        let is_exempt = is_login || matches!(request.op, None | Some(OpCode::Ping | OpCode::CloseSession));
+        let is_late = self.index == 0 && options.throttled_after.is_some_and(|limit| self.waited > limit);
+        if is_late && !is_exempt {
+            return Err(Rejection::Throttled);
+        }
+
+        if !is_for_replica {
+            return Ok(Decision::Execute);
+        }
+        if !self.has_capacity {
+            return Ok(Decision::WaitForCapacity);
+        }
+        if options.access.checks_early && tree.is_none() {
+            return Ok(Decision::Wait);
+        }
+
+        let write = self.decode(decoded)?;
+        if options.access.checks_early
+            && let Some((tree, shape)) = tree.zip(write.shape)
+            && let Some(error) =
+                early_refusal(&options.access, &conn.identities, tree, decoded.only(shape, request.body()))
+        {
+            return Err(Rejection::Denied(error));
+        }
+        Ok(Decision::Send(write))
+    }
+
+    /// Decodes a write. An operation of ClickHouse Keeper is first wrapped in a multi.
+    fn decode(&self, decoded: &mut PreparedWrites) -> Result<DecodedWrite, Rejection> {
+        let request = self.request;
+        let op = request.op.expect("the replica gets only operations that exist");
+        let wrapped = request.keeper_op().map(|_| ExtendedWrite::new(request));
+        let body = wrapped.as_ref().map_or(request.body(), |write| &write.multi);
+
+        decoded.clear();
+        let Decoding { shape, extensions, error } = decoded.decode(op, body, self.options.bounds.request_batch);
+        let is_valid = match error {
+            None => wrapped.is_some() || self.offered.contains(extensions),
+            // A create or delete without a path becomes a transaction, as with Apache.
+            Some(JuteError::Null(_)) => matches!(op, OpCode::Create | OpCode::Create2 | OpCode::Delete),
+            Some(_) => false,
+        };
+        if !is_valid {
+            return Err(Rejection::Malformed);
+        }
+
+        let extended = wrapped.or_else(|| (extensions != Features::NONE).then(|| ExtendedWrite::new(request)));
+        Ok(DecodedWrite { shape, extended })
+    }
+}
