@@ -62,6 +62,16 @@ pub fn list(dir: &Path) -> Result<Vec<(Zxid, PathBuf)>, StorageError> {
     Ok(snapshots)
 }
 
+/// The size of the snapshot of `start` in `dir`, if it can be examined.
+pub fn size(dir: &Path, start: Zxid) -> Option<u64> {
+    Some(dir.join(file_name(start)).metadata().ok()?.len())
+}
+
+/// Returns true if `dir` certainly has no snapshot of `start`.
+pub fn is_missing(dir: &Path, start: Zxid) -> bool {
+    matches!(dir.join(file_name(start)).try_exists(), Ok(false))
+}
+
 /// Returns true if a snapshot taken at `start` holds transactions after `upto`. A snapshot of the beginning of
 /// an epoch (counter 0) counts as one of the last transaction before that epoch.
 pub fn holds_more(start: Zxid, upto: Zxid) -> bool {

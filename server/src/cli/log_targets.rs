@@ -32,6 +32,16 @@ const MOVES: &[(&str, &str)] = &[
     ("corral_server::machine", "corral_machine::machine"),
     ("corral_server::replica", "corral_machine::replica"),
     ("corral_server::requests", "corral_machine::requests"),
+    ("corral_machine::machine::actions", "corral_machine::machine::driver::actions"),
+    ("corral_machine::machine::alarm", "corral_machine::machine::history::alarm"),
+    ("corral_machine::machine::disk_space", "corral_machine::machine::maintenance::disk_space"),
+    ("corral_machine::machine::durability", "corral_machine::machine::history"),
+    ("corral_machine::machine::links", "corral_machine::machine::peers::links"),
+    ("corral_machine::machine::replacement", "corral_machine::machine::resync"),
+    ("corral_machine::machine::scrubbing", "corral_machine::machine::maintenance::scrubbing"),
+    ("corral_machine::machine::truncation", "corral_machine::machine::resync::truncation"),
+    ("corral_machine::machine::votes", "corral_machine::machine::peers::votes"),
+    ("corral_server::process::clients", "corral_server::process::client_ports"),
 ];
 
 /// The targets of the messages of `module`. The first one is shown, and all of them can be selected.

@@ -13,7 +13,7 @@
 //! | `backups`, `directory_monitor`, `storage_jobs` | the threads that answer backups, monitor the directories, take snapshots and scrub |
 //! | `memory_monitor` | the warning before the memory limit of the cgroup is reached |
 //! | `peers` | connections to other members: handshakes, votes, and transfers to learners |
-//! | `clients` | client sockets and their TLS handshakes |
+//! | `client_ports` | client sockets and their TLS handshakes |
 //! | `admin` | the HTTP admin server |
 //! | `core` | the event loop of a core |
 //! | `security`, `server`, `banner`, `start`, `embedded` | startup and shutdown |
@@ -67,7 +67,7 @@ mod storage_jobs;
 
 mod peers;
 
-mod clients;
+mod client_ports;
 
 mod admin;
 

@@ -6,8 +6,8 @@
 
 use super::admin::http::Http;
 use super::backups;
-use super::clients::listening::Listeners;
-use super::clients::tls_acceptor::TlsAcceptor;
+use super::client_ports::listening::Listeners;
+use super::client_ports::tls_acceptor::TlsAcceptor;
 use super::core::environment::{MemberStartup, StartupState};
 use super::core::event_loop::Core;
 use super::peers::handshake::PeerHandshake;

@@ -7,7 +7,7 @@
 //! **Not here**: the checks of the data (`storage`); the threads ([`super::server::Server`]).
 
 use super::banner::{self, Described, TreeSize};
-use super::clients::listening::Listeners;
+use super::client_ports::listening::Listeners;
 use super::dedicated;
 use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;

@@ -3,6 +3,8 @@
 //!
 //! **Not here**: when a job is due ([`super::maintenance`]); the threads that do them (`corral_server::process`).
 
+use super::TurnError;
+use crate::coverage::Probe;
 use corral_engine::disk::files::Files;
 use corral_engine::history::high_water_mark::HighWaterMark;
 use corral_engine::history::purge::{PurgeOrder, Purged};
@@ -16,6 +18,10 @@ use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+/// The pauses before work is tried again for which the disk had no space. Each is twice as long as the one before.
+const DISK_FULL_BACKOFF_MIN: Duration = Duration::from_secs(1);
+const DISK_FULL_BACKOFF_MAX: Duration = Duration::from_secs(32);
 
 /// Work that goes on beside the turns.
 pub enum Job {
@@ -123,5 +129,35 @@ pub trait Jobs {
     /// member takes part in nothing, but the server counts as alive. False: the work must not be tried again.
     fn wait_for_space(&mut self, _error: &StorageError, _pause: Duration) -> bool {
         false
+    }
+}
+
+/// Does slow work on the history outside of this core's thread.
+pub(super) fn off_thread<R: Send>(
+    jobs: &mut dyn Jobs,
+    mut work: impl FnMut() -> Result<R, StorageError> + Send,
+) -> Result<R, TurnError> {
+    retry_while_full(jobs, |jobs| {
+        let mut done = None;
+        jobs.run_blocking(&mut || done = Some(work())).map_err(TurnError::BlockingJob)?;
+        Ok(done.expect("the work was done"))
+    })
+}
+
+/// Does work that changes the history or the epochs, and tries again as long as the disk is full. A member that ended
+/// instead would fetch the whole history again after each restart.
+pub(super) fn retry_while_full<J: Jobs + ?Sized, R>(
+    jobs: &mut J,
+    mut work: impl FnMut(&mut J) -> Result<Result<R, StorageError>, TurnError>,
+) -> Result<R, TurnError> {
+    let mut pause = DISK_FULL_BACKOFF_MIN;
+    loop {
+        match work(jobs)? {
+            Err(error @ StorageError::Full { .. }) if jobs.wait_for_space(&error, pause) => {
+                Probe::HistoryWaitsForSpace.hit();
+                pause = DISK_FULL_BACKOFF_MAX.min(2 * pause);
+            }
+            done => return done.map_err(TurnError::Storage),
+        }
     }
 }

@@ -1,11 +1,14 @@
 //! One core as an I/O-free state machine. A *turn* is one iteration of the core's event loop.
 //!
-//! Every core serves its own clients (`clients`). On `core-0` the machine also has a [`ReplicaDriver`], which owns the
-//! [`Replica`]. The replica orders and forwards writes, and tracks sessions. It contains the ZAB state machine
-//! ([`corral_zab::ZabPeer`]), performs no I/O, and only emits actions. The driver feeds it messages from other servers
-//! and requests from other cores, submits log batches to the disk (`durability`), applies committed transactions, and
-//! carries out those actions. A *link* is a connection between a leader and a learner, and a server's *history* is its
-//! log and snapshots.
+//! Every core serves its own [`Clients`]. On `core-0` the machine also has a [`ReplicaDriver`], which owns the
+//! [`Replica`]. The replica sequences and forwards writes, and tracks sessions. It contains the ZAB state machine
+//! ([`corral_zab::ZabPeer`]), performs no I/O, and only emits actions. The driver connects it with these parts:
+//!
+//! - `cores`: the queues between the cores, and admission control;
+//! - `peers`: the votes, and the *links*, which are the connections between a leader and its learners;
+//! - `history`: this member's log, snapshots and epochs;
+//! - `maintenance`: snapshots, purges, scrubbing and compaction;
+//! - `resync`: the truncation or replacement of the history on the leader's order.
 //!
 //! The caller passes in what arrived, runs a turn ([`CoreMachine::run_turn`]), and sleeps until the next event or
 //! [`CoreMachine::deadline`]. It does not sleep while [`CoreMachine::has_work`] returns true. Threads drive the
@@ -20,55 +23,29 @@
 //!
 //! **Not here**: threads, sockets, clocks.
 
-mod actions;
-mod admission;
-// Warns when the log disk runs out of space.
-mod alarm;
-mod clients;
-// The leader's queue of requests that a learner has forwarded and that wait for admission.
-mod deferred;
-mod disk_space;
+pub(crate) mod cores;
 mod driver;
-mod durability;
 mod error;
-mod exchange;
-mod host;
-mod inbox;
+mod history;
 mod jobs;
-mod links;
 mod maintenance;
-mod notices;
+mod member;
 mod peers;
-mod port;
-pub(crate) mod reader_gate;
-mod recent_latency;
-pub(crate) mod relay;
-// Truncates the log (`TRUNC`), or replaces the log and snapshots with the leader's snapshot (`SNAP`).
-mod replacement;
-mod report;
-mod retention;
-mod run;
-mod scrubbing;
-mod send_queue;
+mod resync;
 mod shutdown;
-mod truncation;
-// Tracks unreachable members, in order to warn about them.
-mod unreached;
-mod vote_addresses;
-mod votes;
 
-pub use clients::Clients;
+pub use cores::exchange::CoreExchange;
+pub use cores::frontend::Clients;
+pub use cores::host::Host;
+pub use cores::port::ReplicaPort;
+pub use cores::run::Run;
 pub use corral_zab::{PeerPort, half_tick};
-pub use driver::{DriverOptions, ReplicaDriver};
+pub use driver::ReplicaDriver;
 pub use error::TurnError;
-pub use exchange::CoreExchange;
-pub use host::Host;
 pub use jobs::{Job, JobEvent, Jobs, LogProgress, RestoreObserver, ScrubEvent};
-pub use port::ReplicaPort;
-pub use run::Run;
-pub use scrubbing::ScrubOptions;
-pub use send_queue::StreamChunk;
-pub use votes::{Attempt, PeerStream, VoteConns, VoteEnvironment, VoteOptions, hello};
+pub use member::{DriverOptions, ScrubOptions};
+pub use peers::send_queue::StreamChunk;
+pub use peers::votes::{Attempt, PeerStream, VoteConns, VoteEnvironment, VoteOptions, hello};
 
 // The names of version 0.1.0.
 #[allow(unused_imports, reason = "the model checker's copy of this module has no use for them")]
@@ -247,8 +224,8 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
 
     /// Does `work` as one [`Run`], which locks the tree only if a request needs it.
     pub fn run<R>(&mut self, now: Now, work: impl FnOnce(&mut Run<'_>) -> R) -> R {
-        let direct = self.driver.as_mut().map(|driver| driver.direct_port(now));
-        self.clients.run(now, direct, work)
+        let intake = self.driver.as_mut().map(|driver| driver.intake(now));
+        self.clients.run(now, intake, work)
     }
 
     /// A link is readable or writable. `half_closed` means that the other side will send no more.
@@ -279,7 +256,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
             Some(driver) => Self::drive_replica(driver, &mut self.clients, is_activity_due, now, environment)?,
             None => {
                 self.clients.pass_wake_ups_on();
-                self.clients.hand_over_activity(is_activity_due);
+                self.clients.report_activity(is_activity_due);
             }
         }
         self.serve_clients(now, environment);
@@ -326,7 +303,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         // is the *deliveries* for this core: the replies and watch events that `core-0` produces for a worker.
         let local_deliveries = driver.apply(clients.worker.wants_changes(), later, environment);
         driver.publish_role();
-        clients.deliver(driver.direct_port(later), &local_deliveries, later);
+        clients.deliver(driver.intake(later), &local_deliveries, later);
 
         // A few replies leave before the learners hear of the commit. Many replies would delay the
         // learners' clients. Without replies, the system call in which this core goes to sleep also
@@ -388,8 +365,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
     /// Returns true if another turn would find work at once that no event announces.
     pub fn has_work(&self, environment: &dyn CoreEnvironment<D, S>) -> bool {
         match &self.driver {
-            // `local_writes` queues the writes of this core's clients that are waiting for admission.
-            Some(driver) => self.clients.has_work(Some(&driver.admission.local_writes)) || driver.has_work(environment),
+            Some(driver) => self.clients.has_work(Some(&driver.admission)) || driver.has_work(environment),
             None => self.clients.has_work(None),
         }
     }

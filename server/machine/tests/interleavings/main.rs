@@ -213,7 +213,7 @@ fn piggybacked_watch() {
 /// Two readers meet a writer that takes the lock twice.
 fn waiting_readers() {
     explore(Some(3), || {
-        let shared = Arc::new((machine::reader_gate::ReaderGate::default(), sync::RwLock::new(0)));
+        let shared = Arc::new((machine::cores::reader_gate::ReaderGate::default(), sync::RwLock::new(0)));
         for shared in [shared.clone(), shared.clone()] {
             thread::spawn(move || assert_eq!(*shared.0.read(&shared.1) % 2, 0, "a reader sees half of a write"));
         }

@@ -14,7 +14,7 @@ use crate::machine::{
     StreamChunk, TransferRequest,
 };
 use crate::os::spawn;
-use crate::process::clients::conns::Conns;
+use crate::process::client_ports::conns::Conns;
 use crate::process::directory_monitor::DirectoryMonitor;
 use crate::process::peers::handshake::PeerHandshake;
 use crate::process::peers::ports::Ports;

@@ -3,7 +3,7 @@
 use crate::admin::report::{ConnReport, SessionLists};
 use crate::clients::worker::Worker;
 use crate::machine::ReplicaDriver;
-use crate::process::clients::conns::{Conns, ProductionMachine};
+use crate::process::client_ports::conns::{Conns, ProductionMachine};
 use crate::process::state::core_calls::CalledCore;
 use crate::replica::{Confirmation, Intervention, Now};
 use corral_proto::SessionId;
@@ -40,7 +40,7 @@ impl CalledCore for Inspected<'_> {
 
     fn confirm_disconnection(&mut self, session: SessionId) {
         if let Some(driver) = &mut self.machine.driver {
-            driver.confirm_disconnection(session);
+            driver.confirm_disconnection(self.now, session);
         }
     }
 

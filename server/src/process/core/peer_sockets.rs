@@ -8,7 +8,7 @@
 use crate::machine::PeerPort;
 use crate::membership_store::{Members, MembershipStore, is_same_list};
 use crate::os::is_local;
-use crate::process::clients::rebinding::ClientPorts;
+use crate::process::client_ports::rebinding::ClientPorts;
 use crate::process::peers::election::ElectionHandle;
 use crate::process::peers::handshake::PeerHandshake;
 use crate::process::peers::ports::{self, Ports};

@@ -4,7 +4,7 @@
 //! **Invariants**: while the core sleeps, each open descriptor is in the current ring or in epoll; a move loses no
 //! event, because both report a descriptor's readiness when they begin to watch it.
 //!
-//! **Not here**: client sockets ([`crate::process::clients::conns`]).
+//! **Not here**: client sockets ([`crate::process::client_ports::conns`]).
 
 use corral_engine::disk::ring::{Ring, RingId, SocketEvent, WatchId};
 use mio::unix::SourceFd;

@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: each counted connection is released exactly once, after it has ended.
 //!
-//! **Not here**: accepting ([`crate::process::core::event_loop`], [`crate::process::clients::tls_acceptor`]).
+//! **Not here**: accepting ([`crate::process::core::event_loop`], [`crate::process::client_ports::tls_acceptor`]).
 
 use super::placement::{self, CoreLoad};
 use super::{CoreHandle, ServerState};

@@ -1,6 +1,6 @@
 //! Hands new listening sockets to the threads that accept clients, after a reconfiguration has moved a port.
 //!
-//! **Not here**: opening them ([`crate::process::clients::rebinding`]).
+//! **Not here**: opening them ([`crate::process::client_ports::rebinding`]).
 
 use super::ServerState;
 use corral_net::listener::Listener;

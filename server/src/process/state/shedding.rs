@@ -8,7 +8,7 @@
 //! disconnected twice.
 //!
 //! **Not here**: who may order this ([`crate::admin::protected`]), how a connection is closed
-//! ([`crate::process::clients::conns`]).
+//! ([`crate::process::client_ports::conns`]).
 
 use super::ServerState;
 use super::reports::Wanted;

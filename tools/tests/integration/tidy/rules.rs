@@ -63,7 +63,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 8] = [
             "storage_jobs",
             "memory_monitor",
             "peers",
-            "clients",
+            "client_ports",
             "admin",
             "core",
             "security",

@@ -4,11 +4,14 @@
 //!
 //! **Not here**: what a worker does ([`crate::clients::worker`]), when it may read the tree ([`super::run`]), sockets.
 
+use super::admission::Admission;
 use super::exchange::CoreExchange;
 use super::inbox::{ReplicaRequest, RequestBatch};
-use super::port::{DirectPort, ReplicaPort, Route};
+use super::intake::Intake;
+use super::port::{ReplicaPort, Route};
 use super::relay::LATER_FAN_OUT;
 use super::run::{Run, WatchInterest};
+use super::timing::RunTimer;
 use crate::budget::BudgetState;
 use crate::clients::delivery::Delivery;
 use crate::clients::watch_filter::FilterEntries;
@@ -43,7 +46,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub(super) fn new(exchange: Arc<CoreExchange>, options: WorkerOptions) -> Clients {
+    pub(in crate::machine) fn new(exchange: Arc<CoreExchange>, options: WorkerOptions) -> Clients {
         let core = usize::from(options.core);
         let request_batch = RequestBatch::new(options.bounds.request_batch);
         let session_batch = RequestBatch::new(options.bounds.request_batch);
@@ -70,22 +73,23 @@ impl Clients {
         }
     }
 
-    /// Does `work` as one [`Run`]. Only the replica's own core has a `direct` way to it.
-    pub(super) fn run<R>(
+    /// Does `work` as one [`Run`]. Only the replica's own core has its `intake`.
+    pub(in crate::machine) fn run<R>(
         &mut self,
         now: Now,
-        direct: Option<DirectPort<'_>>,
+        intake: Option<Intake<'_>>,
         work: impl FnOnce(&mut Run<'_>) -> R,
     ) -> R {
         self.check_lease(now.uptime);
-        self.hand_over();
+        self.push_batches();
 
         let queue = Route::Queue { writes: &mut self.request_batch, sessions: &mut self.session_batch };
+        let timer = RunTimer::start(&mut self.stages, self.exchange.host.uptime());
         let mut run = Run {
             core: self.core,
             exchange: &self.exchange,
             worker: &mut self.worker,
-            port: ReplicaPort::new(&self.exchange, &mut self.stages, direct.map_or(queue, Route::Direct)),
+            port: ReplicaPort { exchange: &self.exchange, route: intake.map_or(queue, Route::Direct), timer },
             published: &mut self.published,
             now: now.uptime,
             tree: None,
@@ -95,7 +99,7 @@ impl Clients {
         drop(run);
 
         self.find_nodes();
-        self.hand_over();
+        self.push_batches();
         result
     }
 
@@ -124,19 +128,19 @@ impl Clients {
     }
 
     /// Wakes some of the cores that `core-0` has left to the others.
-    pub(super) fn pass_wake_ups_on(&self) {
+    pub(in crate::machine) fn pass_wake_ups_on(&self) {
         self.exchange.relay.pass_on(&*self.exchange.host, LATER_FAN_OUT);
     }
 
     /// Sends the collected requests to the replica on another core, if its queue has capacity.
-    pub(super) fn hand_over(&mut self) {
+    fn push_batches(&mut self) {
         self.exchange.inbox.push(&*self.exchange.host, self.core, &mut self.request_batch);
         self.exchange.session_inbox.push(&*self.exchange.host, self.core, &mut self.session_batch);
     }
 
     /// On the replica's core, gives the worker the results that were just applied, and continues with
     /// requests that waited for them.
-    pub(super) fn deliver(&mut self, direct: DirectPort<'_>, deliveries: &[Delivery], now: Now) {
+    pub(in crate::machine) fn deliver(&mut self, intake: Intake<'_>, deliveries: &[Delivery], now: Now) {
         if deliveries.is_empty() {
             return;
         }
@@ -146,17 +150,17 @@ impl Clients {
             self.worker.deliver(now.uptime, delivery);
         }
         if self.worker.is_stalled() {
-            self.run(now, Some(direct), |run| run.catch_up());
+            self.run(now, Some(intake), |run| run.catch_up());
         }
     }
 
     /// Returns true if the worker can continue with held requests or long work, or has deliveries to take, or if
-    /// collected requests can be handed over. `local_writes` is where writes wait on the replica's own core.
-    pub(super) fn has_work(&self, local_writes: Option<&RequestBatch>) -> bool {
+    /// collected requests can be handed over. On the replica's own core, writes wait for `admission`.
+    pub(in crate::machine) fn has_work(&self, admission: Option<&Admission>) -> bool {
         let Clients { worker, exchange, request_batch, session_batch, .. } = self;
         worker.has_ready()
             || worker.has_long_work()
-            || worker.waits_to_write() && !local_writes.unwrap_or(request_batch).is_full()
+            || worker.waits_to_write() && !admission.map_or(request_batch, |own| &own.local_writes).is_full()
             || worker.waits_to_renew() && !session_batch.is_full()
             || self.has_deliveries()
             || exchange.inbox.can_push(self.core, request_batch)
@@ -164,20 +168,20 @@ impl Clients {
     }
 
     /// Memory held for this core's clients, each with its upper bound.
-    pub(super) fn held(&self) -> impl Iterator<Item = BudgetState> {
+    pub(in crate::machine) fn held(&self) -> impl Iterator<Item = BudgetState> {
         self.worker.held().chain([self.request_batch.held()])
     }
 
-    pub(super) fn has_deliveries(&self) -> bool {
+    pub(in crate::machine) fn has_deliveries(&self) -> bool {
         !self.exchange.queues[self.core].deliveries.is_empty()
     }
 
     /// Hands over what was collected, and tells the replica on another core which sessions were active: if it `is_time`
     /// all of them, otherwise those that were silent for long. On a busy server this may have to wait for a later turn,
     /// but not for the next time: sessions would expire.
-    pub(super) fn hand_over_activity(&mut self, is_time: bool) {
+    pub(in crate::machine) fn report_activity(&mut self, is_time: bool) {
         self.owes_activity |= is_time;
-        self.hand_over();
+        self.push_batches();
         if self.session_batch.is_full() {
             return;
         }
@@ -186,12 +190,12 @@ impl Clients {
         let active = self.take_active_sessions(all);
         if !active.is_empty() {
             self.session_batch.put(ReplicaRequest::ActiveSessions(active));
-            self.hand_over();
+            self.push_batches();
         }
     }
 
     /// The sessions that were active since the last call: all of them, or only those that were silent for long before.
-    pub(super) fn take_active_sessions(&mut self, all: bool) -> Vec<SessionId> {
+    pub(in crate::machine) fn take_active_sessions(&mut self, all: bool) -> Vec<SessionId> {
         if all { self.worker.take_active_sessions() } else { self.worker.take_returned_sessions() }
     }
 }
@@ -258,12 +262,12 @@ mod tests {
         let (exchange, mut clients) = second_core(Bounds { request_batch: 1, ..Bounds::PRODUCTION });
         let fill = |clients: &mut Clients| clients.session_batch.put(ReplicaRequest::ActiveSessions(Vec::new()));
         fill(&mut clients);
-        clients.hand_over();
+        clients.push_batches();
         fill(&mut clients);
-        clients.hand_over_activity(true);
+        clients.report_activity(true);
         assert!(clients.owes_activity, "the replica takes nothing");
         exchange.session_inbox.pop(&Nowhere);
-        clients.hand_over_activity(false);
+        clients.report_activity(false);
         assert!(!clients.owes_activity);
     }
 
@@ -371,7 +375,7 @@ mod tests {
                 clients.with_queue(now, |worker, tree, port| worker.frame(tree, port, now.uptime, conn.slot, &frame));
             let items = opened.map(|_| Item::Session { conn, opened }).into_iter().collect();
             clients.worker.deliver(now.uptime, &Delivery { items, ..Delivery::default() });
-            clients.hand_over_activity(false);
+            clients.report_activity(false);
             let batches = std::iter::from_fn(|| exchange.session_inbox.pop(&Nowhere));
             let active = batches.flat_map(|batch| batch.messages).filter_map(|message| match message {
                 ReplicaRequest::ActiveSessions(sessions) => Some(sessions),

@@ -10,6 +10,7 @@
 //! **Not here**: when requests are taken ([`super::admission`]).
 
 use super::host::Host;
+use super::timing::HandOverTiming;
 use crate::budget::{Budget, BudgetState};
 use crate::mutation::{self, Mutation};
 use crate::requests::WriteRequest;
@@ -208,15 +209,6 @@ pub(super) enum ReplicaRequest {
     },
     AwaitTxn(ConnId, Zxid),
     ActiveSessions(Vec<SessionId>),
-}
-
-/// The timing of a write at a hand-over: the time of the hand-over, and before it the time to decode the write and
-/// the time that it waited.
-#[derive(Clone, Copy)]
-pub(super) struct HandOverTiming {
-    pub(super) at: Duration,
-    pub(super) decode: Duration,
-    pub(super) waited: Duration,
 }
 
 #[cfg(test)]

@@ -12,8 +12,9 @@
 //!
 //! **Not here**: releasing the log ([`super::retention`]).
 
-use super::jobs::Job;
-use super::{CoreEnvironment, ReplicaDriver};
+use super::Maintenance;
+use crate::machine::jobs::{Job, Jobs};
+use crate::machine::member::MemberState;
 use crate::replica::Now;
 use corral_engine::disk::Disk;
 use corral_engine::history::purge::{PurgeOrder, Purged};
@@ -21,7 +22,6 @@ use corral_engine::history::retention::{SnapshotOutcome, take_snapshot_after};
 use corral_engine::snapshot::writer::LogDependency;
 use corral_engine::txnlog::segment_factory::Reserve;
 use corral_engine::{Corruption, StorageError, snapshot};
-use std::io::{Read, Write};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -82,31 +82,31 @@ impl DiskSpace {
     }
 }
 
-impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
+impl Maintenance {
     /// Begins a purge if one is due.
-    pub(super) fn check_space(&mut self, now: Duration, environment: &mut dyn CoreEnvironment<D, S>) {
-        let segments = self.log().counters().segments;
-        let is_short = self.log().shortage().is_some();
+    pub(super) fn check_space<D: Disk>(&mut self, member: &mut MemberState<'_, D>, now: Duration, jobs: &mut dyn Jobs) {
+        let segments = member.history.log().counters().segments;
+        let is_short = member.history.log().shortage().is_some();
         let is_due = match self.disk_space.last_check {
             Some(check) => check.segments != segments || (is_short && now >= check.at + RECHECK),
             None => true,
         };
 
         // A snapshot waits until the log has all of its transactions, and here the log waits for that snapshot.
-        self.replica.set_waits_for_log(is_short && environment.retained_snapshots().is_some());
-        if self.is_ahead_of_blocked_log() {
-            self.reserve(Reservation::default(), false);
-            if is_due && self.disk_space.takes_snapshot && self.replica.state().is_none() {
-                environment.cancel_snapshot();
-                self.snapshot_ended(SnapshotOutcome::BrokenOff, now);
+        member.replica.set_waits_for_log(is_short && jobs.retained_snapshots().is_some());
+        if member.is_ahead_of_blocked_log() {
+            self.reserve(member, Reservation::default(), false);
+            if is_due && self.disk_space.takes_snapshot && member.replica.state().is_none() {
+                jobs.cancel_snapshot();
+                self.snapshot_ended(member, SnapshotOutcome::BrokenOff, now);
             }
         }
 
         if is_due
             && self.disk_space.is_idle()
-            && !self.receives_snapshot()
-            && let Some(keep) = environment.retained_snapshots()
-            && environment.begin(Job::Purge(self.history.snapshots().clone(), self.purge_order(keep)))
+            && !self.is_suspended
+            && let Some(keep) = jobs.retained_snapshots()
+            && jobs.begin(Job::Purge(member.history.files.snapshots().clone(), self.purge_order(member, keep)))
         {
             self.disk_space.last_check = Some(SpaceCheck { segments, at: now });
             self.disk_space.purges = true;
@@ -114,133 +114,131 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
-    /// A leader may have applied what only the others have logged. No snapshot completes before its own log has that,
-    /// too.
-    pub(super) fn is_ahead_of_blocked_log(&self) -> bool {
-        self.log().is_full() && self.exchange.tree.read().last_txn() > self.replica.durable_upto()
-    }
-
-    pub(super) fn purge_order(&self, keep: usize) -> PurgeOrder {
+    pub(in crate::machine) fn purge_order<D: Disk>(&self, member: &MemberState<'_, D>, keep: usize) -> PurgeOrder {
         PurgeOrder {
             keep,
-            newest: self.maintenance.newest.unwrap_or_default(),
+            newest: self.newest.unwrap_or_default(),
             damaged: self.scrubbing.corrupt_snapshots(),
-            snapshot_bytes: self.next_snapshot_bytes(),
+            snapshot_bytes: self.next_snapshot_bytes(member),
             lacked_space: self.disk_space.lacked_space,
-            log_dir: self.options.log.dir.clone(),
-            segments: self.log().segment_sizes(),
-            first_segment: self.log().segment_numbers().first().copied().unwrap_or(0),
-            log_bytes: 3 * self.options.log.segment_bytes,
+            log_dir: member.options.log.dir.clone(),
+            segments: member.history.log().segment_sizes(),
+            first_segment: member.history.log().segment_numbers().first().copied().unwrap_or(0),
+            log_bytes: 3 * member.options.log.segment_bytes,
         }
     }
 
     /// Acts on the result of a purge.
-    pub(super) fn purged(
+    pub(super) fn purged<D: Disk>(
         &mut self,
+        member: &mut MemberState<'_, D>,
         purged: Result<Purged, StorageError>,
         now: Now,
-        environment: &mut dyn CoreEnvironment<D, S>,
+        jobs: &mut dyn Jobs,
     ) {
         self.disk_space.purges = false;
         let Purged { release_log_upto, freed, headroom, needs_spares, is_shared, fits_snapshot } = match purged {
             Ok(purged) => purged,
-            Err(error) => return self.purge_failed(error),
+            Err(error) => return self.purge_failed(member, error),
         };
         self.retention.purged(release_log_upto);
-        self.release_log(now.uptime);
+        self.release_log(member, now.uptime);
 
-        let log = self.log();
-        let applied = self.exchange.tree.read().last_applied();
-        let newest_snapshot = self.maintenance.newest.unwrap_or_default();
+        let log = member.history.log();
+        let applied = member.exchange.tree.read().last_applied();
+        let newest_snapshot = self.newest.unwrap_or_default();
         let coverable = log.bytes_after(newest_snapshot).saturating_sub(log.bytes_after(applied));
         let is_short = log.shortage().is_some();
         let is_full = log.is_full();
 
         let failure = self.disk_space.failure;
-        let snapshot_bytes = self.next_snapshot_bytes();
+        let snapshot_bytes = self.next_snapshot_bytes(member);
         let can_free_space = freed > 0 || (coverable > 0 && failure != Some(Failure::Other));
-        let can_help = can_free_space && !self.is_ahead_of_blocked_log();
+        let can_help = can_free_space && !member.is_ahead_of_blocked_log();
         // The additional segment is for the log of a restart, and for a leader's backlog.
         let bytes =
-            if is_shared && (can_help || !is_short) { snapshot_bytes + self.options.log.segment_bytes } else { 0 };
+            if is_shared && (can_help || !is_short) { snapshot_bytes + member.options.log.segment_bytes } else { 0 };
         let useful_from = if failure.is_some() { snapshot_bytes / 9 * 8 } else { 0 };
-        self.reserve(Reservation { bytes, useful_from }, needs_spares);
+        self.reserve(member, Reservation { bytes, useful_from }, needs_spares);
 
         let had_space = std::mem::replace(&mut self.disk_space.had_space, fits_snapshot);
         if fits_snapshot && !had_space && failure == Some(Failure::Space) {
-            self.maintenance.schedule.request(now.uptime);
+            self.schedule.request(now.uptime);
         }
 
         if coverable <= headroom {
             return;
         }
-        if self.maintenance.deadline().is_none() {
+        if self.schedule.deadline().is_none() {
             tracing::info!(
                 "taking a snapshot early, so that the log in {} can be purged: it can grow by only {} MiB",
-                self.options.log.dir.display(),
+                member.options.log.dir.display(),
                 headroom >> 20
             );
         }
-        self.maintenance.schedule.hasten(now.uptime);
+        self.schedule.hasten(now.uptime);
 
-        let is_stuck = is_full && freed == 0 && self.replica.state().is_none() && !self.is_ahead_of_blocked_log();
-        if is_stuck && self.peers.is_some() && self.maintenance.schedule.is_due(now.uptime) {
-            self.snapshot_without_serving(now, environment);
+        let is_stuck = is_full && freed == 0 && member.replica.state().is_none() && !member.is_ahead_of_blocked_log();
+        if is_stuck && member.history.epochs.is_some() && self.schedule.is_due(now.uptime) {
+            self.snapshot_without_serving(member, now, jobs);
         }
     }
 
-    fn purge_failed(&mut self, error: StorageError) {
-        self.reserve(Reservation::default(), false);
+    fn purge_failed<D: Disk>(&mut self, member: &mut MemberState<'_, D>, error: StorageError) {
+        self.reserve(member, Reservation::default(), false);
         match error {
-            StorageError::Corrupt { file, offset, why } => self.on_corruption(vec![Corruption { file, offset, why }]),
+            StorageError::Corrupt { file, offset, why } => {
+                self.on_corruption(member, vec![Corruption { file, offset, why }])
+            }
             error => tracing::warn!("old snapshots are not purged: {error}"),
         }
     }
 
-    fn reserve(&mut self, reservation: Reservation, drops_spares: bool) {
+    fn reserve<D: Disk>(&mut self, member: &mut MemberState<'_, D>, reservation: Reservation, drops_spares: bool) {
         if self.disk_space.reserved == reservation && !drops_spares {
             return;
         }
         self.disk_space.reserved = reservation;
 
         let Reservation { bytes, useful_from } = reservation;
-        let dir = self.options.snapshots.dir.clone();
-        self.open_log_mut().leave_free(Reserve { bytes, useful_from, dir }, drops_spares);
+        let dir = member.options.snapshots.dir.clone();
+        member.history.log_mut().leave_free(Reserve { bytes, useful_from, dir }, drops_spares);
     }
 
     /// Takes a snapshot of a tree whose last transactions may be uncommitted. It then counts like the snapshot of a
     /// leader that is not established yet: if they have to be truncated, this member requests another one.
-    fn snapshot_without_serving(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
-        let tree = &self.exchange.tree;
-        let options = &self.options.snapshots;
+    fn snapshot_without_serving<D: Disk>(&mut self, member: &mut MemberState<'_, D>, now: Now, jobs: &mut dyn Jobs) {
+        let tree = &member.exchange.tree;
+        let options = &member.options.snapshots;
         let corrupt = self.scrubbing.corrupt_snapshots();
-        let barrier = self.barrier();
-        let epochs = &mut self.peers.as_mut().expect("a standalone server always serves").epochs;
+        let barrier = member.history.barrier();
 
         let applied = tree.read().last_applied();
+        let served = member.history.served;
+        let epochs = member.history.epochs();
         let was_incomplete = epochs.is_incomplete();
         let was_tentative = tree.read().is_tentative();
-        let keep = environment.retained_snapshots();
-        let zab = self.replica.zab();
+        let keep = jobs.retained_snapshots();
+        let zab = member.replica.zab();
         let is_sole_voter = zab.membership().is_quorum(|voter| voter == zab.options().me);
-        let is_uncommitted = applied > self.served && !is_sole_voter;
+        let is_uncommitted = applied > served && !is_sole_voter;
 
         let mut outcome = SnapshotOutcome::BrokenOff;
         tree.write().set_tentative(false);
-        let _ = environment.run_blocking(&mut || {
+        let _ = jobs.run_blocking(&mut || {
             let log = LogDependency { is_durable: |_| true, barrier: barrier.clone() };
             outcome = match epochs.set_incomplete(was_incomplete || is_uncommitted) {
                 Ok(()) => take_snapshot_after(log, options, tree, &corrupt, keep, now.wall_ms, &AtomicBool::new(false)),
                 Err(error) => SnapshotOutcome::Failed(error),
             };
-            if matches!(options.dir.join(snapshot::file_name(applied)).try_exists(), Ok(false)) {
+            if snapshot::is_missing(&options.dir, applied) {
                 let _ = epochs.set_incomplete(was_incomplete);
             }
         });
         tree.write().set_tentative(was_tentative);
 
-        self.maintenance.schedule.restart();
+        self.schedule.restart();
         self.scrubbing.snapshot_begins(applied);
-        self.snapshot_ended(outcome, now.uptime);
+        self.snapshot_ended(member, outcome, now.uptime);
     }
 }

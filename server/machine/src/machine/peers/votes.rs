@@ -22,9 +22,9 @@
 //! **Not here**: the contents of votes ([`crate::replica`]); the links between learners and the leader
 //! ([`super::links`]), which include a dialled leader's connection; sockets, names and clocks.
 
-use super::PeerEvent;
 use super::unreached::Unreached;
 use super::vote_addresses::Addresses;
+use crate::machine::PeerEvent;
 use corral_zab::roster::{Credentials, Incarnation, Roster};
 
 use crate::mutation::{self, Mutation};

@@ -8,21 +8,21 @@
 //! **Invariant**: no log is released while a snapshot is known to be corrupt.
 //!
 //! **Not here**: which snapshots are retained ([`corral_engine::history::retention`]), and when one is taken
-//! ([`super::maintenance`]).
+//! ([`super`]).
 
-use super::ReplicaDriver;
 use crate::coverage::Probe;
+use crate::machine::member::MemberState;
 use crate::mutation::{self, Mutation};
+use crate::replica::Replica;
 use corral_engine::disk::Disk;
-use corral_engine::txnlog::Released;
+use corral_engine::txnlog::{Log, Released};
 use corral_proto::Zxid;
 use corral_zab::leadership::Leadership;
-use std::io::{Read, Write};
 use std::time::Duration;
 
 /// How far the log may be released, and how far it was.
 #[derive(Default)]
-pub(super) struct Retention {
+pub(in crate::machine) struct Retention {
     /// Every retained snapshot holds all transactions up to this one.
     covered: Zxid,
     released: Zxid,
@@ -66,68 +66,69 @@ fn exceeded_limit(held: u64, limit: u64, free: u64) -> Option<String> {
     }
 }
 
-impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
-    /// Releases the log that neither a restart nor a learner needs, and drops learners that need too much of it.
-    pub(super) fn release_log(&mut self, now: Duration) {
-        let retention = &mut self.retention;
-        if retention.released >= retention.covered || !self.scrubbing.corrupt_snapshots().is_empty() {
-            return;
-        }
+/// The zxid after which the learners that are being synchronized need the log.
+fn needed_by_learners(replica: &Replica) -> Option<Zxid> {
+    replica.zab().learner_master().and_then(Leadership::needed_from)
+}
 
-        let covered = retention.covered;
-        let is_full = std::mem::take(&mut retention.is_short_of_space) || self.log().shortage().is_some();
-        if let Some(why) = self.check_learner_limits(is_full) {
+impl Retention {
+    /// Returns true if the snapshots cover a part of the log that is not released yet.
+    pub(super) fn is_behind(&self) -> bool {
+        self.released < self.covered
+    }
+
+    /// Releases the log that neither a restart nor a learner needs, and drops learners that need more than `limit`.
+    pub(super) fn release_log<D: Disk>(&mut self, member: &mut MemberState<'_, D>, limit: u64, now: Duration) {
+        let covered = self.covered;
+        let is_full = std::mem::take(&mut self.is_short_of_space) || member.history.log().shortage().is_some();
+        if let Some(why) = self.check_learner_limits(member, limit, is_full) {
             Probe::LearnerLogLimit.hit();
             let why = format!(
                 "it is too slow to catch up: the log retained only for it takes {why}. It needs a faster link or disk"
             );
-            self.replica.on_zab_event(now, |peer, out| peer.drop_learners_before(now, covered, &why, out));
+            member.replica.on_zab_event(now, |peer, out| peer.drop_learners_before(now, covered, &why, out));
         }
 
-        let upto = self.needed_by_learners().map_or(covered, |needed| needed.min(covered));
+        let upto = needed_by_learners(member.replica).map_or(covered, |needed| needed.min(covered));
         let is_held_back = Probe::LogKeptForLearner.hit_if(upto < covered);
-        if (is_held_back && upto <= self.retention.released) || upto == Zxid::ZERO {
+        if (is_held_back && upto <= self.released) || upto == Zxid::ZERO {
             return;
         }
 
-        Probe::LogReleasedAtStartup.hit_if(self.log().counters().records == 0);
-        self.retention.released = upto;
+        let log = member.history.log_mut();
+        Probe::LogReleasedAtStartup.hit_if(log.counters().records == 0);
+        self.released = upto;
         // Files that are kept for reuse would take the space that a snapshot lacks.
-        self.open_log_mut().release(upto, if is_full { Released::Deleted } else { Released::Reused });
-    }
-
-    /// The zxid after which the learners that are being synchronized need the log.
-    fn needed_by_learners(&self) -> Option<Zxid> {
-        self.replica.zab().learner_master().and_then(Leadership::needed_from)
+        log.release(upto, if is_full { Released::Deleted } else { Released::Reused });
     }
 
     /// Bytes of the log that are kept only for learners.
-    pub(super) fn learner_log_bytes(&self) -> u64 {
-        let covered = self.retention.covered;
-        match self.needed_by_learners() {
-            Some(needed) if needed < covered => self.log().bytes_after(needed) - self.log().bytes_after(covered),
+    pub(in crate::machine) fn learner_log_bytes<D: Disk>(&self, replica: &Replica, log: &Log<D>) -> u64 {
+        match needed_by_learners(replica) {
+            Some(needed) if needed < self.covered => log.bytes_after(needed) - log.bytes_after(self.covered),
             _ => 0,
         }
     }
 
-    fn check_learner_limits(&mut self, is_full: bool) -> Option<String> {
-        let is_due = std::mem::take(&mut self.retention.is_unchecked) || is_full;
+    fn check_learner_limits<D: Disk>(
+        &mut self,
+        member: &MemberState<'_, D>,
+        limit: u64,
+        is_full: bool,
+    ) -> Option<String> {
+        let is_due = std::mem::take(&mut self.is_unchecked) || is_full;
         if !is_due || mutation::is_on(Mutation::SlowLearnersPinTheLog) {
             return None;
         }
 
-        let log = &self.options.log;
-        let needed = self.needed_by_learners()?;
+        let log = &member.options.log;
+        let needed = needed_by_learners(member.replica)?;
         // A segment keeps its size on the disk even if a large batch has left its end unused.
-        let segments = self
-            .log()
-            .segment_sizes()
-            .into_iter()
-            .filter(|(last, _)| *last > needed && *last <= self.retention.covered);
+        let sizes = member.history.log().segment_sizes();
+        let segments = sizes.into_iter().filter(|(last, _)| *last > needed && *last <= self.covered);
         let held = segments.map(|(_, bytes)| bytes.max(log.segment_bytes)).sum();
 
         let free = if is_full { 0 } else { log.files.room(&log.dir).unwrap_or(0) };
-        let limit = self.options.bounds.learner_log(self.maintenance.newest_bytes.unwrap_or(0));
         exceeded_limit(held, limit, free)
     }
 }

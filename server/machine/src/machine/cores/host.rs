@@ -1,6 +1,6 @@
 //! The clock and the wake-ups, which the cores of a server share.
 //!
-//! **Not here**: the I/O of a single core ([`super::CoreEnvironment`]).
+//! **Not here**: the I/O of a single core ([`crate::machine::CoreEnvironment`]).
 
 use std::time::Duration;
 

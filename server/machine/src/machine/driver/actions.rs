@@ -4,16 +4,17 @@
 //! **Invariants**: actions are carried out in order; an epoch, a roster or a membership is durable before anything is
 //! sent that depends on it.
 //!
-//! **Not here**: decisions ([`crate::replica`]), what changes the history here ([`super::replacement`]), the send
-//! queues of links ([`super::links`]), sockets and threads ([`CoreEnvironment`]).
+//! **Not here**: decisions ([`crate::replica`]), what changes the history here ([`Resync`]), the send
+//! queues of links ([`Peers`]), sockets and threads ([`CoreEnvironment`]).
 
-use super::deferred::session_of;
-use super::driver::ReplicaDriver;
-use super::links::{LINKS_MAX, LinkEvent};
-use super::peers::{Arrival, Peers};
-use super::replacement::retry_while_full;
-use super::{CoreEnvironment, PeerEvent, StreamChunk, TransferRequest, TurnError, TurnEvent};
+use super::ReplicaDriver;
 use crate::coverage::Probe;
+use crate::machine::jobs::retry_while_full;
+use crate::machine::peers::deferred::session_of;
+use crate::machine::peers::links::{LINKS_MAX, LinkEvent};
+use crate::machine::peers::{Arrival, Peers};
+use crate::machine::resync::Resync;
+use crate::machine::{CoreEnvironment, TransferRequest, TurnError, TurnEvent};
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use crate::requests::prefetch;
@@ -21,32 +22,29 @@ use bytes::Buf;
 use corral_engine::disk::Disk;
 use corral_engine::tree::prefetch::BATCH;
 use corral_proto::Zxid;
-use corral_proto::peer::{Notification, PacketKind, PeerState};
+use corral_proto::peer::{PacketKind, PeerState};
 use corral_zab::Action;
 use corral_zab::LinkId;
 use corral_zab::message::Message;
-use crossbeam::channel::{Sender, bounded};
 use std::io::{Read, Write};
-use std::sync::{Arc, Weak};
 
-/// Chunks of a snapshot or log range that may be queued for a link.
-const QUEUED_CHUNKS_MAX: usize = 4;
+const MEMBER: &str = "only a member of an ensemble has links";
 
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
-    pub(super) fn link_event(&mut self, link: LinkId, readable: bool, half_closed: bool) {
+    pub(in crate::machine) fn link_event(&mut self, link: LinkId, readable: bool, half_closed: bool) {
         if let Some(peers) = &mut self.peers {
             peers.links.event(link, readable, half_closed);
         }
     }
 
-    pub(super) fn mark_accept_ready(&mut self) {
+    pub(in crate::machine) fn mark_accept_ready(&mut self) {
         if let Some(peers) = &mut self.peers {
             peers.is_accept_ready = true;
         }
     }
 
     /// Takes votes, connections and packets from other members.
-    pub(super) fn receive_from_peers(
+    pub(in crate::machine) fn receive_from_peers(
         &mut self,
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
@@ -58,7 +56,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
 
         while let Some(event) = environment.next_peer_event() {
-            self.on_peer_event(now, event, environment);
+            let peers = self.peers.as_mut().expect(MEMBER);
+            peers.on_event(&mut self.replica, now, event, &mut |stream, link| environment.watch(stream, link));
             self.execute_actions(now, environment)?;
         }
 
@@ -86,34 +85,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.execute_actions(now, environment)
     }
 
-    fn on_peer_event(&mut self, now: Now, event: PeerEvent<S>, environment: &mut dyn CoreEnvironment<D, S>) {
-        match event {
-            PeerEvent::Vote((from, address), vote, config, annex) => {
-                let vote = Notification { config: config.as_deref(), ..vote };
-                self.replica.on_zab_event(now.uptime, |zab, out| {
-                    zab.on_notification(now.uptime, from, address, &vote, &annex, out)
-                });
-            }
-            PeerEvent::Duplicate(id, incumbent, rival) => {
-                self.replica.on_zab_event(now.uptime, |peer, out| {
-                    peer.found_duplicate(now.uptime, id, [incumbent, rival], out)
-                });
-            }
-            PeerEvent::Gone(member) => {
-                self.replica.on_zab_event(now.uptime, |peer, _| peer.has_gone(now.uptime, member))
-            }
-            PeerEvent::Dialed(leader, connection) => {
-                let links = &mut self.peers().links;
-                let mut watch = |stream: &mut S, link| environment.watch(stream, link);
-                let link = match connection {
-                    Some((stream, remote)) => links.dialed(stream, remote, &mut watch).ok(),
-                    None => None,
-                };
-                self.replica.dialed(now.uptime, leader, link);
-            }
-        }
-    }
-
     fn accept(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) {
         while let Some((stream, remote)) = environment.accept() {
             let links = &mut self.peers().links;
@@ -127,8 +98,26 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
-    pub(super) fn peers(&mut self) -> &mut Peers<S> {
-        self.peers.as_mut().expect("only a member of an ensemble has links")
+    fn peers(&mut self) -> &mut Peers<S> {
+        self.peers.as_mut().expect(MEMBER)
+    }
+
+    fn resync<'a>(&'a mut self, environment: &'a mut dyn CoreEnvironment<D, S>) -> Resync<'a, D, S> {
+        let ReplicaDriver { exchange, options, replica, history, maintenance, peers, .. } = self;
+        let arrival = &mut peers.as_mut().expect(MEMBER).arrival;
+        Resync { exchange, options, replica, history, maintenance, arrival, environment }
+    }
+
+    /// Returns true if the replica has actions, for example to send a proposal to the learners.
+    pub(in crate::machine) fn has_actions(&self) -> bool {
+        self.peers.is_some() && self.replica.has_actions()
+    }
+
+    /// Sheds writes of the links that are not read, if they have been congested for a tick.
+    pub(in crate::machine) fn shed_forwarded_writes(&mut self, now: Now) {
+        if let Some(peers) = &mut self.peers {
+            peers.links.shed(self.options.tick, now.uptime);
+        }
     }
 
     /// Returns true if this learner's log backlog exceeds its bound. The learner then stops reading from the
@@ -153,7 +142,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         link: LinkId,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
-        let peers = self.peers.as_mut().expect("only a member of an ensemble has links");
+        let peers = self.peers.as_mut().expect(MEMBER);
         peers.flush(&mut self.replica, now, link);
         let stream_failed_to_start = peers.links.take_start_failure(link);
         if peers.links.fill(link) {
@@ -166,13 +155,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
         let mut requests = 0;
         loop {
-            if self.must_disconnect_readers(link) {
+            let peers = self.peers.as_mut().expect(MEMBER);
+            if peers.must_disconnect_readers(&mut self.replica, link) {
                 // The next turn continues here.
-                self.peers().links.event(link, true, false);
+                peers.links.event(link, true, false);
                 return Ok(());
             }
 
-            let peers = self.peers();
             let event = match &mut peers.arrival {
                 Some(Arrival { link: from, decoder, file, .. }) if *from == link => {
                     let Some(bytes) = peers.links.raw(link) else { return Ok(()) };
@@ -180,7 +169,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                         Ok(used) => {
                             bytes.advance(used);
                             if decoder.is_complete() {
-                                self.adopt_snapshot(now, environment)?;
+                                let arrived = self.resync(environment).finish_arrival(now)?;
+                                self.store_membership(now, environment)?;
+                                self.resync(environment).adopt_snapshot(arrived, now)?;
                                 continue;
                             }
                             peers.links.end(link)
@@ -247,37 +238,23 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         message: Message,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
-        if message.kind == PacketKind::Ping && self.take_notice(now, link, &message) {
+        if message.kind == PacketKind::Ping
+            && self.with_notices(now, |notices, intake| notices.take(intake, link, &message))
+        {
             return self.execute_actions(now, environment);
         }
 
         // A snapshot or a truncation before it may have taken long.
         let now = if message.kind == PacketKind::NewLeader { environment.now() } else { now };
         if message.kind == PacketKind::AckEpoch {
-            let sync_horizon = self.sync_horizon();
+            let (maintenance, member) = self.maintenance();
+            let sync_horizon = maintenance.sync_horizon(&member);
             self.replica.on_zab_event(now.uptime, |peer, _| peer.set_log_reach(sync_horizon));
         }
 
-        let exchange = self.exchange.clone();
-        let direct = self.direct_port(now);
-        direct.replica.on_message(&exchange.tree.read(), direct.log, now, link, message);
-        for (number, zxid) in direct.replica.take_proposed() {
-            direct.timeline.proposed(number, zxid, now.uptime);
-        }
+        let mut intake = self.intake(now);
+        intake.receive(&intake.exchange.tree.read(), link, message);
         self.execute_actions(now, environment)
-    }
-
-    /// Ends the read-only service if the next packet on `link` begins a synchronization. Returns true if that packet
-    /// must wait, because the cores have yet to be told.
-    fn must_disconnect_readers(&mut self, link: LinkId) -> bool {
-        let Some(peers) = &self.peers else { return false };
-        if self.replica.zab().serves() || peers.arrival.is_some() {
-            return false;
-        }
-
-        let Some(packet) = peers.links.peek(link) else { return false };
-        self.replica.prepare_for_packet(link, packet.kind, packet.data.unwrap_or_default());
-        self.replica.is_ending_read_only()
     }
 
     /// Returns true if a learner's packet must wait for admission. A `REVALIDATE` writes nothing, but it must not
@@ -291,13 +268,16 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     }
 
     pub(super) fn send_on(&mut self, link: LinkId, message: Message) {
-        let in_flight = if mutation::is_on(Mutation::BurstsCloseLinks) { 0 } else { self.replica.in_flight_bytes() };
-        self.peers().links.send(link, message, in_flight);
+        self.peers.as_mut().expect(MEMBER).send(&self.replica, link, message);
     }
 
     /// Carries out the replica's actions and flushes the links. The disk gets its batch first and writes
     /// while this core sends.
-    pub(super) fn send(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
+    pub(in crate::machine) fn send(
+        &mut self,
+        now: Now,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), TurnError> {
         self.execute_actions(now, environment)?;
 
         let Some(peers) = &mut self.peers else { return Ok(()) };
@@ -315,7 +295,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     }
 
     /// Carries out the replica's actions now if one of them stores a membership.
-    pub(super) fn store_membership(
+    pub(in crate::machine) fn store_membership(
         &mut self,
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
@@ -326,8 +306,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     fn execute_actions(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         loop {
             if let Some(credentials) = self.replica.take_credentials() {
-                self.barrier().sync()?;
-                retry_while_full(environment, |_| Ok(credentials.store(&mut self.peers().epochs)))?;
+                self.history.barrier().sync()?;
+                retry_while_full(environment, |_| Ok(credentials.store(self.history.epochs())))?;
                 environment.show_credentials(&credentials);
             }
 
@@ -349,11 +329,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     ) -> Result<(), TurnError> {
         match action {
             Action::Send(link, ping) if ping.kind == PacketKind::Ping && ping.zxid != Message::NO_HEARTBEAT => {
-                self.send_heartbeat(link, ping);
+                for message in self.notices.with_heartbeat(&self.replica, link, ping) {
+                    self.send_on(link, message);
+                }
             }
             Action::Send(link, message) => {
                 if matches!(message.kind, PacketKind::Diff | PacketKind::Trunc) {
-                    self.stats.diff_syncs += 1;
+                    self.peers().diff_syncs += 1;
                 }
                 self.send_on(link, message);
             }
@@ -373,7 +355,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 environment.listen(port).map_err(TurnError::Listen)?;
             }
             Action::StoreMembership(membership) => {
-                self.barrier().sync()?;
+                self.history.barrier().sync()?;
                 retry_while_full(environment, |environment| Ok(environment.store_membership(&membership)))?
             }
             Action::Drop(link, why) => {
@@ -382,33 +364,32 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                     tracing::info!("closing the link to {remote}: {why}");
                     peers.links.close(link);
                 }
-                self.abandon_snapshot(link, environment)?;
+                self.resync(environment).abandon_snapshot(link)?;
             }
-            Action::Promise(epoch) => retry_while_full(environment, |_| Ok(self.peers().epochs.promise(epoch)))?,
+            Action::Promise(epoch) => retry_while_full(environment, |_| Ok(self.history.epochs().promise(epoch)))?,
             Action::AdoptEpoch(epoch) => {
                 self.check_position();
-                self.barrier().sync()?;
-                retry_while_full(environment, |_| Ok(self.peers().epochs.take_over(epoch)))?;
-                self.history.remove_initialize_files();
+                self.history.barrier().sync()?;
+                retry_while_full(environment, |_| Ok(self.history.epochs().take_over(epoch)))?;
+                self.history.files.remove_initialize_files();
                 environment.observe(TurnEvent::AdoptedEpoch(epoch));
             }
             Action::Snapshot(link, zxid) => self.send_snapshot(now, link, zxid, environment)?,
             Action::SendLogRange(link, log_range) => {
                 if !log_range.continues {
-                    self.stats.diff_syncs += 1;
+                    self.peers().diff_syncs += 1;
                 }
                 let checks_trunc = self.replica.zab().learner_master().is_some_and(|master| master.checks_trunc(link));
                 let request = TransferRequest::Log { range: log_range, checks_trunc };
-                self.stream(link, |chunks, wanted| environment.send(request, chunks, wanted))?;
+                self.peers().stream(link, |chunks, wanted| environment.send(request, chunks, wanted))?;
             }
-            Action::Load(link, zxid) => self.expect_snapshot(link, zxid, environment)?,
+            Action::Load(link, zxid) => self.resync(environment).expect_snapshot(link, zxid)?,
             Action::Verify(link, upto, digest) => {
-                let exchange = self.exchange.clone();
-                let now = environment.now();
-                let direct = self.direct_port(now);
-                direct.replica.verify(&mut exchange.tree.write(), direct.log, now.uptime, link, upto, digest);
+                let now = environment.now().uptime;
+                let log = &mut self.history.log_mut().group;
+                self.replica.verify(&mut self.exchange.tree.write(), log, now, link, upto, digest);
             }
-            Action::Truncate(upto) => self.truncate(upto, now, environment)?,
+            Action::Truncate(upto) => self.resync(environment).truncate(upto, now)?,
             Action::Serve => self.serve(environment)?,
             Action::Append(..) | Action::Commit(_) | Action::Deliver(..) | Action::Transition(_) => {
                 unreachable!("the replica carries out {action:?}")
@@ -435,11 +416,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             return Ok(());
         }
 
-        self.stats.snapshot_syncs += 1;
+        self.peers().snapshot_syncs += 1;
         self.send_on(link, Message::about(PacketKind::Snap, zxid));
         let names_fuzzy_end = self.replica.zab().is_identified(link);
         let request = TransferRequest::Tree { link, zxid, names_fuzzy_end };
-        self.stream(link, |chunks, wanted| environment.send(request, chunks, wanted))
+        self.peers().stream(link, |chunks, wanted| environment.send(request, chunks, wanted))
     }
 
     /// See [`crate::replica::Replica::check_position`].
@@ -453,18 +434,18 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         // The epoch was stored before, which may have taken long. Sessions get their full timeout from here on.
         let now = environment.now().uptime;
         self.replica.serve(&mut self.exchange.tree.write(), now);
-        self.served = self.exchange.tree.read().last_applied();
+        self.history.served = self.exchange.tree.read().last_applied();
         self.timeline.clear();
         if self.replica.state().is_none() {
             // Its tree has turned out to be wrong, or its role has ended.
             return Ok(());
         }
-        self.complete_snapshot()?;
+        self.resync(environment).complete_snapshot()?;
 
         let epochs = self.replica.epochs();
         // The tree may be at the beginning of an epoch, which says nothing about the transactions before it. The log
         // does.
-        if let Some(last) = self.history.take_from_backup()
+        if let Some(last) = self.history.files.take_from_backup()
             && self.replica.follows()
             && last != epochs.last
         {
@@ -478,18 +459,5 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         tracing::info!("serving in epoch {}, from {}", epochs.current, epochs.last);
         environment.observe(TurnEvent::Serves(&self.replica, &self.exchange.tree.read()));
         Ok(())
-    }
-
-    /// Queues a stream on a link. Another thread makes its chunks.
-    fn stream(
-        &mut self,
-        link: LinkId,
-        make: impl FnOnce(Sender<StreamChunk>, Weak<()>) -> Result<(), String>,
-    ) -> Result<(), TurnError> {
-        let (chunks, stream) = bounded(QUEUED_CHUNKS_MAX);
-        let wanted = Arc::new(());
-        let is_wanted = Arc::downgrade(&wanted);
-        self.peers().links.stream(link, stream, wanted);
-        make(chunks, is_wanted).map_err(TurnError::Transfer)
     }
 }

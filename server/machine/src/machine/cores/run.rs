@@ -40,7 +40,7 @@ pub struct Run<'a> {
 impl Run<'_> {
     /// Passes a frame to the worker ([`Worker::frame`]). If that needs the tree, `before` is called with it first.
     pub fn frame(&mut self, slot: u32, frame: &[u8], before: impl FnOnce(&Worker, &Tree)) -> ControlFlow<()> {
-        let read_at = self.port.began();
+        let read_at = self.port.timer.began;
         self.port.next_frame();
 
         // A delivery may close this connection.
@@ -67,7 +67,7 @@ impl Run<'_> {
     }
 
     /// Runs `work` under the tree's lock, and keeps the lock.
-    pub(super) fn with_tree<R>(&mut self, work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R) -> R {
+    pub(in crate::machine) fn with_tree<R>(&mut self, work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R) -> R {
         if self.tree.is_none() {
             self.lock(None);
         }
@@ -96,7 +96,7 @@ impl Run<'_> {
     }
 
     /// Gives the worker its deliveries, and retries the requests that had to wait.
-    pub(super) fn catch_up(&mut self) {
+    pub(in crate::machine) fn catch_up(&mut self) {
         while self.tree.is_none()
             && let Some(delivery) = self.next_delivery()
         {

@@ -5,7 +5,7 @@
 //!
 //! **Invariant**: they leave in the order in which they came.
 //!
-//! **Not here**: when they are admitted ([`super::admission`]), and the turns among the links ([`super::links`]).
+//! **Not here**: when they are admitted ([`crate::machine::cores::admission`]), and the turns among the links ([`super::links`]).
 
 use crate::budget::Budget;
 use crate::requests::is_write;
@@ -37,12 +37,12 @@ pub(super) struct DeferredRequests {
 }
 
 /// The memory of a deferred request.
-pub(super) fn bytes_of(message: &Message) -> usize {
+pub(in crate::machine) fn bytes_of(message: &Message) -> usize {
     size_of::<Message>() + message.bytes().len() + message.auth.as_ref().map_or(0, Bytes::len)
 }
 
 /// The session with which a `REQUEST` or a `REVALIDATE` begins. The replica refuses a packet that is too short for one.
-pub(super) fn session_of(message: &Message) -> SessionId {
+pub(in crate::machine) fn session_of(message: &Message) -> SessionId {
     message.bytes().first_chunk().map_or(SessionId::NONE, |id| SessionId(i64::from_be_bytes(*id)))
 }
 

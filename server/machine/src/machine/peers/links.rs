@@ -1,14 +1,14 @@
 //! The links between learners and their leader on `core-0`: their streams, received bytes and send queues.
 //!
 //! Writes in flight do not count against the bound of a send queue ([`super::send_queue`]), because admission control
-//! ([`super::admission`]) bounds them. Everything else in a leader's queue was committed without that learner. So a
+//! ([`crate::machine::cores::admission`]) bounds them. Everything else in a leader's queue was committed without that learner. So a
 //! learner is disconnected for its queue only if the quorum can do without it.
 //!
 //! Requests that a learner has forwarded wait here for admission, while the acknowledgements behind them are read on.
 //!
 //! **Invariants**: packets of a link arrive in order or not at all; a link's number is never reused.
 //!
-//! **Not here**: what packets mean ([`crate::replica`]), dialling and listening ([`super::CoreEnvironment`]).
+//! **Not here**: what packets mean ([`crate::replica`]), dialling and listening ([`crate::machine::CoreEnvironment`]).
 
 mod oversized;
 
@@ -36,11 +36,11 @@ const READ: usize = 256 << 10;
 /// yet.
 const HANDSHAKE_MAX: usize = 32 << 10;
 /// Upper bound for open links. An ensemble needs a handful.
-pub(super) const LINKS_MAX: usize = 1024;
+pub(in crate::machine) const LINKS_MAX: usize = 1024;
 
 /// How much of the send queue the other side has taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FlushProgress {
+pub(in crate::machine) enum FlushProgress {
     Nothing,
     Some,
     /// Everything, which makes this many bytes since the link was opened.
@@ -80,10 +80,10 @@ impl<S> Link<S> {
 }
 
 /// Registers the stream of a new link for events.
-pub(super) type Watch<'a, S> = &'a mut dyn FnMut(&mut S, LinkId) -> io::Result<()>;
+pub(in crate::machine) type Watch<'a, S> = &'a mut dyn FnMut(&mut S, LinkId) -> io::Result<()>;
 
 /// What has arrived on a link.
-pub(super) enum LinkEvent {
+pub(in crate::machine) enum LinkEvent {
     /// A packet.
     Message(Message),
     /// The link was closed, for this reason.
@@ -93,7 +93,7 @@ pub(super) enum LinkEvent {
 }
 
 /// All links of this member.
-pub(super) struct Links<S> {
+pub(in crate::machine) struct Links<S> {
     links: BTreeMap<LinkId, Link<S>>,
     next: u64,
     data_max: usize,
@@ -109,7 +109,7 @@ pub(super) struct Links<S> {
 impl<S: Read + Write> Links<S> {
     /// No links yet. `data_max` bounds the data of one packet, `held_max` the memory of one send queue, both
     /// in bytes.
-    pub(super) fn new(data_max: usize, held_max: usize) -> Links<S> {
+    pub(in crate::machine) fn new(data_max: usize, held_max: usize) -> Links<S> {
         Links {
             links: BTreeMap::new(),
             next: 1,
@@ -122,22 +122,32 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// The number of open links.
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::machine) fn len(&self) -> usize {
         self.links.len()
     }
 
     /// Closes all links to learners.
-    pub(super) fn close_accepted(&mut self) {
+    pub(in crate::machine) fn close_accepted(&mut self) {
         self.links.retain(|_, link| !link.is_accepted);
     }
 
     /// Adds the connection of a learner.
-    pub(super) fn accepted(&mut self, stream: S, remote: SocketAddr, watch: Watch<'_, S>) -> io::Result<LinkId> {
+    pub(in crate::machine) fn accepted(
+        &mut self,
+        stream: S,
+        remote: SocketAddr,
+        watch: Watch<'_, S>,
+    ) -> io::Result<LinkId> {
         self.add(stream, remote, true, watch)
     }
 
     /// Adds a connection that this member has made to its leader.
-    pub(super) fn dialed(&mut self, stream: S, remote: SocketAddr, watch: Watch<'_, S>) -> io::Result<LinkId> {
+    pub(in crate::machine) fn dialed(
+        &mut self,
+        stream: S,
+        remote: SocketAddr,
+        watch: Watch<'_, S>,
+    ) -> io::Result<LinkId> {
         self.add(stream, remote, false, watch)
     }
 
@@ -167,17 +177,17 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// The address of the other side. `None` if the link is closed.
-    pub(super) fn remote(&self, id: LinkId) -> Option<SocketAddr> {
+    pub(in crate::machine) fn remote(&self, id: LinkId) -> Option<SocketAddr> {
         self.links.get(&id).map(|link| link.remote)
     }
 
     /// The bytes that wait to be sent on a link.
-    pub(super) fn queued(&self, id: LinkId) -> usize {
+    pub(in crate::machine) fn queued(&self, id: LinkId) -> usize {
         self.links.get(&id).map_or(0, |link| link.outbound.held.held())
     }
 
     /// Records that a link is readable or writable.
-    pub(super) fn event(&mut self, id: LinkId, readable: bool, half_closed: bool) {
+    pub(in crate::machine) fn event(&mut self, id: LinkId, readable: bool, half_closed: bool) {
         if let Some(link) = self.links.get_mut(&id) {
             link.half_closed |= half_closed;
             link.readable |= readable || half_closed;
@@ -186,7 +196,7 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// Another thread may have new chunks for a stream: looks at all links with a stream at the front.
-    pub(super) fn poll_streams(&mut self) {
+    pub(in crate::machine) fn poll_streams(&mut self) {
         for (id, link) in &self.links {
             if link.outbound.is_streaming() {
                 self.dirty.push(*id);
@@ -195,12 +205,12 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// Returns true if a stream has a chunk that could be sent now. Its thread cannot wake a core that is still awake.
-    pub(super) fn has_chunks(&self) -> bool {
+    pub(in crate::machine) fn has_chunks(&self) -> bool {
         self.links.values().any(|link| link.outbound.has_chunk() && link.ended.is_none())
     }
 
     /// Queues a packet on a link. `in_flight` are the bytes of this member's writes in flight.
-    pub(super) fn send(&mut self, id: LinkId, message: Message, in_flight: usize) {
+    pub(in crate::machine) fn send(&mut self, id: LinkId, message: Message, in_flight: usize) {
         let Some(link) = self.links.get_mut(&id).filter(|link| link.ended.is_none()) else { return };
         if link.outbound.is_empty() {
             self.dirty.push(id);
@@ -215,24 +225,24 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// Keeps a forwarded request until it is admitted.
-    pub(super) fn defer(&mut self, id: LinkId, message: Message) {
+    pub(in crate::machine) fn defer(&mut self, id: LinkId, message: Message) {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.turn = link.turn.max(self.turn);
         link.deferred.push(message);
     }
 
     /// Returns true if requests of this session wait for admission on this link.
-    pub(super) fn has_deferred(&self, id: LinkId, session: SessionId) -> bool {
+    pub(in crate::machine) fn has_deferred(&self, id: LinkId, session: SessionId) -> bool {
         self.links.get(&id).is_some_and(|link| link.deferred.has(session))
     }
 
     /// Bytes of the requests that wait for admission on all links.
-    pub(super) fn deferred_bytes(&self) -> usize {
+    pub(in crate::machine) fn deferred_bytes(&self) -> usize {
         self.links.values().map(|link| link.deferred.bytes.held()).sum()
     }
 
     /// The next request that waits for admission. The links get equal shares of the bytes.
-    pub(super) fn next_deferred(&mut self) -> Option<(LinkId, Message)> {
+    pub(in crate::machine) fn next_deferred(&mut self) -> Option<(LinkId, Message)> {
         let waiting = self.links.iter_mut().filter(|(_, link)| !link.deferred.is_empty());
         let (id, link) = waiting.min_by_key(|(_, link)| link.turn)?;
         let message = link.deferred.pop()?;
@@ -243,7 +253,7 @@ impl<S: Read + Write> Links<S> {
 
     /// Sheds waiting writes of each link that has been congested for a `tick` and is not read because too many of them
     /// wait.
-    pub(super) fn shed(&mut self, tick: Duration, now: Duration) {
+    pub(in crate::machine) fn shed(&mut self, tick: Duration, now: Duration) {
         for Link { deferred, remote, .. } in self.links.values_mut() {
             if !deferred.must_shed(tick, now) {
                 continue;
@@ -262,7 +272,7 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// Queues a stream on a link. `wanted` lives as long as the stream is queued.
-    pub(super) fn stream(&mut self, id: LinkId, chunks: Receiver<StreamChunk>, wanted: Arc<()>) {
+    pub(in crate::machine) fn stream(&mut self, id: LinkId, chunks: Receiver<StreamChunk>, wanted: Arc<()>) {
         if let Some(link) = self.links.get_mut(&id) {
             link.outbound.stream(chunks, wanted);
             self.dirty.push(id);
@@ -270,14 +280,14 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// Closes a link after one last attempt to send what is queued.
-    pub(super) fn close(&mut self, id: LinkId) {
+    pub(in crate::machine) fn close(&mut self, id: LinkId) {
         if let Some(mut link) = self.links.remove(&id) {
             let _ = link.outbound.write(&mut link.stream);
         }
     }
 
     /// The links that need work, each one once.
-    pub(super) fn take_dirty(&mut self) -> Vec<LinkId> {
+    pub(in crate::machine) fn take_dirty(&mut self) -> Vec<LinkId> {
         let mut dirty = std::mem::take(&mut self.dirty);
         dirty.sort_unstable();
         dirty.dedup();
@@ -286,24 +296,24 @@ impl<S: Read + Write> Links<S> {
 
     /// Returns true if a link must not be read, because too many of its requests wait. Only a learner that does not
     /// bound what it forwards gets that far.
-    pub(super) fn is_paused(&self, id: LinkId) -> bool {
+    pub(in crate::machine) fn is_paused(&self, id: LinkId) -> bool {
         self.links.get(&id).is_some_and(|link| link.deferred.bytes.is_full() && link.ended.is_none())
     }
 
     /// Keeps a link on the list after it was flushed, if it may have something to read.
-    pub(super) fn keep_dirty(&mut self, id: LinkId) {
+    pub(in crate::machine) fn keep_dirty(&mut self, id: LinkId) {
         if self.links.get(&id).is_some_and(|link| link.readable || link.ended.is_some()) {
             self.dirty.push(id);
         }
     }
 
     /// Returns true if a link must be written or read although no event announces it.
-    pub(super) fn has_dirty(&self) -> bool {
+    pub(in crate::machine) fn has_dirty(&self) -> bool {
         self.dirty.iter().any(|id| !self.is_paused(*id))
     }
 
     /// Sends what is queued on a link, as far as the socket takes it.
-    pub(super) fn flush(&mut self, id: LinkId) -> FlushProgress {
+    pub(in crate::machine) fn flush(&mut self, id: LinkId) -> FlushProgress {
         let Some(link) = self.links.get_mut(&id) else { return FlushProgress::Nothing };
         let before = link.outbound.sent;
         if let Err(error) = link.outbound.write(&mut link.stream) {
@@ -333,12 +343,12 @@ impl<S: Read + Write> Links<S> {
 
     /// The memory that each send queue holds beside the writes `in_flight`, in bytes. Links that have ended are left
     /// out, because they are about to be closed.
-    pub(super) fn held(&self, in_flight: usize) -> impl Iterator<Item = BudgetState> {
+    pub(in crate::machine) fn held(&self, in_flight: usize) -> impl Iterator<Item = BudgetState> {
         self.links.values().filter(|link| link.ended.is_none()).map(move |link| link.lag(in_flight))
     }
 
     /// Reads from a link. True if any bytes arrived.
-    pub(super) fn fill(&mut self, id: LinkId) -> bool {
+    pub(in crate::machine) fn fill(&mut self, id: LinkId) -> bool {
         let Some(link) = self.links.get_mut(&id) else { return false };
         let mut budget = READ;
         while budget > 0 {
@@ -369,23 +379,23 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// Returns true once if a stream failed before its first chunk. Everything queued after it was dropped.
-    pub(super) fn take_start_failure(&mut self, id: LinkId) -> bool {
+    pub(in crate::machine) fn take_start_failure(&mut self, id: LinkId) -> bool {
         self.links.get_mut(&id).is_some_and(|link| link.outbound.take_start_failure())
     }
 
     /// The bytes that were sent on a link.
-    pub(super) fn sent_bytes(&self, id: LinkId) -> u64 {
+    pub(in crate::machine) fn sent_bytes(&self, id: LinkId) -> u64 {
         self.links.get(&id).map_or(0, |link| link.outbound.sent)
     }
 
     /// Returns true once after a stream was sent completely.
-    pub(super) fn has_streamed(&mut self, id: LinkId) -> bool {
+    pub(in crate::machine) fn has_streamed(&mut self, id: LinkId) -> bool {
         self.links.get_mut(&id).is_some_and(|link| std::mem::take(&mut link.outbound.has_streamed))
     }
 
     /// The next packet, or the end of the link. A run of acknowledgements is returned as its last one, which
     /// covers those before it.
-    pub(super) fn next(&mut self, id: LinkId) -> Option<LinkEvent> {
+    pub(in crate::machine) fn next(&mut self, id: LinkId) -> Option<LinkEvent> {
         let link = self.links.get_mut(&id)?;
         if link.oversized.is_some() {
             return self.discard_oversized(id);
@@ -426,7 +436,7 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// The complete packets that have arrived on a link. They stay there.
-    pub(super) fn upcoming(&self, id: LinkId) -> impl Iterator<Item = Packet<'_>> {
+    pub(in crate::machine) fn upcoming(&self, id: LinkId) -> impl Iterator<Item = Packet<'_>> {
         let mut rest = self.links.get(&id).map_or(&[][..], |link| &link.inbound);
         std::iter::from_fn(move || {
             let Ok(Parsed::Complete(packet, len)) = Packet::parse(rest, self.data_max) else { return None };
@@ -461,7 +471,7 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// The next packet on a link, if it is complete. It stays there.
-    pub(super) fn peek(&self, id: LinkId) -> Option<Packet<'_>> {
+    pub(in crate::machine) fn peek(&self, id: LinkId) -> Option<Packet<'_>> {
         let link = self.links.get(&id).filter(|link| link.oversized.is_none())?;
         match Packet::parse(&link.inbound, link.data_max) {
             Ok(Parsed::Complete(packet, _)) => Some(packet),
@@ -470,14 +480,14 @@ impl<S: Read + Write> Links<S> {
     }
 
     /// The end of the link, if everything before it was taken.
-    pub(super) fn end(&mut self, id: LinkId) -> Option<LinkEvent> {
+    pub(in crate::machine) fn end(&mut self, id: LinkId) -> Option<LinkEvent> {
         let why = self.links.get(&id)?.ended.clone()?;
         let link = self.links.remove(&id)?;
         Some(link.outbound.broken.map_or(LinkEvent::End(why), LinkEvent::StreamFailed))
     }
 
     /// Received bytes that are not packets but a snapshot.
-    pub(super) fn raw(&mut self, id: LinkId) -> Option<&mut BytesMut> {
+    pub(in crate::machine) fn raw(&mut self, id: LinkId) -> Option<&mut BytesMut> {
         self.links.get_mut(&id).map(|link| &mut link.inbound)
     }
 }

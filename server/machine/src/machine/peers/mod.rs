@@ -1,18 +1,35 @@
-//! The other members of the ensemble, from the view of `core-0`: the links to them, and the epochs promised
-//! to them.
+//! The other members of the ensemble, from the view of `core-0`: the links to them, and their votes.
 //!
-//! **Not here**: the messages on the links ([`super::actions`]).
+//! **Not here**: the actions that use the links ([`super::driver`]).
 
-use super::links::{FlushProgress, Links};
+pub(super) mod deferred;
+pub(super) mod links;
+pub(super) mod notices;
+mod recent_latency;
+pub(super) mod send_queue;
+mod unreached;
+mod vote_addresses;
+pub(super) mod votes;
+
+use super::{PeerEvent, TurnError};
 use crate::coverage::Probe;
+use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica};
 use crate::transfer::{SnapshotDecoder, TreeSample};
-use corral_engine::history::epochs::Epochs;
 use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::tree::summary::WriteSummary;
+use corral_proto::peer::Notification;
 use corral_zab::LinkId;
+use corral_zab::message::Message;
+use crossbeam::channel::{Sender, bounded};
+use links::{FlushProgress, Links, Watch};
+use send_queue::StreamChunk;
 use std::io::{Read, Write};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+
+/// Chunks of a snapshot or log range that may be queued for a link.
+const QUEUED_CHUNKS_MAX: usize = 4;
 
 /// How often a paused arrival checks whether the queue of its file has space again.
 const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -55,17 +72,19 @@ impl Arrival {
 /// The links to other members, and the state that belongs to them.
 pub(super) struct Peers<S> {
     pub(super) links: Links<S>,
-    pub(super) epochs: Epochs,
     pub(super) arrival: Option<Arrival>,
     /// A learner may have connected and must be accepted.
     pub(super) is_accept_ready: bool,
     /// How many reports of foreign servers this member has reacted to.
     pub(super) foreign_servers: u64,
+    /// How often a learner was sent transactions, and how often a snapshot.
+    pub(super) diff_syncs: u64,
+    pub(super) snapshot_syncs: u64,
 }
 
 impl<S: Read + Write> Peers<S> {
-    pub(super) fn new(links: Links<S>, epochs: Epochs) -> Peers<S> {
-        Peers { links, epochs, arrival: None, is_accept_ready: false, foreign_servers: 0 }
+    pub(super) fn new(links: Links<S>) -> Peers<S> {
+        Peers { links, arrival: None, is_accept_ready: false, foreign_servers: 0, diff_syncs: 0, snapshot_syncs: 0 }
     }
 
     /// Returns true while the disk holds up a snapshot that arrives.
@@ -94,5 +113,57 @@ impl<S: Read + Write> Peers<S> {
             });
             replica.on_zab_event(now.uptime, |peer, out| peer.streamed(now.uptime, link, out));
         }
+    }
+
+    /// Passes an event to the replica. `watch` registers a dialled connection.
+    pub(super) fn on_event(&mut self, replica: &mut Replica, now: Now, event: PeerEvent<S>, watch: Watch<'_, S>) {
+        match event {
+            PeerEvent::Vote((from, address), vote, config, annex) => {
+                let vote = Notification { config: config.as_deref(), ..vote };
+                replica.on_zab_event(now.uptime, |zab, out| {
+                    zab.on_notification(now.uptime, from, address, &vote, &annex, out)
+                });
+            }
+            PeerEvent::Duplicate(id, incumbent, rival) => {
+                replica.on_zab_event(now.uptime, |peer, out| {
+                    peer.found_duplicate(now.uptime, id, [incumbent, rival], out)
+                });
+            }
+            PeerEvent::Gone(member) => replica.on_zab_event(now.uptime, |peer, _| peer.has_gone(now.uptime, member)),
+            PeerEvent::Dialed(leader, connection) => {
+                let link = connection.and_then(|(stream, remote)| self.links.dialed(stream, remote, watch).ok());
+                replica.dialed(now.uptime, leader, link);
+            }
+        }
+    }
+
+    /// Ends the read-only service if the next packet on `link` begins a synchronization. Returns true if that packet
+    /// must wait, because the cores have yet to be told.
+    pub(super) fn must_disconnect_readers(&self, replica: &mut Replica, link: LinkId) -> bool {
+        if replica.zab().serves() || self.arrival.is_some() {
+            return false;
+        }
+
+        let Some(packet) = self.links.peek(link) else { return false };
+        replica.prepare_for_packet(link, packet.kind, packet.data.unwrap_or_default());
+        replica.is_ending_read_only()
+    }
+
+    pub(super) fn send(&mut self, replica: &Replica, link: LinkId, message: Message) {
+        let in_flight = if mutation::is_on(Mutation::BurstsCloseLinks) { 0 } else { replica.in_flight_bytes() };
+        self.links.send(link, message, in_flight);
+    }
+
+    /// Queues a stream on a link. Another thread makes its chunks.
+    pub(super) fn stream(
+        &mut self,
+        link: LinkId,
+        make: impl FnOnce(Sender<StreamChunk>, Weak<()>) -> Result<(), String>,
+    ) -> Result<(), TurnError> {
+        let (chunks, stream) = bounded(QUEUED_CHUNKS_MAX);
+        let wanted = Arc::new(());
+        let is_wanted = Arc::downgrade(&wanted);
+        self.links.stream(link, stream, wanted);
+        make(chunks, is_wanted).map_err(TurnError::Transfer)
     }
 }

@@ -17,38 +17,27 @@
 //! **Invariant**: nothing is deleted before the snapshot that replaces it is durable.
 //!
 //! **Not here**: reading the files ([`corral_engine::history::scrub`]), and the job that does it
-//! ([`super::maintenance`]).
+//! ([`super`]).
 
-use super::ReplicaDriver;
-use super::jobs::ScrubEvent;
 use crate::coverage::Probe;
+use crate::machine::jobs::ScrubEvent;
+use crate::machine::member::ScrubOptions;
 use crate::mutation::{self, Mutation};
-use crate::replica::Now;
 use crate::status::ScrubStats;
 use corral_engine::disk::Disk;
 use corral_engine::history::scrub::ScrubOrder;
-use corral_engine::txnlog::Released;
-use corral_engine::{Corruption, snapshot};
+use corral_engine::snapshot;
+use corral_engine::txnlog::{Log, Released};
 use corral_proto::Zxid;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeSet;
-use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The first check begins at a random time within this time after the start. So a server that restarts often is
 /// checked too, and the members of an ensemble do not all read at the same time.
 const FIRST_WITHIN: Duration = Duration::from_secs(3600);
-
-/// When files are checked, and what happens to corrupt ones.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ScrubOptions {
-    /// Time between the beginnings of two checks. `None`: files are not checked.
-    pub every: Option<Duration>,
-    /// False if the operator wants to keep all files. Then corrupt ones stay too.
-    pub deletes: bool,
-}
 
 /// Progress of a repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +54,7 @@ enum Repair {
 }
 
 /// The state of checks and repairs.
-pub(super) struct Scrubbing {
+pub(in crate::machine) struct Scrubbing {
     options: ScrubOptions,
     next: Duration,
     is_running: bool,
@@ -76,7 +65,7 @@ pub(super) struct Scrubbing {
     is_replaced: bool,
     /// Corrupt files that are not needed, and stay because nothing is deleted.
     left: BTreeSet<PathBuf>,
-    pub(super) stats: ScrubStats,
+    pub(in crate::machine) stats: ScrubStats,
 }
 
 impl Scrubbing {
@@ -95,7 +84,7 @@ impl Scrubbing {
     }
 
     /// When the next check is due. `None` while a check or a repair is in progress.
-    pub(super) fn deadline(&self) -> Option<Duration> {
+    pub(in crate::machine) fn deadline(&self) -> Option<Duration> {
         let is_idle = !self.is_running && !self.is_repairing();
         (is_idle && self.options.every.is_some()).then_some(self.next)
     }
@@ -141,7 +130,7 @@ impl Scrubbing {
     }
 
     /// True while a part of the history on the disk is corrupt or missing.
-    pub(super) fn is_repairing(&self) -> bool {
+    pub(in crate::machine) fn is_repairing(&self) -> bool {
         self.repair != Repair::None
     }
 
@@ -154,7 +143,7 @@ impl Scrubbing {
     }
 
     /// Returns true if a snapshot is needed now. The tree holds everything up to `applied`.
-    fn wants_snapshot(&self, applied: Zxid) -> bool {
+    pub(super) fn wants_snapshot(&self, applied: Zxid) -> bool {
         !self.is_replaced && matches!(self.repair, Repair::Covering(upto) if upto.is_none_or(|upto| upto <= applied))
     }
 
@@ -212,39 +201,34 @@ impl Scrubbing {
     }
 }
 
-impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
-    /// Takes corruption that was found at the start.
-    pub fn on_corruption(&mut self, corruptions: Vec<Corruption>) {
-        for corruption in corruptions {
-            self.scrub_event(ScrubEvent::Corrupt(corruption), Duration::ZERO);
-        }
-    }
-
-    /// The counters of checks and repairs.
-    pub fn scrub_stats(&self) -> ScrubStats {
-        self.scrubbing.stats
-    }
-
+/// The steps that involve the log. `newest` is the newest snapshot.
+impl Scrubbing {
     /// Returns true if a restart does not need this corrupt file, and it would stay after a repair.
-    fn is_left(&self, file: &Path) -> bool {
+    fn is_left<D: Disk>(&self, file: &Path, log: &Log<D>, newest: Option<Zxid>) -> bool {
         // Snapshots are checked before the log, the newest one first. If it is corrupt, a repair is in progress.
-        if self.scrubbing.options.deletes || self.scrubbing.is_repairing() {
+        if self.options.deletes || self.is_repairing() {
             return false;
         }
 
-        let Some(newest) = self.maintenance.newest else { return false };
+        let Some(newest) = newest else { return false };
         match snapshot::start(file) {
             Some(start) => start < newest,
-            None => self.log().is_covered(file, newest),
+            None => log.is_covered(file, newest),
         }
     }
 
-    pub(super) fn scrub_event(&mut self, event: ScrubEvent, now: Duration) {
+    pub(super) fn on_event<D: Disk>(
+        &mut self,
+        event: ScrubEvent,
+        log: &mut Log<D>,
+        newest: Option<Zxid>,
+        now: Duration,
+    ) {
         if let ScrubEvent::Corrupt(corruption) = &event
-            && self.is_left(&corruption.file)
+            && self.is_left(&corruption.file, log, newest)
         {
-            self.open_log_mut().leave(&corruption.file);
-            if self.scrubbing.left.insert(corruption.file.clone()) {
+            log.leave(&corruption.file);
+            if self.left.insert(corruption.file.clone()) {
                 tracing::warn!(
                     "{corruption}. Recovery does not need this file: a newer snapshot covers its contents. It is not \
                      deleted, because autopurge.purgeInterval=0 keeps all files"
@@ -253,72 +237,65 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             return;
         }
 
-        if self.scrubbing.found(event, now) {
-            self.open_log_mut().renew();
+        if self.found(event, now) {
+            log.renew();
         }
     }
 
-    /// Takes the next step of a repair. Returns true if it needs a snapshot now.
-    pub(super) fn repair(&mut self) -> bool {
-        match self.scrubbing.repair {
-            Repair::None => return false,
+    /// Takes the next step of a repair.
+    pub(super) fn continue_repair<D: Disk>(&mut self, log: &mut Log<D>) {
+        match self.repair {
             Repair::Renewing => {
-                if let Some(after) = self.log().renewed_after() {
-                    self.scrubbing.renewed(after);
+                if let Some(after) = log.renewed_after() {
+                    self.renewed(after);
                 }
             }
             Repair::Deleting(upto) => {
-                let files = if self.scrubbing.options.deletes { Released::Deleted } else { Released::Kept };
-                self.open_log_mut().release(upto, files);
-                self.scrubbing.finish_repair();
+                log.release(upto, if self.options.deletes { Released::Deleted } else { Released::Kept });
+                self.finish_repair();
             }
-            Repair::Covering(_) => {}
+            Repair::None | Repair::Covering(_) => {}
         }
-
-        self.scrubbing.wants_snapshot(self.exchange.tree.read().last_applied())
     }
 
-    /// Looks for files that another program has deleted, and begins to replace those that a restart would need. With
-    /// `has_snapshots` false, the directory of the snapshots is not in place, and only the log is examined.
-    pub fn replace_deleted_files(&mut self, now: Now, has_snapshots: bool) {
-        if has_snapshots && let Some(peers) = &self.peers {
-            peers.epochs.keep();
-        }
-        if self.scrubbing.is_repairing() {
+    /// Looks for files that another program has deleted, and begins to replace those that a restart would need. The log
+    /// before the newest snapshot may be gone, so that includes this snapshot, which is given with its directory.
+    pub(in crate::machine) fn replace_deleted_files<D: Disk>(
+        &mut self,
+        log: &mut Log<D>,
+        newest: Option<(&Path, Zxid)>,
+        now: Duration,
+    ) {
+        if self.is_repairing() {
             return;
         }
 
-        // The log before the newest snapshot may be gone. Without older snapshots, a restart needs this one.
-        let mut missing = Vec::new();
-        if has_snapshots && let Some(start) = self.maintenance.newest {
-            let path = self.options.snapshots.dir.join(snapshot::file_name(start));
-            if matches!(path.try_exists(), Ok(false)) {
-                missing.push(path);
-            }
-        }
-        missing.extend(self.open_log_mut().find_missing(now.uptime));
+        let deleted = newest.filter(|(dir, start)| snapshot::is_missing(dir, *start));
+        let mut missing = Vec::from_iter(deleted.map(|(dir, start)| dir.join(snapshot::file_name(start))));
+        missing.extend(log.find_missing(now));
 
         for file in missing {
             tracing::error!(
                 "{} was deleted by another program. No data is lost: a new snapshot replaces it",
                 file.display()
             );
-            if self.scrubbing.replace(file) {
-                self.open_log_mut().renew();
+            if self.replace(file) {
+                log.renew();
             }
         }
     }
 
     /// What to check, if a check is due.
-    pub(super) fn scrub_order(&self, now: Duration) -> Option<ScrubOrder> {
-        let is_due = self.scrubbing.deadline().is_some_and(|at| at <= now);
-        is_due.then(|| ScrubOrder { log: self.log().durable_parts(), except: self.scrubbing.left.clone() })
+    pub(super) fn order<D: Disk>(&self, log: &Log<D>, now: Duration) -> Option<ScrubOrder> {
+        let is_due = self.deadline().is_some_and(|at| at <= now);
+        is_due.then(|| ScrubOrder { log: log.durable_parts(), except: self.left.clone() })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use corral_engine::Corruption;
 
     const NOW: Duration = Duration::from_secs(9);
     const OPTIONS: ScrubOptions = ScrubOptions { every: Some(Duration::from_secs(60)), deletes: true };

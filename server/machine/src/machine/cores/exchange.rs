@@ -17,13 +17,15 @@
 use super::host::Host;
 use super::inbox::Inbox;
 use super::reader_gate::ReaderGate;
-use super::relay::Relay;
+use super::relay::{FIRST_FAN_OUT, Relay};
 use crate::clients::delivery::Delivery;
 use crate::clients::watch_filter::{self, WatchFilter};
 use crate::clients::worker::ReadBudgets;
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::sync::{ArrayQueue, AtomicBool, AtomicI64, Ordering, RwLock};
 use corral_engine::Tree;
+use corral_engine::tree::Change;
 use corral_proto::Zxid;
 use crossbeam::utils::CachePadded;
 use std::sync::Arc;
@@ -36,14 +38,14 @@ const DELIVERIES: usize = 256;
 
 /// The tree and the queues between the cores.
 pub struct CoreExchange {
-    pub(super) host: Box<dyn Host>,
+    pub(in crate::machine) host: Box<dyn Host>,
     /// Read by all cores, written by `core-0`.
     pub tree: CachePadded<RwLock<Tree>>,
     pub(super) reader_gate: CachePadded<ReaderGate>,
     /// The tree's last zxid when the newest deliveries were queued.
     delivered: CachePadded<AtomicI64>,
     /// The newest transaction in the on-disk log. The tree of a leader may be ahead of it.
-    pub(super) durable: CachePadded<AtomicI64>,
+    durable: CachePadded<AtomicI64>,
     /// The uptime in µs from which no core may serve, because `core-0` has not renewed the member's lease.
     lease_end: AtomicI64,
     /// Whether the member leads, so that it pays to prepare writes. No result depends on it.
@@ -120,13 +122,19 @@ impl CoreExchange {
         upto.counter() == 0 || upto.0 <= self.durable.load(Ordering::SeqCst)
     }
 
+    pub(in crate::machine) fn set_durable(&self, Zxid(durable): Zxid) {
+        if self.durable.load(Ordering::Relaxed) != durable {
+            self.durable.store(durable, Ordering::SeqCst);
+        }
+    }
+
     /// The time from which no core may serve.
     pub(super) fn lease_end(&self) -> Duration {
         Duration::from_micros(self.lease_end.load(Ordering::Relaxed) as u64)
     }
 
     /// Publishes the end of the member's lease, if it serves on one.
-    pub(super) fn set_lease_end(&self, end: Option<Duration>) {
+    pub(in crate::machine) fn set_lease_end(&self, end: Option<Duration>) {
         let us = end.map_or(i64::MAX, |end| end.as_micros() as i64 + 1);
         // A store in every turn would take the cache line away from the other cores.
         if self.lease_end.load(Ordering::Relaxed) != us {
@@ -134,11 +142,11 @@ impl CoreExchange {
         }
     }
 
-    pub(super) fn leads(&self) -> bool {
+    pub(in crate::machine) fn leads(&self) -> bool {
         self.leads.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_leads(&self, leads: bool) {
+    pub(in crate::machine) fn set_leads(&self, leads: bool) {
         if self.leads() != leads {
             self.leads.store(leads, Ordering::Relaxed);
         }
@@ -151,8 +159,42 @@ impl CoreExchange {
         }
     }
 
+    /// Returns true if a worker other than that of `core-0` wants the changes of the tree.
+    pub(in crate::machine) fn has_watching_core(&self) -> bool {
+        self.queues[1..].iter().any(|core| core.watching.load(Ordering::Relaxed))
+    }
+
+    /// Returns a function that tells whether a core other than `core-0` needs these `changes`.
+    pub(in crate::machine) fn watchers_of(&self, changes: &[Change]) -> impl FnMut(usize) -> bool {
+        let mut matching_cores = None;
+        move |core| {
+            let queues = &self.queues[core];
+            if !queues.watching.load(Ordering::Relaxed) {
+                return false;
+            }
+
+            let Some(filter) = &self.watch_filter else { return true };
+            let matching_cores = matching_cores.get_or_insert_with(|| filter.matching_cores(changes));
+            let passes = matching_cores.contains(core) || queues.unfiltered.load(Ordering::Relaxed);
+            !Probe::ChangesFilteredOut.hit_if(!passes)
+        }
+    }
+
+    /// Queues a delivery. The caller has checked for capacity, and wakes the core later.
+    pub(in crate::machine) fn push_delivery(&self, core: usize, delivery: Delivery) {
+        self.queues[core]
+            .deliveries
+            .push(delivery)
+            .expect("only core-0 pushes deliveries, and it has checked for room");
+    }
+
+    /// Wakes the cores that have got deliveries.
+    pub(in crate::machine) fn wake(&self, cores: &[usize]) {
+        self.relay.wake(&*self.host, cores, FIRST_FAN_OUT);
+    }
+
     /// Runs `queue`, which queues the deliveries for all transactions up to `applied`.
-    pub(super) fn deliver_upto<R>(&self, applied: Zxid, queue: impl FnOnce() -> R) -> R {
+    pub(in crate::machine) fn deliver_upto<R>(&self, applied: Zxid, queue: impl FnOnce() -> R) -> R {
         self.delivered.store(DELIVERING, Ordering::Release);
         let result = queue();
         self.delivered.store(applied.0, Ordering::Release);
@@ -167,7 +209,7 @@ impl CoreExchange {
 
     /// Returns true if every core but `core-0` has capacity for a delivery. If not, `core-0` is woken when a core
     /// has taken its deliveries.
-    pub(super) fn has_delivery_capacity(&self) -> bool {
+    pub(in crate::machine) fn has_delivery_capacity(&self) -> bool {
         let is_free = || self.queues[1..].iter().all(|core| !core.deliveries.is_full());
         if is_free() {
             return true;

@@ -28,7 +28,7 @@ enum State {
 
 /// The last warning and its time.
 #[derive(Debug, Default)]
-pub(super) struct Alarm {
+pub(in crate::machine) struct Alarm {
     reported: State,
     since: Duration,
     repeat_at: Option<Duration>,
@@ -72,7 +72,7 @@ impl Alarm {
     }
 
     /// When the log must be checked again, even without an event.
-    pub(super) fn deadline(&self) -> Option<Duration> {
+    pub(in crate::machine) fn deadline(&self) -> Option<Duration> {
         self.repeat_at
     }
 }

@@ -8,14 +8,15 @@
 //!
 //! Apache's learners do not bound what they forward, and their acknowledgements travel behind their requests. A link
 //! that is not read may therefore hold what would open the window. After a tick of such congestion, its waiting writes
-//! are *shed*, so that it is read on ([`super::deferred`]).
+//! are *shed*, so that it is read on ([`crate::machine::peers::deferred`]).
 //!
 //! **Invariants**: at most one write exceeds the window; the writes of a core, and the requests of a link, keep their
 //! order; the learners and the cores get equal shares of the bytes, and the cores take turns by batches, so none of
 //! them starves.
 //!
-//! **Not here**: the charges ([`crate::replica`]), the queues ([`super::inbox`], [`super::links`]).
+//! **Not here**: the charges ([`crate::replica`]), the queues ([`super::inbox`], [`crate::machine::peers`]).
 
+use super::exchange::CoreExchange;
 use super::inbox::RequestBatch;
 use crate::budget::Bounds;
 use crate::mutation::{self, Mutation};
@@ -23,14 +24,14 @@ use crate::replica::Replica;
 use corral_engine::txnlog::GroupCommit;
 
 /// The writes of this member's clients that wait on `core-0`.
-pub(super) struct Admission {
+pub(in crate::machine) struct Admission {
     bounds: Bounds,
     /// Writes of the clients of `core-0` that could not be admitted at once.
     pub(super) local_writes: RequestBatch,
     /// The batch that is being admitted, from any core.
     pub(super) current: RequestBatch,
     /// Forwarded requests wait on a link, or did so when the links were last polled.
-    pub(super) has_deferred: bool,
+    pub(in crate::machine) has_deferred: bool,
     /// By how many bytes the cores are ahead of the learners, while writes of both wait.
     cores_lead: isize,
     /// The number of cores beside `core-0`.
@@ -40,7 +41,7 @@ pub(super) struct Admission {
 }
 
 impl Admission {
-    pub(super) fn new(bounds: Bounds, cores: usize) -> Admission {
+    pub(in crate::machine) fn new(bounds: Bounds, cores: usize) -> Admission {
         let batch = || RequestBatch::new(bounds.request_batch);
         Admission {
             bounds,
@@ -55,7 +56,7 @@ impl Admission {
 
     /// Returns true if the replica may take another write. One that does not serve refuses writes, which takes no
     /// memory.
-    pub(super) fn is_open(&self, replica: &Replica, log: &GroupCommit) -> bool {
+    fn is_open(&self, replica: &Replica, log: &GroupCommit) -> bool {
         let has_capacity = replica.in_flight_bytes() < self.bounds.window() && log.bytes() < self.bounds.backlog;
         has_capacity
             || replica.state().is_none()
@@ -64,8 +65,24 @@ impl Admission {
     }
 
     /// Returns true if a write that has just arrived may be admitted without waiting for its turn.
-    pub(super) fn is_clear(&self, replica: &Replica, log: &GroupCommit) -> bool {
+    pub(in crate::machine) fn is_clear(&self, replica: &Replica, log: &GroupCommit) -> bool {
         self.local_writes.is_empty() && self.current.is_empty() && !self.has_deferred && self.is_open(replica, log)
+    }
+
+    /// Returns true if writes wait, and the next one may be admitted.
+    pub(super) fn has_admissible_writes(&self, replica: &Replica, log: &GroupCommit) -> bool {
+        (!self.current.is_empty() || self.has_deferred) && self.is_open(replica, log)
+    }
+
+    /// Returns true if the replica can take a request now.
+    pub(in crate::machine) fn has_work(&self, exchange: &CoreExchange, replica: &Replica, log: &GroupCommit) -> bool {
+        let can_refill = || self.current.is_empty() && !(self.local_writes.is_empty() && exchange.inbox.is_empty());
+        !exchange.session_inbox.is_empty() || can_refill() || self.has_admissible_writes(replica, log)
+    }
+
+    /// The size of the writes that wait here.
+    pub(in crate::machine) fn waiting_bytes(&self) -> usize {
+        self.local_writes.bytes.len() + self.current.bytes.len().saturating_sub(self.current.taken)
     }
 
     /// Returns true if the next write to admit is a learner's.
