@@ -17,6 +17,11 @@
 //!
 //! Only [`options`] is a stable API, as a part of `corral-server`.
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests use real sockets and files")
+)]
+
 pub mod budget;
 pub mod clients;
 pub mod coverage;

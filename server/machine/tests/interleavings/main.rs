@@ -9,6 +9,8 @@
 //!
 //! **Not here**: the logic of a turn (the simulator), real threads and sockets (`realtime.rs`).
 
+#![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "each case runs in a process of its own")]
+
 #[path = "../../src/machine/mod.rs"]
 #[expect(dead_code, unreachable_pub, unused_imports, reason = "only the server uses all of it")]
 mod machine;
@@ -123,7 +125,6 @@ impl Case {
 }
 
 /// Runs a scenario in every order, or in every order with up to this many preemptions.
-#[expect(clippy::disallowed_methods, reason = "the environment sets how deep the checker looks")]
 fn explore(preemptions: Option<usize>, scenario: fn()) {
     let more = std::env::var("CORRAL_PREEMPTIONS").map_or(0, |more| more.parse().expect("a number"));
     let mut model = loom::model::Builder::new();
