@@ -35,6 +35,7 @@ mod released;
 
 use capture::CaptureOptions;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use cli::failure::CommandError::{self, Failed, Usage};
 use commands::load::options::LoadOptions;
 use commands::load::replay_options::ReplayOptions;
 use commands::report::ReportOptions;
@@ -110,33 +111,36 @@ fn main() -> ExitCode {
     }
     let arguments = match disks::matrix::expand(std::env::args_os().collect()) {
         Ok(arguments) => arguments,
-        Err(why) => return fail(&why, 2),
+        Err(why) => return fail(&Usage(why)),
     };
     let command = match parse(arguments) {
         Ok(command) => command,
         Err(error) => return usage::explain("corral-bench", &error),
     };
-    // The outer error is an invalid option (exit code 2). The inner error is a failed measurement (exit code
-    // 1).
-    let done = match &command {
-        Command::Disks(options) => options.plan().map(|plan| disks::run(options, &plan).map(|()| 0)),
-        Command::Doctor(options) => options.server().map(|server| doctor::run(options, &server)),
-        Command::Load(options) => options.check().map(|()| load::run(options)),
-        Command::Capture(options) => options.certificates().map(|both| capture::run(options, both).map(|()| 0)),
-        Command::Replay(options) => options.load().map(|load| load::run(&load)),
-        Command::Probe(options) => probe::run(options),
-        Command::Predict(options) => options.source().map(|source| predict::run(options, source).map(|()| 0)),
-        Command::Powercut(options) => powercut::run(options).map(Ok),
-        Command::Report(options) => commands::report::run(options).map(|done| done.map(|()| 0)),
-        Command::Compare(options) => compare::run(options),
-        Command::Serve(options) => Ok(disks::serve(options).map(|()| 0)),
-        Command::Attached(options) => Ok(disks::attached(options).map(|()| 0)),
+    run(&command).map_or_else(|error| fail(&error), ExitCode::from)
+}
+
+/// Checks the options of a command, and runs it. Returns its exit code.
+fn run(command: &Command) -> Result<u8, CommandError> {
+    let measured = match command {
+        Command::Probe(options) => return probe::run(options),
+        Command::Compare(options) => return compare::run(options),
+        Command::Powercut(options) => return powercut::run(options).map_err(Usage),
+        Command::Report(options) => return commands::report::run(options).map(|()| 0),
+
+        Command::Disks(options) => disks::run(options, &options.plan().map_err(Usage)?).map(|()| 0),
+        Command::Doctor(options) => doctor::run(options, &options.server().map_err(Usage)?),
+        Command::Load(options) => {
+            options.check().map_err(Usage)?;
+            load::run(options)
+        }
+        Command::Capture(options) => capture::run(options, options.certificates().map_err(Usage)?).map(|()| 0),
+        Command::Replay(options) => load::run(&options.load().map_err(Usage)?),
+        Command::Predict(options) => predict::run(options, options.source().map_err(Usage)?).map(|()| 0),
+        Command::Serve(options) => disks::serve(options).map(|()| 0),
+        Command::Attached(options) => disks::attached(options).map(|()| 0),
     };
-    match done {
-        Ok(Ok(code)) => ExitCode::from(code),
-        Ok(Err(why)) => fail(&why, 1),
-        Err(why) => fail(&why, 2),
-    }
+    measured.map_err(Failed)
 }
 
 fn parse(arguments: Vec<OsString>) -> Result<Command, clap::Error> {
@@ -150,7 +154,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Command, clap::Error> {
     Ok(command)
 }
 
-fn fail(why: &str, code: u8) -> ExitCode {
-    print_stderr(why);
-    ExitCode::from(code)
+fn fail(error: &CommandError) -> ExitCode {
+    print_stderr(error.message());
+    ExitCode::from(error.exit_code())
 }

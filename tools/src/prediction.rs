@@ -16,7 +16,7 @@ use corral_engine::txnlog::segment;
 use corral_engine::{Corruption, StorageError};
 use corral_proto::{ServerId, Zxid};
 use corral_server::storage::plan::{self, DataPlan, Decision};
-use corral_server::storage::refusal::Refusal;
+use corral_server::storage::refusal::StartRefusal;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, mem};
 
@@ -221,8 +221,8 @@ impl Outcome {
         Outcome::plan(inventory, layout, depth).or_else(Outcome::of_refusal)
     }
 
-    fn of_refusal(refusal: Refusal) -> Result<Outcome, Failure> {
-        let can_accept_loss = matches!(refusal, Refusal::AcceptableLoss(_));
+    fn of_refusal(refusal: StartRefusal) -> Result<Outcome, Failure> {
+        let can_accept_loss = matches!(refusal, StartRefusal::AcceptableLoss(_));
 
         let message = match StorageError::from(refusal) {
             // The server may have permissions that the tool lacks.
@@ -237,7 +237,7 @@ impl Outcome {
         Ok(Outcome::Refuses { message, can_accept_loss })
     }
 
-    fn plan(inventory: &Inventory, layout: DataLayout, depth: Depth) -> Result<Outcome, Refusal> {
+    fn plan(inventory: &Inventory, layout: DataLayout, depth: Depth) -> Result<Outcome, StartRefusal> {
         let plan = match plan::decide(inventory, &layout, None)? {
             Decision::Start(plan) => match plan.data {
                 DataPlan::Recover(plan) => *plan,

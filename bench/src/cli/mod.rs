@@ -4,6 +4,7 @@
 
 pub(crate) mod arguments;
 pub(crate) mod command_line;
+pub(crate) mod failure;
 pub(crate) mod input;
 pub(crate) mod interrupt;
 pub(crate) mod output;

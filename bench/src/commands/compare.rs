@@ -1,5 +1,6 @@
 //! `corral-bench compare`: says what changed between two reports of `load` or of `disks`, or between two groups.
 
+use crate::cli::failure::CommandError::{self, Failed, Usage};
 use crate::cli::input::read_as;
 use crate::cli::output::{create, overwrite, print};
 use crate::report::compare::passed;
@@ -54,58 +55,54 @@ pub(crate) struct CompareOptions {
     pub names: Option<String>,
 }
 
-/// Compares the files, prints the result and returns the exit code. The outer error is bad input, and the inner one a
-/// failed write.
-pub(crate) fn run(options: &CompareOptions) -> Result<Result<u8, String>, String> {
+/// Compares the files, prints the result and returns the exit code.
+pub(crate) fn run(options: &CompareOptions) -> Result<u8, CommandError> {
     let (before, after) = match (options.before.as_slice(), options.after.as_slice()) {
         ([before, after], []) => (std::slice::from_ref(before), std::slice::from_ref(after)),
         (before, after) if !after.is_empty() => (before, after),
-        _ => return Err("expected two files, or two groups of files with -- between them".into()),
+        _ => return Err(Usage("expected two files, or two groups of files with -- between them".into())),
     };
     if let Some(option) = after.iter().find(|file| file.to_string_lossy().starts_with("--")) {
-        return Err(format!(
-            "{} comes after --, where only files are allowed: put the options first",
-            option.display()
-        ));
+        let option = option.display();
+        return Err(Usage(format!("{option} comes after --, where only files are allowed: put the options first")));
     }
 
-    let fit = Fit::of(read(before)?, read(after)?)?;
+    let fit = Fit::of(read(before)?, read(after)?).map_err(Usage)?;
     if let Some(svg) = &options.svg {
-        return by_workload(options, svg, &fit).map(|done| done.map(|()| 0));
+        return by_workload(options, svg, &fit).map(|()| 0);
     }
 
-    let comparison = Comparison::new(fit, &options.fail_if)?;
+    let comparison = Comparison::new(fit, &options.fail_if).map_err(Usage)?;
     let verdict = comparison.gate().check(&options.fail_if);
-    if let Err(why) = print(&comparison.text()) {
-        return Ok(Err(why));
-    }
-    let (code, why) = match verdict? {
-        Verdict::Pass => return Ok(print(&passed(&options.fail_if)).map(|()| 0)),
+    print(&comparison.text()).map_err(Failed)?;
+    let (code, why) = match verdict.map_err(Usage)? {
+        Verdict::Pass => return print(&passed(&options.fail_if)).map(|()| 0).map_err(Failed),
         Verdict::Fail(why) => (1, why),
         Verdict::Undecided(why) => (3, format!("cannot decide: {why}")),
     };
     print_stderr(&why);
-    Ok(Ok(code))
+    Ok(code)
 }
 
 /// Writes the chart to `svg`, and prints the table.
-fn by_workload(options: &CompareOptions, svg: &Path, fit: &Fit) -> Result<Result<(), String>, String> {
+fn by_workload(options: &CompareOptions, svg: &Path, fit: &Fit) -> Result<(), CommandError> {
     let names: Vec<&str> = options.names.as_deref().unwrap_or("before,after").split(',').collect();
-    let names = names.try_into().map_err(|_| "--names needs two names, such as ZooKeeper,Corral")?;
+    let names = names.try_into().map_err(|_| Usage("--names needs two names, such as ZooKeeper,Corral".into()))?;
     if svg.extension().is_none_or(|extension| !extension.eq_ignore_ascii_case("svg")) {
-        return Err(format!("--svg would overwrite {}; name a file that ends in .svg", svg.display()));
+        return Err(Usage(format!("--svg would overwrite {}; name a file that ends in .svg", svg.display())));
     }
 
     for why in &fit.left_out {
         print_stderr(&format!("skipped: {why}"));
     }
 
-    let workloads = Workload::all([&fit.before, &fit.after])?;
+    let workloads = Workload::all([&fit.before, &fit.after]).map_err(Usage)?;
     let chart = workloads::chart(&workloads, names);
-    let written = overwrite(&create(svg)?, chart.as_bytes()).map_err(|error| cannot_write(svg, &error));
-    Ok(written.and_then(|()| print(&workloads::table(&workloads, names))))
+    let file = create(svg).map_err(Usage)?;
+    overwrite(&file, chart.as_bytes()).map_err(|error| Failed(cannot_write(svg, &error)))?;
+    print(&workloads::table(&workloads, names)).map_err(Failed)
 }
 
-fn read(files: &[PathBuf]) -> Result<Vec<(&Path, Saved)>, String> {
-    files.iter().map(|file| Ok((file.as_path(), read_as(file, Saved::parse)?))).collect()
+fn read(files: &[PathBuf]) -> Result<Vec<(&Path, Saved)>, CommandError> {
+    files.iter().map(|file| Ok((file.as_path(), read_as(file, Saved::parse).map_err(Usage)?))).collect()
 }

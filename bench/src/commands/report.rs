@@ -1,5 +1,6 @@
 //! `corral-bench report`: renders a saved report as a page, or its main result as a picture or a Markdown row.
 
+use crate::cli::failure::CommandError::{self, Failed, Usage};
 use crate::cli::input::read_as;
 use crate::cli::output::{PageFile, create, overwrite, print};
 use crate::report::card;
@@ -31,30 +32,30 @@ pub(crate) struct ReportOptions {
     pub svg: Option<PathBuf>,
 }
 
-/// Shows a saved report. The outer error is a file that cannot be shown like that.
-pub(crate) fn run(options: &ReportOptions) -> Result<Result<(), String>, String> {
-    let saved = read_as(&options.file, Saved::parse)?;
+/// Shows a saved report.
+pub(crate) fn run(options: &ReportOptions) -> Result<(), CommandError> {
+    let saved = read_as(&options.file, Saved::parse).map_err(Usage)?;
     if !options.row && options.svg.is_none() {
-        return Ok(write(options, &saved));
+        return write(options, &saved).map_err(Failed);
     }
 
     let file = options.file.display();
     let ReportBody::Disks(disks) = &saved.body else {
-        return Err(format!("{file} is a `load` report; --row and --svg require a `disks` report"));
+        return Err(Usage(format!("{file} is a `load` report; --row and --svg require a `disks` report")));
     };
     let model = DisksVerdict::new(disks);
-    let best = Best::of(&model).map_err(|why| format!("{file} {why}"))?;
+    let best = Best::of(&model).map_err(|why| Usage(format!("{file} {why}")))?;
     if options.row
         && let Some(why) = &best.unlike_others
     {
-        return Err(format!("{file} {why}"));
+        return Err(Usage(format!("{file} {why}")));
     }
 
     // Neither a row nor a picture has space for them.
     for warning in model.conclusion.caveats.iter().chain(&model.risks).chain(&model.warnings) {
         print_stderr(&format!("WARNING: {warning}"));
     }
-    Ok(write_best(options, &best))
+    write_best(options, &best).map_err(Failed)
 }
 
 /// Writes the outputs of `--svg` and `--row`.

@@ -9,7 +9,7 @@
 use crate::conversion::apache::directory::{self, LEVEL};
 use crate::conversion::in_place::import::STAGED;
 use crate::storage::policy::{self, MountedVolumes, Owner};
-use crate::storage::refusal::Refusal;
+use crate::storage::refusal::StartRefusal;
 use corral_engine::disk::filesystem::MountEntry;
 use corral_engine::history::inventory;
 use std::collections::VecDeque;
@@ -187,7 +187,7 @@ pub(super) struct Directories<'a> {
 
 impl Directories<'_> {
     /// Applies [`policy::check_empty_start`] if the server would start empty.
-    pub(super) fn check_empty_start(&self, container: &dyn Container) -> Result<Vec<String>, Refusal> {
+    pub(super) fn check_empty_start(&self, container: &dyn Container) -> Result<Vec<String>, StartRefusal> {
         if container.has_data(self.data) || container.has_data(self.log) {
             return Ok(Vec::new());
         }

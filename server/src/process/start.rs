@@ -177,19 +177,19 @@ impl Sockets {
 }
 
 /// The first phase that changes the data.
-fn apply_plan(config: &Config, prepared: Prepared, sockets: Sockets) -> Result<(Data, Sockets), StartError> {
+fn apply_plan(config: &Config, prepared: Prepared, sockets: Sockets) -> Result<(OpenedData, Sockets), StartError> {
     if !prepared.reloads_tree() {
-        return Ok((Data::open(config, prepared)?, sockets));
+        return Ok((OpenedData::open(config, prepared)?, sockets));
     }
 
     // The ports have proved to be available, and nobody should wait on them during the load.
     drop(sockets);
-    let data = Data::open(config, prepared)?;
+    let data = OpenedData::open(config, prepared)?;
     Ok((data, Sockets::open(config)?))
 }
 
 /// The data with which the threads start.
-struct Data {
+struct OpenedData {
     store: Store,
     restored: Restored,
     /// Only for a member of an ensemble.
@@ -197,11 +197,11 @@ struct Data {
     times: RecoveryTimes,
 }
 
-impl Data {
-    fn open(config: &Config, prepared: Prepared) -> Result<Data, StorageError> {
+impl OpenedData {
+    fn open(config: &Config, prepared: Prepared) -> Result<OpenedData, StorageError> {
         let Applied { history, locks, restored, times } = prepared.apply(config)?;
         let epochs = open_epochs(config, &history, &restored)?;
-        Ok(Data { store: Store::new(config, history, locks)?, restored, epochs, times })
+        Ok(OpenedData { store: Store::new(config, history, locks)?, restored, epochs, times })
     }
 
     /// Logs what was recovered, and the risks of the storage.
@@ -246,13 +246,13 @@ fn open_epochs(config: &Config, history: &History, restored: &Restored) -> Resul
 fn serve(
     config: &Config,
     credentials: Credentials,
-    data: Data,
+    data: OpenedData,
     sockets: Sockets,
     responder: Option<Responder>,
     seed: u64,
 ) -> Result<(Server, String), StartError> {
     let Credentials { certificates, peer_certificates, logins, session_passwords, handshake } = credentials;
-    let Data { store, restored, epochs, times } = data;
+    let OpenedData { store, restored, epochs, times } = data;
 
     let described = Described::new(config, &store);
     let size = TreeSize::new(&restored.tree, &restored.recovered);

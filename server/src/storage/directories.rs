@@ -5,7 +5,7 @@
 //!
 //! **Invariant**: until [`Directories::claim`], dropping the locks leaves the directories as they were.
 
-use super::refusal::{Reason, Refusal};
+use super::refusal::{Reason, StartRefusal};
 use crate::config::{Config, Members};
 use crate::conversion::apache::directory::LEVEL;
 use crate::conversion::in_place::Volumes;
@@ -62,7 +62,7 @@ pub(super) struct Directories {
 
 impl Directories {
     /// Locks the directories that exist.
-    pub(super) fn lock(layout: DataLayout) -> Result<Directories, Refusal> {
+    pub(super) fn lock(layout: DataLayout) -> Result<Directories, StartRefusal> {
         let mut locks = Vec::new();
         let mut missing = Vec::new();
 
@@ -78,7 +78,7 @@ impl Directories {
     }
 
     /// Reads the directories. Those that were missing before they were locked must still be empty.
-    pub(super) fn inventory(&self) -> Result<Inventory, Refusal> {
+    pub(super) fn inventory(&self) -> Result<Inventory, StartRefusal> {
         let inventory = Inventory::read(&self.layout)?;
 
         for dir in [&inventory.data_dir, &inventory.log_home] {
@@ -90,7 +90,7 @@ impl Directories {
     }
 
     /// Checks that the missing directories can be created, and that the log and the snapshots can be written.
-    pub(super) fn check_writable(&self) -> Result<(), Refusal> {
+    pub(super) fn check_writable(&self) -> Result<(), StartRefusal> {
         for dir in &self.missing {
             // Other errors may only mean that the system call is not available.
             let access = accessat(CWD, nearest_existing(dir), Access::WRITE_OK, AtFlags::EACCESS);
@@ -108,7 +108,7 @@ impl Directories {
     }
 
     /// Creates and locks the missing directories, and records the location of the log in all lock files.
-    pub(super) fn claim(&mut self) -> Result<(), Refusal> {
+    pub(super) fn claim(&mut self) -> Result<(), StartRefusal> {
         // One directory may be inside the other, so the outer one is checked before the inner one is created.
         self.missing.sort_by_key(|dir| real_path(dir));
         while let Some(dir) = self.missing.first() {
@@ -144,7 +144,7 @@ pub(crate) struct DirectoryLock {
 }
 
 impl DirectoryLock {
-    pub(super) fn acquire(dir: &Path) -> Result<DirectoryLock, Refusal> {
+    pub(super) fn acquire(dir: &Path) -> Result<DirectoryLock, StartRefusal> {
         let path = dir.join(log_location::FILE);
         let io = StorageError::io("lock", &path);
 

@@ -7,7 +7,7 @@
 
 use super::directories::volumes;
 use super::policy::{self, Conversion, Interrupted};
-use super::refusal::{ImportRefusal, Refusal};
+use super::refusal::{ImportRefusal, StartRefusal};
 use crate::config::{Config, ConfigError};
 use crate::conversion::in_place::ConversionState;
 use crate::conversion::in_place::import::Source;
@@ -50,7 +50,7 @@ pub(super) const CONFIGURED: &str = "the plan was made with a configuration";
 ///
 /// # Errors
 /// The server would not start.
-pub fn decide(inventory: &Inventory, layout: &DataLayout, config: Option<&Config>) -> Result<Decision, Refusal> {
+pub fn decide(inventory: &Inventory, layout: &DataLayout, config: Option<&Config>) -> Result<Decision, StartRefusal> {
     let state = ConversionState::read(inventory)?;
 
     let (data, warning) = match (policy::decide_conversion(inventory, &state)?, config) {
@@ -80,7 +80,7 @@ pub(super) fn start_plan(
     inventory: &Inventory,
     layout: &DataLayout,
     config: Option<&Config>,
-) -> Result<StartPlan, Refusal> {
+) -> Result<StartPlan, StartRefusal> {
     let mut evidence = inventory.clone();
     if let Some(config) = config {
         config.discount_evidence(&mut evidence);

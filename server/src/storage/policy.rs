@@ -6,7 +6,7 @@
 //!
 //! **Not here**: the order of the checks (`plan`, `prepared`); the messages ([`super::refusal`]).
 
-use super::refusal::{ImportRefusal, MemberData, Reason, Refusal};
+use super::refusal::{ImportRefusal, MemberData, Reason, StartRefusal};
 use crate::config::Config;
 use crate::conversion::apache::directory::LEVEL;
 use crate::conversion::in_place::import::Source;
@@ -32,11 +32,11 @@ pub enum Conversion {
 ///
 /// # Errors
 /// Both servers have data here, a part of a conversion is missing, or a directory cannot be read.
-pub fn conversion(inventory: &Inventory) -> Result<Conversion, Refusal> {
+pub fn conversion(inventory: &Inventory) -> Result<Conversion, StartRefusal> {
     decide_conversion(inventory, &ConversionState::read(inventory)?)
 }
 
-pub(super) fn decide_conversion(inventory: &Inventory, state: &ConversionState) -> Result<Conversion, Refusal> {
+pub(super) fn decide_conversion(inventory: &Inventory, state: &ConversionState) -> Result<Conversion, StartRefusal> {
     let data_dir = &inventory.data_dir.path;
 
     if let Some(interrupted) = committed_conversion(inventory, state)? {
@@ -58,7 +58,7 @@ pub(super) fn decide_conversion(inventory: &Inventory, state: &ConversionState) 
 }
 
 /// Checks that an interrupted conversion can be completed or discarded, and returns it in the first case.
-fn committed_conversion(inventory: &Inventory, state: &ConversionState) -> Result<Option<Interrupted>, Refusal> {
+fn committed_conversion(inventory: &Inventory, state: &ConversionState) -> Result<Option<Interrupted>, StartRefusal> {
     // After a commit point, `dataLogDir` may hold ZooKeeper's data, because it is fenced last and unfenced first.
     let is_committed = state.revert.is_some() || state.import.as_ref().is_some_and(|import| import.is_committed);
     if is_committed && state.data.has_data {
@@ -84,7 +84,7 @@ fn committed_conversion(inventory: &Inventory, state: &ConversionState) -> Resul
     Ok(Some(Interrupted::Import(import.number)))
 }
 
-fn both_have_data(state: &ConversionState) -> Refusal {
+fn both_have_data(state: &ConversionState) -> StartRefusal {
     Reason::BothHaveData { log_home: state.log.as_ref().map(|log| log.home.clone()) }.at(&state.data.home)
 }
 
@@ -132,7 +132,7 @@ pub(super) fn check_import(source: &Source, config: &Config) -> Result<Option<St
 }
 
 /// Checks that the missing directories may be created.
-pub(super) fn check_autocreate(inventory: &Inventory, config: &Config) -> Result<(), Refusal> {
+pub(super) fn check_autocreate(inventory: &Inventory, config: &Config) -> Result<(), StartRefusal> {
     for dir in [&inventory.data_dir, &inventory.log_home] {
         if !dir.exists && !config.datadir_autocreate {
             return Err(Reason::NoAutocreate.at(&dir.path));
@@ -143,7 +143,7 @@ pub(super) fn check_autocreate(inventory: &Inventory, config: &Config) -> Result
 
 /// Checks that a standalone server does not run on a member's data. Only a container enforces this, because earlier
 /// releases have allowed it.
-pub(crate) fn check_member_data(inventory: &Inventory, config: &Config) -> Result<(), Refusal> {
+pub(crate) fn check_member_data(inventory: &Inventory, config: &Config) -> Result<(), StartRefusal> {
     if inventory.data_dir.names.contains(epochs::FILE) && !config.may_use_member_data() {
         return Err(Reason::MemberData(MemberData).at(&inventory.data_dir.path));
     }
@@ -162,7 +162,7 @@ pub enum DroppedVoters {
 
 impl DroppedVoters {
     /// Turns a difference between the former and the configured voters into a warning or a refusal.
-    pub(super) fn judge(self, data_dir: &Path, difference: String) -> Result<String, Refusal> {
+    pub(super) fn judge(self, data_dir: &Path, difference: String) -> Result<String, StartRefusal> {
         match self {
             DroppedVoters::Warn => {
                 Ok(format!("{}: {difference}; keep the dropped servers stopped", data_dir.display()))
@@ -200,7 +200,7 @@ pub(crate) enum Owner {
 
 /// Checks that a container would not hide data by starting empty. Returns a warning for each unrelated volume that
 /// could not be searched.
-pub(crate) fn check_empty_start(data_dir: &Path, volumes: MountedVolumes) -> Result<Vec<String>, Refusal> {
+pub(crate) fn check_empty_start(data_dir: &Path, volumes: MountedVolumes) -> Result<Vec<String>, StartRefusal> {
     let MountedVolumes { hidden, has_data_dir, data, own_gaps, other_gaps } = volumes;
 
     if let Some((at, hidden)) = hidden {

@@ -10,7 +10,7 @@
 use super::directories::{Directories, DirectoryLock, layout, nearest_existing, volumes};
 use super::plan::{self, DataPlan, Decision, Plan};
 use super::policy::DroppedVoters;
-use super::refusal::{ImportRefusal, Reason, Refusal};
+use super::refusal::{ImportRefusal, Reason, StartRefusal};
 use super::restore_progress;
 use crate::config::Config;
 use crate::conversion::in_place;
@@ -30,14 +30,14 @@ use std::time::{Duration, Instant};
 
 /// A start whose data has passed all checks.
 pub(crate) struct Prepared {
-    data: Data,
+    data: TreeSource,
     membership: MembershipPlan,
     seed: u64,
     /// This is the last field, so that staged data is deleted under the locks.
     directories: Directories,
 }
 
-enum Data {
+enum TreeSource {
     Recovered(Box<Recovery>, RecoveryTimes),
     Staged(Staged),
 }
@@ -59,7 +59,7 @@ pub(crate) struct Applied {
 
 impl Prepared {
     /// Reads and checks the data of a server. `seed` is the hash seed of its tree.
-    pub(crate) fn new(config: &Config, dropped_voters: DroppedVoters, seed: u64) -> Result<Prepared, Refusal> {
+    pub(crate) fn new(config: &Config, dropped_voters: DroppedVoters, seed: u64) -> Result<Prepared, StartRefusal> {
         let directories = Directories::lock(layout(config))?;
         let Plan { data, membership, warning } = make_plan(&directories, config)?;
         let membership = membership.expect(plan::CONFIGURED);
@@ -75,12 +75,12 @@ impl Prepared {
                 let (recovery, times) = recover(*plan, seed)?;
                 let tree = recovery.data().map(|restored| &restored.tree);
                 let difference = missing_voters(&membership, recovery.plan().inventory(), tree);
-                (Data::Recovered(Box::new(recovery), times), difference)
+                (TreeSource::Recovered(Box::new(recovery), times), difference)
             }
             DataPlan::Import(source) => {
                 let (staged, tree) = stage(&source.expect(plan::CONFIGURED), &directories.layout, config)?;
                 let inventory = verify_staged(&staged, &directories.layout, config)?;
-                (Data::Staged(staged), missing_voters(&membership, &inventory, Some(&tree)))
+                (TreeSource::Staged(staged), missing_voters(&membership, &inventory, Some(&tree)))
             }
         };
 
@@ -94,14 +94,14 @@ impl Prepared {
     /// Returns true if [`Prepared::apply`] replaces the files and then loads the tree from them, which can take long.
     pub(crate) fn reloads_tree(&self) -> bool {
         match &self.data {
-            Data::Recovered(recovery, _) => recovery.plan().inventory().adopted.is_some(),
-            Data::Staged(_) => true,
+            TreeSource::Recovered(recovery, _) => recovery.plan().inventory().adopted.is_some(),
+            TreeSource::Staged(_) => true,
         }
     }
 
     /// Makes the planned changes.
-    pub(crate) fn apply(mut self, config: &Config) -> Result<Applied, Refusal> {
-        if let Data::Staged(staged) = &self.data
+    pub(crate) fn apply(mut self, config: &Config) -> Result<Applied, StartRefusal> {
+        if let TreeSource::Staged(staged) = &self.data
             && staged.is_outdated()?
         {
             return Err(ImportRefusal::FilesChanged.at(&config.data_dir));
@@ -112,11 +112,11 @@ impl Prepared {
 
         let layout = &self.directories.layout;
         let (recovery, times) = match self.data {
-            Data::Recovered(recovery, times) => {
+            TreeSource::Recovered(recovery, times) => {
                 in_place::discard_staged(volumes(layout))?;
                 (*recovery, times)
             }
-            Data::Staged(staged) => {
+            TreeSource::Staged(staged) => {
                 staged.commit().map_err(|error| ImportRefusal::failed(error).at(&config.data_dir))?;
                 recover(plan::start_plan(&Inventory::read(layout)?, layout, Some(config))?, self.seed)?
             }
@@ -130,7 +130,7 @@ impl Prepared {
     }
 }
 
-fn make_plan(directories: &Directories, config: &Config) -> Result<Plan, Refusal> {
+fn make_plan(directories: &Directories, config: &Config) -> Result<Plan, StartRefusal> {
     loop {
         match plan::decide(&directories.inventory()?, &directories.layout, Some(config))? {
             Decision::Finish(interrupted) => interrupted.finish(volumes(&directories.layout))?,
@@ -140,7 +140,7 @@ fn make_plan(directories: &Directories, config: &Config) -> Result<Plan, Refusal
 }
 
 /// Checks that a configured I/O mode works on the log's file system. An automatic one has a fallback.
-fn check_write_mode(config: &Config, layout: &DataLayout) -> Result<(), Refusal> {
+fn check_write_mode(config: &Config, layout: &DataLayout) -> Result<(), StartRefusal> {
     let log = &config.log;
     if log.io.only().is_none() && log.block.is_none() {
         return Ok(());
@@ -153,7 +153,7 @@ fn check_write_mode(config: &Config, layout: &DataLayout) -> Result<(), Refusal>
     }
 }
 
-fn recover(plan: StartPlan, seed: u64) -> Result<(Recovery, RecoveryTimes), Refusal> {
+fn recover(plan: StartPlan, seed: u64) -> Result<(Recovery, RecoveryTimes), StartRefusal> {
     let started = Instant::now();
     let mut snapshot = Duration::ZERO;
     let mut log_progress = restore_progress::logger(plan.layout().log_dir());
@@ -167,7 +167,7 @@ fn recover(plan: StartPlan, seed: u64) -> Result<(Recovery, RecoveryTimes), Refu
     Ok((recovery, RecoveryTimes { snapshot, total: started.elapsed() }))
 }
 
-fn stage(source: &Source, layout: &DataLayout, config: &Config) -> Result<(Staged, Tree), Refusal> {
+fn stage(source: &Source, layout: &DataLayout, config: &Config) -> Result<(Staged, Tree), StartRefusal> {
     let data_dir = &layout.data_dir;
 
     let host = config.client_address.as_deref().unwrap_or("0.0.0.0");
@@ -187,7 +187,7 @@ fn stage(source: &Source, layout: &DataLayout, config: &Config) -> Result<(Stage
 }
 
 /// Runs the engine's checks on a staged import, without loading its tree again. Returns its inventory.
-fn verify_staged(staged: &Staged, target: &DataLayout, config: &Config) -> Result<Inventory, Refusal> {
+fn verify_staged(staged: &Staged, target: &DataLayout, config: &Config) -> Result<Inventory, StartRefusal> {
     let layout = staged.layout();
     let mut inventory = Inventory::read(&layout)?;
 

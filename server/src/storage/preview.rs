@@ -8,7 +8,7 @@
 use super::directories::{is_locked, layout};
 use super::plan::{self, DataPlan, Decision, Plan};
 use super::policy::Interrupted;
-use super::refusal::{ImportRefusal, Reason, Refusal};
+use super::refusal::{ImportRefusal, Reason, StartRefusal};
 use crate::config::Config;
 use crate::conversion::apache::directory::LEVEL;
 use crate::conversion::error::{ConversionError, ImportError};
@@ -25,7 +25,7 @@ use std::time::SystemTime;
 ///
 /// # Errors
 /// The start would be refused.
-pub fn preview(config: &Config) -> Result<Vec<String>, Refusal> {
+pub fn preview(config: &Config) -> Result<Vec<String>, StartRefusal> {
     let layout = layout(config);
     let unchecked = |why: &str| Ok(vec![format!("not checked, because {why}")]);
 
@@ -50,7 +50,7 @@ pub fn preview(config: &Config) -> Result<Vec<String>, Refusal> {
     Err(refusal)
 }
 
-fn describe(layout: &DataLayout, config: &Config) -> Result<Vec<String>, Refusal> {
+fn describe(layout: &DataLayout, config: &Config) -> Result<Vec<String>, StartRefusal> {
     let Plan { data, membership, warning } = match plan::decide(&Inventory::read(layout)?, layout, Some(config))? {
         Decision::Start(plan) => *plan,
         Decision::Finish(Interrupted::Import(_)) => {
@@ -73,7 +73,7 @@ fn describe(layout: &DataLayout, config: &Config) -> Result<Vec<String>, Refusal
     Ok(lines)
 }
 
-fn describe_recovery(plan: StartPlan) -> Result<Vec<String>, Refusal> {
+fn describe_recovery(plan: StartPlan) -> Result<Vec<String>, StartRefusal> {
     let recovery = plan.verify()?;
     if !recovery.plan().inventory().has_data() && !recovery.plan().has_lost_history() {
         return Ok(vec!["none; a start would begin with an empty tree".to_owned()]);
@@ -95,10 +95,10 @@ fn describe_recovery(plan: StartPlan) -> Result<Vec<String>, Refusal> {
     Ok(lines)
 }
 
-fn storage_error(refusal: &Refusal) -> Option<&StorageError> {
+fn storage_error(refusal: &StartRefusal) -> Option<&StorageError> {
     match refusal {
-        Refusal::Storage(error) | Refusal::AcceptableLoss(error) => Some(error),
-        Refusal::Policy { reason, .. } => match &**reason {
+        StartRefusal::Storage(error) | StartRefusal::AcceptableLoss(error) => Some(error),
+        StartRefusal::Policy { reason, .. } => match &**reason {
             Reason::Import(ImportRefusal::Failed { error: ImportError::Other(ConversionError::Storage(error)) }) => {
                 Some(error)
             }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 /// Why a server does not start.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum StartRefusal {
     /// A policy of the server forbids it.
     #[error("{}: {reason}", path.display())]
     Policy {
@@ -27,6 +27,10 @@ pub enum Refusal {
     #[error(transparent)]
     AcceptableLoss(StorageError),
 }
+
+/// The former name of [`StartRefusal`].
+#[deprecated(note = "renamed to `StartRefusal`")]
+pub type Refusal = StartRefusal;
 
 /// What a policy objects to.
 #[derive(Debug, thiserror::Error)]
@@ -167,8 +171,8 @@ fn import_remedy(error: &ImportError) -> String {
 
 impl Reason {
     /// Refuses a start because of the file or directory at `path`.
-    pub(super) fn at(self, path: &Path) -> Refusal {
-        Refusal::Policy { path: path.to_owned(), reason: Box::new(self) }
+    pub(super) fn at(self, path: &Path) -> StartRefusal {
+        StartRefusal::Policy { path: path.to_owned(), reason: Box::new(self) }
     }
 }
 
@@ -178,28 +182,28 @@ impl ImportRefusal {
     }
 
     /// Refuses a start on `data_dir`.
-    pub(super) fn at(self, data_dir: &Path) -> Refusal {
+    pub(super) fn at(self, data_dir: &Path) -> StartRefusal {
         Reason::Import(self).at(data_dir)
     }
 }
 
-impl From<history::Refusal> for Refusal {
-    fn from(refusal: history::Refusal) -> Refusal {
+impl From<history::Refusal> for StartRefusal {
+    fn from(refusal: history::Refusal) -> StartRefusal {
         match refusal {
             history::Refusal::Inconsistent {
                 reason: history::refusal::Reason::Loss { accepted_by: Some(_), .. },
                 ..
-            } => Refusal::AcceptableLoss(refusal.into()),
-            _ => Refusal::Storage(refusal.into()),
+            } => StartRefusal::AcceptableLoss(refusal.into()),
+            _ => StartRefusal::Storage(refusal.into()),
         }
     }
 }
 
-impl From<Refusal> for StorageError {
-    fn from(refusal: Refusal) -> StorageError {
+impl From<StartRefusal> for StorageError {
+    fn from(refusal: StartRefusal) -> StorageError {
         match refusal {
-            Refusal::Policy { path, reason } => StorageError::Refused { path, why: reason.to_string() },
-            Refusal::Storage(error) | Refusal::AcceptableLoss(error) => error,
+            StartRefusal::Policy { path, reason } => StorageError::Refused { path, why: reason.to_string() },
+            StartRefusal::Storage(error) | StartRefusal::AcceptableLoss(error) => error,
         }
     }
 }

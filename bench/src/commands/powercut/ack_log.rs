@@ -151,6 +151,15 @@ fn decode(page: &[u8; EXTENDED_LEN]) -> Option<(u64, Record)> {
     Some((word(16)?, record))
 }
 
+/// Why a run has not begun, as one line.
+#[derive(Debug)]
+pub(super) enum BeginError {
+    /// The witness goes on without this run.
+    Refused(String),
+    /// The file cannot be written, so it is unknown what it has.
+    Write(String),
+}
+
 /// The open file of a witness.
 #[derive(Debug)]
 pub(super) struct AckLog {
@@ -189,25 +198,25 @@ impl AckLog {
         &self.runs
     }
 
-    /// Gives a new run its slot. The inner error says why the run is refused.
-    ///
-    /// # Errors
-    /// One line, as for all changes. It is then unknown what the file has.
-    pub(super) fn begin(&mut self, run: RunId, location: Location) -> Result<Result<(), String>, String> {
+    /// Gives a new run its slot.
+    pub(super) fn begin(&mut self, run: RunId, location: Location) -> Result<(), BeginError> {
         if run == RunId::default() || self.runs.position(run).is_some() {
-            return Ok(Err("it is not a new run".to_owned()));
+            return Err(BeginError::Refused("it is not a new run".to_owned()));
         }
 
         let record = Record { recorded: RunRecord { run, ..RunRecord::default() }, location, is_cancelled: false };
         if let Some(unused) = self.runs.position(RunId::default()) {
-            return self.write(unused, record).map(Ok);
+            return self.write(unused, record).map_err(BeginError::Write);
         }
 
         let offset = self.runs.0.last().map_or(0, |slot| slot.offset + SLOT);
         if offset / SLOT >= RUNS_MAX {
-            return Ok(Err(format!("{} is full; restart the witness with another file", self.path.display())));
+            return Err(BeginError::Refused(format!(
+                "{} is full; restart the witness with another file",
+                self.path.display()
+            )));
         }
-        self.append(offset, record).map(Ok)
+        self.append(offset, record).map_err(BeginError::Write)
     }
 
     /// Changes the record of a run that has begun, durably.
@@ -263,7 +272,7 @@ mod tests {
         let mut ack_log = AckLog::open(&path).unwrap();
         assert_eq!((read(), ack_log.runs.find(HERE)), (Ok(RunRecord::default()), None));
         assert!(AckLog::open(&path).unwrap_err().contains("another witness"));
-        ack_log.begin(RunId(9), HERE).unwrap().unwrap();
+        ack_log.begin(RunId(9), HERE).unwrap();
         for low in 1..6 {
             store(&mut ack_log, recorded(9, low));
             assert_eq!(read(), Ok(recorded(9, low)));
@@ -297,10 +306,11 @@ mod tests {
         assert_eq!(ack_log.runs.find(HERE), Some(Record { recorded: recorded(7, 500), ..Record::default() }));
         let elsewhere = Location { dir: 3, ..HERE };
         for (run, location) in [(8, HERE), (9, HERE), (10, elsewhere)] {
-            ack_log.begin(RunId(run), location).unwrap().unwrap();
+            ack_log.begin(RunId(run), location).unwrap();
             store(&mut ack_log, recorded(run, run * 10));
         }
-        assert!(ack_log.begin(RunId(8), HERE).unwrap().is_err(), "a repeated message must not reset a run");
+        let repeated = ack_log.begin(RunId(8), HERE);
+        assert!(matches!(repeated, Err(BeginError::Refused(_))), "a repeated message must not reset a run");
         let runs = Runs::read(&path).unwrap();
         assert_eq!([7, 8, 9].map(|run| runs.of(RunId(run))), [recorded(7, 500), recorded(8, 80), recorded(9, 90)]);
         assert_eq!(runs.find(HERE), Some(Record { recorded: recorded(9, 90), location: HERE, is_cancelled: false }));

@@ -11,7 +11,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "each connection has a thread")]
 
-use super::ack_log::{AckLog, RunRecord};
+use super::ack_log::{AckLog, BeginError, RunRecord};
 use super::progress::{Acknowledged, RunId};
 use super::wire::{Incoming, Kind, Message};
 use crate::cli::output::print;
@@ -105,10 +105,11 @@ fn serve_connection(mut stream: TcpStream, ack_log: &Mutex<AckLog>) -> Result<St
             Message::with_location(kind, record.recorded.run, record.location)
         }
         Kind::Begin => {
-            let begun = ack_log.lock().begin(first.run, first.location())?;
+            let begun = ack_log.lock().begin(first.run, first.location());
             return match begun {
                 Ok(()) => record_run(stream, incoming, first.run, ack_log),
-                Err(why) => Ok(format!("run {} is refused: {why}", first.run)),
+                Err(BeginError::Refused(why)) => Ok(format!("run {} is refused: {why}", first.run)),
+                Err(BeginError::Write(error)) => Err(error),
             };
         }
         _ => return Ok("did not identify its run".to_owned()),

@@ -27,6 +27,7 @@ mod rounds;
 
 pub(crate) use options::ProbeOptions;
 
+use crate::cli::failure::CommandError::{self, Failed, Usage};
 use crate::cli::interrupt;
 use crate::cli::output::{Output, SCHEMA};
 use crate::host::quota::QuotaMeter;
@@ -52,13 +53,12 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Runs the probe and prints the report. Returns the exit code. The outer error is an invalid option, or that there is
-/// no verdict about a program. The inner one is a failed measurement. Both are one line.
-pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> {
+/// Runs the probe and prints the report. Returns the exit code.
+pub(crate) fn run(options: &ProbeOptions) -> Result<u8, CommandError> {
     if let Some(address) = &options.listen {
-        return Ok(hosts::listen(address).map(|()| 0));
+        return hosts::listen(address).map(|()| 0).map_err(Failed);
     }
-    let dirs = options.dirs()?;
+    let dirs = options.dirs().map_err(Usage)?;
     warn_if_debug();
 
     let json = options.json.as_deref();
@@ -66,15 +66,15 @@ pub(crate) fn run(options: &ProbeOptions) -> Result<Result<u8, String>, String> 
         let host = options.to.as_deref().expect("clap requires it without a directory");
         // There are five rounds.
         let round = Duration::from_millis(if options.quick { 200 } else { 1_000 });
-        return Ok(cpu_usage::watch(|| hosts::measure(host, round, seed(options.seed), json)).map(|_| 0));
+        return cpu_usage::watch(|| hosts::measure(host, round, seed(options.seed), json)).map(|_| 0).map_err(Failed);
     };
 
     match options.program() {
         Some(program) => {
             let length = if options.quick { Length::QUICK } else { Length::DEFAULT };
-            programs::run(program, dir, options.p99, length, json).map(Ok)
+            programs::run(program, dir, options.p99, length, json).map_err(Usage)
         }
-        None => Ok(cpu_usage::watch(|| floor(dirs, options)).map(|_| 0)),
+        None => cpu_usage::watch(|| floor(dirs, options)).map(|_| 0).map_err(Failed),
     }
 }
 
