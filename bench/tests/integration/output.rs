@@ -66,7 +66,7 @@ fn an_interrupt_reports_what_was_measured() {
     let table = text(&output.stderr);
     assert_eq!((output.status.code(), &report["interrupted"]), (Some(130), &true.into()), "{table}");
     assert!(report["latency_us"]["p99"].is_null(), "{report}");
-    assert!(report["seconds"].as_f64() < Some(60.0), "{report}");
+    assert!(report["seconds"].as_f64().unwrap() < 60.0, "{report}");
     for part in ["INTERRUPTED", "open loop, 0.5 requests/s", "of the target 0.5"] {
         assert!(table.contains(part), "{part} is not in\n{table}");
     }

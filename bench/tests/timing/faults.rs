@@ -77,7 +77,7 @@ fn the_intervals_show_when_the_server_stalled() {
     let metric = |at: usize, name: &str| intervals[at][name].as_f64();
     assert_eq!((metric(5, "at_s"), metric(5, "ops_per_s"), metric(5, "p50_us")), (Some(0.5), Some(0.0), None));
     assert!(metric(2, "ops_per_s") > Some(100.0));
-    assert!(metric(2, "p99_us") < Some(1e5));
+    assert!(metric(2, "p99_us").unwrap() < 1e5);
     let longest = (6..8).filter_map(|at| metric(at, "max_us")).fold(0.0, f64::max);
     assert!(longest > 2.8e5, "the requests of the stall end with it: {longest} us");
     let sum: f64 = (0..10).filter_map(|at| metric(at, "ops_per_s")).sum();

@@ -49,7 +49,8 @@ fn check_page(browser: &mut Browser, ensemble: &Ensemble, id: usize, name: &str,
         }
         browser.screenshot(&Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("status-{name}-{width}.png")));
 
-        assert!(browser.evaluate("document.documentElement.scrollWidth").as_u64() <= Some(width.into()), "{name}");
+        let page_width = browser.evaluate("document.documentElement.scrollWidth").as_u64().unwrap();
+        assert!(page_width <= width.into(), "{name}");
         let members_end = browser.evaluate("document.querySelector('.members').getBoundingClientRect().bottom");
         assert!(members_end.as_f64().unwrap() < 600.0, "the members are on the first screen");
     }

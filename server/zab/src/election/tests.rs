@@ -148,7 +148,7 @@ fn members_without_data_elect_nobody_until_all_voters_take_part() {
     let (mut election, ended) = empty(false);
     assert_eq!((ended, election.missing_voters()), (None, vec![ServerId(3)]));
     // The one that has waited longest must hear soon that another member was declared new and leads.
-    assert!(election.deadline() <= Some(NOW + 3 * finish));
+    assert!(election.deadline().unwrap() <= NOW + 3 * finish);
     deliver(&mut election, 2, notification(Looking, for_2, 1));
     assert_eq!(election.finish_at, None, "a repeated vote is no news");
     let for_3_at_zxid_7 = Vote { leader: ServerId(3), zxid: Zxid(7), epoch: 0 };

@@ -53,7 +53,7 @@ fn the_service_lasts_from_some_time_without_a_quorum_until_a_synchronization_beg
     let mut member = TestMember::new();
     member.pass(READ_ONLY_AFTER - MS);
     assert_eq!(open(&mut member, 1), ["1: close"], "a quorum may be found at any moment");
-    assert!(member.replica.deadline() <= Some(READ_ONLY_AFTER));
+    assert!(member.replica.deadline().unwrap() <= READ_ONLY_AFTER);
     assert!(!member.replica.is_read_only());
     member.pass(MS);
     assert!(member.replica.is_read_only());
