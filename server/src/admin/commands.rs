@@ -319,9 +319,9 @@ fn full(conn: &ConnReport) -> Value {
             "last_zxid": counters.last_zxid.0,
             "last_response_time": counters.last_at.as_millis() as u64,
             "last_latency": counters.last_us / 1000,
-            "min_latency": counters.latency.min_us / 1000,
-            "avg_latency": counters.latency.sum_us / counters.latency.count.max(1) / 1000,
-            "max_latency": counters.latency.max_us.div_ceil(1000),
+            "min_latency": counters.latency.min / 1000,
+            "avg_latency": counters.latency.sum / counters.latency.count.max(1) / 1000,
+            "max_latency": counters.latency.max.div_ceil(1000),
         });
         let Value::Object(rest) = rest else { unreachable!("it is an object") };
         all.as_object_mut().expect("it is an object").extend(rest);
@@ -341,9 +341,9 @@ fn server_stats(mode: &str, report: &ServerReport, replica: &ReplicaReport) -> F
         "last_processed_zxid": replica.zxid.0,
         "outstanding_requests": report.outstanding(),
         "server_state": mode,
-        "avg_latency": number(&average_ms(latency.sum_us, latency.count)),
-        "max_latency": latency.max_us.div_ceil(1000),
-        "min_latency": latency.min_us / 1000,
+        "avg_latency": number(&average_ms(latency.sum, latency.count)),
+        "max_latency": latency.max.div_ceil(1000),
+        "min_latency": latency.min / 1000,
         "num_alive_client_connections": report.conn_count(),
         "auth_failed_count": totals.auth_failures,
         "uptime": report.uptime_ms,

@@ -458,18 +458,7 @@ mod tests {
         let mut readings = Readings::default();
         let mut at = |uptime_ms, core: &crate::admin::CoreReport| {
             let cores = vec![core.clone()];
-            let storage = Default::default();
-            let report = ServerReport {
-                cores,
-                uptime_ms,
-                wall_ms: 0,
-                storage,
-                open_descriptors: 0,
-                descriptors_max: 0,
-                downloads_failed: [0; 2],
-                tls: None,
-                ..ServerReport::default()
-            };
+            let report = ServerReport { cores, uptime_ms, wall_ms: 0, ..ServerReport::default() };
             readings.sample(&report);
             page(&info, &report, &Overview::default(), &mut readings)
         };

@@ -138,10 +138,10 @@ fn statistics(report: &ServerReport, mode: &str) -> String {
         out,
         "Latency min/avg/max: {}/{}/{}\nReceived: {}\nSent: {}\nConnections: {}\nOutstanding: {}\nZxid: {}\n\
          Mode: {mode}\nNode count: {}\n",
-        latency.min_us / 1000,
-        average_ms(latency.sum_us, latency.count),
+        latency.min / 1000,
+        average_ms(latency.sum, latency.count),
         // Rounded up: the mean next to it has decimals, and the maximum must not be below it.
-        latency.max_us.div_ceil(1000),
+        latency.max.div_ceil(1000),
         totals.received,
         totals.sent,
         report.conn_count(),
@@ -246,9 +246,9 @@ fn full_line(conn: &ConnReport) -> String {
         counters.last_zxid,
         counters.last_at.as_millis(),
         counters.last_us / 1000,
-        counters.latency.min_us / 1000,
-        counters.latency.sum_us / counters.latency.count.max(1) / 1000,
-        counters.latency.max_us.div_ceil(1000),
+        counters.latency.min / 1000,
+        counters.latency.sum / counters.latency.count.max(1) / 1000,
+        counters.latency.max.div_ceil(1000),
     );
     out
 }

@@ -243,9 +243,9 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
     let stats = report.stats();
 
     vec![
-        gauge("avg_latency", "Mean latency of all requests, in ms.", average_ms(latency.sum_us, latency.count)),
-        gauge("max_latency", "Maximum request latency, in ms.", latency.max_us.div_ceil(1000)),
-        gauge("min_latency", "Minimum request latency, in ms.", latency.min_us / 1000),
+        gauge("avg_latency", "Mean latency of all requests, in ms.", average_ms(latency.sum, latency.count)),
+        gauge("max_latency", "Maximum request latency, in ms.", latency.max.div_ceil(1000)),
+        gauge("min_latency", "Minimum request latency, in ms.", latency.min / 1000),
         percentiles("readlatency", "Latency of reads, in ms.", Aggregate::times(&stats.reads)),
         percentiles("updatelatency", "Latency of writes, in ms.", Aggregate::times(&stats.writes)),
         counter("packets_received", "Requests received.", all.received),

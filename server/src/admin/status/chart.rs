@@ -221,18 +221,7 @@ mod tests {
     fn a_line_has_steps_and_gaps() {
         let uptime_ms = 3_620_000;
         let wall_ms = 3_620_000;
-        let storage = Default::default();
-        let report = ServerReport {
-            cores: Vec::new(),
-            uptime_ms,
-            wall_ms,
-            storage,
-            open_descriptors: 0,
-            descriptors_max: 0,
-            downloads_failed: [0; 2],
-            tls: None,
-            ..ServerReport::default()
-        };
+        let report = ServerReport { uptime_ms, wall_ms, ..ServerReport::default() };
         let axis = Axis::new(&report);
         let samples: Vec<Sample> = (0..6).map(|nth| sample(15_000 + nth * 5000, None)).collect();
         let heights = [Some(90.2), Some(89.8), Some(10.0), None, Some(50.0), Some(0.0)];
@@ -251,10 +240,7 @@ mod tests {
     fn the_axis_is_as_long_as_the_server_has_run() {
         let lengths = [5, 360, 361, 1801, 90_000].map(|seconds| {
             let uptime_ms = seconds * 1000;
-            let storage = Default::default();
-            let cores = Vec::new();
-            let downloads_failed = [0; 2];
-            let report = ServerReport { cores, uptime_ms, storage, downloads_failed, ..ServerReport::default() };
+            let report = ServerReport { uptime_ms, ..ServerReport::default() };
             let axis = Axis::new(&report);
             assert_eq!(axis.position(uptime_ms), axis.length);
             axis.length

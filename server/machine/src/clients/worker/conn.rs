@@ -11,6 +11,7 @@ use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;
 use crate::stages::TimedWrite;
 use crate::stages::client::Client;
+use crate::stages::distribution::Tally;
 use corral_engine::Tree;
 use corral_net::sasl::Acceptor;
 use corral_net::split_frames;
@@ -146,41 +147,6 @@ impl RequestKind {
     }
 }
 
-/// Latencies of requests, from reading the request to its reply.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Latencies {
-    /// The number of answered requests.
-    pub count: u64,
-    /// The sum of the latencies in µs.
-    pub sum_us: u64,
-    /// The shortest latency in µs.
-    pub min_us: u64,
-    /// The longest latency in µs.
-    pub max_us: u64,
-}
-
-impl Latencies {
-    /// Adds one request.
-    pub(super) fn add(&mut self, us: u64) {
-        *self = self.plus(&Latencies { count: 1, sum_us: us, min_us: us, max_us: us });
-    }
-
-    /// The sum of two sets of latencies.
-    pub fn plus(&self, other: &Latencies) -> Latencies {
-        let min_us = match (self.count, other.count) {
-            (0, _) => other.min_us,
-            (_, 0) => self.min_us,
-            _ => self.min_us.min(other.min_us),
-        };
-        Latencies {
-            count: self.count + other.count,
-            sum_us: self.sum_us + other.sum_us,
-            min_us,
-            max_us: self.max_us.max(other.max_us),
-        }
-    }
-}
-
 /// The counters of a connection that `cons` and `stat` show.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnCounters {
@@ -188,8 +154,8 @@ pub struct ConnCounters {
     pub received: u64,
     /// Replies and events sent.
     pub sent: u64,
-    /// Latencies of all requests.
-    pub latency: Latencies,
+    /// Latencies of all requests in µs, from reading each to its reply.
+    pub latency: Tally,
     /// When the last reply was made, measured from the server's start. Zero after a reset.
     pub last_at: Duration,
     /// When the client's newest request came, or when its session was opened here. No reset changes it: it tells how
@@ -229,7 +195,7 @@ impl Default for ConnCounters {
         ConnCounters {
             received: 0,
             sent: 0,
-            latency: Latencies::default(),
+            latency: Tally::default(),
             last_at: Duration::ZERO,
             active_at: Duration::ZERO,
             last_us: 0,

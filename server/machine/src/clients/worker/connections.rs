@@ -13,7 +13,7 @@
 //! end of its session ([`crate::replica`]).
 
 use super::attribution::Attribution;
-use super::conn::{Conn, Latencies, PendingRequest, Phase, RequestKind};
+use super::conn::{Conn, PendingRequest, Phase, RequestKind};
 use super::incoming::Incoming;
 use super::queue::{ByteQueue, SpareBuffers};
 use super::retry_queue::RetryQueue;
@@ -23,7 +23,7 @@ use crate::clients::watch::Watches;
 use crate::requests::identity::Identities;
 use crate::requests::is_write;
 use crate::requests::session::ConnId;
-use crate::stages::distribution::{Distribution, Tally};
+use crate::stages::distribution::Distribution;
 use crate::traffic::ranking::Measure;
 use corral_proto::response::Response;
 use corral_proto::{Jute, OpCode, ReplyHeader, Xid, Zxid};
@@ -379,10 +379,7 @@ impl Connections {
 
     /// The counters, with the latencies from the statistics.
     pub(super) fn counters(&self) -> WorkerCounters {
-        let latencies = |all: Tally| Latencies { count: all.count, sum_us: all.sum, min_us: all.min, max_us: all.max };
-        let reads = latencies(self.stats.reads.all());
-        let writes = latencies(self.stats.writes.all());
-        WorkerCounters { reads, writes, ..self.counters }
+        WorkerCounters { reads: self.stats.reads.all(), writes: self.stats.writes.all(), ..self.counters }
     }
 
     pub(super) fn counters_mut(&mut self) -> &mut WorkerCounters {

@@ -50,7 +50,7 @@ mod slices;
 mod stats;
 mod timeouts;
 
-pub use conn::{ConnCounters, Latencies, UnsentReplies};
+pub use conn::{ConnCounters, UnsentReplies};
 pub use keeper::is_multi_read;
 pub use large_reads::ReadBudgets;
 pub use login::{LoginOptions, LoginStep, LoginStepDone};

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: how that is shown (`corral_server::admin`).
 
-use super::conn::{Conn, Latencies};
+use super::conn::Conn;
 use crate::stages::distribution::{Distribution, Tally};
 use corral_proto::EventType;
 
@@ -19,10 +19,10 @@ pub struct WorkerCounters {
     pub sent: u64,
     /// Bytes of events.
     pub event_bytes: u64,
-    /// Latencies of reads and of other requests that the replica does not get.
-    pub reads: Latencies,
-    /// Latencies of writes.
-    pub writes: Latencies,
+    /// Latencies in µs of reads, and of other requests that the replica does not get.
+    pub reads: Tally,
+    /// Latencies of writes in µs.
+    pub writes: Tally,
     /// Requests refused because they had waited too long.
     pub throttled: u64,
     /// Connections closed because they had too many unread events.
@@ -37,7 +37,7 @@ pub struct WorkerCounters {
 
 impl WorkerCounters {
     /// Latencies of all requests.
-    pub fn latency(&self) -> Latencies {
+    pub fn latency(&self) -> Tally {
         self.reads.plus(&self.writes)
     }
 

@@ -67,7 +67,10 @@ impl Run<'_> {
     }
 
     /// Runs `work` under the tree's lock, and keeps the lock.
-    pub(in crate::machine) fn with_tree<R>(&mut self, work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R) -> R {
+    pub(in crate::machine) fn with_tree<R>(
+        &mut self,
+        work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R,
+    ) -> R {
         if self.tree.is_none() {
             self.lock(None);
         }

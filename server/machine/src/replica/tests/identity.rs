@@ -86,17 +86,7 @@ fn a_learner_forwards_the_identities_of_its_client() {
     let who = who(&[("digest", "a:1")]);
     for request in [set("/a"), Request::Sync(Some("/")), Request::CloseSession] {
         let body = request.to_vec();
-        let request = WriteRequest {
-            conn: id(1),
-            session,
-            identities: &who,
-            xid: Xid(1),
-            op: request.op(),
-            body: &body,
-            prepared: None,
-            received_at: Duration::ZERO,
-            reads: &[],
-        };
+        let request = WriteRequest { identities: &who, ..write_request(id(1), session, 1, request.op(), &body) };
         member.replica.request(&tree, &mut member.log, now, &request);
         assert_eq!(forwarded(&mut member).auth.as_ref(), Some(who.encoded()), "{:?}", request.op);
     }
@@ -125,20 +115,8 @@ fn reads_answered_with_a_write_use_the_identities_of_their_client() {
         [(&owner, 1, create("/a", &acl), vec![]), (&owner, 3, set("/a"), read(2)), (&other, 5, set("/a"), read(4))]
     {
         let body = request.to_vec();
-        let xid = Xid(xid);
-        let op = request.op();
-        let reads = &reads;
-        let request = WriteRequest {
-            conn: id(1),
-            session,
-            identities: who,
-            xid,
-            op,
-            body: &body,
-            prepared: None,
-            received_at: Duration::ZERO,
-            reads,
-        };
+        let request =
+            WriteRequest { identities: who, reads: &reads, ..write_request(id(1), session, xid, request.op(), &body) };
         rig.replica.request(&rig.tree, &mut rig.log.group, rig.now, &request);
     }
     let delivered = rig.settle();
@@ -164,18 +142,7 @@ fn after_a_renewal_on_a_learner_the_old_connection_cannot_use_the_session() {
         member.replica.renew_session(now, conn, Some(session), TIMEOUT_MS);
     };
     let send_request = |member: &mut TestMember| {
-        let op = OpCode::SetData;
-        let request = WriteRequest {
-            conn: id(1),
-            session,
-            identities: &who,
-            xid: Xid(1),
-            op,
-            body: &body,
-            prepared: None,
-            received_at: Duration::ZERO,
-            reads: &[],
-        };
+        let request = WriteRequest { identities: &who, ..write_request(id(1), session, 1, OpCode::SetData, &body) };
         member.replica.request(&tree, &mut member.log, now, &request);
         sent(member, PacketKind::Request)
     };

@@ -133,17 +133,7 @@ impl Rig {
 
     fn request(&mut self, conn: u32, session: SessionId, xid: i32, request: Request<'_>) {
         let body = request.to_vec();
-        let request = WriteRequest {
-            conn: id(conn),
-            session,
-            identities: &Identities::NOBODY,
-            xid: Xid(xid),
-            op: request.op(),
-            body: &body,
-            prepared: None,
-            received_at: Duration::ZERO,
-            reads: &[],
-        };
+        let request = write_request(id(conn), session, xid, request.op(), &body);
         self.replica.request(&self.tree, &mut self.log.group, self.now, &request);
     }
 
@@ -268,6 +258,23 @@ fn lines(delivery: &Delivery) -> Vec<String> {
 /// A directory for the segments of a log.
 fn dir() -> TempDir {
     tempfile::tempdir().expect("there is space for temporary files")
+}
+
+/// A write of a client without identities.
+fn write_request(conn: ConnId, session: SessionId, xid: i32, op: OpCode, body: &[u8]) -> WriteRequest<'_> {
+    static NOBODY: Identities = Identities::NOBODY;
+    let received_at = Duration::ZERO;
+    WriteRequest {
+        conn,
+        session,
+        identities: &NOBODY,
+        xid: Xid(xid),
+        op,
+        body,
+        prepared: None,
+        received_at,
+        reads: &[],
+    }
 }
 
 /// Connection `conn`. Numbers from 10 on belong to core 1, the others to core 0.
@@ -517,20 +524,7 @@ fn only_the_newest_connection_can_use_a_session() {
     // The same slot in the table, but a different connection.
     let conn = ConnId { generation: 77, ..id(2) };
     let body = create("/e", 0).to_vec();
-    let who = &Identities::NOBODY;
-    let xid = Xid(9);
-    let op = OpCode::Create;
-    let request = WriteRequest {
-        conn,
-        session,
-        identities: who,
-        xid,
-        op,
-        body: &body,
-        prepared: None,
-        received_at: Duration::ZERO,
-        reads: &[],
-    };
+    let request = write_request(conn, session, 9, OpCode::Create, &body);
     rig.replica.request(&rig.tree, &mut rig.log.group, rig.now, &request);
     assert_eq!(rig.replica.outstanding(), 0);
 }

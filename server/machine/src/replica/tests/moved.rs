@@ -43,17 +43,7 @@ fn a_learner_does_not_take_an_earlier_request_for_its_own() {
     member.on_message(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
     let body = request("/second");
     let tree = Tree::new(1);
-    let write = WriteRequest {
-        conn: id(1),
-        session: SESSION,
-        identities: &Identities::NOBODY,
-        xid: Xid(1),
-        op: OpCode::Create,
-        body: &body,
-        prepared: None,
-        received_at: Duration::ZERO,
-        reads: &[],
-    };
+    let write = write_request(id(1), SESSION, 1, OpCode::Create, &body);
     member.replica.request(&tree, &mut member.log, now, &write);
     let message = sent(&mut member, PacketKind::Request).remove(0);
     let number = ForwardedRequest::decode(message.bytes()).unwrap().xid;

@@ -33,17 +33,7 @@ fn open(member: &mut TestMember, conn: u32) -> Vec<String> {
 fn send_request(member: &mut TestMember, conn: u32, session: SessionId, xid: i32, request: Request<'_>) -> Vec<String> {
     let now = now(member);
     let body = request.to_vec();
-    let request = WriteRequest {
-        conn: id(conn),
-        session,
-        identities: &Identities::NOBODY,
-        xid: Xid(xid),
-        op: request.op(),
-        body: &body,
-        prepared: None,
-        received_at: Duration::ZERO,
-        reads: &[],
-    };
+    let request = write_request(id(conn), session, xid, request.op(), &body);
     member.replica.request(&member.tree, &mut member.log, now, &request);
     delivered(member)
 }

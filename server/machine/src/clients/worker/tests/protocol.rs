@@ -526,7 +526,7 @@ fn the_latency_of_a_held_request_counts_from_its_arrival() {
     assert_eq!(rig.received(a).len(), 2);
     let counters = rig.worker.counters();
     let latency = counters.latency();
-    assert_eq!((latency.max_us, latency.min_us, latency.sum_us), (500, 200, 700));
+    assert_eq!((latency.max, latency.min, latency.sum), (500, 200, 700));
     assert_eq!((counters.received, latency.count, counters.sent), (2, 2, 2));
     let (session, counters, waiting) = rig.worker.describe(a);
     assert_eq!((session, waiting), (Some((SessionId(0x101), TIMEOUT_MS)), 0));
