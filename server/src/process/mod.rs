@@ -22,6 +22,7 @@
 //! |---|---|---|
 //! | `core-0` | the tree (under its lock), the replica, the log, the io_uring instance, its own connections | |
 //! | `core-N` | its own connections and watches | the tree (under its lock), its queue of replies and events from `core-0` |
+//! | `log-writer` | the log of a member that uses `pwrite`, so that `core-0` does not block | |
 //! | `prealloc` | new log segments under a temporary name, and retired ones that it recycles or deletes | |
 //! | `snapshot` | one snapshot at a time, and the log's high-water mark | the tree (under its lock, a few nodes at a time) |
 //! | `scrub` | hard links named `damaged-…`, which preserve corrupt files for analysis | log and snapshots on the disk |
@@ -38,9 +39,11 @@
 //! | `usage` | the sizes of the subtrees at its last walk | the tree |
 //! | `download` | the snapshot that an operator requests | the tree (like `snapshot`), and the log |
 //! | `election`, `handshake` | votes, and new connections between members until both sides are authenticated | |
+//! | `dial`, `rebind` | a connection to one address of a member; a listener whose address has changed | |
 //! | `resolve` | nothing | one host name |
 //! | `history` | a learner's log and snapshots (its *history*), to carry out a `SNAP` or `TRUNC` while `core-0` waits | |
 //! | `replay` | nothing | the snapshot and the log, ahead of the thread that rebuilds the tree at startup |
+//! | `load-N`, `prefault` | nothing; they decode the blocks of a snapshot, and map memory for its tree | |
 //! | `memory` | nothing | the cgroup's memory usage at startup; later the main thread reads it |
 //! | `clean-up` | at startup, deletes large temporary files that a crash left incomplete | |
 //! | `first-acl` | in a container, the root's ACL of a new ensemble, as a client | |
