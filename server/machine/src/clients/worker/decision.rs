@@ -67,7 +67,7 @@ pub(super) struct Situation<'a> {
 
 impl Situation<'_> {
     /// Decides about the request. The operations of a write that is to be sent are left in `decoded`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn decide(&self, decoded: &mut PreparedWrites) -> Decision {
         let Situation { request, index, conn, tree, .. } = *self;
         let kind = RequestKind::for_replica(request);
@@ -85,7 +85,7 @@ impl Situation<'_> {
     }
 
     /// The admission checks, in the order that determines the error.
-    #[inline]
+    #[inline(always)]
     fn check(&self, is_for_replica: bool, decoded: &mut PreparedWrites) -> Result<Decision, Rejection> {
         let Situation { request, conn, options, tree, .. } = *self;
         let is_login = matches!(request.op, Some(OpCode::Auth | OpCode::Sasl));
@@ -109,7 +109,7 @@ impl Situation<'_> {
             return Ok(Decision::Wait);
         }
 
-        let write = self.decode(decoded)?;
+        let write = decode(request, self.offered, options.bounds.request_batch, decoded)?;
         if options.access.checks_early
             && let Some((tree, shape)) = tree.zip(write.shape)
             && let Some(error) =
@@ -119,27 +119,31 @@ impl Situation<'_> {
         }
         Ok(Decision::Send(write))
     }
+}
 
-    /// Decodes a write. An operation of ClickHouse Keeper is first wrapped in a multi.
-    fn decode(&self, decoded: &mut PreparedWrites) -> Result<DecodedWrite, Rejection> {
-        let request = self.request;
-        let op = request.op.expect("the replica gets only operations that exist");
-        let wrapped = request.keeper_op().map(|_| ExtendedWrite::new(request));
-        let body = wrapped.as_ref().map_or(request.body(), |write| &write.multi);
+/// Decodes a write into at most `bytes_max` of memory. An operation of ClickHouse Keeper is first wrapped in a multi.
+fn decode(
+    request: Incoming<'_>,
+    offered: Features,
+    bytes_max: usize,
+    decoded: &mut PreparedWrites,
+) -> Result<DecodedWrite, Rejection> {
+    let op = request.op.expect("the replica gets only operations that exist");
+    let wrapped = request.keeper_op().map(|_| ExtendedWrite::new(request));
+    let body = wrapped.as_ref().map_or(request.body(), |write| &write.multi);
 
-        decoded.clear();
-        let Decoding { shape, extensions, error } = decoded.decode(op, body, self.options.bounds.request_batch);
-        let is_valid = match error {
-            None => wrapped.is_some() || self.offered.contains(extensions),
-            // A create or delete without a path becomes a transaction, as with Apache.
-            Some(JuteError::Null(_)) => matches!(op, OpCode::Create | OpCode::Create2 | OpCode::Delete),
-            Some(_) => false,
-        };
-        if !is_valid {
-            return Err(Rejection::Malformed);
-        }
-
-        let extended = wrapped.or_else(|| (extensions != Features::NONE).then(|| ExtendedWrite::new(request)));
-        Ok(DecodedWrite { shape, extended })
+    decoded.clear();
+    let Decoding { shape, extensions, error } = decoded.decode(op, body, bytes_max);
+    let is_valid = match error {
+        None => wrapped.is_some() || offered.contains(extensions),
+        // A create or delete without a path becomes a transaction, as with Apache.
+        Some(JuteError::Null(_)) => matches!(op, OpCode::Create | OpCode::Create2 | OpCode::Delete),
+        Some(_) => false,
+    };
+    if !is_valid {
+        return Err(Rejection::Malformed);
     }
+
+    let extended = wrapped.or_else(|| (extensions != Features::NONE).then(|| ExtendedWrite::new(request)));
+    Ok(DecodedWrite { shape, extended })
 }

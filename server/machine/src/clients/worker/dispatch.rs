@@ -163,7 +163,7 @@ impl Worker {
     }
 
     /// Breaks if the worker wants no more frames of this connection for now.
-    #[inline]
+    #[inline(always)]
     fn after_frame(&mut self, slot: u32) -> ControlFlow<()> {
         if self.is_backpressured(&self.conns[slot]) {
             self.conns.stats_mut().waits += 1;
@@ -207,7 +207,7 @@ impl Worker {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn decide(&mut self, tree: Option<&Tree>, port: &impl Port, now: Duration, candidate: Candidate<'_>) -> Decision {
         let Candidate { slot, index, since, request } = candidate;
         let conn = &self.conns[slot];
@@ -225,7 +225,7 @@ impl Worker {
     }
 
     /// Answers a request that does not go to the replica.
-    #[inline]
+    #[inline(always)]
     fn execute(&mut self, tree: &Tree, now: Duration, since: Duration, slot: u32, request: Incoming<'_>) {
         let Incoming { xid, op, .. } = request;
         match op {

@@ -39,26 +39,34 @@ pub struct Run<'a> {
 
 impl Run<'_> {
     /// Passes a frame to the worker ([`Worker::frame`]). If that needs the tree, `before` is called with it first.
+    #[inline(always)]
     pub fn frame(&mut self, slot: u32, frame: &[u8], before: impl FnOnce(&Worker, &Tree)) -> ControlFlow<()> {
-        let read_at = self.port.timer.began;
+        // The two halves are not generic, so that they are optimized with this crate instead of the caller's.
+        if let Some(flow) = self.frame_without_tree(slot, frame) {
+            return flow;
+        }
+        self.with_tree(|worker, tree, _| before(worker, tree));
+        self.frame_with_tree(slot, frame)
+    }
+
+    fn frame_without_tree(&mut self, slot: u32, frame: &[u8]) -> Option<ControlFlow<()>> {
         self.port.next_frame();
 
         // A delivery may close this connection.
         if self.tree.is_none() && !self.exchange.queues[self.core].deliveries.is_empty() {
             self.catch_up();
         }
-        if self.tree.is_none() && !self.port.is_direct() && self.port.has_capacity() {
-            let applied = || self.exchange.delivered_to(self.core);
-            let flow = self.worker.frame_without_tree(&mut self.port, read_at, slot, frame, applied);
-            if let Some(flow) = flow {
-                return flow;
-            }
+        if self.tree.is_some() || self.port.is_direct() || !self.port.has_capacity() {
+            return None;
         }
 
-        let flow = self.with_tree(|worker, tree, port| {
-            before(worker, tree);
-            worker.frame(tree, port, read_at, slot, frame)
-        });
+        let read_at = self.port.timer.began;
+        let applied = || self.exchange.delivered_to(self.core);
+        self.worker.frame_without_tree(&mut self.port, read_at, slot, frame, applied)
+    }
+
+    fn frame_with_tree(&mut self, slot: u32, frame: &[u8]) -> ControlFlow<()> {
+        let flow = self.with_tree(|worker, tree, port| worker.frame(tree, port, port.timer.began, slot, frame));
         if flow.is_break() {
             // The caller now copies the remaining frames, for which a writer need not wait.
             self.release();
@@ -67,6 +75,7 @@ impl Run<'_> {
     }
 
     /// Runs `work` under the tree's lock, and keeps the lock.
+    #[inline(always)]
     pub(in crate::machine) fn with_tree<R>(
         &mut self,
         work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R,
