@@ -324,8 +324,15 @@ impl Conn {
     }
 
     /// Returns true if the request at `index` may be sent while earlier ones have no reply. That requires that the held
-    /// requests before it can be piggybacked on it, which only the tree can show.
-    pub(super) fn may_pass(&self, tree: Option<&Tree>, index: usize, kind: RequestKind) -> bool {
+    /// requests before it can be piggybacked on it, which only the tree can show, and that each
+    /// `is_admitted`.
+    pub(super) fn may_pass(
+        &self,
+        tree: Option<&Tree>,
+        index: usize,
+        kind: RequestKind,
+        is_admitted: impl Fn(Incoming<'_>) -> bool,
+    ) -> bool {
         let read_count = index - self.sent;
         if read_count == 0 {
             return true;
@@ -338,16 +345,16 @@ impl Conn {
         }
 
         let mut held = self.waiting.range(self.sent..index).zip(split_frames(self.frames.rest()));
-        held.all(|(request, frame)| self.can_piggyback(tree, request, frame))
+        held.all(|(request, frame)| self.piggybacked(tree, request, frame).is_some_and(&is_admitted))
     }
 
-    /// Returns true if a held request is a read whose reply is small, even after the writes in flight.
-    fn can_piggyback(&self, tree: &Tree, request: &PendingRequest, frame: &[u8]) -> bool {
+    /// A held request, if it is a read whose reply is small, even after the writes in flight.
+    fn piggybacked<'a>(&self, tree: &Tree, request: &PendingRequest, frame: &'a [u8]) -> Option<Incoming<'a>> {
         let PendingRequest::Held { kind: RequestKind::Read { .. }, xid, op: Some(op), .. } = *request else {
-            return false;
+            return None;
         };
         let read = Incoming { xid, op: Some(op), frame };
-        !self.writes_in_flight.may_enlarge_reply(op) && has_small_reply(tree, op, read.body())
+        (!self.writes_in_flight.may_enlarge_reply(op) && has_small_reply(tree, op, read.body())).then_some(read)
     }
 
     /// Marks the held reads before `index` as sent. Returns their bytes, without the length fields.

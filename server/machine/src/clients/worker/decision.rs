@@ -1,7 +1,8 @@
 //! Decides what happens to a request: whether it waits, is refused, goes to the replica, or is executed on this core.
 //!
-//! Every request passes [`Situation::decide`] right before it is sent or executed, whether it is new or was held, and
-//! with or without the tree's lock. A new admission check belongs in [`Situation::check`].
+//! [`Situation::decide`] runs right before a request is sent or executed, whether it is new or was held, and with or
+//! without the tree's lock. A new admission check belongs in [`Situation::check`], which also sees the reads that
+//! travel with a write. It may run several times for one request, so it must have no side effect.
 //!
 //! **Invariants**: a request is executed or refused only if no earlier request of its connection is unanswered; a write
 //! is decoded only once nothing else keeps it from being sent.
@@ -24,6 +25,8 @@ use std::time::Duration;
 pub(super) enum Decision {
     /// It waits for earlier requests of its connection, or the decision needs the tree.
     Wait,
+    /// It is malformed, and is rejected when its turn comes.
+    WaitToFail,
     /// It waits until the replica has capacity.
     WaitForCapacity,
     Reject(Rejection),
@@ -72,36 +75,41 @@ impl Situation<'_> {
         let Situation { request, index, conn, tree, .. } = *self;
         let kind = RequestKind::for_replica(request);
         let is_first = index == 0 || (mutation::is_on(Mutation::ReadsOvertakeWrites) && kind.is_none());
-        if !is_first && !kind.is_some_and(|kind| conn.may_pass(tree, index, kind)) {
+        let is_admitted = |read: Incoming<'_>| self.check(read).is_ok();
+        if !is_first && !kind.is_some_and(|kind| conn.may_pass(tree, index, kind, is_admitted)) {
             return Decision::Wait;
         }
 
-        match self.check(kind.is_some(), decoded) {
+        let decision = self.check(request).and_then(|()| match kind {
+            Some(_) => self.decide_write(decoded),
+            None => Ok(Decision::Execute),
+        });
+        match decision {
             Ok(decision) => decision,
             Err(rejection) if is_first => Decision::Reject(rejection),
+            Err(Rejection::Malformed) => Decision::WaitToFail,
             // Replies leave in request order. The check is repeated, because an earlier write may change its result.
             Err(_) => Decision::Wait,
         }
     }
 
-    /// The admission checks, in the order that determines the error.
+    /// The admission checks of all requests, in the order that determines the error.
     #[inline(always)]
-    fn check(&self, is_for_replica: bool, decoded: &mut PreparedWrites) -> Result<Decision, Rejection> {
-        let Situation { request, conn, options, tree, .. } = *self;
+    fn check(&self, request: Incoming<'_>) -> Result<(), Rejection> {
         let is_login = matches!(request.op, Some(OpCode::Auth | OpCode::Sasl));
-        if !is_login && !options.access.is_authenticated(&conn.identities) {
+        if !is_login && !self.options.access.is_authenticated(&self.conn.identities) {
             return Err(Rejection::Unauthenticated);
         }
 
         let is_exempt = is_login || matches!(request.op, None | Some(OpCode::Ping | OpCode::CloseSession));
-        let is_late = self.index == 0 && options.throttled_after.is_some_and(|limit| self.waited > limit);
-        if is_late && !is_exempt {
-            return Err(Rejection::Throttled);
-        }
+        let is_late = self.index == 0 && self.options.throttled_after.is_some_and(|limit| self.waited > limit);
+        if is_late && !is_exempt { Err(Rejection::Throttled) } else { Ok(()) }
+    }
 
-        if !is_for_replica {
-            return Ok(Decision::Execute);
-        }
+    /// The rest of the decision about a request for the replica.
+    #[inline(always)]
+    fn decide_write(&self, decoded: &mut PreparedWrites) -> Result<Decision, Rejection> {
+        let Situation { request, conn, options, tree, .. } = *self;
         if !self.has_capacity {
             return Ok(Decision::WaitForCapacity);
         }
@@ -121,7 +129,7 @@ impl Situation<'_> {
     }
 }
 
-/// Decodes a write into at most `bytes_max` of memory. An operation of ClickHouse Keeper is first wrapped in a multi.
+/// Decodes a write, and a multi into at most `bytes_max` of memory. An operation of ClickHouse Keeper is first wrapped in a multi.
 fn decode(
     request: Incoming<'_>,
     offered: Features,
@@ -133,6 +141,7 @@ fn decode(
     let body = wrapped.as_ref().map_or(request.body(), |write| &write.multi);
 
     decoded.clear();
+    let bytes_max = if op == OpCode::Multi { bytes_max } else { usize::MAX };
     let Decoding { shape, extensions, error } = decoded.decode(op, body, bytes_max);
     let is_valid = match error {
         None => wrapped.is_some() || offered.contains(extensions),

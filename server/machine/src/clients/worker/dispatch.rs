@@ -197,6 +197,7 @@ impl Worker {
             Decision::Send(write) => self.send(Some(tree), port, candidate, write),
             Decision::Execute => self.execute(tree, now, now, slot, request),
             Decision::Reject(why) => self.reject(tree, now, now, slot, request, why),
+            Decision::WaitToFail => self.conns.hold(slot, RequestKind::Other, request, now),
             wait @ (Decision::Wait | Decision::WaitForCapacity) => {
                 self.conns.hold(slot, classify(request), request, now);
                 // Any other request is retried after the reply to the one before it.
@@ -430,6 +431,12 @@ impl Worker {
             let candidate = Candidate { slot, index, since, request: None };
             let rejection = match self.decide(Some(tree), port, now, candidate) {
                 Decision::Wait => return ControlFlow::Continue(()),
+                Decision::WaitToFail => {
+                    if let PendingRequest::Held { kind, .. } = &mut self.conns[slot].waiting[index] {
+                        *kind = RequestKind::Other;
+                    }
+                    return ControlFlow::Continue(());
+                }
                 Decision::WaitForCapacity => {
                     self.conns.retries_mut().push_stalled_write(slot);
                     return ControlFlow::Continue(());
