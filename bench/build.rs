@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 fn main() {
-    for sources in ["src", "measure/src", "../server/src", "../engine/src", "../net"] {
+    for sources in ["src", "measure/src", "../server/src", "../server/machine/src", "../engine/src", "../net"] {
         println!("cargo::rerun-if-changed={sources}");
     }
     // Each commit and each checkout adds a line to this file.

@@ -43,8 +43,8 @@ fn every_alert_links_to_the_entry_that_names_it() {
 
 #[test]
 fn the_messages_in_troubleshooting_are_those_of_the_programs() {
-    let files =
-        ["server/src", "server/zab/src", "engine/src", "net"].map(|dir| rust_files(&workspace().join(dir)).unwrap());
+    let files = ["server/src", "server/machine/src", "server/zab/src", "engine/src", "net"]
+        .map(|dir| rust_files(&workspace().join(dir)).unwrap());
     let read =
         |file: &PathBuf| fs::read_to_string(file).unwrap().split("\\\n").map(str::trim_start).collect::<String>();
     let sources: Vec<String> = files.iter().flatten().map(read).collect();

@@ -11,7 +11,8 @@
 //! because a core that takes no deliveries keeps the member from applying transactions; the shutdown ends after
 //! [`TIMEOUT`].
 //!
-//! **Not here**: signals, sockets and threads (`corral_server::process`), single connections ([`crate::clients::worker`]).
+//! **Not here**: signals, sockets and threads (`corral_server::process`), single connections
+//! ([`crate::clients::worker`]).
 
 use super::{CoreEnvironment, CoreMachine, ReplicaDriver};
 use crate::mutation::{self, Mutation};

@@ -2,7 +2,8 @@
 //!
 //! **Invariant**: while a member serves, the node has the newest configuration that its tree has caught up with.
 //!
-//! **Not here**: what may change and how it is committed ([`corral_zab`]), the files (`corral_server::membership_store`).
+//! **Not here**: what may change and how it is committed ([`corral_zab`]), the files
+//! (`corral_server::membership_store`).
 
 use crate::mutation::{self, Mutation};
 use corral_engine::Tree;

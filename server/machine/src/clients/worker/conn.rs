@@ -300,8 +300,8 @@ impl Conn {
         Requester { session, identities: &self.identities, cached: &mut self.described }
     }
 
-    /// The index of the held request that may be handled next. If the replica has no request of this connection, that is
-    /// the first one. Otherwise it is the next request for the replica, unless too many reads are before it.
+    /// The index of the held request that may be handled next. If the replica has no request of this connection, that
+    /// is the first one. Otherwise it is the next request for the replica, unless too many reads are before it.
     pub(super) fn next_held(&self) -> Option<usize> {
         if self.has_unread_replies() || !matches!(self.phase, Phase::Open(_)) {
             return None;

@@ -9,8 +9,8 @@
 //! - No request passes a deferred request of its connection, and the end of a deferral schedules a retry.
 //! - A connection that was answered or hung up on is listed by the next [`Connections::take_dirty`].
 //!
-//! **Not here**: when a request is executed ([`super::dispatch`]), when a socket is closed (`corral_server::process`), the
-//! end of its session ([`crate::replica`]).
+//! **Not here**: when a request is executed ([`super::dispatch`]), when a socket is closed (`corral_server::process`),
+//! the end of its session ([`crate::replica`]).
 
 use super::attribution::Attribution;
 use super::conn::{Conn, PendingRequest, Phase, RequestKind};

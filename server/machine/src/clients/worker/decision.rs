@@ -129,7 +129,8 @@ impl Situation<'_> {
     }
 }
 
-/// Decodes a write, and a multi into at most `bytes_max` of memory. An operation of ClickHouse Keeper is first wrapped in a multi.
+/// Decodes a write, and a multi into at most `bytes_max` of memory. An operation of ClickHouse Keeper is first wrapped
+/// in a multi.
 fn decode(
     request: Incoming<'_>,
     offered: Features,

@@ -5,7 +5,8 @@
 //!
 //! **Invariant**: they leave in the order in which they came.
 //!
-//! **Not here**: when they are admitted ([`crate::machine::cores::admission`]), and the turns among the links ([`super::links`]).
+//! **Not here**: when they are admitted ([`crate::machine::cores::admission`]), and the turns among the links
+//! ([`super::links`]).
 
 use crate::budget::Budget;
 use crate::requests::is_write;

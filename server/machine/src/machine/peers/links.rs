@@ -1,8 +1,8 @@
 //! The links between learners and their leader on `core-0`: their streams, received bytes and send queues.
 //!
 //! Writes in flight do not count against the bound of a send queue ([`super::send_queue`]), because admission control
-//! ([`crate::machine::cores::admission`]) bounds them. Everything else in a leader's queue was committed without that learner. So a
-//! learner is disconnected for its queue only if the quorum can do without it.
+//! ([`crate::machine::cores::admission`]) bounds them. Everything else in a leader's queue was committed without that
+//! learner. So a learner is disconnected for its queue only if the quorum can do without it.
 //!
 //! Requests that a learner has forwarded wait here for admission, while the acknowledgements behind them are read on.
 //!
