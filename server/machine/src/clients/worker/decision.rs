@@ -9,10 +9,10 @@
 //!
 //! **Not here**: carrying out a decision ([`super::dispatch`]).
 
-use super::WorkerOptions;
 use super::conn::{Conn, RequestKind};
 use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
+use super::{Port, WorkerOptions};
 use crate::mutation::{self, Mutation};
 use crate::requests::early_check::early_refusal;
 use crate::requests::prepared::{Decoding, PreparedWrites, Shape};
@@ -54,21 +54,22 @@ pub(super) struct DecodedWrite {
 }
 
 /// A request, and everything on which the decision about it depends.
-pub(super) struct Situation<'a> {
+pub(super) struct Situation<'a, P> {
     pub(super) request: Incoming<'a>,
     /// The number of unanswered requests before it.
     pub(super) index: usize,
-    /// The time since it was read.
-    pub(super) waited: Duration,
+    /// When it was read.
+    pub(super) since: Duration,
+    pub(super) now: Duration,
     pub(super) conn: &'a Conn,
     pub(super) options: &'a WorkerOptions,
     pub(super) offered: Features,
     /// `None` unless this core holds the tree's lock.
     pub(super) tree: Option<&'a Tree>,
-    pub(super) has_capacity: bool,
+    pub(super) port: &'a P,
 }
 
-impl Situation<'_> {
+impl<P: Port> Situation<'_, P> {
     /// Decides about the request. The operations of a write that is to be sent are left in `decoded`.
     #[inline(always)]
     pub(super) fn decide(&self, decoded: &mut PreparedWrites) -> Decision {
@@ -101,16 +102,19 @@ impl Situation<'_> {
             return Err(Rejection::Unauthenticated);
         }
 
+        let is_late = self.options.throttled_after.is_some_and(|limit| self.now.saturating_sub(self.since) > limit);
         let is_exempt = is_login || matches!(request.op, None | Some(OpCode::Ping | OpCode::CloseSession));
-        let is_late = self.index == 0 && self.options.throttled_after.is_some_and(|limit| self.waited > limit);
-        if is_late && !is_exempt { Err(Rejection::Throttled) } else { Ok(()) }
+        if is_late && self.index == 0 && !is_exempt {
+            return Err(Rejection::Throttled);
+        }
+        Ok(())
     }
 
     /// The rest of the decision about a request for the replica.
     #[inline(always)]
     fn decide_write(&self, decoded: &mut PreparedWrites) -> Result<Decision, Rejection> {
         let Situation { request, conn, options, tree, .. } = *self;
-        if !self.has_capacity {
+        if !self.port.has_capacity() {
             return Ok(Decision::WaitForCapacity);
         }
         if options.access.checks_early && tree.is_none() {

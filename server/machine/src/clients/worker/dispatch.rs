@@ -212,17 +212,10 @@ impl Worker {
     fn decide(&mut self, tree: Option<&Tree>, port: &impl Port, now: Duration, candidate: Candidate<'_>) -> Decision {
         let Candidate { slot, index, since, request } = candidate;
         let conn = &self.conns[slot];
-        let situation = Situation {
-            request: request.unwrap_or_else(|| conn.held_at(index)),
-            index,
-            waited: now.saturating_sub(since),
-            conn,
-            options: &self.options,
-            offered: self.features,
-            tree,
-            has_capacity: port.has_capacity(),
-        };
-        situation.decide(&mut self.decoded)
+        let request = request.unwrap_or_else(|| conn.held_at(index));
+        let options = &self.options;
+        Situation { request, index, since, now, conn, options, offered: self.features, tree, port }
+            .decide(&mut self.decoded)
     }
 
     /// Answers a request that does not go to the replica.

@@ -34,6 +34,7 @@ pub struct ReplicaPort<'a> {
 
 impl ReplicaPort<'_> {
     /// Counts the next frame of the run.
+    #[inline]
     pub fn next_frame(&mut self) {
         self.timer.frames += 1;
     }

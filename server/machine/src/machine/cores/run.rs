@@ -41,8 +41,12 @@ impl Run<'_> {
     /// Passes a frame to the worker ([`Worker::frame`]). If that needs the tree, `before` is called with it first.
     #[inline(always)]
     pub fn frame(&mut self, slot: u32, frame: &[u8], before: impl FnOnce(&Worker, &Tree)) -> ControlFlow<()> {
+        self.port.next_frame();
+
         // The two halves are not generic, so that they are optimized with this crate instead of the caller's.
-        if let Some(flow) = self.frame_without_tree(slot, frame) {
+        if self.tree.is_none()
+            && let Some(flow) = self.frame_without_tree(slot, frame)
+        {
             return flow;
         }
         self.with_tree(|worker, tree, _| before(worker, tree));
@@ -50,10 +54,8 @@ impl Run<'_> {
     }
 
     fn frame_without_tree(&mut self, slot: u32, frame: &[u8]) -> Option<ControlFlow<()>> {
-        self.port.next_frame();
-
         // A delivery may close this connection.
-        if self.tree.is_none() && !self.exchange.queues[self.core].deliveries.is_empty() {
+        if !self.exchange.queues[self.core].deliveries.is_empty() {
             self.catch_up();
         }
         if self.tree.is_some() || self.port.is_direct() || !self.port.has_capacity() {
