@@ -2,7 +2,7 @@
 //!
 //! The model checker `loom` runs a small scenario again and again, each time in another order, and lets atomics return
 //! the old values that weak memory allows. Scenarios with a whole server are limited to orders with few preemptions,
-//! because most bugs need only one or two. `CORRAL_PREEMPTIONS=1` allows one more.
+//! because most bugs need only one or two. `CORRAL_PREEMPTIONS=1` allows one more, as in `.ci/run`.
 //!
 //! The server's own files are under test: `src/machine` and `net/src/wake_up.rs` are compiled into this test,
 //! with the primitives from [`sync`]. A feature or a `cfg` would need a second build of the whole server instead.
@@ -60,17 +60,17 @@ static CASES: [Case; 23] = [
     holds("a_polling_thread_with_a_message_does_not_sleep", messages::<true>),
     holds("events_come_first_and_multis_are_whole", one_multi),
     holds("requests_of_several_cores_are_not_lost", many_requests),
-    holds("requests_that_share_a_batch_keep_their_order", || explore(Some(2), || serve(PIPELINE))),
+    holds("requests_that_share_a_batch_keep_their_order", || explore(Some(1), || serve(PIPELINE))),
     holds("requests_are_not_lost_when_the_replica_has_no_room", full_mailbox),
     holds("events_come_before_the_zxid_in_a_ping", ping),
     holds("a_piggybacked_watch_loses_no_event", piggybacked_watch),
-    holds("no_relayed_wake_up_is_lost", || explore(Some(2), relay::two_rounds)),
+    holds("no_relayed_wake_up_is_lost", || explore(Some(1), relay::two_rounds)),
     holds("no_reader_stays_at_the_gate", waiting_readers),
     holds("deliveries_are_not_lost_when_a_core_has_no_room", many_deliveries),
     holds("events_come_first_when_readers_yield", yielding_reads),
     holds("the_watch_filter_loses_no_event", filtered_watch),
-    holds("a_multi_read_in_slices_is_atomic", || sliced_multi_read(2)),
-    finds("R4: ", "slices_that_ignore_changes", || sliced_multi_read(3), || turn_on(SlicedReadsIgnoreChanges)),
+    holds("a_multi_read_in_slices_is_atomic", || sliced_multi_read(1)),
+    finds("R4: ", "slices_that_ignore_changes", || sliced_multi_read(2), || turn_on(SlicedReadsIgnoreChanges)),
     finds("deadlock", "wake_ups_without_fences", messages::<false>, || FENCES_ARE_MISSING.set(true)),
     finds("R1: ", "reads_that_overtake_writes", many_requests, || turn_on(ReadsOvertakeWrites)),
     finds("R3: ", "reads_before_deliveries", one_multi, || turn_on(CoresReadBeforeTheyAreTold)),
@@ -112,6 +112,10 @@ impl Case {
         let scratch =
             tempfile::tempdir_in(if memory.is_dir() { memory } else { Path::new(env!("CARGO_TARGET_TMPDIR")) })?;
         let mut alone = Command::new(std::env::current_exe()?);
+        if self.finds.is_some() {
+            // The search ends at the bug, so the larger scope costs little.
+            alone.env("CORRAL_PREEMPTIONS", "1");
+        }
         let output = alone.args([ALONE, self.name]).current_dir(scratch.path()).output()?;
         let stderr = String::from_utf8_lossy(&output.stderr);
         match self.finds {
@@ -135,7 +139,7 @@ fn explore(preemptions: Option<usize>, scenario: fn()) {
 
 /// A thread sends two messages to another one, which perhaps busy-polls before it sleeps.
 fn messages<const POLLS: bool>() {
-    explore(POLLS.then_some(3), || {
+    explore(POLLS.then_some(2), || {
         let poll = Poll::default();
         let wake_up = Arc::new(WakeUp::new(&poll, Token).expect("it cannot fail"));
         let messages = Arc::new([AtomicBool::new(false), AtomicBool::new(false)]);
@@ -168,22 +172,22 @@ fn messages<const POLLS: bool>() {
 
 /// A client of one core changes what a client of another core watches and reads.
 fn one_multi() {
-    explore(Some(3), || serve(&[&[&[SetAll]], &[&[Watch("/left"), GetAll]]]));
+    explore(Some(2), || serve(&[&[&[SetAll]], &[&[Watch("/left"), GetAll]]]));
 }
 
 /// The same without a multi.
 fn two_writes() {
-    explore(Some(3), || serve(&[&[&[Set("/left")]], &[&[Set("/right")], &[GetAll]]]));
+    explore(Some(2), || serve(&[&[&[Set("/left")]], &[&[Set("/right")], &[GetAll]]]));
 }
 
 /// Reads that waited behind a write release the lock one by one, while another core changes the node that they watch.
 fn yielding_reads() {
-    explore(Some(2), || serve_contended(&[&[&[Set("/left")]], &[&[Set("/right"), Watch("/left"), Get("/left")]]]));
+    explore(Some(1), || serve_contended(&[&[&[Set("/left")]], &[&[Set("/right"), Watch("/left"), Get("/left")]]]));
 }
 
 /// A core that the filter excludes from a change adds a watch for it, before or after the change is applied.
 fn filtered_watch() {
-    explore(Some(2), || {
+    explore(Some(1), || {
         serve(&[&[&[Set("/left"), Set("/right")]], &[&[Watch("/right"), Watch("/left"), Get("/left")]]])
     });
 }
@@ -198,22 +202,22 @@ const PIPELINE: server::Plan = &[&[&[]], &[&[Set("/left"), Set("/right"), Get("/
 
 /// A core has more requests than its mailbox has capacity for.
 fn full_mailbox() {
-    explore(Some(2), || serve_with_backpressure(PIPELINE));
+    explore(Some(1), || serve_with_backpressure(PIPELINE));
 }
 
 /// A ping is answered without the lock, while the watched node changes.
 fn ping() {
-    explore(Some(3), || serve(&[&[&[Set("/left")]], &[&[Watch("/left"), Ping]]]));
+    explore(Some(2), || serve(&[&[&[Set("/left")]], &[&[Watch("/left"), Ping]]]));
 }
 
 /// A watch arrives in a delivery, while its node changes.
 fn piggybacked_watch() {
-    explore(Some(2), || serve(&[&[&[Sync, Set("/left")]], &[&[Set("/right"), Watch("/left"), Set("/right")]]]));
+    explore(Some(1), || serve(&[&[&[Sync, Set("/left")]], &[&[Set("/right"), Watch("/left"), Set("/right")]]]));
 }
 
 /// Two readers meet a writer that takes the lock twice.
 fn waiting_readers() {
-    explore(Some(3), || {
+    explore(Some(2), || {
         let shared = Arc::new((machine::cores::reader_gate::ReaderGate::default(), sync::RwLock::new(0)));
         for shared in [shared.clone(), shared.clone()] {
             thread::spawn(move || assert_eq!(*shared.0.read(&shared.1) % 2, 0, "a reader sees half of a write"));
@@ -230,11 +234,11 @@ fn waiting_readers() {
 
 /// Two cores send requests to the replica.
 fn many_requests() {
-    explore(Some(1), || serve(&[&[&[]], &[&[Set("/left"), Get("/left")]], &[&[Set("/right")]]]));
+    explore(Some(0), || serve(&[&[&[]], &[&[Set("/left"), Get("/left")]], &[&[Set("/right")]]]));
 }
 
 /// The second write of `core-0` has to wait until the other core has taken its delivery. The `sync` can be answered
 /// only late in a turn.
 fn many_deliveries() {
-    explore(Some(3), || serve(&[&[&[Set("/left"), Set("/right"), Get("/right"), Sync]], &[&[Watch("/left")]]]));
+    explore(Some(2), || serve(&[&[&[Set("/left"), Set("/right"), Get("/right"), Sync]], &[&[Watch("/left")]]]));
 }

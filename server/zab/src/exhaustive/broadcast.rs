@@ -542,7 +542,8 @@ fn two_servers_never_lose_committed_transactions() {
 }
 
 #[test]
-fn three_servers_never_lose_committed_transactions() {
+#[ignore = "slow; part of `.ci/run`"]
+fn in_depth_three_servers_never_lose_committed_transactions() {
     let budget = Budget { leaderships: 2, proposals: 1, ..CALM };
     check(BreadthFirst, empty(Forged, 3, budget), &[TWO, LOST, TRUNC]);
 
@@ -563,7 +564,8 @@ fn election_synchronization_and_broadcast_work_together() {
 }
 
 #[test]
-fn a_reconfiguration_survives_a_crash() {
+#[ignore = "slow; part of `.ci/run`"]
+fn in_depth_a_reconfiguration_survives_a_crash() {
     // The ensemble grows from one voter.
     let budget = Budget { leaderships: 1, proposals: 1, crashes: 1, ..CALM };
     check(BreadthFirst, established(Real, 1, &[1, 2], budget), &[TWO, DROPPED]);

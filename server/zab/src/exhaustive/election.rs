@@ -260,7 +260,8 @@ fn two_servers_always_elect_a_leader() {
 }
 
 #[test]
-fn three_servers_always_elect_a_leader() {
+#[ignore = "slow; part of `.ci/run`"]
+fn in_depth_three_servers_always_elect_a_leader() {
     elections(BreadthFirst, &[&[NEW, LONG, OLD]], Budget { epochs: 1, capacity: 1, ..CALM }, &[]);
     elections(BreadthFirst, &[&[OLD, OLD, OLD]], Budget { crashes: 1, capacity: 1, ..CALM }, &[KNOWN, JOINED]);
 }

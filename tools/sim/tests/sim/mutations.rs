@@ -1,7 +1,7 @@
 //! Mutation testing: the simulator must detect each deliberate bug with the seed that `mutations.txt` pins for it.
 //!
 //! **Invariant**: a seed is pinned only if its plan passes without the mutation. These control runs take most of the
-//! time, so only the ignored test repeats them.
+//! time, so only `.ci/full seeds` repeats them.
 
 use crate::pins::{self, SEARCH_MAX};
 use crate::plans::{AT_ONCE, HAND_OVER, plan_for};
@@ -20,7 +20,7 @@ fn failure(run: impl FnOnce() -> Counts) -> Option<String> {
     Some(message.unwrap_or("a panic without a message").to_owned())
 }
 
-/// The plans of these mutations take more than ten seconds each, so only the ignored test runs them.
+/// The plans of these mutations take more than ten seconds each, so only `.ci/full seeds` runs them.
 const SLOW: [Mutation; 2] = [Mutation::RecoveryKeepsTheOldTree, Mutation::SlowLearnersPinTheLog];
 
 /// Runs the plan for a mutation, whether or not the mutation is on. Returns the failure, if any.
@@ -99,7 +99,8 @@ fn check_pins(except: &[Mutation], check: fn(Mutation, u64, &Path) -> bool) {
 }
 
 #[test]
-fn mutations_with_short_plans_are_detected() {
+#[ignore = "slow; part of `.ci/run`"]
+fn in_depth_mutations_with_short_plans_are_detected() {
     check_pins(&SLOW, fails_with);
 }
 

@@ -24,7 +24,8 @@ fn run_for(probe: &str, seed: u64, scratch: &Path) -> Coverage {
 }
 
 #[test]
-fn ensembles_of_any_size_survive_random_faults_and_reach_every_probe() {
+#[ignore = "slow; part of `.ci/run`"]
+fn in_depth_ensembles_of_any_size_survive_random_faults_and_reach_every_probe() {
     let scratch = scratch();
     let seeds = number("CORRAL_SIM_SEEDS", FIRST_SEEDS).max(FIRST_SEEDS);
     let (counts, mut coverage) = run_first(seeds, scratch.path());
