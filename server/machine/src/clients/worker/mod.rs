@@ -337,6 +337,7 @@ impl Worker {
     /// Frees the buffers that no connection uses. Call it now and then.
     pub fn free_spare_buffers(&mut self) {
         self.conns.free_spare_buffers();
+        self.decoded.clear();
     }
 }
 
