@@ -27,7 +27,7 @@ pub fn early_refusal(
     }
 
     let operation = write.operation(tree, 0);
-    let parent = operation.parent.filter(|_| !BUILT_IN.contains(&operation.node.path));
+    let parent = if BUILT_IN.contains(&operation.node.path) { None } else { operation.parent };
     let (node, wanted, acl) = match operation.action {
         Action::Create(options) if matches!(options.op, OpCode::Create | OpCode::Create2) => {
             (parent?, perms::CREATE, Some(operation.acl()))

@@ -49,7 +49,7 @@ pub struct WriteRequest<'a> {
     pub op: corral_proto::OpCode,
     /// The encoded request body.
     pub body: &'a [u8],
-    /// The decoded body. It is left out if it is very large, or if it waits in a queue of a learner.
+    /// The decoded body. It is left out if it is very large, or if this member is a learner.
     pub prepared: Option<PreparedWrite<'a>>,
     /// When the worker read the request from its socket, as time since the start of the server.
     pub received_at: Duration,

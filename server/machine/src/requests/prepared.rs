@@ -88,15 +88,15 @@ impl<'a> Operation<'a> {
 }
 
 /// An operation as it is in its request.
-struct Decoded<'a> {
+struct RequestedOperation<'a> {
     action: Action,
     path: &'a str,
     data: Option<&'a [u8]>,
     acl: AclList<'a>,
 }
 
-impl<'a> Decoded<'a> {
-    fn single(request: Request<'a>) -> Option<Decoded<'a>> {
+impl<'a> RequestedOperation<'a> {
+    fn single(request: Request<'a>) -> Option<RequestedOperation<'a>> {
         let standard = match request {
             Request::Create(create) => MultiOp::Create(create),
             Request::Create2(create) => MultiOp::Create2(create),
@@ -105,48 +105,61 @@ impl<'a> Decoded<'a> {
             Request::Delete(delete) => MultiOp::Delete(delete),
             Request::SetData(set) => MultiOp::SetData(set),
             Request::SetAcl(set) => {
-                return Some(Decoded {
+                return Some(RequestedOperation {
                     acl: set.acl,
-                    ..Decoded::at(set.path, Action::SetAcl { version: set.version })
+                    ..RequestedOperation::at(set.path, Action::SetAcl { version: set.version })
                 });
             }
             _ => return None,
         };
-        Some(Decoded::standard(standard))
+        Some(RequestedOperation::standard(standard))
     }
 
-    fn part(write: Write<'a>) -> Decoded<'a> {
+    fn part(write: Write<'a>) -> RequestedOperation<'a> {
         match write {
-            Write::Standard(op) => Decoded::standard(op),
-            Write::CheckNotExists(check) => Decoded::at(check.path, Action::CheckNotExists { version: check.version }),
-            Write::CreateIfNotExists(create) => {
-                Decoded::create(create, Action::CreateIfNotExists, OpCode::Create, NO_TTL)
+            Write::Standard(op) => RequestedOperation::standard(op),
+            Write::CheckNotExists(check) => {
+                RequestedOperation::at(check.path, Action::CheckNotExists { version: check.version })
             }
-            Write::RemoveRecursive { path, limit } => Decoded::at(path, Action::RemoveRecursive { limit }),
+            Write::CreateIfNotExists(create) => {
+                RequestedOperation::create(create, Action::CreateIfNotExists, OpCode::Create, NO_TTL)
+            }
+            Write::RemoveRecursive { path, limit } => RequestedOperation::at(path, Action::RemoveRecursive { limit }),
         }
     }
 
-    fn standard(op: MultiOp<'a>) -> Decoded<'a> {
+    fn standard(op: MultiOp<'a>) -> RequestedOperation<'a> {
         match op {
             MultiOp::Create(create) | MultiOp::Create2(create) | MultiOp::CreateContainer(create) => {
-                Decoded::create(create, Action::Create, op.op(), NO_TTL)
+                RequestedOperation::create(create, Action::Create, op.op(), NO_TTL)
             }
-            MultiOp::CreateTtl(create, ttl_ms) => Decoded::create(create, Action::Create, op.op(), ttl_ms),
-            MultiOp::Delete(delete) => Decoded::at(delete.path, Action::Delete { version: delete.version }),
-            MultiOp::SetData(set) => {
-                Decoded { data: set.data, ..Decoded::at(set.path, Action::SetData { version: set.version }) }
-            }
-            MultiOp::Check(check) => Decoded::at(check.path, Action::Check { version: check.version }),
+            MultiOp::CreateTtl(create, ttl_ms) => RequestedOperation::create(create, Action::Create, op.op(), ttl_ms),
+            MultiOp::Delete(delete) => RequestedOperation::at(delete.path, Action::Delete { version: delete.version }),
+            MultiOp::SetData(set) => RequestedOperation {
+                data: set.data,
+                ..RequestedOperation::at(set.path, Action::SetData { version: set.version })
+            },
+            MultiOp::Check(check) => RequestedOperation::at(check.path, Action::Check { version: check.version }),
         }
     }
 
-    fn create(request: CreateRequest<'a>, action: fn(CreateOptions) -> Action, op: OpCode, ttl_ms: i64) -> Decoded<'a> {
+    fn create(
+        request: CreateRequest<'a>,
+        action: fn(CreateOptions) -> Action,
+        op: OpCode,
+        ttl_ms: i64,
+    ) -> RequestedOperation<'a> {
         let CreateRequest { path, data, acl, flags } = request;
-        Decoded { action: action(CreateOptions { op, mode: CreateMode::from_flags(flags), ttl_ms }), path, data, acl }
+        RequestedOperation {
+            action: action(CreateOptions { op, mode: CreateMode::from_flags(flags), ttl_ms }),
+            path,
+            data,
+            acl,
+        }
     }
 
-    fn at(path: &'a str, action: Action) -> Decoded<'a> {
-        Decoded { action, path, data: None, acl: AclList::NULL }
+    fn at(path: &'a str, action: Action) -> RequestedOperation<'a> {
+        RequestedOperation { action, path, data: None, acl: AclList::NULL }
     }
 }
 
@@ -216,7 +229,7 @@ impl Shape {
 
 /// The result of [`PreparedWrites::decode`].
 #[derive(Clone, Copy, Debug)]
-pub struct Decoding {
+pub struct DecodeOutcome {
     /// `None` if the operations were not stored, because they take too much memory.
     pub shape: Option<Shape>,
     /// The extensions of ClickHouse Keeper that it uses.
@@ -255,7 +268,7 @@ impl PreparedWrites {
     }
 
     /// Decodes a request, and appends its operations unless they take more than `bytes_max` of memory.
-    pub fn decode(&mut self, op: OpCode, body: &[u8], bytes_max: usize) -> Decoding {
+    pub fn decode(&mut self, op: OpCode, body: &[u8], bytes_max: usize) -> DecodeOutcome {
         let operations_before = self.operations.len();
         let paths_before = self.paths.len();
         let limit = self.bytes().saturating_add(bytes_max);
@@ -273,7 +286,7 @@ impl PreparedWrites {
             self.operations.truncate(operations_before);
             self.paths.truncate(paths_before);
         }
-        Decoding { shape: fits.then(|| shape.unwrap_or(Shape::Malformed)), extensions, error: shape.err() }
+        DecodeOutcome { shape: fits.then(|| shape.unwrap_or(Shape::Malformed)), extensions, error: shape.err() }
     }
 
     /// Appends a write for another core, with its checksums, unless that takes more than `bytes_max` of memory. It must
@@ -301,7 +314,7 @@ impl PreparedWrites {
         Some(shape)
     }
 
-    fn store(&mut self, body: &[u8], Decoded { action, path, data, acl }: Decoded<'_>) {
+    fn store(&mut self, body: &[u8], RequestedOperation { action, path, data, acl }: RequestedOperation<'_>) {
         let has_valid_path = path::is_valid(path);
         let changes_parent = matches!(
             action,
@@ -381,7 +394,7 @@ impl PreparedWrites {
     }
 
     /// The only request in this queue.
-    pub fn only<'a>(&'a self, shape: Shape, body: &'a [u8]) -> PreparedWrite<'a> {
+    pub fn sole_request<'a>(&'a self, shape: Shape, body: &'a [u8]) -> PreparedWrite<'a> {
         PreparedWrite { shape, body, queue: self, first: 0 }
     }
 
@@ -431,19 +444,21 @@ fn decode_request<'a>(
     op: OpCode,
     body: &'a [u8],
     extensions: &mut Features,
-    mut each: impl FnMut(Decoded<'a>),
+    mut each: impl FnMut(RequestedOperation<'a>),
 ) -> Result<Shape, JuteError> {
     match op {
         OpCode::CloseSession => Ok(Shape::CloseSession),
         OpCode::Multi => {
             let batch = Batch::decode_with(body, |write: Write<'a>| {
                 *extensions = extensions.union(write.feature());
-                each(Decoded::part(write));
+                each(RequestedOperation::part(write));
             })?;
             Ok(Shape::Multi { count: batch.iter().len() as u32, has_extensions: *extensions != Features::NONE })
         }
         _ => {
-            let Some(decoded) = Decoded::single(Request::decode(op, body)?) else { return Ok(Shape::Malformed) };
+            let Some(decoded) = RequestedOperation::single(Request::decode(op, body)?) else {
+                return Ok(Shape::Malformed);
+            };
             each(decoded);
             Ok(Shape::Single)
         }

@@ -200,7 +200,7 @@ impl Sequencer {
     ) -> R {
         let mut scratch = std::mem::take(&mut self.scratch);
         let shape = scratch.decode(op, body, usize::MAX).shape.expect("there is no limit");
-        let result = self.sequence(tree, context, scratch.only(shape, body), then);
+        let result = self.sequence(tree, context, scratch.sole_request(shape, body), then);
 
         scratch.clear();
         self.scratch = scratch;

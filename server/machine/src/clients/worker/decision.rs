@@ -15,7 +15,7 @@ use super::incoming::Incoming;
 use super::{Port, WorkerOptions};
 use crate::mutation::{self, Mutation};
 use crate::requests::early_check::early_refusal;
-use crate::requests::prepared::{Decoding, PreparedWrites, Shape};
+use crate::requests::prepared::{DecodeOutcome, PreparedWrites, Shape};
 use corral_engine::Tree;
 use corral_proto::keeper::Features;
 use corral_proto::{ErrorCode, JuteError, OpCode};
@@ -48,7 +48,8 @@ pub(super) enum Rejection {
 
 /// A request for the replica that has passed all checks.
 pub(super) struct DecodedWrite {
-    /// See [`Decoding::shape`].
+    pub(super) kind: RequestKind,
+    /// See [`DecodeOutcome::shape`].
     pub(super) shape: Option<Shape>,
     pub(super) extended: Option<ExtendedWrite>,
 }
@@ -82,7 +83,7 @@ impl<P: Port> Situation<'_, P> {
         }
 
         let decision = self.check(request).and_then(|()| match kind {
-            Some(_) => self.decide_write(decoded),
+            Some(kind) => self.decide_write(kind, decoded),
             None => Ok(Decision::Execute),
         });
         match decision {
@@ -112,7 +113,7 @@ impl<P: Port> Situation<'_, P> {
 
     /// The rest of the decision about a request for the replica.
     #[inline(always)]
-    fn decide_write(&self, decoded: &mut PreparedWrites) -> Result<Decision, Rejection> {
+    fn decide_write(&self, kind: RequestKind, decoded: &mut PreparedWrites) -> Result<Decision, Rejection> {
         let Situation { request, conn, options, tree, .. } = *self;
         if !self.port.has_capacity() {
             return Ok(Decision::WaitForCapacity);
@@ -121,11 +122,17 @@ impl<P: Port> Situation<'_, P> {
             return Ok(Decision::Wait);
         }
 
-        let write = decode(request, self.offered, options.bounds.request_batch, decoded)?;
+        let bytes_max = match request.op {
+            // A learner forwards the encoded body, so it only validates that.
+            _ if !self.port.sequences() && !options.access.checks_early => 0,
+            Some(OpCode::Multi) => options.bounds.request_batch,
+            _ => usize::MAX,
+        };
+        let write = decode(request, kind, self.offered, bytes_max, decoded)?;
         if options.access.checks_early
             && let Some((tree, shape)) = tree.zip(write.shape)
             && let Some(error) =
-                early_refusal(&options.access, &conn.identities, tree, decoded.only(shape, request.body()))
+                early_refusal(&options.access, &conn.identities, tree, decoded.sole_request(shape, request.body()))
         {
             return Err(Rejection::Denied(error));
         }
@@ -133,10 +140,10 @@ impl<P: Port> Situation<'_, P> {
     }
 }
 
-/// Decodes a write, and a multi into at most `bytes_max` of memory. An operation of ClickHouse Keeper is first wrapped
-/// in a multi.
+/// Decodes a write into at most `bytes_max` of memory. An operation of ClickHouse Keeper is first wrapped in a multi.
 fn decode(
     request: Incoming<'_>,
+    kind: RequestKind,
     offered: Features,
     bytes_max: usize,
     decoded: &mut PreparedWrites,
@@ -146,8 +153,7 @@ fn decode(
     let body = wrapped.as_ref().map_or(request.body(), |write| &write.multi);
 
     decoded.clear();
-    let bytes_max = if op == OpCode::Multi { bytes_max } else { usize::MAX };
-    let Decoding { shape, extensions, error } = decoded.decode(op, body, bytes_max);
+    let DecodeOutcome { shape, extensions, error } = decoded.decode(op, body, bytes_max);
     let is_valid = match error {
         None => wrapped.is_some() || offered.contains(extensions),
         // A create or delete without a path becomes a transaction, as with Apache.
@@ -159,5 +165,6 @@ fn decode(
     }
 
     let extended = wrapped.or_else(|| (extensions != Features::NONE).then(|| ExtendedWrite::new(request)));
-    Ok(DecodedWrite { shape, extended })
+    let kind = if extended.is_some() { RequestKind::ExtendedWrite } else { kind };
+    Ok(DecodedWrite { kind, shape, extended })
 }

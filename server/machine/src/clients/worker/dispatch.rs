@@ -345,7 +345,7 @@ impl Worker {
     /// Hands a request over to the replica, together with the held reads before it.
     fn send(&mut self, tree: Option<&Tree>, port: &mut impl Port, candidate: Candidate<'_>, write: DecodedWrite) {
         let Candidate { slot, index, since, request } = candidate;
-        let DecodedWrite { shape, extended } = write;
+        let DecodedWrite { kind, shape, extended } = write;
         let (conn, _, attribution) = self.conns.with_attribution(slot);
         let Phase::Open(session) = conn.phase else { return };
 
@@ -378,13 +378,12 @@ impl Worker {
             xid,
             op,
             body,
-            prepared: shape.map(|shape| self.decoded.only(shape, body)),
+            prepared: shape.map(|shape| self.decoded.sole_request(shape, body)),
             received_at: since,
             reads,
         };
         port.hand_over(tree, &write);
 
-        let kind = if extended.is_some() { RequestKind::ExtendedWrite } else { classify(request) };
         conn.extended_writes.extend(extended);
         conn.writes_in_flight.add(bytes);
         conn.sent += read_count + 1;

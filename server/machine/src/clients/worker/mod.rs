@@ -126,6 +126,10 @@ pub trait Port {
     fn has_capacity_to_renew(&self) -> bool {
         self.has_capacity()
     }
+    /// Returns true if the replica is likely to sequence a write itself, and so has a use for its decoded form.
+    fn sequences(&self) -> bool {
+        true
+    }
     /// Returns true if the worker should stop reading for now, because it delays writes.
     fn should_yield(&self) -> bool {
         false

@@ -323,7 +323,7 @@ mod tests {
         let shape = decoded.decode(OpCode::SetData, &body, usize::MAX).shape.unwrap();
         let mut left_after = |writes| {
             for _ in 0..writes {
-                clients.request_batch.prepared.push(decoded.only(shape, &body), usize::MAX);
+                clients.request_batch.prepared.push(decoded.sole_request(shape, &body), usize::MAX);
             }
             clients.find_nodes();
             clients.request_batch.prepared.without_nodes()

@@ -157,10 +157,9 @@ impl RequestBatch {
         shape
     }
 
-    /// Adds a write. It is prepared only for a replica that `sequences` it.
-    pub(super) fn write(&mut self, request: &WriteRequest<'_>, handed: HandOverTiming, sequences: bool) {
+    pub(super) fn write(&mut self, request: &WriteRequest<'_>, handed: HandOverTiming) {
         let WriteRequest { conn, session, identities, xid, op, body, prepared, received_at, reads } = *request;
-        let shape = prepared.filter(|_| sequences).and_then(|write| self.prepare(write));
+        let shape = prepared.and_then(|write| self.prepare(write));
 
         self.bytes.extend_from_slice(body);
         self.bytes.extend_from_slice(reads);

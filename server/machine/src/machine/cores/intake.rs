@@ -6,7 +6,7 @@
 use super::admission::Admission;
 use super::exchange::CoreExchange;
 use super::inbox::{Inbox, ReplicaRequest};
-use super::timing::{HandOverTiming, Progress};
+use super::timing::{HandOverTiming, ReplicaPosition};
 use crate::machine::peers::deferred::bytes_of;
 use crate::replica::{Now, Replica};
 use crate::requests::WriteRequest;
@@ -39,17 +39,17 @@ impl Intake<'_> {
 
     /// Has a write of a local client sequenced or forwarded. Returns the time at which that was done.
     pub(super) fn admit_write(&mut self, tree: &Tree, request: &WriteRequest<'_>, timing: HandOverTiming) -> Duration {
-        let before = self.progress();
+        let before = self.position();
         self.replica.request(tree, self.log, self.now, request);
 
-        let after = self.progress();
+        let after = self.position();
         let done = self.exchange.host.uptime();
         timing.record(self.timeline, request, [before, after], done);
         done
     }
 
-    fn progress(&self) -> Progress {
-        Progress { logged: self.log.last(), forwarded: self.replica.last_forwarded() }
+    fn position(&self) -> ReplicaPosition {
+        ReplicaPosition { logged: self.log.last(), forwarded: self.replica.last_forwarded() }
     }
 
     /// Gives the replica a packet, such as a write that a learner has forwarded.

@@ -60,6 +60,10 @@ impl Port for ReplicaPort<'_> {
         }
     }
 
+    fn sequences(&self) -> bool {
+        self.exchange.leads()
+    }
+
     fn should_yield(&self) -> bool {
         let is_long = self.is_direct() && self.exchange.host.uptime().saturating_sub(self.timer.began) >= READ_RUN_MAX;
         is_long || self.exchange.host.injects_contention()
@@ -84,7 +88,7 @@ impl Port for ReplicaPort<'_> {
             }
             (Route::Queue { writes, .. }, _) => writes,
         };
-        queue.write(request, timing, self.exchange.leads());
+        queue.write(request, timing);
         self.timer.mark = host.uptime();
     }
 

@@ -64,7 +64,7 @@ pub(super) struct HandOverTiming {
 
 /// How far the replica has come. It shows what became of a write.
 #[derive(Clone, Copy)]
-pub(super) struct Progress {
+pub(super) struct ReplicaPosition {
     pub(super) logged: Zxid,
     pub(super) forwarded: Xid,
 }
@@ -81,7 +81,7 @@ impl HandOverTiming {
         self,
         timeline: &mut Timeline,
         request: &WriteRequest<'_>,
-        [before, after]: [Progress; 2],
+        [before, after]: [ReplicaPosition; 2],
         done: Duration,
     ) {
         let [sequence, log, quorum, apply, reply] = [Duration::ZERO; 5];

@@ -274,8 +274,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             epochs.keep();
         }
 
-        let newest =
-            self.maintenance.newest.filter(|_| has_snapshots).map(|start| (&*self.options.snapshots.dir, start));
+        let newest = if has_snapshots { self.maintenance.newest } else { None };
+        let newest = newest.map(|start| (&*self.options.snapshots.dir, start));
         self.maintenance.scrubbing.replace_deleted_files(self.history.log_mut(), newest, now.uptime);
     }
 

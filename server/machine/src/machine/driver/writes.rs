@@ -182,7 +182,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let mut cores_to_wake = Vec::new();
         for core in 0..self.exchange.cores() {
             let slowest = self.timeline.take_slowest(core);
-            let changes = changes.filter(|_| if core == 0 { own_watches } else { needs_changes(core) });
+            let is_interested = changes.is_some() && if core == 0 { own_watches } else { needs_changes(core) };
+            let changes = if is_interested { changes } else { None };
             if changes.is_none() && !self.replica.has_delivery(core) {
                 continue;
             }

@@ -261,3 +261,16 @@ fn an_early_check_sees_the_earlier_writes_of_its_connection() {
     rig.settle();
     assert_eq!(rig.received(known)[1], "5: NoAuth @6");
 }
+
+#[test]
+fn a_learner_checks_a_path_early_that_is_longer_than_its_queue() {
+    let mut rig = with_early_checks();
+    rig.port.forwards = true;
+    let slot = rig.connect();
+    rig.elsewhere(secret("/a", &list_of_u(perms::READ)));
+
+    let path = format!("/a/{}", "b".repeat(Bounds::PRODUCTION.request_batch));
+    rig.request(slot, 1, create(&path));
+    assert_eq!(rig.received(slot), ["1: NoAuth @0"]);
+    assert!(rig.sent().is_empty());
+}

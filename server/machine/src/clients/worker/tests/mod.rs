@@ -66,6 +66,8 @@ struct Script {
     capacity: usize,
     /// A write waits for the tree's lock.
     is_contended: bool,
+    /// The replica is a learner.
+    forwards: bool,
     logged: Zxid,
     writes: VecDeque<Sent>,
     opened: Vec<(ConnId, i32)>,
@@ -75,6 +77,10 @@ struct Script {
 impl Port for Script {
     fn has_capacity(&self) -> bool {
         self.writes.len() < self.capacity
+    }
+
+    fn sequences(&self) -> bool {
+        !self.forwards
     }
 
     fn should_yield(&self) -> bool {

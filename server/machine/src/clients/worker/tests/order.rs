@@ -277,3 +277,23 @@ fn a_client_that_has_seen_a_logged_transaction_waits_until_it_is_applied() {
     rig.hand_over();
     assert_eq!((rig.port.renewed.len(), rig.worker.outstanding()), (1, 0));
 }
+
+#[test]
+fn a_malformed_write_fails_in_its_turn_on_a_leader_and_on_a_learner() {
+    for forwards in [false, true] {
+        let mut rig = Rig::new();
+        rig.port.forwards = forwards;
+        let slot = rig.connect();
+
+        rig.request(slot, 1, create("/a"));
+        let malformed = InFlight { xid: Xid(2), op: OpCode::SetData, watch: None };
+        rig.clients.get_mut(&slot).unwrap().in_flight.push_back(malformed);
+        rig.raw(slot, &frame(2, OpCode::SetData.code(), &[0, 0]));
+        rig.request(slot, 3, set("/a"));
+        assert_eq!(rig.sent(), [1]);
+        assert!(rig.received(slot).is_empty());
+
+        rig.settle();
+        assert_eq!(rig.received(slot), ["1: ok /a @1", "2: MarshallingError @1", "3: ok v1 @2"]);
+    }
+}

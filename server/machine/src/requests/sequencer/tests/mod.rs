@@ -63,7 +63,7 @@ impl Rig {
     fn entry(&mut self, session: SessionId, op: OpCode, body: &[u8]) -> Vec<u8> {
         let mut decoded = PreparedWrites::default();
         let shape = decoded.decode(op, body, usize::MAX).shape.unwrap();
-        self.sequence(session, decoded.only(shape, body))
+        self.sequence(session, decoded.sole_request(shape, body))
     }
 
     fn sequence(&mut self, session: SessionId, write: PreparedWrite<'_>) -> Vec<u8> {

@@ -173,7 +173,7 @@ proptest! {
             for (_, op, body) in requests {
                 let mut decoded = PreparedWrites::default();
                 let shape = decoded.decode(*op, body, 800).shape;
-                shapes.push(shape.and_then(|shape| own.push(decoded.only(shape, body), 400)));
+                shapes.push(shape.and_then(|shape| own.push(decoded.sole_request(shape, body), 400)));
                 own.find_nodes(&late.tree);
                 mailbox.append(&mut own);
             }
