@@ -83,4 +83,10 @@ corral_engine::probes! {
     SyncDeferred,
     /// A server was refused because of its cluster id, or because its history is later than the leader's.
     ForeignServerRefused,
+    /// A leader has handed over to the target of a transfer.
+    LeadershipTransferred,
+    /// A transfer has failed, and the leader has continued.
+    TransferFailed,
+    /// A leader has begun a transfer because its epoch was running out of zxids.
+    TransferBeforeExhaustion,
 }

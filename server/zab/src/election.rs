@@ -294,7 +294,7 @@ impl Election {
         self.membership = membership;
     }
 
-    /// Takes `leader` as elected, because the reconfiguration `zxid` has designated it. `epoch` is that of this
+    /// Takes `leader` as elected, because it was designated under the configuration `zxid`. `epoch` is that of this
     /// member's history.
     pub(crate) fn designate(&mut self, leader: ServerId, zxid: Zxid, epoch: i64, out: &mut Outbox) -> Elected {
         self.history = (epoch, zxid);
@@ -317,6 +317,11 @@ impl Election {
     /// Returns true if `voter` has taken part in this election, and is not known to have ended since.
     pub(crate) fn has_answered(&self, voter: ServerId) -> bool {
         voter == self.me || self.seen_voters.contains(&voter) && !self.gone.contains(&voter)
+    }
+
+    /// Returns true if the process of `voter` is known to have ended.
+    pub(crate) fn is_gone(&self, voter: ServerId) -> bool {
+        self.gone.contains(&voter)
     }
 
     /// Records whether the pending configuration of `voter` makes this observer a voter.

@@ -23,6 +23,7 @@ mod commit;
 mod early_commit;
 mod invariants;
 mod sending;
+mod transfer;
 
 pub use sending::SyncLimits;
 
@@ -30,7 +31,9 @@ use super::committed_log::CommittedLog;
 use super::learner::{crc_in, epoch_in};
 use super::log_range::LogRange;
 use super::membership::Membership;
-use super::message::{CHECKS_TRUNC, EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, Record};
+use super::message::{
+    CHECKS_TRUNC, EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, Record, TAKES_TRANSFERS,
+};
 use super::quorum::AckTracker;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
@@ -113,6 +116,8 @@ struct LearnerHandler {
     has_static_members: bool,
     /// It is synchronized, and has requested the acknowledgements of a leader that offers them.
     commits_early: bool,
+    /// It is synchronized, and follows a designation of the next leader.
+    takes_transfers: bool,
     stage: Stage,
     /// Its last transaction, including what it was sent by streams.
     have: Zxid,
@@ -151,6 +156,8 @@ pub struct Leadership {
     is_reconfigurable: bool,
     /// It has ordered a reconfiguration after which it cannot go on, and orders nothing more.
     is_resigning: bool,
+    /// It orders nothing for now, because it is transferring its leadership.
+    is_paused: bool,
     epochs: MemberEpochs,
     phase: Phase,
     /// The newest epoch that each member had promised when it connected.
@@ -231,6 +238,7 @@ impl Leadership {
             membership: membership.clone(),
             is_reconfigurable: false,
             is_resigning: false,
+            is_paused: false,
             epochs,
             phase,
             promised: BTreeMap::from([(me, epochs.accepted)]),
@@ -273,9 +281,9 @@ impl Leadership {
         matches!(self.phase, Phase::Broadcast | Phase::Alone | Phase::Relaying)
     }
 
-    /// Returns true if the epoch is established, and no reconfiguration was ordered that ends it.
+    /// Returns true if the epoch is established, and neither a reconfiguration nor a transfer is about to end it.
     pub fn accepts_proposals(&self) -> bool {
-        self.is_established() && !self.is_resigning
+        self.is_established() && !self.is_resigning && !self.is_paused
     }
 
     /// The newest committed transaction.
@@ -435,6 +443,7 @@ impl Leadership {
             votes: false,
             has_static_members: false,
             commits_early: false,
+            takes_transfers: false,
             stage: Stage::New,
             have: Zxid::ZERO,
             streams_to: None,
@@ -617,6 +626,7 @@ impl Leadership {
         learner.stage = Stage::Synchronized;
         learner.has_static_members = message.extension(Extension::StaticMembers).is_some();
         learner.commits_early = self.offers_early_commit && message.field(EARLY_COMMIT).is_some();
+        learner.takes_transfers = message.field(TAKES_TRANSFERS).is_some();
         if learner.votes {
             self.synchronized.insert(learner.sid);
             self.quorum.ack(learner.sid, learner.history_end);

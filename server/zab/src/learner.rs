@@ -255,7 +255,7 @@ impl Learner {
     }
 
     /// Returns true until the leader has named its epoch.
-    pub(crate) fn is_in_discovery(&self) -> bool {
+    pub fn is_in_discovery(&self) -> bool {
         self.phase == Phase::Discovery
     }
 

@@ -42,7 +42,14 @@ pub enum Extension {
     SessionMoved,
     /// In `NEWLEADER`: the feature flags of ClickHouse Keeper whose writes the learner may forward.
     KeeperFeatures,
+    /// In `NEWLEADER`: the sender lets only one connection write for a session, even if that has not been resumed.
+    FencesSessions,
+    /// In a `PING` that is no heartbeat: the id of the member that shall lead next.
+    Successor,
 }
+
+/// The field in the `ACK` of an epoch from a learner that understands [`Extension::Successor`].
+pub(crate) const TAKES_TRANSFERS: &str = "corral-takes-transfers";
 
 /// The field in a follower's `ACK` of an epoch that asks the leader for its acknowledgements
 /// ([`crate::ZabPeer::enable_early_commit`]).
@@ -75,6 +82,8 @@ impl Extension {
             Extension::StaticMembers => "corral-static-members",
             Extension::SessionMoved => "corral-session-moved",
             Extension::KeeperFeatures => "corral-keeper-features",
+            Extension::FencesSessions => "corral-fences-sessions",
+            Extension::Successor => "corral-successor",
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::leadership::LinkId;
 use crate::learner::{Learner, LearnerAction};
-use crate::message::{Extension, HELD_STAMP, Message, SERVE_FROM};
+use crate::message::{Extension, HELD_STAMP, Message, SERVE_FROM, TAKES_TRANSFERS};
 use crate::mutation::{self, Mutation};
 use bytes::Bytes;
 use corral_proto::peer::PacketKind;
@@ -161,12 +161,13 @@ impl ZabPeer {
         match action {
             // The `ACK` of `NEWLEADER` carries the learner's timestamp, which the leader echoes in its pings for the
             // lease.
-            LearnerAction::Send(message) if message.kind == PacketKind::Ack && message.zxid.counter() == 0 => {
-                let message = if following.ignores_configuration {
-                    message.with_extension(Extension::StaticMembers, 1)
-                } else {
-                    message
-                };
+            LearnerAction::Send(mut message) if message.kind == PacketKind::Ack && message.zxid.counter() == 0 => {
+                if following.ignores_configuration {
+                    message = message.with_extension(Extension::StaticMembers, 1);
+                }
+                if self.takes_transfers {
+                    message = message.with_field(TAKES_TRANSFERS, "1");
+                }
                 out.push(Action::Send(link, stamp(message, now)));
             }
             LearnerAction::Send(message) => out.push(Action::Send(link, message)),

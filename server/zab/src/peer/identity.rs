@@ -331,7 +331,7 @@ impl ZabPeer {
         let me = self.options.me;
         let tick = self.options.tick;
         let is_leader = self.leadership().is_some();
-        let Leading { leadership, timeouts, fencing } = self.leading()?;
+        let Leading { leadership, timeouts, fencing, .. } = self.leading()?;
         let mut context = Context {
             me,
             own: &mut own,

@@ -7,6 +7,7 @@
 //! **Not here**: the protocol on the links ([`Leadership`]), and its timeouts ([`super::timeouts`]).
 
 use super::timeouts::{LeaderStatus, LearnerTimeouts};
+use super::transfer::Transfers;
 use super::{PeerOptions, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
 use crate::fencing::Fencing;
@@ -23,11 +24,13 @@ pub(super) struct Leading {
     pub(super) leadership: Leadership,
     pub(super) timeouts: LearnerTimeouts,
     pub(super) fencing: Fencing,
+    pub(super) transfers: Transfers,
 }
 
 impl Leading {
     pub(super) fn new(leadership: Leadership, options: &PeerOptions, now: Duration) -> Leading {
-        Leading { leadership, timeouts: LearnerTimeouts::new(options, now), fencing: Fencing::default() }
+        let timeouts = LearnerTimeouts::new(options, now);
+        Leading { leadership, timeouts, fencing: Fencing::default(), transfers: Transfers::default() }
     }
 
     pub(super) fn connected(&mut self, link: LinkId, address: SocketAddr, now: Duration) {
@@ -43,7 +46,7 @@ impl Leading {
     }
 
     pub(super) fn deadline(&self) -> Duration {
-        self.timeouts.deadline(&self.leadership)
+        self.timeouts.deadline(&self.leadership).min(self.transfers.deadline().unwrap_or(Duration::MAX))
     }
 }
 

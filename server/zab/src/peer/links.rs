@@ -9,9 +9,9 @@ use crate::action::Action;
 use crate::fencing::UNKNOWN_ADDRESS;
 use crate::leadership::{LeaderAction, LinkId};
 use crate::learner::epoch_in;
-use crate::message::Message;
-use corral_proto::Zxid;
+use crate::message::{Extension, Message};
 use corral_proto::peer::PacketKind;
+use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -48,6 +48,11 @@ impl ZabPeer {
     pub fn on_message(&mut self, now: Duration, link: LinkId, message: Message, out: &mut Vec<Action>) {
         self.progress(now, link);
         let Some(message) = self.screen(now, link, message, out) else { return };
+        if message.kind == PacketKind::Ping
+            && let Some(successor) = message.extension(Extension::Successor)
+        {
+            return self.on_designation(now, link, ServerId(successor as i64), out);
+        }
         if self.is_link_to_leader(link) {
             return self.follow(now, out, |learner, actions| learner.on_message(message, actions));
         }

@@ -19,7 +19,10 @@ mod lease;
 mod links;
 mod reconfiguration;
 mod timeouts;
+mod transfer;
 mod transitions;
+
+pub use transfer::{TransferError, TransferStatus};
 
 use crate::action::Action;
 use crate::candidates::Candidates;
@@ -173,6 +176,9 @@ pub struct ZabPeer {
     log_state: LogState,
     commits_early: bool,
     checks_trunc: bool,
+    takes_transfers: bool,
+    /// See [`ZabPeer::last_contact`].
+    last_contact: Option<Duration>,
     /// The newest applied transactions. While this member serves learners, its leadership has them instead.
     history: CommittedLog,
     /// The transactions in the log after `history`, unless this member leads.
@@ -221,6 +227,8 @@ impl ZabPeer {
             log_state: LogState::default(),
             commits_early: false,
             checks_trunc: false,
+            takes_transfers: false,
+            last_contact: None,
             history,
             unapplied: VecDeque::new(),
             durable: epochs.last,
@@ -288,6 +296,7 @@ impl ZabPeer {
             Role::Looking | Role::Connecting(_) => {}
         }
         self.hand_over_if_due(now, out);
+        self.continue_transfer(now, out);
     }
 
     /// The driver has applied everything up to `upto`.

@@ -430,11 +430,11 @@ impl ZabPeer {
         }
     }
 
-    fn hand_over(&mut self, now: Duration, designated: ServerId, out: &mut Vec<Action>) {
-        let why = format!("a reconfiguration has changed the roles, and server {designated} is the designated leader");
+    pub(super) fn hand_over(&mut self, now: Duration, designated: ServerId, out: &mut Vec<Action>) {
+        let why = format!("the roles are changing, and server {designated} is the designated leader");
         tracing::info!("{why}");
 
-        // The learners must still get the activation, which may be queued.
+        // The learners must still get the activation or the designation, which may be queued.
         if let Some(leadership) = self.learner_master() {
             for link in leadership.served() {
                 out.push(Action::Drop(link, why.clone()));

@@ -355,11 +355,16 @@ impl LearnerTimeouts {
 
     fn send_pings(&self, leadership: &Leadership, proposed: Zxid, out: &mut Vec<LeaderAction>) {
         for link in leadership.served() {
-            let mut ping = Message::about(PacketKind::Ping, proposed);
-            if let Some(timeouts) = self.links.get(&link) {
-                ping = timeouts.add_stamps(ping);
-            }
-            out.push(LeaderAction::Send(link, ping));
+            out.push(LeaderAction::Send(link, self.ping(link, proposed)));
+        }
+    }
+
+    /// A ping with the stamps of the learner on `link`.
+    pub(super) fn ping(&self, link: LinkId, proposed: Zxid) -> Message {
+        let ping = Message::about(PacketKind::Ping, proposed);
+        match self.links.get(&link) {
+            Some(timeouts) => timeouts.add_stamps(ping),
+            None => ping,
         }
     }
 

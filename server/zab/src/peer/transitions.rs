@@ -6,7 +6,7 @@
 
 use super::following::Following;
 use super::leading::Leading;
-use super::{LogState, Role, ZabPeer};
+use super::{LogState, PeerOptions, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
 use crate::annex::VoteAnnex;
 use crate::candidates::Candidates;
@@ -62,6 +62,10 @@ impl ZabPeer {
 
     /// Ends the current role. The next one begins with the `designated` leader, or else with an election.
     pub(super) fn leave(&mut self, now: Duration, designated: Option<ServerId>, why: &str, out: &mut Vec<Action>) {
+        if self.serving && self.takes_transfers {
+            self.last_contact = if designated.is_some() { Some(now) } else { self.contact(now) };
+        }
+
         let learner_master = match std::mem::replace(&mut self.role, Role::AwaitingLog(designated)) {
             Role::Leading(leading) => Some(leading),
             Role::Following(following) => {
@@ -87,6 +91,33 @@ impl ZabPeer {
         self.handover = None;
         out.push(Action::Transition(Transition::Left));
         self.resume_if_ready(now, out);
+    }
+
+    /// The latest time at which the leader was known to hear this member. A leader without a quorum has none.
+    fn contact(&self, now: Duration) -> Option<Duration> {
+        let PeerOptions { tick, sync_limit, .. } = self.options;
+        let Role::Leading(leading) = &self.role else {
+            return Some(self.lease_end()?.saturating_sub(tick * sync_limit).min(now));
+        };
+
+        let is_recent = |link| now <= leading.timeouts.last_seen(link) + tick;
+        leading.leadership.has_quorum_on(is_recent).then_some(now)
+    }
+
+    /// When this member was last in contact with its leader, in the role in which it has last served. `None` if it was
+    /// a leader that had lost its quorum. It is recorded only after [`ZabPeer::enable_transfers`].
+    pub fn last_contact(&self) -> Option<Duration> {
+        self.last_contact
+    }
+
+    /// Returns true if this member is looking for a leader, and the voters that are not known to be down are no quorum.
+    pub fn is_quorum_down(&self) -> bool {
+        matches!(self.role, Role::Looking) && !self.membership.is_quorum(|voter| !self.election.is_gone(voter))
+    }
+
+    /// Returns true if this member is looking for a leader, and no quorum has answered it so far.
+    pub fn is_quorum_silent(&self) -> bool {
+        matches!(self.role, Role::Looking) && !self.membership.is_quorum(|voter| self.election.has_answered(voter))
     }
 
     /// Begins the next role if everything in the log is durable and the disk is not full.
@@ -344,7 +375,11 @@ impl ZabPeer {
             }
             Role::Following(_) => self.tick_following(now, out),
             Role::Leading(_) if self.options.is_standalone => {}
-            Role::Leading(_) => self.tick_learners(now, out),
+            Role::Leading(_) => {
+                self.tick_learners(now, out);
+                self.transfer_before_exhaustion(now, out);
+                self.continue_transfer(now, out);
+            }
         }
     }
 

@@ -1,0 +1,34 @@
+//! What a leadership transfer needs from the leader's state machine.
+//!
+//! **Not here**: its steps and timeouts (`crate::peer`).
+
+use super::{Leadership, LinkId};
+use corral_proto::{ServerId, Zxid};
+
+impl Leadership {
+    /// Returns true if this leader has ordered a reconfiguration that ends its leadership.
+    pub fn is_resigning(&self) -> bool {
+        self.is_resigning
+    }
+
+    /// Stops ordering transactions, or continues.
+    pub(crate) fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
+    /// Returns true if everything that was ordered is committed, and is covered by a follower's acknowledgement.
+    pub(crate) fn is_drained_to(&self, acknowledged: Zxid) -> bool {
+        self.committed == self.ordered && acknowledged >= self.ordered
+    }
+
+    /// The links to the learners that follow a designation.
+    pub(crate) fn transfer_learners(&self) -> impl Iterator<Item = LinkId> {
+        self.learners.iter().filter(|(_, learner)| learner.takes_transfers).map(|(link, _)| *link)
+    }
+
+    /// The voters among them.
+    pub(crate) fn transfer_followers(&self) -> impl Iterator<Item = (ServerId, LinkId)> {
+        let followers = self.learners.iter().filter(|(_, learner)| learner.takes_transfers && learner.votes);
+        followers.map(|(link, learner)| (learner.sid, *link))
+    }
+}

@@ -1,0 +1,298 @@
+//! Leadership transfer: a leader hands over to another voter without an election, and without a change of the members.
+//!
+//! The leader waits until the target has caught up, stops ordering until everything is committed, and designates the
+//! target. Once the target has left to lead, the other learners and the leader itself go to it, as after a
+//! reconfiguration. Each step has a timeout, after which the leader continues.
+//!
+//! **Invariant**: a designated target has acknowledged every proposal of the epoch, so nothing is truncated. Safety
+//! does not depend on that, because discovery checks the history of any leader.
+//!
+//! **Not here**: the handover itself ([`super::reconfiguration`]), and what becomes of clients.
+
+use super::{Role, ZabPeer};
+use crate::action::{Action, PeerPort};
+use crate::coverage::Probe;
+use crate::leadership::LinkId;
+use crate::message::{Extension, Message};
+use corral_proto::peer::PacketKind;
+use corral_proto::{ServerId, Zxid};
+use std::fmt;
+use std::time::Duration;
+
+/// A leader hands over when this many zxids of its epoch are left, which leaves time for many attempts.
+const ZXID_RESERVE: u32 = 1 << 24;
+
+/// Why the leadership stays where it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum TransferError {
+    /// This member does not lead an established epoch.
+    NotLeader,
+    /// Another transfer or a reconfiguration is in progress.
+    Busy,
+    /// No other voter is able to take over.
+    NoTarget,
+    /// The target is not another voter with a weight.
+    Ineligible(ServerId),
+    /// The target is not a synchronized follower, or its link has closed.
+    NotFollowing(ServerId),
+    /// The target, or too many other voters, would not understand the designation.
+    Unsupported(ServerId),
+    /// The target has not answered, or has not acknowledged the proposals in time.
+    Behind(ServerId),
+}
+
+impl fmt::Display for TransferError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotLeader => write!(f, "this server is not the leader; send the request to the leader"),
+            Self::Busy => write!(f, "another transfer or a reconfiguration is in progress; try again after it"),
+            Self::NoTarget => write!(f, "no other voter is a synchronized follower that runs Corral 0.4.0 or later"),
+            Self::Ineligible(id) => write!(f, "server {id} cannot take over; name another voter that has a weight"),
+            Self::NotFollowing(id) => write!(f, "server {id} is not a synchronized follower; check that it is running"),
+            Self::Unsupported(id) => {
+                write!(f, "server {id} and a quorum with it must run Corral 0.4.0 or later; upgrade them first")
+            }
+            Self::Behind(id) => {
+                write!(f, "server {id} has not caught up within a quarter of a tick; check its disk and its link")
+            }
+        }
+    }
+}
+
+impl std::error::Error for TransferError {}
+
+/// The state of a leader's latest transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransferStatus {
+    /// This member does not lead, perhaps because it has handed over, or it has attempted no transfer.
+    None,
+    /// The transfer is in progress.
+    Running,
+    /// The transfer has failed, and this member still leads.
+    Failed(TransferError),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Step {
+    /// The target must answer after this time, and acknowledge this proposal. Writes continue meanwhile.
+    CatchingUp(Duration, Zxid),
+    /// Nothing is ordered until the target has everything.
+    Draining,
+    /// The target was told, and closes its link when it takes over.
+    Designated,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Attempt {
+    target: ServerId,
+    link: LinkId,
+    step: Step,
+    timeout_at: Duration,
+}
+
+/// The transfers of one leadership.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Transfers {
+    attempt: Option<Attempt>,
+    failure: Option<TransferError>,
+    /// A leader that runs out of zxids makes no attempt before this time.
+    retry_at: Duration,
+}
+
+impl Transfers {
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.attempt.map(|attempt| attempt.timeout_at)
+    }
+}
+
+/// The packet that names the next leader. From a follower, it is a request to lead.
+fn designation(successor: ServerId) -> Message {
+    Message::about(PacketKind::Ping, Message::NO_HEARTBEAT).with_extension(Extension::Successor, successor.0 as u64)
+}
+
+impl ZabPeer {
+    /// Lets this member be the target of a transfer, and hand over before its epoch runs out of zxids. Call it before
+    /// the first link is opened.
+    pub fn enable_transfers(&mut self) {
+        self.takes_transfers = true;
+    }
+
+    /// Begins to transfer the leadership to `target`, or else to the follower that has acknowledged the most. Returns
+    /// the target. [`ZabPeer::transfer_status`] has the result.
+    ///
+    /// # Errors
+    /// The transfer cannot begin.
+    pub fn transfer_leadership(
+        &mut self,
+        now: Duration,
+        target: Option<ServerId>,
+        out: &mut Vec<Action>,
+    ) -> Result<ServerId, TransferError> {
+        let (target, link) = self.choose_successor(target)?;
+        let timeout_at = now + self.step_timeout();
+        let Role::Leading(leading) = &mut self.role else { unreachable!("only a leader has a successor") };
+
+        tracing::info!("transferring the leadership to server {target}");
+        let proposed = leading.leadership.proposed();
+        leading.transfers.attempt = Some(Attempt { target, link, step: Step::CatchingUp(now, proposed), timeout_at });
+        leading.transfers.failure = None;
+        out.push(Action::Send(link, leading.timeouts.ping(link, proposed)));
+        Ok(target)
+    }
+
+    /// Asks the leader to transfer its leadership to this member, which it may refuse. Returns false unless this is a
+    /// follower that serves.
+    pub fn request_leadership(&self, out: &mut Vec<Action>) -> bool {
+        match self.learner() {
+            Some((link, learner)) if self.serving && !learner.is_observer() => {
+                out.push(Action::Send(link, designation(self.options.me)));
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// The state of this leader's latest transfer.
+    pub fn transfer_status(&self) -> TransferStatus {
+        let Role::Leading(leading) = &self.role else { return TransferStatus::None };
+        match leading.transfers {
+            Transfers { attempt: Some(_), .. } => TransferStatus::Running,
+            Transfers { failure: Some(error), .. } => TransferStatus::Failed(error),
+            _ => TransferStatus::None,
+        }
+    }
+
+    fn step_timeout(&self) -> Duration {
+        self.options.tick / 4
+    }
+
+    fn choose_successor(&self, wanted: Option<ServerId>) -> Result<(ServerId, LinkId), TransferError> {
+        let leading = match &self.role {
+            Role::Leading(leading) if self.serving => leading,
+            _ => return Err(TransferError::NotLeader),
+        };
+        let leadership = &leading.leadership;
+        if leading.transfers.attempt.is_some() || self.membership.pending().is_some() || !self.accepts_proposals() {
+            return Err(TransferError::Busy);
+        }
+
+        let me = self.options.me;
+        let ensemble = self.membership.ensemble();
+        let best = || {
+            let eligible = leadership.transfer_followers().filter(|(id, _)| ensemble.may_lead(*id));
+            eligible.max_by_key(|(_, link)| (leadership.acknowledged(*link), leading.timeouts.last_seen(*link)))
+        };
+        let target = wanted.or_else(|| Some(best()?.0)).ok_or(TransferError::NoTarget)?;
+        if target == me || !ensemble.may_lead(target) {
+            return Err(TransferError::Ineligible(target));
+        }
+        if !leadership.can_acknowledge(target) {
+            return Err(TransferError::NotFollowing(target));
+        }
+
+        let link_to = |voter| leadership.transfer_followers().find(|(id, _)| *id == voter).map(|(_, link)| link);
+        match link_to(target) {
+            Some(link) if ensemble.is_quorum(|voter| voter == me || link_to(voter).is_some()) => Ok((target, link)),
+            _ => Err(TransferError::Unsupported(target)),
+        }
+    }
+
+    /// Begins a transfer if the epoch is about to run out of zxids.
+    pub(super) fn transfer_before_exhaustion(&mut self, now: Duration, out: &mut Vec<Action>) {
+        let Role::Leading(leading) = &mut self.role else { return };
+        let epoch_max = self.options.epoch_max;
+        let is_due = leading.leadership.proposed().counter() >= epoch_max - ZXID_RESERVE.min(epoch_max / 3);
+        if !is_due || !self.takes_transfers || !self.serving || now < leading.transfers.retry_at {
+            return;
+        }
+
+        leading.transfers.retry_at = now + self.options.tick;
+        if Probe::TransferBeforeExhaustion.hit_if(self.transfer_leadership(now, None, out).is_ok()) {
+            tracing::info!("the epoch is about to run out of zxids, so another leader begins a new one");
+        }
+    }
+
+    /// Takes the next step of a transfer, if it is due.
+    pub(super) fn continue_transfer(&mut self, now: Duration, out: &mut Vec<Action>) {
+        let timeout_at = now + self.step_timeout();
+        let Role::Leading(leading) = &mut self.role else { return };
+        let Some(attempt) = &mut leading.transfers.attempt else { return };
+        let Attempt { target, link, .. } = *attempt;
+
+        if self.membership.pending().is_some() || leading.leadership.is_resigning() {
+            return self.fail_transfer(TransferError::Busy);
+        }
+        let Some(acknowledged) = leading.leadership.acknowledged(link) else {
+            return match attempt.step {
+                Step::Designated => self.complete_transfer(now, target, out),
+                _ => self.fail_transfer(TransferError::NotFollowing(target)),
+            };
+        };
+
+        if let Step::CatchingUp(began, proposed) = attempt.step
+            && leading.timeouts.last_seen(link) > began
+            && acknowledged >= proposed
+        {
+            *attempt = Attempt { step: Step::Draining, timeout_at, ..*attempt };
+            leading.leadership.set_paused(true);
+        }
+        if attempt.step == Step::Draining && leading.leadership.is_drained_to(acknowledged) {
+            *attempt = Attempt { step: Step::Designated, timeout_at, ..*attempt };
+            out.push(Action::Send(link, designation(target)));
+        }
+        if now >= attempt.timeout_at {
+            self.fail_transfer(TransferError::Behind(target));
+        }
+    }
+
+    fn fail_transfer(&mut self, error: TransferError) {
+        let Role::Leading(leading) = &mut self.role else { return };
+        Probe::TransferFailed.hit();
+        tracing::warn!("the leadership is not transferred: {error}");
+        leading.transfers.attempt = None;
+        leading.transfers.failure = Some(error);
+        leading.leadership.set_paused(false);
+    }
+
+    fn complete_transfer(&mut self, now: Duration, target: ServerId, out: &mut Vec<Action>) {
+        Probe::LeadershipTransferred.hit();
+        if let Some(leadership) = self.leadership() {
+            out.extend(leadership.transfer_learners().map(|link| Action::Send(link, designation(target))));
+        }
+        self.hand_over(now, target, out);
+    }
+
+    /// Handles a packet with [`Extension::Successor`]: a leader's designation, or a follower's request to lead.
+    pub(super) fn on_designation(&mut self, now: Duration, link: LinkId, successor: ServerId, out: &mut Vec<Action>) {
+        match &self.role {
+            Role::Leading(leading) if leading.leadership.learner(link) == Some(successor) => {
+                if let Err(error) = self.transfer_leadership(now, Some(successor), out) {
+                    tracing::warn!("server {successor} has requested the leadership, which is refused: {error}");
+                }
+            }
+            Role::Following(following)
+                if following.link == link
+                    && following.port == PeerPort::Quorum
+                    && self.membership.ensemble().may_lead(successor) =>
+            {
+                self.hand_over(now, successor, out);
+            }
+            _ => {}
+        }
+    }
+
+    /// Like [`ZabPeer::has_gone`], and stops waiting for that member as the next leader.
+    pub fn on_member_gone(&mut self, now: Duration, member: ServerId, out: &mut Vec<Action>) {
+        match &self.role {
+            Role::Leading(leading) if leading.transfers.attempt.is_some_and(|attempt| attempt.target == member) => {
+                self.fail_transfer(TransferError::NotFollowing(member));
+            }
+            Role::Connecting(_) if self.takes_transfers && self.leader() == Some(member) => {
+                self.start_election(now, &format!("server {member} was to lead, but its process has ended"), out);
+            }
+            _ => {}
+        }
+        self.has_gone(now, member);
+    }
+}
