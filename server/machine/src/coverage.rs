@@ -53,6 +53,36 @@ corral_engine::probes! {
     SnapshotQueuePausesLink,
     /// That queue has stayed full, and the learner has given up the file.
     ReceivedFileGivenUp,
+    /// A connection has continued after a hold.
+    HeldConnectionResumed,
+    /// A request of a held connection was answered from the new leader's history.
+    AnsweredFromHistory,
+    /// A `sync` was answered, because a later write of its connection was in that history.
+    SyncAnsweredFromHistory,
+    /// A request was forwarded again after a hold.
+    RequestForwardedAgain,
+    /// A member has sequenced a request that it had forwarded before it became the leader.
+    ForwardedRequestSequenced,
+    /// A handshake was repeated after a hold.
+    HandshakeRepeated,
+    /// A hold has timed out for a connection.
+    ReleasedAfterTimeout,
+    /// A connection was closed because its member reached no quorum.
+    ReleasedWithoutQuorum,
+    /// A held connection was closed because the leader had not changed.
+    ReleasedForSameLeader,
+    /// A held connection was closed because the new leader could not continue it.
+    ReleasedAsIncompatible,
+    /// A held connection was closed because the tree was replaced.
+    ReleasedForReplacedTree,
+    /// A held connection was closed because too many changes were withheld.
+    ReleasedForTooManyChanges,
+    /// A held connection was closed because its session had ended.
+    ReleasedForEndedSession,
+    /// A held connection was closed because its session had moved.
+    ReleasedForMovedSession,
+    /// A connection was closed because one of its writes could not be sent again.
+    ReleasedForLostWrite,
 }
 
 /// The name of every probe of the engine, the protocol and the server, with its hits in this thread since the last

@@ -138,6 +138,11 @@ mutations! {
         FilesOutrunAnUnsyncedLog,
         FuzzyRangesAreIgnored,
         TruncationKeepsAnAppliedTail,
+        HeldWritesAreSentTwice,
+        HeldWritesAreReordered,
+        HeldPingsAreAnswered,
+        HeldWatchesMissChanges,
+        MovedSessionsAreResumed,
     ]
 }
 

@@ -10,6 +10,23 @@ use sha3::Sha3_256;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// How a member holds its clients through a change of leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HoldOptions {
+    /// The longest hold (`failover.holdTimeoutMs`). With zero, all connections are closed at once.
+    pub timeout: Duration,
+    /// Upper bound for the bytes of the changes that are withheld for watches.
+    pub changes_bytes_max: usize,
+}
+
+impl HoldOptions {
+    /// The options of a server with this timeout.
+    pub fn new(timeout: Duration) -> HoldOptions {
+        HoldOptions { timeout, changes_bytes_max: 64 << 20 }
+    }
+}
+
 /// An authentication scheme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheme {

@@ -373,6 +373,9 @@ pub const KEYS: &[Key] = &[
     supported("replica.earlyCommit", Kind::Bool, "false",
         "a follower that forms a quorum with the leader answers a write as soon as both have logged it, which saves a round trip; \
          both must have this setting. Use it for distant members; a read without `sync` at the leader is then often stale"),
+    supported("failover.holdTimeoutMs", Kind::Int(0, 60_000), "1000",
+        "how long a member keeps its clients connected, without answering them, while the leader changes; a third of the \
+         session's timeout if that is shorter. With 0 it closes their connections at once, as ZooKeeper does"),
     supported("readonlymode.enabled", Kind::Bool, "false",
         "a member without a quorum serves reads to clients that accept a read-only server"),
     supported("quorumListenOnAllIPs", Kind::Bool, "false",

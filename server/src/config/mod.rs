@@ -223,6 +223,11 @@ impl Config {
         effective::EffectiveSettings::new(self.settings.clone()).flag("replica.earlyCommit")
     }
 
+    /// How long this member holds its clients through a change of leader (`failover.holdTimeoutMs`).
+    pub fn hold_timeout(&self) -> std::time::Duration {
+        effective::EffectiveSettings::new(self.settings.clone()).millis("failover.holdTimeoutMs")
+    }
+
     /// Gives a key of the admin server the container image's default, unless it is set. Returns true if it was not.
     pub(crate) fn set_admin_default(&mut self, key: &str, value: &str) -> bool {
         if self.settings.iter().any(|setting| setting.key == key) {

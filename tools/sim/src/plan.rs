@@ -31,7 +31,7 @@
 
 use super::aim::{self, Crash, Step};
 use super::change::Change;
-use super::settings::{Drill, Reconfig, Settings, pick};
+use super::settings::{Drill, Failover, Reconfig, Settings, pick};
 use corral_zab::PeerPort;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -99,6 +99,8 @@ pub enum Kind {
     Death(usize),
     /// A process shuts down gracefully while one of its clients does not read, and is restarted.
     Shutdown(usize),
+    /// The operator moves the leadership to this member, or to the best other one if it leads already.
+    Transfer(usize),
     /// A member loses power and is restarted.
     PowerLoss(usize),
     /// All members lose power at once.
@@ -240,6 +242,7 @@ impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Kind::Death(member) => write!(f, "server {} dies", member + 1),
+            Kind::Transfer(member) => write!(f, "the leadership is moved to server {}, or away from it", member + 1),
             Kind::Shutdown(member) => write!(f, "server {} shuts down", member + 1),
             Kind::PowerLoss(member) => write!(f, "server {} loses power", member + 1),
             Kind::Blackout => f.write_str("all servers lose power"),
@@ -327,6 +330,24 @@ const LOSSES: [Loss; 5] = [Loss::FlippedBit, Loss::EmptyDisk, Loss::EmptyDisk, L
 impl Plan {
     /// Draws the plan of a seed.
     pub fn new(seed: u64, size: Size) -> Plan {
+        let random = &mut SmallRng::seed_from_u64(seed ^ 0x686f_6c64);
+        let mut plan = Plan::without_failover(seed, size);
+        if random.random_ratio(1, 8) {
+            return plan;
+        }
+
+        plan.settings.failover = Some(Failover::draw(random));
+        let share = pick(random, &[0, 1, 1, 4]);
+        for fault in &mut plan.faults {
+            if !matches!(fault.kind, Kind::Reconfigure(..)) && random.random_ratio(share, 8) {
+                fault.kind = Kind::Transfer(random.random_range(0..size.servers + size.observers));
+            }
+        }
+        plan
+    }
+
+    /// The same plan for members that close all connections at a change of leader.
+    pub fn without_failover(seed: u64, size: Size) -> Plan {
         let random = &mut SmallRng::seed_from_u64(seed ^ 0x706c_616e);
         let mut settings = Settings::draw(seed, random);
         let kinds = draw_kinds(&mut settings, random);

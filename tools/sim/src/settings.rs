@@ -70,6 +70,33 @@ pub struct Settings {
     pub names_fuzzy_ends: bool,
     /// The sizes from which snapshots are recycled, read by several threads, and written while they arrive.
     pub thresholds: Thresholds,
+    /// With `None`, members neither hold their clients nor transfer their leadership, like those of release 0.3.0.
+    pub failover: Option<Failover>,
+}
+
+/// The settings of a run in which members hold their clients through a change of leader.
+#[derive(Clone, Copy, Debug)]
+pub struct Failover {
+    /// `failover.holdTimeoutMs`, for short ticks.
+    pub hold_timeout: Duration,
+    /// The bound on the changes that a hold withholds.
+    pub changes_bytes_max: usize,
+    /// Now and then a member restarts without the feature, as in a rolling upgrade.
+    pub has_mixed_releases: bool,
+}
+
+impl Failover {
+    /// A hold that only the timeouts of the sessions limit.
+    pub const PLAIN: Failover =
+        Failover { hold_timeout: Duration::from_secs(1), changes_bytes_max: 1 << 20, has_mixed_releases: false };
+
+    pub(super) fn draw(random: &mut SmallRng) -> Failover {
+        Failover {
+            hold_timeout: Duration::from_millis(pick(random, &[0, 25, 100, 100, 400, 400, 1000, 1000])),
+            changes_bytes_max: pick(random, &[300, 1 << 20, 1 << 20, 1 << 20]),
+            has_mixed_releases: random.random_ratio(1, 5),
+        }
+    }
 }
 
 /// An operation or an outage that spans many timeouts.
@@ -151,6 +178,7 @@ impl Settings {
         drill: None,
         names_fuzzy_ends: true,
         thresholds: Thresholds::PRODUCTION,
+        failover: None,
     };
 
     /// A time that is given for short ticks, in proportion to the ticks of this run.

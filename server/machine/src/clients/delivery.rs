@@ -7,6 +7,7 @@
 //! **Invariants**: a delivery is queued before the tree's write lock is released, so a worker that reads the
 //! tree finds everything that led to this state in its queue; replies and changes are each in zxid order.
 
+use super::hold::{HoldLimits, ReleaseReason};
 use super::watch::WatchKind;
 use crate::requests::session::ConnId;
 use crate::stages::TimedWrite;
@@ -82,6 +83,17 @@ pub enum Item {
         /// True if it serves read-only clients from now on.
         read_only: bool,
     },
+    /// This member has lost its leader or its leadership. Connections stay open, and get no further reply or event.
+    Hold(HoldLimits),
+    /// The hold is over, and the connections continue.
+    Resume,
+    /// A change of leader closes a connection.
+    Release {
+        /// The connection. `None` stands for all of them, and ends a hold.
+        conn: Option<ConnId>,
+        /// Why it cannot continue.
+        reason: ReleaseReason,
+    },
     /// This member begins to serve, and offers these extensions of ClickHouse Keeper.
     Features(Features),
 }
@@ -98,6 +110,18 @@ impl Delivery {
         let items = Vec::with_capacity(self.items.len().next_power_of_two().min(PREALLOCATED_ITEMS_MAX));
         let bytes = Vec::with_capacity(self.bytes.len().next_power_of_two().min(PREALLOCATED_BYTES_MAX));
         std::mem::replace(self, Delivery { items, bytes, ..Delivery::default() })
+    }
+
+    /// Appends the items of `later`.
+    pub(crate) fn append(&mut self, later: Delivery) {
+        let offset = self.bytes.len();
+        self.bytes.extend_from_slice(&later.bytes);
+        for mut item in later.items {
+            if let Item::Reply { frame: range, .. } | Item::Watch { path: range, .. } = &mut item {
+                *range = range.start + offset..range.end + offset;
+            }
+            self.items.push(item);
+        }
     }
 
     /// Returns true if the delivery has neither messages nor changes.

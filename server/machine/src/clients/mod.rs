@@ -4,6 +4,7 @@
 //! **Not here**: how requests are carried out ([`crate::replica`]), sockets (`corral_server::process`).
 
 pub mod delivery;
+pub mod hold;
 pub mod session_passwords;
 pub mod watch;
 pub mod watch_filter;

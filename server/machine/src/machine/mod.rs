@@ -330,6 +330,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
             self.run(now, |run| run.catch_up());
         }
         self.clients.worker.review_large_reads(now.uptime);
+        self.clients.worker.check_hold(now.uptime);
 
         // The disk takes longest, so its batch goes out before the replies and before the next time slice of *long
         // work*, such as a huge getChildren reply.

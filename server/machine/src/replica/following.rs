@@ -17,16 +17,19 @@
 //! **Not here**: the protocol on the link ([`corral_zab::learner`]), and when transactions are applied.
 
 use super::actions::ActionQueue;
+use super::attachments::{Attachments, SessionClient};
+use super::hold::{Unanswered, UnansweredRenewal};
 use super::outbox::Outbox;
-use super::{PendingClient, WaitingSync};
+use super::{PendingClient, WaitingSync, charge};
 use crate::requests::ReadsWithWrite;
 use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;
+use corral_engine::Tree;
 use corral_proto::keeper::Features;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest, Revalidated};
 use corral_proto::request::PathVersion;
-use corral_proto::{Jute, OpCode, Request, ServerId, SessionId, TxnHeader, Xid, Zxid};
+use corral_proto::{ErrorCode, Jute, OpCode, Request, ServerId, SessionId, TxnHeader, Xid, Zxid};
 use corral_zab::message::{Extension, Message};
 use corral_zab::{LinkId, PeerOptions};
 use std::collections::{BTreeMap, VecDeque};
@@ -44,13 +47,6 @@ enum Requester<T> {
     Observer(LinkId),
 }
 
-/// The connection of a session's client, and the timeout that it has negotiated.
-#[derive(Clone, Copy)]
-pub(super) struct SessionClient {
-    pub(super) conn: ConnId,
-    pub(super) timeout_ms: i32,
-}
-
 /// A client's `sync` that the leader has not answered yet.
 struct PendingSync {
     client: PendingClient,
@@ -60,12 +56,13 @@ struct PendingSync {
 
 pub(super) struct FollowerState {
     link: LinkId,
-    /// The sessions of the clients connected here, with their timeouts in ms.
-    clients: BTreeMap<SessionId, SessionClient>,
-    /// Requests that were forwarded to the leader, by session and in order.
-    forwarded: BTreeMap<SessionId, VecDeque<Forwarded>>,
-    /// The sum of the charges for these and for `syncs`.
-    forwarded_charge: usize,
+    /// The leader, unless this member is an observer.
+    pub(super) leader: Option<ServerId>,
+    /// The other end of the link has sent [`Extension::FencesSessions`].
+    pub(super) is_fenced: bool,
+    pub(super) writes: ForwardedWrites,
+    /// The sum of the charges for `syncs`.
+    syncs_charge: usize,
     /// Clients that want to resume a session, and that wait until the leader confirms it. With the timeout in
     /// ms.
     renewals: BTreeMap<SessionId, VecDeque<Requester<SessionClient>>>,
@@ -76,7 +73,7 @@ pub(super) struct FollowerState {
     pub(super) synced: VecDeque<WaitingSync>,
     /// Sessions that were active since the last report to the leader, with their timeouts in ms.
     pub(super) touched_sessions: BTreeMap<SessionId, i32>,
-    /// On an observer master: the link behind which each resumed session is. That is `link` for its own clients.
+    /// On an observer master: the link behind which each session is that was resumed or has written here. That is `link` for its own clients.
     session_links: BTreeMap<SessionId, LinkId>,
     /// When the leader has begun to synchronize this learner.
     pub(super) synchronizes_since: Option<Duration>,
@@ -88,19 +85,64 @@ pub(super) struct FollowerState {
 pub(super) struct Forwarded {
     pub(super) number: Xid,
     pub(super) client: PendingClient,
+    /// Its packet, for a later leader.
+    pub(super) packet: Message,
     /// The reads that are answered before it.
     pub(super) reads: Option<ReadsWithWrite>,
     /// The memory that it takes here, on the link and at the leader, in bytes.
     pub(super) charge: usize,
 }
 
+/// The writes that were forwarded to the leader, by session and in order.
+#[derive(Default)]
+pub(super) struct ForwardedWrites {
+    by_session: BTreeMap<SessionId, VecDeque<Forwarded>>,
+    charge: usize,
+}
+
+impl ForwardedWrites {
+    fn push(&mut self, request: Forwarded) {
+        self.charge += request.charge;
+        self.by_session.entry(request.client.session).or_default().push_back(request);
+    }
+
+    /// The local client that requested this transaction, with the reads to answer before it. `None` if no
+    /// local client did.
+    pub(super) fn take_requesting_client(
+        &mut self,
+        header: &TxnHeader,
+    ) -> Option<(PendingClient, Option<ReadsWithWrite>)> {
+        let waiting = self.by_session.get_mut(&header.session)?;
+        debug_assert!(!waiting.is_empty(), "a session is listed only while it has forwarded requests");
+        let request = waiting.pop_front_if(|request| request.number == header.cxid);
+        if waiting.is_empty() {
+            self.by_session.remove(&header.session);
+        }
+
+        let Forwarded { client, reads, charge, .. } = request?;
+        self.charge -= charge;
+        Some((client, reads))
+    }
+
+    /// Forgets the requests of a session, and releases their charge.
+    fn forget(&mut self, session: SessionId) {
+        let requests = self.by_session.remove(&session).unwrap_or_default();
+        self.charge -= requests.iter().map(|request| request.charge).sum::<usize>();
+    }
+
+    pub(super) fn into_requests(self) -> impl Iterator<Item = Forwarded> {
+        self.by_session.into_values().flatten()
+    }
+}
+
 impl FollowerState {
-    pub(super) fn new(link: LinkId) -> FollowerState {
+    pub(super) fn new(link: LinkId, leader: Option<ServerId>) -> FollowerState {
         FollowerState {
             link,
-            clients: BTreeMap::new(),
-            forwarded: BTreeMap::new(),
-            forwarded_charge: 0,
+            leader,
+            is_fenced: false,
+            writes: ForwardedWrites::default(),
+            syncs_charge: 0,
             renewals: BTreeMap::new(),
             syncs: VecDeque::new(),
             synced: VecDeque::new(),
@@ -116,46 +158,37 @@ impl FollowerState {
         self.link
     }
 
-    /// The number of global sessions whose clients are connected here.
-    pub(super) fn sessions(&self) -> usize {
-        self.clients.len()
-    }
-
     /// The bytes that are charged for the requests that wait for the leader.
     pub(super) fn forwarded_charge(&self) -> usize {
-        if self.forwarded.is_empty() && self.syncs.is_empty() {
-            debug_assert_eq!(self.forwarded_charge, 0, "only requests that wait for the leader are charged");
+        let charge = self.writes.charge + self.syncs_charge;
+        if self.writes.by_session.is_empty() && self.syncs.is_empty() {
+            debug_assert_eq!(charge, 0, "only requests that wait for the leader are charged");
         }
-        self.forwarded_charge
+        charge
     }
 
-    /// Makes `client` the owner of a new global session.
-    pub(super) fn attach_client(&mut self, session: SessionId, client: SessionClient) {
-        self.clients.insert(session, client);
-    }
+    /// Ends this role, and returns what its own clients still wait for.
+    pub(super) fn into_unanswered(self) -> Unanswered {
+        let mut unanswered = Unanswered::default();
+        unanswered.writes = self.writes;
 
-    /// The connection that has last owned a session here.
-    pub(super) fn connection(&self, session: SessionId) -> Option<ConnId> {
-        self.clients.get(&session).map(|client| client.conn)
-    }
-
-    /// Takes a session from the connection that owns it, and returns that connection.
-    pub(super) fn detach_client(&mut self, session: SessionId) -> Option<ConnId> {
-        self.clients.remove(&session).map(|client| client.conn)
-    }
-
-    /// Marks a session as active, if its client is connected here.
-    pub(super) fn touch(&mut self, session: SessionId) {
-        if let Some(client) = self.clients.get(&session) {
-            self.touched_sessions.insert(session, client.timeout_ms);
+        for sync in self.synced {
+            unanswered.push_sync(sync.client, sync.path);
         }
-    }
+        for requester in self.syncs {
+            if let Requester::Client(sync) = requester {
+                unanswered.push_sync(sync.client, sync.path);
+            }
+        }
 
-    /// Marks a session as active and returns true, if `conn` owns it.
-    pub(super) fn touch_if_owned_by(&mut self, conn: ConnId, session: SessionId) -> bool {
-        let Some(owner) = self.clients.get(&session).filter(|owner| owner.conn == conn) else { return false };
-        self.touched_sessions.insert(session, owner.timeout_ms);
-        true
+        for (session, requesters) in self.renewals {
+            for requester in requesters {
+                if let Requester::Client(SessionClient { conn, timeout_ms }) = requester {
+                    unanswered.renewals.push(UnansweredRenewal { conn, session: Some(session), timeout_ms });
+                }
+            }
+        }
+        unanswered
     }
 
     /// Copies of a `ping` to the leader that report the sessions which were active since the last report.
@@ -175,7 +208,7 @@ impl FollowerState {
 
     /// Returns true if a request of this connection waits for the leader, or a `sync` for the tree.
     pub(super) fn has_unanswered(&self, conn: ConnId, session: SessionId) -> bool {
-        self.forwarded.contains_key(&session)
+        self.writes.by_session.contains_key(&session)
             || self
                 .syncs
                 .iter()
@@ -183,15 +216,27 @@ impl FollowerState {
             || self.synced.iter().any(|sync| sync.client.conn == conn)
     }
 
-    /// Records a request of `session` that is sent to the leader.
-    pub(super) fn forward(&mut self, session: SessionId, request: Forwarded) {
-        self.forwarded_charge += request.charge;
-        self.forwarded.entry(session).or_default().push_back(request);
+    /// Forwards a write to the leader.
+    pub(super) fn forward(&mut self, request: Forwarded, actions: &mut ActionQueue) {
+        actions.send(self.link, request.packet.clone());
+        self.writes.push(request);
     }
 
-    /// Records a `sync` that is sent to the leader.
-    pub(super) fn forward_sync(&mut self, client: PendingClient, path: Option<Box<str>>, charge: usize) {
-        self.forwarded_charge += charge;
+    /// Forwards a `sync` to the leader.
+    pub(super) fn forward_sync(
+        &mut self,
+        client: PendingClient,
+        path: Option<Box<str>>,
+        number: Xid,
+        who: Option<&Identities>,
+        actions: &mut ActionQueue,
+    ) {
+        let body = Request::Sync(path.as_deref()).to_vec();
+        let request = ForwardedRequest { session: client.session, xid: number, op: OpCode::Sync.code(), body: &body };
+        actions.send(self.link, request_packet(request, who));
+
+        let charge = charge(body.len() + who.map_or(0, |who| who.encoded().len()), None);
+        self.syncs_charge += charge;
         self.syncs.push_back(Requester::Client(PendingSync { client, path, charge }));
     }
 
@@ -201,32 +246,12 @@ impl FollowerState {
         match self.syncs.pop_front()? {
             Requester::Observer(link) => Some(link),
             Requester::Client(PendingSync { client, path, charge }) => {
-                self.forwarded_charge -= charge;
+                self.syncs_charge -= charge;
                 debug_assert!(self.synced.back().is_none_or(|last| last.zxid <= committed), "syncs wait in order");
                 self.synced.push_back(WaitingSync { zxid: committed, client, path });
                 None
             }
         }
-    }
-
-    /// Forwards a request to the leader. Apache's leaders need the client's identities (`who`). Requests of
-    /// the learner itself have none.
-    pub(super) fn send_request(
-        &self,
-        request: ForwardedRequest<'_>,
-        who: Option<&Identities>,
-        actions: &mut ActionQueue,
-    ) {
-        let auth = who.map(|who| who.encoded().clone());
-        let message = Message { auth, ..Message::with(PacketKind::Request, Zxid(-1), request.to_vec()) };
-        actions.send(self.link, message);
-    }
-
-    /// Requests the creation of a session from the leader.
-    pub(super) fn send_create_session(&self, session: SessionId, timeout_ms: i32, actions: &mut ActionQueue) {
-        let body = timeout_ms.to_be_bytes();
-        let request = ForwardedRequest { session, xid: Xid(0), op: OpCode::CreateSession.code(), body: &body };
-        self.send_request(request, None, actions);
     }
 
     /// Requests the revalidation of a session that a client wants to resume here.
@@ -236,12 +261,7 @@ impl FollowerState {
         client: SessionClient,
         options: &PeerOptions,
         actions: &mut ActionQueue,
-        outbox: &mut Outbox,
     ) {
-        // Requests that still arrive on the client's earlier connection must not be forwarded after
-        // this packet. The leader would order them after requests that the client has sent through
-        // other servers in the meantime.
-        let former_owner = self.clients.remove(&session);
         if options.has_observer_masters {
             self.session_links.insert(session, self.link);
         }
@@ -251,16 +271,18 @@ impl FollowerState {
         let body = ActiveSession { session, timeout_ms: client.timeout_ms }.to_vec();
         let message = Message::with(PacketKind::Revalidate, Zxid(-1), body);
         actions.send(self.link, message);
-
-        if let Some(former_owner) = former_owner {
-            outbox.close(former_owner.conn);
-        }
     }
 
-    /// Passes the result of a revalidation to the client or observer that waits for it.
-    pub(super) fn on_revalidated(&mut self, message: &Message, actions: &mut ActionQueue, outbox: &mut Outbox) {
-        let Ok(Revalidated { session, valid }) = Revalidated::decode(message.bytes()) else { return };
-        let Some(waiting) = self.renewals.get_mut(&session) else { return };
+    /// Passes the result of a revalidation to whoever waits for it. Returns the session with its client, if that is
+    /// connected here and has resumed it.
+    pub(super) fn on_revalidated(
+        &mut self,
+        message: &Message,
+        actions: &mut ActionQueue,
+        outbox: &mut Outbox,
+    ) -> Option<(SessionId, SessionClient)> {
+        let Revalidated { session, valid } = Revalidated::decode(message.bytes()).ok()?;
+        let waiting = self.renewals.get_mut(&session)?;
         let requester = waiting.pop_front().expect("a session is listed only while a revalidation is pending");
 
         let is_latest = waiting.is_empty();
@@ -271,51 +293,36 @@ impl FollowerState {
             self.session_links.remove(&session);
         }
 
-        let client = match requester {
-            Requester::Client(client) => client,
-            Requester::Observer(link) => return actions.send(link, message.clone()),
-        };
-        if !valid {
-            return outbox.reject_session(client.conn);
-        }
-        if !is_latest {
+        match requester {
+            Requester::Observer(link) => actions.send(link, message.clone()),
+            Requester::Client(client) if !valid => outbox.reject_session(client.conn),
             // The session has been resumed again meanwhile, here or on an observer. The leader cannot tell these apart.
-            return outbox.close(client.conn);
+            Requester::Client(client) if !is_latest => outbox.close(client.conn),
+            Requester::Client(client) => return Some((session, client)),
         }
-
-        if let Some(former_owner) = self.clients.insert(session, client) {
-            outbox.close(former_owner.conn);
-        }
-        outbox.accept_session(client.conn, session, client.timeout_ms);
+        None
     }
 
     /// Forgets the requests of a session that has ended. If a leader has left one of them unanswered, its charge ends
-    /// here. Returns the connection that owned the session.
-    pub(super) fn session_closed(&mut self, session: SessionId) -> Option<ConnId> {
+    /// here.
+    pub(super) fn session_closed(&mut self, session: SessionId) {
         self.touched_sessions.remove(&session);
         self.session_links.remove(&session);
-        let requests = self.forwarded.remove(&session).unwrap_or_default();
-        self.forwarded_charge -= requests.iter().map(|request| request.charge).sum::<usize>();
-        self.detach_client(session)
+        self.writes.forget(session);
     }
+}
 
-    /// The local client that requested this transaction, with the reads to answer before it. `None` if no
-    /// local client did.
-    pub(super) fn take_requesting_client(
-        &mut self,
-        header: &TxnHeader,
-    ) -> Option<(PendingClient, Option<ReadsWithWrite>)> {
-        let waiting = self.forwarded.get_mut(&header.session)?;
-        debug_assert!(!waiting.is_empty(), "a session is listed only while it has forwarded requests");
-        let request = waiting.pop_front_if(|request| request.number == header.cxid);
-        if waiting.is_empty() {
-            self.forwarded.remove(&header.session);
-        }
+/// The packet that forwards a request. Apache's leaders need the client's identities (`who`). Requests of the learner
+/// itself have none.
+pub(super) fn request_packet(request: ForwardedRequest<'_>, who: Option<&Identities>) -> Message {
+    let auth = who.map(|who| who.encoded().clone());
+    Message { auth, ..Message::with(PacketKind::Request, Zxid(-1), request.to_vec()) }
+}
 
-        let Forwarded { client, reads, charge, .. } = request?;
-        self.forwarded_charge -= charge;
-        Some((client, reads))
-    }
+/// The packet that requests the creation of a session.
+pub(super) fn create_session_packet(session: SessionId, timeout_ms: i32) -> Message {
+    let body = timeout_ms.to_be_bytes();
+    request_packet(ForwardedRequest { session, xid: Xid(0), op: OpCode::CreateSession.code(), body: &body }, None)
 }
 
 /// The requests that an observer master passes between its observers and its leader (`observerMasterPort`).
@@ -333,8 +340,10 @@ impl FollowerState {
     /// Handles an observer's packet about sessions or requests. The error describes a malformed packet.
     pub(super) fn on_observer_request(
         &mut self,
+        tree: &Tree,
         link: LinkId,
         message: Message,
+        attachments: &mut Attachments,
         actions: &mut ActionQueue,
         outbox: &mut Outbox,
     ) -> Result<(), &'static str> {
@@ -348,23 +357,38 @@ impl FollowerState {
                     return Err("a REVALIDATE that cannot be decoded");
                 };
                 self.session_links.insert(session, link);
-                let former_owner = self.clients.remove(&session);
+                let former_owner = attachments.detach(session);
                 self.renewals.entry(session).or_default().push_back(Requester::Observer(link));
 
                 actions.send(self.link, message);
                 if let Some(former_owner) = former_owner {
-                    outbox.close(former_owner.conn);
+                    outbox.close(former_owner);
                 }
             }
-            _ => self.relay_request(link, message, actions)?,
+            _ => self.relay_request(tree, link, message, actions)?,
         }
         Ok(())
+    }
+
+    /// Returns true if a write of `session` from behind `link` may go on. The first write takes a session that has not
+    /// been resumed here, because two members may have held a connection of it.
+    pub(super) fn claim(&mut self, tree: &Tree, session: SessionId, link: LinkId) -> bool {
+        if let Some(owner) = self.session_links.get(&session) {
+            return *owner == link;
+        }
+
+        // A local session cannot move, and may end without a transaction.
+        if tree.sessions().contains_key(&session) {
+            self.session_links.insert(session, link);
+        }
+        true
     }
 
     /// Passes an observer's write or `sync` to the leader. A write whose session has moved is replaced by one that
     /// fails.
     fn relay_request(
         &mut self,
+        tree: &Tree,
         link: LinkId,
         mut message: Message,
         actions: &mut ActionQueue,
@@ -375,7 +399,7 @@ impl FollowerState {
 
         if request.op == OpCode::Sync.code() {
             self.syncs.push_back(Requester::Observer(link));
-        } else if self.session_links.get(&request.session).is_some_and(|owner| *owner != link) {
+        } else if !self.claim(tree, request.session, link) {
             let notice = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
             let notice = notice.with_extension(Extension::SessionMoved, request.session.0 as u64);
             actions.send(link, notice);
@@ -392,9 +416,12 @@ impl FollowerState {
 /// Encodes a substitute for a request that must not be executed, but whose learner waits for a transaction. Every
 /// leader turns the deletion of an invalid path into an error.
 pub fn failing_substitute(request: ForwardedRequest<'_>) -> Vec<u8> {
-    let body = Request::Delete(PathVersion { path: "", version: -1 }).to_vec();
-    ForwardedRequest { op: OpCode::Delete.code(), body: &body, ..request }.to_vec()
+    ForwardedRequest { op: OpCode::Delete.code(), body: &FAILING_DELETE.to_vec(), ..request }.to_vec()
 }
+
+pub(super) const FAILING_DELETE: Request<'static> = Request::Delete(PathVersion { path: "", version: -1 });
+/// The error with which it fails.
+pub(super) const SUBSTITUTE_ERROR: ErrorCode = ErrorCode::BadArguments;
 
 /// Numbers the requests that this member forwards, from the range for its id modulo 128. Each process starts at a
 /// random offset, which makes a collision with an earlier process, or with a member that shares the range, unlikely.

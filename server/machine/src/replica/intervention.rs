@@ -1,16 +1,19 @@
-//! What an operator can do to one session.
+//! What an operator can do to one session, and to the leadership.
 //!
 //! **Invariant**: a global session ends with the same transaction as one that expires.
 //!
 //! **Not here**: how the order reaches the member that can carry it out ([`crate::machine`]).
 
+use super::following::request_packet;
 use super::{Now, Replica, Role};
 use crate::requests::session::{ConnId, Owner};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::peer::learner::ForwardedRequest;
-use corral_proto::{OpCode, SessionId, Xid};
+use corral_proto::{OpCode, ServerId, SessionId, Xid};
+use corral_zab::TransferError;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// An operator's order about a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,12 +53,21 @@ impl Replica {
 
     /// The connection that has last owned a session here. Only its worker knows whether it is still open.
     pub fn last_connection(&self, session: SessionId) -> Option<ConnId> {
-        let global = match &self.role {
-            Role::Leading(leading) => leading.sessions.connection(session),
-            Role::Following(following) => following.connection(session),
-            Role::Idle => None,
-        };
-        global.or_else(|| self.local_sessions.connection(session))
+        self.attachments.connection(session).or_else(|| self.local_sessions.connection(session))
+    }
+
+    /// See [`ZabPeer::transfer_leadership`](corral_zab::ZabPeer::transfer_leadership).
+    ///
+    /// # Errors
+    /// The transfer cannot begin.
+    pub fn transfer_leadership(&mut self, now: Duration, target: Option<ServerId>) -> Result<ServerId, TransferError> {
+        self.step(now, |zab, out| zab.transfer_leadership(now, target, out))
+    }
+
+    /// Asks the leader to transfer its leadership to this member. Returns false unless this is a follower that serves,
+    /// and its leader knows transfers.
+    pub fn request_leadership(&mut self, now: Duration) -> bool {
+        self.fences_sessions() && self.step(now, |zab, out| zab.request_leadership(out))
     }
 
     /// Asks a leader without this feature to end a global session. ZooKeeper does that for any learner, and Corral
@@ -65,7 +77,7 @@ impl Replica {
             && self.serving
         {
             let request = ForwardedRequest { session, xid: Xid(0), op: OpCode::CloseSession.code(), body: &[] };
-            following.send_request(request, None, &mut self.actions);
+            self.actions.send(following.link(), request_packet(request, None));
         }
     }
 }

@@ -4,8 +4,8 @@
 //! ZooKeeper's members and earlier releases send no list, so a learner that synchronizes with one offers only the read
 //! extensions.
 //!
-//! **Invariant**: the workers get the flags before the first session of a role. All connections are closed when the
-//! role ends, so the flags that a client has read stay valid for its connection.
+//! **Invariant**: the workers get the flags before the first session of a role. A connection outlasts a role only
+//! if the next one has the same flags, so the flags that a client has read stay valid for its connection.
 //!
 //! **Not here**: the extensions themselves ([`crate::requests::keeper`], [`crate::clients::worker`]).
 

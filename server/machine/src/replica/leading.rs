@@ -112,6 +112,13 @@ impl LeaderState {
         }
     }
 
+    /// Returns the waiting handshakes to their workers, because the leadership ends.
+    pub(super) fn resume_all_handshakes(&mut self, outbox: &mut Outbox) {
+        for (_, conn) in self.handshakes.drain(..) {
+            outbox.resume_handshake(conn);
+        }
+    }
+
     pub(super) fn deferred_handshakes(&self) -> usize {
         self.handshakes.len()
     }

@@ -12,6 +12,7 @@
 //! They coordinate parts that own their state:
 //!
 //! - `leading`, `following`: what a leader or a learner keeps for clients, until its role ends;
+//! - `attachments`, `hold`: the sessions of its clients, and what it keeps for them between two roles;
 //! - `read_only`: whether reads are served without a quorum;
 //! - `proposals`: the transactions that are logged but not applied;
 //! - `verification`: the checks that the tree is what the member claims;
@@ -41,8 +42,10 @@
 //! ([`crate::clients::worker`]) and of members (`corral_server::process`).
 
 mod actions;
+mod attachments;
 mod barrier;
 mod following;
+mod hold;
 mod intervention;
 mod keeper;
 mod leading;
@@ -66,8 +69,9 @@ pub use stats::{ElectionCounters, ReplicaCounters};
 pub use txn_ages::TxnTimes;
 
 use crate::clients::delivery::Delivery;
+use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
-use crate::options::{AccessOptions, ReaperOptions, SequencerOptions};
+use crate::options::{AccessOptions, HoldOptions, ReaperOptions, SequencerOptions};
 use crate::requests::answer::build_reply;
 use crate::requests::audit::log_ephemerals;
 use crate::requests::outstanding::Outstanding;
@@ -75,6 +79,7 @@ use crate::requests::session::{ConnId, Sessions};
 use crate::requests::throttle::{Throttle, ThrottleOptions};
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use actions::ActionQueue;
+use attachments::{Attachments, ends_connection};
 use barrier::Barrier;
 use bytes::BytesMut;
 use corral_engine::Tree;
@@ -87,7 +92,8 @@ use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::{MemberEpochs, Record};
 use corral_zab::roster::Credentials;
 use corral_zab::{Action, Membership, PeerOptions, ZabPeer};
-use following::{FollowerState, RequestNumbers};
+use following::{FollowerState, RequestNumbers, SUBSTITUTE_ERROR};
+use hold::Hold;
 use leading::LeaderState;
 use outbox::Outbox;
 use proposals::{Proposal, Proposals};
@@ -169,6 +175,14 @@ pub struct Replica {
     read_only: ReadOnlyMode,
     session_gate: SessionGate,
     local_sessions: Sessions,
+    attachments: Attachments,
+    /// See [`Replica::enable_failover`].
+    hold_options: Option<HoldOptions>,
+    hold: Option<Box<Hold>>,
+    /// The changes of a hold that has just ended. They go with the next delivery.
+    resumed_changes: Vec<Change>,
+    /// The number of requests that its clients have sent.
+    requests: u64,
     /// See [`Replica::await_end`].
     awaited_end: Option<SessionId>,
     barrier: Option<Barrier>,
@@ -217,17 +231,24 @@ enum TxnOrigin {
 #[derive(Clone, Copy)]
 struct PendingClient {
     conn: ConnId,
+    session: SessionId,
     xid: Xid,
     op: OpCode,
-    /// The request would create an ephemeral node in a local session. Its transaction is an error that only holds the
-    /// reply's place.
-    is_refused: bool,
+    reply: Reply,
+    /// The request's position among all requests of this member's clients.
+    order: u64,
 }
 
-impl PendingClient {
-    fn of(request: &WriteRequest<'_>) -> PendingClient {
-        PendingClient { conn: request.conn, xid: request.xid, op: request.op, is_refused: false }
-    }
+/// What a client is sent when its transaction is applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reply {
+    /// The result of the transaction.
+    Result,
+    /// The request would create an ephemeral node in a local session. Its transaction is an error that only holds the
+    /// reply's place.
+    Refusal,
+    /// The member has made the request, to log that the session has moved here.
+    Nothing,
 }
 
 /// A `sync` that is answered when everything up to `zxid` is applied.
@@ -264,6 +285,11 @@ impl Replica {
             read_only: ReadOnlyMode::new(options.read_only_after),
             session_gate: SessionGate::new(options.first_session, throttle),
             local_sessions: Sessions::new(options.peer.tick),
+            attachments: Attachments::default(),
+            hold_options: None,
+            hold: None,
+            resumed_changes: Vec::new(),
+            requests: 0,
             awaited_end: None,
             barrier: None,
             request_numbers: RequestNumbers::new(options.peer.me, options.seed),
@@ -347,6 +373,11 @@ impl Replica {
         now: Duration,
         mut changes: Option<&mut Vec<Change>>,
     ) {
+        let mut resumed_changes = std::mem::take(&mut self.resumed_changes);
+        if let Some(changes) = &mut changes {
+            changes.append(&mut resumed_changes);
+        }
+
         let mut applied_bytes = 0;
         let mut prefetched = 0;
         for _ in 0..limits.txns {
@@ -371,6 +402,13 @@ impl Replica {
         }
     }
 
+    /// The client of a request that is taken now.
+    fn pending_client(&mut self, request: &WriteRequest<'_>, reply: Reply) -> PendingClient {
+        let WriteRequest { conn, session, xid, op, .. } = *request;
+        self.requests += 1;
+        PendingClient { conn, session, xid, op, reply, order: self.requests }
+    }
+
     /// Applies what is committed and starts to serve clients.
     pub fn serve(&mut self, tree: &mut Tree, now: Duration) {
         if self.zab.serves() {
@@ -390,7 +428,12 @@ impl Replica {
             // An epoch start is not a transaction, but clients may have seen its zxid on other members.
             tree.begin_epoch(Zxid::new(self.epochs().current, 0));
         }
+        let (_, config_version) = tree.config();
         reconfig::publish_members(&self.zab, tree);
+        if tree.config().1 != config_version {
+            // No transaction would fire the watches on that node.
+            self.release_clients(ReleaseReason::TreeReplaced);
+        }
         self.check_position(tree);
 
         match &mut self.role {
@@ -435,7 +478,7 @@ impl Replica {
                 prefetched = self.proposals.prefetch(tree, self.outstanding_txns());
             }
             prefetched -= 1;
-            self.apply_one(tree, now, None);
+            self.apply_tentatively(tree, now);
         }
     }
 
@@ -462,6 +505,10 @@ impl Replica {
         assert!(entry.header.zxid == zxid, "the record has the zxid of its proposal");
         if matches!(from, TxnOrigin::Nobody) {
             self.stats.count_remote_txn();
+            // A leader knows where the sessions of its own epoch are.
+            if !(leads && self.serving || mutation::is_on(Mutation::HeldWritesAreSentTwice)) {
+                self.attachments.on_remote_txn(&entry);
+            }
         }
 
         if !mutation::is_on(Mutation::ReadsSeeTheWriteBehindThem)
@@ -556,21 +603,34 @@ impl Replica {
         let closes_session = matches!(entry.txn, Txn::CloseSession { .. });
         let former_owner = if closes_session { self.session_closed(session, now) } else { None };
         let TxnOrigin::Client(client) = from else {
-            if let Some(conn) = former_owner {
-                self.outbox.close(conn);
+            match former_owner {
+                Some(conn) if self.hold.is_some() => self.outbox.release(conn, ReleaseReason::SessionEnded),
+                Some(conn) => self.outbox.close(conn),
+                None => {}
             }
             return;
         };
 
-        if client.is_refused {
+        if client.reply == Reply::Refusal {
             let error = ErrorCode::EphemeralOnLocalSession.code();
             self.outbox.reply(client, zxid, error, &Response::Empty, false);
         } else if matches!(entry.txn, Txn::Error(code) if ends_connection(code)) {
+            if self.attachments.connection(session) == Some(client.conn) {
+                self.attachments.detach(session);
+            }
             self.outbox.close(client.conn);
-        } else {
+        } else if self.hold.is_some() && self.may_be_substituted(&entry.txn) {
+            self.release(client.conn, session, ReleaseReason::SessionMoved);
+        } else if client.reply == Reply::Result {
             let (error, body) = build_reply(&entry.txn, parts, applied);
             self.outbox.reply(client, zxid, error, &body, closes_session);
         }
+    }
+
+    /// Returns true if an observer master may have replaced the request of this transaction, because its session had
+    /// moved. The master says so in another packet, which is lost with the link.
+    fn may_be_substituted(&self, txn: &Txn<'_>) -> bool {
+        self.options.peer.has_observer_masters && matches!(txn, Txn::Error(code) if *code == SUBSTITUTE_ERROR.code())
     }
 
     /// Records that a transaction was appended to `log`. Its leader has created it at `created_ms`. `reads` are
@@ -668,12 +728,6 @@ impl Replica {
     fn tick_time(&self) -> Duration {
         self.options.peer.tick
     }
-}
-
-/// Returns true for errors after which the connection is closed without a reply: its session has moved to
-/// another connection or is gone.
-fn ends_connection(code: i32) -> bool {
-    matches!(ErrorCode::from_code(code), Some(ErrorCode::SessionMoved | ErrorCode::SessionExpired))
 }
 
 /// The charge for a write of this size, and for the reads that go with it.

@@ -2,7 +2,7 @@
 //! and the clients. All other actions are left for the caller ([`Replica::take_actions`]).
 //!
 //! **Invariant**: a replica serves no clients while its peer does not, except for reads ([`super::read_only`]). Clients
-//! that were connected are disconnected and must connect again.
+//! that were connected are held ([`super::hold`]), or disconnected.
 //!
 //! **Not here**: the protocol, its roles and its timeouts ([`corral_zab`]); requests of clients ([`super::writes`]).
 
@@ -10,7 +10,8 @@ use super::following::FollowerState;
 use super::keeper::{self, leaders_features};
 use super::leading::LeaderState;
 use super::reconfig::reconfigured;
-use super::{Now, Replica, Role, TxnOrigin};
+use super::{Now, Replica, Reply, Role, TxnOrigin};
+use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
 use crate::requests::session::Sessions;
 use corral_engine::Tree;
@@ -89,15 +90,17 @@ impl Replica {
         let header = TxnHeader::peek(record).expect("the peer has checked the transaction");
         debug_assert_eq!(header.zxid, zxid, "the peer has checked the zxid of the transaction");
 
-        let request = match &mut self.role {
-            Role::Following(following) => following.take_requesting_client(&header),
+        let request = match (&mut self.hold, &mut self.role) {
+            (Some(_), _) if mutation::is_on(Mutation::HeldWritesAreSentTwice) => None,
+            (Some(hold), _) => hold.unanswered.writes.take_requesting_client(&header),
+            (None, Role::Following(following)) => following.writes.take_requesting_client(&header),
             _ => None,
         };
 
         log.append_encoded(zxid, record, now);
         match request {
             Some((client, reads)) => {
-                if client.op != OpCode::CreateSession {
+                if client.op != OpCode::CreateSession && client.reply != Reply::Nothing {
                     self.proposed.push((header.cxid, zxid));
                 }
                 self.logged(log, header.time_ms, TxnOrigin::Client(client), reads);
@@ -106,8 +109,8 @@ impl Replica {
         }
     }
 
-    /// Queues a packet of the peer. Adds the active sessions to a heartbeat for the leader, and the digest and the
-    /// feature flags to `NEWLEADER`.
+    /// Queues a packet of the peer. Adds the active sessions to a heartbeat for the leader, and the extensions to
+    /// `NEWLEADER`.
     fn send(&mut self, link: LinkId, mut message: Message) {
         let is_heartbeat = message.kind == PacketKind::Ping && message.zxid != Message::NO_HEARTBEAT;
         if is_heartbeat
@@ -127,6 +130,9 @@ impl Replica {
             if self.options.rules.keeper_extensions {
                 message = keeper::with_features(message, &self.role, &self.read_only);
             }
+            if self.fences_sessions() {
+                message = message.with_extension(Extension::FencesSessions, 1);
+            }
         }
         self.actions.send(link, message);
     }
@@ -135,9 +141,17 @@ impl Replica {
         match transition {
             Transition::Left => self.leave_role(now),
             Transition::Abandons => self.stats.count_abandoned_leadership(),
-            Transition::Looking => self.stats.on_looking(now),
+            Transition::Looking => {
+                self.stats.on_looking(now);
+                if let Some(hold) = &mut self.hold {
+                    hold.on_looking(now);
+                }
+            }
             Transition::Elected(leader, state) => self.elected(now, leader, state),
-            Transition::Connected(link) => self.role = Role::Following(Box::new(FollowerState::new(link))),
+            Transition::Connected(link) => {
+                let leader = if self.zab.state() == PeerState::Following { self.zab.leader() } else { None };
+                self.role = Role::Following(Box::new(FollowerState::new(link, leader)));
+            }
             Transition::Stale => {
                 self.outbox.close_all(false);
                 if let Role::Leading(leading) = &mut self.role {
@@ -148,14 +162,12 @@ impl Replica {
     }
 
     fn leave_role(&mut self, now: Duration) {
-        self.role = Role::Idle;
+        let role = std::mem::replace(&mut self.role, Role::Idle);
         self.barrier = None;
-        self.proposals.detach_clients();
 
         if self.serving {
             self.serving = false;
-            self.outbox.close_all(false);
-            self.local_sessions = Sessions::new(self.tick_time());
+            self.stop_serving(role, now);
             self.stats.on_unavailable(now);
             self.read_only.schedule(&self.zab, now);
         } else {
@@ -164,8 +176,9 @@ impl Replica {
     }
 
     fn elected(&mut self, now: Duration, leader: ServerId, state: PeerState) {
-        debug_assert!(!self.serving, "clients are disconnected before a new role begins");
+        debug_assert!(!self.serving, "a role ends before the next one begins");
         let duration = self.stats.on_elected(now, state);
+        self.release_if_same_leader(leader, state);
 
         // Alerts look for these words in the logs of Apache's servers.
         let how = match duration {
@@ -185,6 +198,7 @@ impl Replica {
     /// The tree may hold parts of transactions that are yet to come. Clients see it when this member has served it.
     pub fn withhold_tree(&mut self) {
         self.read_only.disable();
+        self.release_clients(ReleaseReason::TreeReplaced);
     }
 
     /// See [`ZabPeer::set_fuzzy_range`].
@@ -215,10 +229,14 @@ impl Replica {
         }
     }
 
-    /// Ends read-only mode if this packet, which is the next one on `link`, begins a synchronization.
+    /// Ends read-only mode if this packet, which is the next one on `link`, begins a synchronization. A snapshot also
+    /// ends a hold.
     pub fn prepare_for_packet(&mut self, link: LinkId, kind: PacketKind, data: &[u8]) {
         if self.zab.begins_synchronization(link, kind, data) {
             self.end_read_only();
+            if kind == PacketKind::Snap {
+                self.release_clients(ReleaseReason::TreeReplaced);
+            }
         }
     }
 
@@ -232,9 +250,12 @@ impl Replica {
         }
     }
 
-    /// Returns true if the workers have yet to be told that read-only mode has ended.
-    pub fn is_ending_read_only(&self) -> bool {
+    /// Returns true if the workers have yet to be told that read-only mode has ended, or that a hold has begun or has
+    /// failed.
+    pub fn has_readers_to_stop(&self) -> bool {
         self.read_only.has_ended() && self.outbox.has_close_all()
+            || self.outbox.has_hold()
+            || self.outbox.has_release_all()
     }
 
     /// Returns true if this member serves read-only clients.
@@ -260,6 +281,7 @@ impl Replica {
             }
             (PacketKind::NewLeader, Role::Following(following)) if following.link() == link && !self.serving => {
                 following.leaders_features = leaders_features(&message);
+                following.is_fenced = message.extension(Extension::FencesSessions).is_some();
             }
             _ => {}
         }
@@ -285,7 +307,8 @@ impl Replica {
                 }
             }
             Role::Following(following) => {
-                if let Err(packet) = following.on_observer_request(link, message, &mut self.actions, &mut self.outbox) {
+                let Replica { attachments, actions, outbox, .. } = self;
+                if let Err(packet) = following.on_observer_request(tree, link, message, attachments, actions, outbox) {
                     self.refuse(now.uptime, link, packet);
                 }
             }
@@ -297,16 +320,19 @@ impl Replica {
     pub fn tick(&mut self, now: Duration) {
         if self.read_only.begin_if_due(&self.zab, now) {
             assert!(!self.serving, "read-only service begins only without a quorum");
+            self.release_clients(ReleaseReason::NoQuorum);
             self.outbox.close_all(true);
             self.publish_features();
         }
 
         self.step(now, |zab, out| zab.tick(now, out));
+        self.check_hold(now);
     }
 
     /// The earliest time at which [`Replica::tick`] has something to do. `None` if no timer is running.
     pub fn deadline(&self) -> Option<Duration> {
-        self.zab.deadline().into_iter().chain(self.read_only.deadline(&self.zab)).min()
+        let hold = self.hold.as_ref().map(|hold| hold.deadline());
+        [self.zab.deadline(), self.read_only.deadline(&self.zab), hold].into_iter().flatten().min()
     }
 
     /// Passes an event to the peer that concerns neither the log nor the tree, such as [`ZabPeer::accepted`].
@@ -380,6 +406,7 @@ impl Replica {
     /// See [`ZabPeer::truncated`].
     pub fn truncated(&mut self, end: Zxid) {
         self.zab.truncated(end);
+        self.release_truncated();
         self.proposals.clear();
     }
 

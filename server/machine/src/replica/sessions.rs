@@ -8,8 +8,8 @@
 //! seen.
 //!
 //! Local sessions (`localSessionsEnabled`) are known only to this member, and cost no transaction.
-//! A local session reads, watches and writes like any other. It cannot move to another member, and it ends when this
-//! member changes its role. Its first ephemeral node makes it global (`localSessionsUpgradingEnabled`), or is refused.
+//! A local session reads, watches and writes like any other. It cannot move to another member, and it ends when a
+//! change of leader closes its connection. Its first ephemeral node makes it global (`localSessionsUpgradingEnabled`), or is refused.
 //! The sessions of read-only clients are local, too ([`super::read_only`]).
 //!
 //! **Invariants**: a local session owns no node. The leader takes a session that it does not know for a learner's local
@@ -18,9 +18,11 @@
 //! **Not here**: the handshake on the connection ([`crate::clients::worker`]), the table of sessions
 //! ([`crate::requests::session`]), requests ([`super::writes`]).
 
-use super::following::{Forwarded, SessionClient};
+use super::attachments::SessionClient;
+use super::following::{Forwarded, create_session_packet};
+use super::hold::UnansweredRenewal;
 use super::writes::{Scope, Unsequenced};
-use super::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource, charge, millis};
+use super::{Now, PendingClient, Replica, Reply, Role, TxnOrigin, TxnSource, charge, millis};
 use crate::options::LocalSessions;
 use crate::requests::identity::Identities;
 use crate::requests::session::{ConnId, Owner, SessionIds};
@@ -85,7 +87,8 @@ impl Replica {
             return self.open_local(now.uptime, conn, session, timeout_ms);
         }
 
-        let client = PendingClient { conn, xid: Xid(0), op: OpCode::CreateSession, is_refused: false };
+        let op = OpCode::CreateSession;
+        let client = PendingClient { conn, session, xid: Xid(0), op, reply: Reply::Result, order: self.requests };
         match &mut self.role {
             Role::Leading(_) => {
                 let source = TxnSource::of_session(session, TxnOrigin::Client(client));
@@ -93,9 +96,9 @@ impl Replica {
             }
             Role::Following(following) => {
                 // The id of a new session is unique by itself.
-                let forwarded = Forwarded { number: client.xid, client, reads: None, charge: charge(0, None) };
-                following.forward(session, forwarded);
-                following.send_create_session(session, timeout_ms, &mut self.actions);
+                let packet = create_session_packet(session, timeout_ms);
+                let request = Forwarded { number: client.xid, client, packet, reads: None, charge: charge(0, None) };
+                following.forward(request, &mut self.actions);
             }
             Role::Idle => self.open_local(now.uptime, conn, session, timeout_ms),
         }
@@ -124,6 +127,9 @@ impl Replica {
     /// Resumes a session on another connection, and closes its former one. `id` is `None` if the client's password is
     /// wrong. Only a member that serves tells it so, because the client then gives up its session.
     pub fn renew_session(&mut self, now: Now, conn: ConnId, id: Option<SessionId>, timeout_ms: i32) {
+        if let Some(hold) = &mut self.hold {
+            return hold.unanswered.renewals.push(UnansweredRenewal { conn, session: id, timeout_ms });
+        }
         if !self.admits(true, now.uptime) {
             return self.outbox.close(conn);
         }
@@ -131,12 +137,14 @@ impl Replica {
         self.stats.count_resumption();
         let Some(id) = id else { return self.outbox.reject_session(conn) };
 
+        let client = SessionClient { conn, timeout_ms };
         let is_global = self.local_sessions.timeout(id).is_none() && !self.is_read_only();
         let sessions = match &mut self.role {
             Role::Following(following) if is_global => {
-                let client = SessionClient { conn, timeout_ms };
-                following.request_revalidation(id, client, &self.options.peer, &mut self.actions, &mut self.outbox);
-                return;
+                following.request_revalidation(id, client, &self.options.peer, &mut self.actions);
+                // Requests that still arrive on the client's earlier connection must not be forwarded after this
+                // packet. The leader would order them after those that it has sent through other servers meanwhile.
+                return self.close_attached(id);
             }
             Role::Leading(leading) if is_global => &mut leading.sessions,
             _ => &mut self.local_sessions,
@@ -145,10 +153,37 @@ impl Replica {
         let Some(former_owner) = sessions.move_to(id, millis(timeout_ms), Owner::Client(conn), now.uptime) else {
             return self.outbox.reject_session(conn);
         };
+        if is_global {
+            return self.attach_resumed(id, client);
+        }
         if let Some(Owner::Client(former_conn)) = former_owner {
             self.outbox.close(former_conn);
         }
         self.outbox.accept_session(conn, id, timeout_ms);
+    }
+
+    /// Completes the handshake of a client that has resumed its global session.
+    pub(super) fn attach_resumed(&mut self, session: SessionId, client: SessionClient) {
+        if let Some(former_conn) = self.attachments.resume(session, client, self.zab.epochs().last) {
+            self.outbox.close(former_conn);
+        }
+        self.outbox.accept_session(client.conn, session, client.timeout_ms);
+    }
+
+    /// Closes the connection that has a global session here, if there is one.
+    pub(super) fn close_attached(&mut self, session: SessionId) {
+        if let Some(conn) = self.attachments.detach(session) {
+            self.outbox.close(conn);
+        }
+    }
+
+    /// Takes its session from a connection, if it still has it. A local session ends with that.
+    pub(super) fn detach(&mut self, conn: ConnId, session: SessionId) {
+        if self.attachments.connection(session) == Some(conn) {
+            self.attachments.detach(session);
+        } else if self.local_sessions.connection(session) == Some(conn) {
+            self.local_sessions.close(session);
+        }
     }
 
     /// On a leader: moves a session to the learner on `link`, and queues the reply.
@@ -163,19 +198,18 @@ impl Replica {
         let body = Revalidated { session, valid: renewed.is_some() }.to_vec();
         let reply = Message::with(PacketKind::Revalidate, request.zxid, body);
         leading.defer_renewal(self.zab.epochs().last, link, reply);
-
-        if let Some(Some(Owner::Client(former_conn))) = renewed {
-            self.outbox.close(former_conn);
-        }
         leading.answer_renewals(&self.zab, &mut self.actions);
+
+        if renewed.is_some() {
+            self.close_attached(session);
+        }
     }
 
     /// The master of this observer has refused a request, because its session has moved.
     pub(super) fn on_session_moved(&mut self, session: SessionId) {
-        let Role::Following(following) = &mut self.role else { return };
         // A local session cannot move, but the master refuses it, too, while its client's attempt to resume it there is
         // undecided.
-        let global = following.detach_client(session);
+        let global = self.attachments.detach(session);
         if let Some(conn) = global.or_else(|| self.local_sessions.connection(session)) {
             self.outbox.close(conn);
         }
@@ -194,7 +228,8 @@ impl Replica {
     /// Resumes the handshake of a connection when the logged transaction `seen` is applied. A learner that lacks it
     /// closes the connection instead, because another member has it.
     pub fn await_txn(&mut self, tree: &Tree, conn: ConnId, seen: Zxid) {
-        if seen <= tree.last_applied() {
+        // A worker that holds its clients checks the handshake again afterwards.
+        if seen <= tree.last_applied() || self.hold.is_some() {
             return self.outbox.resume_handshake(conn);
         }
 
@@ -224,7 +259,9 @@ impl Replica {
         match &mut self.role {
             Role::Following(following) => {
                 for session in sessions {
-                    following.touch(*session);
+                    if let Some(client) = self.attachments.client(*session) {
+                        following.touched_sessions.insert(*session, client.timeout_ms);
+                    }
                 }
             }
             Role::Leading(leading) => {
@@ -291,13 +328,12 @@ impl Replica {
 
     /// The transaction that creates a session was applied.
     pub(super) fn session_opened(&mut self, session: SessionId, timeout_ms: i32, from: TxnOrigin, now: Duration) {
-        match (&mut self.role, from) {
-            // The session was opened when its transaction was ordered. Its timeout starts now.
-            (Role::Leading(leading), _) => leading.sessions.touch(session, now),
-            (Role::Following(following), TxnOrigin::Client(client)) => {
-                following.attach_client(session, SessionClient { conn: client.conn, timeout_ms });
-            }
-            _ => {}
+        // The session was opened when its transaction was ordered. Its timeout starts now.
+        if let Role::Leading(leading) = &mut self.role {
+            leading.sessions.touch(session, now);
+        }
+        if let TxnOrigin::Client(client) = from {
+            self.attachments.open(session, SessionClient { conn: client.conn, timeout_ms });
         }
     }
 
@@ -311,14 +347,12 @@ impl Replica {
                 if self.options.local_sessions != LocalSessions::Off {
                     leading.closed_sessions.insert(session, now);
                 }
-                match leading.sessions.close(session)? {
-                    Owner::Client(conn) => Some(conn),
-                    Owner::Learner(_) => None,
-                }
+                leading.sessions.close(session);
             }
             Role::Following(following) => following.session_closed(session),
-            Role::Idle => None,
+            Role::Idle => {}
         }
+        self.attachments.detach(session)
     }
 }
 
@@ -388,7 +422,8 @@ impl Replica {
         if let Some(reads) = ReadsWithWrite::of(request, &mut self.reads_buffer) {
             self.outbox.answer_reads(tree, &self.options.access, reads);
         }
-        self.outbox.reply(PendingClient::of(request), tree.last_applied(), error, &Response::Empty, closes_session);
+        let client = self.pending_client(request, Reply::Result);
+        self.outbox.reply(client, tree.last_applied(), error, &Response::Empty, closes_session);
     }
 
     /// Makes a local session global. The transaction is ordered right before the client's request, and has no reply.
@@ -402,10 +437,10 @@ impl Replica {
         timeout_ms: i32,
     ) {
         self.local_sessions.close(session);
+        self.attachments.open(session, SessionClient { conn, timeout_ms });
 
-        if let Role::Following(following) = &mut self.role {
-            following.attach_client(session, SessionClient { conn, timeout_ms });
-            following.send_create_session(session, timeout_ms, &mut self.actions);
+        if let Role::Following(following) = &self.role {
+            self.actions.send(following.link(), create_session_packet(session, timeout_ms));
         } else {
             let source = TxnSource::of_session(session, TxnOrigin::Nobody);
             self.create_session(tree, log, now, source, timeout_ms, Owner::Client(conn));

@@ -228,7 +228,7 @@ impl Replica {
     pub fn sessions(&self) -> usize {
         match &self.role {
             Role::Leading(leading) => leading.sessions.len(),
-            Role::Following(following) => following.sessions(),
+            Role::Following(_) => self.attachments.len(),
             _ => 0,
         }
     }

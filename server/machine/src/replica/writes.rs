@@ -8,15 +8,16 @@
 //! **Not here**: how a request becomes a transaction ([`crate::requests::sequencer`]), the life cycle of sessions
 //! ([`super::sessions`]), connections ([`crate::clients::worker`]).
 
-use super::following::Forwarded;
+use super::following::{FAILING_DELETE, Forwarded, request_packet};
 use super::leading::LeaderState;
 use super::reconfig::check_reconfig;
-use super::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource, WaitingSync, charge};
+use super::{Now, PendingClient, Replica, Reply, Role, TxnOrigin, TxnSource, WaitingSync, charge};
+use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
 use crate::requests::identity::Identities;
 use crate::requests::prepared::PreparedWrite;
 use crate::requests::sequencer::TxnContext;
-use crate::requests::session::Owner;
+use crate::requests::session::{ConnId, Owner};
 use crate::requests::{ReadsWithWrite, WriteRequest, is_write};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
@@ -24,8 +25,9 @@ use corral_proto::jute::Decoder;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest};
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, OpCode, Request, SessionId, SubTxns, TreeDigest, Txn, TxnEntry, TxnHeader, Zxid};
+use corral_proto::{ErrorCode, Jute, OpCode, Request, SessionId, SubTxns, TreeDigest, Txn, TxnEntry, TxnHeader, Zxid};
 use corral_zab::LinkId;
+use corral_zab::leadership::Leadership;
 use corral_zab::message::Message;
 use std::time::Duration;
 
@@ -56,15 +58,72 @@ impl Replica {
         if !self.serving {
             return self.answer_read_only(tree, request);
         }
+        let WriteRequest { conn, session, op, .. } = *request;
         if self.is_handing_over() {
-            return;
+            return self.drop_write(conn, session);
         }
 
         let Some(scope) = self.scope_of(tree, log, now, request) else { return };
+        if scope == Scope::Global && !self.claim(tree, conn, session) {
+            return;
+        }
+
+        // A client relies on a `sync` to learn the fate of its old writes. The member that may still have them must
+        // find in the history that the session has moved.
+        if op == OpCode::Sync && self.hold_options.is_some() && self.attachments.take_unlogged_move(session) {
+            let body = FAILING_DELETE.to_vec();
+            let write = WriteRequest { op: OpCode::Delete, body: &body, prepared: None, reads: &[], ..*request };
+            self.submit(tree, log, now, &write, Reply::Nothing);
+        }
+        self.submit(tree, log, now, request, if scope == Scope::Refused { Reply::Refusal } else { Reply::Result });
+    }
+
+    /// Returns true if `conn` may send requests for a global session. After a change of leader, the session has no
+    /// owner until it is resumed or its first request comes.
+    fn claim(&mut self, tree: &Tree, conn: ConnId, session: SessionId) -> bool {
+        if matches!(&self.role, Role::Leading(leading) if leading.sessions.is_owned_by(conn, session)) {
+            return true;
+        }
+        let Some(client) = self.attachments.client(session).filter(|client| client.conn == conn) else { return false };
+
+        let has_moved = match &mut self.role {
+            Role::Leading(leading) => match leading.sessions.claim(Owner::Client(conn), session) {
+                // The transaction that closes the session also closes the connection.
+                Err(ErrorCode::SessionExpired) => return false,
+                claimed => claimed.is_err(),
+            },
+            Role::Following(following) => {
+                following.touched_sessions.insert(session, client.timeout_ms);
+                self.options.peer.has_observer_masters && !following.claim(tree, session, following.link())
+            }
+            Role::Idle => false,
+        };
+        if has_moved {
+            self.release(conn, session, ReleaseReason::SessionMoved);
+        }
+        !has_moved
+    }
+
+    /// Sequences or forwards a request that its connection may send.
+    fn submit(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: &WriteRequest<'_>, reply: Reply) {
+        let client = self.pending_client(request, reply);
         match self.role {
-            Role::Leading(_) => self.request_as_leader(tree, log, now, request, scope),
-            Role::Following(_) => self.request_as_learner(request, scope),
-            Role::Idle => {}
+            Role::Leading(_) => self.request_as_leader(tree, log, now, request, client),
+            Role::Following(_) => self.request_as_learner(request, client),
+            Role::Idle => self.drop_write(client.conn, client.session),
+        }
+    }
+
+    /// Drops a write because the leadership has ended or is about to. Its connection must not continue without it.
+    fn drop_write(&mut self, conn: ConnId, session: SessionId) {
+        if self.hold_options.is_some() {
+            self.release(conn, session, ReleaseReason::WriteLost);
+        }
+    }
+
+    fn drop_source(&mut self, source: &TxnSource) {
+        if let TxnOrigin::Client(client) = source.from {
+            self.drop_write(client.conn, client.session);
         }
     }
 
@@ -83,63 +142,67 @@ impl Replica {
         log: &mut GroupCommit,
         now: Now,
         request: &WriteRequest<'_>,
-        scope: Scope,
+        client: PendingClient,
     ) {
-        let WriteRequest { conn, session, identities, xid, op, body, .. } = *request;
+        let WriteRequest { session, identities, xid, op, body, prepared, .. } = *request;
         let Role::Leading(leading) = &mut self.role else { return };
-        if scope == Scope::Global && !leading.sessions.is_owned_by(conn, session) {
-            return;
-        }
         leading.sessions.touch(session, now.uptime);
-
-        let client = PendingClient { is_refused: scope == Scope::Refused, ..PendingClient::of(request) };
         if op == OpCode::Sync {
             return self.sync(tree, client, sync_path(body));
         }
 
         let reads = ReadsWithWrite::of(request, &mut self.reads_buffer);
         let source = TxnSource { session, cxid: xid, from: TxnOrigin::Client(client), reads };
-        if client.is_refused {
+        if client.reply == Reply::Refusal {
             self.append_error(log, now, source, ErrorCode::SessionExpired);
         } else {
-            self.sequence(tree, log, now, Unsequenced { source, identities, op, body, prepared: request.prepared });
+            self.sequence(tree, log, now, Unsequenced { source, identities, op, body, prepared });
+        }
+    }
+
+    /// Sequences a write that this member had forwarded to its predecessor.
+    pub(super) fn sequence_forwarded(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, write: Forwarded) {
+        let Forwarded { number, client, packet, reads, .. } = write;
+        let PendingClient { conn, session, op, .. } = client;
+        let body = ForwardedRequest::decode(packet.bytes()).expect("it was encoded here").body;
+        let source = TxnSource { session, cxid: number, from: TxnOrigin::Client(client), reads };
+
+        if op == OpCode::CreateSession {
+            let timeout_ms = Decoder::new(body).int().expect("it was encoded here");
+            self.create_session(tree, log, now, source, timeout_ms, Owner::Client(conn));
+        } else if client.reply == Reply::Refusal {
+            self.append_error(log, now, source, ErrorCode::SessionExpired);
+        } else if self.local_sessions.timeout(session).is_some() || self.claim(tree, conn, session) {
+            let identities = Identities::from_encoded(packet.auth.clone());
+            self.sequence(tree, log, now, Unsequenced { source, identities: &identities, op, body, prepared: None });
         }
     }
 
     /// Forwards the request of a learner's client, and records it so that the leader's response can be matched.
-    fn request_as_learner(&mut self, request: &WriteRequest<'_>, scope: Scope) {
-        let WriteRequest { conn, session, identities, xid, op, body, .. } = *request;
+    fn request_as_learner(&mut self, request: &WriteRequest<'_>, client: PendingClient) {
+        let WriteRequest { session, identities, xid, op, body, .. } = *request;
         let Role::Following(following) = &mut self.role else { return };
-        let is_owner = following.touch_if_owned_by(conn, session);
-        if !is_owner && scope == Scope::Global {
-            return;
-        }
 
         let is_numbered = !mutation::is_on(Mutation::RequestsKeepTheirClientsNumbers);
         let number = if is_numbered { self.request_numbers.next() } else { xid };
-
-        let client = PendingClient { is_refused: scope == Scope::Refused, ..PendingClient::of(request) };
-        let bytes = body.len() + identities.encoded().len();
         if op == OpCode::Sync {
-            following.forward_sync(client, sync_path(body).map(Box::from), charge(bytes, None));
-        } else {
-            let reads = ReadsWithWrite::of(request, &mut self.reads_buffer);
-            let charge = charge(bytes, reads.as_ref());
-            following.forward(session, Forwarded { number, client, reads, charge });
+            let path = sync_path(body).map(Box::from);
+            return following.forward_sync(client, path, number, Some(identities), &mut self.actions);
         }
 
-        let forwarded = ForwardedRequest { session, xid: number, op: op.code(), body };
-        following.send_request(forwarded, Some(identities), &mut self.actions);
+        let packet = request_packet(ForwardedRequest { session, xid: number, op: op.code(), body }, Some(identities));
+        let reads = ReadsWithWrite::of(request, &mut self.reads_buffer);
+        let charge = charge(body.len() + identities.encoded().len(), reads.as_ref());
+        following.forward(Forwarded { number, client, packet, reads, charge }, &mut self.actions);
     }
 
-    /// Returns true on a leader that has ordered a reconfiguration which ends its leadership. It ignores requests,
-    /// because their connections are about to be closed.
+    /// Returns true on a leader that has ordered a reconfiguration which ends its leadership.
     fn is_handing_over(&self) -> bool {
-        matches!(self.role, Role::Leading(_)) && !self.zab.accepts_proposals()
+        self.zab.leadership().is_some_and(Leadership::is_resigning)
     }
 
     /// Replies to a `sync` of a leader's own client when everything that was ordered before it is applied.
-    fn sync(&mut self, tree: &Tree, client: PendingClient, path: Option<&str>) {
+    pub(super) fn sync(&mut self, tree: &Tree, client: PendingClient, path: Option<&str>) {
         let charge = charge(path.map_or(0, str::len), None);
         if !mutation::is_on(Mutation::SyncsAreAnsweredAtOnce)
             && let Role::Leading(leading) = &mut self.role
@@ -176,7 +239,7 @@ impl Replica {
         let Unsequenced { source, identities, op, body, prepared } = request;
         let session = source.session;
         if op == OpCode::CloseSession && !self.delete_excess_ephemerals(tree, log, now, session) {
-            return;
+            return self.drop_source(&source);
         }
 
         self.append_txn(log, now, source, |leading, zxid, append| {
@@ -245,7 +308,9 @@ impl Replica {
         source: TxnSource,
         decide: impl FnOnce(&mut LeaderState, Zxid, &mut dyn FnMut(Txn<'_>, Option<TreeDigest>)),
     ) {
-        let Some(zxid) = self.step(now.uptime, |zab, out| zab.assign_zxid(now.uptime, out)) else { return };
+        let Some(zxid) = self.step(now.uptime, |zab, out| zab.assign_zxid(now.uptime, out)) else {
+            return self.drop_source(&source);
+        };
         let Role::Leading(leading) = &mut self.role else { unreachable!("only a leader assigns zxids") };
 
         let TxnSource { session, cxid, from, reads } = source;
@@ -269,7 +334,10 @@ impl Replica {
         let Role::Following(following) = &mut self.role else { return };
         let Some((_, learner)) = self.zab.learner() else { return };
         if message.kind != PacketKind::Sync {
-            return following.on_revalidated(message, &mut self.actions, &mut self.outbox);
+            if let Some((session, client)) = following.on_revalidated(message, &mut self.actions, &mut self.outbox) {
+                self.attach_resumed(session, client);
+            }
+            return;
         }
 
         if let Some(observer) = following.sync_answered(learner.committed()) {
@@ -379,7 +447,11 @@ impl Replica {
                 );
             }
             // What is left of a write that was shed while it waited for admission.
-            Some(OpCode::Error) => self.append_error(log, now, source, ErrorCode::ThrottledOp),
+            Some(OpCode::Error) => {
+                let has_moved = leading.sessions.check_learner(link, session) == Err(ErrorCode::SessionMoved);
+                let error = if has_moved { ErrorCode::SessionMoved } else { ErrorCode::ThrottledOp };
+                self.append_error(log, now, source, error);
+            }
             _ => self.append_error(log, now, source, ErrorCode::Unimplemented),
         }
     }

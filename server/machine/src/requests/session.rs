@@ -129,9 +129,14 @@ impl Sessions {
         self.sessions.get(&id).map(|session| session.timeout)
     }
 
+    /// Where the client of a session is connected, if that is known.
+    pub(crate) fn owner(&self, id: SessionId) -> Option<Owner> {
+        self.sessions.get(&id)?.owner
+    }
+
     /// The connection to this server that owns a session.
     pub(crate) fn connection(&self, id: SessionId) -> Option<ConnId> {
-        match self.sessions.get(&id)?.owner? {
+        match self.owner(id)? {
             Owner::Client(conn) => Some(conn),
             Owner::Learner(_) => None,
         }
@@ -184,9 +189,14 @@ impl Sessions {
     /// [`ErrorCode::SessionExpired`] if the session does not exist or is closing, [`ErrorCode::SessionMoved`]
     /// if its client is connected elsewhere. The client behind the learner gets this error.
     pub fn check_learner(&mut self, link: LinkId, id: SessionId) -> Result<(), ErrorCode> {
+        self.claim(Owner::Learner(link), id)
+    }
+
+    /// Like [`Sessions::check_learner`], for any sender.
+    pub(crate) fn claim(&mut self, sender: Owner, id: SessionId) -> Result<(), ErrorCode> {
         let session = self.sessions.get_mut(&id).filter(|session| !session.closing).ok_or(ErrorCode::SessionExpired)?;
-        let owner = *session.owner.get_or_insert(Owner::Learner(link));
-        if owner != Owner::Learner(link) && !mutation::is_on(Mutation::SessionsHaveManyOwners) {
+        let owner = *session.owner.get_or_insert(sender);
+        if owner != sender && !mutation::is_on(Mutation::SessionsHaveManyOwners) {
             return Err(ErrorCode::SessionMoved);
         }
         Ok(())

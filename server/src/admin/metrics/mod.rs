@@ -11,6 +11,7 @@
 //! use the same names ([`Stage::name`]).
 
 mod apache;
+mod failover;
 mod namespaces;
 
 use super::environment::process;
@@ -206,6 +207,9 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport) -> Vec<Metric> {
     let as_member = if info.members.is_some() { replica } else { &ReplicaReport::default() };
     all.extend(ensemble(as_member, report.uptime_ms));
     all.extend(apache::members(info, as_member));
+    if info.members.is_some() {
+        all.extend(failover::all(&report.totals()));
+    }
 
     all.extend(tls(report.tls.as_ref(), report.wall_ms));
     all.extend(certificates(report));

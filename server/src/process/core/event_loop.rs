@@ -26,6 +26,7 @@ use crate::replica::Now;
 use crate::stages::background_work::BackgroundWork;
 use corral_engine::disk::ring::SocketEvent;
 use corral_engine::yielding::Yielder;
+use corral_machine::options::HoldOptions;
 use corral_net::listener::Listener;
 use corral_zab::LinkId;
 use mio::{Events, Interest, Poll, Registry, Token};
@@ -100,6 +101,7 @@ impl Core {
             Some(startup) => {
                 let (mut driver, core_zero_io) = CoreZeroIo::new(&shared, registry()?, startup, seed)?;
                 driver.replica.share_namespaces(shared.namespaces.clone());
+                driver.replica.enable_failover(HoldOptions::new(config.hold_timeout()));
                 (Some(driver), Some(core_zero_io))
             }
             None => (None, None),

@@ -3,7 +3,8 @@
 //!
 //! - R1: replies come in the order of the requests, and each is the reply to its own request: it has the path, the data
 //!   or the length of the data that the request was about. A client reads what it wrote to a node of its own, never
-//!   an older value. A request from an old connection never takes effect after a later request.
+//!   an older value. A request from an old connection never takes effect after a later write or
+//!   `sync`.
 //! - R2: the state that a session sees never goes back, also after a move to another server: neither zxids
 //!   nor nodes.
 //! - R3: an event comes before any reply that shows or follows the change. This includes child, persistent and
@@ -44,6 +45,7 @@ use keeper::Extended;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Nodes that all clients write to.
@@ -162,6 +164,17 @@ pub(super) struct Promise {
     pub(super) tried: u64,
 }
 
+/// What a client knows of the writes to its own node that it has sent on earlier connections.
+#[derive(Default)]
+struct OldWrites {
+    /// The newest number among them.
+    newest: u64,
+    /// A `sync` has been answered on the current connection.
+    is_synced: bool,
+    /// The numbers that were missing in a read after such a `sync`, and so must never run.
+    lost: Option<RangeInclusive<u64>>,
+}
+
 /// The state of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -206,6 +219,7 @@ pub(super) struct Client {
     wants: BTreeSet<&'static str>,
     wants_all: bool,
     pub(super) promises: Vec<Promise>,
+    old_writes: OldWrites,
     pub(super) answers: u64,
     pub(super) extended_answers: u64,
     /// The ephemeral nodes of its session that were acknowledged, and the number of all that it has requested.
@@ -256,6 +270,7 @@ impl Client {
             wants: BTreeSet::new(),
             wants_all: false,
             promises: Vec::new(),
+            old_writes: OldWrites::default(),
             answers: 0,
             extended_answers: 0,
             ephemerals: Vec::new(),
@@ -321,6 +336,9 @@ impl Client {
             self.seen.clear();
             self.children_seen = None;
         }
+
+        self.old_writes.newest = self.promises.last().map_or(0, |promise| promise.tried);
+        self.old_writes.is_synced = false;
 
         self.persistent.clear();
         self.watches_again =

@@ -121,6 +121,7 @@ impl Client {
             self.sessions += 1;
             let path = format!("/own-{}-{}", self.number, self.sessions);
             self.promises.push(Promise { path, acknowledged: 0, tried: 0 });
+            self.old_writes = OldWrites::default();
             self.watches.clear();
             self.watches_children = false;
             self.ephemerals.clear();
@@ -180,6 +181,11 @@ impl Client {
                 assert!(number.max(1) >= least, "R1: {own} is {number} after {least} was acknowledged");
                 assert!(number <= *tried, "R1: {own} is {number}, but only numbers up to {tried} were written before");
                 promise.acknowledged = number.max(1);
+                self.old_writes.check(&own, number.max(1));
+            }
+            (Purpose::Sync, Some(_)) => {
+                // Only the members that can hold clients log the move of a session, and so confirm it with a quorum.
+                self.old_writes.is_synced = self.settings.failover.is_some_and(|failover| !failover.has_mixed_releases);
             }
             (Purpose::GetOwn(_), _) => {
                 assert!(promise.acknowledged == 0, "R1: {own} was created, but cannot be read: {error:?}");
@@ -272,6 +278,17 @@ impl Client {
 
         if watch {
             self.watches.insert(path, changed);
+        }
+    }
+}
+
+impl OldWrites {
+    /// Checks the number that a read has found in the client's `own` node.
+    fn check(&mut self, own: &str, number: u64) {
+        let is_lost = self.lost.as_ref().is_some_and(|lost| lost.contains(&number));
+        assert!(!is_lost, "R1: write {number} to {own} has run after a sync on a later connection");
+        if self.is_synced && number < self.newest {
+            self.lost = Some(number + 1..=self.newest);
         }
     }
 }

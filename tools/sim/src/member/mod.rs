@@ -46,6 +46,7 @@ use corral_server::budget::LargeRequests;
 use corral_server::clients::worker::{SliceLimits, WorkerOptions};
 use corral_server::machine::{CoreExchange, CoreMachine, DriverOptions, ReplicaDriver, ScrubOptions};
 use corral_server::membership_store::{Members, MembershipStore};
+use corral_server::options::HoldOptions;
 use corral_server::replica::{LocalSessions, Replica, ReplicaOptions, with_logged_change};
 use corral_server::requests::acl::AccessOptions;
 use corral_server::requests::reaper::ReaperOptions;
@@ -378,7 +379,10 @@ impl SimulatedMember {
         }
         let replica = self.replica_options(members.membership.clone(), rules, is_lost, cores);
         let access = replica.access.clone();
-        let replica = Replica::new(replica, member_epochs, newest_txns, &mut tree, Duration::ZERO);
+        let mut replica = Replica::new(replica, member_epochs, newest_txns, &mut tree, Duration::ZERO);
+        if let Some(options) = self.hold_options() {
+            replica.enable_failover(options);
+        }
 
         let wake_ups = Arc::new(WakeUps::new(is_contended));
         let exchange = CoreExchange::new(Box::new(Shared(wake_ups.clone())), tree, cores);
@@ -558,6 +562,18 @@ impl SimulatedMember {
             throttle: None,
             cores,
         }
+    }
+
+    /// `None` if this life has a release without the hold.
+    fn hold_options(&self) -> Option<HoldOptions> {
+        let failover = self.settings.failover?;
+        if failover.has_mixed_releases && (self.lives + self.id.0 as u64).is_multiple_of(3) {
+            return None;
+        }
+
+        let mut options = HoldOptions::new(self.settings.scaled(failover.hold_timeout));
+        options.changes_bytes_max = failover.changes_bytes_max;
+        Some(options)
     }
 
     fn factory(&mut self, options: &LogOptions) -> SegmentFactory {

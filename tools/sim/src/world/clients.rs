@@ -78,6 +78,7 @@ impl World {
         let host = &self.clients[index];
         let silence = self.now.saturating_sub(host.last_received);
         let has_timed_out = host.client.waits() && silence > self.plan.settings.scaled(self.client_timeout);
+        self.counts.client_timeouts += u64::from(has_timed_out && !self.faults_ended);
         has_timed_out || self.random.random_ratio(1, self.client_moves)
     }
 

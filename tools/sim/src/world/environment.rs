@@ -326,7 +326,11 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 if leads || self.process.last_role == "follows" {
                     world.check_logged(index, record.zxid, &record.bytes, leads);
                 }
-                world.logged(index, (record.zxid, fingerprint(&record.bytes[..])), leads)
+                let entry = (record.zxid, fingerprint(&record.bytes[..]));
+                if leads {
+                    world.own_writes.proposes(entry, &record.bytes);
+                }
+                world.logged(index, entry, leads)
             }
             TurnEvent::Submitted(_) => world.submitted(self.process.id),
             TurnEvent::Durable(upto) => {

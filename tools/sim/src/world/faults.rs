@@ -34,6 +34,7 @@ impl World {
             Kind::Death(member) => self.die(member, false, until),
             Kind::PowerLoss(member) => self.die(member, true, until),
             Kind::Shutdown(member) => self.plan_shutdown(member, lasts),
+            Kind::Transfer(member) => self.transfer_leadership(member),
             Kind::Blackout => {
                 for member in 0..self.members.len() {
                     let back = until + Duration::from_micros(self.random.random_range(0..100_000));

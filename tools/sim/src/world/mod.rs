@@ -9,7 +9,7 @@
 //! - `transfers`: the threads that send histories.
 //! - `links`: connections between members. `votes`: the thread that opens them.
 //! - `clients`: connections between clients and members.
-//! - `sessions`: what clients may expect of their sessions.
+//! - `sessions`: what clients may expect of their sessions. `failover`: what they may expect of a change of leader.
 //! - `faults`: the faults, and the recovery that must follow. `crashes`: the aimed ones. `shutdown`: graceful stops.
 //! - `operator`: requests changes of the members. `membership`: checks what the servers make of them.
 //! - `drills`: lasting outages, replaced and cloned hosts, and edited files. `power_cuts`: logs without syncs.
@@ -23,6 +23,7 @@ mod clients;
 mod crashes;
 mod drills;
 mod environment;
+mod failover;
 mod faults;
 mod links;
 mod membership;
@@ -192,7 +193,9 @@ pub struct Counts {
     pub changes: u64,
     /// Number of replies to clients.
     pub answers: u64,
-    /// Number of those that answer an extension of ClickHouse Keeper.
+    /// Number of connections that a client has given up for lack of a reply, before the faults ended.
+    pub client_timeouts: u64,
+    /// Number of replies that answer an extension of ClickHouse Keeper.
     pub extended_answers: u64,
     /// Number of edits of the voters that became active before all of them had stored the new list.
     pub partial_edits: u64,
@@ -257,6 +260,7 @@ pub(super) struct World {
     /// The clients do nothing until then. A leader sends `TRUNC` only as long as its own epoch has no transaction.
     quiet_until: Duration,
     live_sessions: LiveSessions,
+    own_writes: failover::OwnWrites,
     /// What waits for paused processes and hung disks, each with the number of its member.
     stalled: Vec<(usize, Event)>,
     /// How long a client waits for a reply before it tries another server.
@@ -338,6 +342,7 @@ impl World {
             committed_at: Vec::new(),
             quiet_until: Duration::ZERO,
             live_sessions: LiveSessions::new(&settings),
+            own_writes: failover::OwnWrites::default(),
             stalled: Vec::new(),
             client_timeout: settings.client_timeout,
             client_moves: settings.client_moves,

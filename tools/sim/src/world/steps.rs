@@ -61,6 +61,9 @@ impl World {
         process.wake_ups.set(now.uptime);
 
         let machine = &mut cores[core];
+        let held_output = failover::held_output(&machine.clients.worker);
+        // The timers of an election or of a transfer end that wait.
+        let defers_writes = machine.driver.as_ref().is_some_and(|driver| driver.replica.defers_writes());
         deliver(self, machine, process);
         if process.restarts_at.is_some() {
             machine.begin_shutdown(now);
@@ -85,7 +88,7 @@ impl World {
             world: self,
             process,
             core,
-            by_timer: cause == Cause::Timer && !is_due && !is_prompted,
+            by_timer: cause == Cause::Timer && !is_due && !is_prompted && !defers_writes,
             changes_history: false,
             elsewhere: 0,
         };
@@ -105,6 +108,8 @@ impl World {
         environment.world.check_memory(environment.process);
         let is_chunk_awaited = core == 0 && environment.world.queue_late_chunk(environment.process);
         assert!(machine.clients.worker.counters().misplaced_replies == 0, "R1: replies come in request order");
+
+        failover::check_silence(held_output, &machine.clients.worker);
 
         let has_work = machine.has_work(&environment);
         let SimulatedEnvironment { changes_history, elsewhere, .. } = environment;
@@ -149,6 +154,7 @@ impl World {
 
         if core == 0 {
             self.committed_at.resize(self.history.committed.len(), began);
+            self.own_writes.check(&self.history.committed);
             self.check_staleness(index);
             self.check_backpressure(index, has_served, has_led);
             self.crash_if_due(index);

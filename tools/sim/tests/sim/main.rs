@@ -8,6 +8,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
+mod failover;
 mod mutations;
 mod pins;
 mod plans;

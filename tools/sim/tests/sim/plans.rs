@@ -6,7 +6,7 @@ use corral_sim::DEFAULT_STEPS;
 use corral_sim::aim::{Crash, Operation, Restart, Step, Trigger, Victims};
 use corral_sim::change::{Change, Who};
 use corral_sim::plan::{Fault, Kind, Loss, Plan, Size};
-use corral_sim::settings::{Drill, Reconfig, Settings};
+use corral_sim::settings::{Drill, Failover, Reconfig, Settings};
 use std::time::Duration;
 
 pub(crate) const SIZE: Size = Size { servers: 3, observers: 0, clients: 3, steps: DEFAULT_STEPS };
@@ -14,6 +14,11 @@ pub(crate) const SIZE: Size = Size { servers: 3, observers: 0, clients: 3, steps
 /// The plan that `corral-tool sim --seed` runs.
 pub(crate) fn default_plan(seed: u64) -> Plan {
     Plan::new(seed, Size::draw(seed, DEFAULT_STEPS))
+}
+
+/// The same without the hold, so that changes to that keep the pinned seeds of other mutations valid.
+fn base_plan(seed: u64) -> Plan {
+    Plan::without_failover(seed, Size::draw(seed, DEFAULT_STEPS))
 }
 
 /// One of three servers has a full or hung disk for much longer than `syncLimit`. There are no other faults.
@@ -103,6 +108,48 @@ pub(crate) fn with_power_cuts_after_snapshots(seed: u64) -> Plan {
 /// make this test slow, so these get only the kinds of faults that they need.
 #[expect(clippy::too_many_lines, reason = "it is a table with one arm for each mutation")]
 pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
+    match mutation {
+        Mutation::HeldWritesAreSentTwice
+        | Mutation::HeldWritesAreReordered
+        | Mutation::HeldPingsAreAnswered
+        | Mutation::HeldWatchesMissChanges => with_changes_of_leader(seed, SIZE),
+        Mutation::MovedSessionsAreResumed => with_clients_that_leave_a_slow_member(seed),
+        _ => plan_without_failover(mutation, seed),
+    }
+}
+
+/// Leaders die, stop and hand over in turns, and the clients are patient.
+pub(crate) fn with_changes_of_leader(seed: u64, size: Size) -> Plan {
+    let round = |count: usize| {
+        let kind = [Kind::Death, Kind::Transfer, Kind::Death, Kind::Shutdown][count % 4];
+        vec![(Kind::Burst(8), 0), (kind((seed as usize + count * 7 / 3) % size.servers), 40)]
+    };
+    let settings = Settings {
+        failover: Some(Failover::PLAIN),
+        client_timeout: Duration::from_secs(1),
+        client_moves: u32::MAX,
+        ..Settings::PLAIN
+    };
+    Plan { settings, ..in_rounds(seed, Size { clients: 6, ..size }, 90, round) }
+}
+
+/// The requests of one member do not reach the leader, so its clients move. Then the leader dies.
+fn with_clients_that_leave_a_slow_member(seed: u64) -> Plan {
+    let round = |count: usize| {
+        let leader = (seed as usize + count / 2) % 3;
+        if count.is_multiple_of(2) {
+            vec![(Kind::OneWay((leader + 1) % 3, leader), 90)]
+        } else {
+            vec![(Kind::Death(leader), 20)]
+        }
+    };
+    let settings =
+        Settings { failover: Some(Failover::PLAIN), client_timeout: Duration::from_millis(15), ..Settings::PLAIN };
+    Plan { settings, ..in_rounds(seed, Size { clients: 6, ..SIZE }, 70, round) }
+}
+
+/// The plan for a mutation that has nothing to do with the hold.
+fn plan_without_failover(mutation: Mutation, seed: u64) -> Plan {
     let member = |offset: usize| (seed as usize + offset) % 3;
     let crash = |step, restart| Crash {
         trigger: Trigger::After(step),
@@ -314,7 +361,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         }
         Mutation::LeadersWithoutADiskStay => without_a_disk(seed),
         Mutation::LostVotesAreNotSentAgain => after_an_outage(seed),
-        _ => default_plan(seed),
+        _ => base_plan(seed),
     }
 }
 

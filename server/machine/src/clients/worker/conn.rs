@@ -41,7 +41,7 @@ pub(super) enum Login {
 pub(super) enum Phase {
     /// No handshake yet.
     New,
-    /// The handshake is held, because the replica had no capacity for it. Nothing is read until that is done.
+    /// The handshake is held, because the replica cannot take it now. Nothing is read until that is done.
     Queued,
     /// The handshake waits for the replica, and nothing is read until it has answered. `read_only` is the
     /// flag from the handshake, or `None` if the client does not know it.

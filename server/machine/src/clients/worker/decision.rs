@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// What happens to a request next.
 pub(super) enum Decision {
-    /// It waits for earlier requests of its connection, or the decision needs the tree.
+    /// It waits for earlier requests of its connection or for the end of a hold, or the decision needs the tree.
     Wait,
     /// It is malformed, and is rejected when its turn comes.
     WaitToFail,
@@ -65,6 +65,8 @@ pub(super) struct Situation<'a, P> {
     pub(super) conn: &'a Conn,
     pub(super) options: &'a WorkerOptions,
     pub(super) offered: Features,
+    /// The member is between two leaders.
+    pub(super) is_holding: bool,
     /// `None` unless this core holds the tree's lock.
     pub(super) tree: Option<&'a Tree>,
     pub(super) port: &'a P,
@@ -75,6 +77,10 @@ impl<P: Port> Situation<'_, P> {
     #[inline(always)]
     pub(super) fn decide(&self, decoded: &mut PreparedWrites) -> Decision {
         let Situation { request, index, conn, tree, .. } = *self;
+        if self.is_holding && !(request.op == Some(OpCode::Ping) && mutation::is_on(Mutation::HeldPingsAreAnswered)) {
+            return Decision::Wait;
+        }
+
         let kind = RequestKind::for_replica(request);
         let is_first = index == 0 || (mutation::is_on(Mutation::ReadsOvertakeWrites) && kind.is_none());
         let is_admitted = |read: Incoming<'_>| self.check(read).is_ok();

@@ -108,6 +108,14 @@ impl Worker {
                 self.read_only = *read_only;
                 self.hang_up_all();
             }
+            Item::Hold(limits) => self.begin_hold(now, *limits),
+            Item::Resume => self.resume(),
+            Item::Release { conn: None, reason } => self.release_all(*reason),
+            Item::Release { conn: Some(conn), reason } => {
+                if let Some(slot) = self.conns.slot(*conn) {
+                    self.release(slot, *reason);
+                }
+            }
             Item::Features(features) => self.features = *features,
         }
     }

@@ -16,6 +16,7 @@ use super::queue::ByteQueue;
 use super::reads::{self, View};
 use super::slices::LOOKUP_COST;
 use super::{HELD_MAX, Port, Worker, keeper, login, piggyback};
+use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
 use crate::requests::{WriteRequest, is_write};
 use crate::traffic::ranking::Measure;
@@ -40,11 +41,16 @@ struct Candidate<'a> {
 
 impl Worker {
     /// Returns true if the socket should be read. It is not read while the session is being opened, nor while
-    /// too many requests wait, nor during a shutdown.
+    /// too many requests wait, nor during a hold or a shutdown.
     #[inline]
     pub fn wants_more(&self, slot: u32) -> bool {
         let conn = &self.conns[slot];
-        let accepts_frames = matches!(conn.phase, Phase::New | Phase::Open(_));
+        let accepts_frames = match conn.phase {
+            // It may be a four-letter word.
+            Phase::New => true,
+            Phase::Open(_) => !self.is_holding() || mutation::is_on(Mutation::HeldPingsAreAnswered),
+            Phase::Queued | Phase::Opening { .. } | Phase::Closing => false,
+        };
         let is_full =
             conn.waiting.len() >= HELD_MAX || conn.held.is_full() || conn.has_unread_replies() || conn.waits_for_share;
         accepts_frames && !is_full && !self.is_backpressured(conn) && !self.is_shutting_down
@@ -214,7 +220,8 @@ impl Worker {
         let conn = &self.conns[slot];
         let request = request.unwrap_or_else(|| conn.held_at(index));
         let options = &self.options;
-        Situation { request, index, since, now, conn, options, offered: self.features, tree, port }
+        let is_holding = self.is_holding();
+        Situation { request, index, since, now, conn, options, offered: self.features, is_holding, tree, port }
             .decide(&mut self.decoded)
     }
 

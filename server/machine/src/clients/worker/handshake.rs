@@ -1,8 +1,8 @@
 //! The session handshake: a client opens a new session or resumes an existing one.
 //!
 //! If the queue to the replica is full, the handshake is held and retried when there is capacity, as requests are.
-//! After a leader change all clients reconnect at once, and rejecting some of them would only move the load to the next
-//! server.
+//! When a member fails, all its clients reconnect at once, and rejecting some of them would only move the load to the
+//! next server. A handshake also waits during a change of leader ([`super::hold`]).
 //!
 //! **Invariant**: the replica learns a session's id only if the password is right, so a failed attempt cannot close,
 //! move or prolong that session.
@@ -25,6 +25,12 @@ impl Worker {
         let conn = &mut self.conns[slot];
         let id = conn.id(self.options.core, slot);
         let Ok(request) = ConnectRequest::decode(frame) else { return self.conns.hang_up(slot) };
+
+        if self.hold.is_some() {
+            conn.phase = Phase::Queued;
+            self.hold_handshake();
+            return self.conns.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
+        }
 
         // A client that has seen a newer state than this server must not see the older one (R2). It waits, or tries
         // another server.

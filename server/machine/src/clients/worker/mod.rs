@@ -34,6 +34,7 @@ mod dispatch;
 mod ephemerals;
 mod extended_writes;
 mod handshake;
+mod hold;
 mod in_flight;
 mod incoming;
 mod keeper;
@@ -79,6 +80,7 @@ use connections::Connections;
 use corral_engine::Tree;
 use corral_proto::keeper::Features;
 use corral_proto::{SessionId, Xid, Zxid};
+use hold::Hold;
 use in_flight::InFlight;
 use large_reads::LargeReads;
 use login::{AuthExchange, Logins};
@@ -172,6 +174,8 @@ pub struct Worker {
     features: Features,
     /// The server is shutting down, and no connection is read any more.
     is_shutting_down: bool,
+    /// The member is between two leaders.
+    hold: Option<Hold>,
 }
 
 /// Setup, and the lifecycle of connections.
@@ -199,6 +203,7 @@ impl Worker {
             read_only: false,
             features: Features::NONE,
             is_shutting_down: false,
+            hold: None,
         }
     }
 
@@ -350,12 +355,17 @@ impl Worker {
 impl Worker {
     /// Returns true if [`Worker::run_long_work_slice`] has work.
     pub fn has_long_work(&self) -> bool {
-        !self.long_lists.is_idle() || self.long_reads.can_continue() || self.conns.has_tombstones()
+        !self.is_holding()
+            && (!self.long_lists.is_idle() || self.long_reads.can_continue() || self.conns.has_tombstones())
     }
 
     /// Takes one step of it. Call [`Worker::finish_long_read`] afterwards. Requests that waited for it continue with
     /// the next [`Worker::retry`].
     pub fn run_long_work_slice(&mut self, tree: &Tree, now: Duration) {
+        if self.is_holding() {
+            return;
+        }
+
         let access = &self.options.access;
         let limits = self.slice.limits();
 
@@ -376,12 +386,11 @@ impl Worker {
         self.large_reads.review(&mut self.conns, now);
     }
 
-    /// When [`Worker::review_large_reads`] must be called, even without an event.
+    /// When [`Worker::review_large_reads`] or [`Worker::check_hold`] must be called, even without an event.
     pub fn deadline(&self) -> Option<Duration> {
-        if self.large_reads.is_empty() && !self.long_reads.has_share() {
-            return None;
-        }
-        self.large_reads.next_check()
+        let has_shares = !self.large_reads.is_empty() || self.long_reads.has_share();
+        let review_at = if has_shares { self.large_reads.next_check() } else { None };
+        review_at.into_iter().chain(self.hold.and_then(|hold| hold.check_at)).min()
     }
 
     /// The steps that another thread has to do.

@@ -3,6 +3,7 @@
 //! **Not here**: how that is shown (`corral_server::admin`).
 
 use super::conn::Conn;
+use crate::clients::hold::ReleaseReason;
 use crate::stages::distribution::{Distribution, Tally};
 use corral_proto::EventType;
 
@@ -33,6 +34,10 @@ pub struct WorkerCounters {
     pub auth_failures: u64,
     /// Connections closed because a reply came out of order.
     pub misplaced_replies: u64,
+    /// Connections that have continued after a change of leader.
+    pub resumed_after_hold: u64,
+    /// Connections that a change of leader has closed, for each of [`ReleaseReason::ALL`].
+    pub released: [u64; ReleaseReason::ALL.len()],
 }
 
 impl WorkerCounters {
@@ -56,6 +61,8 @@ impl WorkerCounters {
             large_requests_rejected: self.large_requests_rejected + other.large_requests_rejected,
             auth_failures: self.auth_failures + other.auth_failures,
             misplaced_replies: self.misplaced_replies + other.misplaced_replies,
+            resumed_after_hold: self.resumed_after_hold + other.resumed_after_hold,
+            released: std::array::from_fn(|reason| self.released[reason] + other.released[reason]),
         }
     }
 }

@@ -54,9 +54,13 @@ impl Admission {
         }
     }
 
-    /// Returns true if the replica may take another write. One that does not serve refuses writes, which takes no
-    /// memory.
+    /// Returns true if the replica may take another write. One that neither serves nor holds its clients refuses
+    /// writes, which takes no memory.
     fn is_open(&self, replica: &Replica, log: &GroupCommit) -> bool {
+        if replica.defers_writes() {
+            return false;
+        }
+
         let has_capacity = replica.in_flight_bytes() < self.bounds.window() && log.bytes() < self.bounds.backlog;
         has_capacity
             || replica.state().is_none()

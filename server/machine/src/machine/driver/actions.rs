@@ -156,7 +156,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let mut requests = 0;
         loop {
             let peers = self.peers.as_mut().expect(MEMBER);
-            if peers.must_disconnect_readers(&mut self.replica, link) {
+            if peers.must_stop_readers(&mut self.replica, link) {
                 // The next turn continues here.
                 peers.links.event(link, true, false);
                 return Ok(());
@@ -458,6 +458,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
         tracing::info!("serving in epoch {}, from {}", epochs.current, epochs.last);
         environment.observe(TurnEvent::Serves(&self.replica, &self.exchange.tree.read()));
+        self.replica.resume_clients(&self.exchange.tree.read(), &mut self.history.log_mut().group, environment.now());
         Ok(())
     }
 }

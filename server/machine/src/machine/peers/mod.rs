@@ -129,7 +129,9 @@ impl<S: Read + Write> Peers<S> {
                     peer.found_duplicate(now.uptime, id, [incumbent, rival], out)
                 });
             }
-            PeerEvent::Gone(member) => replica.on_zab_event(now.uptime, |peer, _| peer.has_gone(now.uptime, member)),
+            PeerEvent::Gone(member) => {
+                replica.on_zab_event(now.uptime, |peer, out| peer.on_member_gone(now.uptime, member, out))
+            }
             PeerEvent::Dialed(leader, connection) => {
                 let link = connection.and_then(|(stream, remote)| self.links.dialed(stream, remote, watch).ok());
                 replica.dialed(now.uptime, leader, link);
@@ -137,16 +139,16 @@ impl<S: Read + Write> Peers<S> {
         }
     }
 
-    /// Ends the read-only service if the next packet on `link` begins a synchronization. Returns true if that packet
-    /// must wait, because the cores have yet to be told.
-    pub(super) fn must_disconnect_readers(&self, replica: &mut Replica, link: LinkId) -> bool {
+    /// Prepares the replica for the next packet on `link`, which may change the tree. Returns true if that packet must
+    /// wait, because a core may still be reading the tree.
+    pub(super) fn must_stop_readers(&self, replica: &mut Replica, link: LinkId) -> bool {
         if replica.zab().serves() || self.arrival.is_some() {
             return false;
         }
 
         let Some(packet) = self.links.peek(link) else { return false };
         replica.prepare_for_packet(link, packet.kind, packet.data.unwrap_or_default());
-        replica.is_ending_read_only()
+        replica.has_readers_to_stop()
     }
 
     pub(super) fn send(&mut self, replica: &Replica, link: LinkId, message: Message) {

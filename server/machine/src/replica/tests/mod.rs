@@ -239,6 +239,9 @@ fn lines(delivery: &Delivery) -> Vec<String> {
         Item::Close { conn } => format!("{}: close", conn.slot),
         Item::Watch { .. } | Item::CaughtUp { .. } => format!("{item:?}"),
         Item::Features(features) => format!("features {:x}", features.0),
+        Item::Hold(_) => "hold".to_owned(),
+        Item::Resume => "resume".to_owned(),
+        Item::Release { reason, .. } => format!("release: {reason:?}"),
         Item::CloseAll { read_only } => {
             format!("all: close{}", if *read_only { ", read-only from now on" } else { "" })
         }

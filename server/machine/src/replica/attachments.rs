@@ -1,0 +1,90 @@
+//! The global sessions whose clients have connected to this member. The table outlasts a change of leader.
+//!
+//! A member is not told when a client leaves, so an entry may name a connection that is closed, or that its client has
+//! given up. What the member can see is a transaction of the session that it has not requested.
+//!
+//! **Invariant**: a session is attached to at most one connection, which is the one that has last opened or resumed it
+//! here.
+//!
+//! **Not here**: the ownership in the whole ensemble, which the leader decides ([`crate::requests::session`]).
+
+use crate::requests::session::ConnId;
+use corral_proto::{ErrorCode, SessionId, Txn, TxnEntry, Zxid};
+use std::collections::BTreeMap;
+
+/// The connection of a session's client, and the timeout that it has negotiated.
+#[derive(Clone, Copy)]
+pub(super) struct SessionClient {
+    pub(super) conn: ConnId,
+    pub(super) timeout_ms: i32,
+}
+
+pub(super) struct Attachment {
+    pub(super) client: SessionClient,
+    /// Transactions up to here may be from the client's earlier connections.
+    since: Zxid,
+    /// The session has been used elsewhere since.
+    pub(super) has_moved: bool,
+    /// It was resumed here, and the history may not show that yet.
+    is_move_unlogged: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Attachments(BTreeMap<SessionId, Attachment>);
+
+impl Attachments {
+    /// Attaches a session that is created here.
+    pub(super) fn open(&mut self, session: SessionId, client: SessionClient) {
+        self.0.insert(session, Attachment { client, since: Zxid::ZERO, has_moved: false, is_move_unlogged: false });
+    }
+
+    /// Attaches a session that was resumed when the log ended with `since`. Returns its former connection.
+    pub(super) fn resume(&mut self, session: SessionId, client: SessionClient, since: Zxid) -> Option<ConnId> {
+        let attachment = Attachment { client, since, has_moved: false, is_move_unlogged: true };
+        self.0.insert(session, attachment).map(|former| former.client.conn)
+    }
+
+    /// Takes a session from its connection, and returns that.
+    pub(super) fn detach(&mut self, session: SessionId) -> Option<ConnId> {
+        self.0.remove(&session).map(|former| former.client.conn)
+    }
+
+    pub(super) fn client(&self, session: SessionId) -> Option<SessionClient> {
+        self.0.get(&session).map(|attachment| attachment.client)
+    }
+
+    pub(super) fn connection(&self, session: SessionId) -> Option<ConnId> {
+        self.client(session).map(|client| client.conn)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (SessionId, &mut Attachment)> {
+        self.0.iter_mut().map(|(session, attachment)| (*session, attachment))
+    }
+
+    /// Returns true once for each resumption of a session. The caller then puts the move into the history.
+    pub(super) fn take_unlogged_move(&mut self, session: SessionId) -> bool {
+        self.0.get_mut(&session).is_some_and(|attachment| std::mem::take(&mut attachment.is_move_unlogged))
+    }
+
+    /// Looks at an applied transaction that no client of this member has requested.
+    pub(super) fn on_remote_txn(&mut self, entry: &TxnEntry<'_>) {
+        let Some(attachment) = self.0.get_mut(&entry.header.session) else { return };
+        let is_from_owner = match entry.txn {
+            // The upgrade of a local session has no reply.
+            Txn::CreateSession { .. } => false,
+            Txn::Error(code) => !ends_connection(code),
+            _ => true,
+        };
+        attachment.has_moved |= is_from_owner && entry.header.zxid > attachment.since;
+    }
+}
+
+/// Returns true for errors after which the connection is closed without a reply: its session has moved to
+/// another connection or is gone.
+pub(super) fn ends_connection(code: i32) -> bool {
+    matches!(ErrorCode::from_code(code), Some(ErrorCode::SessionMoved | ErrorCode::SessionExpired))
+}

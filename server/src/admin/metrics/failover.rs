@@ -1,0 +1,45 @@
+//! The metrics of the hold: how many connections a change of leader has continued, and why it has closed the others.
+
+use super::{Metric, counter};
+use crate::clients::hold::ReleaseReason;
+use crate::clients::worker::WorkerCounters;
+
+pub(super) fn all(workers: &WorkerCounters) -> Vec<Metric> {
+    let released = |reason: ReleaseReason| {
+        let (name, help) = match reason {
+            ReleaseReason::Timeout => {
+                ("failover_closed_timeout", "Held connections closed because the hold timed out.")
+            }
+            ReleaseReason::NoQuorum => {
+                ("failover_closed_no_quorum", "Connections closed because no quorum was reached.")
+            }
+            ReleaseReason::SameLeader => {
+                ("failover_closed_same_leader", "Held connections closed because only the link to the leader was lost.")
+            }
+            ReleaseReason::Incompatible => {
+                ("failover_closed_incompatible", "Held connections closed because the new leader could not take them.")
+            }
+            ReleaseReason::TreeReplaced => {
+                ("failover_closed_tree_replaced", "Held connections closed because the tree was replaced.")
+            }
+            ReleaseReason::TooManyChanges => {
+                ("failover_closed_too_many_changes", "Held connections closed because too many changes were withheld.")
+            }
+            ReleaseReason::SessionEnded => {
+                ("failover_closed_session_ended", "Held connections closed because their sessions had ended.")
+            }
+            ReleaseReason::SessionMoved => {
+                ("failover_closed_session_moved", "Held connections closed because their sessions had moved.")
+            }
+            ReleaseReason::WriteLost => {
+                ("failover_closed_write_lost", "Held connections closed because a write could not be sent again.")
+            }
+        };
+        counter(name, help, workers.released[reason as usize])
+    };
+
+    let resumed = "Connections that have continued after a change of leader.";
+    let mut metrics = vec![counter("failover_resumed_connections", resumed, workers.resumed_after_hold)];
+    metrics.extend(ReleaseReason::ALL.map(released));
+    metrics
+}
