@@ -20,6 +20,8 @@ pub enum Protected {
     ShedConnections,
     /// Ends one session, or closes its connection.
     Intervene(Intervention),
+    /// Moves the leadership to another voter.
+    TransferLeadership,
 }
 
 /// What a command can do, which decides who may use it.
@@ -87,6 +89,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("stats", &["stat"], Public),
     row("system_properties", &["sysp"], Public),
     row("top", &["tops"], Public),
+    row("transfer_leadership", &[], ChangesState(Protected::TransferLeadership)),
     row("voting_view", &[], Public),
     row("watch_summary", &["wchs"], Public),
     row("watches", &["wchc"], Public),

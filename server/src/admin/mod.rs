@@ -11,6 +11,7 @@ pub mod exact_snapshot;
 pub mod health;
 pub mod http;
 mod json;
+pub(crate) mod leadership;
 pub mod listings;
 pub mod metrics;
 pub mod overview;

@@ -1,7 +1,7 @@
 //! The four-letter words and their output. The formats are Apache ZooKeeper's, because scripts parse them.
 //! Times are in whole milliseconds, as there.
 //!
-//! **Not here**: `mntr` and `hist` ([`super::metrics`]), `slow` ([`super::slow`]).
+//! **Not here**: `mntr` and `hist` ([`super::metrics`]), `slow` ([`super::slow`]), `ydld` and `rqld` (`leadership`).
 
 use super::environment::memory;
 use super::listings::{Listing, ListingSource, WatchSummary, begins_group};
@@ -35,7 +35,7 @@ pub(super) const TRACE_MASK: &str = "306";
 /// Apache's reply while it looks for a leader.
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
-/// The reply to a four-letter word, other than a [`Listing`] and `tops`.
+/// The reply to a four-letter word, other than a [`Listing`], `tops`, `ydld` and `rqld`.
 pub fn answer(word: &str, info: &ServerInfo, report: &ServerReport) -> String {
     match (word, report.replica().mode()) {
         ("ruok", _) => "imok".to_owned(),

@@ -667,7 +667,7 @@ pub const KEYS: &[Key] = &[
 
     // Administration, metrics, diagnostics.
     supported("4lw.commands.whitelist", Kind::Text, "srvr",
-        "four-letter words that the server answers, separated by commas, or *; srvr is always allowed"),
+        "four-letter words that the server answers, separated by commas; * is all but rqld and ydld; srvr is always allowed"),
     supported("admin.enableServer", Kind::Bool, "true", "enables the HTTP admin server"),
     supported("admin.serverAddress", Kind::Host, "127.0.0.1", "address of the admin server; 0.0.0.0 is all addresses"),
     supported("admin.serverPort", Kind::Int(0, 65_535), "8080", "port of the admin server; 0 is any free port"),

@@ -393,7 +393,7 @@ impl<T: fmt::Display> fmt::Display for Choice<T> {
 /// `4lw.commands.whitelist`: the four-letter words that the server answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FourLetterWords {
-    /// All of them.
+    /// All of them, except for [`FourLetterWords::LEADERSHIP`].
     All,
     /// Only these, and always `srvr`.
     Listed(BTreeSet<String>),
@@ -403,6 +403,12 @@ impl FourLetterWords {
     /// The word with the data of `corral-tool top`.
     pub const TOP: &str = "tops";
 
+    /// The word that makes a leader hand over.
+    pub const YIELD_LEADERSHIP: &str = "ydld";
+
+    /// ClickHouse Keeper's words that move the leadership. They take no credentials, so `*` does not allow them.
+    pub const LEADERSHIP: [&str; 2] = ["rqld", FourLetterWords::YIELD_LEADERSHIP];
+
     /// The four-letter words of ZooKeeper 3.9, `hist` and `slow`.
     pub const KNOWN: [&str; 20] = [
         "conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "hash", "hist", "isro", "mntr", "ruok", "slow", "srst",
@@ -411,14 +417,14 @@ impl FourLetterWords {
 
     /// All four-letter words.
     pub fn all() -> impl Iterator<Item = &'static str> {
-        FourLetterWords::KNOWN.into_iter().chain([FourLetterWords::TOP])
+        FourLetterWords::KNOWN.into_iter().chain([FourLetterWords::TOP]).chain(FourLetterWords::LEADERSHIP)
     }
 
     /// Returns true if the server may answer `word`. `srvr` is always allowed, because Apache's own scripts
     /// need it.
     pub fn allows(&self, word: &str) -> bool {
         match self {
-            FourLetterWords::All => true,
+            FourLetterWords::All => !FourLetterWords::LEADERSHIP.contains(&word),
             FourLetterWords::Listed(words) => word == "srvr" || words.contains(word),
         }
     }

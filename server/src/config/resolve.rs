@@ -449,7 +449,11 @@ fn compression(given: &EffectiveSettings) -> Result<Compression, ConfigError> {
 fn words(list: &str, read_only: bool, warnings: &mut Vec<String>) -> FourLetterWords {
     let listed: BTreeSet<&str> = list.split(',').map(str::trim).filter(|word| !word.is_empty()).collect();
     if listed.contains("*") {
-        return FourLetterWords::All;
+        if !FourLetterWords::LEADERSHIP.iter().any(|word| listed.contains(word)) {
+            return FourLetterWords::All;
+        }
+        let allowed = FourLetterWords::all().filter(|word| FourLetterWords::All.allows(word) || listed.contains(word));
+        return FourLetterWords::Listed(allowed.map(str::to_owned).collect());
     }
 
     for word in listed.iter().filter(|word| !FourLetterWords::all().any(|known| known == **word)) {

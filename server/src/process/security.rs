@@ -10,7 +10,7 @@ use crate::admin::authorization::Policy;
 use crate::admin::command_table::{Access, COMMANDS};
 use crate::auth::{certificates, logins, session_secrets};
 use crate::clients::session_passwords::SessionPasswords;
-use crate::config::{Config, Https};
+use crate::config::{Config, FourLetterWords, Https};
 use crate::options::Scheme;
 use corral_net::tls::ClientAuth;
 use corral_zab::server_spec::is_loopback;
@@ -38,13 +38,14 @@ pub fn check(config: &Config) -> Result<Summary, String> {
     let logins = logins::load(config, &mut warnings)?;
     let session_passwords = session_secrets::load(config)?;
     warnings.extend(open_commands(config, &session_passwords));
+    warnings.extend(open_words(config, &session_passwords));
 
     let settings = config.security_settings();
     let mut lines: Vec<String> = settings
         .iter()
         .map(|setting| format!("security: {}={} ({})", setting.key, setting.shown().escape_debug(), setting.origin))
         .collect();
-    if !settings.is_empty() {
+    if !settings.is_empty() || leadership_words(config).is_some() {
         lines.push(format!("access: {}", access(config, &session_passwords, None)));
     }
 
@@ -63,8 +64,8 @@ pub fn check(config: &Config) -> Result<Summary, String> {
     Ok(Summary { lines, warnings })
 }
 
-/// Says in one line who may connect, use the protected admin commands, and resume a session. `is_root_open`: the ACL of
-/// `/` gives everybody all permissions, if that is known.
+/// Says in one line who may connect, use the protected admin commands, move the leadership by a four-letter word, and
+/// resume a session. `is_root_open`: the ACL of `/` gives everybody all permissions, if that is known.
 pub(super) fn access(config: &Config, passwords: &SessionPasswords, is_root_open: Option<bool>) -> String {
     let mut parts = vec![format!("clients: {}", clients(config).as_deref().unwrap_or("anyone"))];
     if config.members.is_some() {
@@ -89,6 +90,10 @@ pub(super) fn access(config: &Config, passwords: &SessionPasswords, is_root_open
     }
     if !changing.is_empty() {
         parts.push(format!("{}: {operators}", changing.join(", ")));
+    }
+    if let Some(words) = leadership_words(config) {
+        let who = if config.needs_client_certificate() { "any trusted certificate" } else { "anyone" };
+        parts.push(format!("{words}: {who} that reaches the client port"));
     }
 
     parts.extend(sessions(config, passwords).map(|who| format!("sessions: {who}")));
@@ -150,6 +155,25 @@ pub(super) fn open_commands(config: &Config, passwords: &SessionPasswords) -> Op
          admin.enableServer=false",
         operators_with_open_acl(config, &policy),
         names.join(", ")
+    ))
+}
+
+/// The four-letter words that move the leadership and are allowed. `None` if there is none.
+fn leadership_words(config: &Config) -> Option<String> {
+    let words: Vec<&str> = FourLetterWords::LEADERSHIP.into_iter().filter(|word| config.words.allows(word)).collect();
+    (!words.is_empty()).then(|| words.join(", "))
+}
+
+/// A warning if clients or sessions are protected, but a four-letter word lets anyone move the leadership.
+pub(super) fn open_words(config: &Config, passwords: &SessionPasswords) -> Option<String> {
+    let words = leadership_words(config)?;
+    if !Policy::new(config, passwords.has_secret()).is_secured || config.needs_client_certificate() {
+        return None;
+    }
+
+    Some(format!(
+        "4lw.commands.whitelist has {words}, so anyone that reaches the client port can move the leadership without a \
+         login; use the admin command transfer_leadership instead"
     ))
 }
 
@@ -253,11 +277,30 @@ mod tests {
             let settings: Vec<String> = settings.split(' ').map(str::to_owned).collect();
             let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
             let line = access(&config, &SessionPasswords::default(), Some(is_root_open));
-            let line = line.replace("close_connection, end_session, shed_connections", "CHANGES");
+            let line = line.replace("close_connection, end_session, shed_connections, transfer_leadership", "CHANGES");
             let sessions = "; sessions: any client that knows the id (set sessionPassword.secrets)";
             assert_eq!(line.strip_suffix(sessions).unwrap_or(&line), expected);
             assert_eq!(line.ends_with(sessions), !config.access.enforced.is_empty());
             assert_eq!(open_commands(&config, &SessionPasswords::default()).is_some(), is_warned);
+        }
+    }
+
+    #[test]
+    fn the_words_that_move_the_leadership_are_reported() {
+        let login = "sasl.jaasFile=/j enforce.auth.enabled=true enforce.auth.schemes=sasl";
+        for (words, more, expected, is_warned) in [
+            ("*", login, None, false),
+            ("*,ydld", "", Some("ydld"), false),
+            ("ydld,rqld", login, Some("rqld, ydld"), true),
+        ] {
+            let settings = format!("4lw.commands.whitelist={words} {more}");
+            let settings: Vec<String> = settings.split_whitespace().map(str::to_owned).collect();
+            let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
+
+            let line = access(&config, &SessionPasswords::default(), Some(false));
+            let reported = line.split("; ").find_map(|part| part.strip_suffix(": anyone that reaches the client port"));
+            assert_eq!(reported, expected, "{line}");
+            assert_eq!(open_words(&config, &SessionPasswords::default()).is_some(), is_warned, "{words}");
         }
     }
 }

@@ -287,6 +287,9 @@ fn serve(
     {
         logging::warn_of_settings(&[warning]);
     }
+    if let Some(warning) = security::open_words(config, &server.shared.session_passwords) {
+        logging::warn_of_settings(&[warning]);
+    }
 
     let banner = banner::banner(config, &server, &described, &size);
     Ok((server, banner))

@@ -41,10 +41,9 @@ fn commands_say_what_the_four_letter_words_say() {
     let names: Vec<&str> = list.split("href=\"/commands/").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     assert!(names.len() > 20, "{list}");
     // These need an identity.
-    for name in names
-        .into_iter()
-        .filter(|name| !["close_connection", "end_session", "restore", "shed_connections", "snapshot"].contains(name))
-    {
+    let protected =
+        ["close_connection", "end_session", "restore", "shed_connections", "snapshot", "transfer_leadership"];
+    for name in names.into_iter().filter(|name| !protected.contains(name)) {
         let reply = command(admin, name);
         let error = if name == "leader" { json!("server is not initialized") } else { Value::Null };
         assert_eq!((&reply["command"], &reply["error"]), (&json!(name), &error), "{reply}");

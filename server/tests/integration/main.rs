@@ -15,6 +15,7 @@ mod first_election;
 mod fuzzy_snapshots;
 mod in_place;
 mod keeper;
+mod leadership;
 mod limits;
 mod local_sessions;
 mod long_lists;

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const CORRAL: Implementation = Implementation::Corral;
 
 /// What only one of the admin servers has. A star stands for the rest.
-const DIFFERENCES: [&str; 20] = [
+const DIFFERENCES: [&str; 21] = [
     "command close_connection",
     "command end_session",
     "command top",
@@ -29,6 +29,7 @@ const DIFFERENCES: [&str; 20] = [
     "command shed_connections",
     "command slowest_writes",
     "command snapshot",
+    "command transfer_leadership",
     "environment log.*",
     "server_stats client_response*",
     "server_stats server_stats client_response_stats*",
@@ -107,7 +108,7 @@ fn assert_same_fields(ours: &BTreeSet<String>, theirs: &BTreeSet<String>) {
 }
 
 /// The first two have other fields in each release, and the others need arguments.
-const NOT_COMPARED: [&str; 8] = [
+const NOT_COMPARED: [&str; 9] = [
     "monitor",
     "system_properties",
     "snapshot",
@@ -116,6 +117,7 @@ const NOT_COMPARED: [&str; 8] = [
     "shed_connections",
     "end_session",
     "close_connection",
+    "transfer_leadership",
 ];
 
 /// The names of all commands of an admin server, and of their fields.

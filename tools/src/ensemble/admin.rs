@@ -1,9 +1,34 @@
 //! A client for a member's admin server.
 //!
-//! **Not here**: which member closes how many connections ([`super::spread`]).
+//! **Not here**: which member closes how many connections ([`super::spread`]), and which one leads
+//! ([`super::leadership`]).
 
 use crate::http::{Response, Route};
+use corral_table::printable;
 use std::time::Duration;
+
+/// The server waits for at most a minute for the result of a transfer, including its turn.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(65);
+
+/// The ids of the leaders before and after a transfer.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Transferred {
+    pub(super) from: i64,
+    pub(super) to: i64,
+}
+
+/// Why a leader has not transferred its leadership. Each text is a phrase that follows its name.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum NotTransferred {
+    /// It does not have the command.
+    Unsupported(&'static str),
+    /// No admin server has answered.
+    Unreachable(String),
+    Unauthorized(String),
+    /// The target is no voter.
+    InvalidTarget(String),
+    Failed(String),
+}
 
 /// The admin server of a member.
 #[derive(Clone, Debug)]
@@ -34,6 +59,26 @@ impl Admin {
             (_, error) => Err(format!("did not close any connections: {}", error.unwrap_or(&status_line))),
         }
     }
+
+    /// Has a Corral leader hand over to `target`, or else to the best other voter, and returns when that is done.
+    pub(super) fn transfer_leadership(&self, target: Option<u64>) -> Result<Transferred, NotTransferred> {
+        let body = target.map_or("{}".to_owned(), |id| format!("{{\"server_id\": {id}}}"));
+        let Response { status_line, fields } =
+            self.post("transfer_leadership", &body, TRANSFER_TIMEOUT).map_err(NotTransferred::Unreachable)?;
+        if let Some((from, to)) = fields["previous_leader_id"].as_i64().zip(fields["leader_id"].as_i64()) {
+            return Ok(Transferred { from, to });
+        }
+
+        Err(match (status_line.split(' ').nth(1), fields["error"].as_str().map(printable)) {
+            (Some("401" | "403"), Some(why)) => NotTransferred::Unauthorized(format!("refuses the command ({why})")),
+            (Some("400"), Some(why)) => NotTransferred::InvalidTarget(format!("reports that {why}")),
+            (_, Some(why)) => NotTransferred::Failed(format!("reports that {why}")),
+            (Some("405"), None) => NotTransferred::Unsupported("runs Corral 0.3.0 or earlier"),
+            (_, None) => {
+                NotTransferred::Unreachable(format!("has an admin server that answers {:?}", printable(&status_line)))
+            }
+        })
+    }
 }
 
 #[cfg(test)]
@@ -54,5 +99,16 @@ mod tests {
         assert!(shed("exit 7").unwrap_err().contains("admin server that does not answer"));
         let silent = admin("exec sleep 1000").shed(33, Duration::from_millis(1));
         assert_eq!(silent, Err("has an admin server that does not answer: timed out after 1ms".to_owned()));
+    }
+
+    #[test]
+    fn an_earlier_release_is_told_from_another_service() {
+        let transfer = |status: &str| {
+            let route = Route::Command(format!("read -r line; printf 'HTTP/1.1 {status}\\r\\n\\r\\n'"));
+            Admin { route, identity: "ip".to_owned() }.transfer_leadership(None).unwrap_err()
+        };
+        assert_eq!(transfer("405 Method Not Allowed"), NotTransferred::Unsupported("runs Corral 0.3.0 or earlier"));
+        let other = "has an admin server that answers \"HTTP/1.1 200 OK\"";
+        assert_eq!(transfer("200 OK"), NotTransferred::Unreachable(other.to_owned()));
     }
 }

@@ -384,8 +384,7 @@ impl Target for Local {
         Ok(Admin { route: Route::Direct(vec![address]), identity: self.identity.clone() })
     }
 
-    fn begin(&mut self) -> Result<(), String> {
-        // A server that would not start again goes on as it is.
+    fn check(&self) -> Result<(), String> {
         let check = Command::new(&self.server).arg("--config").arg(self.member.config()).arg("--check-config").output();
         let check = check.map_err(|error| format!("cannot be started by {}: {error}", self.server.display()))?;
         if !check.status.success() {
@@ -394,7 +393,10 @@ impl Target for Local {
             let why = why.map_or_else(|| check.status.to_string(), str::to_owned);
             return Err(format!("would not start again: {} rejects its configuration: {why}", self.server.display()));
         }
+        Ok(())
+    }
 
+    fn begin(&mut self) -> Result<(), String> {
         self.member.signal(Signal::TERM).map_err(|error| error.to_string())?;
         self.is_stopping = true;
         Ok(())

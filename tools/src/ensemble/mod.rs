@@ -1,17 +1,19 @@
 //! `corral-tool ensemble`: runs several servers on this machine, to try out an ensemble and its failures. It also
-//! performs a rolling restart of any ensemble, and changes its members.
+//! performs a rolling restart of any ensemble, moves its leader, and changes its members.
 //!
 //! All state of an ensemble on this machine is in one directory: for each member its configuration, data, server log
 //! and process id. A member counts as running if the process with that id was started with that configuration.
 //!
 //! **Not here**: a single member (`local`, `remote`), the order and the waits of a rolling restart (`roll`) and of a
-//! change of members (`change`), and how clients are spread over the members (`spread`).
+//! change of members (`change`), how clients are spread over the members (`spread`), and moving the leader
+//! (`leadership`).
 
 #![expect(clippy::disallowed_methods, reason = "waiting for processes needs a clock")]
 
 pub(crate) mod admin;
 mod change;
 mod deployment;
+mod leadership;
 mod local;
 mod probe;
 pub(crate) mod remote;
@@ -32,6 +34,7 @@ use probe::Access;
 use remote::{AdminEndpoint, Host, Remote};
 use roll::Target;
 use rustix::process::Signal;
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -52,12 +55,20 @@ enum Action {
     Stop(Which),
     /// Kill members without a clean shutdown (SIGKILL)
     Kill(Which),
-    /// Perform a rolling restart, leader last, waiting for each member to rejoin; then rebalance the clients across the
-    /// members
+    /// Perform a rolling restart, leader last and after a handover, waiting for each member to rejoin; then rebalance
+    /// the clients across the members
     Roll(Roll),
+    /// Move the leadership to another voter; clients stay connected
+    MoveLeader {
+        /// The id of the new leader [default: the voter that is furthest ahead]
+        #[arg(value_name = "MEMBER")]
+        target: Option<u64>,
+        #[command(flatten)]
+        ensemble: AdminTargets,
+    },
     /// Rebalance clients: members with too many close some connections, and those clients reconnect elsewhere and keep
     /// their sessions
-    Spread(Spread),
+    Spread(AdminTargets),
     /// Show the address, process id, role and newest zxid of each member
     Status(Location),
     /// Add a member once it has caught up, or change the role of a member
@@ -186,8 +197,9 @@ struct Roll {
     admin: AdminOptions,
 }
 
+// The members whose admin servers a command uses.
 #[derive(Debug, Args)]
-struct Spread {
+struct AdminTargets {
     #[command(flatten)]
     location: Location,
     /// The client addresses of all members, if they are not on this machine
@@ -197,6 +209,17 @@ struct Spread {
     client: ClientOptions,
     #[command(flatten)]
     admin: AdminOptions,
+}
+
+impl AdminTargets {
+    fn members(&self) -> Result<Vec<Box<dyn Target>>, Failure> {
+        let admin = self.admin.endpoint();
+        let security = security(&self.hosts, &self.client)?;
+        match &self.hosts[..] {
+            [] => locals(&self.location, Path::new(""), &admin),
+            hosts => remotes(hosts, &security, "", &admin),
+        }
+    }
 }
 
 /// How to reach the admin servers.
@@ -251,6 +274,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         Action::Stop(which) => signal_members(which, Signal::TERM, out),
         Action::Kill(which) => signal_members(which, Signal::KILL, out),
         Action::Roll(options) => roll(options, out),
+        Action::MoveLeader { target, ensemble } => move_leader(ensemble, *target, out),
         Action::Spread(options) => spread(options, out),
         Action::Status(location) => status(&members(&location.dir)?, out),
         Action::Add { new, observer, joiner, options } => change(options, joiner, out)?.add(new.as_ref(), *observer),
@@ -286,11 +310,13 @@ fn create(start: &Start) -> Result<(), Failure> {
 /// Refuses options for a new ensemble that the existing one does not have.
 fn refuse_other(start: &Start, members: &[LocalMember]) -> Result<(), Failure> {
     let port = local::first_port(members);
+    // Of several options with the same key, the last one counts.
+    let settings: BTreeMap<_, _> = start.options.iter().map(|line| (line.split('=').next(), line)).collect();
     let option = if start.port.is_some_and(|wanted| wanted != port) {
         "--port"
     } else if start.servers.is_some_and(|wanted| usize::from(wanted) != members.len()) {
         "--servers"
-    } else if start.options.iter().any(|line| !members[0].has_line(line)) {
+    } else if settings.values().any(|line| !members[0].has_line(line)) {
         "--option"
     } else {
         return Ok(());
@@ -414,13 +440,21 @@ fn roll(options: &Roll, out: &mut dyn Write) -> Result<(), Failure> {
     }
 }
 
-fn spread(options: &Spread, out: &mut dyn Write) -> Result<(), Failure> {
-    let admin = options.admin.endpoint();
-    let security = security(&options.hosts, &options.client)?;
-    let all = match &options.hosts[..] {
-        [] => locals(&options.location, Path::new(""), &admin)?,
-        hosts => remotes(hosts, &security, "", &admin)?,
+fn move_leader(options: &AdminTargets, target: Option<u64>, out: &mut dyn Write) -> Result<(), Failure> {
+    let AdminOptions { admin_port, admin_via, .. } = &options.admin;
+    let remedy = match (&options.hosts[..], admin_via) {
+        ([], _) => "check the admin settings in its zoo.cfg".to_owned(),
+        (_, Some(_)) => "check the command of --admin-via".to_owned(),
+        (_, None) => format!(
+            "check --admin-port, or if it listens only on localhost, add --admin-via 'ssh -W localhost:{admin_port} \
+             {{host}}'"
+        ),
     };
+    leadership::move_leader(&options.members()?, target, &remedy, out)
+}
+
+fn spread(options: &AdminTargets, out: &mut dyn Write) -> Result<(), Failure> {
+    let all = options.members()?;
 
     roll::poll_members(&all).map_err(|roll::MemberError { member, what }| {
         Failure::Failed(format!("the clients were not rebalanced, because member {} {what}", all[member].name()))
@@ -467,7 +501,7 @@ mod tests {
         let parse = |words: &[&str]| Line::parse_from([&base_args[..], words].concat()).start;
         create(&parse(&["--port", "2191", "-o", "tickTime=200"])).unwrap();
         let all = members(dir.path()).unwrap();
-        for words in [&[][..], &["--port", "2191"], &["--servers", "3", "-o", "tickTime=200"]] {
+        for words in [&[][..], &["--port", "2191"], &["--servers", "3", "-o", "tickTime=1", "-o", "tickTime=200"]] {
             refuse_other(&parse(words), &all).unwrap();
         }
         for words in [["--port", "2181"], ["--servers", "5"], ["--option", "tickTime=2000"]] {

@@ -1,11 +1,11 @@
-//! `corral-tool ensemble roll`: a rolling restart, with the leader last.
+//! `corral-tool ensemble roll`: a rolling restart, with the leader last and after a handover.
 //!
 //! **Invariants**: no restart begins unless all members are serving and the leader, if it reports this, counts them as
 //! synchronized. Once a member's restart has begun, the tool waits for it, even if the tool's output has been closed.
 //!
 //! **Not here**: how a member is restarted ([`Target`]).
 
-use super::admin::Admin;
+use super::admin::{Admin, NotTransferred, Transferred};
 use super::view::{Counts, View};
 use crate::failure::Failure;
 use crate::log::counted;
@@ -35,6 +35,14 @@ pub(super) trait Target {
     /// # Errors
     /// Why there is none.
     fn admin(&self) -> Result<Admin, String>;
+
+    /// Checks what can be known about its restart in advance.
+    ///
+    /// # Errors
+    /// Why it would not come back.
+    fn check(&self) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Begins its restart.
     ///
@@ -107,20 +115,27 @@ pub(super) fn roll(
 
     let began = Instant::now();
     let count = chosen.len();
+    let names: Vec<String> = members.iter().map(|member| member.name().to_owned()).collect();
     while !chosen.is_empty() {
         let member = chosen.remove(0);
-        let name = members[member].name().to_owned();
-        report(out, &format!("member {name} ({}): restart", current.views[member].mode))?;
-
-        let began = Instant::now();
-        current = restart(members, member, &current.views[member], timeout, out).map_err(|why| {
-            let others: Vec<&str> = chosen.iter().map(|member| members[*member].name()).collect();
+        let name = &names[member];
+        let failed = |why: String| {
+            let others: Vec<&str> = chosen.iter().map(|member| names[*member].as_str()).collect();
             let others = match &others[..] {
                 [] => "it was the last one".to_owned(),
                 others => format!("not restarted: {}", others.join(", ")),
             };
             Failure::Failed(format!("{why}; {others}"))
-        })?;
+        };
+
+        members[member].check().map_err(|what| failed(format!("member {name} was not restarted: it {what}")))?;
+        if member == current.leader {
+            current = hand_over(members, &current, timeout, out)?;
+        }
+        report(out, &format!("member {name} ({}): restart", current.views[member].mode))?;
+
+        let began = Instant::now();
+        current = restart(members, member, &current.views[member], timeout, out).map_err(failed)?;
         report(
             out,
             &format!("member {name} ({}): back after {}", current.views[member].mode, seconds(began.elapsed())),
@@ -134,6 +149,59 @@ pub(super) fn roll(
     let leader = members[current.leader].name();
     report(out, &format!("restarted {count} in {}; member {leader} leads", seconds(began.elapsed())))?;
     Ok(Some(clients))
+}
+
+/// Has `leader`, which has reported `view`, hand over to `target`, or else to the best other voter.
+pub(super) fn transfer_leadership(
+    leader: &dyn Target,
+    view: &View,
+    target: Option<u64>,
+) -> Result<Transferred, NotTransferred> {
+    if !view.is_corral {
+        return Err(NotTransferred::Unsupported("runs ZooKeeper"));
+    }
+    leader.admin().map_err(NotTransferred::Unreachable)?.transfer_leadership(target)
+}
+
+/// Moves the leadership away before the leader's restart, which need not begin with SIGTERM, and waits until the
+/// ensemble is complete. A leader that cannot be asked is restarted all the same, so a roll needs no credentials.
+fn hand_over(
+    members: &[Box<dyn Target>],
+    before: &Complete,
+    timeout: Duration,
+    out: &mut dyn Write,
+) -> Result<Complete, Failure> {
+    let leader = members[before.leader].as_ref();
+    let name = leader.name();
+    let text = match transfer_leadership(leader, &before.views[before.leader], None) {
+        Ok(Transferred { to, .. }) => format!("handed over to server {to}; by default, clients notice only a pause"),
+        Err(NotTransferred::Unsupported(what)) => format!("{what}, so its restart causes an election"),
+        Err(NotTransferred::Unreachable(what) | NotTransferred::Unauthorized(what)) => {
+            format!("is left to hand over on SIGTERM, as Corral does from 0.4.0 on, because it {what}")
+        }
+        Err(NotTransferred::InvalidTarget(what) | NotTransferred::Failed(what)) => {
+            format!("has not handed over, so its restart may cause an election: it {what}")
+        }
+    };
+    report(out, &format!("member {name} (leader): {text}"))?;
+
+    let began = Instant::now();
+    loop {
+        let MemberError { member, what } = match poll_members(members) {
+            Ok(complete) => return Ok(complete),
+            Err(missing) => missing,
+        };
+
+        let waited = began.elapsed();
+        if waited >= timeout {
+            return Err(Failure::Failed(format!(
+                "member {name} was not restarted, because member {} {what}; fix this first, because a restart could \
+                 cause a loss of quorum",
+                members[member].name()
+            )));
+        }
+        pause(waited, timeout);
+    }
 }
 
 /// Warns if the tool cannot tell that a member has rejoined, or if a restart makes the ensemble unavailable.

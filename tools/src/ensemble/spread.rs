@@ -164,7 +164,12 @@ mod tests {
     }
 
     fn views(members: &[(&str, u64)]) -> Vec<View> {
-        let view = |(mode, clients): &(&str, u64)| View { mode: (*mode).to_owned(), zxid: 0, clients: *clients };
+        let view = |(mode, clients): &(&str, u64)| View {
+            mode: (*mode).to_owned(),
+            zxid: 0,
+            clients: *clients,
+            is_corral: true,
+        };
         members.iter().map(view).collect()
     }
 

@@ -24,6 +24,8 @@ pub(super) struct View {
     pub(super) zxid: u64,
     /// The number of its client connections.
     pub(super) clients: u64,
+    /// It runs Corral, not ZooKeeper.
+    pub(super) is_corral: bool,
 }
 
 impl View {
@@ -54,7 +56,9 @@ impl View {
         let zxid = u64::from_str_radix(digits, 16).map_err(|_| format!("reports an invalid zxid: {zxid:?}"))?;
         let clients = reply.field("Connections").and_then(|count| count.parse().ok());
         // The connection over which it was queried is one of them.
-        Ok(View { mode: mode.to_owned(), zxid, clients: clients.unwrap_or(0u64).saturating_sub(1) })
+        let clients = clients.unwrap_or(0u64).saturating_sub(1);
+        let is_corral = reply.first_line().is_some_and(|version| version.contains("-corral-"));
+        Ok(View { mode: mode.to_owned(), zxid, clients, is_corral })
     }
 
     /// The newest txn that it surely had, or 0. Each epoch begins with a zxid that ends in 32 zero bits and belongs to
@@ -141,7 +145,7 @@ mod tests {
     use super::*;
 
     fn view(mode: &str, zxid: u64) -> View {
-        View { mode: mode.to_owned(), zxid, clients: 0 }
+        View { mode: mode.to_owned(), zxid, clients: 0, is_corral: false }
     }
 
     #[test]

@@ -22,6 +22,7 @@ mod log_judgement;
 mod member_backups;
 mod members;
 mod migrate;
+mod move_leader;
 mod notices;
 mod reconfigured;
 mod released;

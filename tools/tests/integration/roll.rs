@@ -11,7 +11,8 @@ use std::net::SocketAddr;
 
 #[test]
 fn a_client_writes_on_and_keeps_its_session() {
-    let ensemble = LocalEnsemble::start(Kind::Corral, &[]);
+    // The target of the handover has a quarter of a tick, which must be enough on a busy host.
+    let ensemble = LocalEnsemble::start(Kind::Corral, &["-o", "tickTime=8000"]);
     let before = ensemble.processes();
     let mut writer = Writer::new(ensemble.addresses());
     writer.create("/alive", 1);
@@ -35,7 +36,8 @@ fn a_client_writes_on_and_keeps_its_session() {
     let restarts: Vec<&str> = steps(&output).into_iter().filter(|step| step.ends_with(": restart")).collect();
     let leader = 1 + before.iter().position(|(_, role)| role == "leader").unwrap();
     assert!(restarts.len() == 3, "{output}");
-    assert!(restarts[2] == format!("member {leader} (leader): restart"), "{output}");
+    assert!(restarts[2] == format!("member {leader} (follower): restart"), "{output}");
+    assert!(output.contains(&format!("member {leader} (leader): handed over to server ")), "{output}");
     assert!(steps(&output).iter().any(|step| step.starts_with("restarted 3 members in ")), "{output}");
 
     writer.create("/last", 0);
@@ -80,6 +82,7 @@ fn a_roll_stops_before_it_costs_the_quorum() {
     let restart = format!("({}) &", ensemble.restart_command());
     let output = roll(&restart, &[]).expect_success();
     assert!(steps(&output)[0].contains("does not report which members are synchronized"), "{output}");
+    assert!(output.contains("(leader): is left to hand over on SIGTERM"), "{output}");
     let now = ensemble.processes();
     assert!(now.iter().zip(&started).all(|(now, old)| now.0 != old.0 && now.0 != "-"), "{output}{now:?}");
 

@@ -300,6 +300,21 @@ fn a_core_reserved_for_the_replica_leaves_one_for_clients() {
 }
 
 #[test]
+fn the_words_that_move_the_leadership_are_allowed_only_by_name() {
+    for (list, expected) in [
+        ("*", [true, false, false]),
+        ("*, ydld", [true, false, true]),
+        ("rqld", [false, true, false]),
+        ("rqld,ydld,*", [true, true, true]),
+    ] {
+        let setting = format!("4lw.commands.whitelist={list}");
+        let words = ok(&setting).words;
+        assert_eq!(["tops", "rqld", "ydld"].map(|word| words.allows(word)), expected, "{list}");
+        assert_eq!(warnings(&setting), [""; 0]);
+    }
+}
+
+#[test]
 fn four_letter_words_and_relative_paths() {
     assert_eq!(ok("4lw.commands.whitelist=ruok, *").words, FourLetterWords::All);
     assert_eq!(warnings("4lw.commands.whitelist=hist"), [""; 0]);

@@ -13,10 +13,11 @@ use crate::admin::http::{Framing, Method, Request, Response};
 use crate::admin::listings::Listing;
 use crate::admin::pages::Page;
 use crate::admin::protected::Protected;
-use crate::admin::{Readings, commands};
+use crate::admin::{self, Readings, commands};
 use crate::config::{FourLetterWords, HttpConfig, Https};
 use crate::process::state::ServerState;
 use crate::process::state::lanes::{Chunk, Lane, StreamedReply};
+use crate::process::state::leadership;
 use crate::process::state::reports::Wanted;
 use crate::process::state::shedding::Shedding;
 use crate::requests::identity::Identities;
@@ -403,6 +404,9 @@ impl Conn {
             {
                 intervention::audit(shared, what, &sender.identities(&shared.config.access), session, false);
             }
+            if command == Protected::TransferLeadership {
+                leadership::audit(shared, &sender.identities(&shared.config.access), false);
+            }
         }
         checked
     }
@@ -512,11 +516,13 @@ fn begin_command(
         }
         Protected::Intervene(what) => {
             let order = Order { what, session: command.session(request)?, operator, remote };
-            let config = config.clone();
-            let reply = Lane::Interventions.run(shared, own_wake_up(shared), move |shared, out| {
-                out.write_all(&encoded(order.execute(shared), false, &config))
-            });
-            return Ok(State::Awaiting(reply, JobOutput::Response));
+            return Ok(begin_intervention(shared, config, move |shared| order.execute(shared)));
+        }
+        Protected::TransferLeadership => {
+            let target = admin::leadership::target(request)?;
+            return Ok(begin_intervention(shared, config, move |shared| {
+                admin::leadership::response(leadership::transfer(shared, target, &operator, remote))
+            }));
         }
         Protected::Restore => return Err(command.failed("501 Not Implemented", NO_RESTORE)),
     };
@@ -533,6 +539,18 @@ fn begin_command(
             Err(command.failed("429 Too Many Requests", "it is too early for another snapshot"))
         }
     }
+}
+
+/// Queues a command that blocks until it has its response.
+fn begin_intervention(
+    shared: &ServerState,
+    config: &HttpConfig,
+    execute: impl FnOnce(&ServerState) -> Response + Send + 'static,
+) -> State {
+    let config = config.clone();
+    let reply = Lane::Interventions
+        .run(shared, own_wake_up(shared), move |shared, out| out.write_all(&encoded(execute(shared), false, &config)));
+    State::Awaiting(reply, JobOutput::Response)
 }
 
 /// Begins to send the result of a download. `None` if nobody waits for it.

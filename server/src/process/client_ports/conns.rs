@@ -431,7 +431,9 @@ impl Conns {
             send_chunk(worker, slot, Chunk::Last(words::not_allowed(word).into()));
             return;
         }
-        self.replies.push((slot, WordReply::begin(&self.shared, self.core, word)));
+
+        let Some(socket) = &self.sockets[slot as usize] else { return };
+        self.replies.push((slot, WordReply::begin(&self.shared, self.core, word, socket.remote.ip())));
     }
 
     /// Sends the replies to four-letter words that are ready.

@@ -1,12 +1,14 @@
 //! A core as the calls of other threads see it ([`crate::process::state::core_calls`]).
 
+use crate::admin::leadership::LeaderView;
 use crate::admin::report::{ConnReport, SessionLists};
 use crate::clients::worker::Worker;
 use crate::machine::ReplicaDriver;
 use crate::process::client_ports::conns::{Conns, ProductionMachine};
 use crate::process::state::core_calls::CalledCore;
 use crate::replica::{Confirmation, Intervention, Now};
-use corral_proto::SessionId;
+use corral_proto::{ServerId, SessionId};
+use corral_zab::TransferError;
 use std::ops::Range;
 
 pub(super) struct Inspected<'a> {
@@ -57,5 +59,22 @@ impl CalledCore for Inspected<'_> {
             Some(driver) => driver.confirm_commit_point(self.now, request),
             None => Confirmation::NotServing,
         }
+    }
+
+    fn leader_view(&self) -> Option<LeaderView> {
+        let replica = &self.machine.driver.as_ref()?.replica;
+        let zab = replica.zab();
+        let leader = zab.leader().filter(|_| replica.is_serving());
+        let view = LeaderView { me: zab.options().me, leader, transfer: zab.transfer_status() };
+        (!zab.options().is_standalone).then_some(view)
+    }
+
+    fn transfer_leadership(&mut self, target: Option<ServerId>) -> Result<ServerId, TransferError> {
+        let driver = self.machine.driver.as_mut().ok_or(TransferError::NotLeader)?;
+        driver.replica.transfer_leadership(self.now.uptime, target)
+    }
+
+    fn request_leadership(&mut self) -> bool {
+        self.machine.driver.as_mut().is_some_and(|driver| driver.replica.request_leadership(self.now.uptime))
     }
 }

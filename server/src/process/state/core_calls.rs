@@ -4,11 +4,13 @@
 //! stuck core is bounded.
 
 use super::ServerState;
+use crate::admin::leadership::LeaderView;
 use crate::admin::report::{ConnReport, SessionLists};
 use crate::clients::worker::Worker;
 use crate::replica::{Confirmation, Intervention};
 use crate::requests::session::ConnId;
-use corral_proto::SessionId;
+use corral_proto::{ServerId, SessionId};
+use corral_zab::TransferError;
 use crossbeam::channel::{RecvTimeoutError, bounded};
 use std::io;
 use std::ops::Range;
@@ -34,6 +36,12 @@ pub(crate) trait CalledCore {
     /// `None` while the member does not serve.
     fn has_global_session(&self, session: SessionId) -> Option<bool>;
     fn confirm_commit_point(&mut self, request: u64) -> Confirmation;
+    /// `None` for a standalone server.
+    fn leader_view(&self) -> Option<LeaderView>;
+    /// Begins a transfer, and returns its target.
+    fn transfer_leadership(&mut self, target: Option<ServerId>) -> Result<ServerId, TransferError>;
+    /// Returns false if the request cannot be sent to the leader.
+    fn request_leadership(&mut self) -> bool;
 }
 
 pub(crate) type CoreCall = Box<dyn FnOnce(&mut dyn CalledCore) + Send>;

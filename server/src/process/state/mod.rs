@@ -8,6 +8,7 @@ pub(super) mod background;
 pub(super) mod background_activity;
 pub(super) mod core_calls;
 pub(super) mod lanes;
+pub(super) mod leadership;
 mod listeners;
 mod listing_source;
 pub(super) mod login_threads;

@@ -4,11 +4,13 @@
 
 use super::ServerState;
 use super::lanes::{Chunk, Lane, StreamedReply};
+use super::leadership;
 use super::reports::Wanted;
 use crate::admin::listings::Listing;
 use crate::admin::report::Extra;
 use crate::admin::{commands, words};
 use crate::config::FourLetterWords;
+use std::net::IpAddr;
 
 /// Words whose reply is a few lines, whatever the server holds. The core answers them itself.
 const SHORT: [&str; 5] = ["ruok", "isro", "srvr", "crst", "srst"];
@@ -20,8 +22,8 @@ pub(crate) enum WordReply {
 }
 
 impl WordReply {
-    /// Begins the reply. `core` is woken when a part of it is ready.
-    pub(crate) fn begin(shared: &ServerState, core: usize, word: &'static str) -> WordReply {
+    /// Begins the reply to a word from `remote`. `core` is woken when a part of it is ready.
+    pub(crate) fn begin(shared: &ServerState, core: usize, word: &'static str, remote: IpAddr) -> WordReply {
         if SHORT.contains(&word) {
             return WordReply::Short(word, shared.want_reports_on(core, Extra::of(word)));
         }
@@ -34,6 +36,11 @@ impl WordReply {
             None if word == FourLetterWords::TOP => Lane::Lists.run(shared, reader, |shared, out| {
                 out.write_all(commands::top(&*shared.refresh_overview()?).as_bytes())
             }),
+            None if FourLetterWords::LEADERSHIP.contains(&word) => {
+                Lane::Interventions.run(shared, reader, move |shared, out| {
+                    out.write_all(leadership::answer_word(shared, word, remote).as_bytes())
+                })
+            }
             None => Lane::Metrics.run(shared, reader, move |shared, out| {
                 out.write_all(words::answer(word, &shared.info(), &shared.wait_for_report()?).as_bytes())
             }),

@@ -17,7 +17,8 @@ use std::process::{Command, Stdio};
 /// These keys are pinned and have no effect, because the server always does what they ask for.
 const ALWAYS_ON: [&str; 2] = ["client.certReload", "sslQuorumReloadCertFiles"];
 /// These routes are actions that need credentials or a request body.
-const ACTIONS: [&str; 5] = ["close_connection", "end_session", "restore", "shed_connections", "snapshot"];
+const ACTIONS: [&str; 6] =
+    ["close_connection", "end_session", "restore", "shed_connections", "snapshot", "transfer_leadership"];
 
 #[test]
 fn configuration_keys_are_pinned() {

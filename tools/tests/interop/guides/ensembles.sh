@@ -8,6 +8,7 @@ cli zk3 create /node kept
 for host in zk1 zk2 zk3; do run $host reconfiguration superDigest; done
 run zk4 ensembles 'ensemble roll'
 run zk4 ensembles 'ensemble spread'
+prints 'server 2' run zk4 ensembles 'ensemble move-leader'
 prints connections_shed run zk1 ensembles shed_connections
 run zk4 reconfiguration :observer
 run zk4 reconfiguration 'replace 3'
