@@ -7,11 +7,11 @@ use corral_proto::{Acl, AclList, Decoder, ReplyHeader, Request, Xid};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::operator::{admin, enable_admin, query};
 use corral_testkit::raw::{RawClient, payload};
-use corral_testkit::{Server, StopGuard, WAIT_MAX, connect, create, http, temp_dir, wait_until};
+use corral_testkit::{Server, StopGuard, WAIT_MAX, connect, create, http, temp_dir, timed, wait_until};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The writes that each client has in flight.
 const WINDOW: i32 = 32;
@@ -60,9 +60,9 @@ fn write_in_order(address: SocketAddr, path: &str, answered: &AtomicI32, stop: &
     let mut sent = WINDOW;
     let mut longest_pause = Duration::ZERO;
     while answered.load(Ordering::Relaxed) < sent {
-        let began = Instant::now();
-        let reply = client.receive().unwrap_or_else(|error| panic!("{address} has closed the connection: {error}"));
-        longest_pause = longest_pause.max(began.elapsed());
+        let mut reply = Vec::new();
+        let pause = timed(|| reply = client.receive().expect("the connection stays open"));
+        longest_pause = longest_pause.max(pause);
 
         let header = ReplyHeader::decode(&mut Decoder::new(&reply)).unwrap();
         let xid = answered.fetch_add(1, Ordering::Relaxed) + 1;
