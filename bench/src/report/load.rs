@@ -23,6 +23,9 @@ impl LoadReport {
         if self.errors.total > 0 {
             facts.push(fact("errors", load_facts::kinds(&self.errors)));
         }
+        if self.reconnects > 0 {
+            facts.push(fact("connections", self.lost_connections()));
+        }
 
         let has_silent_member = self.silent_members().next().is_some();
         let by_server = members::section("Results by server", &self.by_server, has_silent_member);

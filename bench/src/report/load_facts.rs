@@ -95,15 +95,20 @@ impl LoadReport {
             let text = format!("errors that are normal for this workload: {}", kinds(&self.expected_errors));
             out.push(fact("expected", text));
         }
-        if self.reconnects > 0 || self.connection_errors.total > 0 {
-            let text = format!("{} lost; failures: {}", self.reconnects, kinds(&self.connection_errors));
-            out.push(fact("connections", text));
-        }
+        out.push(fact("connections", self.lost_connections()));
 
         out.push(fact("gap", format!("clients waited for at most {} without any reply", time(self.gap_us()))));
         for event in &self.events {
             out.push(fact("event", format!("{} on {}, by {:.1} s", event.what, event.server, event.at_s)));
         }
+    }
+
+    pub(super) fn lost_connections(&self) -> String {
+        let lost = format!("{} lost", grouped(self.reconnects as f64, 0));
+        if self.connection_errors.total == 0 {
+            return lost;
+        }
+        format!("{lost}; failures: {}", kinds(&self.connection_errors))
     }
 
     fn put_generator(&self, out: &mut Facts) {

@@ -3,7 +3,7 @@
 use super::document::{Document, Section};
 use super::load_facts;
 use super::sections::{conditions, environment, members, rates};
-use super::table::{Table, duration};
+use super::table::{Table, count_or_unknown, duration};
 use crate::numbers::rate;
 use crate::results::load::Environment;
 use crate::results::load::sweep::{Point, SweepReport};
@@ -19,12 +19,14 @@ impl SweepReport {
         let mut steps = self.points.clone();
         steps.sort_by(|a, b| a.target_per_s.total_cmp(&b.target_per_s));
 
-        let mut table = Table::new(&["target", "achieved", "median", "p99", "p99.9", "max", "errors", "result"]);
+        let mut table =
+            Table::new(&["target", "achieved", "median", "p99", "p99.9", "max", "errors", "reconnects", "result"]);
         for step in &steps {
             let [target, achieved] = [step.target_per_s, step.ops_per_s].map(|per_s| format!("{}/s", rate(per_s)));
             let Latency { p50, p99, p99_9, max, .. } = step.latency_us;
             let [p50, p99, p99_9, max] = [p50, p99, p99_9, max].map(duration);
-            table.row(&target, [achieved, p50, p99, p99_9, max, step.errors.to_string(), step.verdict()]);
+            let reconnects = count_or_unknown(step.reconnects);
+            table.row(&target, [achieved, p50, p99, p99_9, max, step.errors.to_string(), reconnects, step.verdict()]);
         }
 
         let points = steps.chunk_by(|a, b| a.target_per_s == b.target_per_s).filter_map(median_point).collect();

@@ -84,6 +84,11 @@ pub(crate) fn number(value: impl Into<Option<f64>>, decimals: usize) -> String {
     value.into().map_or(NONE.to_owned(), |value| grouped(value, decimals))
 }
 
+/// A count that the reports of earlier releases lack.
+pub(crate) fn count_or_unknown(count: Option<u64>) -> String {
+    count.map_or("unknown".to_owned(), |count| grouped(count as f64, 0))
+}
+
 pub(crate) fn duration(us: impl Into<Option<f64>>) -> String {
     us.into().map_or(NONE.to_owned(), time)
 }

@@ -22,6 +22,8 @@ pub(crate) enum Metric {
     Ops,
     /// The percentage of requests that failed.
     Errors,
+    /// The number of connections that were lost.
+    Reconnects,
 }
 
 impl Metric {
@@ -30,7 +32,8 @@ impl Metric {
         [Metric::P50, Metric::P90, Metric::P99, Metric::CorrectedP99, Metric::P99_9, Metric::Ops];
 
     pub(crate) fn all() -> impl Iterator<Item = Metric> {
-        Metric::COMPARED.into_iter().chain([Metric::P95, Metric::Mean, Metric::Max, Metric::Gap, Metric::Errors])
+        let others = [Metric::P95, Metric::Mean, Metric::Max, Metric::Gap, Metric::Errors, Metric::Reconnects];
+        Metric::COMPARED.into_iter().chain(others)
     }
 
     /// Its value in a distribution of latencies.
@@ -43,7 +46,7 @@ impl Metric {
             Metric::P99_9 => latency.p99_9,
             Metric::Max => latency.max,
             Metric::Mean => latency.mean,
-            Metric::CorrectedP99 | Metric::Gap | Metric::Ops | Metric::Errors => None,
+            Metric::CorrectedP99 | Metric::Gap | Metric::Ops | Metric::Errors | Metric::Reconnects => None,
         }
     }
 
@@ -60,7 +63,7 @@ impl Metric {
     }
 
     pub(crate) fn is_latency(self) -> bool {
-        !matches!(self, Metric::Gap | Metric::Ops | Metric::Errors)
+        !matches!(self, Metric::Gap | Metric::Ops | Metric::Errors | Metric::Reconnects)
     }
 }
 
@@ -78,6 +81,7 @@ impl fmt::Display for Metric {
             Metric::Max => "max",
             Metric::Ops => "ops",
             Metric::Errors => "errors",
+            Metric::Reconnects => "reconnects",
         })
     }
 }

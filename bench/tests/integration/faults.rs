@@ -29,6 +29,29 @@ fn a_lost_connection_is_replaced_and_its_request_is_counted() {
 }
 
 #[test]
+fn lost_connections_are_attributed_to_their_server_and_fail_a_condition() {
+    let healthy = Stub::start(&[]);
+    let faulty = Stub::by_request(|nth| (nth == 5).then_some(Fault::Down));
+    let arguments = "--duration 100ms --rate 400 --connections 2 --outstanding 1 --fail-if reconnects>0 --json -";
+    let output = load(&[&healthy, &faulty], arguments).output().unwrap();
+
+    let table = text(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{table}");
+    assert!(table.contains("reconnects was 1 (limit 0)"), "{table}");
+    assert!(table.contains("1 lost; failures: 1"), "{table}");
+
+    let mut report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(report["by_server"][0]["reconnects"], 0);
+    assert_eq!(report["by_server"][1]["reconnects"], 1);
+
+    // Earlier releases did not save the figure for each server.
+    let unknown_cells = |report: &serde_json::Value| crate::page(report).matches(">unknown<").count();
+    let before = unknown_cells(&report);
+    report["by_server"][1].as_object_mut().unwrap().remove("reconnects");
+    assert_eq!(unknown_cells(&report), before + 1);
+}
+
+#[test]
 fn refused_requests_do_not_improve_the_latency() {
     let stub = Stub::by_request(|nth| (nth >= 90).then_some(Fault::Refuse(ErrorCode::NoAuth)));
     let (code, report, table) = measure(&[&stub], "--duration 100ms --rate 3000 --connections 2");

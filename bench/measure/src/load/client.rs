@@ -523,7 +523,7 @@ impl Client {
         let now = context.clock.now();
         if let Some(connection) = self.connection.take() {
             if connection.is_ready() {
-                context.tally.reconnects += 1;
+                context.tally.connection_lost();
                 self.disconnected_at = now;
             }
             self.session = connection.session();

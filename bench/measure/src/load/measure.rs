@@ -409,6 +409,14 @@ impl Tally {
         }
     }
 
+    /// Counts the loss of a connection whose handshake was complete.
+    pub(crate) fn connection_lost(&mut self) {
+        self.reconnects += 1;
+        if let Some(server) = self.server() {
+            server.reconnects += 1;
+        }
+    }
+
     /// Counts a lost connection or a failed attempt to connect.
     pub(crate) fn connection_failed(&mut self, kind: &str, now: u64) {
         if self.window.contains(now) {

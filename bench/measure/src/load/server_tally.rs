@@ -24,6 +24,8 @@ pub struct ServerTally {
     pub errors: u64,
     /// Lost connections and failed attempts to connect.
     pub connection_errors: u64,
+    /// Lost connections, at any time of the run.
+    pub reconnects: u64,
     /// True if it did not serve clients after the run.
     pub down_at_end: bool,
     pub gaps: Unresponsiveness,
@@ -37,6 +39,7 @@ impl ServerTally {
             requests: 0,
             errors: 0,
             connection_errors: 0,
+            reconnects: 0,
             down_at_end: false,
             gaps: Unresponsiveness::new(window.from, window.end),
             latencies: Operation::value_variants().iter().map(|_| None).collect(),
@@ -60,6 +63,7 @@ impl ServerTally {
         self.requests += other.requests;
         self.errors += other.errors;
         self.connection_errors += other.connection_errors;
+        self.reconnects += other.reconnects;
         self.down_at_end |= other.down_at_end;
         self.gaps.add(&other.gaps);
 

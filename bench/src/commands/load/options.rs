@@ -113,9 +113,9 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_name = "TIME", requires = "sweep", value_parser = parse_duration)]
     pub p99: Option<Duration>,
 
-    /// Fail the run if this condition holds, such as 'set.p99 > 5ms', 'errors > 0', 'gap > 5s' or 'ops < 1000'; may be
-    /// repeated. The latencies are p50, p90, p95, p99, p99.9, mean and max, of all requests or of one operation. With
-    /// --sweep, a rate fails if a condition holds
+    /// Fail the run if this condition holds, such as 'set.p99 > 5ms', 'errors > 0', 'gap > 5s', 'ops < 1000' or
+    /// 'reconnects > 0' (lost connections); may be repeated. The latencies are p50, p90, p95, p99, p99.9, mean and max,
+    /// of all requests or of one operation. With --sweep, a rate fails if a condition holds
     #[arg(long, value_name = "CONDITION", conflicts_with = "clean")]
     pub fail_if: Vec<Threshold>,
 

@@ -4,17 +4,18 @@ use crate::numbers::time;
 use crate::report::charts::axis::Axis;
 use crate::report::charts::rows::{self, Rank, Row, Spread};
 use crate::report::document::Section;
-use crate::report::table::{Table, duration, number};
+use crate::report::table::{Table, count_or_unknown, duration, number};
 use crate::results::load::members::{self, Member};
 use maud::Markup;
 
 /// The section for several servers. Its chart shows their longest gaps if one was silent, and otherwise latencies.
 pub(crate) fn section(heading: &str, members: &[Member], has_silent_member: bool) -> Option<Section> {
-    let mut table = Table::new(&["server", "role", "requests", "errors", "p50", "p99", "longest gap"]);
+    let mut table = Table::new(&["server", "role", "requests", "errors", "reconnects", "p50", "p99", "longest gap"]);
     for member in members {
         let [requests, errors] = [member.requests, member.errors].map(|count| number(count as f64, 0));
         let [p50, p99] = [member.latency_us.p50, member.latency_us.p99].map(duration);
-        table.row(&member.host, [member.roles(), requests, errors, p50, p99, time(member.longest_gap_ms as f64 * 1e3)]);
+        let gap = time(member.longest_gap_ms as f64 * 1e3);
+        table.row(&member.host, [member.roles(), requests, errors, count_or_unknown(member.reconnects), p50, p99, gap]);
     }
 
     let (about, chart) = if has_silent_member { gap_chart(members) } else { latency_chart(members) };

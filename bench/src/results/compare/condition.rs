@@ -67,7 +67,7 @@ impl FromStr for Condition {
                 return Err(format!("{metric} is compared for all requests together: omit the operation"));
             }
             Metric::Errors if expression.is_above => expression.error_percent(),
-            Metric::Errors | Metric::Max | Metric::Gap => None,
+            Metric::Errors | Metric::Max | Metric::Gap | Metric::Reconnects => None,
             _ => expression.percent(),
         };
 
@@ -90,7 +90,9 @@ mod tests {
         {
             assert_eq!(text.parse::<Condition>().unwrap().to_string(), plain);
         }
-        for wrong in ["", "p99", "p99 > 10", "p98 > 1%", "p99 = 1%", "p99 > x%", "p99 > inf%", "> 5%"] {
+        for wrong in
+            ["", "p99", "p99 > 10", "p98 > 1%", "p99 = 1%", "p99 > x%", "p99 > inf%", "> 5%", "reconnects > 5%"]
+        {
             assert!(wrong.parse::<Condition>().is_err(), "{wrong}");
         }
     }

@@ -8,7 +8,7 @@ use super::operations::OperationResult;
 use super::problems::{Problem, describe_pauses};
 use super::threshold::Threshold;
 use super::{Kind, LoadReport, members};
-use crate::numbers::{short, time};
+use crate::numbers::{grouped, short, time};
 use crate::results::condition::Metric;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +20,7 @@ pub(crate) enum Unit {
     Us,
     Percent,
     PerSecond,
+    Count,
 }
 
 impl Unit {
@@ -28,6 +29,7 @@ impl Unit {
             Unit::Us => time,
             Unit::Percent => |value| format!("{} %", short(value)),
             Unit::PerSecond => |value| format!("{}/s", short(value)),
+            Unit::Count => |value| grouped(value, 0),
         }
     }
 }
@@ -66,8 +68,8 @@ impl Check {
             }
         }
 
-        // An overloaded generator worsens latency and throughput, but causes neither errors nor gaps.
-        if check.holds && threshold.metric != Metric::Errors {
+        // An overloaded generator worsens latency and throughput, but causes no errors, gaps or lost connections.
+        if check.holds && !matches!(threshold.metric, Metric::Errors | Metric::Reconnects) {
             let explains = |kind| kind == Kind::Quota || kind == Kind::GeneratorBusy && threshold.metric != Metric::Gap;
             let problem = report.problems.iter().find(|problem| explains(problem.kind));
             check.undecided = problem
@@ -98,6 +100,7 @@ impl Check {
             unit: match threshold.metric {
                 Metric::Errors => Unit::Percent,
                 Metric::Ops => Unit::PerSecond,
+                Metric::Reconnects => Unit::Count,
                 _ => Unit::Us,
             },
             limit: threshold.limit,
@@ -147,6 +150,7 @@ fn measure(threshold: &Threshold, report: &LoadReport) -> Result<f64, String> {
         Metric::Gap => Some(report.gap_us()),
         Metric::Ops => Some(report.ops_per_s),
         Metric::Errors => result.error_percent(),
+        Metric::Reconnects => Some(report.reconnects as f64),
         metric => metric.of(&result.latency_us),
     };
 
@@ -330,6 +334,21 @@ mod tests {
             [0, 1, 3]
         );
         assert_eq!(["max > 5s", "max > 1500ms"].map(|condition| exit_code(condition, |_| ())), [0, 3]);
+    }
+
+    #[test]
+    fn lost_connections_fail_a_condition_even_if_the_generator_was_busy() {
+        let lose_two = |report: &mut LoadReport| {
+            report.problems.clear();
+            report.reconnects = 2;
+        };
+        assert_eq!(["reconnects > 1", "reconnects > 2"].map(|condition| exit_code(condition, lose_two)), [1, 0]);
+
+        let busy = |report: &mut LoadReport| {
+            report.problems[0].kind = Kind::GeneratorBusy;
+            report.reconnects = 2;
+        };
+        assert_eq!(exit_code("reconnects > 1", busy), 1);
     }
 
     #[test]

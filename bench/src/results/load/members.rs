@@ -38,6 +38,8 @@ pub(crate) struct Member {
     pub requests: u64,
     pub errors: u64,
     pub connection_errors: u64,
+    /// Lost connections, at any time of the run. `None` in a report of an earlier release.
+    pub reconnects: Option<u64>,
     pub latency_us: Latency,
     pub latency_by_operation_us: BTreeMap<String, Latency>,
     /// The longest time that clients waited for it, for a reply or a connection, without any reply.
@@ -76,6 +78,7 @@ impl Member {
             requests: tally.requests,
             errors: tally.errors,
             connection_errors: tally.connection_errors,
+            reconnects: Some(tally.reconnects),
             latency_us: Latency::of(&all),
             latency_by_operation_us,
             longest_gap_ms: tally.gaps.longest_ms(),

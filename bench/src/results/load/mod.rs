@@ -267,7 +267,7 @@ pub(crate) struct LoadReport {
     pub expected_errors: Errors,
     /// Lost connections and failed attempts to connect, inside the window.
     pub connection_errors: Errors,
-    /// Number of lost connections.
+    /// Number of lost connections, at any time of the run.
     pub reconnects: u64,
     /// The longest time in ms in which no connection got a reply without an error.
     pub longest_silence_ms: u64,

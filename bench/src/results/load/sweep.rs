@@ -25,6 +25,8 @@ pub(crate) struct Point {
     pub limit: Option<String>,
     pub latency_us: Latency,
     pub errors: u64,
+    /// Lost connections. `None` in a report of an earlier release.
+    pub reconnects: Option<u64>,
     /// How often the servers changed to another segment of their log; `None` if they do not tell.
     pub log_segments: Option<u64>,
     /// The results of `--fail-if`.
@@ -73,6 +75,7 @@ impl Point {
             limit,
             latency_us: report.latency_us.clone(),
             errors: report.errors.total,
+            reconnects: Some(report.reconnects),
             log_segments: report.log_segments(),
             conditions,
             by_server: report.by_server.clone(),

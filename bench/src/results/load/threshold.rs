@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The latency that a sweep allows for if its objective limits only errors.
 const DEFAULT_LATENCY: Duration = Duration::from_secs(1);
 
-/// An upper limit for a latency or the error rate, or a lower limit for the throughput.
+/// An upper limit for a latency, the error rate or the lost connections, or a lower limit for the throughput.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Threshold {
     /// The condition with normalized spacing.
@@ -19,7 +19,7 @@ pub(crate) struct Threshold {
     /// `None` stands for all requests.
     pub operation: Option<String>,
     pub metric: Metric,
-    /// In µs, percent, or operations per second.
+    /// In µs, percent, connections, or operations per second.
     pub limit: f64,
 }
 
@@ -52,12 +52,12 @@ impl FromStr for Threshold {
         Expression::check_operator(text)?;
         let expression = Expression::parse(text).ok_or(
             "expected a condition such as 'set.p99 > 5ms', 'errors > 0.1%' or 'ops < 1000' (p50, p90, p95, p99, \
-             p99.9, corrected-p99, mean, max, gap, errors, ops)",
+             p99.9, corrected-p99, mean, max, gap, errors, reconnects, ops)",
         )?;
         let metric = expression.metric;
 
         let operation = expression.operation.map(str::to_ascii_lowercase);
-        if matches!(metric, Metric::Gap | Metric::Ops) && operation.is_some() {
+        if matches!(metric, Metric::Gap | Metric::Ops | Metric::Reconnects) && operation.is_some() {
             return Err(format!("{metric} is measured for all requests together: omit the operation"));
         }
 
@@ -70,6 +70,9 @@ impl FromStr for Threshold {
         let limit = match metric {
             Metric::Errors => {
                 expression.error_percent().ok_or("errors needs 0 or a percentage below 100, such as 0.1%")?
+            }
+            Metric::Reconnects => {
+                limit_text.parse::<u32>().map_err(|_| "reconnects needs a number of connections, such as 0")?.into()
             }
             Metric::Ops => parse_rate(&limit_text)?,
             _ => parse_duration(&limit_text)?.as_nanos() as f64 / 1e3,
@@ -120,6 +123,7 @@ mod tests {
             ("errors > 0.1 %", "errors > 0.1%", 0.1),
             ("Big.errors>0", "big.errors > 0", 0.0),
             ("gap > 5s", "gap > 5s", 5e6),
+            ("reconnects>4", "reconnects > 4", 4.0),
             ("ops<1000", "ops < 1000", 1_000.0),
         ] {
             let threshold: Threshold = text.parse().unwrap();
@@ -137,6 +141,8 @@ mod tests {
             ("p99>=5ms", "only > and <"),
             ("p99 >", "not a duration"),
             ("errors > 5", "percentage"),
+            ("reconnects > 1%", "a number of connections"),
+            ("set.reconnects > 0", "omit the operation"),
             ("set.gap > 1s", "omit the operation"),
         ] {
             let error = text.parse::<Threshold>().unwrap_err();

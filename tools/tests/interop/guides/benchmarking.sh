@@ -19,4 +19,5 @@ prints 'no finished run' run zk4 benchmarking /team/bench
 cli zk3 -server zk4:2182 -waitforconnection create /captured &
 prints create run zk4 benchmarking monday.capture
 prints p99 run zk4 benchmarking 'set.p99 > 5ms'
+prints p99 run zk4 benchmarking 'reconnects > 0'
 prints p99 run zk4 benchmarking 'compare --fail-if'
