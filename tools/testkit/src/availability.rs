@@ -38,6 +38,16 @@ pub struct Success {
     pub acknowledged: Instant,
 }
 
+/// An established connection that ended because a request failed.
+#[derive(Clone, Debug)]
+pub struct LostConnection {
+    pub server: SocketAddr,
+    /// When the client began to connect.
+    pub opened: Instant,
+    /// When the client noticed the loss.
+    pub lost: Instant,
+}
+
 /// The running clients. They stop when this is dropped.
 pub struct Monitor {
     shared: Arc<Shared>,
@@ -48,6 +58,7 @@ pub struct Monitor {
 struct Shared {
     stop: AtomicBool,
     successes: Mutex<Vec<Success>>,
+    lost_connections: Mutex<Vec<LostConnection>>,
 }
 
 impl Monitor {
@@ -72,6 +83,10 @@ impl Monitor {
         self.shared.successes.lock().clone()
     }
 
+    pub fn lost_connections(&self) -> Vec<LostConnection> {
+        self.shared.lost_connections.lock().clone()
+    }
+
     /// The number of successful requests that match `predicate`.
     pub fn count(&self, predicate: impl Fn(&Success) -> bool) -> usize {
         self.shared.successes.lock().iter().filter(|success| predicate(success)).count()
@@ -87,14 +102,25 @@ impl Drop for Monitor {
     }
 }
 
-/// Sends requests until one fails, or the monitor stops.
+/// Opens a session, uses it, and records the loss of its connection.
 fn run_session(server: SocketAddr, workload: Workload, shared: &Shared) -> Result<(), ClientError> {
+    let session = Session { read_only: workload == Workload::Reads, ..Session::new(SESSION_TIMEOUT) };
+    let opened = Instant::now();
+    let client = BlockingClient::connect(server, session, REQUEST_TIMEOUT)?;
+
+    let result = send_requests(client, workload, shared);
+    if result.is_err() {
+        shared.lost_connections.lock().push(LostConnection { server, opened, lost: Instant::now() });
+    }
+    result
+}
+
+/// Sends requests until one fails, or the monitor stops.
+fn send_requests(mut client: BlockingClient, workload: Workload, shared: &Shared) -> Result<(), ClientError> {
     // All monitors share the counter, so that a node from another ensemble cannot hide a lost write.
     static NEXT_NODE: AtomicU64 = AtomicU64::new(0);
 
-    let session = Session { read_only: workload == Workload::Reads, ..Session::new(SESSION_TIMEOUT) };
-    let mut client = BlockingClient::connect(server, session, REQUEST_TIMEOUT)?;
-
+    let server = client.address();
     while !shared.stop.load(Ordering::Relaxed) {
         let sent = Instant::now();
         let path = match workload {

@@ -54,7 +54,7 @@ pub(super) fn power_cut_without_syncs(implementation: Implementation) -> Outcome
     }
     for (id, disk) in VOTERS.into_iter().zip(&disks) {
         disk.fail();
-        trial.ensemble.kill(id);
+        trial.kill(id);
         disk.unmount();
         disk.mount();
     }
@@ -87,7 +87,7 @@ pub(super) fn disk_returns(implementation: Implementation) -> Outcome {
     if trial.is_corral() {
         await_retried_exit(&mut trial, follower);
     } else {
-        trial.ensemble.kill(follower);
+        trial.kill(follower);
     }
     trial.start(follower);
     await_retried_exit(&mut trial, follower);

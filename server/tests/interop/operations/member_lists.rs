@@ -43,12 +43,12 @@ pub(super) fn swap_dead_member(implementation: Implementation) -> Outcome {
     trial.join(4);
 
     // A very fast restart would avoid the election, in which the new server is the preferred candidate.
-    trial.ensemble.kill(follower);
+    trial.kill(follower);
     wait_until("the leader has lost its quorum", || trial.ensemble.mode(leader).is_none());
     trial.set_voters(follower, &voters);
     trial.join(follower);
 
-    trial.ensemble.kill(leader);
+    trial.kill(leader);
     trial.set_voters(leader, &voters);
     trial.join(leader);
 
@@ -91,7 +91,7 @@ pub(super) fn shrink_at_once(implementation: Implementation) -> Outcome {
     roll_out(&mut trial, followers, remaining);
 
     if trial.is_corral() {
-        trial.ensemble.kill(leader);
+        trial.kill(leader);
         trial.assert_writes_wait();
     } else {
         trial.take_down(leader);
@@ -129,7 +129,7 @@ pub(super) fn restart_single_voter(implementation: Implementation) -> Outcome {
     trial.take_down(first);
     trial.take_down(second);
 
-    trial.ensemble.kill(leader);
+    trial.kill(leader);
     trial.join(leader);
 
     drop(mounts);
@@ -143,7 +143,7 @@ pub(super) fn standalone_joins_last(implementation: Implementation) -> Outcome {
     let copy = trial.snapshot_volume(1);
     trial.await_writes_at(&[1]);
     trial.reset_outages();
-    trial.ensemble.kill(1);
+    trial.kill(1);
 
     for id in 1..=3 {
         trial.set_voters(id, &[1, 2, 3]);

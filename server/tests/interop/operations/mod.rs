@@ -199,14 +199,15 @@ fn selected_rows() -> Vec<&'static Row> {
     selection.split(',').map(find).collect()
 }
 
-/// The two cells of one implementation: its lost writes and its longest outage.
+/// The cells of one implementation: its lost writes, its longest outage and its closed connections.
 fn cells(outcome: Option<&Outcome>) -> String {
     let Some(outcome) = outcome else {
-        return "failed | failed".to_owned();
+        return "failed | failed | failed".to_owned();
     };
 
     let mark = if outcome.has_waited { " (waits)" } else { "" };
-    format!("{} of {} | {:.1} s{mark}", outcome.lost, outcome.acknowledged, outcome.longest_outage.as_secs_f64())
+    let outage = outcome.longest_outage.as_secs_f64();
+    format!("{} of {} | {outage:.1} s{mark} | {}", outcome.lost, outcome.acknowledged, outcome.closed_connections)
 }
 
 #[test]
@@ -215,8 +216,9 @@ fn corral_keeps_its_data_and_serves_where_zookeeper_does() {
     let rows = selected_rows();
     let mut failures = Vec::new();
 
-    println!("\n| Row | Operation | Corral: lost | Corral: outage | ZooKeeper: lost | ZooKeeper: outage |");
-    println!("|---|---|---:|---:|---:|---:|");
+    let columns = ["Corral", "ZooKeeper"].map(|name| format!("{name}: lost | {name}: outage | {name}: closed"));
+    println!("\n| Row | Operation | {} |", columns.join(" | "));
+    println!("|---|---|---:|---:|---:|---:|---:|---:|");
     for row in rows {
         let corral = row.measure(Implementation::Corral);
         let zookeeper = row.measure(ZOOKEEPER);

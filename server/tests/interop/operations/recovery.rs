@@ -48,7 +48,7 @@ pub(super) fn restore_all(implementation: Implementation) -> Outcome {
     trial.await_writes_at(&ids);
 
     for id in ids {
-        trial.ensemble.kill(id);
+        trial.kill(id);
     }
     trial.allow_loss_since(restore_point);
 
@@ -68,7 +68,7 @@ pub(super) fn seed_from_survivor(implementation: Implementation) -> Outcome {
     let mut trial = Trial::with_three_voters(implementation);
     let (survivor, copy) = lose_two_hosts(&mut trial);
 
-    trial.ensemble.kill(survivor);
+    trial.kill(survivor);
     trial.install_volume(copy, trial.ensemble.dir(survivor));
     if trial.is_corral() {
         fs::remove_file(trial.ensemble.dir(copy).join("epochs")).unwrap();
@@ -126,7 +126,7 @@ pub(super) fn replace_beside_read_only_survivor(implementation: Implementation) 
 fn lose_two_hosts(trial: &mut Trial) -> (usize, usize) {
     let [first, second, leader] = trial.roles();
     trial.take_down(first);
-    trial.ensemble.kill(second);
+    trial.kill(second);
     (leader, second)
 }
 
@@ -139,6 +139,6 @@ fn count_hints(trial: &Trial) -> usize {
 /// The step that the warning names.
 fn initialize(trial: &mut Trial, id: usize) {
     fs::write(trial.ensemble.dir(id).join("initialize"), "").unwrap();
-    trial.ensemble.kill(id);
+    trial.kill(id);
     trial.start(id);
 }

@@ -2,11 +2,12 @@
 
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
-use corral_testkit::availability::{Monitor, Success, Workload};
+use corral_testkit::availability::{LostConnection, Monitor, Success, Workload};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::{built, connect, eventually_within, external, poll, succeed, temp_dir};
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
@@ -31,6 +32,8 @@ pub(super) struct Outcome {
     /// Those of the lost writes that [`Trial::allow_loss_since`] does not cover.
     pub(super) unexpectedly_lost: usize,
     pub(super) longest_outage: Duration,
+    /// The writers' connections that were lost although their server was not killed.
+    pub(super) closed_connections: usize,
     /// Whether writes resumed only after another step of the operator.
     pub(super) has_waited: bool,
     pub(super) server_logs: String,
@@ -45,6 +48,8 @@ pub(super) struct Trial {
     /// When the operator began the step that ends a deliberate wait.
     wait_ended: Option<Instant>,
     allowed_loss: Option<Range<Instant>>,
+    /// Each killed server, and the time from the signal to its exit.
+    kills: Vec<(SocketAddr, Range<Instant>)>,
 }
 
 impl Trial {
@@ -63,6 +68,7 @@ impl Trial {
             measured_since: Instant::now(),
             wait_ended: None,
             allowed_loss: None,
+            kills: Vec::new(),
         }
     }
 
@@ -111,9 +117,15 @@ impl Trial {
         self.await_writes_at(&[id]);
     }
 
+    pub(super) fn kill(&mut self, id: usize) {
+        let began = Instant::now();
+        self.ensemble.kill(id);
+        self.kills.push((self.ensemble.address(id), began..Instant::now()));
+    }
+
     /// Kills a server, and waits until the others serve without it.
     pub(super) fn take_down(&mut self, id: usize) {
-        self.ensemble.kill(id);
+        self.kill(id);
 
         let since = Instant::now();
         eventually_within(STEP_TIMEOUT, &format!("writes succeed without server {id}"), || {
@@ -186,7 +198,7 @@ impl Trial {
         }
     }
 
-    /// Ignores the outages so far, which belong to the preparation.
+    /// Ignores the outages and closed connections so far, which belong to the preparation.
     pub(super) fn reset_outages(&mut self) {
         self.measured_since = Instant::now();
     }
@@ -222,6 +234,9 @@ impl Trial {
             longest_outage = longest_outage.max(longest_gap(&readers.successes(), self.measured_since, None));
         }
 
+        let mut closed = self.writers.lost_connections();
+        closed.retain(|connection| connection.lost > self.measured_since && !self.was_killed(connection));
+
         let trees: Vec<_> = running.iter().map(|&id| self.top_level_paths(id)).collect();
         let lost: Vec<_> = writes.iter().filter(|write| trees.iter().any(|tree| !tree.contains(&write.path))).collect();
 
@@ -230,9 +245,16 @@ impl Trial {
             lost: lost.len(),
             unexpectedly_lost: lost.iter().filter(|write| !self.may_be_lost(write)).count(),
             longest_outage,
+            closed_connections: closed.len(),
             has_waited: self.wait_ended.is_some(),
             server_logs: self.ensemble.all_log_text(),
         }
+    }
+
+    fn was_killed(&self, connection: &LostConnection) -> bool {
+        self.kills.iter().any(|(server, kill)| {
+            *server == connection.server && connection.opened < kill.end && connection.lost > kill.start
+        })
     }
 
     fn may_be_lost(&self, write: &Success) -> bool {

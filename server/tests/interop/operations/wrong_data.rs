@@ -19,7 +19,7 @@ pub(super) fn foreign_backup_and_election(implementation: Implementation) -> Out
     let follower = restore_foreign_backup(&mut trial);
 
     let leader = trial.ensemble.leader();
-    trial.ensemble.kill(leader);
+    trial.kill(leader);
     trial.join(leader);
 
     if trial.is_corral() {
@@ -46,7 +46,7 @@ pub(super) fn forked_clone_and_election(implementation: Implementation) -> Outco
     let follower = install_forked_clone(&mut trial);
 
     let leader = trial.ensemble.leader();
-    trial.ensemble.kill(leader);
+    trial.kill(leader);
     trial.allow_loss_since(before_fork);
     trial.await_writes_at(&[follower]);
     trial.join(leader);
