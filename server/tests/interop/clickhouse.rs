@@ -25,14 +25,14 @@ const CORRAL: Implementation = Implementation::Corral;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A ClickHouse process.
-struct Engine {
+pub(crate) struct Engine {
     child: Process,
     answers: BufReader<ChildStdout>,
     _dir: tempfile::TempDir,
 }
 
 impl Engine {
-    fn start(servers: &[SocketAddr]) -> Engine {
+    pub(crate) fn start(servers: &[SocketAddr]) -> Engine {
         let dir = temp_dir();
         let mut command = Command::new(installed("chdb/bin/python"));
         command.arg(script("clickhouse.py")).arg(dir.path()).args(servers.iter().map(SocketAddr::to_string));
@@ -40,7 +40,7 @@ impl Engine {
         Engine { answers: BufReader::new(child.stdout.take().expect("piped")), child, _dir: dir }
     }
 
-    fn try_sql(&mut self, sql: &str) -> Result<String, String> {
+    pub(crate) fn try_sql(&mut self, sql: &str) -> Result<String, String> {
         writeln!(self.child.stdin.as_mut().expect("piped"), "{sql}").expect("ClickHouse runs");
         let mut answer = String::new();
         assert!(
@@ -60,7 +60,7 @@ impl Engine {
     }
 
     /// One of ClickHouse's own counters.
-    fn event(&mut self, name: &str) -> u64 {
+    pub(crate) fn event(&mut self, name: &str) -> u64 {
         self.sql(&format!("SELECT sum(value) FROM system.events WHERE event = '{name}'")).parse().expect("a number")
     }
 }
