@@ -49,6 +49,12 @@ corral_engine::probes! {
     ConfigFileNotRewritten,
     /// A server has announced an election address that the configuration does not have.
     AddressAnnounced,
+    /// A learner has reached its leader at a fallback address before it did by name.
+    FallbackReachesLeader,
+    /// A member has identified itself on an election connection to a fallback address.
+    FallbackReachesMember,
+    /// An election connection has led to another member than the one that was dialled.
+    MisdirectedConnectionClosed,
     /// A learner has stopped reading a snapshot, because the queue to its disk was full.
     SnapshotQueuePausesLink,
     /// That queue has stayed full, and the learner has given up the file.

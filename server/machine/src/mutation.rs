@@ -132,6 +132,8 @@ mutations! {
         FormerMembersAreDialed,
         MembershipIsNotSyncedAtStartup,
         PendingAddressesAreNotDialed,
+        OnlyNamesAreDialed,
+        MisdirectedVotesAreCounted,
         StoredListsOutrankEdits,
         EditsNeedOnlyAQuorum,
         ForeignListsAreUsed,

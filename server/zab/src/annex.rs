@@ -8,6 +8,7 @@ use crate::roster::Credentials;
 use corral_engine::history::cluster_id::ClusterId;
 use corral_proto::{ServerId, Zxid};
 use std::fmt;
+use std::net::IpAddr;
 
 /// The annex of a vote. It is empty if the sender has appended nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -18,6 +19,10 @@ pub struct VoteAnnex {
     /// The observers that the sender's pending configuration makes voters. Nothing else tells them, because they get no
     /// proposals.
     pub promoted: Vec<ServerId>,
+    /// The sender's id. Nothing else tells the side that has opened a connection whom it has reached.
+    pub sender: Option<ServerId>,
+    /// The remote addresses of the sender's election connections to members that are listed by name.
+    pub peers: Vec<(ServerId, IpAddr)>,
     /// Present if the sender's configuration is an edit.
     pub(crate) edit: Option<Edit>,
 }
@@ -47,7 +52,13 @@ impl VoteAnnex {
         if let Some(credentials) = &mut credentials {
             credentials.lineage.cluster_id = value("cluster").and_then(ClusterId::parse);
         }
-        VoteAnnex { credentials, promoted: ids.collect(), edit }
+
+        let sender = value("sender").and_then(|id| id.parse().ok().map(ServerId));
+        let peers = value("peers").unwrap_or_default().split(' ').filter_map(|peer| {
+            let (id, address) = peer.split_once('@')?;
+            Some((ServerId(id.parse().ok()?), address.parse().ok()?))
+        });
+        VoteAnnex { credentials, promoted: ids.collect(), sender, peers: peers.collect(), edit }
     }
 
     /// Takes what votes must say about the sender's membership.
@@ -63,6 +74,13 @@ impl fmt::Display for VoteAnnex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.promoted.is_empty() {
             writeln!(f, "promoted={}", self.promoted.iter().map(ServerId::to_string).collect::<Vec<_>>().join(" "))?;
+        }
+        if let Some(sender) = self.sender {
+            writeln!(f, "sender={sender}")?;
+        }
+        if !self.peers.is_empty() {
+            let peers: Vec<_> = self.peers.iter().map(|(id, address)| format!("{id}@{address}")).collect();
+            writeln!(f, "peers={}", peers.join(" "))?;
         }
         if let Some(Edit { replaces, needs_all }) = self.edit {
             writeln!(f, "edit={:x} {}", replaces.0, u8::from(needs_all))?;

@@ -13,7 +13,7 @@
 
 use super::coverage::Probe;
 use super::history::Entry;
-use super::plan::Firewall;
+use super::plan::{Firewall, StaleAnswer};
 use corral_engine::disk::metered::Scope;
 use corral_proto::Zxid;
 use corral_proto::peer::{Packet, PacketKind, Parsed};
@@ -24,7 +24,7 @@ use rand::rngs::SmallRng;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -114,6 +114,7 @@ impl Lane {
 /// A connection between two members.
 pub(super) struct Wire {
     ends: [LifeId; 2],
+    addresses: [IpAddr; 2],
     pub(super) port: PeerPort,
     /// `None` while it is being opened, then the result.
     opening: Option<Result<(), ErrorKind>>,
@@ -172,6 +173,19 @@ pub(super) struct Wires {
     /// Ends that need an arrival event, because bytes are in transit or the end may write again.
     touched: BTreeSet<(WireId, Side)>,
     closed_links: Vec<ClosedLink>,
+    /// How often each host has moved to a new address.
+    moves: BTreeMap<usize, u8>,
+}
+
+/// The host that has or had an address.
+pub(super) fn host_at(address: IpAddr) -> usize {
+    let IpAddr::V4(address) = address else { panic!("no host has the address {address}") };
+    usize::from(address.octets()[3]) - 1
+}
+
+/// The address of a host after this number of moves.
+fn address_after(host: usize, moves: u8) -> IpAddr {
+    [10, 0, moves, host as u8 + 1].into()
 }
 
 /// A link between a learner and its leader that one of them has closed while the other still had it open.
@@ -189,6 +203,24 @@ pub(super) struct Arrived {
 }
 
 impl Wires {
+    /// The current address of a host.
+    pub(super) fn address(&self, host: usize) -> IpAddr {
+        address_after(host, self.moves.get(&host).copied().unwrap_or_default())
+    }
+
+    /// Gives a host a new address. Returns the old one.
+    fn move_host(&mut self, host: usize) -> IpAddr {
+        let old = self.address(host);
+        let moves = self.moves.entry(host).or_default();
+        *moves = moves.wrapping_add(1);
+        old
+    }
+
+    /// A wire was dialled at an address that its host has left.
+    pub(super) fn misdirect(&mut self, id: WireId, address: IpAddr) {
+        self.wires.get_mut(&id).expect("the dialer has it open").addresses[Side::Called as usize] = address;
+    }
+
     /// Begins to open a wire. Returns it with the end of the dialer.
     fn dial(
         this: &Rc<RefCell<Wires>>,
@@ -204,6 +236,7 @@ impl Wires {
         let nobody = LifeId { member: to, number: 0 };
         let wire = Wire {
             ends: [nobody, from],
+            addresses: [wires.address(to), wires.address(from.member)],
             port,
             opening: None,
             purposes: [None; 2],
@@ -398,8 +431,7 @@ pub(super) struct Pipe {
 impl Pipe {
     /// The address of the host at the other end.
     pub(super) fn remote(&self) -> SocketAddr {
-        let host = self.wires.borrow().wires[&self.id].end(self.side.other()).member;
-        ([10, 0, 0, host as u8 + 1], 2888).into()
+        (self.wires.borrow().wires[&self.id].addresses[self.side.other() as usize], 2888).into()
     }
 
     /// Sets what its member uses the wire for.
@@ -502,6 +534,8 @@ pub(super) struct Network {
     partitions: Vec<(Vec<bool>, Duration)>,
     one_ways: Vec<(usize, usize, Duration)>,
     firewalls: Vec<(Firewall, Duration)>,
+    /// The hosts whose names are stale, each with the answer, its old address, and the time when the cache expires.
+    stale_names: BTreeMap<usize, (StaleAnswer, IpAddr, Duration)>,
     slow_until: Duration,
     /// Limits in bytes per second, each for the links of one member or of all, and with the time when it ends.
     bandwidths: Vec<(Option<usize>, u64, Duration)>,
@@ -520,6 +554,17 @@ impl Network {
 
     pub(super) fn add_firewall(&mut self, firewall: Firewall, until: Duration) {
         self.firewalls.push((firewall, until));
+    }
+
+    /// Gives a host a new address, which lookups of its name return only from `until` on.
+    pub(super) fn move_host(&mut self, host: usize, answer: StaleAnswer, until: Duration) {
+        let old = self.wires.borrow_mut().move_host(host);
+        self.stale_names.insert(host, (answer, old, until));
+    }
+
+    /// The answer for the name of a host and its old address, if the name is stale now.
+    pub(super) fn stale_name(&self, now: Duration, host: usize) -> Option<(StaleAnswer, IpAddr)> {
+        self.stale_names.get(&host).filter(|(.., until)| *until > now).map(|(answer, old, _)| (*answer, *old))
     }
 
     /// The firewall that blocks a wire now.
@@ -550,13 +595,14 @@ impl Network {
         limits.map(|(_, rate, _)| *rate).min()
     }
 
-    /// Ends all partitions, delays and bandwidth limits.
+    /// Ends all partitions, stale names, delays and bandwidth limits.
     pub(super) fn heal(&mut self) {
         self.partitions.clear();
         self.one_ways.clear();
         self.slow_until = Duration::ZERO;
         self.bandwidths.clear();
         self.firewalls.clear();
+        self.stale_names.clear();
     }
 
     /// True if a message from one member to the other can arrive now.

@@ -7,6 +7,7 @@
 //! - crashes that are aimed at a state change or a file operation ([`super::aim`]);
 //! - network partitions, links that pass packets in one direction only, broken connections, slow networks, one
 //!   member with little bandwidth, firewalls that refuse or drop on one port;
+//! - members that return at a new address, while their names resolve to the old one or to none;
 //! - bursts of large writes from all clients at once;
 //! - disks that are slow, full, or hang;
 //! - starts with a disk that is missing, swapped, read-only or new, that refuses a call, or that loses power;
@@ -113,6 +114,8 @@ pub enum Kind {
     OneWay(usize, usize),
     /// A firewall blocks connections to a member.
     Firewall(Firewall),
+    /// A process dies and soon restarts at a new address. Lookups of its name give this answer while the fault lasts.
+    StaleName(usize, StaleAnswer),
     /// A connection between members breaks.
     BrokenConnection(u32),
     /// A member's disk is slow.
@@ -147,6 +150,19 @@ pub enum Kind {
     BadStart(usize, StartFault),
     /// The operator requests a change of the members, at once or right after any member has taken a step.
     Reconfigure(Change, Option<Step>),
+}
+
+/// What a cache answers for the name of a member that has moved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StaleAnswer {
+    /// The name does not exist.
+    Negative,
+    /// The old address, which drops all packets.
+    Silent,
+    /// The old address, which refuses connections.
+    Refusing,
+    /// The old address, which this member has now.
+    Reused(usize),
 }
 
 /// A rule that blocks inbound connections. The member can still open connections itself.
@@ -261,6 +277,15 @@ impl fmt::Display for Kind {
                 let verb = if *refuses { "refuses" } else { "drops" };
                 write!(f, "a firewall {verb} connections from {from} to {port} port of server {}", member + 1)
             }
+            Kind::StaleName(member, answer) => {
+                let answer = match answer {
+                    StaleAnswer::Negative => "nothing".to_owned(),
+                    StaleAnswer::Silent => "a silent address".to_owned(),
+                    StaleAnswer::Refusing => "an address that refuses".to_owned(),
+                    StaleAnswer::Reused(other) => format!("the address of server {}", other + 1),
+                };
+                write!(f, "server {} restarts at a new address, and its name resolves to {answer}", member + 1)
+            }
             Kind::BrokenConnection(_) => f.write_str("a connection breaks"),
             Kind::SlowDisk(member) => write!(f, "the disk of server {} is slow", member + 1),
             Kind::HungDisk(member) => write!(f, "the disk of server {} hangs", member + 1),
@@ -332,6 +357,9 @@ impl Plan {
     pub fn new(seed: u64, size: Size) -> Plan {
         let random = &mut SmallRng::seed_from_u64(seed ^ 0x686f_6c64);
         let mut plan = Plan::without_failover(seed, size);
+        if seed.is_multiple_of(10) {
+            plan.add_stale_names();
+        }
         if random.random_ratio(1, 8) {
             return plan;
         }
@@ -344,6 +372,22 @@ impl Plan {
             }
         }
         plan
+    }
+
+    /// Turns some of the faults into stale names.
+    fn add_stale_names(&mut self) {
+        use StaleAnswer::*;
+        let random = &mut SmallRng::seed_from_u64(self.seed ^ 0x6e61_6d65);
+        let members = self.size.servers + self.size.observers;
+        let share = pick(random, &[1, 2, 6]);
+
+        self.settings.has_fallbacks = true;
+        for fault in &mut self.faults {
+            if !matches!(fault.kind, Kind::Reconfigure(..)) && random.random_ratio(share, 8) {
+                let answers = [Negative, Silent, Refusing, Reused(random.random_range(0..members))];
+                fault.kind = Kind::StaleName(random.random_range(0..members), pick(random, &answers));
+            }
+        }
     }
 
     /// The same plan for members that close all connections at a change of leader.

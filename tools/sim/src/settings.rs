@@ -72,6 +72,8 @@ pub struct Settings {
     pub thresholds: Thresholds,
     /// With `None`, members neither hold their clients nor transfer their leadership, like those of release 0.3.0.
     pub failover: Option<Failover>,
+    /// Members also dial each other at the addresses where they were seen, unlike those of release 0.3.0.
+    pub has_fallbacks: bool,
 }
 
 /// The settings of a run in which members hold their clients through a change of leader.
@@ -179,6 +181,7 @@ impl Settings {
         names_fuzzy_ends: true,
         thresholds: Thresholds::PRODUCTION,
         failover: None,
+        has_fallbacks: false,
     };
 
     /// A time that is given for short ticks, in proportion to the ticks of this run.

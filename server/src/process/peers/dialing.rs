@@ -9,9 +9,11 @@ use crate::os::spawn;
 use corral_zab::server_spec::Endpoint;
 use crossbeam::channel::{RecvTimeoutError, bounded};
 use mio::net::TcpStream;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// [`crate::machine::VoteOptions::retry`]. Also the first pause between two attempts to open a connection.
@@ -30,11 +32,32 @@ pub(super) enum Route {
     Closed(io::Error),
 }
 
+/// The addresses that attempts by name are connecting to, or have a handshake with. A fallback leaves them out, so that
+/// a name that is current costs no second connection.
+#[derive(Clone, Default)]
+pub(super) struct InProgress(Arc<Mutex<Vec<Weak<SocketAddr>>>>);
+
+impl InProgress {
+    /// The address is listed for as long as the result lives.
+    fn insert(&self, address: SocketAddr) -> Arc<SocketAddr> {
+        let entry = Arc::new(address);
+        let mut all = self.0.lock();
+        all.retain(|other| other.strong_count() > 0);
+        all.push(Arc::downgrade(&entry));
+        entry
+    }
+
+    pub(super) fn contains(&self, address: SocketAddr) -> bool {
+        self.0.lock().iter().filter_map(Weak::upgrade).any(|other| *other == address)
+    }
+}
+
 /// The result of dialling one endpoint.
 enum DialOutcome {
     /// The name has a single address, to which the caller connects without blocking.
     Resolved(SocketAddr),
-    Connected(TcpStream, SocketAddr),
+    /// The address is an entry of [`InProgress`].
+    Connected(TcpStream, Arc<SocketAddr>),
     /// No address accepts a connection. This is the error of the last one.
     ConnectFailed(io::Error),
     LookupFailed(io::Error),
@@ -52,6 +75,7 @@ enum DialOutcome {
 pub(super) fn reach_any(
     endpoints: Vec<Endpoint>,
     timeout: Duration,
+    in_progress: &InProgress,
     run_handshake: Option<impl Fn(TcpStream, SocketAddr, &str) -> io::Result<PeerSocket>>,
 ) -> io::Result<Option<Route>> {
     let is_only_way = endpoints.len() == 1 && run_handshake.is_none();
@@ -62,9 +86,10 @@ pub(super) fn reach_any(
     for (index, endpoint) in endpoints.into_iter().enumerate() {
         let sender = sender.clone();
         let returned = returned.clone();
+        let in_progress = in_progress.clone();
         let mut pause = REDIAL_MIN;
         let dial = move || loop {
-            let outcome = dial_endpoint(&endpoint, timeout, is_only_way);
+            let outcome = dial_endpoint(&endpoint, timeout, is_only_way, &in_progress);
             let is_refused =
                 matches!(&outcome, DialOutcome::ConnectFailed(error) if error.kind() == ErrorKind::ConnectionRefused);
             let _ = sender.send((index, endpoint.host.clone(), outcome));
@@ -83,11 +108,11 @@ pub(super) fn reach_any(
             DialOutcome::Resolved(address) => return Ok(Some(Route::Address(address))),
             DialOutcome::Connected(socket, address) => {
                 let stream = match &run_handshake {
-                    Some(run_handshake) => run_handshake(socket, address, &host),
+                    Some(run_handshake) => run_handshake(socket, *address, &host),
                     None => Ok(PeerSocket::plain(socket)),
                 };
                 match stream {
-                    Ok(stream) => return Ok(Some(Route::Open(stream, address))),
+                    Ok(stream) => return Ok(Some(Route::Open(stream, *address))),
                     Err(error) => failed = Ok(Some(Route::Closed(error))),
                 }
             }
@@ -105,7 +130,7 @@ pub(super) fn reach_any(
 }
 
 /// Looks up an endpoint, and tries its addresses in order. With `is_only_way`, a single address is left to the caller.
-fn dial_endpoint(endpoint: &Endpoint, timeout: Duration, is_only_way: bool) -> DialOutcome {
+fn dial_endpoint(endpoint: &Endpoint, timeout: Duration, is_only_way: bool, in_progress: &InProgress) -> DialOutcome {
     let addresses: Vec<SocketAddr> = match (&*endpoint.host, endpoint.port).to_socket_addrs() {
         Ok(addresses) => addresses.collect(),
         Err(error) => return DialOutcome::LookupFailed(error),
@@ -116,6 +141,7 @@ fn dial_endpoint(endpoint: &Endpoint, timeout: Duration, is_only_way: bool) -> D
 
     let mut outcome = DialOutcome::NoAddress;
     for address in addresses {
+        let address = in_progress.insert(address);
         match open(&address, timeout) {
             Ok(socket) => return DialOutcome::Connected(socket, address),
             Err(error) => outcome = DialOutcome::ConnectFailed(error),
@@ -125,7 +151,7 @@ fn dial_endpoint(endpoint: &Endpoint, timeout: Duration, is_only_way: bool) -> D
 }
 
 /// Opens a connection. TCP itself tries less and less often, so that a network which is back would be noticed late.
-fn open(address: &SocketAddr, connect_timeout: Duration) -> io::Result<TcpStream> {
+pub(super) fn open(address: &SocketAddr, connect_timeout: Duration) -> io::Result<TcpStream> {
     let mut left = connect_timeout;
     let mut pause = RETRY;
     loop {
@@ -172,7 +198,8 @@ mod tests {
             }
         };
         let endpoints = [wanted, dropping, failing].map(|address| Endpoint::parse(&address.to_string()).unwrap());
-        let route = reach_any(endpoints.into(), Duration::from_secs(30), Some(handshake)).unwrap();
+        let route =
+            reach_any(endpoints.into(), Duration::from_secs(30), &InProgress::default(), Some(handshake)).unwrap();
         assert!(matches!(route, Some(Route::Open(_, address)) if address == wanted));
     }
 }

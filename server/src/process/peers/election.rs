@@ -4,7 +4,7 @@
 //!
 //! **Not here**: which connections there are, and what they carry ([`crate::machine::VoteConns`]).
 
-use super::dialing::{RETRY, Route, reach_any};
+use super::dialing::{InProgress, RETRY, Route, open, reach_any};
 use super::handshake::PeerHandshake;
 use super::pending_handshakes::PendingHandshakes;
 use super::ports;
@@ -95,9 +95,16 @@ impl ElectionHandle {
         let pending_handshakes = needs_inbound_handshake.then(|| PendingHandshakes::new(handshake.clone(), members));
 
         let waker = wake_up.clone();
-        let resolver = Resolver::new(Arc::new(move || waker.wake()));
-        let registry = poll.registry().try_clone().map_err(failed)?;
-        let sockets = Sockets { shared: shared.clone(), registry, resolver, handshake, unresolved: BTreeSet::new() };
+        let wake = Arc::new(move || waker.wake());
+        let sockets = Sockets {
+            shared: shared.clone(),
+            registry: poll.registry().try_clone().map_err(failed)?,
+            resolver: Resolver::new(wake.clone()),
+            fallbacks: Resolver::new(wake),
+            in_progress: InProgress::default(),
+            handshake,
+            unresolved: BTreeSet::new(),
+        };
 
         let changes = Arc::<Mutex<Changes>>::default();
         let options = VoteOptions {
@@ -106,6 +113,7 @@ impl ElectionHandle {
             observer_master_port: shared.config.observer_master_port,
             retry: RETRY,
             connect_timeout: shared.config.peer_connect_timeout,
+            has_fallbacks: true,
         };
         let election = ElectionThread {
             shared: shared.clone(),
@@ -248,6 +256,9 @@ struct Sockets {
     shared: Arc<ServerState>,
     registry: Registry,
     resolver: Resolver<(ServerId, PeerPort), Route>,
+    /// The attempts at fallback addresses that need a handshake. They do not wait for an attempt by name.
+    fallbacks: Resolver<(ServerId, PeerPort, SocketAddr), Attempt<PeerSocket>>,
+    in_progress: InProgress,
     /// The resolver's threads run the handshake, if outbound connections need one.
     handshake: Arc<PeerHandshake>,
     /// The members whose names were last looked up without a result.
@@ -288,6 +299,10 @@ impl ElectionThread {
             while let Some((to, port, attempt)) = self.sockets.looked_up() {
                 self.conns.looked_up(now, to, port, attempt, &mut self.sockets);
             }
+            while let Some(((to, port, address), found)) = self.sockets.fallbacks.next() {
+                let attempt = found.unwrap_or_else(|why| Attempt::Failed(io::Error::other(why)));
+                self.conns.fallback_dialed(now, (to, port), address, attempt, &mut self.sockets);
+            }
             if self.conns.tick(now, &mut self.sockets) {
                 self.accept(now);
             }
@@ -301,7 +316,8 @@ impl ElectionThread {
     /// Returns true if another thread has queued work for this one.
     fn has_work(&self) -> bool {
         let has_changes = !matches!(*self.changes.lock(), Changes { members: None, credentials: None, listener: None });
-        has_changes || !self.inbox.is_empty() || !self.callers.is_empty() || self.sockets.resolver.has_found()
+        let has_dialed = self.sockets.resolver.has_found() || self.sockets.fallbacks.has_found();
+        has_changes || !self.inbox.is_empty() || !self.callers.is_empty() || has_dialed
     }
 
     /// Runs the queued commands of `core-0`. Breaks if its handle has been dropped.
@@ -469,10 +485,29 @@ impl VoteEnvironment<PeerSocket> for Sockets {
         // Look up the name each time, because the address may have changed.
         let name = addresses[0].host.clone();
         let timeout = self.shared.config.peer_connect_timeout;
+        let in_progress = self.in_progress.clone();
         self.resolver.resolve((to, port), &name, move || {
             let run_handshake = handshake
                 .map(|handshake| move |socket, address, host: &str| handshake.dialed(socket, address, host, port));
-            reach_any(addresses, timeout, run_handshake)
+            reach_any(addresses, timeout, &in_progress, run_handshake)
+        });
+        Attempt::LookingUp
+    }
+
+    fn dial_fallback(&mut self, to: ServerId, port: PeerPort, address: SocketAddr, host: &str) -> Attempt<PeerSocket> {
+        if self.in_progress.contains(address) {
+            return Attempt::Failed(io::Error::other("its name resolves to the same address"));
+        }
+        if !self.handshake.is_required_outbound() {
+            return connect(address);
+        }
+
+        let handshake = self.handshake.clone();
+        let name = host.to_owned();
+        let timeout = self.shared.config.peer_connect_timeout;
+        self.fallbacks.resolve((to, port, address), host, move || {
+            let stream = open(&address, timeout).and_then(|socket| handshake.dialed(socket, address, &name, port));
+            Ok(Some(stream.map_or_else(Attempt::Failed, |stream| Attempt::Opening(stream, address))))
         });
         Attempt::LookingUp
     }

@@ -56,6 +56,11 @@ impl World {
                     self.break_wire(wire);
                 }
             }
+            Kind::StaleName(member, answer) => {
+                let back = self.within(30_000);
+                self.die(member, false, back);
+                self.network.move_host(member, answer, until);
+            }
             Kind::BrokenConnection(which) => {
                 let ids = self.network.wires.borrow().ids();
                 if !ids.is_empty() {

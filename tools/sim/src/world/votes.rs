@@ -1,17 +1,21 @@
 //! The election thread of each member. It runs the production state machine (`corral_server::machine::VoteConns`) over
 //! simulated connections.
 //!
+//! **Invariant** that is checked: a vote counts for the server that has sent it, wherever a name leads.
+//!
 //! **Not here**: the contents of votes; when anything arrives (`links`).
 
 use super::super::member::ProcessState;
-use super::super::network::{LifeId, Pipe, Purpose};
+use super::super::network::{LifeId, Pipe, Purpose, host_at};
+use super::super::plan::StaleAnswer;
 use super::super::votes::{ResolvedMember, VoteCommand, VoteThread};
 
 use super::*;
-use corral_server::machine::{Attempt, PeerPort, VoteEnvironment};
+use corral_server::machine::{Attempt, PeerEvent, PeerPort, VoteEnvironment};
 use corral_zab::Membership;
 use corral_zab::server_spec::Endpoint;
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 
 /// The way from the state machine to the simulated network.
 struct Calls<'a> {
@@ -28,8 +32,32 @@ impl Calls<'_> {
         let hosts = world.members.iter().filter(|host| host.id == to && !host.is_decommissioned);
         let host = hosts.map(|host| host.index).find(|host| world.network.passes(world.now, self.id.member, *host));
 
-        let (wire, pipe) = world.network.dial(self.id, host.unwrap_or(to.0 as usize - 1), port, &mut world.random);
+        let host = host.unwrap_or(to.0 as usize - 1);
+
+        match world.network.stale_name(world.now, host) {
+            None => self.call(host, port, numbers),
+            Some((StaleAnswer::Negative, _)) => Attempt::Failed(io::Error::other("the name has no address")),
+            Some((StaleAnswer::Reused(other), _)) => self.call(other, port, numbers),
+            Some((answer, old)) => self.call_nobody(old, port, answer == StaleAnswer::Refusing),
+        }
+    }
+
+    fn call(&mut self, host: usize, port: PeerPort, numbers: Vec<u16>) -> Attempt<Pipe> {
+        let world = &mut *self.world;
+        let (wire, pipe) = world.network.dial(self.id, host, port, &mut world.random);
         world.transmit(Event::Call(wire, numbers, 0));
+        let remote = pipe.remote();
+        Attempt::Opening(pipe, remote)
+    }
+
+    /// Calls an address that its host has left.
+    fn call_nobody(&mut self, address: IpAddr, port: PeerPort, refuses: bool) -> Attempt<Pipe> {
+        let world = &mut *self.world;
+        let (wire, pipe) = world.network.dial(self.id, host_at(address), port, &mut world.random);
+        world.network.wires.borrow_mut().misdirect(wire, address);
+        if refuses {
+            world.transmit(Event::Opened(wire, Err(ErrorKind::ConnectionRefused)));
+        }
         let remote = pipe.remote();
         Attempt::Opening(pipe, remote)
     }
@@ -49,6 +77,19 @@ impl VoteEnvironment<Pipe> for Calls<'_> {
                 Attempt::LookingUp
             }
             _ => self.open(to, port, numbers),
+        }
+    }
+
+    fn dial_fallback(&mut self, _: ServerId, port: PeerPort, address: SocketAddr, _: &str) -> Attempt<Pipe> {
+        let network = &self.world.network;
+        let host = host_at(address.ip());
+        if network.wires.borrow().address(host) == address.ip() {
+            return self.call(host, port, vec![address.port()]);
+        }
+
+        match network.stale_name(self.world.now, host).map(|(answer, _)| answer) {
+            Some(StaleAnswer::Reused(other)) => self.call(other, port, vec![address.port()]),
+            answer => self.call_nobody(address.ip(), port, answer == Some(StaleAnswer::Refusing)),
         }
     }
 
@@ -112,6 +153,12 @@ impl World {
         }
         votes.conns.tick(now, &mut calls);
         let peer_events = votes.conns.take_events();
+        for event in &peer_events {
+            if let PeerEvent::Vote((from, remote), ..) = event {
+                let sender = self.members[host_at(remote.ip())].id;
+                assert!(sender == *from, "names: a vote of server {sender} counts for server {from}");
+            }
+        }
 
         let deadline = votes.conns.deadline();
         let at = life.true_time(deadline).max(self.now);

@@ -195,3 +195,18 @@ fn after_a_long_outage_there_is_a_leader_at_once() {
         assert!(counts.longest_election < AT_ONCE, "seed {seed}: no leader for {:?}", counts.longest_election);
     }
 }
+
+/// Four runs cover every kind of stale answer, and 24 combine each with every order of the restarts.
+#[test]
+fn stale_names_do_not_stop_commits_in_a_rolling_restart() {
+    let scratch = scratch();
+    let run = |index: u64| {
+        let seed = 7 * index;
+        let counts = simulate(plans::with_stale_names(seed), scratch.path(), false);
+        let gap = counts.longest_commit_gap;
+        assert_eq!(counts.faults, 3, "seed {seed} was over in {:?}", counts.time);
+        assert!(gap <= plans::DESPITE_STALE_NAMES, "seed {seed}: no commit for {gap:?}");
+        counts
+    };
+    in_parallel(0..number("CORRAL_SIM_SEEDS", 4), threads(), run);
+}

@@ -4,7 +4,7 @@
 //! time, so only `.ci/full seeds` repeats them.
 
 use crate::pins::{self, SEARCH_MAX};
-use crate::plans::{AT_ONCE, HAND_OVER, plan_for};
+use crate::plans::{AT_ONCE, DESPITE_STALE_NAMES, HAND_OVER, plan_for};
 use crate::{scratch, threads};
 use corral_server::mutation::{self, Mutation};
 use corral_sim::enumeration::{self, Setup, SyncKind};
@@ -32,7 +32,8 @@ fn run_plan(mutation: Mutation, seed: u64, scratch: &Path) -> Option<String> {
             Mutation::EditsNeedOnlyAQuorum => {
                 assert!(counts.partial_edits == 0, "an edit is active without all voters")
             }
-            // These two only delay commits and elections.
+            // These only delay commits and elections.
+            Mutation::OnlyNamesAreDialed => assert!(counts.longest_commit_gap <= DESPITE_STALE_NAMES, "commits stall"),
             Mutation::LeadersWithoutADiskStay => assert!(counts.longest_commit_gap <= HAND_OVER, "commits stall"),
             Mutation::LostVotesAreNotSentAgain => assert!(counts.longest_election <= AT_ONCE, "the election is slow"),
             _ => {}

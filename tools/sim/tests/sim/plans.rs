@@ -5,7 +5,7 @@ use corral_server::mutation::Mutation;
 use corral_sim::DEFAULT_STEPS;
 use corral_sim::aim::{Crash, Operation, Restart, Step, Trigger, Victims};
 use corral_sim::change::{Change, Who};
-use corral_sim::plan::{Fault, Kind, Loss, Plan, Size};
+use corral_sim::plan::{Fault, Kind, Loss, Plan, Size, StaleAnswer};
 use corral_sim::settings::{Drill, Failover, Reconfig, Settings};
 use std::time::Duration;
 
@@ -106,7 +106,6 @@ pub(crate) fn with_power_cuts_after_snapshots(seed: u64) -> Plan {
 
 /// The plan of a seed for a mutation. Random plans notice some mutations only once in hundreds of seeds, which would
 /// make this test slow, so these get only the kinds of faults that they need.
-#[expect(clippy::too_many_lines, reason = "it is a table with one arm for each mutation")]
 pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
     match mutation {
         Mutation::HeldWritesAreSentTwice
@@ -114,9 +113,27 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         | Mutation::HeldPingsAreAnswered
         | Mutation::HeldWatchesMissChanges => with_changes_of_leader(seed, SIZE),
         Mutation::MovedSessionsAreResumed => with_clients_that_leave_a_slow_member(seed),
+        Mutation::OnlyNamesAreDialed | Mutation::MisdirectedVotesAreCounted => with_stale_names(seed),
         _ => plan_without_failover(mutation, seed),
     }
 }
+
+/// A rolling restart, in which each server returns at a new address, and no name is current again before the end.
+pub(crate) fn with_stale_names(seed: u64) -> Plan {
+    let ms = Duration::from_millis;
+    let seed_index = seed as usize;
+    let restart = |number: usize| {
+        let member = (seed_index + number * (1 + seed_index / 3 % 2)) % 3;
+        let reused = StaleAnswer::Reused((member + 1) % 3);
+        let answer = [StaleAnswer::Silent, reused, StaleAnswer::Refusing, StaleAnswer::Negative][seed_index / 6 % 4];
+        Fault { number, at: ms(1000 + 300 * number as u64), kind: Kind::StaleName(member, answer), lasts: ms(2000) }
+    };
+    let settings = Settings { failover: Some(Failover::PLAIN), has_fallbacks: true, ..Settings::PLAIN };
+    Plan { seed, size: Size { steps: 40_000, ..SIZE }, grows: false, settings, faults: (0..3).map(restart).collect() }
+}
+
+/// The longest time without commits in that plan. The cache takes twice as long to expire.
+pub(crate) const DESPITE_STALE_NAMES: Duration = Duration::from_millis(1000);
 
 /// Leaders die, stop and hand over in turns, and the clients are patient.
 pub(crate) fn with_changes_of_leader(seed: u64, size: Size) -> Plan {
@@ -149,6 +166,7 @@ fn with_clients_that_leave_a_slow_member(seed: u64) -> Plan {
 }
 
 /// The plan for a mutation that has nothing to do with the hold.
+#[expect(clippy::too_many_lines, reason = "it is a table with one arm for each mutation")]
 fn plan_without_failover(mutation: Mutation, seed: u64) -> Plan {
     let member = |offset: usize| (seed as usize + offset) % 3;
     let crash = |step, restart| Crash {
@@ -374,6 +392,9 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
                 Settings { bounds: Bounds { backlog: 8 << 10, ..Bounds::PRODUCTION }, pwrite: 0.0, ..Settings::PLAIN };
             let round = |_| vec![(Kind::SlowDisk(seed as usize % 3), 100), (Kind::Burst(16), 0)];
             Some(Plan { settings, ..in_rounds(seed, Size { clients: 8, ..SIZE }, 50, round) })
+        }
+        "FallbackReachesLeader" | "FallbackReachesMember" | "MisdirectedConnectionClosed" => {
+            Some(with_stale_names(seed))
         }
         "LearnerLogLimit" => Some(plan_for(Mutation::SlowLearnersPinTheLog, seed)),
         "TruncationRefused" => Some(plan_for(Mutation::TruncationNeedsNoProof, seed)),

@@ -3,6 +3,7 @@
 //! **Not here**: the actions that use the links ([`super::driver`]).
 
 pub(super) mod deferred;
+mod fallbacks;
 pub(super) mod links;
 pub(super) mod notices;
 mod recent_latency;

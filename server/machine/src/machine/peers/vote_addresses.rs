@@ -1,7 +1,7 @@
-//! Where the ports of other servers are dialled: at the addresses in the membership, and at those that a server has
-//! announced.
+//! Where the ports of other servers are dialled: at the addresses in the membership, at those that a server has
+//! announced, and at those where a member that is listed by name was seen.
 //!
-//! **Invariant**: the announced addresses are bounded, whoever connects.
+//! **Invariant**: the announced and the seen addresses are bounded, whoever connects.
 //!
 //! **Not here**: the connections ([`super::votes`]).
 
@@ -11,6 +11,7 @@ use corral_proto::ServerId;
 use corral_zab::server_spec::{Endpoint, PeerAddress, ServerSpec};
 use corral_zab::{Configuration, Membership, PeerPort};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 /// Upper bound for the servers whose announced addresses are kept.
 const ANNOUNCED_MAX: usize = 256;
@@ -23,6 +24,8 @@ pub(super) struct Addresses {
     listed: BTreeMap<ServerId, Vec<PeerAddress>>,
     /// The election addresses that servers have announced in place of the listed ones.
     announced: BTreeMap<ServerId, Vec<Endpoint>>,
+    /// Where each member was seen last, by the member that has seen it.
+    seen: BTreeMap<ServerId, BTreeMap<ServerId, IpAddr>>,
 }
 
 impl Addresses {
@@ -45,6 +48,10 @@ impl Addresses {
         });
 
         self.announced.retain(|id, _| !before.contains_key(id));
+        self.seen.retain(|id, _| !before.contains_key(id));
+        for witnesses in self.seen.values_mut() {
+            witnesses.retain(|witness, _| !before.contains_key(witness));
+        }
         before.into_keys().collect()
     }
 
@@ -59,6 +66,39 @@ impl Addresses {
             PeerPort::Quorum | PeerPort::Observer => address.quorum.clone(),
         };
         let mut all: Vec<_> = self.listed.get(&id).into_iter().flatten().map(endpoint).collect();
+        all.sort();
+        all.dedup();
+        all
+    }
+
+    /// The same, without those that are IP addresses and thus cannot be stale.
+    pub(super) fn names(&self, id: ServerId, port: PeerPort) -> Vec<Endpoint> {
+        let mut names = self.listed(id, port);
+        names.retain(|endpoint| endpoint.host.parse::<IpAddr>().is_err());
+        names
+    }
+
+    /// Returns true if a connection with `id` at this address says something about the way to it. One on loopback may
+    /// come from a proxy on this host.
+    pub(super) fn is_fallback(&self, id: ServerId, address: IpAddr) -> bool {
+        !address.is_loopback() && !address.is_unspecified() && !self.names(id, PeerPort::Election).is_empty()
+    }
+
+    /// Records that `witness` has a connection with `id` at this address. Returns true if nobody had seen it there.
+    pub(super) fn see(&mut self, witness: ServerId, id: ServerId, address: IpAddr) -> bool {
+        if !self.is_fallback(id, address) {
+            return false;
+        }
+
+        let witnesses = self.seen.entry(id).or_default();
+        let is_new = witnesses.values().all(|known| *known != address);
+        witnesses.insert(witness, address);
+        is_new
+    }
+
+    /// The addresses at which a member was seen.
+    pub(super) fn seen(&self, id: ServerId) -> Vec<IpAddr> {
+        let mut all: Vec<_> = self.seen.get(&id).into_iter().flat_map(BTreeMap::values).copied().collect();
         all.sort();
         all.dedup();
         all

@@ -10,6 +10,10 @@
 //! The addresses follow the membership ([`VoteConns::set_membership`]). If that can change, a server that is not a
 //! member yet, or has moved, is dialled back at the addresses that it has announced.
 //!
+//! A name may be stale, or not resolve. So a member is also dialled at fallback addresses ([`super::fallbacks`]): the
+//! remote address of its election connection, or without one, wherever this or another member has seen it last. Any
+//! address may belong to another member by now, so a connection is closed if its votes name another sender.
+//!
 //! Two processes may use one id. Both keep a connection and get this member's votes, so that they do not evict each
 //! other. During an election, the votes of the one that does not hold the id are ignored ([`corral_zab::roster`]).
 //!
@@ -22,11 +26,13 @@
 //! **Not here**: the contents of votes ([`crate::replica`]); the links between learners and the leader
 //! ([`super::links`]), which include a dialled leader's connection; sockets, names and clocks.
 
+use super::fallbacks::Fallbacks;
 use super::unreached::Unreached;
 use super::vote_addresses::Addresses;
 use crate::machine::PeerEvent;
 use corral_zab::roster::{Credentials, Incarnation, Roster};
 
+use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use bytes::{Buf, BufMut, BytesMut};
 use corral_proto::peer::vote::FRAME_MAX;
@@ -37,7 +43,7 @@ use corral_zab::{Configuration, Membership, PeerPort, VoteAnnex};
 use slab::Slab;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// The first pause between two attempts after a connection has broken. It doubles each time. The sockets of a process
@@ -68,7 +74,8 @@ pub trait PeerStream: Read + Write {
 pub enum Attempt<S> {
     /// The stream is opening. [`VoteConns::event`] follows.
     Opening(S, SocketAddr),
-    /// The member's name is looked up first. [`VoteConns::looked_up`] follows.
+    /// The member's name is looked up first. [`VoteConns::looked_up`] follows, or
+    /// [`VoteConns::fallback_dialed`] for a fallback address.
     LookingUp,
     /// It cannot be opened.
     Failed(io::Error),
@@ -79,6 +86,9 @@ pub trait VoteEnvironment<S> {
     /// Starts to open a connection to another member, at whichever of these addresses answers first. There is at least
     /// one.
     fn dial(&mut self, to: ServerId, port: PeerPort, addresses: Vec<Endpoint>) -> Attempt<S>;
+    /// Starts to open a connection to a fallback address of a member, without a lookup. The other side must prove to be
+    /// `host`, if members authenticate each other.
+    fn dial_fallback(&mut self, to: ServerId, port: PeerPort, address: SocketAddr, host: &str) -> Attempt<S>;
     /// Registers a stream for events, which are reported with this number.
     ///
     /// # Errors
@@ -100,6 +110,9 @@ pub struct VoteOptions {
     pub retry: Duration,
     /// How long a connection may take to open (`cnxTimeout`).
     pub connect_timeout: Duration,
+    /// Members are also dialled at fallback addresses, and votes name their sender and its peers. Only the simulator
+    /// turns this off, for members like those of release 0.3.0.
+    pub has_fallbacks: bool,
 }
 
 /// The state of a connection.
@@ -107,6 +120,10 @@ pub struct VoteOptions {
 enum Stage {
     /// This member is opening it.
     Dialing(ServerId, PeerPort),
+    /// The same at a fallback address.
+    DialingFallback(ServerId, PeerPort),
+    /// It is open at a fallback address, but no vote has shown yet that this member is there.
+    Unverified(ServerId),
     /// The other side opened it and has not yet identified itself.
     Called,
     Open(ServerId),
@@ -163,6 +180,13 @@ pub struct VoteConns<S> {
     is_looking: bool,
     /// The members that had a connection for votes. One of these that refuses another connection has ended.
     known: BTreeSet<ServerId>,
+    /// The members whose last connection was opened at a fallback address. Their names may be stale, so only a refusal
+    /// at that address shows that they have ended.
+    reached_at: BTreeMap<ServerId, IpAddr>,
+    fallbacks: Fallbacks,
+    /// The port to which the last dial of a link has succeeded at a fallback address.
+    linked_by_fallback: Option<(ServerId, PeerPort)>,
+    misdirected: Unreached<ServerId>,
     redial: Option<Redial>,
     next_check: Duration,
     unreached: Unreached<(ServerId, PeerPort)>,
@@ -173,6 +197,7 @@ impl<S: PeerStream> VoteConns<S> {
     /// No connections yet. `own` is the line of this server, which need not be in `membership`.
     pub fn new(options: VoteOptions, membership: &Membership, own: &ServerSpec) -> VoteConns<S> {
         let mut conns = VoteConns {
+            fallbacks: Fallbacks::new(options.retry),
             options,
             hello: Vec::new(),
             config_text: String::new(),
@@ -185,11 +210,15 @@ impl<S: PeerStream> VoteConns<S> {
             last: BTreeMap::new(),
             is_looking: false,
             known: BTreeSet::new(),
+            reached_at: BTreeMap::new(),
+            linked_by_fallback: None,
+            misdirected: Unreached::new(),
             redial: None,
             next_check: Duration::ZERO,
             unreached: Unreached::new(),
             events: Vec::new(),
         };
+        conns.annex.sender = conns.options.has_fallbacks.then_some(conns.options.me);
         conns.set_membership(membership, own);
         conns
     }
@@ -212,6 +241,8 @@ impl<S: PeerStream> VoteConns<S> {
                 self.conns.remove(conn);
             }
             self.known.remove(&id);
+            self.reached_at.remove(&id);
+            self.fallbacks.forget(id);
             self.callbacks.remove(&id);
             if !self.addresses.is_member(id) {
                 self.last.remove(&id);
@@ -234,6 +265,31 @@ impl<S: PeerStream> VoteConns<S> {
         conn.sender.is_some_and(|(_, incarnation)| self.roster.is_holder(id, incarnation))
     }
 
+    /// The remote address of a connection on which a vote of `id` has arrived. The holder of the id has priority.
+    fn connected_at(&self, id: ServerId) -> Option<IpAddr> {
+        let voted = self.conns_of(id).filter(|conn| conn.sender.is_some());
+        voted.max_by_key(|conn| self.is_holder(id, conn)).map(|conn| conn.remote.ip().to_canonical())
+    }
+
+    /// The same for all members for which it is a fallback address.
+    fn peers(&self) -> Vec<(ServerId, IpAddr)> {
+        let all = self.open.keys().filter_map(|id| Some((*id, self.connected_at(*id)?)));
+        all.filter(|(id, address)| self.options.has_fallbacks && self.addresses.is_fallback(*id, *address)).collect()
+    }
+
+    /// Where a port of a member is dialled beside its name.
+    fn fallback_addresses(&self, to: ServerId, port: PeerPort) -> Vec<IpAddr> {
+        if !self.options.has_fallbacks || mutation::is_on(Mutation::OnlyNamesAreDialed) {
+            return Vec::new();
+        }
+
+        match self.connected_at(to) {
+            None => self.addresses.seen(to),
+            Some(address) if port != PeerPort::Election && self.addresses.is_fallback(to, address) => vec![address],
+            Some(_) => Vec::new(),
+        }
+    }
+
     /// Takes the votes that have arrived and the results of [`VoteConns::dial`], for `core-0`.
     pub fn take_events(&mut self) -> Vec<PeerEvent<S>> {
         std::mem::take(&mut self.events)
@@ -241,7 +297,8 @@ impl<S: PeerStream> VoteConns<S> {
 
     /// When [`VoteConns::tick`] has something to do.
     pub fn deadline(&self) -> Duration {
-        self.redial.map_or(self.next_check, |redial| redial.at.min(self.next_check))
+        let attempts = self.redial.map(|redial| redial.at).into_iter().chain(self.fallbacks.deadline());
+        attempts.fold(self.next_check, Duration::min)
     }
 
     /// Does what is due. Returns true if an interval has passed: the caller then accepts members that it could not
@@ -252,6 +309,10 @@ impl<S: PeerStream> VoteConns<S> {
                 self.redial = Some(Redial { at: now + backoff, backoff: backoff * 2 });
             }
             self.dial_missing(now, environment);
+        }
+
+        for (to, port, resolved) in self.fallbacks.take_due(now) {
+            self.dial_fallbacks(now, to, port, resolved, environment);
         }
 
         if now < self.next_check {
@@ -314,6 +375,9 @@ impl<S: PeerStream> VoteConns<S> {
             } else if self.conns_of(to).all(|conn| self.is_outsider(now, to, conn)) {
                 let addresses = self.addresses.listed(to, PeerPort::Election);
                 self.dial_at(now, to, PeerPort::Election, addresses, environment);
+            } else {
+                // Whatever has accepted the connection at a stale address may stay silent.
+                self.schedule_fallbacks(now, to, PeerPort::Election);
             }
         }
     }
@@ -340,7 +404,71 @@ impl<S: PeerStream> VoteConns<S> {
         }
         addresses.dedup();
 
+        self.schedule_fallbacks(now, to, port);
         self.dial_at(now, to, port, addresses, environment);
+    }
+
+    fn schedule_fallbacks(&mut self, now: Duration, to: ServerId, port: PeerPort) {
+        let addresses = self.fallback_addresses(to, port);
+        if port != PeerPort::Election {
+            self.linked_by_fallback = None;
+            self.fallbacks.schedule_link(now, (to, port), &addresses, now + self.options.connect_timeout);
+        } else if !addresses.is_empty() {
+            self.fallbacks.schedule_election(now, to);
+        }
+    }
+
+    /// Dials the fallback addresses of a member, except the one that its name has `resolved` to, and those with a
+    /// recent attempt.
+    fn dial_fallbacks(
+        &mut self,
+        now: Duration,
+        to: ServerId,
+        port: PeerPort,
+        resolved: Option<IpAddr>,
+        environment: &mut dyn VoteEnvironment<S>,
+    ) {
+        let mut addresses = self.fallback_addresses(to, port);
+        addresses.retain(|address| Some(*address) != resolved);
+        for (_, conn) in &self.conns {
+            let is_attempt = match conn.stage {
+                Stage::Dialing(id, dialed) | Stage::DialingFallback(id, dialed) => (id, dialed) == (to, port),
+                Stage::Unverified(id) | Stage::Open(id) => (id, PeerPort::Election) == (to, port),
+                Stage::Called => false,
+            };
+            if is_attempt && now < conn.since + self.options.retry {
+                addresses.retain(|address| *address != conn.remote.ip());
+            }
+        }
+
+        // One certificate has all names of a member, so one name for each port number is enough.
+        let master_port = self.options.observer_master_port.filter(|_| port == PeerPort::Observer);
+        let names = self.addresses.names(to, port).into_iter();
+        let hosts: BTreeMap<u16, String> = names.map(|name| (master_port.unwrap_or(name.port), name.host)).collect();
+        for address in addresses {
+            for (number, host) in &hosts {
+                let address = SocketAddr::new(address, *number);
+                let attempt = environment.dial_fallback(to, port, address, host);
+                self.fallback_dialed(now, (to, port), address, attempt, environment);
+            }
+        }
+    }
+
+    /// Continues an attempt at a fallback address.
+    pub fn fallback_dialed(
+        &mut self,
+        now: Duration,
+        (to, port): (ServerId, PeerPort),
+        address: SocketAddr,
+        attempt: Attempt<S>,
+        environment: &mut dyn VoteEnvironment<S>,
+    ) {
+        let stage = Stage::DialingFallback(to, port);
+        match attempt {
+            Attempt::Opening(stream, remote) => self.add(now, stream, remote, stage, environment),
+            Attempt::LookingUp => {}
+            Attempt::Failed(error) => self.refused(now, stage, Some(address), &error),
+        }
     }
 
     /// For votes, each attempt gets a little time before the next one begins.
@@ -377,9 +505,12 @@ impl<S: PeerStream> VoteConns<S> {
     ) {
         let stage = Stage::Dialing(to, port);
         match attempt {
-            Attempt::Opening(stream, remote) => self.add(now, stream, remote, stage, environment),
+            Attempt::Opening(stream, remote) => {
+                self.fallbacks.resolved((to, port), remote.ip());
+                self.add(now, stream, remote, stage, environment);
+            }
             Attempt::LookingUp => {}
-            Attempt::Failed(error) => self.refused(now, stage, &error),
+            Attempt::Failed(error) => self.refused(now, stage, None, &error),
         }
     }
 
@@ -414,19 +545,29 @@ impl<S: PeerStream> VoteConns<S> {
         }
     }
 
-    /// A connection could not be opened.
-    fn refused(&mut self, now: Duration, stage: Stage, error: &io::Error) {
-        if let Stage::Dialing(to, PeerPort::Election) = stage
+    /// A connection could not be opened. `remote` is its address, if that is known.
+    fn refused(&mut self, now: Duration, stage: Stage, remote: Option<SocketAddr>, error: &io::Error) {
+        if let Stage::Dialing(to, PeerPort::Election) | Stage::DialingFallback(to, PeerPort::Election) = stage
             && error.kind() == ErrorKind::ConnectionRefused
             && self.known.contains(&to)
             && !self.open.contains_key(&to)
         {
-            self.events.push(PeerEvent::Gone(to));
+            let is_its_address = match self.reached_at.get(&to) {
+                Some(reached_at) => remote.is_some_and(|remote| remote.ip() == *reached_at),
+                None => matches!(stage, Stage::Dialing(..)),
+            };
+            if is_its_address {
+                self.events.push(PeerEvent::Gone(to));
+            }
         }
         self.dial_failed(now, stage, &error.to_string());
     }
 
     fn dial_failed(&mut self, now: Duration, stage: Stage, why: &str) {
+        if let Stage::DialingFallback(to, _) | Stage::Unverified(to) = stage {
+            tracing::debug!("server {to} cannot be reached at a fallback address: {why}");
+        }
+
         let Stage::Dialing(to, port) = stage else { return };
         let name = match port {
             PeerPort::Election => "election",
@@ -480,14 +621,14 @@ impl<S: PeerStream> VoteConns<S> {
     /// A stream is readable or writable, or its end has come.
     pub fn event(&mut self, now: Duration, conn: usize, environment: &mut dyn VoteEnvironment<S>) {
         let Some(Conn { stage, stream, .. }) = self.conns.get(conn) else { return };
-        if let Stage::Dialing(to, port) = *stage {
+        if let Stage::Dialing(to, port) | Stage::DialingFallback(to, port) = *stage {
             match stream.is_open() {
                 Ok(true) => self.connected(now, conn, to, port),
                 Ok(false) => return,
                 Err(error) => {
                     let Conn { stage, remote, .. } = self.conns.remove(conn);
                     let error = io::Error::new(error.kind(), format!("{remote}: {error}"));
-                    return self.refused(now, stage, &error);
+                    return self.refused(now, stage, Some(remote), &error);
                 }
             }
         }
@@ -499,10 +640,7 @@ impl<S: PeerStream> VoteConns<S> {
     /// A connection that this member has dialled is open.
     fn connected(&mut self, now: Duration, conn: usize, to: ServerId, port: PeerPort) {
         if port != PeerPort::Election {
-            let Conn { stream, remote, .. } = self.conns.remove(conn);
-            self.unreached.reached(&(to, port));
-            self.events.push(PeerEvent::Dialed(to, Some((stream, remote))));
-            return;
+            return self.link_connected(conn, to, port);
         }
 
         if self.conns[conn].stream.introduce(&self.hello).is_err() {
@@ -516,7 +654,31 @@ impl<S: PeerStream> VoteConns<S> {
             );
         }
 
+        let conn_state = &mut self.conns[conn];
+        if matches!(conn_state.stage, Stage::DialingFallback(..)) {
+            // The other side answers a vote of a member that looks for a leader, or it looks for one itself.
+            conn_state.stage = Stage::Unverified(to);
+            conn_state.next = self.last.get(&to).copied().filter(|_| self.is_looking);
+            return;
+        }
         self.opened(now, conn, to);
+    }
+
+    /// Passes on a connection to a leader or an observer master, unless it has lost the race.
+    fn link_connected(&mut self, conn: usize, to: ServerId, port: PeerPort) {
+        let Conn { stream, remote, stage, .. } = self.conns.remove(conn);
+        let is_fallback = matches!(stage, Stage::DialingFallback(..));
+        let was_racing = self.fallbacks.cancel((to, port));
+        if is_fallback && !was_racing || self.linked_by_fallback == Some((to, port)) {
+            return;
+        }
+
+        if Probe::FallbackReachesLeader.hit_if(is_fallback) {
+            self.fallbacks.won(to, remote.ip());
+            self.linked_by_fallback = Some((to, port));
+        }
+        self.unreached.reached(&(to, port));
+        self.events.push(PeerEvent::Dialed(to, Some((stream, remote))));
     }
 
     /// Uses this connection for votes to and from member `sid`.
@@ -581,6 +743,7 @@ impl<S: PeerStream> VoteConns<S> {
     }
 
     fn flush(&mut self, now: Duration, slot: usize) {
+        self.annex.peers = self.peers();
         let Some(conn) = self.conns.get_mut(slot) else { return };
         loop {
             if conn.outbound.is_empty() {
@@ -633,7 +796,7 @@ impl<S: PeerStream> VoteConns<S> {
 
         loop {
             let Some(conn) = self.conns.get_mut(slot) else { return Ok(()) };
-            let Stage::Open(sid) = conn.stage else { return Ok(()) };
+            let (Stage::Open(sid) | Stage::Unverified(sid)) = conn.stage else { return Ok(()) };
             let Some(prefix) = conn.inbound.first_chunk::<4>() else { return Ok(()) };
             let Ok(len @ 1..=FRAME_MAX) = usize::try_from(i32::from_be_bytes(*prefix)) else {
                 return Err("it sent a frame of invalid length".to_owned());
@@ -643,7 +806,7 @@ impl<S: PeerStream> VoteConns<S> {
             }
 
             let frame = conn.inbound.split_to(4 + len);
-            self.receive_vote(slot, sid, &frame[4..]);
+            self.receive_vote(now, slot, sid, &frame[4..])?;
         }
     }
 
@@ -663,13 +826,17 @@ impl<S: PeerStream> VoteConns<S> {
 
         let remote = conn.remote;
         if sid == self.options.me {
-            tracing::warn!("{remote} says that it is server {sid}, like this server; one of the two has a wrong myid");
+            tracing::warn!(
+                "{remote} says that it is server {sid}, like this server; one of the two has a wrong myid, or another \
+                 member's name resolves to this server"
+            );
             return Err("it has this server's own id".to_owned());
         }
         if sid < self.options.me {
             if self.options.is_reconfigurable {
                 self.addresses.announce(sid, addresses);
             }
+            self.addresses.see(self.options.me, sid, remote.ip().to_canonical());
             self.call_back(now, sid, remote, environment);
             return Err("this server connects back to it".to_owned());
         }
@@ -678,35 +845,87 @@ impl<S: PeerStream> VoteConns<S> {
         Ok(())
     }
 
-    /// Decodes a vote of server `sid`, and queues it for `core-0`.
-    fn receive_vote(&mut self, slot: usize, sid: ServerId, body: &[u8]) {
+    /// Checks that the `sender` of a vote is server `sid`. ZooKeeper and earlier releases name no sender, and are
+    /// believed except at a fallback address. An error is the reason to close the connection.
+    fn verify(&mut self, now: Duration, slot: usize, sid: ServerId, sender: Option<ServerId>) -> Result<(), String> {
+        let Conn { stage, remote, .. } = self.conns[slot];
+        if stage == Stage::Unverified(sid) {
+            if !Probe::FallbackReachesMember.hit_if(sender == Some(sid)) {
+                return Err("it does not identify itself as that server".to_owned());
+            }
+            self.opened(now, slot, sid);
+            self.reached_at.insert(sid, remote.ip());
+            return Ok(());
+        }
+
+        if let Some(other) = sender.filter(|sender| *sender != sid)
+            && !mutation::is_on(Mutation::MisdirectedVotesAreCounted)
+        {
+            Probe::MisdirectedConnectionClosed.hit();
+            if self.misdirected.failed(now, sid) {
+                tracing::warn!(
+                    "server {other} answers at {remote}, the address of server {sid}; check the name resolution and \
+                     the myid files"
+                );
+            }
+            // If this address refuses later, that says nothing about server `sid`.
+            if self.connected_at(sid).is_none() && !self.reached_at.contains_key(&sid) {
+                self.known.remove(&sid);
+            }
+            return Err(format!("it is server {other}"));
+        }
+
+        self.reached_at.retain(|id, reached_at| *id != sid || *reached_at == remote.ip());
+        Ok(())
+    }
+
+    /// Learns where server `sid` has connections with other members. Two members that have both moved find each other
+    /// only this way, until one of their names is current.
+    fn learn_peers(&mut self, now: Duration, sid: ServerId, peers: &[(ServerId, IpAddr)]) {
+        for &(id, address) in peers {
+            if id != self.options.me && self.addresses.see(sid, id, address) && self.last.contains_key(&id) {
+                self.schedule_fallbacks(now, id, PeerPort::Election);
+            }
+        }
+    }
+
+    /// Decodes a vote of server `sid`, and queues it for `core-0`. An error is the reason to close the connection.
+    fn receive_vote(&mut self, now: Duration, slot: usize, sid: ServerId, body: &[u8]) -> Result<(), String> {
         let notification = match Notification::decode(body) {
             Ok(notification) => notification,
             Err(error) => {
                 tracing::debug!("server {sid} sent an invalid vote: {error}");
-                return;
+                return Ok(());
             }
         };
         let annex = VoteAnnex::parse(body.get(notification.encoded_len()..).unwrap_or_default());
         let incarnation = annex.credentials.as_ref().map_or(Incarnation::NONE, Credentials::incarnation);
-        self.conns[slot].sender = Some((notification.state, incarnation));
+        self.verify(now, slot, sid, annex.sender)?;
+        // A failed write has closed the connection if it is gone.
+        let Some(conn) = self.conns.get_mut(slot) else { return Ok(()) };
+        conn.sender = Some((notification.state, incarnation));
+        if let Some(address) = self.connected_at(sid) {
+            self.addresses.see(self.options.me, sid, address);
+        }
 
         if let Some(theirs) = &annex.credentials
             && self.addresses.is_member(sid)
             && !self.annex.credentials.as_ref().is_some_and(|own| own.is_foreign_to(theirs))
         {
             self.roster.merge(theirs.roster());
+            self.learn_peers(now, sid, &annex.peers);
         }
 
         let is_outranked =
             self.roster.excludes(sid, incarnation) && self.conns_of(sid).any(|conn| self.is_holder(sid, conn));
         if self.is_looking && is_outranked {
-            return;
+            return Ok(());
         }
 
         let from = (sid, self.conns[slot].remote);
         let config = if self.options.is_reconfigurable { notification.config.map(str::to_owned) } else { None };
         self.events.push(PeerEvent::Vote(from, Notification { config: None, ..notification }, config, annex));
+        Ok(())
     }
 }
 
