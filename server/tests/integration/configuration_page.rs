@@ -41,7 +41,7 @@ const SUBJECTS: [(&str, &str); 11] = [
     ("Nodes and requests", "enforceQuota extendedTypes keeper. multiRead. znode."),
     (
         "Ensemble",
-        "reconfigEnabled dynamicConfigFile standaloneEnabled peerType group. weight. observer syncEnabled leader replica. \
+        "reconfigEnabled dynamicConfigFile standaloneEnabled peerType group. weight. observer syncEnabled leader replica. failover. \
          commitLogCount snapshotSizeFactor quorumListen multiAddress. connectToLearner tcpKeepAlive cnxTimeout election \
          fastleader.",
     ),

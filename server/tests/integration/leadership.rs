@@ -1,13 +1,14 @@
-//! An operator moves the leadership with `transfer_leadership`, `ydld` and `rqld`.
+//! Clients write on while the leader fails or stops, or while an operator moves the leadership with
+//! `transfer_leadership`, `ydld` and `rqld`.
 
 use corral_net::client::four_letter_word;
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::{SetAclRequest, SetDataRequest};
 use corral_proto::{Acl, AclList, Decoder, ReplyHeader, Request, Xid};
 use corral_testkit::ensemble::{Ensemble, Implementation};
-use corral_testkit::operator::{admin, enable_admin, query};
+use corral_testkit::operator::{admin, await_disconnection, enable_admin, query};
 use corral_testkit::raw::{RawClient, payload};
-use corral_testkit::{Server, StopGuard, WAIT_MAX, connect, create, http, temp_dir, timed, wait_until};
+use corral_testkit::{Server, StopGuard, WAIT_MAX, connect, create, http, signal, temp_dir, timed, wait_until};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
@@ -75,6 +76,14 @@ fn write_in_order(address: SocketAddr, path: &str, answered: &AtomicI32, stop: &
     longest_pause
 }
 
+/// Waits until each client has got replies to writes that it has not sent yet.
+fn await_writes(answered: &[AtomicI32]) {
+    for count in answered {
+        let wanted = count.load(Ordering::Relaxed) + 2 * WINDOW;
+        wait_until("each client writes on", || count.load(Ordering::Relaxed) >= wanted);
+    }
+}
+
 #[test]
 fn the_leader_moves_while_clients_of_all_members_write_on() {
     let ensemble = start("");
@@ -87,14 +96,8 @@ fn the_leader_moves_while_clients_of_all_members_write_on() {
             let (address, answered, stop) = (ensemble.address(id), &answered[id - 1], &stop);
             scope.spawn(move || write_in_order(address, &format!("/{id}"), answered, stop))
         });
-        let await_writes = || {
-            for count in &answered {
-                let wanted = count.load(Ordering::Relaxed) + 2 * WINDOW;
-                wait_until("each client writes on", || count.load(Ordering::Relaxed) >= wanted);
-            }
-        };
 
-        await_writes();
+        await_writes(&answered);
         for round in 0..10 {
             let old = ensemble.leader();
             let named = (round % 2 == 0).then_some(old % 3 + 1);
@@ -104,13 +107,65 @@ fn the_leader_moves_while_clients_of_all_members_write_on() {
             assert_ne!(new, old, "{response:?}");
             assert_eq!(response, success(old, named.unwrap_or(new)));
             assert_eq!(query(admin(&ensemble, old), "leader")["leader_id"], response.1["leader_id"]);
-            await_writes();
+            await_writes(&answered);
         }
 
         drop(guard);
         println!("the longest pauses of the clients: {:?}", writers.map(|writer| writer.join().unwrap()));
     });
     ensemble.check_digests();
+}
+
+#[test]
+fn the_clients_of_the_followers_write_on_when_the_leader_is_killed_or_stopped() {
+    let mut ensemble = start("");
+    for (round, how) in [libc::SIGKILL, libc::SIGTERM].into_iter().enumerate() {
+        let leader = ensemble.leader();
+        let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+        let stop = AtomicBool::new(false);
+        let answered = [const { AtomicI32::new(0) }; 2];
+
+        std::thread::scope(|scope| {
+            let _guard = StopGuard(&stop);
+            for (id, answered) in followers.into_iter().zip(&answered) {
+                let (address, stop) = (ensemble.address(id), &stop);
+                scope.spawn(move || write_in_order(address, &format!("/{round}-{id}"), answered, stop));
+            }
+
+            await_writes(&answered);
+            signal(ensemble.pid(leader), how);
+            wait_until("the leader exits", || ensemble.try_wait(leader).is_some());
+            await_writes(&answered);
+        });
+
+        let has_handed_over = ensemble.log_text(leader).contains("is the designated leader");
+        assert_eq!(has_handed_over, how == libc::SIGTERM);
+        ensemble.start(leader, &Implementation::Corral);
+        ensemble.await_all();
+    }
+    ensemble.check_digests();
+}
+
+#[test]
+fn a_member_closes_its_clients_if_it_has_no_quorum_or_no_hold() {
+    for (settings, kills_all) in [("failover.holdTimeoutMs=60000", true), ("failover.holdTimeoutMs=0", false)] {
+        let mut ensemble = start(settings);
+        let leader = ensemble.leader();
+        let survivor = leader % 3 + 1;
+        let mut client = connect(&[ensemble.address(survivor)]);
+
+        if kills_all {
+            ensemble.kill(survivor % 3 + 1);
+        }
+        ensemble.kill(leader);
+        await_disconnection(&mut client);
+
+        ensemble.start(leader, &Implementation::Corral);
+        ensemble.await_serving(survivor);
+        let metrics = query(admin(&ensemble, survivor), "monitor");
+        assert_eq!(metrics["failover_resumed_connections"], 0);
+        assert_eq!(metrics["failover_closed_no_quorum"], if kills_all { json!(1) } else { Value::Null });
+    }
 }
 
 #[test]

@@ -92,6 +92,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Begins to transfer the leadership, if this member has it. Returns until when the shutdown waits for that.
     fn step_down(&mut self, now: Now) -> Duration {
+        self.replica.on_zab_event(now.uptime, |peer, _| peer.begin_shutdown());
         match self.replica.transfer_leadership(now.uptime, None) {
             Ok(_) | Err(TransferError::Busy) => now.uptime + self.replica.zab().options().tick,
             Err(_) => Duration::ZERO,

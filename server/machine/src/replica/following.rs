@@ -18,10 +18,9 @@
 
 use super::actions::ActionQueue;
 use super::attachments::{Attachments, SessionClient};
-use super::hold::{Unanswered, UnansweredRenewal};
 use super::outbox::Outbox;
+use super::unanswered::{Forwarded, ForwardedWrites, Unanswered, UnansweredRenewal};
 use super::{PendingClient, WaitingSync, charge};
-use crate::requests::ReadsWithWrite;
 use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;
 use corral_engine::Tree;
@@ -29,7 +28,7 @@ use corral_proto::keeper::Features;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest, Revalidated};
 use corral_proto::request::PathVersion;
-use corral_proto::{ErrorCode, Jute, OpCode, Request, ServerId, SessionId, TxnHeader, Xid, Zxid};
+use corral_proto::{ErrorCode, Jute, OpCode, Request, ServerId, SessionId, Xid, Zxid};
 use corral_zab::message::{Extension, Message};
 use corral_zab::{LinkId, PeerOptions};
 use std::collections::{BTreeMap, VecDeque};
@@ -56,8 +55,8 @@ struct PendingSync {
 
 pub(super) struct FollowerState {
     link: LinkId,
-    /// The leader, unless this member is an observer.
-    pub(super) leader: Option<ServerId>,
+    /// The leader and the round of its election, unless this member is an observer.
+    pub(super) leader: Option<(ServerId, i64)>,
     /// The other end of the link has sent [`Extension::FencesSessions`].
     pub(super) is_fenced: bool,
     pub(super) writes: ForwardedWrites,
@@ -73,7 +72,8 @@ pub(super) struct FollowerState {
     pub(super) synced: VecDeque<WaitingSync>,
     /// Sessions that were active since the last report to the leader, with their timeouts in ms.
     pub(super) touched_sessions: BTreeMap<SessionId, i32>,
-    /// On an observer master: the link behind which each session is that was resumed or has written here. That is `link` for its own clients.
+    /// On an observer master: the link behind which each session is that has been resumed or has written here. That is
+    /// `link` for its own clients.
     session_links: BTreeMap<SessionId, LinkId>,
     /// When the leader has begun to synchronize this learner.
     pub(super) synchronizes_since: Option<Duration>,
@@ -81,62 +81,8 @@ pub(super) struct FollowerState {
     pub(super) leaders_features: Features,
 }
 
-/// A request that was forwarded to the leader and has not come back.
-pub(super) struct Forwarded {
-    pub(super) number: Xid,
-    pub(super) client: PendingClient,
-    /// Its packet, for a later leader.
-    pub(super) packet: Message,
-    /// The reads that are answered before it.
-    pub(super) reads: Option<ReadsWithWrite>,
-    /// The memory that it takes here, on the link and at the leader, in bytes.
-    pub(super) charge: usize,
-}
-
-/// The writes that were forwarded to the leader, by session and in order.
-#[derive(Default)]
-pub(super) struct ForwardedWrites {
-    by_session: BTreeMap<SessionId, VecDeque<Forwarded>>,
-    charge: usize,
-}
-
-impl ForwardedWrites {
-    fn push(&mut self, request: Forwarded) {
-        self.charge += request.charge;
-        self.by_session.entry(request.client.session).or_default().push_back(request);
-    }
-
-    /// The local client that requested this transaction, with the reads to answer before it. `None` if no
-    /// local client did.
-    pub(super) fn take_requesting_client(
-        &mut self,
-        header: &TxnHeader,
-    ) -> Option<(PendingClient, Option<ReadsWithWrite>)> {
-        let waiting = self.by_session.get_mut(&header.session)?;
-        debug_assert!(!waiting.is_empty(), "a session is listed only while it has forwarded requests");
-        let request = waiting.pop_front_if(|request| request.number == header.cxid);
-        if waiting.is_empty() {
-            self.by_session.remove(&header.session);
-        }
-
-        let Forwarded { client, reads, charge, .. } = request?;
-        self.charge -= charge;
-        Some((client, reads))
-    }
-
-    /// Forgets the requests of a session, and releases their charge.
-    fn forget(&mut self, session: SessionId) {
-        let requests = self.by_session.remove(&session).unwrap_or_default();
-        self.charge -= requests.iter().map(|request| request.charge).sum::<usize>();
-    }
-
-    pub(super) fn into_requests(self) -> impl Iterator<Item = Forwarded> {
-        self.by_session.into_values().flatten()
-    }
-}
-
 impl FollowerState {
-    pub(super) fn new(link: LinkId, leader: Option<ServerId>) -> FollowerState {
+    pub(super) fn new(link: LinkId, leader: Option<(ServerId, i64)>) -> FollowerState {
         FollowerState {
             link,
             leader,
@@ -160,18 +106,13 @@ impl FollowerState {
 
     /// The bytes that are charged for the requests that wait for the leader.
     pub(super) fn forwarded_charge(&self) -> usize {
-        let charge = self.writes.charge + self.syncs_charge;
-        if self.writes.by_session.is_empty() && self.syncs.is_empty() {
-            debug_assert_eq!(charge, 0, "only requests that wait for the leader are charged");
-        }
-        charge
+        debug_assert!(!self.syncs.is_empty() || self.syncs_charge == 0, "only requests that wait are charged");
+        self.writes.charge() + self.syncs_charge
     }
 
     /// Ends this role, and returns what its own clients still wait for.
     pub(super) fn into_unanswered(self) -> Unanswered {
-        let mut unanswered = Unanswered::default();
-        unanswered.writes = self.writes;
-
+        let mut unanswered = Unanswered { writes: self.writes, ..Unanswered::default() };
         for sync in self.synced {
             unanswered.push_sync(sync.client, sync.path);
         }
@@ -208,7 +149,7 @@ impl FollowerState {
 
     /// Returns true if a request of this connection waits for the leader, or a `sync` for the tree.
     pub(super) fn has_unanswered(&self, conn: ConnId, session: SessionId) -> bool {
-        self.writes.by_session.contains_key(&session)
+        self.writes.has_session(session)
             || self
                 .syncs
                 .iter()

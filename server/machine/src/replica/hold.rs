@@ -10,7 +10,7 @@
 //! move of a session is noticed ([`super::attachments`]).
 
 use super::attachments::Attachments;
-use super::following::{Forwarded, ForwardedWrites};
+use super::unanswered::{Forwarded, Unanswered, UnansweredRenewal, UnansweredSync};
 use super::{Now, PendingClient, Replica, Role, TxnOrigin, keeper};
 use crate::clients::hold::{HoldLimits, ReleaseReason};
 use crate::coverage::Probe;
@@ -24,36 +24,7 @@ use corral_proto::keeper::Features;
 use corral_proto::peer::PeerState;
 use corral_proto::response::Response;
 use corral_proto::{OpCode, ServerId, SessionId};
-use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-
-/// A `sync` without a reply.
-pub(super) struct UnansweredSync {
-    pub(super) client: PendingClient,
-    pub(super) path: Option<Box<str>>,
-}
-
-/// A handshake that resumes a session, with the arguments of [`Replica::renew_session`].
-pub(super) struct UnansweredRenewal {
-    pub(super) conn: ConnId,
-    pub(super) session: Option<SessionId>,
-    pub(super) timeout_ms: i32,
-}
-
-/// The requests that a role leaves unanswered, except for the writes that have their proposal.
-#[derive(Default)]
-pub(super) struct Unanswered {
-    pub(super) writes: ForwardedWrites,
-    /// For each connection, in order.
-    syncs: BTreeMap<ConnId, VecDeque<UnansweredSync>>,
-    pub(super) renewals: Vec<UnansweredRenewal>,
-}
-
-impl Unanswered {
-    pub(super) fn push_sync(&mut self, client: PendingClient, path: Option<Box<str>>) {
-        self.syncs.entry(client.conn).or_default().push_back(UnansweredSync { client, path });
-    }
-}
 
 /// A request that is sent again.
 enum Resend {
@@ -73,13 +44,13 @@ impl Resend {
 /// A hold in progress.
 pub(super) struct Hold {
     options: HoldOptions,
-    until: Duration,
+    limits: HoldLimits,
     /// When a quorum must have answered this member's votes.
     quorum_check_at: Option<Duration>,
     /// The epoch in which the member has last served.
     epoch: u32,
-    /// The leader whose follower it was.
-    leader: Option<ServerId>,
+    /// The leader whose follower it was, and the round of that election.
+    leader: Option<(ServerId, i64)>,
     /// The extensions of ClickHouse Keeper that its clients were offered.
     features: Features,
     pub(super) unanswered: Unanswered,
@@ -89,7 +60,7 @@ pub(super) struct Hold {
 
 impl Hold {
     pub(super) fn deadline(&self) -> Duration {
-        self.quorum_check_at.map_or(self.until, |at| at.min(self.until))
+        self.limits.until.min(self.quorum_check_at.unwrap_or(Duration::MAX))
     }
 
     pub(super) fn on_looking(&mut self, now: Duration) {
@@ -126,19 +97,27 @@ impl Replica {
         let Some(last_contact) = self.zab.last_contact() else { return self.close_clients(ReleaseReason::NoQuorum) };
         assert!(self.hold.is_none(), "a member that has begun to serve resumes its clients at once");
 
-        let until = now + options.timeout;
-        self.outbox.begin_hold(HoldLimits { until, last_contact });
+        let limits = HoldLimits { until: now + options.timeout, last_contact };
+        self.outbox.begin_hold(limits);
         self.hold = Some(Box::new(Hold {
             options,
-            until,
+            limits,
             quorum_check_at: None,
             epoch: self.epochs().current,
             leader: if let Role::Following(following) = &role { following.leader } else { None },
-            features: keeper::offered_features(&role, &self.read_only),
+            features: self.offered_features(&role),
             unanswered: self.take_unanswered(role),
             changes: Vec::new(),
             changes_bytes: 0,
         }));
+    }
+
+    fn offered_features(&self, role: &Role) -> Features {
+        if self.options.rules.keeper_extensions {
+            keeper::offered_features(role, &self.read_only)
+        } else {
+            Features::NONE
+        }
     }
 
     fn take_unanswered(&mut self, role: Role) -> Unanswered {
@@ -174,15 +153,16 @@ impl Replica {
             self.close_clients(ReleaseReason::NoQuorum);
         } else if joins_same_epoch {
             self.close_clients(ReleaseReason::SameLeader);
-        } else if now >= hold.until {
+        } else if now >= hold.limits.until {
             self.close_clients(ReleaseReason::Timeout);
         }
     }
 
-    /// A follower that finds its former leader again has only lost its link. The timeouts of its sessions keep running
-    /// on that leader, so their clients must not wait until it can be reached.
+    /// A follower that joins the winner of the same election again has only lost its link. The timeouts of its sessions
+    /// keep running on that leader, so their clients must not wait until it can be reached.
     pub(super) fn release_if_same_leader(&mut self, leader: ServerId, state: PeerState) {
-        if state == PeerState::Following && self.hold.as_ref().is_some_and(|hold| hold.leader == Some(leader)) {
+        let elected = (state == PeerState::Following).then(|| (leader, self.zab.election().round()));
+        if elected.is_some() && self.hold.as_ref().is_some_and(|hold| hold.leader == elected) {
             self.close_clients(ReleaseReason::SameLeader);
         }
     }
@@ -246,7 +226,7 @@ impl Replica {
         let Some(hold) = self.hold.take() else { return };
         let Unanswered { writes, syncs, renewals } = hold.unanswered;
 
-        self.release_lost_sessions(tree);
+        self.release_lost_sessions(tree, hold.limits, now.uptime);
         self.outbox.resume();
         if !mutation::is_on(Mutation::HeldWatchesMissChanges) {
             self.resumed_changes.extend(hold.changes);
@@ -259,7 +239,7 @@ impl Replica {
             requests.reverse();
         }
         tracing::info!(
-            "the clients were held through the change of leader; {} requests are sent again",
+            "the clients were held through the change of leader, with {} unanswered requests",
             requests.len()
         );
 
@@ -281,7 +261,7 @@ impl Replica {
             return Some(ReleaseReason::Timeout);
         }
 
-        let has_same_features = keeper::offered_features(&self.role, &self.read_only) == hold.features;
+        let has_same_features = self.offered_features(&self.role) == hold.features;
         (!self.fences_sessions() || !has_same_features || !self.takes_clients()).then_some(ReleaseReason::Incompatible)
     }
 
@@ -293,13 +273,16 @@ impl Replica {
         }
     }
 
-    /// Closes the connections whose sessions the new leader does not have as their clients know them.
-    fn release_lost_sessions(&mut self, tree: &Tree) {
+    /// Closes the connections whose hold has ended, or whose sessions the new leader does not have as their clients
+    /// know them.
+    fn release_lost_sessions(&mut self, tree: &Tree, limits: HoldLimits, now: Duration) {
         let mut lost = Vec::new();
         for (session, attachment) in self.attachments.iter_mut() {
             let has_moved = attachment.has_moved && !mutation::is_on(Mutation::MovedSessionsAreResumed);
             let reason = match tree.sessions().get(&session) {
                 None => ReleaseReason::SessionEnded,
+                // Its worker has closed the connection, and its client may have given up its writes long ago.
+                Some(_) if limits.end_for(attachment.client.timeout_ms) <= now => ReleaseReason::Timeout,
                 Some(_) if has_moved => ReleaseReason::SessionMoved,
                 // A timeout that was negotiated at a resumption is not logged.
                 Some(timeout_ms) if *timeout_ms != attachment.client.timeout_ms => ReleaseReason::Incompatible,

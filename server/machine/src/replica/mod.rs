@@ -12,7 +12,7 @@
 //! They coordinate parts that own their state:
 //!
 //! - `leading`, `following`: what a leader or a learner keeps for clients, until its role ends;
-//! - `attachments`, `hold`: the sessions of its clients, and what it keeps for them between two roles;
+//! - `attachments`, `unanswered`, `hold`: the sessions of its clients, and what it keeps for them between two roles;
 //! - `read_only`: whether reads are served without a quorum;
 //! - `proposals`: the transactions that are logged but not applied;
 //! - `verification`: the checks that the tree is what the member claims;
@@ -57,6 +57,7 @@ mod reconfig;
 mod sessions;
 mod stats;
 mod txn_ages;
+mod unanswered;
 mod verification;
 mod writes;
 

@@ -149,7 +149,9 @@ impl Replica {
             }
             Transition::Elected(leader, state) => self.elected(now, leader, state),
             Transition::Connected(link) => {
-                let leader = if self.zab.state() == PeerState::Following { self.zab.leader() } else { None };
+                let election = self.zab.election();
+                let leader =
+                    (election.state() == PeerState::Following).then(|| (election.vote().leader, election.round()));
                 self.role = Role::Following(Box::new(FollowerState::new(link, leader)));
             }
             Transition::Stale => {

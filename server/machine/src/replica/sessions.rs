@@ -9,8 +9,8 @@
 //!
 //! Local sessions (`localSessionsEnabled`) are known only to this member, and cost no transaction.
 //! A local session reads, watches and writes like any other. It cannot move to another member, and it ends when a
-//! change of leader closes its connection. Its first ephemeral node makes it global (`localSessionsUpgradingEnabled`), or is refused.
-//! The sessions of read-only clients are local, too ([`super::read_only`]).
+//! change of leader closes its connection. Its first ephemeral node makes it global (`localSessionsUpgradingEnabled`),
+//! or is refused. The sessions of read-only clients are local, too ([`super::read_only`]).
 //!
 //! **Invariants**: a local session owns no node. The leader takes a session that it does not know for a learner's local
 //! one, but never one that it has closed, so an expired global session cannot write. (Apache's leaders let it.)
@@ -19,8 +19,8 @@
 //! ([`crate::requests::session`]), requests ([`super::writes`]).
 
 use super::attachments::SessionClient;
-use super::following::{Forwarded, create_session_packet};
-use super::hold::UnansweredRenewal;
+use super::following::create_session_packet;
+use super::unanswered::{Forwarded, UnansweredRenewal};
 use super::writes::{Scope, Unsequenced};
 use super::{Now, PendingClient, Replica, Reply, Role, TxnOrigin, TxnSource, charge, millis};
 use crate::options::LocalSessions;

@@ -8,9 +8,10 @@
 //! **Not here**: how a request becomes a transaction ([`crate::requests::sequencer`]), the life cycle of sessions
 //! ([`super::sessions`]), connections ([`crate::clients::worker`]).
 
-use super::following::{FAILING_DELETE, Forwarded, request_packet};
+use super::following::{FAILING_DELETE, request_packet};
 use super::leading::LeaderState;
 use super::reconfig::check_reconfig;
+use super::unanswered::Forwarded;
 use super::{Now, PendingClient, Replica, Reply, Role, TxnOrigin, TxnSource, WaitingSync, charge};
 use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};

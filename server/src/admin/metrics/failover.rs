@@ -39,7 +39,14 @@ pub(super) fn all(workers: &WorkerCounters) -> Vec<Metric> {
     };
 
     let resumed = "Connections that have continued after a change of leader.";
-    let mut metrics = vec![counter("failover_resumed_connections", resumed, workers.resumed_after_hold)];
-    metrics.extend(ReleaseReason::ALL.map(released));
+    let lost = "Connections that a change of leader has closed.";
+    let mut metrics = vec![
+        counter("failover_resumed_connections", resumed, workers.resumed_after_hold),
+        counter("failover_lost_connections", lost, workers.released.iter().sum::<u64>()),
+    ];
+
+    // A reason is listed once it has occurred, because some monitoring agents read only the first 500 lines.
+    let occurred = ReleaseReason::ALL.into_iter().filter(|reason| workers.released[*reason as usize] > 0);
+    metrics.extend(occurred.map(released));
     metrics
 }

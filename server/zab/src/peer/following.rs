@@ -104,6 +104,12 @@ impl Following {
         [Some(self.silent_until), lease, heartbeat, observers].into_iter().flatten().min()
     }
 
+    /// When the leader's last packet arrived. A leader that no longer hears this learner returns an old stamp, which is
+    /// at most a tick old otherwise, and the contact then counts as lost with that stamp.
+    pub(super) fn last_contact(&self) -> Duration {
+        self.silent_until.min(self.lease.end()).saturating_sub(self.sync_timeout)
+    }
+
     /// A cluster id describes a history, so it goes when that is replaced. An observer keeps none of its own either,
     /// because the voters agree on one without it.
     pub(super) fn keeps_cluster_id(&self) -> bool {

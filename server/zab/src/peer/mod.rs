@@ -177,6 +177,9 @@ pub struct ZabPeer {
     commits_early: bool,
     checks_trunc: bool,
     takes_transfers: bool,
+    /// Its next leader was named by a transfer, and has not been established yet.
+    is_transferred: bool,
+    is_stopping: bool,
     /// See [`ZabPeer::last_contact`].
     last_contact: Option<Duration>,
     /// The newest applied transactions. While this member serves learners, its leadership has them instead.
@@ -228,6 +231,8 @@ impl ZabPeer {
             commits_early: false,
             checks_trunc: false,
             takes_transfers: false,
+            is_transferred: false,
+            is_stopping: false,
             last_contact: None,
             history,
             unapplied: VecDeque::new(),
@@ -441,6 +446,7 @@ impl ZabPeer {
     /// Sets `currentEpoch`. Leaders and learners both do this during synchronization.
     fn adopt_epoch(&mut self, epoch: u32, out: &mut Vec<Action>) {
         self.epochs.current = epoch;
+        self.is_transferred = false;
         self.needs_snapshot_from = None;
         self.is_lost = false;
         self.is_seeded = false;

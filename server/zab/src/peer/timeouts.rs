@@ -134,6 +134,11 @@ impl LearnerTimeouts {
         self.waits_until <= now
     }
 
+    /// Shortens the wait for the first voter that takes this leader's history.
+    pub(super) fn expect_followers_by(&mut self, at: Duration) {
+        self.established_by = self.established_by.min(at);
+    }
+
     pub(super) fn connected(&mut self, link: LinkId, now: Duration) {
         let silent_until = now + self.catch_up_timeout;
         self.links.insert(

@@ -1,7 +1,7 @@
 //! Leadership transfer: a leader hands over to another voter without an election, and without a change of the members.
 //!
 //! The leader waits until the target has caught up, stops ordering until everything is committed, and designates the
-//! target. Once the target has left to lead, the other learners and the leader itself go to it, as after a
+//! target. Once the target has accepted, the other learners and the leader itself go to it, as after a
 //! reconfiguration. Each step has a timeout, after which the leader continues.
 //!
 //! **Invariant**: a designated target has acknowledged every proposal of the epoch, so nothing is truncated. Safety
@@ -79,7 +79,7 @@ enum Step {
     CatchingUp(Duration, Zxid),
     /// Nothing is ordered until the target has everything.
     Draining,
-    /// The target was told, and closes its link when it takes over.
+    /// The target was told, and has yet to accept.
     Designated,
 }
 
@@ -106,7 +106,8 @@ impl Transfers {
     }
 }
 
-/// The packet that names the next leader. From a follower, it is a request to lead.
+/// The packet that names the next leader. A follower names itself to request or accept the leadership, and its leader
+/// to decline it.
 fn designation(successor: ServerId) -> Message {
     Message::about(PacketKind::Ping, Message::NO_HEARTBEAT).with_extension(Extension::Successor, successor.0 as u64)
 }
@@ -224,10 +225,7 @@ impl ZabPeer {
             return self.fail_transfer(TransferError::Busy);
         }
         let Some(acknowledged) = leading.leadership.acknowledged(link) else {
-            return match attempt.step {
-                Step::Designated => self.complete_transfer(now, target, out),
-                _ => self.fail_transfer(TransferError::NotFollowing(target)),
-            };
+            return self.fail_transfer(TransferError::NotFollowing(target));
         };
 
         if let Step::CatchingUp(began, proposed) = attempt.step
@@ -260,39 +258,56 @@ impl ZabPeer {
         if let Some(leadership) = self.leadership() {
             out.extend(leadership.transfer_learners().map(|link| Action::Send(link, designation(target))));
         }
-        self.hand_over(now, target, out);
+        self.follow_transfer(now, target, out);
     }
 
-    /// Handles a packet with [`Extension::Successor`]: a leader's designation, or a follower's request to lead.
+    fn follow_transfer(&mut self, now: Duration, successor: ServerId, out: &mut Vec<Action>) {
+        self.is_transferred = true;
+        self.hand_over(now, successor, out);
+    }
+
+    /// Handles a packet with [`Extension::Successor`].
     pub(super) fn on_designation(&mut self, now: Duration, link: LinkId, successor: ServerId, out: &mut Vec<Action>) {
         match &self.role {
-            Role::Leading(leading) if leading.leadership.learner(link) == Some(successor) => {
-                if let Err(error) = self.transfer_leadership(now, Some(successor), out) {
-                    tracing::warn!("server {successor} has requested the leadership, which is refused: {error}");
+            Role::Leading(leading) => match leading.transfers.attempt {
+                Some(Attempt { target, link: awaited, step: Step::Designated, .. }) if awaited == link => {
+                    if successor == target {
+                        self.complete_transfer(now, target, out);
+                    } else {
+                        self.fail_transfer(TransferError::NotFollowing(target));
+                    }
                 }
-            }
-            Role::Following(following)
-                if following.link == link
-                    && following.port == PeerPort::Quorum
-                    && self.membership.ensemble().may_lead(successor) =>
-            {
-                self.hand_over(now, successor, out);
+                _ if leading.leadership.learner(link) == Some(successor) => {
+                    if let Err(error) = self.transfer_leadership(now, Some(successor), out) {
+                        tracing::warn!("server {successor} has requested the leadership, which is refused: {error}");
+                    }
+                }
+                _ => {}
+            },
+            Role::Following(following) if following.link == link && following.port == PeerPort::Quorum => {
+                self.obey_designation(now, link, successor, out);
             }
             _ => {}
         }
     }
 
-    /// Like [`ZabPeer::has_gone`], and stops waiting for that member as the next leader.
-    pub fn on_member_gone(&mut self, now: Duration, member: ServerId, out: &mut Vec<Action>) {
-        match &self.role {
-            Role::Leading(leading) if leading.transfers.attempt.is_some_and(|attempt| attempt.target == member) => {
-                self.fail_transfer(TransferError::NotFollowing(member));
-            }
-            Role::Connecting(_) if self.takes_transfers && self.leader() == Some(member) => {
-                self.start_election(now, &format!("server {member} was to lead, but its process has ended"), out);
-            }
-            _ => {}
+    fn obey_designation(&mut self, now: Duration, link: LinkId, successor: ServerId, out: &mut Vec<Action>) {
+        if !self.membership.ensemble().may_lead(successor) {
+            return;
         }
-        self.has_gone(now, member);
+
+        if successor == self.options.me {
+            let answer = if self.is_stopping { self.election.vote().leader } else { successor };
+            out.push(Action::Send(link, designation(answer)));
+            if self.is_stopping {
+                return;
+            }
+        }
+        self.follow_transfer(now, successor, out);
+    }
+
+    /// This member is about to stop. It declines a transfer from now on, and leaves elections to other candidates.
+    pub fn begin_shutdown(&mut self) {
+        self.is_stopping = self.takes_transfers;
     }
 }

@@ -6,7 +6,7 @@
 
 use super::following::Following;
 use super::leading::Leading;
-use super::{LogState, PeerOptions, Role, ZabPeer};
+use super::{LogState, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
 use crate::annex::VoteAnnex;
 use crate::candidates::Candidates;
@@ -26,6 +26,9 @@ use std::time::Duration;
 /// (Apache tries five times, 100 ms apart.)
 const TRIES: u32 = 11;
 const PAUSE: Duration = Duration::from_millis(1);
+
+/// The target of a transfer listens before the others are told, so they give up after about 60 ms.
+const TRIES_AFTER_TRANSFER: u32 = 6;
 
 /// The attempts to connect to a leader, or to an observer master.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -95,13 +98,14 @@ impl ZabPeer {
 
     /// The latest time at which the leader was known to hear this member. A leader without a quorum has none.
     fn contact(&self, now: Duration) -> Option<Duration> {
-        let PeerOptions { tick, sync_limit, .. } = self.options;
-        let Role::Leading(leading) = &self.role else {
-            return Some(self.lease_end()?.saturating_sub(tick * sync_limit).min(now));
-        };
-
-        let is_recent = |link| now <= leading.timeouts.last_seen(link) + tick;
-        leading.leadership.has_quorum_on(is_recent).then_some(now)
+        match &self.role {
+            Role::Following(following) => Some(following.last_contact()),
+            Role::Leading(leading) => {
+                let is_recent = |link| now <= leading.timeouts.last_seen(link) + self.options.tick;
+                leading.leadership.has_quorum_on(is_recent).then_some(now)
+            }
+            _ => None,
+        }
     }
 
     /// When this member was last in contact with its leader, in the role in which it has last served. `None` if it was
@@ -127,7 +131,7 @@ impl ZabPeer {
         }
 
         let is_exact = !self.is_diverged && !self.may_have_partial_tree();
-        let is_candidate = is_exact || !self.has_rivals();
+        let is_candidate = is_exact && !self.is_stopping || !self.has_rivals();
         if let Role::AwaitingLog(Some(leader)) = self.role
             && (leader != self.options.me || is_candidate && !self.is_lost)
         {
@@ -145,6 +149,7 @@ impl ZabPeer {
     /// Enters the `LOOKING` state, and sends the first votes of a new round.
     fn start_looking(&mut self, now: Duration, is_candidate: bool, out: &mut Vec<Action>) {
         self.role = Role::Looking;
+        self.is_transferred = false;
         out.push(Action::Transition(Transition::Looking));
 
         // Another voter may go on waiting for the failed leader for a whole `initLimit`.
@@ -450,7 +455,12 @@ impl ZabPeer {
             leadership.enable_reconfiguration();
         }
 
-        self.role = Role::Leading(Box::new(Leading::new(leadership, &self.options, now)));
+        let mut leading = Leading::new(leadership, &self.options, now);
+        if self.is_transferred {
+            // The old leader may have given up on the transfer, and then nobody connects.
+            leading.timeouts.expect_followers_by(now + self.options.tick);
+        }
+        self.role = Role::Leading(Box::new(leading));
         out.push(Action::Listen(Some(PeerPort::Quorum)));
         self.lead(now, out, |leading, actions| leading.leadership.discover(actions));
     }
@@ -487,9 +497,10 @@ impl ZabPeer {
 
         let Connecting { target: (_, port), by, .. } = *connecting;
         let tries = connecting.tries + 1;
+        let tries_max = if self.is_transferred && port == PeerPort::Quorum { TRIES_AFTER_TRANSFER } else { TRIES };
         match link {
             Some(link) => self.start_following(now, link, port, out),
-            None if tries < TRIES => {
+            None if tries < tries_max => {
                 let again_at = Some(now + PAUSE * (1 << tries));
                 self.role = Role::Connecting(Connecting { target: self.target(tries), tries, again_at, by });
             }

@@ -25,4 +25,7 @@ fn every_request_of_a_held_connection_is_answered() {
     {
         assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
     }
+
+    // Regression: without Keeper's extensions, a member that became the leader closed its connections.
+    assert!(coverage.unreached().contains(&"ReleasedAsIncompatible"), "all members have the same settings");
 }

@@ -130,9 +130,7 @@ impl<S: Read + Write> Peers<S> {
                     peer.found_duplicate(now.uptime, id, [incumbent, rival], out)
                 });
             }
-            PeerEvent::Gone(member) => {
-                replica.on_zab_event(now.uptime, |peer, out| peer.on_member_gone(now.uptime, member, out))
-            }
+            PeerEvent::Gone(member) => replica.on_zab_event(now.uptime, |peer, _| peer.has_gone(now.uptime, member)),
             PeerEvent::Dialed(leader, connection) => {
                 let link = connection.and_then(|(stream, remote)| self.links.dialed(stream, remote, watch).ok());
                 replica.dialed(now.uptime, leader, link);

@@ -12,6 +12,7 @@
 mod barrier;
 mod determinism;
 mod expiry;
+mod hold;
 mod hostile;
 mod identity;
 mod membership;

@@ -35,6 +35,7 @@ use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 
 mod access;
+mod hold;
 mod limits;
 mod login;
 mod long_lists;

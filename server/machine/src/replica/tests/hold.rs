@@ -1,0 +1,192 @@
+//! A follower that holds a client through a change of leader, while a write of that client is unanswered.
+
+use super::one_of_three::{START, TestMember};
+use super::*;
+use corral_proto::peer::PacketKind;
+use corral_proto::peer::learner::{ForwardedRequest, Revalidated};
+use corral_proto::{TxnEntry, TxnHeader};
+use corral_zab::message::Extension;
+
+/// The session in the tree of a [`TestMember`].
+const SESSION: SessionId = SessionId(7);
+const SESSION_TIMEOUT_MS: i32 = 4000;
+
+fn new_leader(epoch: u32) -> Message {
+    Message::about(PacketKind::NewLeader, Zxid::new(epoch, 0)).with_extension(Extension::FencesSessions, 1)
+}
+
+/// Follows the leader of `epoch` until this member serves. That leader's history has these further transactions.
+fn join(member: &mut TestMember, epoch: u32, history: &[Vec<u8>], new_leader: Message) -> LinkId {
+    let link = member.follow(epoch, Message::about(PacketKind::Diff, START));
+    for record in history {
+        let zxid = TxnHeader::peek(record).unwrap().zxid;
+        member.on_message(link, Message::with(PacketKind::Proposal, zxid, record.clone()));
+        member.on_message(link, Message::about(PacketKind::Commit, zxid));
+    }
+    member.on_message(link, new_leader);
+    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+
+    let now = Now { uptime: member.now, wall_ms: 0 };
+    member.replica.resume_clients(&member.tree, &mut member.log, now);
+    member.pass(Duration::ZERO);
+    link
+}
+
+/// What the client's worker is told, except for the feature flags.
+fn delivered(member: &mut TestMember) -> Vec<String> {
+    let mut deliveries: Vec<_> = (0..CORES).map(|core| member.replica.take_delivery(core, None, member.now)).collect();
+    let mut lines = lines(&deliveries.swap_remove(id(1).core.into()));
+    lines.retain(|line| !line.starts_with("features"));
+    lines
+}
+
+/// The numbers of the requests that were forwarded since the last call.
+fn forwarded(member: &mut TestMember) -> Vec<Xid> {
+    let requests = member.sent.drain(..).filter(|message| message.kind == PacketKind::Request);
+    requests.map(|message| ForwardedRequest::decode(message.bytes()).unwrap().xid).collect()
+}
+
+/// A follower in epoch 2 whose client has resumed its session.
+fn with_client() -> (TestMember, LinkId) {
+    let mut member = TestMember::new();
+    member.replica.enable_failover(HoldOptions::new(Duration::from_secs(1)));
+    let link = join(&mut member, 2, &[], new_leader(2));
+
+    let now = Now { uptime: member.now, wall_ms: 0 };
+    member.replica.renew_session(now, id(1), Some(SESSION), SESSION_TIMEOUT_MS);
+    let valid = Revalidated { session: SESSION, valid: true }.to_vec();
+    member.on_message(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
+    delivered(&mut member);
+    (member, link)
+}
+
+/// The client has sent a write, and the link has then broken after this `silence`. Returns the number of the write.
+fn holding(silence: Duration) -> (TestMember, Xid) {
+    let (mut member, link) = with_client();
+    let body = set("/missing").to_vec();
+    let now = Now { uptime: member.now, wall_ms: 0 };
+    member.replica.request(
+        &member.tree,
+        &mut member.log,
+        now,
+        &write_request(id(1), SESSION, 5, OpCode::SetData, &body),
+    );
+    member.pass(silence);
+    let number = forwarded(&mut member)[0];
+
+    member.replica.lost(member.now, link, "the link broke");
+    assert_eq!(delivered(&mut member), ["hold"]);
+    (member, number)
+}
+
+/// The transaction of a write of the session that has failed.
+fn failed_write(cxid: Xid) -> Vec<u8> {
+    let header = TxnHeader { session: SESSION, cxid, zxid: Zxid::new(2, 1), time_ms: 0 };
+    TxnEntry { header, txn: Txn::Error(ErrorCode::NoNode.code()), digest: None }.to_vec()
+}
+
+#[test]
+fn a_write_that_the_history_lacks_is_sent_again() {
+    let (mut member, number) = holding(Duration::ZERO);
+    join(&mut member, 3, &[], new_leader(3));
+    assert_eq!(forwarded(&mut member), [number]);
+    assert_eq!(delivered(&mut member), ["resume"]);
+}
+
+#[test]
+fn a_write_that_the_history_has_is_answered_from_it() {
+    let (mut member, number) = holding(Duration::ZERO);
+    join(&mut member, 3, &[failed_write(number)], new_leader(3));
+    assert_eq!(forwarded(&mut member), []);
+    assert_eq!(delivered(&mut member), [format!("{}: 5 NoNode @{}", id(1).slot, Zxid::new(2, 1).0), "resume".into()]);
+}
+
+#[test]
+fn a_write_is_dropped_if_its_session_has_written_elsewhere() {
+    let (mut member, _) = holding(Duration::ZERO);
+    join(&mut member, 3, &[failed_write(Xid(1))], new_leader(3));
+    assert_eq!(forwarded(&mut member), []);
+    assert_eq!(delivered(&mut member), ["release: SessionMoved", "resume"]);
+}
+
+#[test]
+fn a_write_is_dropped_if_its_session_has_ended() {
+    let (mut member, _) = holding(Duration::ZERO);
+    let header = TxnHeader { session: SESSION, cxid: Xid(0), zxid: Zxid::new(2, 1), time_ms: 0 };
+    let close = TxnEntry { header, txn: Txn::CloseSession { paths: None }, digest: None }.to_vec();
+    join(&mut member, 3, &[close], new_leader(3));
+    assert_eq!(forwarded(&mut member), []);
+    assert_eq!(delivered(&mut member), ["release: SessionEnded", "resume"]);
+}
+
+#[test]
+fn a_leader_of_an_earlier_release_is_sent_nothing_again() {
+    let (mut member, _) = holding(Duration::ZERO);
+    join(&mut member, 3, &[], Message::about(PacketKind::NewLeader, Zxid::new(3, 0)));
+    assert_eq!(forwarded(&mut member), []);
+    assert_eq!(delivered(&mut member), ["release: Incompatible"]);
+}
+
+/// Regression: a member that had been frozen sent the write again, long after its client had given it up.
+#[test]
+fn a_write_is_dropped_if_the_hold_of_its_session_is_over() {
+    let (mut member, _) = holding(Duration::from_secs(2));
+    join(&mut member, 3, &[], new_leader(3));
+    assert_eq!(forwarded(&mut member), []);
+    assert_eq!(delivered(&mut member), ["release: Timeout", "resume"]);
+}
+
+#[test]
+fn clients_are_released_at_once_if_the_other_voters_are_down() {
+    let (mut member, _) = holding(Duration::ZERO);
+    let now = member.now;
+    for (voter, told) in [(3, &[][..]), (2, &["release: NoQuorum"])] {
+        member.replica.on_zab_event(now, |peer, _| peer.has_gone(now, ServerId(voter)));
+        member.pass(Duration::ZERO);
+        assert_eq!(delivered(&mut member), told);
+    }
+}
+
+fn designation(successor: u64) -> Message {
+    Message::about(PacketKind::Ping, Message::NO_HEARTBEAT).with_extension(Extension::Successor, successor)
+}
+
+/// Regression: it took over and exited, and the others tried to reach it for two seconds.
+#[test]
+fn a_member_that_is_stopping_declines_the_leadership() {
+    let (mut member, link) = with_client();
+    member.replica.on_zab_event(member.now, |peer, _| peer.begin_shutdown());
+    member.on_message(link, designation(1));
+    assert_eq!(member.sent.last(), Some(&designation(3)));
+    assert!(member.replica.is_serving());
+}
+
+/// Regression: after a late designation it waited for followers for the whole `initLimit`.
+#[test]
+fn a_designated_leader_to_which_nobody_comes_starts_an_election_after_a_tick() {
+    let (mut member, link) = with_client();
+    member.on_message(link, designation(1));
+    assert_eq!(member.sent.last(), Some(&designation(1)));
+    assert!(member.replica.zab().leadership().is_some());
+
+    member.pass(Duration::from_millis(TICK_MS));
+    assert_eq!(member.replica.phase(), "election");
+}
+
+/// Regression: the clients were closed when the old leader won the election after a failed transfer.
+#[test]
+fn clients_stay_if_the_target_is_gone_and_the_old_leader_is_elected_again() {
+    let (mut member, link) = with_client();
+    member.on_message(link, designation(2));
+    assert_eq!(delivered(&mut member), ["hold"]);
+
+    let began = member.now;
+    while member.replica.phase() != "election" {
+        member.replica.dialed(member.now, ServerId(2), None);
+        member.pass(Duration::from_millis(10));
+    }
+    assert!(member.now - began < Duration::from_millis(100));
+
+    join(&mut member, 3, &[], new_leader(3));
+    assert_eq!(delivered(&mut member), ["resume"]);
+}
