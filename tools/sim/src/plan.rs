@@ -365,6 +365,7 @@ impl Plan {
         }
 
         plan.settings.failover = Some(Failover::draw(random));
+        plan.settings.has_fallbacks = true;
         let share = pick(random, &[0, 1, 1, 4]);
         for fault in &mut plan.faults {
             if !matches!(fault.kind, Kind::Reconfigure(..)) && random.random_ratio(share, 8) {

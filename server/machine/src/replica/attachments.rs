@@ -33,15 +33,16 @@ pub(super) struct Attachment {
 pub(super) struct Attachments(BTreeMap<SessionId, Attachment>);
 
 impl Attachments {
-    /// Attaches a session that is created here.
+    /// Attaches a session that is created here, unless it was resumed before its transaction was applied.
     pub(super) fn open(&mut self, session: SessionId, client: SessionClient) {
-        self.0.insert(session, Attachment { client, since: Zxid::ZERO, has_moved: false, is_move_unlogged: false });
+        let attachment = Attachment { client, since: Zxid::ZERO, has_moved: false, is_move_unlogged: false };
+        self.0.entry(session).or_insert(attachment);
     }
 
     /// Attaches a session that was resumed when the log ended with `since`. Returns its former connection.
     pub(super) fn resume(&mut self, session: SessionId, client: SessionClient, since: Zxid) -> Option<ConnId> {
         let attachment = Attachment { client, since, has_moved: false, is_move_unlogged: true };
-        self.0.insert(session, attachment).map(|former| former.client.conn)
+        self.0.insert(session, attachment).map(|former| former.client.conn).filter(|former| *former != client.conn)
     }
 
     /// Takes a session from its connection, and returns that.

@@ -431,7 +431,12 @@ impl ZabPeer {
     }
 
     pub(super) fn hand_over(&mut self, now: Duration, designated: ServerId, out: &mut Vec<Action>) {
-        let why = format!("the roles are changing, and server {designated} is the designated leader");
+        let cause = if self.is_transferred {
+            "the leadership is transferred"
+        } else {
+            "a reconfiguration has changed the roles"
+        };
+        let why = format!("{cause}, and server {designated} is the designated leader");
         tracing::info!("{why}");
 
         // The learners must still get the activation or the designation, which may be queued.
