@@ -113,8 +113,8 @@ fn designation(successor: ServerId) -> Message {
 }
 
 impl ZabPeer {
-    /// Lets this member be the target of a transfer, and hand over before its epoch runs out of zxids. Call it before
-    /// the first link is opened.
+    /// Lets this member take part in transfers, and hand over before its epoch runs out of zxids. The driver must then
+    /// keep its writes while a leader accepts no proposals. Call it before the first link is opened.
     pub fn enable_transfers(&mut self) {
         self.takes_transfers = true;
     }
@@ -179,6 +179,10 @@ impl ZabPeer {
         }
 
         let me = self.options.me;
+        if !self.takes_transfers {
+            return Err(TransferError::Unsupported(me));
+        }
+
         let ensemble = self.membership.ensemble();
         let best = || {
             let eligible = leadership.transfer_followers().filter(|(id, _)| ensemble.may_lead(*id));

@@ -386,6 +386,31 @@ fn plan_without_failover(mutation: Mutation, seed: u64) -> Plan {
 /// A plan with the faults that a probe needs, if hundreds of default plans miss that probe.
 pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
     match probe {
+        "ReleasedForMovedSession" => Some(with_clients_that_leave_a_slow_member(seed)),
+        "ReleasedAsIncompatible" => {
+            let mut plan = with_changes_of_leader(seed, SIZE);
+            plan.settings.failover = Some(Failover { has_mixed_releases: true, ..Failover::PLAIN });
+            Some(plan)
+        }
+        // These are rare, and have nothing to do with the hold.
+        "TruncatedWholeLog" | "InterruptedTruncationCompleted" | "LogEndMissing" | "WipedServerHasOldMembers" => {
+            Some(base_plan(seed))
+        }
+        // A new leader loses power right after its promise, several times in a row.
+        "LaterEpochPromised" => {
+            let crash = |restart| Crash {
+                trigger: Trigger::After(Step::Promised),
+                skip: 0,
+                delay: Duration::ZERO,
+                victims: Victims::Subject,
+                power: true,
+                corrupts: false,
+                restart,
+            };
+            let chain = [Restart::Last(0), Restart::Last(0), Restart::LeaderLast].map(crash).to_vec();
+            let round = |count| vec![(Kind::Aimed(chain.clone()), 100), (Kind::Death(count % 3), 1)];
+            Some(in_rounds(seed, SIZE, 250, round))
+        }
         "MultiReadInvalidated" => Some(plan_for(Mutation::SlicedReadsIgnoreChanges, seed)),
         "LeaderDiskTooSlow" => {
             let settings =

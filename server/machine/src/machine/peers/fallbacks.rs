@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+/// The head start of a name stops doubling after this many wins of a fallback address.
+const WINS_MAX: u32 = 5;
+
 /// The schedule for one port of one member.
 struct Schedule {
     at: Duration,
@@ -27,8 +30,8 @@ pub(super) struct Fallbacks {
     /// [`super::votes::VoteOptions::retry`], of which the delays are fractions.
     retry: Duration,
     schedules: BTreeMap<(ServerId, PeerPort), Schedule>,
-    /// The fallback address of the last link to each member that was opened at one.
-    used: BTreeMap<ServerId, IpAddr>,
+    /// The fallback address of the last link to each member that was opened at one, and how many links in a row were.
+    used: BTreeMap<ServerId, (IpAddr, u32)>,
 }
 
 impl Fallbacks {
@@ -45,7 +48,7 @@ impl Fallbacks {
     /// `until`, because a new leader refuses connections for a moment, and the attempt by name may never be answered.
     ///
     /// A proxy may accept a connection that leads nowhere. So if one of the `addresses` has won a race before, the name
-    /// gets a long head start.
+    /// gets a long head start, which doubles with each further win.
     pub(super) fn schedule_link(
         &mut self,
         now: Duration,
@@ -58,8 +61,10 @@ impl Fallbacks {
             return;
         }
 
-        let has_won = self.used.get(&target.0).is_some_and(|used| addresses.contains(used));
-        let head_start = if has_won { self.retry / 2 } else { self.retry / 100 };
+        let head_start = match self.used.get(&target.0) {
+            Some((used, wins)) if addresses.contains(used) => self.retry * (1 << wins),
+            _ => self.retry / 100,
+        };
         self.schedule(target, now + head_start, until);
     }
 
@@ -83,7 +88,15 @@ impl Fallbacks {
 
     /// A link to a member was opened at this fallback address.
     pub(super) fn won(&mut self, to: ServerId, address: IpAddr) {
-        self.used.insert(to, address);
+        let before = self.used.get(&to).filter(|(used, _)| *used == address).map_or(0, |(_, wins)| *wins);
+        self.used.insert(to, (address, (before + 1).min(WINS_MAX)));
+    }
+
+    /// A link to a member was opened by name.
+    pub(super) fn lost(&mut self, to: ServerId) {
+        if let Some((_, wins)) = self.used.get_mut(&to) {
+            *wins = 1;
+        }
     }
 
     /// Forgets a member that has left or moved.
@@ -124,9 +137,9 @@ mod tests {
         let ms = Duration::from_millis;
         let [proxy, moved] = [1, 2].map(|host| IpAddr::from([10, 0, 0, host]));
         let mut fallbacks = Fallbacks::new(ms(500));
-        fallbacks.won(LEADER.0, proxy);
 
-        for (address, head_start) in [(proxy, 250), (moved, 5)] {
+        for (address, head_start) in [(proxy, 1000), (proxy, 2000), (moved, 5)] {
+            fallbacks.won(LEADER.0, proxy);
             fallbacks.schedule_link(ms(0), LEADER, &[address], ms(5000));
             assert_eq!(fallbacks.deadline(), Some(ms(head_start)));
             assert!(fallbacks.cancel(LEADER));

@@ -12,9 +12,14 @@ use corral_zab::server_spec::{Endpoint, PeerAddress, ServerSpec};
 use corral_zab::{Configuration, Membership, PeerPort};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// Upper bound for the servers whose announced addresses are kept.
 const ANNOUNCED_MAX: usize = 256;
+
+/// How long a member without a connection is dialled where it was seen. That outlasts the usual DNS caches. Later, the
+/// address may belong to a server of another ensemble.
+const SEEN_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The addresses of other servers.
 #[derive(Default)]
@@ -26,6 +31,8 @@ pub(super) struct Addresses {
     announced: BTreeMap<ServerId, Vec<Endpoint>>,
     /// Where each member was seen last, by the member that has seen it.
     seen: BTreeMap<ServerId, BTreeMap<ServerId, IpAddr>>,
+    /// Since when each of these members has had no connection.
+    missing_since: BTreeMap<ServerId, Duration>,
 }
 
 impl Addresses {
@@ -93,7 +100,15 @@ impl Addresses {
         let witnesses = self.seen.entry(id).or_default();
         let is_new = witnesses.values().all(|known| *known != address);
         witnesses.insert(witness, address);
+        self.missing_since.remove(&id);
         is_new
+    }
+
+    /// Forgets where the members were seen that have had no connection for long.
+    pub(super) fn expire_seen(&mut self, now: Duration, is_connected: impl Fn(ServerId) -> bool) {
+        self.missing_since.retain(|id, _| self.seen.contains_key(id) && !is_connected(*id));
+        self.seen
+            .retain(|id, _| is_connected(*id) || now < *self.missing_since.entry(*id).or_insert(now) + SEEN_LIFETIME);
     }
 
     /// The addresses at which a member was seen.
@@ -121,6 +136,25 @@ impl Addresses {
                 self.announced.pop_first();
             }
             self.announced.insert(id, addresses);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression: the old address of a pod got this member's votes for ever, whoever had inherited it.
+    #[test]
+    fn an_address_is_forgotten_a_minute_after_its_connection_has_ended() {
+        let members = Configuration::parse("server.1=a:2888:3888\nserver.2=b:2888:3888").unwrap();
+        let mut addresses = Addresses::default();
+        addresses.set_membership(&Membership::new(members.into(), None));
+        addresses.see(ServerId(1), ServerId(2), IpAddr::from([10, 0, 0, 2]));
+
+        for (seconds, is_connected, remembered) in [(0, true, 1), (500, true, 1), (501, false, 1), (561, false, 0)] {
+            addresses.expire_seen(Duration::from_secs(seconds), |_| is_connected);
+            assert_eq!(addresses.seen(ServerId(2)).len(), remembered, "after {seconds} s");
         }
     }
 }

@@ -183,6 +183,9 @@ pub struct VoteConns<S> {
     /// The members whose last connection was opened at a fallback address. Their names may be stale, so only a refusal
     /// at that address shows that they have ended.
     reached_at: BTreeMap<ServerId, IpAddr>,
+    /// The members whose last vote has named no sender. ZooKeeper drops a connection when a second one comes, so these
+    /// get no attempt at a fallback address while they have one.
+    anonymous: BTreeSet<ServerId>,
     fallbacks: Fallbacks,
     /// The port to which the last dial of a link has succeeded at a fallback address.
     linked_by_fallback: Option<(ServerId, PeerPort)>,
@@ -211,6 +214,7 @@ impl<S: PeerStream> VoteConns<S> {
             is_looking: false,
             known: BTreeSet::new(),
             reached_at: BTreeMap::new(),
+            anonymous: BTreeSet::new(),
             linked_by_fallback: None,
             misdirected: Unreached::new(),
             redial: None,
@@ -242,6 +246,8 @@ impl<S: PeerStream> VoteConns<S> {
             }
             self.known.remove(&id);
             self.reached_at.remove(&id);
+            self.misdirected.reached(&id);
+            self.anonymous.remove(&id);
             self.fallbacks.forget(id);
             self.callbacks.remove(&id);
             if !self.addresses.is_member(id) {
@@ -284,6 +290,7 @@ impl<S: PeerStream> VoteConns<S> {
         }
 
         match self.connected_at(to) {
+            None if self.anonymous.contains(&to) && self.open.contains_key(&to) => Vec::new(),
             None => self.addresses.seen(to),
             Some(address) if port != PeerPort::Election && self.addresses.is_fallback(to, address) => vec![address],
             Some(_) => Vec::new(),
@@ -320,6 +327,7 @@ impl<S: PeerStream> VoteConns<S> {
         }
         self.next_check = now + self.options.retry;
         self.close_late(now);
+        self.addresses.expire_seen(now, |id| self.open.contains_key(&id));
         if !mutation::is_on(Mutation::LostVotesAreNotSentAgain) {
             self.dial_missing(now, environment);
         }
@@ -676,6 +684,8 @@ impl<S: PeerStream> VoteConns<S> {
         if Probe::FallbackReachesLeader.hit_if(is_fallback) {
             self.fallbacks.won(to, remote.ip());
             self.linked_by_fallback = Some((to, port));
+        } else {
+            self.fallbacks.lost(to);
         }
         self.unreached.reached(&(to, port));
         self.events.push(PeerEvent::Dialed(to, Some((stream, remote))));
@@ -848,6 +858,12 @@ impl<S: PeerStream> VoteConns<S> {
     /// Checks that the `sender` of a vote is server `sid`. ZooKeeper and earlier releases name no sender, and are
     /// believed except at a fallback address. An error is the reason to close the connection.
     fn verify(&mut self, now: Duration, slot: usize, sid: ServerId, sender: Option<ServerId>) -> Result<(), String> {
+        if sender.is_some() {
+            self.anonymous.remove(&sid);
+        } else if self.addresses.is_member(sid) {
+            self.anonymous.insert(sid);
+        }
+
         let Conn { stage, remote, .. } = self.conns[slot];
         if stage == Stage::Unverified(sid) {
             if !Probe::FallbackReachesMember.hit_if(sender == Some(sid)) {
@@ -862,7 +878,7 @@ impl<S: PeerStream> VoteConns<S> {
             && !mutation::is_on(Mutation::MisdirectedVotesAreCounted)
         {
             Probe::MisdirectedConnectionClosed.hit();
-            if self.misdirected.failed(now, sid) {
+            if self.addresses.is_member(sid) && self.misdirected.failed(now, sid) {
                 tracing::warn!(
                     "server {other} answers at {remote}, the address of server {sid}; check the name resolution and \
                      the myid files"
