@@ -386,7 +386,6 @@ fn plan_without_failover(mutation: Mutation, seed: u64) -> Plan {
 /// A plan with the faults that a probe needs, if hundreds of default plans miss that probe.
 pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
     match probe {
-        "ReleasedForMovedSession" => Some(with_clients_that_leave_a_slow_member(seed)),
         "ReleasedAsIncompatible" => {
             let mut plan = with_changes_of_leader(seed, SIZE);
             plan.settings.failover = Some(Failover { has_mixed_releases: true, ..Failover::PLAIN });
