@@ -3,10 +3,13 @@
 //! Each server has a client of its own, which opens a new session after any error. A gap in the record therefore means
 //! that no server was available, and does not depend on how a client library chooses its next server.
 //!
-//! **Not here**: clients that check what they read ([`crate::writers`]), or keep their sessions ([`crate::load`]).
+//! A [`SessionKeeper`] does the opposite: it moves one session among the servers, and counts how often that expires.
+//!
+//! **Not here**: clients that check what they read ([`crate::writers`]), or generate load ([`crate::load`]).
 
 use crate::create;
 use corral_net::client::{BlockingClient, ClientError, Session};
+use corral_proto::Zxid;
 use corral_proto::request::{PathWatch, Request};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
@@ -20,6 +23,7 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// This is short because ZooKeeper may never answer on a connection that it accepts while it starts.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const SESSION_TIMEOUT: Duration = Duration::from_secs(60);
+const KEPT_SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Workload {
@@ -140,4 +144,58 @@ fn send_requests(mut client: BlockingClient, workload: Workload, shared: &Shared
     }
 
     Ok(())
+}
+
+/// A client that resumes its session on the next server after any error. It stops when this is dropped.
+pub struct SessionKeeper {
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<usize>>,
+}
+
+impl SessionKeeper {
+    /// The servers need not run yet.
+    pub fn start(servers: Vec<SocketAddr>) -> SessionKeeper {
+        let stop = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&stop);
+        SessionKeeper { stop, thread: Some(thread::spawn(move || keep_session(&servers, &flag))) }
+    }
+
+    /// Stops the client, and returns the number of its sessions that have expired.
+    pub fn finish(mut self) -> usize {
+        self.stop.store(true, Ordering::Relaxed);
+        self.thread.take().expect("only this takes the thread").join().expect("the client does not panic")
+    }
+}
+
+impl Drop for SessionKeeper {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+    }
+}
+
+fn keep_session(servers: &[SocketAddr], stop: &AtomicBool) -> usize {
+    let mut session = Session::new(KEPT_SESSION_TIMEOUT);
+    let mut expired = 0;
+
+    for &server in servers.iter().cycle().take_while(|_| !stop.load(Ordering::Relaxed)) {
+        // A server that has lost writes would reject the client instead of telling it about its session.
+        session.last_zxid_seen = Zxid::ZERO;
+
+        match BlockingClient::connect(server, session, REQUEST_TIMEOUT) {
+            Ok(mut client) => {
+                session = client.session();
+                let read = Request::GetData(PathWatch { path: "/", watch: false });
+                while !stop.load(Ordering::Relaxed) && client.request(&read).is_ok() {
+                    thread::sleep(INTERVAL);
+                }
+            }
+            Err(ClientError::SessionExpired { .. }) => {
+                expired += 1;
+                session = Session::new(KEPT_SESSION_TIMEOUT);
+            }
+            Err(_) => thread::sleep(INTERVAL),
+        }
+    }
+
+    expired
 }

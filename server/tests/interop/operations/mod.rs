@@ -1,8 +1,8 @@
 //! Routine operations and common mistakes, each run on a Corral ensemble and on a ZooKeeper ensemble under load.
 //!
-//! In every row, Corral must keep the acknowledged writes, and must not be unavailable for much longer than ZooKeeper.
-//! It may wait for the operator only if the row names the loss that this prevents. The test prints the table of
-//! `docs/reference/operations.md`. `CORRAL_OPERATIONS=grow,wipe` selects rows.
+//! In every row, Corral must keep the acknowledged writes and the sessions, and must not be unavailable for much longer
+//! than ZooKeeper. It may wait for the operator only if the row names the loss that this prevents. The test prints the
+//! table of `docs/reference/operations.md`. `CORRAL_OPERATIONS=grow,wipe` selects rows.
 
 #![expect(clippy::disallowed_methods, reason = "the test measures outages, and the environment selects its rows")]
 
@@ -172,6 +172,9 @@ impl Row {
         if corral.lost > 0 && zookeeper.lost == 0 {
             return Err(format!("Corral lost {} acknowledged writes, and ZooKeeper none", corral.lost));
         }
+        if corral.expired_sessions > 0 && corral.lost == 0 {
+            return Err(format!("{} sessions have expired on Corral", corral.expired_sessions));
+        }
         if corral.has_waited != self.prevented_loss.is_some() {
             return Err("a row must name a prevented loss if and only if Corral waits".to_owned());
         }
@@ -199,15 +202,17 @@ fn selected_rows() -> Vec<&'static Row> {
     selection.split(',').map(find).collect()
 }
 
-/// The cells of one implementation: its lost writes, its longest outage and its closed connections.
+/// The cells of one implementation: its lost writes, its longest outage, its closed connections and its expired
+/// sessions.
 fn cells(outcome: Option<&Outcome>) -> String {
     let Some(outcome) = outcome else {
-        return "failed | failed | failed".to_owned();
+        return "failed | failed | failed | failed".to_owned();
     };
 
     let mark = if outcome.has_waited { " (waits)" } else { "" };
     let outage = outcome.longest_outage.as_secs_f64();
-    format!("{} of {} | {outage:.1} s{mark} | {}", outcome.lost, outcome.acknowledged, outcome.closed_connections)
+    let Outcome { lost, acknowledged, closed_connections, expired_sessions, .. } = outcome;
+    format!("{lost} of {acknowledged} | {outage:.1} s{mark} | {closed_connections} | {expired_sessions}")
 }
 
 #[test]
@@ -216,9 +221,10 @@ fn corral_keeps_its_data_and_serves_where_zookeeper_does() {
     let rows = selected_rows();
     let mut failures = Vec::new();
 
-    let columns = ["Corral", "ZooKeeper"].map(|name| format!("{name}: lost | {name}: outage | {name}: closed"));
+    let columns =
+        ["Corral", "ZooKeeper"].map(|name| format!("{name}: lost | {name}: outage | {name}: closed | {name}: expired"));
     println!("\n| Row | Operation | {} |", columns.join(" | "));
-    println!("|---|---|---:|---:|---:|---:|---:|---:|");
+    println!("|---|---|---:|---:|---:|---:|---:|---:|---:|---:|");
     for row in rows {
         let corral = row.measure(Implementation::Corral);
         let zookeeper = row.measure(ZOOKEEPER);

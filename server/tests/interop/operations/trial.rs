@@ -2,7 +2,7 @@
 
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
-use corral_testkit::availability::{LostConnection, Monitor, Success, Workload};
+use corral_testkit::availability::{LostConnection, Monitor, SessionKeeper, Success, Workload};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::{built, connect, eventually_within, external, poll, succeed, temp_dir};
 use std::collections::BTreeSet;
@@ -34,6 +34,7 @@ pub(super) struct Outcome {
     pub(super) longest_outage: Duration,
     /// The writers' connections that were lost although their server was not killed.
     pub(super) closed_connections: usize,
+    pub(super) expired_sessions: usize,
     /// Whether writes resumed only after another step of the operator.
     pub(super) has_waited: bool,
     pub(super) server_logs: String,
@@ -44,6 +45,7 @@ pub(super) struct Trial {
     pub(super) implementation: Implementation,
     writers: Monitor,
     readers: Option<Monitor>,
+    session: SessionKeeper,
     measured_since: Instant,
     /// When the operator began the step that ends a deliberate wait.
     wait_ended: Option<Instant>,
@@ -62,6 +64,7 @@ impl Trial {
 
         Trial {
             writers: Monitor::start(&ensemble.addresses(), Workload::Writes),
+            session: SessionKeeper::start(ensemble.addresses()),
             ensemble,
             implementation,
             readers: None,
@@ -248,6 +251,7 @@ impl Trial {
             closed_connections: closed.len(),
             has_waited: self.wait_ended.is_some(),
             server_logs: self.ensemble.all_log_text(),
+            expired_sessions: self.session.finish(),
         }
     }
 
