@@ -93,7 +93,9 @@ fn the_leader_moves_while_clients_of_all_members_write_on() {
     std::thread::scope(|scope| {
         let guard = StopGuard(&stop);
         let writers = [1, 2, 3].map(|id| {
-            let (address, answered, stop) = (ensemble.address(id), &answered[id - 1], &stop);
+            let address = ensemble.address(id);
+            let answered = &answered[id - 1];
+            let stop = &stop;
             scope.spawn(move || write_in_order(address, &format!("/{id}"), answered, stop))
         });
 
@@ -128,7 +130,8 @@ fn the_clients_of_the_followers_write_on_when_the_leader_is_killed_or_stopped() 
         std::thread::scope(|scope| {
             let _guard = StopGuard(&stop);
             for (id, answered) in followers.into_iter().zip(&answered) {
-                let (address, stop) = (ensemble.address(id), &stop);
+                let address = ensemble.address(id);
+                let stop = &stop;
                 scope.spawn(move || write_in_order(address, &format!("/{round}-{id}"), answered, stop));
             }
 

@@ -64,7 +64,7 @@ impl CalledCore for Inspected<'_> {
     fn leader_view(&self) -> Option<LeaderView> {
         let replica = &self.machine.driver.as_ref()?.replica;
         let zab = replica.zab();
-        let leader = zab.leader().filter(|_| replica.is_serving());
+        let leader = if replica.is_serving() { zab.leader() } else { None };
         let view = LeaderView { me: zab.options().me, leader, transfer: zab.transfer_status() };
         (!zab.options().is_standalone).then_some(view)
     }

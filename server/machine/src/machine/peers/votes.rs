@@ -450,7 +450,7 @@ impl<S: PeerStream> VoteConns<S> {
         }
 
         // One certificate has all names of a member, so one name for each port number is enough.
-        let master_port = self.options.observer_master_port.filter(|_| port == PeerPort::Observer);
+        let master_port = if port == PeerPort::Observer { self.options.observer_master_port } else { None };
         let names = self.addresses.names(to, port).into_iter();
         let hosts: BTreeMap<u16, String> = names.map(|name| (master_port.unwrap_or(name.port), name.host)).collect();
         for address in addresses {
@@ -666,7 +666,7 @@ impl<S: PeerStream> VoteConns<S> {
         if matches!(conn_state.stage, Stage::DialingFallback(..)) {
             // The other side answers a vote of a member that looks for a leader, or it looks for one itself.
             conn_state.stage = Stage::Unverified(to);
-            conn_state.next = self.last.get(&to).copied().filter(|_| self.is_looking);
+            conn_state.next = if self.is_looking { self.last.get(&to).copied() } else { None };
             return;
         }
         self.opened(now, conn, to);
