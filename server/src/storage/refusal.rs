@@ -43,7 +43,7 @@ pub enum Reason {
     CreatedMeanwhile,
     #[error("the directory does not exist, and datadir.autocreate=false")]
     NoAutocreate,
-    #[error("cannot create the directory: {0}")]
+    #[error("cannot create the directory: {}{}", .0, creation_hint(.0))]
     CannotCreate(io::Error),
     #[error("{0}")]
     WriteMode(ModeError),
@@ -153,6 +153,15 @@ pub enum ImportRefusal {
     MemberData(#[from] MemberData),
     #[error("{error}{}", import_remedy(error))]
     Failed { error: ImportError },
+}
+
+fn creation_hint(error: &io::Error) -> String {
+    if error.kind() != io::ErrorKind::PermissionDenied {
+        return String::new();
+    }
+
+    let uid = rustix::process::geteuid().as_raw();
+    format!("; the server runs as uid {uid}, so create the directory, and give it to the server with chown {uid}")
 }
 
 fn also_in(log_home: Option<&Path>) -> String {

@@ -25,6 +25,7 @@ use crate::history::maintenance::scrub;
 use corral_proto::Zxid;
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -223,11 +224,23 @@ pub fn check_usable(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
     }
 
     let hint = match error.kind() {
-        io::ErrorKind::ReadOnlyFilesystem => "; if a systemd unit protects it, add it to ReadWritePaths",
-        _ => "",
+        io::ErrorKind::ReadOnlyFilesystem => "; if a systemd unit protects it, add it to ReadWritePaths".to_owned(),
+        io::ErrorKind::PermissionDenied => ownership_hint(dir),
+        _ => String::new(),
     };
     let why = format!("cannot write to the directory: {error}{hint}");
     Err(StorageError::Refused { path: dir.to_owned(), why })
+}
+
+/// The remedy for a directory that this process may not write. It names ids, because a container may have no names.
+fn ownership_hint(dir: &Path) -> String {
+    let uid = rustix::process::geteuid().as_raw();
+    let remedy = match fs::metadata(dir).map(|found| found.uid()) {
+        Ok(owner) if owner == uid => "give it write permission with chmod u+rwx".to_owned(),
+        Ok(owner) => format!("give it the directory with chown -R {uid}, or run it as the owner, uid {owner}"),
+        Err(_) => "let it enter the directories above".to_owned(),
+    };
+    format!("; the server runs as uid {uid}, so {remedy}")
 }
 
 /// Deletes the files in `dir` that a killed server had not finished. They never got their final names, so nothing
