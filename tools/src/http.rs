@@ -5,7 +5,7 @@
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::Value;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
@@ -110,8 +110,37 @@ impl Read for TimeoutReader {
     }
 }
 
+/// Reads a response up to its stated length, if it has one. A tunnel such as `nc` does not pass on the end of the
+/// connection while its input is open.
 fn read(from: impl Read) -> std::io::Result<String> {
+    let mut from = BufReader::new(from.take(RESPONSE_MAX));
     let mut response = Vec::new();
-    from.take(RESPONSE_MAX).read_to_end(&mut response)?;
+    let mut length = RESPONSE_MAX;
+
+    loop {
+        let start = response.len();
+        from.read_until(b'\n', &mut response)?;
+        let line = String::from_utf8_lossy(&response[start..]).to_ascii_lowercase();
+        if line.trim().is_empty() {
+            break;
+        }
+        if let Some(value) = line.strip_prefix("content-length:") {
+            length = value.trim().parse().unwrap_or(RESPONSE_MAX);
+        }
+    }
+
+    from.take(length).read_to_end(&mut response)?;
     Ok(String::from_utf8_lossy(&response).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tunnel_may_stay_open_after_the_response() {
+        let tunnel = r"printf 'HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n[1]'; cat >/dev/null";
+        let response = Route::Command(tunnel.to_owned()).send("GET /", &[], "", Duration::from_secs(60)).unwrap();
+        assert_eq!(response.fields[0], 1);
+    }
 }

@@ -87,6 +87,10 @@ pub(crate) struct AdminEndpoint {
 }
 
 impl AdminEndpoint {
+    pub(crate) fn has_tunnel(&self) -> bool {
+        self.via.is_some()
+    }
+
     /// The admin server of `host`.
     pub(crate) fn of(&self, host: &Host) -> Result<Admin, String> {
         let route = match &self.via {

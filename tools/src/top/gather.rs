@@ -1,12 +1,13 @@
 //! Queries all members at once, and merges their overviews.
 //!
 //! `srvr` works with every server. A Corral member gives its overview for the word `tops` if that is enabled, and
-//! otherwise through its admin server.
+//! otherwise through its admin server. If its name does not resolve here, as that of a pod, only the command of
+//! `--admin-via` can reach it.
 //!
 //! **Invariants**: no member counts twice. A note says whose clients are missing from the load.
 
 use crate::ensemble::remote::{AdminEndpoint, Host};
-use corral_net::client::{endpoints, four_letter_word};
+use corral_net::client::{endpoints, four_letter_word, resolve};
 use corral_net::srvr::Srvr;
 use corral_net::{ClientSecurity, Endpoint};
 use corral_server::admin::health::{MemberStatus, Role, Verdict};
@@ -50,6 +51,14 @@ struct Answer {
     overview: Result<Overview, String>,
 }
 
+/// Why an admin server has given no overview.
+enum AdminFailure {
+    /// The request has not reached this member. The remedy depends on how else it can be reached.
+    Unreachable(String),
+    /// The whole note.
+    Unsuitable(String),
+}
+
 impl Members {
     pub(super) fn query(&self) -> View {
         let answers = std::thread::scope(|scope| {
@@ -61,6 +70,10 @@ impl Members {
 
     fn ask(&self, host: &Host) -> Answer {
         let mut status = MemberStatus { host: host.name.clone(), role: Role::Unreachable, ..MemberStatus::default() };
+        if self.admin.has_tunnel() && resolve(&host.name).is_err() {
+            return self.ask_through_tunnel(host, status);
+        }
+
         let overview = self.srvr(host).and_then(|(endpoint, srvr)| {
             status.role = Role::of_mode(srvr.mode());
             // The query itself is a connection.
@@ -70,6 +83,20 @@ impl Members {
             }
             self.overview(host, &endpoint)
         });
+        Answer { status, overview }
+    }
+
+    fn ask_through_tunnel(&self, host: &Host, mut status: MemberStatus) -> Answer {
+        let overview = self.admin_overview(host).map_err(|why| match why {
+            AdminFailure::Unreachable(why) => format!("does not resolve, and --admin-via fails: {why}"),
+            AdminFailure::Unsuitable(why) => why,
+        });
+
+        if let Ok(overview) = &overview {
+            let own = overview.members.iter().find(|member| member.id == overview.server_id);
+            status.role = own.map_or(Role::Unknown, |own| own.role);
+            status.clients = own.and_then(|own| own.clients);
+        }
         Answer { status, overview }
     }
 
@@ -91,14 +118,25 @@ impl Members {
             return Ok(overview);
         }
 
-        let response = self.admin.of(host)?.route.send("GET /commands/top", &[], "", OVERVIEW_TIMEOUT);
-        let why = match response.map(|response| serde_json::from_value::<Overview>(response.fields)) {
-            Ok(Ok(overview)) if overview.client_ports.contains(&host.port) => return Ok(overview),
-            Ok(Ok(overview)) if overview.load.is_some() => "the admin server is that of another client port".to_owned(),
-            Ok(_) => return Err("lacks the command top; upgrade it, or check --admin-port".to_owned()),
-            Err(error) => error,
-        };
-        Err(format!("does not report its load ({why}); use --admin-via, or add tops to its 4lw.commands.whitelist"))
+        self.admin_overview(host).map_err(|why| match why {
+            AdminFailure::Unreachable(why) => {
+                format!("does not report its load ({why}); use --admin-via, or add tops to its 4lw.commands.whitelist")
+            }
+            AdminFailure::Unsuitable(why) => why,
+        })
+    }
+
+    fn admin_overview(&self, host: &Host) -> Result<Overview, AdminFailure> {
+        let admin = self.admin.of(host).map_err(AdminFailure::Unsuitable)?;
+        let response = admin.route.send("GET /commands/top", &[], "", OVERVIEW_TIMEOUT);
+
+        match serde_json::from_value::<Overview>(response.map_err(AdminFailure::Unreachable)?.fields) {
+            Ok(overview) if overview.client_ports.contains(&host.port) => Ok(overview),
+            Ok(overview) if overview.load.is_some() => {
+                Err(AdminFailure::Unreachable("the admin server is that of another client port".to_owned()))
+            }
+            _ => Err(AdminFailure::Unsuitable("lacks the command top; upgrade it, or check --admin-port".to_owned())),
+        }
     }
 }
 
