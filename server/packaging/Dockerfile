@@ -1,4 +1,5 @@
 # docker build -f server/packaging/Dockerfile -t corral:0.3.0 .
+# With `--target bench`, the image runs corral-bench instead of the server.
 FROM rust:1.95-slim-trixie AS build
 # `--build-arg PGO=false` builds faster, without profile-guided optimization. LLVM's version is that of rustc.
 ARG PGO=true
@@ -13,6 +14,16 @@ RUN if [ "$PGO" != false ]; then \
     fi
 RUN cargo build --profile dist --locked -p corral-server -p corral-tools --bin corral-tool --bin corral-cli
 RUN target/dist/corral-tool notices >notices.txt
+
+FROM build AS build-bench
+RUN cargo build --profile dist --locked -p corral-bench
+
+FROM debian:trixie-slim AS bench
+COPY --from=build-bench /src/target/dist/corral-bench /usr/bin/
+COPY --from=build-bench /src/notices.txt /usr/share/doc/corral/
+USER 1000:1000
+WORKDIR /tmp
+ENTRYPOINT ["corral-bench"]
 
 FROM debian:trixie-slim
 # The programs load the Kerberos library only if a JAAS file asks for it. Existing health checks call nc, curl and wget.
@@ -31,4 +42,6 @@ ENV ZOO_AUTOPURGE_PURGEINTERVAL=+0 ZOO_AUTOPURGE_SNAPRETAINCOUNT=+3 ZOO_STANDALO
 # because they would hide the data on a volume at /var/lib/zookeeper.
 VOLUME ["/data", "/log", "/datalog"]
 EXPOSE 2181 2888 3888 8080
+# The check needs no quorum, because Swarm resolves only healthy containers. The server listens once it has loaded its data.
+HEALTHCHECK --interval=10s --timeout=6s --start-period=1h --retries=6 CMD ["corral-health", "live"]
 ENTRYPOINT ["/docker-entrypoint.sh"]

@@ -189,7 +189,10 @@ impl Launch {
     fn direct(environment: Environment) -> Result<Launch, Failure> {
         let is_in_image = std::env::current_exe().is_ok_and(|program| real_path(Path::new(ENTRY_POINT)) == program);
         let base = if is_in_image || environment.contains_key(IMAGE_VARIABLE) {
-            Launch::in_container(environment)?
+            // A second server in a running container must not attract the health checks of the first.
+            let is_first = std::process::id() == 1 || !probes::is_published();
+            let runtime_dir = if is_in_image && is_first { RuntimeDir::create().ok() } else { None };
+            Launch { runtime_dir, ..Launch::in_container(environment)? }
         } else {
             Launch { environment, ..Launch::default() }
         };

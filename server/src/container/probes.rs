@@ -44,6 +44,10 @@ pub(super) fn publish(dir: &RuntimeDir, config: &Config) -> Result<(), String> {
     Ok(())
 }
 
+pub(super) fn is_published() -> bool {
+    RuntimeDir::find(CLIENT_FILE).is_some()
+}
+
 /// Makes a client connect with the server's own key store and trust store.
 fn add_tls_settings(properties: &mut Properties, config: &Config) {
     properties.set("zookeeper.client.secure", "true", "");
