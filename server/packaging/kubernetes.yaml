@@ -73,7 +73,7 @@ spec:
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7000", prometheus.io/path: /metrics}
     spec:
       terminationGracePeriodSeconds: 35
-      securityContext: {runAsUser: 1000, runAsGroup: 1000, runAsNonRoot: true, fsGroup: 1000}
+      securityContext: {runAsUser: 1000, runAsGroup: 1000, runAsNonRoot: true, fsGroup: 1000, seccompProfile: {type: RuntimeDefault}}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -84,6 +84,7 @@ spec:
         - name: corral
           image: corral:0.3.0
           imagePullPolicy: IfNotPresent
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           # The pod corral-0 is server.1.
           command:
             - bash
@@ -96,6 +97,9 @@ spec:
             - {name: quorum, containerPort: 2888}
             - {name: election, containerPort: 3888}
             - {name: metrics, containerPort: 7000}
+          # The service must stop routing to the pod before its clients reconnect.
+          lifecycle:
+            preStop: {exec: {command: [sleep, "3"]}}
           # Ready: it has a quorum and serves clients. Alive: it takes connections.
           readinessProbe:
             exec:
@@ -126,7 +130,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 20Gi}}
-    # Choose the storage class with the shortest durable writes here: corral-bench probe /log
+    # Choose the storage class with the shortest durable writes here. storage-classes.yaml compares two.
     - metadata: {name: log}
       spec:
         accessModes: [ReadWriteOnce]

@@ -1,6 +1,6 @@
 # The names and defaults are those of Bitnami's ZooKeeper chart, except for image, resources, logLevel, usePasswordFiles,
-# enableServiceLinks, the probes, revert, scaling, the two steps and metrics.dashboard. files/classes.yaml lists the values of that
-# chart which are ignored or refused, and docs/kubernetes.md describes the upgrade from it.
+# enableServiceLinks, the probes, revert, scaling, backup, minReadySeconds, the two steps and metrics.dashboard. files/classes.yaml lists
+# the values of that chart which are ignored or refused, and docs/kubernetes.md describes the upgrade from it.
 
 global:
   imageRegistry: ""
@@ -48,6 +48,29 @@ scaling:
   timeoutSeconds: 280
   # Further Java flags for the hooks' client, such as -Dzookeeper.ssl.hostnameVerification=false.
   clientFlags: ""
+  # A hook refuses a rolling update that would cost the quorum, and prints the word that allows this one outage.
+  allowOutage: ""
+  # The hooks' resources. Here and for the other auxiliary containers, empty means requests of 10m and 32Mi, and limits of 500m and 256Mi.
+  resources: {}
+
+# Scheduled backups of one member. The job runs on the node of that member, and reads its claims.
+backup:
+  enabled: false
+  schedule: "*/15 * * * *"
+  # The ordinal of the pod.
+  member: 0
+  # Each day has a directory with a full backup and its increments. This many directories are kept.
+  keep: 7
+  timeoutSeconds: 3600
+  size: 20Gi
+  # The default is persistence.storageClass.
+  storageClass: ""
+  existingClaim: ""
+  resources: {}
+  # Restores a stopped ensemble from this directory of the backup volume, or from the newest one with "latest".
+  restore: ""
+  # The point in time, such as 2026-11-21T23:30:00Z. The default is the end of the backup.
+  restoreTime: ""
 
 tickTime: 2000
 initLimit: 10
@@ -235,6 +258,7 @@ readinessProbe: {enabled: true, periodSeconds: 5, timeoutSeconds: 6, failureThre
 customStartupProbe: {}
 customLivenessProbe: {}
 customReadinessProbe: {}
+# Without a preStop hook of your own, a pod serves for 3 s more, until the services no longer route to it.
 lifecycleHooks: {}
 
 podSecurityContext:
@@ -269,6 +293,8 @@ podManagementPolicy: Parallel
 updateStrategy:
   type: RollingUpdate
 revisionHistoryLimit: 10
+# The pause after each pod of a rolling update. Empty means none, or 35 if up to three pods are upgraded from ZooKeeper or Corral 0.3.0.
+minReadySeconds: ""
 podLabels: {}
 podAnnotations: {}
 # soft, hard, or empty. The presets apply only if affinity is empty.

@@ -28,6 +28,8 @@ EVERYTHING = SECURE | dict.fromkeys(PASSWORDS, "secret") | {
     "tls.client.existingSecret": "client",
     "tls.quorum.existingSecret": "quorum",
     "dataLogDir": "/wal",
+    "replicaCount": 2,
+    "backup.enabled": True,
     "volumePermissions.enabled": True,
     "service.type": "LoadBalancer",
     "nodeAffinityPreset.type": "hard",
@@ -38,6 +40,7 @@ EVERYTHING = SECURE | dict.fromkeys(PASSWORDS, "secret") | {
 # Values for which an arbitrary one of the same type is invalid or has no effect.
 SAMPLES = {
     "configuration": FILE,
+    "minReadySeconds": 1,
     "global.compatibility.openshift.adaptSecurityContext": "force",
     "podAntiAffinityPreset": "hard",
     "tls.quorum.step": 1,
@@ -45,7 +48,11 @@ SAMPLES = {
     "extraVolumeMounts": [{"name": "other", "mountPath": "/other"}],
 }
 # Values that conflict with EVERYTHING.
-CONTEXTS = {"configuration": STATIC, "zooServers": STATIC}
+CONTEXTS = {"configuration": STATIC, "zooServers": STATIC} | {
+    f"persistence.{it}": {"dataLogDir": "/wal", "scaling.password": "a"} for it in ("enabled", "existingClaim", "dataLogDir.existingClaim")
+}
+# These need a cluster, so its tests cover them.
+RESTORE = ["backup.restore", "backup.restoreTime"]
 
 
 def render(values, *flags, chart=CHART):
@@ -95,7 +102,7 @@ class Classes(unittest.TestCase):
         base = render(EVERYTHING)
         self.assertEqual(render(EVERYTHING), base)
         with ThreadPoolExecutor(2) as pool:
-            for path, result in [(path, pool.submit(has_effect, path)) for path in HONOURED]:
+            for path, result in [(path, pool.submit(has_effect, path)) for path in HONOURED if path not in RESTORE]:
                 with self.subTest(path):
                     self.assertTrue(result.result())
 
@@ -191,7 +198,20 @@ class Rendering(unittest.TestCase):
         newer = """zooServers usePasswordFiles volumePermissions auth.quorum.step tls.quorum.step enableServiceLinks global.compatibility
             metrics.serviceMonitor.selector serviceAccount.automountServiceAccountToken customReadinessProbe service.extraPorts"""
         values = EVERYTHING | {"volumePermissions.enabled": False}
-        self.assertEqual(render(values | dict.fromkeys(newer.split())), render(values))
+        newer += " minReadySeconds scaling.resources scaling.allowOutage"
+        absent = [*newer.split(), *(f"backup.{key}" for key in DEFAULTS["backup"] if key != "enabled")]
+        self.assertEqual(render(values | dict.fromkeys(absent)), render(values))
+
+    def test_no_auxiliary_container_requests_as_much_as_a_server(self):
+        def containers(tree):
+            if isinstance(tree, dict) and "image" in tree:
+                yield tree
+            elif isinstance(tree, dict | list):
+                for child in tree.values() if isinstance(tree, dict) else tree:
+                    yield from containers(child)
+
+        requests = {it["name"]: it["resources"]["requests"]["memory"] for it in containers(objects(EVERYTHING))}
+        self.assertEqual(requests, {"zookeeper": "256Mi"} | dict.fromkeys(["volume-permissions", "stores", "scale", "backup"], "32Mi"))
 
     def test_existing_claim(self):
         spec = objects({"persistence.existingClaim": "mine"})["StatefulSet"]["spec"]
@@ -206,6 +226,10 @@ class Rendering(unittest.TestCase):
     def test_contradictions_are_refused(self):
         for values, message in [
             ({"jvmFlags": "-Dzookeeper.DigestAuthenticationProvider.superDigest"}, "set scaling.password"),
+            ({"backup.enabled": True, "backup.member": 1}, "set it below replicaCount"),
+            ({"backup.enabled": True, "backup.keep": -1}, "set it to 1 or more"),
+            ({"backup.enabled": True, "persistence.enabled": False}, "requires persistence.enabled"),
+            ({"backup.restore": "latest", "replicaCount": 0}, "needs an installed release"),
             ({"tls.quorum.enabled": True}, "tls.quorum.enabled requires"),
             ({"tls.quorum.step": 4}, "set it to 1, 2 or 3"),
             ({"image.repository": "bitnamilegacy/zookeeper"}, "names Bitnami's image"),

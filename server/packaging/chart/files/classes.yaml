@@ -8,13 +8,14 @@ honoured:
     maxSessionTimeout, fourlwCommandsWhitelist, listenOnAllIPs, logLevel, jvmFlags, dataLogDir, configuration, existingConfigmap,
     extraEnvVars, extraEnvVarsCM, extraEnvVarsSecret, usePasswordFiles, resources, startupProbe, livenessProbe, readinessProbe,
     customStartupProbe, customLivenessProbe, customReadinessProbe, lifecycleHooks, podSecurityContext, containerSecurityContext,
-    automountServiceAccountToken, podManagementPolicy, updateStrategy, revisionHistoryLimit, podLabels, podAnnotations,
+    automountServiceAccountToken, podManagementPolicy, updateStrategy, revisionHistoryLimit, minReadySeconds, podLabels, podAnnotations,
     podAffinityPreset, podAntiAffinityPreset, affinity, nodeSelector, tolerations, topologySpreadConstraints, priorityClassName,
     schedulerName, hostAliases, enableServiceLinks, dnsPolicy, dnsConfig, extraVolumes, extraVolumeMounts, initContainers, sidecars]
   global: [imageRegistry, imagePullSecrets, defaultStorageClass, storageClass]
   global.compatibility.openshift: [adaptSecurityContext]
   image: [registry, repository, tag, digest, pullPolicy, pullSecrets]
-  scaling: [enabled, password, existingSecret, timeoutSeconds, clientFlags]
+  scaling: [enabled, password, existingSecret, timeoutSeconds, clientFlags, allowOutage, resources]
+  backup: [enabled, schedule, member, keep, timeoutSeconds, size, storageClass, existingClaim, resources, restore, restoreTime]
   autopurge: [snapRetainCount, purgeInterval]
   auth.client: [enabled, clientUser, clientPassword, serverUsers, serverPasswords, existingSecret]
   auth.quorum: [enabled, step, learnerUser, learnerPassword, serverUsers, serverPasswords, existingSecret]
@@ -85,6 +86,6 @@ refused:
   config: {inert: "", remedy: set configuration}
 
 # A key without a class is refused in these sections, which affect membership, ports, security or storage. Elsewhere the notes name it.
-strict: [scaling, containerPorts, service, auth, tls, networkPolicy, serviceAccount, persistence, volumePermissions]
+strict: [scaling, backup, containerPorts, service, auth, tls, networkPolicy, serviceAccount, persistence, volumePermissions]
 # These belong to a parent chart or to a library chart, so their unknown keys pass silently.
 shared: [global, enabled, common]

@@ -108,7 +108,31 @@ imagePullPolicy: {{ $image.pullPolicy }}
 {{- include "corral.securityContext" (list $ .Values.containerSecurityContext) }}
 {{- end }}
 
-{{/* What the pods of the servers and of the hooks have in common. */}}
+{{/* The resources of an auxiliary container. The default has limits, because a namespace's quota may demand them. */}}
+{{- define "corral.smallResources" -}}
+{{ default (fromYaml "{requests: {cpu: 10m, memory: 32Mi}, limits: {cpu: 500m, memory: 256Mi}}") . | toYaml }}
+{{- end }}
+
+{{/* The annotations of a job that is a hook for these events. Helm prints its log if it fails. */}}
+{{- define "corral.hook" -}}
+helm.sh/hook: {{ . }}
+helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+helm.sh/hook-output-log-policy: hook-failed
+{{- end }}
+
+{{/* A job's pod template up to its containers. Takes (list $ component). */}}
+{{- define "corral.jobPod" -}}
+{{- $ := first . -}}
+metadata:
+  labels: {{- include "corral.render" (list $ (merge (include "corral.selector" . | fromYaml) $.Values.commonLabels)) | nindent 4 }}
+spec:
+  {{- include "corral.pod" $ | nindent 2 }}
+  restartPolicy: Never
+  # As PID 1, bash ignores SIGTERM. A hook that outlived its job would undo the next upgrade.
+  terminationGracePeriodSeconds: 1
+{{- end }}
+
+{{/* What the pods of the servers and of the jobs have in common. */}}
 {{- define "corral.pod" -}}
 automountServiceAccountToken: {{ .Values.automountServiceAccountToken }}
 enableServiceLinks: {{ default false .Values.enableServiceLinks }}
@@ -147,7 +171,7 @@ imagePullSecrets:
     - {{ default "zookeeper.keystore.jks" $tls.existingSecretKeystoreKey | quote }}
     - {{ default "zookeeper.truststore.jks" $tls.existingSecretTruststoreKey | quote }}
     {{- end }}
-  resources: {{- toYaml $.Values.tls.resources | nindent 4 }}
+  resources: {{- include "corral.smallResources" $.Values.tls.resources | nindent 4 }}
   volumeMounts:
     - {name: stores, mountPath: /stores}
     {{- range last . }}

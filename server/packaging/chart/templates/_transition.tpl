@@ -25,11 +25,7 @@ paused or broken release can always be corrected.
 {{- end }}
 {{- range until (int $.installed.replicas) }}
   {{- $pod := lookup "v1" "Pod" $namespace (printf "%s-%d" $name .) }}
-  {{- $isReady := false }}
-  {{- range dig "status" "conditions" list $pod }}
-    {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}{{ $isReady = true }}{{ end }}
-  {{- end }}
-  {{- if $isReady }}
+  {{- if include "corral.isReady" $pod }}
     {{- $where := print "pod " $pod.metadata.name }}
     {{- $container := dict }}
     {{- range $pod.spec.containers }}{{ if eq .name "zookeeper" }}{{ $container = . }}{{ end }}{{ end }}

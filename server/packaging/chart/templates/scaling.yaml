@@ -1,4 +1,4 @@
-{{- /* The member list, and the hooks that make the voters the replicas. */ -}}
+{{- /* The member list, the hooks that make the voters the replicas, and the test that they are. */ -}}
 {{- $wanted := include "corral.wanted" . | fromJson }}
 {{- if $wanted.isManaged }}
 {{- $ports := .Values.containerPorts }}
@@ -14,29 +14,29 @@ metadata: {{- include "corral.metadata" (dict "root" $ "suffix" "-servers") | ni
 data:
   servers: {{ include "corral.servers" . | quote }}
   state: {{ quote $state }}
+  rollout: {{ include "corral.rollout" . }}
   surplusClaim: {{ include "corral.surplusClaim" . | quote }}
 {{- /* With no replicas, the ensemble is paused and keeps its members. */}}
 {{- if int .Values.replicaCount }}
-{{- $phases := dict "pre" "pre-upgrade,pre-rollback" "post" "post-install,post-upgrade,post-rollback" }}
+{{- $phases := dict "pre" "pre-upgrade,pre-rollback" "post" "post-install,post-upgrade,post-rollback" "test" "test" }}
+{{- if include "corral.restartsAll" . }}{{ $_ := set (set $phases "pre" "pre-rollback") "restart" "pre-upgrade" }}{{ end }}
 {{- if .Values.revert }}{{ $phases = dict "revert" "pre-rollback" }}{{ end }}
+{{- $isRolling := lt (include "corral.partition" . | int) (int .Values.replicaCount) }}
+{{- $rollout := ternary (include "corral.rollout" .) "" $isRolling }}
 {{- range $phase, $events := $phases }}
-{{- $hook := dict "helm.sh/hook" $events "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $suffix := default "pre-scale" (get (dict "post" "post-scale" "test" "test") $phase) }}
+{{- $timeout := ternary 60 (int $.Values.scaling.timeoutSeconds) (eq $phase "test") }}
 ---
 apiVersion: batch/v1
 kind: Job
-metadata: {{- include "corral.metadata" (dict "root" $ "name" (printf "%s-%s-scale" (include "corral.fullname" $ | trunc 52) (replace "revert" "pre" $phase)) "component" "scaling" "annotations" $hook) | nindent 2 }}
+metadata: {{- include "corral.metadata" (dict "root" $ "name" (printf "%s-%s" (include "corral.fullname" $ | trunc 52) $suffix) "component" "scaling" "annotations" (include "corral.hook" $events | fromYaml)) | nindent 2 }}
 spec:
-  activeDeadlineSeconds: {{ $.Values.scaling.timeoutSeconds }}
-  # The script retries by itself, and exits with an error only to refuse a change.
+  # Kubernetes deletes the pod and its log at this deadline, so the script ends before it.
+  activeDeadlineSeconds: {{ add $timeout 15 }}
+  # The script retries by itself.
   backoffLimit: 0
   template:
-    metadata:
-      labels: {{- include "corral.render" (list $ (merge (include "corral.selector" (list $ "scaling") | fromYaml) $.Values.commonLabels)) | nindent 8 }}
-    spec:
-      {{- include "corral.pod" $ | nindent 6 }}
-      restartPolicy: Never
-      # As PID 1, bash ignores SIGTERM. A hook that outlived its job would undo the next upgrade.
-      terminationGracePeriodSeconds: 1
+    {{- include "corral.jobPod" (list $ "scaling") | nindent 4 }}
       containers:
         - name: scale
           {{- include "corral.container" $ | nindent 10 }}
@@ -44,9 +44,15 @@ spec:
           env:
             - {name: PHASE, value: {{ $phase }}}
             - {name: STATE, value: {{ quote $state }}}
-            - name: INSTALLED_STATE
+            - {name: ROLLOUT, value: {{ quote $rollout }}}
+            {{- range list "state" "rollout" }}
+            - name: INSTALLED_{{ upper . }}
               valueFrom:
-                configMapKeyRef: {name: {{ include "corral.fullname" $ }}-servers, key: state, optional: true}
+                configMapKeyRef: {name: {{ include "corral.fullname" $ }}-servers, key: {{ . }}, optional: true}
+            {{- end }}
+            - {name: POLICY, value: {{ quote $.Values.podManagementPolicy }}}
+            - {name: ALLOWED_OUTAGE, value: {{ default "" $.Values.scaling.allowOutage | quote }}}
+            - {name: TIMEOUT, value: {{ quote $timeout }}}
             {{- /* The upgrade that creates a secret runs its first hook without it. */}}
             {{- range $name, $reference := include "corral.passwordVariables" $ | fromYaml }}
             {{- if regexMatch "SUPER|CLIENT" $name }}
@@ -64,7 +70,7 @@ spec:
             - {name: TRUST_STORE, value: {{ default "zookeeper.truststore.jks" $.Values.tls.client.existingSecretTruststoreKey | quote }}}
             {{- end }}
             - {name: CLIENT_JVMFLAGS, value: {{ $.Values.scaling.clientFlags | quote }}}
-          resources: {{- toYaml $.Values.resources | nindent 12 }}
+          resources: {{- include "corral.smallResources" $.Values.scaling.resources | nindent 12 }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             {{- if $hasTls }}

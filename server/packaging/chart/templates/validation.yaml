@@ -80,4 +80,5 @@
   {{- end }}
   {{- if and $replicas (not .Values.revert) }}{{ include "corral.checkTransition" (list $ $wanted) }}{{ end }}
 {{- end }}
+{{- include "corral.checkPendingClaims" . }}
 {{- if and $replicas .Values.revert }}{{ include "corral.checkRevert" . }}{{ end }}
