@@ -28,7 +28,8 @@ jobs:
       - id: nightly
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
         shell: bash
-        run: .ci/full --list | jq -nrR '"scripts=\(["full " + inputs])"' >>"$GITHUB_OUTPUT"
+        # The part `cluster` needs cgroups v1, which these runners lack.
+        run: .ci/full --list | grep -vx cluster | jq -nrR '"scripts=\(["full " + inputs])"' >>"$GITHUB_OUTPUT"
 
   test:
     needs: plan

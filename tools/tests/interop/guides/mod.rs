@@ -3,7 +3,7 @@
 //! Each guide has a scenario beside this file, which says on which host a block of commands runs, and checks its
 //! effect. `hosts.sh` creates the hosts. A test fails if its scenario leaves a block out.
 //!
-//! **Not here**: the pages that need only one terminal (`system`), and the guide to Kubernetes (`server/tests/chart`).
+//! **Not here**: the pages that need only one terminal (`system`), and those on containers (`server/tests/cluster`).
 
 use corral_testkit::pages::parse;
 use corral_testkit::sandbox::isolated;

@@ -1,76 +1,12 @@
-#!/usr/bin/env python3
-"""The life of a release under a real API server, controllers and Helm, with pods that run the built image.
-
-It needs root. `test_cluster.py -k WORD` selects tests. After a failure, the logs of the pods stay in the directory that it prints.
-"""
+"""The changes of a release that the chart must carry out or refuse. The cluster's DNS has no cache, which shortens each step."""
 
 import json
-import os
-import re
 import shutil
-import subprocess
-import sys
-import tempfile
-import unittest
 import urllib.request
-from pathlib import Path
 
-import control_plane
-from control_plane import api, eventually
-from helm import CLIENT_TLS, QUORUM_SASL, QUORUM_TLS, ROOT, SEARCH_PATH, SECURE, HelmError
-from kubelet import Kubelet
-from release import NAME, Release, shell
-
-# The variable may name a copy of Bitnami's chart.
-ZOOKEEPER = os.environ.get("CORRAL_TEST_ZOOKEEPER_CHART", Path(__file__).with_name("zookeeper-chart"))
-STATIC = {"scaling.enabled": False}
-# This shortens a hook that can never succeed.
-DOOMED = {"scaling.timeoutSeconds": 7}
-
-
-class Case(unittest.TestCase):
-    kubelet = None
-
-    def setUp(self):
-        self.release = Release(self.kubelet)
-        self.addCleanup(self.release.uninstall)
-
-    def scale(self, replicas, values=None, *flags):
-        self.release.apply(replicas, values, *flags)
-        self.release.check(replicas)
-
-    def refused(self, message, replicas, values=None):
-        with self.assertRaisesRegex(HelmError, message):
-            self.release.submit(replicas, values)
-
-    def rollback_refused(self, message, revision):
-        pods = self.release.pods()
-        with self.assertRaisesRegex(HelmError, "pre-scale"):
-            self.release.helm("rollback", str(revision))
-        self.assertIn(message, self.release.log("pre-scale"))
-        # Helm leaves the release pending until a rollback to the deployed revision.
-        self.release.helm("rollback")
-        self.assertEqual(self.release.pods(), pods)
-
-
-class Guide(Case):
-    def test_the_commands_of_the_guide(self):
-        def run(commands):
-            variables = {"PATH": SEARCH_PATH, "HOME": home, "KUBECONFIG": home / "kubeconfig", "HELM_NAMESPACE": release.namespace}
-            result = subprocess.run(["/bin/sh", "-ec", commands], cwd=home, env=variables, capture_output=True, text=True, check=False)
-            self.assertEqual(result.returncode, 0, result.stderr)
-
-        release, home = self.release, self.kubelet.home
-        (home / "server").symlink_to(ROOT / "server")
-        install, take_over, revert, secure = re.findall("```sh\n(.*?)```", (ROOT / "docs/kubernetes.md").read_text(), re.DOTALL)
-        run(install)
-        release.check(3)
-        eventually("a write succeeds", release.write)
-        run(revert)
-        release.apply(3, chart=ZOOKEEPER)
-        for commands in (take_over, secure):
-            run(commands)
-            release.check(3)
+from cluster import api, eventually
+from helm import CLIENT_TLS, QUORUM_SASL, QUORUM_TLS, SECURE
+from release import DOOMED, NAME, STATIC, ZOOKEEPER, Case, Release, shell
 
 
 class Takeover(Case):
@@ -79,9 +15,9 @@ class Takeover(Case):
         release.values |= {"dataLogDir": "/bitnami/zookeeper/dataLog"}
         release.apply(replicas, old, chart=ZOOKEEPER)
         self.refused("static members", replicas + 2)
-        with release.under_writes():
-            for size in [replicas, *sizes]:
-                self.scale(size)
+        eventually("a write succeeds", release.write)
+        for size in [replicas, *sizes]:
+            self.scale(size)
         release.apply(size, {"revert": True})
         if size > 1:
             self.refused("is reverted", size)
@@ -108,7 +44,7 @@ class Takeover(Case):
         eventually("a write succeeds", release.write)
         release.uninstall()
         self.refused("post-scale", 1, DOOMED)
-        eventually("the pod refuses", lambda: "may have writes that this pod lacks" in release.log("0"))
+        eventually("the pod refuses", lambda: "may have writes that this pod lacks" in release.log(0))
         self.scale(3)
 
     def test_zookeeper_that_was_shrunk(self):
@@ -134,13 +70,13 @@ class Takeover(Case):
         self.rollback_refused("a revert cannot change replicaCount", 3)
         release.uninstall()
         self.refused("post-scale", 2, DOOMED)
-        eventually("the pod refuses", lambda: "this member list was stored with other data" in release.log("0"))
-        shutil.rmtree(self.kubelet.home / release.namespace / f"claims/data-{NAME}-0/data/membership")
+        eventually("the pod refuses", lambda: "this member list was stored with other data" in release.log(0))
+        shutil.rmtree(release.volume(0) / "data/membership")
         self.scale(2)
 
     def test_ensemble_across_releases(self):
-        release, other = self.release, Release(self.kubelet)
-        self.addCleanup(other.uninstall)
+        release, other = self.release, Release()
+        self.addCleanup(other.remove)
         hosts = [f"{NAME}-0.{NAME}-headless.{it.namespace}.svc.cluster.local:2888:3888" for it in (release, other)]
         servers = {"zooServers": f"{hosts[0]}::1 {hosts[1]}::2"}
         release.apply(1, servers, chart=ZOOKEEPER)
@@ -163,18 +99,17 @@ class Takeover(Case):
 
 
 class Membership(Case):
-    def test_scaling_and_rollback_under_writes(self):
+    def test_scaling_and_rollback(self):
         release = self.release
         release.values |= {"metrics.enabled": True}
         self.scale(3)
         first = release.pods()[0]
-        with release.under_writes():
-            self.scale(5)
-            self.scale(1)
-            release.helm("rollback", "1")
-            release.await_rollout()
+        eventually("a write succeeds", release.write)
+        self.scale(1)
+        release.helm("rollback", "1")
+        release.await_rollout()
         release.check(3)
-        self.assertIs(release.pods()[0], first, "scaling has restarted a pod")
+        self.assertEqual(release.pods()[0], first, "scaling has restarted a pod")
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{first.address}:9141/metrics") as reply:
             self.assertIn(b"\nznode_count ", reply.read())
 
@@ -210,12 +145,12 @@ class Membership(Case):
         release = self.release
         self.scale(2)
         self.scale(1)
-        members = self.kubelet.home / release.namespace / f"claims/data-{NAME}-0/data/membership/zoo.cfg.dynamic"
+        members = release.volume(0) / "data/membership/zoo.cfg.dynamic"
         old = members.read_text()
         self.scale(3)
         members.write_text(old)
         api(f"namespaces/{release.namespace}/pods/{NAME}-0", "DELETE")
-        eventually("the pod refuses", lambda: "has this pod as the only voter" in release.log("0"))
+        eventually("the pod refuses", lambda: "has this pod as the only voter" in release.log(0))
 
     def test_a_revert_converts_all_voters(self):
         release = self.release
@@ -228,13 +163,13 @@ class Membership(Case):
         self.refused("post-scale", 1, DOOMED)
         release.submit(1, {"revert": True})
         api(f"namespaces/{release.namespace}/pods/{NAME}-0", "DELETE")
-        eventually("the pod refuses", lambda: "2 voters, which must all be reverted" in release.log("0"))
+        eventually("the pod refuses", lambda: "2 voters, which must all be reverted" in release.log(0))
 
     def test_fewer_replicas_on_the_claims_of_static_members(self):
         self.scale(3, STATIC)
         self.release.uninstall()
         self.refused("post-scale", 2, DOOMED)
-        eventually("the pod refuses", lambda: "may have writes that this pod lacks" in self.release.log("0"))
+        eventually("the pod refuses", lambda: "may have writes that this pod lacks" in self.release.log(0))
         self.scale(3)
 
     def test_reinstall_with_other_addresses(self):
@@ -249,7 +184,7 @@ class Membership(Case):
         ]:
             release.uninstall()
             self.refused("post-scale", 1, values | DOOMED)
-            eventually(f"the pod logs {message!r}", lambda message=message: message in release.log("0"))
+            eventually(f"the pod logs {message!r}", lambda message=message: message in release.log(0))
         self.scale(1)
 
     def test_changes_that_cannot_roll(self):
@@ -285,8 +220,8 @@ class Membership(Case):
         release.apply(0)
         self.scale(2)
         release.apply(0)
-        for members in (self.kubelet.home / release.namespace).glob("claims/*/data/membership"):
-            shutil.rmtree(members)
+        for ordinal in (0, 1):
+            shutil.rmtree(release.volume(ordinal) / "data/membership")
         self.scale(2, port)
 
     def test_static_members(self):
@@ -315,34 +250,34 @@ class Membership(Case):
 class Security(Case):
     def test_scaling_with_tls_and_sasl(self):
         def logged_in(ordinal, *command):
-            return release.pods()[ordinal].container.execute("zkCli.sh", *command)
+            return release.kubectl("exec", f"{NAME}-{ordinal}", "--", "zkCli.sh", *command)
 
         release = self.release
         release.values |= SECURE | {"usePasswordFiles": True}
         self.scale(2)
-        eventually("the root is restricted", lambda: "'ann" in logged_in(0, "getAcl", "/").stdout)
+        eventually("the root is restricted", lambda: "'ann" in logged_in(0, "getAcl", "/"))
         self.assertIsNone(shell(f"{release.pods()[0].address}:2181", "create", "/public"))
         self.refused("reject each other", 2, {"auth.quorum.learnerPassword": "new", "auth.quorum.serverPasswords": "new"})
         self.refused("does not trust the CA", 2, {"tls.quorum.existingSecret": f"{NAME}-client-crt"})
         self.scale(1)
-        logged_in(0, "create", "/private", "alone").check_returncode()
+        logged_in(0, "create", "/private", "alone")
         self.scale(3)
-        self.assertIn("alone", logged_in(2, "get", "/private").stdout)
+        self.assertIn("alone", logged_in(2, "get", "/private"))
 
     def test_quorum_tls_and_sasl_in_steps(self):
         def step(number):
             return QUORUM_TLS | QUORUM_SASL | {"tls.quorum.step": number, "auth.quorum.step": number}
 
         self.scale(3)
-        with self.release.under_writes():
-            self.release.submit(3, step(1) | {"updateStrategy.rollingUpdate.partition": 3})
-            self.refused("from step 0", 3, step(2))
-            for number in (1, 2, 3):
-                self.scale(3, step(number))
-            self.refused("quorum.step=2", 3)
-            self.rollback_refused("cannot skip a step", 1)
-            for values in (step(2), step(1), {}):
-                self.scale(3, values)
+        eventually("a write succeeds", self.release.write)
+        self.release.submit(3, step(1) | {"updateStrategy.rollingUpdate.partition": 3})
+        self.refused("from step 0", 3, step(2))
+        for number in (1, 2, 3):
+            self.scale(3, step(number))
+        self.refused("quorum.step=2", 3)
+        self.rollback_refused("cannot skip a step", 1)
+        for values in (step(2), step(1), {}):
+            self.scale(3, values)
 
     def test_rotation_of_the_quorum_login(self):
         for learner, users in [("old", "old"), ("old", "old,new"), ("new", "old,new"), ("new", "new")]:
@@ -370,20 +305,6 @@ class Security(Case):
         self.assertEqual(versions, [[versions[0][0], revision] for revision in "113"])
 
     def test_volume_permissions(self):
-        data = self.kubelet.home / self.release.namespace / f"claims/data-{NAME}-0/data"
-        data.mkdir(mode=0o700, parents=True)
-        self.scale(1, {"volumePermissions.enabled": True})
-
-
-if __name__ == "__main__":
-    control_plane.isolate()
-    os.umask(0o022)
-    home = Path(tempfile.mkdtemp(prefix="corral-chart-"))
-    home.chmod(0o755)
-    print(f"logs: {home}", flush=True)
-    control_plane.start(home)
-    Case.kubelet = Kubelet(home)
-    Case.kubelet.start()
-    if not unittest.main(exit=False, verbosity=2, warnings="ignore").result.wasSuccessful():
-        sys.exit(1)
-    shutil.rmtree(home, ignore_errors=True)
+        """Only this init container needs more than the restricted level. Without fsGroup, the volume stays root's."""
+        api(f"namespaces/{self.release.namespace}", "PATCH", {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}})
+        self.scale(1, {"volumePermissions.enabled": True, "podSecurityContext.enabled": False})

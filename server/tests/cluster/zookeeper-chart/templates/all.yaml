@@ -21,6 +21,13 @@ spec:
   selector: {{ $labels }}
   ports: [{name: tcp-client, port: 2181, targetPort: client}]
 ---
+apiVersion: v1
+kind: Service
+metadata: {name: {{ $name }}}
+spec:
+  selector: {{ $labels }}
+  ports: [{name: tcp-client, port: 2181, targetPort: client}]
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: {{ $name }}}
@@ -33,13 +40,24 @@ spec:
     metadata: {labels: {{ $labels }}}
     spec:
       serviceAccountName: {{ $name }}
+      securityContext: {fsGroup: 1001, runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: zookeeper
-          image: bitnami/zookeeper:{{ .Values.image.tag }}
+          image: bitnami/zookeeper:stand-in
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           env:
+            - {name: VERSION, value: {{ quote .Values.image.tag }}}
+            - {name: NAMESPACE, value: {{ .Release.Namespace }}}
             - {name: ZOO_SERVERS, value: {{ default $servers .Values.zooServers | quote }}}
             - {name: ZOO_DATA_LOG_DIR, value: {{ quote .Values.dataLogDir }}}
-          volumeMounts: [{name: data, mountPath: /bitnami/zookeeper}]
+          ports: [{name: client, containerPort: 2181}]
+          # Bitnami's check needs no quorum.
+          readinessProbe: {tcpSocket: {port: client}, periodSeconds: 1}
+          volumeMounts:
+            - {name: data, mountPath: /bitnami/zookeeper}
+            {{- with .Values.dataLogDir }}
+            - {name: data-log, mountPath: {{ . }}}
+            {{- end }}
   volumeClaimTemplates:
     {{- range list "data" (and .Values.dataLogDir "data-log") | compact }}
     - {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: {{ . }}}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 8Gi}}}}

@@ -1,4 +1,4 @@
-# The values of the stand-in. The tag selects the release of ZooKeeper that kubelet.py runs.
+# The values of the stand-in. The tag selects the release of ZooKeeper in the image.
 image: {tag: "3.9"}
 dataLogDir: ""
 replicaCount: 1

@@ -1,0 +1,199 @@
+"""Wrong values and members that are down: an upgrade leads out, or fails with the command that does, and never costs a quorum."""
+
+import re
+from pathlib import Path
+
+from cluster import api, eventually
+from helm import HelmError
+from release import DOOMED, NAME, NEVER, SMALL, Case
+from writer import Writer
+
+MISTYPED = {"image.tag": "mistyped"}
+# The server refuses this value.
+INVALID = {"extraEnvVars": [{"name": "ZOO_CFG_snapCount", "value": "many"}]}
+CHANGED = {"podAnnotations.round": "two"}
+
+
+class Repairs(Case):
+    def install_broken(self, values):
+        self.release.submit(3, values, "--no-hooks")
+        eventually("a pod exists", self.release.pods)
+
+    def follow(self, refusal):
+        """Runs the command that a refusal names."""
+        self.release.type(re.search(r"kubectl delete [\w/ -]+", refusal)[0])
+
+    def test_a_mistyped_image(self):
+        self.install_broken(MISTYPED)
+        self.scale(3, None, "--wait")
+
+    def test_a_mistyped_image_with_ordered_pods(self):
+        self.release.values |= {"podManagementPolicy": "OrderedReady"}
+        self.install_broken(MISTYPED)
+        self.scale(3)
+
+        self.release.submit(3, INVALID, "--no-hooks")
+        eventually("the pod refuses", lambda: "snapCount" in self.release.log(2))
+        refusal = self.refused("OrderedReady", 3)
+        self.release.submit(3, None, "--no-hooks")
+        self.follow(refusal)
+        self.scale(3)
+
+    def test_a_value_that_stops_all_pods(self):
+        release = self.release
+        self.scale(3)
+        eventually("a write succeeds", release.write)
+        release.apply(0)
+
+        self.assertIn("no pod serves clients", self.refused("timed out after 10 s", 3, INVALID | DOOMED))
+        self.refused("cannot become", 3, {"dataLogDir": "/wal"})
+        self.scale(3, None, "--wait")
+
+        release.apply(0)
+        self.refused("post-scale", 3, INVALID | DOOMED)
+        with self.assertRaisesRegex(HelmError, "would stall") as caught:
+            release.helm("rollback", "1")
+        self.follow(str(caught.exception))
+        release.helm("rollback", "1", "--wait")
+        release.check(3)
+
+    def test_pods_without_claims_are_not_stopped_unasked(self):
+        self.release.values |= {"persistence.enabled": False}
+        self.install_broken(MISTYPED)
+        self.refused("upgrade with replicaCount=0 first", 3)
+        self.release.apply(0)
+        self.scale(3)
+
+    def test_a_mistyped_storage_class(self):
+        self.install_broken({"persistence.storageClass": "mistyped"})
+        eventually("all pods exist", lambda: len(self.release.pods()) == 3)
+        self.follow(self.refused("pending", 3))
+        self.scale(3)
+
+    def test_an_upgrade_with_a_member_down(self):
+        release = self.release
+        self.scale(3)
+        volume = release.volume(0)
+        away = volume.rename(volume.with_suffix(".away"))
+        release.kubectl("delete", "pod", f"{NAME}-0")
+        writer = Writer(f"{release.pods()[2].address}:2181", release.acknowledged)
+        self.addCleanup(writer.stop)
+
+        pods = release.pods()
+        with writer.step("a refused upgrade", 5):
+            refusal = self.refused(f"would cost the quorum, because these pods do not serve: {NAME}-0;", 3, CHANGED)
+        self.assertEqual(release.pods(), pods)
+        with self.assertRaisesRegex(HelmError, f"waiting for pod {NAME}-0"):
+            release.helm("test")
+        writer.stop()
+
+        override = {"scaling.allowOutage": re.search(r"allowOutage=(\w+)", refusal)[1]}
+        self.refused("post-scale", 3, CHANGED | override | DOOMED)
+        eventually("the rollout reaches pod 0", lambda: not {it.uid for it in pods} & {it.uid for it in release.pods()})
+        self.refused("would cost the quorum", 3, override)
+
+        away.rename(volume)
+        release.await_rollout()
+        release.check(3)
+
+    def test_a_bad_value_stays_in_one_pod(self):
+        self.scale(3)
+        others = self.release.pods()[:2]
+        self.release.submit(3, INVALID, "--no-hooks")
+        eventually("the pod refuses", lambda: "snapCount" in self.release.log(2))
+        self.scale(3)
+        self.assertEqual(self.release.pods()[:2], others)
+
+    def test_growth_without_volumes(self):
+        self.release.values |= {"persistence.storageClass": "scarce", "persistence.size": "8192Mi"}
+        self.scale(3)
+        self.refused(f"timed out after 10 s: waiting to add pod {NAME}-3", 5, DOOMED)
+        self.scale(3)
+
+    def test_room_for_exactly_three_servers(self):
+        quota = {"metadata": {"name": "room"}, "spec": {"hard": {"requests.memory": "3200Mi", "limits.memory": "4Gi"}}}
+        api(f"namespaces/{self.release.namespace}/resourcequotas", "POST", quota)
+        self.scale(3, {"resources.requests.memory": "1Gi", "resources.limits.memory": "1Gi"}, "--wait")
+
+
+class Backups(Case):
+    def back_up(self, name):
+        """Returns the condition with which the job has ended, and its log."""
+
+        def ending():
+            conditions = release.get(f"jobs/{name}", "apis/batch/v1")["status"].get("conditions", [])
+            return next((it["type"] for it in conditions if it["type"] in ("Complete", "Failed")), None)
+
+        release = self.release
+        release.kubectl("create", "job", name, f"--from=cronjob/{NAME}-backup")
+        return eventually("the job ends", ending), release.kubectl("logs", f"job/{name}")
+
+    def test_a_restore_to_a_point_in_time_with_a_log_volume(self):
+        release = self.release
+        release.values |= {"dataLogDir": "/wal", "backup.enabled": True, "backup.member": 1, "backup.keep": 1, "backup.schedule": NEVER}
+        self.scale(3, None, "--wait")
+        self.assertEqual(self.back_up("first")[0], "Complete")
+        eventually("a write succeeds", release.write)
+        time = release.type("date -u +%FT%T.%3NZ").strip()
+        eventually("a write succeeds", release.write)
+        later = release.acknowledged.pop()
+        self.assertIn("added", self.back_up("second")[1])
+
+        restore = {"backup.restore": "latest", "backup.restoreTime": time}
+        self.refused("requires replicaCount=0", 3, restore)
+        self.refused("requires a stopped ensemble", 0, restore)
+        release.apply(0)
+        self.refused(r"has no backup mistyped; set backup.restore to one of \[2", 0, {"backup.restore": "mistyped"})
+        self.refused("--time", 0, restore | {"backup.restoreTime": "yesterday"})
+        self.assertEqual(list(release.volume(1).glob("data/.before-restore-*")), [])
+
+        release.submit(0, restore)
+        self.scale(3)
+        for pod in release.pods():
+            self.assertNotIn(later, release.nodes(f"{pod.address}:2181"))
+        for ordinal in range(3):
+            self.assertEqual(len(list(release.volume(ordinal).glob("data/.before-restore-*/corral-identity"))), 1)
+
+        ending, log = self.back_up("after-restore")
+        self.assertEqual((ending, len(re.findall("kept ", log)), len(re.findall("deleted ", log))), ("Complete", 1, 1), log)
+
+    def test_a_restore_after_the_loss_of_all_claims(self):
+        release = self.release
+        release.values |= {"backup.enabled": True, "backup.keep": 1, "backup.schedule": NEVER}
+        self.scale(1)
+        eventually("a write succeeds", release.write)
+        directory = re.search(r"kept /backup/(\S+)", self.back_up("good")[1])[1]
+
+        release.apply(0)
+        release.kubectl("delete", "pod", "-l", "app.kubernetes.io/component=backup", "--field-selector=status.phase=Succeeded")
+        release.delete_claims(0)
+        release.apply(1)
+        self.assertIn(f"kept /backup/{directory}", self.back_up("empty")[1])
+
+        release.apply(0)
+        self.refused(f"several ensembles; set backup.restore to one of .{directory} ", 0, {"backup.restore": "latest"})
+        release.submit(0, {"backup.restore": directory})
+        self.refused("would apply to a later restore", 1, {"backup.restoreTime": "1"})
+        self.scale(1)
+
+    def test_a_backup_of_a_stopped_member_fails(self):
+        release = self.release
+        release.values = SMALL | {"backup.enabled": True, "backup.keep": 1, "backup.schedule": "* * * * *"}
+        self.scale(1)
+        cron_job = f"cronjobs/{NAME}-backup"
+        eventually("a scheduled backup succeeds", lambda: release.get(cron_job, "apis/batch/v1")["status"].get("lastSuccessfulTime"))
+
+        release.submit(1, INVALID | {"backup.schedule": NEVER}, "--no-hooks")
+        eventually("the pod refuses", lambda: "snapCount" in release.log(0))
+        backups = Path("/volumes", release.get(f"persistentvolumeclaims/{NAME}-backup")["spec"]["volumeName"])
+        (today,) = backups.glob("2*")
+        yesterday = today.rename(today.with_name("2000" + today.name[4:]))
+
+        ending, log = self.back_up("stopped")
+        self.assertEqual(ending, "Failed")
+        self.assertIn("the member does not run", log)
+        self.assertTrue((yesterday / "confirmed").exists(), "a failed backup has replaced a good one")
+
+        release.values["backup.schedule"] = NEVER
+        release.apply(0)
+        self.refused("the last backup has failed", 0, {"backup.restore": "latest"})
