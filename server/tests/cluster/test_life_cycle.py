@@ -109,7 +109,8 @@ class Routine(UnderWrites):
         release = self.release
         objects = list(yaml.safe_load_all((ROOT / "server/packaging/kubernetes.yaml").read_text()))
         pod = objects[-1]["spec"]["template"]["spec"]
-        del pod["affinity"], pod["containers"][0]["resources"]
+        del pod["affinity"]
+        pod["containers"][0]["resources"]["requests"]["cpu"] = SMALL["resources.requests.cpu"]
         release.kubectl("apply", "-f", "-", input=yaml.safe_dump_all(objects))
         release.kubectl("rollout", "status", "statefulset/corral", "--timeout=180s")
 
