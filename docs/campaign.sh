@@ -2,11 +2,11 @@
 # usage: docs/campaign.sh JARS [DIR]
 #
 # Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds: first on the flat tree, and
-# then on a deep tree of a million keys. Three members of each follow, with clients on all of them. It also compares the p99 at an
-# equal rate, the memory and the restart time, and Corral's writes with the disk's floor and with etcd.
+# then on a deep tree of a million keys. A secured installation follows, and then three members with clients on all of them. It also
+# compares the p99 at an equal rate, the memory and the restart time, and Corral's writes with the disk's floor and with etcd.
 #
-# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes about 40 minutes.
-# Nothing else should run meanwhile. It needs Java, jq, etcd with etcdctl, and nghttp2's h2load.
+# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes about 50 minutes.
+# Nothing else should run meanwhile. It needs Java, jq, OpenSSL 3, etcd with etcdctl, and nghttp2's h2load.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
 # be on the disk to measure and have 20 GB free. The programs are taken from target/release, or from $BIN;
@@ -20,7 +20,7 @@ rounds=5
 # Both servers must sustain this rate easily, even on a slow machine.
 equal_rate=2000
 flat=("set 1 1" "set 16 64")
-for workload in set get mixed multi list create sequential ephemeral watch; do flat+=("$workload 16 16"); done
+for workload in set get mixed multi list create sequential ephemeral watch queue; do flat+=("$workload 16 16"); done
 deep=("set 8 64" "multi 8 64" "get 8 64" "list 8 64" "production 8 64")
 replicated=("set 3 1" "set 9 64" "multi 9 64" "production 9 64")
 
@@ -30,19 +30,23 @@ fail() {
 }
 [ -x "$bin/corral-bench" ] || fail "$bin has no corral-bench; run cargo build --release"
 [[ -z ${BIN:-} || -n ${BUILD:-} ]] || fail "set BUILD to the command that built the programs in $BIN"
-for program in java jq etcd etcdctl h2load; do
+for program in java jq openssl etcd etcdctl h2load; do
   command -v "$program" >/dev/null || fail "$program is missing; install it"
 done
 compgen -G "$jars/zookeeper-*.jar" >/dev/null || fail "$jars has no zookeeper-*.jar; name the folder lib of a release"
 
-work=$(mktemp -d "${2:-$docs/../target}/campaign.XXXXXX")
+work=$(realpath "$(mktemp -d "${2:-$docs/../target}/campaign.XXXXXX")")
 declare -A port=([ZooKeeper]=21810 [Corral]=21820) hosts slot
 pids=()
+settings=()
+client_options=()
 stop() {
   kill "${pids[@]}" 2>/dev/null || true
   wait
   pids=()
   slot=()
+  settings=()
+  client_options=()
   rm -rf "$work"/*/data
 }
 trap stop EXIT
@@ -59,7 +63,8 @@ start_member() {
   mkdir -p "$dir/data"
   # Both purge old files, so that the disk does not fill up. ZooKeeper does that only once an hour.
   printf '%s\n' tickTime=2000 maxClientCnxns=0 admin.enableServer=false '4lw.commands.whitelist=*' clientPortAddress=127.0.0.1 \
-    autopurge.purgeInterval=1 initLimit=30 syncLimit=30 "clientPort=$((base + $2))" "dataDir=$dir/data" >"$dir/zoo.cfg"
+    autopurge.purgeInterval=1 initLimit=30 syncLimit=30 "clientPort=$((base + $2))" "dataDir=$dir/data" \
+    "${settings[@]//@PORT@/$((base + 9))}" >"$dir/zoo.cfg"
   if (($3 > 1)); then
     echo "$2" >"$dir/data/myid"
     for other in $(seq "$3"); do echo "server.$other=127.0.0.1:$((base + 3 + other)):$((base + 6 + other))"; done >>"$dir/zoo.cfg"
@@ -113,25 +118,73 @@ settle() {
 
 servers_in_round() { if (($1 % 2)); then echo ZooKeeper Corral; else echo Corral ZooKeeper; fi; }
 
+# usage: run_load SERVER LOAD REPORT OPTION...
+run_load() {
+  local workload connections outstanding own=() member
+  read -r workload connections outstanding <<<"$2"
+  [ ! -f "$docs/workloads/$workload.toml" ] || workload=$docs/workloads/$workload.toml
+  for member in "${!slot[@]}"; do [[ $member != "$1"-* ]] || own+=("${pids[${slot[$member]}]}"); done
+
+  settle
+  # Exit code 3 is a run in which the load generator was the limit, and 4 one in which the server stalled for a second.
+  # `compare` names such runs and leaves them out.
+  "$bin/corral-bench" load --hosts "${hosts[$1]}" --workload "$workload" --connections "$connections" --outstanding "$outstanding" \
+    --server-pid "$(IFS=, && echo "${own[*]}")" --warmup 500ms "${client_options[@]}" "${@:4}" --json "$3" >"$work/load.out" 2>&1 ||
+    [[ $? = [34] ]] || fail "the load failed; see $work/load.out"
+}
+
+# usage: warm_up LOAD OPTION...
+# Repeats a load until the JVM's rate rises by less than 5 %, eight times at most.
+warm_up() {
+  local best=0 rate
+  run_load Corral "$1" "$work/load.json" "${@:2}"
+  for _ in $(seq 8); do
+    run_load ZooKeeper "$1" "$work/load.json" "${@:2}"
+    rate=$(jq '.ops_per_s | floor' "$work/load.json")
+    ((100 * rate > 105 * best)) || return 0
+    best=$rate
+  done
+}
+
 # usage: measure NUMBER OPTIONS LOAD...
 # Runs all rounds of these loads. Their reports are numbered from NUMBER, which determines the order of the rows.
 measure() {
-  local first=$1 options loads=("${@:3}")
+  local first=$1 options loads=("${@:3}") load
   read -ra options <<<"$2"
-  # Round 0 warms up the JVM and is discarded.
-  for round in $(seq 0 $rounds); do
+  for load in "${loads[@]}"; do
+    echo "warm-up: $load ${options[*]}" >&2
+    warm_up "$load" "${options[@]}"
+  done
+
+  for round in $(seq $rounds); do
     for nth in "${!loads[@]}"; do
-      read -r workload connections outstanding <<<"${loads[nth]}"
-      echo "round $round of $rounds: $workload ${connections}x$outstanding ${options[*]}" >&2
+      echo "round $round of $rounds: ${loads[nth]} ${options[*]}" >&2
       for server in $(servers_in_round "$round"); do
-        settle
-        # Exit code 3 is a run in which the load generator was the limit, and 4 one in which the server stalled for a second.
-        # `compare` names such runs and leaves them out.
-        "$bin/corral-bench" load --hosts "${hosts[$server]}" --workload "$workload" --connections "$connections" \
-          --outstanding "$outstanding" --warmup 500ms "${options[@]}" --json "$work/$server/$round-$((first + nth)).json" \
-          >"$work/load.out" 2>&1 || [[ $? = [34] ]] || fail "the load failed; see $work/load.out"
+        run_load "$server" "${loads[nth]}" "$work/$server/$round-$((first + nth)).json" "${options[@]}"
       done
     done
+  done
+}
+
+# Starts standalone servers with TLS and an enforced quota on /secured. ZooKeeper needs Netty for TLS, so it cannot be the same process.
+start_secured() {
+  local name
+  openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=CA -keyout "$work/ca.key" -out "$work/ca.pem" 2>/dev/null
+  for name in server client; do
+    openssl req -x509 -CA "$work/ca.pem" -CAkey "$work/ca.key" -newkey rsa:2048 -nodes -subj "/CN=$name" \
+      -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE -keyout "$work/$name.pem" -out "$work/$name.pem" 2>/dev/null
+  done
+  printf 'zookeeper.%s\n' client.secure=true "ssl.keyStore.location=$work/client.pem" "ssl.trustStore.location=$work/ca.pem" >"$work/client.cfg"
+
+  settings=(secureClientPort=@PORT@ secureClientPortAddress=127.0.0.1 "ssl.keyStore.location=$work/server.pem"
+    "ssl.trustStore.location=$work/ca.pem" serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory enforceQuota=true)
+  client_options=(--client-configuration "$work/client.cfg")
+  start 1
+
+  for server in "${!port[@]}"; do
+    "$bin/corral-cli" -server "${hosts[$server]}" create /secured >/dev/null
+    "$bin/corral-cli" -server "${hosts[$server]}" setquota -N 10000000 /secured >/dev/null
+    hosts[$server]=127.0.0.1:$((port[$server] + 9))
   done
 }
 
@@ -172,7 +225,8 @@ measure_references() {
   start_etcd
   for round in $(seq $rounds); do
     echo "round $round of $rounds: the floor and etcd" >&2
-    { "$bin/corral-bench" probe --quick --json - "$work" 2>"$work/probe.out" | jq -e .floor.p50_us; corral_result 1 1 .latency_us.p50; } >>"$work/floor"
+    "$bin/corral-bench" probe --quick --json - "$work" 2>"$work/probe.out" | jq -e '.floor.p50_us + .echo_p50_us' >>"$work/floor"
+    corral_result 1 1 .latency_us.p50 >>"$work/floor"
     { etcd_rate 1 1; corral_result 1 1 .ops_per_s; } >>"$work/etcd-1x1"
     { etcd_rate 16 64; corral_result 16 64 .ops_per_s; } >>"$work/etcd-16x64"
   done
@@ -255,6 +309,9 @@ measure 200 "--duration 5s --tree deep --reuse" "${deep[@]}"
 measure_equal_rate
 measure_restarts
 stop
+start_secured
+measure 250 "--duration 5s --reuse --root /secured --auth user:secret" "secured 8 64"
+stop
 start 3
 measure 300 "--duration 5s --tree deep --reuse" "${replicated[@]}"
 read -r all stolen < <(cpu_ticks)
@@ -273,7 +330,7 @@ read -r all stolen < <(cpu_ticks)
     "$work"/ZooKeeper/[1-9]-3*.json -- "$work"/Corral/[1-9]-3*.json
   printf '\n%s\n\n' "Durable writes to one key of a standalone server, beside a raw durable append and etcd $(etcd --version | sed -n '1s/.* //p'):"
   printf '%s\n' '| Measurement | Reference | Corral | Ratio (range) |' '|---|---:|---:|---:|'
-  reference_row "p50 of one client beside the disk's floor, µs" floor
+  reference_row "p50 of one client beside the disk's floor plus a loopback round trip, µs" floor
   reference_row "1x1 beside etcd, ops/s" etcd-1x1
   reference_row "16x64 beside etcd, ops/s" etcd-16x64
   echo

@@ -72,6 +72,11 @@ impl<'a> Workload<'a> {
         })
     }
 
+    /// The servers' CPU time for a request, which only runs with `--server-pid` have.
+    fn server_cpu_us(&self) -> [Option<f64>; 2] {
+        self.medians(|run| run.cpu_us_per_op.server)
+    }
+
     fn ops_per_s(&self) -> [String; 2] {
         self.medians(|run| Some(run.ops_per_s)).map(|ops| cell(ops, 0))
     }
@@ -96,13 +101,27 @@ fn name(report: &LoadReport) -> String {
 /// The table. `names` are those of the two servers.
 pub(crate) fn table(workloads: &[Workload<'_>], names: [&str; 2]) -> String {
     let [first, second] = names.map(|name| format!("{}, ops/s", plain(name, NAME_MAX)));
-    let mut table = Table::new(&["Workload", &first, &second, "Ratio (95% CI)", "p50 of each, µs", "p99 of each, µs"]);
+    let mut headings = vec!["Workload", &first, &second, "Ratio (95% CI)", "p50 of each, µs", "p99 of each, µs"];
+    let has_cpu = workloads.iter().any(|workload| workload.server_cpu_us() != [None; 2]);
+    if has_cpu {
+        headings.extend(["CPU time of each, µs", "CPU ratio"]);
+    }
+
+    let mut table = Table::new(&headings);
     for workload in workloads {
         let Change { ratio, interval, .. } = workload.throughput;
         let interval = interval.map_or_else(String::new, |(low, high)| format!(" ({low:.1}–{high:.1})"));
         let p50 = workload.medians(|run| run.latency_us.p50).map(|us| cell(us, 0)).join(" / ");
         let p99 = workload.medians(|run| run.latency_us.p99).map(|us| cell(us, 0)).join(" / ");
-        table.row(&workload.name, workload.ops_per_s().into_iter().chain([format!("{ratio:.1}{interval}"), p50, p99]));
+        let mut cells = Vec::from(workload.ops_per_s());
+        cells.extend([format!("{ratio:.1}{interval}"), p50, p99]);
+
+        if has_cpu {
+            let [first, second] = workload.server_cpu_us();
+            let ratio = first.zip(second.filter(|us| *us > 0.0)).map(|(first, second)| first / second);
+            cells.extend([[first, second].map(|us| cell(us, 1)).join(" / "), cell(ratio, 1)]);
+        }
+        table.row(&workload.name, cells);
     }
     table.markdown()
 }

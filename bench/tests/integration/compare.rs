@@ -52,6 +52,7 @@ fn workloads_are_compared_in_a_table_and_a_chart() {
             let file = format!("{name}{nth}.json");
             report["environment"]["parameters"]["workload"] = json!(workload);
             report["ops_per_s"] = json!(ops_per_s);
+            report["cpu_us_per_op"]["server"] = json!((workload == "set").then_some(if name == "a" { 50 } else { 4 }));
             report["environment"]["unix_seconds"] = json!(nth);
             fs::write(dir.path().join(&file), report.to_string()).unwrap();
             file
@@ -71,6 +72,10 @@ fn workloads_are_compared_in_a_table_and_a_chart() {
     assert!(code == Some(0), "{table}");
     assert!(table.lines().count() == 4, "{table}");
     assert!(table.lines().zip(rows).all(|(line, row)| line.starts_with(row)), "{table}");
+    assert!(
+        table.contains("| CPU time of each, µs | CPU ratio |\n") && table.contains("| 50.0 / 4.0 | 12.5 |\n"),
+        "{table}"
+    );
     let chart = fs::read_to_string(dir.path().join("c.svg")).unwrap();
     assert!(
         [">4.0×<", ">0.5×<", "&lt;b&gt;", "width=\"360.0\"", "width=\"45.0\""].iter().all(|part| chart.contains(part)),

@@ -388,6 +388,10 @@ fn delete(client: &mut BlockingClient, path: &str) -> Result<(), ClientError> {
 /// Describes the nodes that the workload needs. Workloads with the same description can use the same tree.
 fn tree_description(workload: &Workload) -> String {
     let access = if workload.identity().is_some() { "restricted" } else { "open" };
+    let access = match workload.shape.mix.acl_entries() {
+        1 => access.to_owned(),
+        entries => format!("{access}, {entries} ACL entries"),
+    };
     format!(
         "{}, incompressible values of {} bytes, {access}",
         describe_tree(workload.shape.tree, workload.keys()),

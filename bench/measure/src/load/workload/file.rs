@@ -5,6 +5,7 @@
 //!
 //! **Not here**: what the operations do ([`super::generator`]).
 
+use super::Mix;
 use super::layout::{KEYS_MAX, Layout};
 use super::model::{Action, KeyChoice, MULTI_SIZE_MAX, OperationSpec, surplus_creates};
 use super::operation::{self, Operation};
@@ -21,12 +22,17 @@ use toml::{Spanned, Value};
 const BYTES_MAX: u64 = 1 << 20;
 const OPERATIONS_MAX: usize = 100;
 const LOCKS_MAX: usize = 10_000;
+const ACL_ENTRIES_MAX: usize = 1000;
 const WEIGHT_MAX: f64 = 1e12;
 const STRUCTURE: &str = "a workload is TOML with a [tree] table and [[operation]] tables, as --print-workload shows";
 
 /// The contents of a workload file. Settings of the tree that it omits are `None`.
 #[derive(Debug, Default, PartialEq)]
 pub struct WorkloadFile {
+    /// Its name in reports.
+    pub name: Option<String>,
+    /// The number of entries in the ACL of each node.
+    pub acl_entries: Option<usize>,
     pub tree: Option<Layout>,
     pub keys: Option<usize>,
     pub values: Option<ValueSizes>,
@@ -39,6 +45,7 @@ type Table = BTreeMap<String, Spanned<Value>>;
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Document {
+    name: Option<Spanned<Value>>,
     tree: Table,
     operation: Vec<Spanned<Table>>,
 }
@@ -90,6 +97,11 @@ fn parse_document(text: &str) -> Result<WorkloadFile, Mistake> {
     }
 
     let mut file = WorkloadFile::default();
+    if let Some(value) = &document.name {
+        let name = word(value.get_ref()).filter(|name| Mix::from_str(name, false).is_err() && name != "replay");
+        let why = "expected up to 40 letters, digits, - and _ that are not the name of a built-in workload";
+        file.name = Some(name.ok_or_else(|| Mistake::in_setting("name", value, why))?);
+    }
     for (key, value) in &document.tree {
         set_in_tree(&mut file, key, value.get_ref()).map_err(|why| Mistake::in_setting(key, value, &why))?;
     }
@@ -146,7 +158,12 @@ fn set_in_tree(file: &mut WorkloadFile, key: &str, value: &Value) -> Result<(), 
         "keys" => file.keys = Some(count(value, KEYS_MAX)?),
         "value_size" => file.values = Some(sizes(value)?),
         "distribution" => file.key_choice = Some(variant(value)?),
-        _ => return Err("not a setting of [tree], which takes shape, keys, value_size, distribution".to_owned()),
+        "acl_entries" => file.acl_entries = Some(count(value, ACL_ENTRIES_MAX)?),
+        _ => {
+            return Err(
+                "not a setting of [tree], which takes shape, keys, value_size, distribution, acl_entries".into()
+            );
+        }
     }
     Ok(())
 }
@@ -175,6 +192,10 @@ fn parse_operation(table: &Spanned<Table>) -> Result<OperationSpec, Mistake> {
     {
         return Err(Mistake::in_setting("max_nodes", value, "allowed only if sequential is false"));
     }
+    // Otherwise the directory could outgrow the reply with which the run lists it for the clean-up.
+    if spec.beside_keys && spec.max_nodes.is_none() {
+        return Err(Mistake::in_setting("beside_keys", &table.get_ref()["beside_keys"], "allowed only with max_nodes"));
+    }
     Ok(spec)
 }
 
@@ -184,7 +205,9 @@ fn set_in_operation(spec: &mut OperationSpec, key: &str, value: &Value) -> Resul
         Action::Set => &["type", "weight", "value_size", "distribution"],
         Action::MultiRead => &["type", "weight", "size", "parts", "distribution"],
         Action::Multi => &["type", "weight", "size", "parts", "value_size", "distribution"],
-        Action::Create => &["type", "weight", "value_size", "ephemeral", "sequential", "max_nodes", "watched"],
+        Action::Create => {
+            &["type", "weight", "value_size", "ephemeral", "sequential", "max_nodes", "watched", "beside_keys"]
+        }
         Action::Delete | Action::Session => &["type", "weight"],
         Action::Lock => &["type", "weight", "locks", "value_size"],
     };
@@ -197,6 +220,7 @@ fn set_in_operation(spec: &mut OperationSpec, key: &str, value: &Value) -> Resul
         "name" => spec.name = Some(name(value)?),
         "parts" => spec.parts = parts(value, spec.action)?,
         "watched" => spec.watched = boolean(value)?,
+        "beside_keys" => spec.beside_keys = boolean(value)?,
         "watch" => spec.watch = probability(value)?,
         "value_size" => spec.values = Some(sizes(value)?),
         "distribution" => spec.key_choice = Some(variant(value)?),
@@ -258,13 +282,16 @@ fn sizes(value: &Value) -> Result<ValueSizes, String> {
     text.parse()
 }
 
+fn word(value: &Value) -> Option<String> {
+    let word = scalar(value);
+    let is_word = (1..=40).contains(&word.len()) && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    is_word.then_some(word)
+}
+
 fn name(value: &Value) -> Result<String, String> {
-    let name = scalar(value);
-    let is_word = (1..=40).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
-    if !is_word || name == "all" || Operation::value_variants().iter().any(|kind| kind.name() == name) {
-        return Err("expected up to 40 letters, digits, - and _ that are not the name of a type".to_owned());
-    }
-    Ok(name)
+    let is_taken = |name: &str| name == "all" || Operation::value_variants().iter().any(|kind| kind.name() == name);
+    let name = word(value).filter(|name| !is_taken(name));
+    name.ok_or_else(|| "expected up to 40 letters, digits, - and _ that are not the name of a type".to_owned())
 }
 
 fn parts(value: &Value, multi: Action) -> Result<Vec<Action>, String> {

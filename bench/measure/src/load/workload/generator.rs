@@ -29,8 +29,10 @@ pub struct RequestGenerator {
     rng: SmallRng,
     /// The path of the last request.
     path: Vec<u8>,
-    /// The start of a created node's path. In the deep tree, it follows the path of a random directory.
-    stem: String,
+    /// The start of a created node's path in the connection's own directory.
+    own_stem: String,
+    /// The same after the path of a directory of keys, which all connections share.
+    shared_stem: String,
     /// The entries of the mix that this connection sends, and the sum of their weights.
     entries: Vec<u8>,
     total_weight: f64,
@@ -52,11 +54,8 @@ impl RequestGenerator {
     /// The same for a part of the mix.
     pub(crate) fn of_entries(workload: &Workload, entries: Vec<u8>, index: usize, seed: u64) -> RequestGenerator {
         // The seed differs between the loads of a run.
-        let stem = if workload.is_deep() {
-            format!("/{seed:x}-{index}-")
-        } else {
-            format!("{}/{seed:x}-", workload.connection_parent(index))
-        };
+        let own_stem = format!("{}/{seed:x}-", workload.connection_parent(index));
+        let shared_stem = format!("/{seed:x}-{index}-");
 
         let rng = SmallRng::seed_from_u64(seed.wrapping_add(index as u64));
         let directory_seed = rng.clone().random();
@@ -64,7 +63,8 @@ impl RequestGenerator {
         RequestGenerator {
             rng,
             path: Vec::new(),
-            stem,
+            own_stem,
+            shared_stem,
             total_weight: entries.iter().map(|entry| workload.operations[usize::from(*entry)].weight).sum(),
             entries,
             nodes: first_numbers.map(|first| first..first).collect(),
@@ -232,11 +232,11 @@ impl RequestGenerator {
         if spec.sequential {
             flags |= SEQUENTIAL;
             let number = self.rng.random();
-            self.put_stem(workload, number);
+            self.put_stem(workload, entry, number);
             // The server appends its own number. The letter keeps the name apart from those that are numbered here.
             self.path.push(b's');
         } else {
-            self.put_created(workload, self.nodes[entry].end);
+            self.put_created(workload, entry, self.nodes[entry].end);
             self.nodes[entry].end += 1;
         }
         if spec.watched {
@@ -249,24 +249,26 @@ impl RequestGenerator {
 
     /// Deletes the oldest node that an entry has created.
     fn delete(&mut self, workload: &Workload, entry: usize) -> PathVersion<'_> {
-        self.put_created(workload, self.nodes[entry].start);
+        self.put_created(workload, entry, self.nodes[entry].start);
         self.nodes[entry].start += 1;
         PathVersion { path: text(&self.path), version: -1 }
     }
 
     /// Sets the path to that of the created node with this number. It is computed, so no paths need to be stored.
-    fn put_created(&mut self, workload: &Workload, number: u64) {
-        self.put_stem(workload, number);
+    fn put_created(&mut self, workload: &Workload, entry: usize, number: u64) {
+        self.put_stem(workload, entry, number);
         write!(self.path, "{number:010}").expect("a vector grows");
     }
 
-    fn put_stem(&mut self, workload: &Workload, number: u64) {
+    fn put_stem(&mut self, workload: &Workload, entry: usize, number: u64) {
         self.path.clear();
-        if workload.is_deep() {
+        if workload.is_deep() || workload.operations[entry].beside_keys {
             let mut rng = SmallRng::seed_from_u64(self.directory_seed ^ number);
             workload.paths.put_directory(workload.some_key(None, &mut rng), &mut self.path);
+            self.path.extend_from_slice(self.shared_stem.as_bytes());
+        } else {
+            self.path.extend_from_slice(self.own_stem.as_bytes());
         }
-        self.path.extend_from_slice(self.stem.as_bytes());
     }
 
     /// Forgets the ephemeral nodes.

@@ -87,21 +87,33 @@ impl Definition {
         Ok(Definition::File(Arc::new(WorkloadFile::read(file)?)))
     }
 
-    /// Its name in reports. A file is named by a checksum of its operations, which is the same for all copies.
+    /// Its name in reports. A file without one is named by a checksum of its description, which is the same for all
+    /// copies.
     pub fn name(&self) -> String {
         match self {
             Definition::BuiltIn(mix) => value_name(*mix),
             Definition::File(file) => {
-                format!("file-{:08x}", crc32c::crc32c(model::describe(&file.operations).as_bytes()))
+                let checksum = crc32c::crc32c(self.description().unwrap_or_default().as_bytes());
+                file.name.clone().unwrap_or_else(|| format!("file-{checksum:08x}"))
             }
         }
     }
 
-    /// Describes the operations of a file; `None` for a built-in mix.
+    /// Describes the operations and the ACLs of a file; `None` for a built-in mix.
     pub fn description(&self) -> Option<String> {
+        let Definition::File(file) = self else { return None };
+        let operations = model::describe(&file.operations);
+        Some(match self.acl_entries() {
+            1 => operations,
+            entries => format!("{operations}; {entries} ACL entries"),
+        })
+    }
+
+    /// The number of entries in the ACL of each node.
+    pub fn acl_entries(&self) -> usize {
         match self {
-            Definition::BuiltIn(_) => None,
-            Definition::File(file) => Some(model::describe(&file.operations)),
+            Definition::BuiltIn(_) => 1,
+            Definition::File(file) => file.acl_entries.unwrap_or(1),
         }
     }
 }
@@ -190,6 +202,16 @@ impl Shape {
         }
     }
 
+    /// The ACL of the nodes. The clients' own entry is the last, after those of users who do not exist.
+    fn encoded_acl(&self) -> Vec<u8> {
+        // No password has this hash, because it is not Base64.
+        let others: Vec<String> = (1..self.mix.acl_entries()).map(|nth| format!("user-{nth}:{:-<28}", "")).collect();
+        let own = if self.identity.is_some() { ("auth", "") } else { ("world", "anyone") };
+
+        let ids: Vec<(&str, &str)> = others.iter().map(|id| ("digest", id.as_str())).chain([own]).collect();
+        encode_acls(ids.into_iter().map(|(scheme, id)| Acl { perms: perms::ALL, scheme: Some(scheme), id: Some(id) }))
+    }
+
     /// The size of the largest value.
     pub fn value_size_max(&self) -> usize {
         self.operations()
@@ -218,6 +240,14 @@ impl Shape {
             format!("value_size = \"{}\"", self.values),
             format!("distribution = \"{}\"", value_name(self.key_choice)),
         ];
+        if self.mix.acl_entries() > 1 {
+            lines.push(format!("acl_entries = {}", self.mix.acl_entries()));
+        }
+        if let Definition::File(file) = &self.mix
+            && let Some(name) = &file.name
+        {
+            lines.insert(2, format!("name = \"{name}\""));
+        }
         for spec in self.operations() {
             lines.push(format!("\n[[operation]]\ntype = \"{}\"\nweight = {}", spec.action.name(), spec.weight));
             lines.extend(spec.name.iter().map(|name| format!("name = \"{name}\"")));
@@ -245,13 +275,11 @@ impl Workload {
     pub fn new(shape: Shape, root: &str) -> Workload {
         let operations = shape.operations();
 
-        let has_keys = operations.iter().any(|spec| spec.action.uses_keys()) || shape.tree == Layout::Deep;
+        let has_keys =
+            operations.iter().any(|spec| spec.action.uses_keys() || spec.beside_keys) || shape.tree == Layout::Deep;
         let paths = Paths::new(shape.tree, root, if has_keys { shape.keys } else { 0 });
         let payloads = Payloads::new(shape.value_size_max(), shape.seed);
-        let acl = match &shape.identity {
-            None => AclList::OPEN.encoded().to_vec(),
-            Some(_) => encode_acls(std::iter::once(Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") })),
-        };
+        let acl = shape.encoded_acl();
         let zipf = (paths.keys > 0).then(|| Zipf::new(paths.keys as f64, ZIPF_EXPONENT).expect("valid parameters"));
         Workload { shape, operations, paths, zipf, payloads, acl }
     }
@@ -449,6 +477,35 @@ pub(crate) mod tests {
         };
         assert_eq!((schemes(&open), open.identity()), (vec!["world".to_owned()], None));
         assert_eq!((schemes(&theirs), theirs.identity()), (vec!["auth".to_owned()], Some("user:secret")));
+    }
+
+    #[test]
+    fn a_file_can_name_itself_and_lengthen_the_acl_and_prints_as_it_was_read() {
+        let workload = from_file("name = 'secured'\ntree = {acl_entries = 3}\noperation = [{type='get'}]");
+        let schemes: Vec<_> = workload.create_as("/r/a", &[], 0).acl.iter().filter_map(|acl| acl.scheme).collect();
+        assert_eq!(schemes, ["digest", "digest", "world"]);
+
+        for mix in [&workload.shape.mix, &from_file(&workload.shape.to_toml()).shape.mix] {
+            assert_eq!(
+                (mix.name().as_str(), mix.description().unwrap().as_str()),
+                ("secured", "100 % get; 3 ACL entries")
+            );
+        }
+        let error = WorkloadFile::parse("name = 'set'\noperation = [{type='get'}]").unwrap_err();
+        assert!(error.starts_with("line 1: name: ") && error.ends_with("a built-in workload"), "{error}");
+    }
+
+    #[test]
+    fn nodes_can_come_and_go_in_the_listed_directory_of_the_flat_tree() {
+        let workload = from_file("operation = [{type='create', beside_keys=true, max_nodes=1}]");
+        let mut generator = generator::RequestGenerator::new(&workload, 3, 1);
+        let path = "/r/00000/1-3-0000000001";
+        assert!(matches!(generator.next(&workload, 0).1, Request::Create(create) if create.path == path));
+        assert!(matches!(generator.next(&workload, 0).1, Request::Delete(delete) if delete.path == path));
+        assert!(workload.nodes(4).any(|(path, _)| path == "/r/00000"));
+
+        let error = WorkloadFile::parse("operation = [{type='create', beside_keys=true}]").unwrap_err();
+        assert_eq!(error, "line 1: beside_keys: allowed only with max_nodes");
     }
 
     pub(crate) fn from_file(text: &str) -> Workload {

@@ -59,6 +59,8 @@ pub struct OperationSpec {
     pub parts: Vec<Action>,
     /// One connection creates the nodes, and all others watch for them.
     pub watched: bool,
+    /// It creates its nodes in the directories of the keys, also on the flat tree.
+    pub beside_keys: bool,
     pub ephemeral: bool,
     pub sequential: bool,
     /// A connection that has this many nodes deletes its oldest instead of creating another.
@@ -75,6 +77,7 @@ impl OperationSpec {
             name: None,
             parts: Vec::new(),
             watched: false,
+            beside_keys: false,
             weight,
             watch: 0.0,
             values: None,
@@ -117,6 +120,9 @@ impl OperationSpec {
         }
         if self.watched {
             settings.push("watched = true".to_owned());
+        }
+        if self.beside_keys {
+            settings.push("beside_keys = true".to_owned());
         }
         if self.ephemeral {
             settings.push("ephemeral = true".to_owned());
