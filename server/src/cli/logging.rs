@@ -13,7 +13,7 @@ use super::log_targets::{is_selected, targets_of, unmatched_filters};
 use super::stderr::StderrWriter;
 use crate::requests::audit;
 use clap::ValueEnum;
-use corral_table::{is_terminal_control, printable_json};
+use corral_table::{is_plain, is_terminal_control, printable_json};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
@@ -57,6 +57,11 @@ enum Zone {
 
 /// How long a process that ends waits for whoever reads its messages.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Enough for the time, the level and the target of a line.
+const PREFIX_BYTES: usize = 64;
+/// Enough for most messages.
+const MESSAGE_BYTES: usize = 256;
 
 /// Writes log messages.
 #[derive(Clone)]
@@ -155,11 +160,23 @@ impl Logger {
         }
 
         let target = if target == audit::TARGET { "audit: " } else { "" };
-        let message = message.replace(|c: char| is_terminal_control(c) && c != '\t', " ");
-        match self.format {
-            Format::Journal => format!("<{}>{target}{message}\n", priority(level)),
-            _ => format!("{} {level:>5} {target}{message}\n", time()),
+        let mut line = String::with_capacity(PREFIX_BYTES + message.len());
+        let _ = match self.format {
+            Format::Journal => write!(line, "<{}>{target}", priority(level)),
+            _ => write!(line, "{} {level:>5} {target}", time()),
+        };
+
+        // Tabs separate the fields of the audit log.
+        for field in message.split('\t') {
+            if is_plain(field.as_bytes()) {
+                line.push_str(field);
+            } else {
+                line.push_str(&field.replace(is_terminal_control, " "));
+            }
+            line.push('\t');
         }
+        line.pop();
+        line + "\n"
     }
 }
 
@@ -256,7 +273,7 @@ impl<S: Subscriber> Layer<S> for LimitedLogger {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let metadata = event.metadata();
         let Some(suppressed) = self.admit(metadata) else { return };
-        let mut message = Message(String::new());
+        let mut message = Message(String::with_capacity(MESSAGE_BYTES));
         event.record(&mut message);
         if suppressed > 0 {
             let _ = write!(message.0, " ({suppressed} similar messages were suppressed)");

@@ -24,7 +24,7 @@
 
 mod text;
 
-pub use text::{elided, is_terminal_control, masked, printable, printable_json, truncated, width, wrapped};
+pub use text::{elided, is_plain, is_terminal_control, masked, printable, printable_json, truncated, width, wrapped};
 
 use std::fmt;
 

@@ -28,7 +28,13 @@ pub fn printable(text: &str) -> String {
 
 /// The text with `?` in place of its unsafe characters, for formats that have no escape sequences.
 pub fn masked(text: &str) -> String {
-    text.replace(is_terminal_control, "?")
+    if is_plain(text.as_bytes()) { text.to_owned() } else { text.replace(is_terminal_control, "?") }
+}
+
+/// Returns true for printable ASCII, which needs no masking. The audit log checks every line, and without branches the
+/// processor takes many bytes at once.
+pub fn is_plain(text: &[u8]) -> bool {
+    text.iter().fold(true, |all, byte| all & matches!(byte, b' '..=b'~'))
 }
 
 /// Serialized JSON with the same value, and with `\u` escapes for the unsafe characters that JSON allows in strings.
