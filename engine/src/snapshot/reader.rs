@@ -13,7 +13,7 @@ use crate::error::StorageError;
 use crate::tree::image::{Builder, NodeBatch, NodeImage};
 use crate::tree::{RECORD_OVERHEAD, Tree};
 use corral_proto::jute::Decoder;
-use corral_proto::{AclList, JuteError, SessionId};
+use corral_proto::{JuteError, SessionId, SharedAcl};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -121,7 +121,7 @@ enum BlockError {
 /// A block of nodes, as a worker has decoded it.
 struct PreparedBlock {
     nodes: NodeBatch,
-    acls: Vec<Vec<u8>>,
+    acls: Vec<SharedAcl>,
     /// How many access control lists the earlier blocks must have.
     earlier_acls: usize,
 }
@@ -140,7 +140,7 @@ impl PreparedBlock {
         let d = &mut Decoder::new(&block.payload);
         for _ in 0..block.header.count {
             match decode_record(d).ok()? {
-                NodeRecord::Acl(acl) => acls.push(acl.encoded().to_vec()),
+                NodeRecord::Acl(acl) => acls.push(acl.into()),
                 NodeRecord::Node { path, image, acl } => {
                     earlier_acls = earlier_acls.max((acl as usize + 1).saturating_sub(acls.len()));
                     nodes.push(path, image.data, acl, image.stat).ok()?;
@@ -154,7 +154,7 @@ impl PreparedBlock {
 /// Totals of the blocks so far, to compare with the footer.
 struct Contents<'a> {
     file: SnapshotFile<'a>,
-    acls: Vec<Vec<u8>>,
+    acls: Vec<SharedAcl>,
     /// How many of these lists a builder has been given.
     registered_acls: usize,
     blocks: u64,
@@ -193,8 +193,8 @@ impl Contents<'_> {
         };
 
         self.acls.extend_from_slice(&prepared.acls);
-        for list in &self.acls[self.registered_acls..] {
-            tree.acl(AclList::from_encoded(list).expect("checked when it was read"));
+        for acl in &self.acls[self.registered_acls..] {
+            tree.acl(acl.list());
         }
         self.registered_acls = self.acls.len();
         tree.batch(&prepared.nodes);
@@ -225,10 +225,9 @@ impl Contents<'_> {
             Kind::Nodes => {
                 for _ in 0..block.header.count {
                     match decode_record(d)? {
-                        NodeRecord::Acl(acl) => self.acls.push(acl.encoded().to_vec()),
+                        NodeRecord::Acl(acl) => self.acls.push(acl.into()),
                         NodeRecord::Node { path, image, acl } => {
-                            let list = self.acls.get(acl as usize).ok_or(BlockError::MissingAcl)?;
-                            let acl = AclList::from_encoded(list).expect("checked when it was read");
+                            let acl = self.acls.get(acl as usize).ok_or(BlockError::MissingAcl)?.list();
                             self.nodes += 1;
                             each(SnapshotItem::Node(path, NodeImage { acl, ..image })).map_err(BlockError::Rejected)?;
                         }

@@ -3,7 +3,7 @@
 //! A million nodes share a handful of different lists. A node holds a small number. The list itself is stored
 //! once with a reference count, and deleted with the last node that uses it.
 
-use corral_proto::AclList;
+use corral_proto::{AclList, SharedAcl};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub struct AclTable {
 
 #[derive(Debug)]
 struct Shared {
-    encoded: Arc<[u8]>,
+    acl: SharedAcl,
     users: u64,
 }
 
@@ -46,8 +46,9 @@ impl AclTable {
             return *id;
         }
 
-        let encoded: Arc<[u8]> = acl.encoded().into();
-        let shared = Some(Shared { encoded: encoded.clone(), users: 1 });
+        let acl = SharedAcl::from(acl);
+        let encoded = acl.encoded().clone();
+        let shared = Some(Shared { acl, users: 1 });
         let id = self.free.pop().unwrap_or(AclId::new(self.lists.len()));
         match self.lists.get_mut(id.slot()) {
             Some(slot) => *slot = shared,
@@ -68,7 +69,7 @@ impl AclTable {
         let shared = slot.as_mut().expect("has users");
         shared.users -= 1;
         if shared.users == 0 {
-            self.ids.remove(&shared.encoded);
+            self.ids.remove(shared.acl.encoded());
             *slot = None;
             self.free.push(id);
         }
@@ -76,12 +77,13 @@ impl AclTable {
 
     /// The list with this number.
     pub fn get(&self, id: AclId) -> AclList<'_> {
-        AclList::from_encoded(self.shared(id)).expect("only valid lists are interned")
+        self.shared(id).list()
     }
 
-    /// The encoded list, shared so that it can be used after the tree's lock is released.
-    pub fn shared(&self, id: AclId) -> &Arc<[u8]> {
-        &self.lists[id.slot()].as_ref().expect("has users").encoded
+    /// The same in a form that can be used after the tree's lock is released.
+    #[inline]
+    pub fn shared(&self, id: AclId) -> &SharedAcl {
+        &self.lists[id.slot()].as_ref().expect("has users").acl
     }
 
     /// The number of `acl`, if a node has it.

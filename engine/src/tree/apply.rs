@@ -5,11 +5,11 @@
 //!
 //! **Invariant**: a transaction has the same effect with and without its plan.
 //!
-//! **Not here**: how nodes are stored (`nodes`), and how a plan is made (the server's sequencer).
+//! **Not here**: how nodes are stored (`nodes`), and how a plan is made (the server's sequencer, and `replay`).
 
 use super::child_list::Position;
 use super::node::NodeImage;
-use super::{Applied, Change, Hint, NodeId, Tree, path};
+use super::{Applied, Change, ChangeRef, Hint, NodeId, OnChange, Tree, path};
 use corral_proto::jute::StrList;
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, EventType, SessionId, StatPersisted, TreeDigest, Txn, TxnEntry, TxnHeader};
@@ -30,13 +30,25 @@ pub struct Step {
 struct Context<'a> {
     header: &'a TxnHeader,
     plan: &'a mut dyn Iterator<Item = Step>,
-    changes: Option<&'a mut Vec<Change>>,
+    on_change: Option<&'a mut OnChange<'a>>,
 }
 
 impl Context<'_> {
     fn next_step(&mut self) -> Step {
         self.plan.next().unwrap_or(Step { hint: Hint::NONE, number: None })
     }
+}
+
+/// The stat of the node that `txn` creates.
+#[inline]
+pub(super) fn new_stat(header: &TxnHeader, txn: &Txn<'_>) -> StatPersisted {
+    let owner = match txn {
+        Txn::Create(create) | Txn::Create2(create) if create.ephemeral => header.session,
+        Txn::CreateContainer(_) => SessionId::CONTAINER,
+        Txn::CreateTtl(_, ttl_ms) => SessionId::ttl(*ttl_ms).unwrap_or(SessionId::NONE),
+        _ => SessionId::NONE,
+    };
+    StatPersisted::new(header.zxid, header.time_ms, owner)
 }
 
 impl Tree {
@@ -64,11 +76,25 @@ impl Tree {
         plan: impl Iterator<Item = Step>,
         changes: Option<&mut Vec<Change>>,
     ) -> Applied {
+        match changes {
+            Some(changes) => self.apply_observed(entry, parts, plan, Some(&mut |change| changes.push(change.into()))),
+            None => self.apply_observed(entry, parts, plan, None),
+        }
+    }
+
+    /// Like [`Tree::apply_planned`], but it passes the changes to `on_change` instead of copying them.
+    pub fn apply_observed(
+        &mut self,
+        entry: &TxnEntry<'_>,
+        parts: &[Txn<'_>],
+        plan: impl Iterator<Item = Step>,
+        on_change: Option<&mut OnChange<'_>>,
+    ) -> Applied {
         let header = &entry.header;
         assert!(header.zxid > self.last_applied, "{} is applied after {}", header.zxid, self.last_applied);
 
         let mut plan = plan.take_while(|_| header.zxid.0 % CHECKED != 0);
-        let context = &mut Context { header, plan: &mut plan, changes };
+        let context = &mut Context { header, plan: &mut plan, on_change: on_change.map(|on_change| on_change as _) };
         let applied = match &entry.txn {
             Txn::Multi(_) if parts.iter().any(|part| matches!(part, Txn::Error(_))) => Applied::Nothing,
             Txn::Multi(_) => Applied::Multi(parts.iter().map(|part| self.apply_one(context, part)).collect()),
@@ -106,14 +132,8 @@ impl Tree {
     fn apply_one(&mut self, context: &mut Context<'_>, txn: &Txn<'_>) -> Applied {
         let header = context.header;
         match txn {
-            Txn::Create(create) | Txn::Create2(create) => {
-                let owner = if create.ephemeral { header.session } else { SessionId::NONE };
-                self.create(context, create, owner)
-            }
-            Txn::CreateContainer(create) => self.create(context, create, SessionId::CONTAINER),
-            Txn::CreateTtl(create, ttl_ms) => {
-                let owner = SessionId::ttl(*ttl_ms).unwrap_or(SessionId::NONE);
-                self.create(context, create, owner)
+            Txn::Create(create) | Txn::Create2(create) | Txn::CreateContainer(create) | Txn::CreateTtl(create, _) => {
+                self.create(context, create, new_stat(header, txn))
             }
             Txn::Delete { path } | Txn::DeleteContainer { path } => self.delete(context, path),
             Txn::SetData { path, data, version } | Txn::Reconfig { path, data, version } => {
@@ -130,7 +150,7 @@ impl Tree {
         }
     }
 
-    fn create(&mut self, context: &mut Context<'_>, txn: &CreateTxn<'_>, owner: SessionId) -> Applied {
+    fn create(&mut self, context: &mut Context<'_>, txn: &CreateTxn<'_>, mut stat: StatPersisted) -> Applied {
         let header = context.header;
         let parent_step = context.next_step();
         let mut step = context.next_step();
@@ -152,7 +172,6 @@ impl Tree {
             }
         });
 
-        let mut stat = StatPersisted::new(header.zxid, header.time_ms, owner);
         if let Some(existing) = existing {
             if self.nodes.rare(existing).placeholder {
                 stat.created = self.nodes.rare(existing).created;
@@ -166,7 +185,7 @@ impl Tree {
         let image = NodeImage { data: txn.data, acl: txn.acl, stat };
         self.nodes.knowing(step.number);
         let id = self.insert_hashed(parent, txn.path, step.hint.hash, &image);
-        self.quota_created(txn.path, txn.data);
+        self.update_quotas(txn.path, 1, txn.data.map_or(0, <[u8]>::len) as i64);
         self.report(context, EventType::NodeCreated, txn.path, id);
         self.report(context, EventType::NodeChildrenChanged, parent_path, parent);
         Applied::Stat(self.stat(id))
@@ -201,7 +220,7 @@ impl Tree {
 
         let bytes = self.data_len(id);
         self.remove(id, step.hint.hash);
-        self.quota_deleted(path, bytes);
+        self.update_quotas(path, -1, -(bytes as i64));
         self.report(context, EventType::NodeChildrenChanged, parent_path, parent);
         Applied::Done
     }
@@ -213,7 +232,7 @@ impl Tree {
         let growth = data.map_or(0, <[u8]>::len) as i64 - self.data_len(id) as i64;
 
         self.nodes.knowing(step.number).set(id, path, data, version, header.zxid, header.time_ms);
-        self.quota_changed(path, 0, growth);
+        self.update_quotas(path, 0, growth);
         self.report(context, EventType::NodeDataChanged, path, id);
         Applied::Stat(self.stat(id))
     }
@@ -253,10 +272,10 @@ impl Tree {
     }
 
     fn report(&self, context: &mut Context<'_>, kind: EventType, path: &str, id: NodeId) {
-        if let Some(changes) = &mut context.changes {
+        if let Some(on_change) = &mut context.on_change {
             let zxid = context.header.zxid;
             let position = Position { id, next_sibling: self.nodes.get(id).next_sibling };
-            changes.push(Change { zxid, kind, path: path.into(), acl: self.acl_shared(id).clone(), position });
+            on_change(ChangeRef { zxid, kind, path, acl: self.shared_acl(id), position });
         }
     }
 

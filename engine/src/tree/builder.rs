@@ -189,9 +189,8 @@ impl Builder {
             let image = NodeImage { data, acl: AclList::UNKNOWN, stat: node.stat };
 
             if let Some(id) = tree.find_hashed(path, node.hash) {
-                let list = tree.acls.shared(acl).clone();
-                let acl = AclList::from_encoded(&list).expect("only valid lists are interned");
-                tree.overwrite(id, path, &NodeImage { acl, ..image });
+                let acl = tree.acls.shared(acl).clone();
+                tree.overwrite(id, path, &NodeImage { acl: acl.list(), ..image });
                 continue;
             }
 

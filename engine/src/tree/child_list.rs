@@ -8,9 +8,9 @@
 //!
 //! **Not here**: a walk that needs no changes, and is not exact ([`super::child_walk`]).
 
-use super::{Change, NodeId, Tree, path};
+use super::{Change, ChangeRef, NodeId, Tree, path};
 use corral_proto::EventType;
-use corral_proto::jute::put_string;
+use corral_proto::jute::{buffer_len, put_buffer};
 
 /// Copying this many bytes of names takes about 0.1 ms.
 pub const STEP_BYTES: usize = 256 << 10;
@@ -46,6 +46,8 @@ pub struct ChildList {
     next: NodeId,
     /// The number of children that are not listed yet.
     missing: u32,
+    /// The size of the names that are.
+    bytes: usize,
     /// A bit for each node's number. It is set if that node is listed already, or was created later.
     settled: Vec<u64>,
 }
@@ -60,24 +62,34 @@ impl ChildList {
             path: tree.path(parent),
             next: fields.first_child,
             missing: fields.num_children as u32,
+            bytes: 0,
             settled,
         }
     }
 
     /// Accounts for a change of the tree. May append an encoded name to `names`.
     pub fn on_change(&mut self, change: &Change, names: &mut Vec<u8>) {
-        if !matches!(change.kind, EventType::NodeCreated | EventType::NodeDeleted) {
+        self.account(change.kind, &change.path, change.position, names);
+    }
+
+    /// The same for a borrowed change.
+    pub fn observe(&mut self, change: ChangeRef<'_>, names: &mut Vec<u8>) {
+        self.account(change.kind, change.path, change.position, names);
+    }
+
+    fn account(&mut self, kind: EventType, path: &str, position: Position, names: &mut Vec<u8>) {
+        if !matches!(kind, EventType::NodeCreated | EventType::NodeDeleted) {
             return;
         }
-        let Some((parent, name)) = path::split(&change.path) else { return };
+        let Some((parent, name)) = path::split(path) else { return };
         if parent != self.path {
             return;
         }
 
-        let Position { id, next_sibling } = change.position;
+        let Position { id, next_sibling } = position;
         let was_pending = self.settle(id);
-        if was_pending && change.kind == EventType::NodeDeleted {
-            self.list(name, names);
+        if was_pending && kind == EventType::NodeDeleted {
+            self.list(name.as_bytes(), names);
             if self.next == id {
                 self.next = next_sibling;
             }
@@ -98,16 +110,26 @@ impl ChildList {
                 return Progress::Lost;
             }
             self.next = node.next_sibling;
-            self.list(tree.nodes.name(id), names);
+            self.list(tree.nodes.name_bytes(id), names);
         }
 
-        if self.missing == 0 { Progress::Complete } else { Progress::Partial }
+        if self.missing > 0 {
+            return Progress::Partial;
+        }
+
+        // The list shows an earlier moment, so the cache needs another walk. That is fast while the nodes are in the
+        // processor's cache.
+        if let Some(parent) = tree.find(&self.path) {
+            tree.nodes.cache_names(parent, self.bytes);
+        }
+        Progress::Complete
     }
 
-    fn list(&mut self, name: &str, names: &mut Vec<u8>) {
+    fn list(&mut self, name: &[u8], names: &mut Vec<u8>) {
         if let Some(missing) = self.missing.checked_sub(1) {
             self.missing = missing;
-            put_string(names, name);
+            self.bytes += buffer_len(Some(name));
+            put_buffer(names, Some(name));
         }
     }
 
@@ -186,6 +208,24 @@ mod tests {
             }
             assert_eq!((listed.len(), sorted(count, &listed)), (wanted.len(), sorted(count, &wanted)), "seed {seed}");
         }
+    }
+
+    #[test]
+    fn a_completed_list_leaves_the_current_names_in_the_cache() {
+        let mut tree = Tree::new(1);
+        toggle(&mut tree, "/p");
+        for number in 10..30 {
+            toggle(&mut tree, &format!("/p/{number}"));
+        }
+        let id = tree.find("/p").unwrap();
+        let mut list = ChildList::new(&tree, id);
+        let mut names = Vec::new();
+        for change in [toggle(&mut tree, "/p/10"), toggle(&mut tree, "/p/30")].concat() {
+            list.on_change(&change, &mut names);
+        }
+
+        assert_eq!(list.step(&tree, 20, &mut names), Progress::Complete);
+        assert!(tree.cached_children(id).unwrap().iter().eq((11..=30).rev().map(|number| number.to_string())));
     }
 
     #[test]

@@ -9,7 +9,7 @@
 //! **Not here**: who keeps hints (the server).
 
 use super::Tree;
-use super::index::PathHash;
+use super::index::{PathHash, PathHasher};
 use super::node::NodeId;
 use corral_proto::Zxid;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -51,16 +51,34 @@ impl Hint {
     }
 }
 
+/// Makes hints for a tree without access to it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HintMaker {
+    tree: TreeId,
+    hasher: PathHasher,
+}
+
+impl HintMaker {
+    /// A hint that has only the hash of `path`.
+    #[inline]
+    pub(super) fn hint(self, path: &str) -> Hint {
+        Hint { tree: self.tree, path_len: path.len() as u32, hash: self.hasher.hash(path.as_bytes()), ..Hint::NONE }
+    }
+}
+
 impl Tree {
+    pub(super) fn hint_maker(&self) -> HintMaker {
+        HintMaker { tree: self.id, hasher: self.index.hasher }
+    }
+
     /// Returns `hint` if this tree has made it, and otherwise a new one that has only the hash of `path`.
     #[inline]
     pub fn hashed(&self, path: &str, hint: Hint) -> Hint {
-        let path_len = path.len() as u32;
         if hint.tree != self.id {
-            return Hint { tree: self.id, path_len, hash: self.index.hash(path.as_bytes()), ..Hint::NONE };
+            return self.hint_maker().hint(path);
         }
 
-        assert!(hint.path_len == path_len, "a hint is used only with its own path");
+        assert!(hint.path_len == path.len() as u32, "a hint is used only with its own path");
         debug_assert_eq!(hint.hash, self.index.hash(path.as_bytes()), "a hint is used only with its own path");
         hint
     }

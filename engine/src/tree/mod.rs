@@ -16,6 +16,7 @@
 pub mod acl;
 pub mod apply;
 mod builder;
+mod change;
 pub mod child_list;
 pub mod child_walk;
 pub mod digest;
@@ -29,16 +30,17 @@ mod nodes;
 pub mod path;
 pub mod prefetch;
 pub mod quota;
+pub(crate) mod replay;
 pub mod summary;
 pub mod usage;
 
+pub use change::{Change, ChangeRef, OnChange};
 pub use hint::Hint;
 pub use node::NodeId;
 
 use acl::AclTable;
-use child_list::Position;
 use corral_proto::jute::StrList;
-use corral_proto::{AclList, EventType, SessionId, Stat, StatPersisted, TreeDigest, Zxid};
+use corral_proto::{AclList, SessionId, SharedAcl, Stat, StatPersisted, TreeDigest, Zxid};
 use digest::{Difference, DigestHistory};
 use hint::TreeId;
 use index::{Index, PathHash};
@@ -56,23 +58,6 @@ pub const CONFIG: &str = "/zookeeper/config";
 
 /// What a node takes in a snapshot beside its path and its data, in bytes.
 pub(crate) const RECORD_OVERHEAD: u64 = 73;
-
-/// A change that may trigger watches. It owns its data, because it is used after the tree's lock is released.
-#[derive(Clone, Debug)]
-pub struct Change {
-    /// The transaction that made the change.
-    pub zxid: Zxid,
-    /// What happened to the node. Each creation and deletion is followed by `NodeChildrenChanged` for the
-    /// parent.
-    pub kind: EventType,
-    /// Path of the node.
-    pub path: Box<str>,
-    /// The access control list that decides who may be notified: that of the node, or that of the parent for a
-    /// change of its children.
-    pub acl: Arc<[u8]>,
-    /// For a list of its siblings that is being made ([`child_list`]).
-    pub position: Position,
-}
 
 /// The result of a transaction, as far as the reply needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,7 +123,7 @@ impl Tree {
             is_tentative: false,
             placeholders: 0,
             digests: DigestHistory::default(),
-            quotas: Quotas::new(),
+            quotas: Quotas::default(),
             acl_changes: 0,
         };
 
@@ -213,6 +198,11 @@ impl Tree {
     /// Number of ephemeral nodes.
     pub fn ephemeral_count(&self) -> usize {
         self.ephemeral_count
+    }
+
+    /// Number of the session's ephemeral nodes.
+    pub fn ephemeral_count_of(&self, session: SessionId) -> usize {
+        self.ephemerals.get(&session).map_or(0, BTreeSet::len)
     }
 
     /// Total size of all paths and data in bytes (`approximate_data_size`).
@@ -336,11 +326,16 @@ impl Tree {
         self.nodes.data_len(id)
     }
 
-    /// The encoded access control list of the node, shared so that it can be used after the tree's lock is
-    /// released.
+    /// The node's access control list, in a form that can be used after the tree's lock is released.
+    #[inline]
+    pub fn shared_acl(&self, id: NodeId) -> &SharedAcl {
+        self.acls.shared(self.nodes.rare(id).acl)
+    }
+
+    /// The bytes of [`Tree::shared_acl`].
     #[inline]
     pub fn acl_shared(&self, id: NodeId) -> &Arc<[u8]> {
-        self.acls.shared(self.nodes.rare(id).acl)
+        self.shared_acl(id).encoded()
     }
 
     /// All access control lists in use, encoded.
@@ -349,6 +344,7 @@ impl Tree {
     }
 
     /// The node's access control list.
+    #[inline]
     pub fn acl(&self, id: NodeId) -> AclList<'_> {
         self.acls.get(self.nodes.rare(id).acl)
     }
@@ -422,7 +418,12 @@ impl Tree {
 
     /// Paths of the session's ephemeral nodes.
     pub fn ephemerals(&self, session: SessionId) -> Vec<String> {
-        self.ephemerals.get(&session).into_iter().flatten().map(|id| self.path(*id)).collect()
+        self.ephemeral_paths(session).collect()
+    }
+
+    /// The same, one at a time.
+    pub fn ephemeral_paths(&self, session: SessionId) -> impl Iterator<Item = String> {
+        self.ephemerals.get(&session).into_iter().flatten().map(|id| self.path(*id))
     }
 
     /// All sessions with ephemeral nodes, and the paths of these nodes.

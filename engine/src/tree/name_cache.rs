@@ -1,8 +1,8 @@
 //! Keeps the encoded names of a node's children in one buffer, so that a getChildren is a copy instead of two cache
 //! misses per child.
 //!
-//! A reader fills the buffer when it has walked the children. Creations and deletions then update it in place, until so
-//! many have come without a read that another walk is cheaper. A periodic sweep evicts buffers that are neither read
+//! A reader fills the buffer when it has walked the children. Creations and deletions then update it in place, until
+//! they have cost as much as a walk without a read in between. A periodic sweep evicts buffers that are neither read
 //! nor updated. So a directory that nobody lists costs neither memory nor time.
 //!
 //! **Invariants**: a buffer has exactly what a walk would produce, newest child first. It is at most twice as large as
@@ -14,14 +14,22 @@ use super::node::RareId;
 use crate::chunk::CacheLines;
 use corral_proto::jute::{Decoder, buffer_len, put_buffer};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU8, AtomicU32, AtomicUsize, Ordering::Relaxed};
 
 /// Fewer children are walked each time.
 const CHILDREN_MIN: usize = 8;
-/// Bounds the time of a deletion, which searches the buffer.
-const BYTES_MAX: usize = 64 << 10;
-/// A buffer is dropped after this many updates without a read. They take about as long as a walk.
-const UNREAD_UPDATES_MAX: u8 = 48;
+/// Bounds the time of a walk that fills a buffer in one step.
+const CHILDREN_MAX: usize = 32 << 10;
+/// Bounds the time of a list, which copies the buffer, and of a deletion, which may search it. Clients accept no larger
+/// reply by default.
+const BYTES_MAX: usize = 1 << 20;
+/// Costs are counted in bytes that a deletion searches. This is the fixed cost of an update.
+const UPDATE_COST: usize = 512;
+/// A walk costs this much for each byte of the names.
+const WALK_COST: usize = 32;
+/// In a buffer above this size, a deletion first checks whether it is among the [`OLDEST`] children, as in a queue.
+const SEARCHED_BYTES_MAX: usize = 32 << 10;
+const OLDEST: usize = 64;
 /// While the cache is full, further directories are walked for each list.
 const TOTAL_BYTES_MAX: usize = 256 << 20;
 /// A buffer is evicted when the sweep has passed it this often without a read.
@@ -34,51 +42,76 @@ const SWEPT_BUFFERS: usize = 1024;
 const PAGE: usize = 64;
 /// The hardware prefetcher takes over after this many bytes.
 const PREFETCHED_BYTES: usize = 512;
+/// The same for a search.
+const SEARCH_PREFETCHED_BYTES: usize = 4096;
 
 /// The names of one node's children.
 #[derive(Debug)]
 struct Names {
-    /// The names lie at the end, from `start` on, so that a new one fits in front.
+    /// The names lie in `start..end`, so that a new one fits in front, and the oldest one goes without a copy.
     buffer: Box<[u8]>,
     start: u32,
-    unread_updates: AtomicU8,
+    end: u32,
+    /// The cost of the updates since the last read.
+    unread_cost: AtomicU32,
     unread_sweeps: AtomicU8,
 }
 
 impl Names {
-    fn new(headroom: usize, encoded: &[u8]) -> Names {
-        let mut buffer = vec![0; headroom + encoded.len()].into_boxed_slice();
-        buffer[headroom..].copy_from_slice(encoded);
-        Names { buffer, start: headroom as u32, unread_updates: AtomicU8::new(0), unread_sweeps: AtomicU8::new(0) }
+    fn new(encoded: &[u8]) -> Names {
+        let end = encoded.len() as u32;
+        Names { buffer: encoded.into(), start: 0, end, unread_cost: AtomicU32::new(0), unread_sweeps: AtomicU8::new(0) }
     }
 
     fn encoded(&self) -> &[u8] {
-        &self.buffer[self.start as usize..]
+        &self.buffer[self.start as usize..self.end as usize]
     }
 
-    fn insert(&mut self, name: &[u8]) {
+    /// Returns the cost beyond the fixed one. That of growing is left out, because it is spread over many names.
+    fn insert(&mut self, name: &[u8]) -> usize {
         let len = buffer_len(Some(name));
         if (self.start as usize) < len {
-            let grown = Names::new(len + self.buffer.len() / 8, self.encoded());
-            self.buffer = grown.buffer;
-            self.start = grown.start;
+            let headroom = len + self.encoded().len() / 8;
+            let mut grown = vec![0; headroom + self.encoded().len()].into_boxed_slice();
+            grown[headroom..].copy_from_slice(self.encoded());
+            self.start = headroom as u32;
+            self.end = grown.len() as u32;
+            self.buffer = grown;
         }
 
         self.start -= len as u32;
         put_buffer(&mut &mut self.buffer[self.start as usize..], Some(name));
+        len
     }
 
-    fn remove(&mut self, name: &[u8]) {
-        let mut older = Decoder::new(self.encoded());
+    /// Returns the cost beyond the fixed one. `older` are the lengths of the names of the older siblings.
+    fn remove(&mut self, name: &[u8], mut older: impl Iterator<Item = usize>) -> usize {
+        let len = buffer_len(Some(name));
+        if self.encoded().len() > SEARCHED_BYTES_MAX {
+            let behind: usize = older.by_ref().take(OLDEST).map(|len| size_of::<i32>() + len).sum();
+            if older.next().is_none() {
+                let end = self.end as usize;
+                assert_eq!(&self.buffer[end - behind - name.len()..end - behind], name, "names are in their order");
+                self.buffer.copy_within(end - behind..end, end - behind - len);
+                self.end -= len as u32;
+                return behind;
+            }
+        }
+
+        // Each step of the search depends on the one before it, so its cache misses would not overlap.
+        CacheLines::prefetch(|lines| {
+            lines.add_bytes(self.encoded().get(..SEARCH_PREFETCHED_BYTES).unwrap_or(self.encoded()))
+        });
+        let mut rest = Decoder::new(self.encoded());
         // Siblings usually differ near their ends, and comparing a word there saves most calls of memcmp.
         let is_match = |other: &[u8]| other.last_chunk::<8>() == name.last_chunk() && other == name;
-        while !older.buffer().expect("the buffer has every child").is_some_and(is_match) {}
+        while !rest.buffer().expect("the buffer has every child").is_some_and(is_match) {}
 
         let start = self.start as usize;
-        let len = buffer_len(Some(name));
-        let found = self.buffer.len() - older.rest().len() - len;
+        let found = self.end as usize - rest.rest().len() - len;
         self.buffer.copy_within(start..found, start + len);
         self.start += len as u32;
+        found - start
     }
 }
 
@@ -117,10 +150,11 @@ impl NameCache {
     pub(super) fn get(&self, parent: RareId) -> Option<&[u8]> {
         let names = self.entry(parent)?.get()?;
         // A store in every read would take the cache line away from the other readers.
-        for unread in [&names.unread_updates, &names.unread_sweeps] {
-            if unread.load(Relaxed) > 0 {
-                unread.store(0, Relaxed);
-            }
+        if names.unread_cost.load(Relaxed) > 0 {
+            names.unread_cost.store(0, Relaxed);
+        }
+        if names.unread_sweeps.load(Relaxed) > 0 {
+            names.unread_sweeps.store(0, Relaxed);
         }
         Some(names.encoded())
     }
@@ -132,9 +166,14 @@ impl NameCache {
         true
     }
 
-    /// Keeps the result of a walk over `count` children, if that is worthwhile.
+    /// Returns true if `count` names that take `bytes` are worth keeping, and there is space for them.
+    pub(super) fn admits(&self, count: usize, bytes: usize) -> bool {
+        (CHILDREN_MIN..=CHILDREN_MAX).contains(&count) && bytes <= BYTES_MAX && self.bytes() + bytes <= TOTAL_BYTES_MAX
+    }
+
+    /// Keeps the result of a walk over `count` children, if it is admitted.
     pub(super) fn fill(&self, RareId(parent): RareId, count: usize, encoded: &[u8]) {
-        if count < CHILDREN_MIN || encoded.len() > BYTES_MAX {
+        if !self.admits(count, encoded.len()) {
             return;
         }
 
@@ -144,7 +183,7 @@ impl NameCache {
         }
 
         let page = self.pages[parent as usize / PAGE].get_or_init(|| Box::new([const { OnceLock::new() }; PAGE]));
-        if page[parent as usize % PAGE].set(Names::new(0, encoded)).is_err() {
+        if page[parent as usize % PAGE].set(Names::new(encoded)).is_err() {
             // Another reader was faster.
             self.bytes.fetch_sub(encoded.len(), Relaxed);
         }
@@ -188,23 +227,23 @@ impl NameCache {
     }
 
     /// A child is deleted. The buffer is dropped before the last one goes, so the next parent with this number finds
-    /// none.
-    pub(super) fn remove(&mut self, parent: RareId, name: &[u8]) {
-        self.update(parent, |names| names.remove(name));
+    /// none. `older` are the lengths of the names of its older siblings.
+    pub(super) fn remove(&mut self, parent: RareId, name: &[u8], older: impl Iterator<Item = usize>) {
+        self.update(parent, |names| names.remove(name, older));
     }
 
-    fn update(&mut self, RareId(parent): RareId, update: impl FnOnce(&mut Names)) {
+    fn update(&mut self, RareId(parent): RareId, update: impl FnOnce(&mut Names) -> usize) {
         let page = &mut self.pages[parent as usize / PAGE];
         let Some(entries) = page.get_mut() else { return };
         let Some(names) = entries[parent as usize % PAGE].get_mut() else { return };
 
         *self.bytes.get_mut() -= names.buffer.len();
-        update(names);
-        *names.unread_updates.get_mut() += 1;
+        let cost = *names.unread_cost.get_mut() as usize + UPDATE_COST + update(names);
+        *names.unread_cost.get_mut() = cost as u32;
 
         let has_good_size = (names.buffer.len() / 2..=BYTES_MAX).contains(&names.encoded().len());
         let fits = *self.bytes.get_mut() + names.buffer.len() <= TOTAL_BYTES_MAX;
-        if !has_good_size || !fits || *names.unread_updates.get_mut() >= UNREAD_UPDATES_MAX {
+        if !has_good_size || !fits || cost >= WALK_COST * names.encoded().len() {
             entries[parent as usize % PAGE].take();
             free_if_empty(page);
         } else {
@@ -276,8 +315,33 @@ mod tests {
     }
 
     #[test]
+    fn a_long_queue_stays_cached_through_many_updates_but_not_through_many_searches() {
+        let path = |number: usize| format!("/p/entry-{number:010}{}", "n".repeat(number % 7));
+        let mut tree = Tree::new(1);
+        toggle(&mut tree, "/p");
+        for number in 0..10_000 {
+            toggle(&mut tree, &path(number));
+        }
+        assert!(!check_list(&tree));
+
+        // Ten consumers delete the oldest entries, out of order.
+        for number in 0..2000 {
+            toggle(&mut tree, &path(number / 10 * 10 + number * 7 % 10));
+            toggle(&mut tree, &path(10_000 + number));
+        }
+        assert!(check_list(&tree));
+
+        for (numbers, stays) in [(2050..2080, true), (7000..7100, false)] {
+            for number in numbers.rev() {
+                toggle(&mut tree, &path(number));
+            }
+            assert_eq!(check_list(&tree), stays);
+        }
+    }
+
+    #[test]
     fn a_full_cache_admits_names_again_after_the_sweep_has_evicted_unread_ones() {
-        let names = vec![0; BYTES_MAX / 2];
+        let names = vec![0; 32 << 10];
         let capacity = TOTAL_BYTES_MAX / names.len();
         let surplus = RareId(capacity as u32);
         let mut cache = NameCache::default();
@@ -315,8 +379,7 @@ mod tests {
             }
             check_list(&tree)
         };
-        let updates = [0, UNREAD_UPDATES_MAX - 1, UNREAD_UPDATES_MAX - 1, UNREAD_UPDATES_MAX, 0];
-        assert_eq!(updates.map(&mut is_cached_after), [false, true, true, false, true]);
+        assert_eq!([0, 5, 5, 10, 0].map(&mut is_cached_after), [false, true, true, false, true]);
         assert_eq!(tree.children_within(tree.find("/p").unwrap(), 100, &mut Vec::new()), None);
     }
 }

@@ -152,6 +152,13 @@ impl Nodes {
         self.names.get(self.get(id).extra.rare())
     }
 
+    /// Caches the names of the node's children, which take about `bytes`, if the cache admits them.
+    pub(super) fn cache_names(&self, id: NodeId, bytes: usize) {
+        if self.cached_names(id).is_none() && self.names.admits(self.rare(id).num_children as usize, bytes) {
+            self.put_children(id, 2 * bytes, &mut Vec::with_capacity(bytes));
+        }
+    }
+
     /// Appends the encoded names of the node's children to `raw`, newest first. Returns their number, or `None` if they
     /// take more than `bytes_max`.
     pub(super) fn put_children(&self, id: NodeId, bytes_max: usize, raw: &mut Vec<u8>) -> Option<u32> {
@@ -366,7 +373,11 @@ impl Nodes {
     }
 
     pub(super) fn name(&self, id: NodeId) -> &str {
-        str::from_utf8(self.heap.get(self.get(id).stored).0).expect("names are stored as UTF-8")
+        str::from_utf8(self.name_bytes(id)).expect("names are stored as UTF-8")
+    }
+
+    pub(super) fn name_bytes(&self, id: NodeId) -> &[u8] {
+        self.heap.get(self.get(id).stored).0
     }
 
     #[inline]
@@ -602,7 +613,9 @@ impl Nodes {
         let node = self.slots.remove(id.0);
         let parents_prefix = self.rare_mut(node.parent).prefix.expect("a parent has a prefix");
         self.prefix_bytes -= self.prefixes.lengths(parents_prefix).0 as u64;
-        self.names.remove(node.parent, self.heap.get(node.stored).0);
+        let older = std::iter::successors(self.slots.get(node.next_sibling.0), |it| self.slots.get(it.next_sibling.0));
+        let older = older.map(|sibling| self.heap.lengths(sibling.stored).0);
+        self.names.remove(node.parent, self.heap.get(node.stored).0, older);
         self.digest = self.digest.exchange(node.number, 0);
 
         let moved = self.heap.remove(node.stored);

@@ -5,12 +5,13 @@
 //! updates it, without a new version or time, and without an event. Only the deepest quota above a node counts
 //! that node. The numbers are recounted when the stats node of a quota is created, and after a restore.
 //!
-//! **Invariant**: `quotas` holds exactly the paths whose limits node is in the tree.
+//! **Invariants**: `quotas` holds exactly the paths whose limits node is in the tree, with the numbers that the two
+//! nodes spell. So a write parses nothing. While the tree is fuzzy both may be wrong, and only stats nodes are changed.
 //!
 //! **Not here**: refusing requests above a quota (the sequencer does, with [`Tree::quota`]).
 
-use super::{NodeId, Tree};
-use std::collections::BTreeSet;
+use super::{Hint, NodeId, Tree};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Bound;
 
@@ -59,8 +60,18 @@ impl QuotaNumbers {
         Some(numbers)
     }
 
-    fn stats(count: i64, bytes: i64) -> String {
-        format!("count={count},bytes={bytes}")
+    fn usage(count: i64, bytes: i64) -> QuotaNumbers {
+        QuotaNumbers { count, bytes, ..QuotaNumbers::ANY }
+    }
+
+    /// Replaces `text` with the data of a stats node. Every write below a quota does this, and `write!` is slow.
+    fn put_usage(self, text: &mut String) {
+        let mut digits = itoa::Buffer::new();
+        text.clear();
+        text.push_str("count=");
+        text.push_str(digits.format(self.count));
+        text.push_str(",bytes=");
+        text.push_str(digits.format(self.bytes));
     }
 }
 
@@ -83,8 +94,52 @@ pub struct Quota<'a> {
     pub stats: QuotaNumbers,
 }
 
-/// The paths that have a quota.
-pub(super) type Quotas = BTreeSet<Box<str>>;
+/// The contents of a quota's two nodes. Each is `None` if its node is missing or invalid.
+#[derive(Debug)]
+struct Entry {
+    limits: Option<QuotaNumbers>,
+    stats: Option<QuotaNumbers>,
+    stats_path: String,
+    stats_hint: Hint,
+}
+
+/// The quotas of a tree.
+#[derive(Debug, Default)]
+pub(super) struct Quotas {
+    /// The position in `entries` for each path that has a quota.
+    by_path: BTreeMap<Box<str>, usize>,
+    entries: slab::Slab<Entry>,
+    /// Memory for the data of a stats node.
+    text: String,
+}
+
+impl Quotas {
+    /// The deepest path with a quota, which is `path` itself or an ancestor, and the position of its entry.
+    fn covering<'a>(&self, mut path: &'a str) -> Option<(&'a str, usize)> {
+        // An ancestor sorts before `path`, so it is the greatest such key, or a prefix of that key.
+        loop {
+            let before = self.by_path.range::<str, _>((Bound::Unbounded, Bound::Included(path))).next_back();
+            let (other, position) = before?;
+            let rest = path.strip_prefix(&**other);
+            if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
+                let subtree = &path[..other.len()];
+                return (subtree != "/zookeeper").then_some((subtree, *position));
+            }
+
+            let common = path.bytes().zip(other.bytes()).take_while(|(own, others)| own == others).count();
+            path = &path[..memchr::memrchr(b'/', &path.as_bytes()[..=common])?];
+        }
+    }
+
+    fn set(&mut self, subtree: &str, entry: Option<Entry>) {
+        if let Some(position) = self.by_path.remove(subtree) {
+            self.entries.remove(position);
+        }
+        if let Some(entry) = entry {
+            self.by_path.insert(subtree.into(), self.entries.insert(entry));
+        }
+    }
+}
 
 /// Splits the path of a quota node into the path that has the quota and the name of the quota node.
 #[inline]
@@ -104,93 +159,94 @@ pub fn hard_limited_by<'a>(path: &'a str, data: &[u8]) -> Option<&'a str> {
 impl Tree {
     /// The paths after `after` that have a quota, in order.
     pub fn quota_paths_after(&self, after: &str) -> impl Iterator<Item = &str> + use<'_> {
-        self.quotas.range::<str, _>((Bound::Excluded(after), Bound::Unbounded)).map(|path| &**path)
+        let quotas = self.quotas.by_path.range::<str, _>((Bound::Excluded(after), Bound::Unbounded));
+        quotas.map(|(path, _)| &**path)
     }
 
     /// The quota that a node at `path` counts for. `None` if there is none, or if one of its two nodes is
     /// missing or invalid.
     pub fn quota<'a>(&self, path: &'a str) -> Option<Quota<'a>> {
-        let subtree = self.quota_path(path)?;
-        let read = |name| {
-            let id = self.find(&format!("{ROOT}{subtree}/{name}"))?;
-            QuotaNumbers::parse(self.data(id)?)
-        };
-        Some(Quota { path: subtree, limits: read(LIMITS)?, stats: read(STATS)? })
+        let (subtree, position) = self.quotas.covering(path)?;
+        let entry = &self.quotas.entries[position];
+        Some(Quota { path: subtree, limits: entry.limits?, stats: entry.stats? })
     }
 
-    /// The deepest path with a quota: `path` itself or an ancestor.
-    fn quota_path<'a>(&self, path: &'a str) -> Option<&'a str> {
-        if self.quotas.is_empty() {
-            return None;
-        }
-
-        let ancestors = std::iter::successors(Some(path), |path| path.rsplit_once('/').map(|(parent, _)| parent));
-        let deepest = ancestors.take_while(|path| !path.is_empty()).find(|path| self.quotas.contains(*path))?;
-        (deepest != "/zookeeper").then_some(deepest)
-    }
-
-    /// Updates the quotas after a node was created.
-    pub(super) fn quota_created(&mut self, path: &str, data: Option<&[u8]>) {
+    /// Updates the quotas after a transaction has changed the node at `path`, and has added `count` nodes and `bytes`
+    /// bytes with that.
+    #[inline]
+    pub(super) fn update_quotas(&mut self, path: &str, count: i64, bytes: i64) {
         match split_quota_node(path) {
-            Some((subtree, LIMITS)) => {
-                self.quotas.insert(subtree.into());
-            }
-            Some((subtree, STATS)) => self.count_for_quota(subtree),
+            Some((subtree, STATS)) if count > 0 => self.recount_quota(subtree),
+            Some((subtree, LIMITS | STATS)) => self.read_quota(subtree),
             _ => {}
         }
-        self.quota_changed(path, 1, data.map_or(0, <[u8]>::len) as i64);
-    }
-
-    /// Updates the quotas after a node with `bytes` bytes of data was deleted.
-    pub(super) fn quota_deleted(&mut self, path: &str, bytes: usize) {
-        if let Some((subtree, LIMITS)) = split_quota_node(path) {
-            self.quotas.remove(subtree);
+        if !self.quotas.by_path.is_empty() {
+            self.add_usage(path, count, bytes);
         }
-        self.quota_changed(path, -1, -(bytes as i64));
     }
 
-    /// Adds `count` nodes and `bytes` bytes to the quota that `path` counts for.
-    pub(super) fn quota_changed(&mut self, path: &str, count: i64, bytes: i64) {
-        let Some(subtree) = self.quota_path(path) else { return };
-        let Some(id) = self.find(&format!("{ROOT}{subtree}/{STATS}")) else { return };
-        let Some(stats) = self.data(id).and_then(QuotaNumbers::parse) else { return };
+    fn add_usage(&mut self, path: &str, count: i64, bytes: i64) {
+        let Some((_, position)) = self.quotas.covering(path) else { return };
+        let entry = &self.quotas.entries[position];
+        let Some(before) = entry.stats else { return };
+        let mut hint = entry.stats_hint;
+        let Some(id) = self.locate(&entry.stats_path, &mut hint) else { return };
 
-        let text = QuotaNumbers::stats(stats.count.wrapping_add(count), stats.bytes.wrapping_add(bytes));
-        self.nodes.replace_data(id, text.as_bytes());
+        let after = QuotaNumbers::usage(before.count.wrapping_add(count), before.bytes.wrapping_add(bytes));
+        let entry = &mut self.quotas.entries[position];
+        entry.stats = Some(after);
+        entry.stats_hint = hint;
+        self.write_usage(id, after);
+    }
+
+    fn write_usage(&mut self, stats_node: NodeId, usage: QuotaNumbers) {
+        usage.put_usage(&mut self.quotas.text);
+        self.nodes.replace_data(stats_node, self.quotas.text.as_bytes());
+    }
+
+    /// Parses the two nodes of the quota of `subtree`.
+    fn read_quota(&mut self, subtree: &str) {
+        let parse = |id| QuotaNumbers::parse(self.data(id)?);
+        let entry = self.find(&format!("{ROOT}{subtree}/{LIMITS}")).map(|limits_node| {
+            let stats_path = format!("{ROOT}{subtree}/{STATS}");
+            let stats = self.find(&stats_path).and_then(parse);
+            Entry { limits: parse(limits_node), stats, stats_path, stats_hint: Hint::NONE }
+        });
+        self.quotas.set(subtree, entry);
     }
 
     /// Counts the nodes and bytes of the quota of `subtree` and stores the result.
-    fn count_for_quota(&mut self, subtree: &str) {
-        let Some(id) = self.find(&format!("{ROOT}{subtree}/{STATS}")) else { return };
-
-        let mut count = 0;
-        let mut bytes = 0;
-        let mut stack: Vec<NodeId> = self.find(subtree).into_iter().collect();
-        while let Some(at) = stack.pop() {
-            count += 1;
-            bytes += self.data(at).map_or(0, <[u8]>::len) as i64;
-            stack.extend(self.nodes.children(at));
+    fn recount_quota(&mut self, subtree: &str) {
+        if let Some(id) = self.find(&format!("{ROOT}{subtree}/{STATS}")) {
+            let mut usage = QuotaNumbers::usage(0, 0);
+            let mut stack: Vec<NodeId> = self.find(subtree).into_iter().collect();
+            while let Some(at) = stack.pop() {
+                usage.count += 1;
+                usage.bytes += self.data_len(at) as i64;
+                stack.extend(self.nodes.children(at));
+            }
+            self.write_usage(id, usage);
         }
-
-        self.nodes.replace_data(id, QuotaNumbers::stats(count, bytes).as_bytes());
+        self.read_quota(subtree);
     }
 
     /// Finds all quotas and recounts each. Used after a restore, when the tree is complete.
     pub(super) fn find_quotas(&mut self) {
-        self.quotas.clear();
-
+        let mut subtrees = Vec::new();
         let mut stack: Vec<NodeId> = self.find(ROOT).into_iter().collect();
         while let Some(at) = stack.pop() {
             if self.nodes.name(at) == LIMITS
                 && let Some((subtree, LIMITS)) = split_quota_node(&self.path(at))
             {
-                self.quotas.insert(subtree.into());
+                subtrees.push(subtree.to_owned());
             }
             stack.extend(self.nodes.children(at));
         }
 
-        for subtree in self.quotas.clone() {
-            self.count_for_quota(&subtree);
+        subtrees.sort_unstable();
+        self.quotas = Quotas::default();
+        for subtree in subtrees {
+            self.recount_quota(&subtree);
         }
     }
 }
@@ -202,6 +258,9 @@ mod tests {
     use super::*;
     use corral_proto::txn::CreateTxn;
     use corral_proto::{AclList, Txn};
+    use rand::rngs::SmallRng;
+    use rand::seq::IndexedRandom;
+    use rand::{Rng, SeedableRng};
 
     fn with_data<'a>(path: &'a str, data: &'a [u8]) -> Txn<'a> {
         Txn::Create(CreateTxn { path, data: Some(data), acl: AclList::OPEN, ephemeral: false, parent_cversion: -1 })
@@ -314,6 +373,44 @@ mod tests {
         assert_eq!(data_text(&restored, STATS_OF_A), "count=2,bytes=5");
         grow(&mut restored, &[("/a/c", b"6")]);
         assert_eq!((data_text(&restored, STATS_OF_A).as_str(), restored.difference()), ("count=3,bytes=6", None));
+    }
+
+    /// The model finds and parses the nodes for each question. The names sort on both sides of the slash.
+    #[test]
+    fn the_numbers_are_those_of_the_deepest_quotas_nodes_after_any_changes() {
+        let subtrees = ["/a", "/a-", "/a-/b", "/a/b", "/a/b-", "/a/b/c", "/a/é", "/a/è", "/ab"];
+        let texts = ["count=5,bytes=7", "countHardLimit=3", "", "count=x"];
+        let random = &mut SmallRng::seed_from_u64(1);
+        let mut tree = Tree::new(1);
+        for subtree in subtrees {
+            grow(&mut tree, &[(&format!("{ROOT}{subtree}"), b"")]);
+        }
+
+        let mut found = 0;
+        for zxid in 100..5000 {
+            let subtree = subtrees.choose(random).unwrap();
+            let paths = [subtree.to_string(), format!("{ROOT}{subtree}/{LIMITS}"), format!("{ROOT}{subtree}/{STATS}")];
+            let path = paths.choose(random).unwrap();
+            let data = texts.choose(random).unwrap().as_bytes();
+            let txn = match tree.find(path) {
+                None => with_data(path, data),
+                Some(id) if tree.num_children(id) == 0 && random.random_bool(0.5) => Txn::Delete { path },
+                Some(_) => Txn::SetData { path, data: Some(data), version: 1 },
+            };
+            apply(&mut tree, zxid, txn);
+
+            let node = |subtree: &str, name| tree.find(&format!("{ROOT}{subtree}/{name}"));
+            let parse = |subtree, name| QuotaNumbers::parse(tree.data(node(subtree, name)?)?);
+            for path in subtrees.iter().chain(&["/", "/a/b/c/d", "/a/c", "/b"]) {
+                let mut ancestors = std::iter::successors(Some(*path), |path| Some(path.rsplit_once('/')?.0));
+                let deepest = ancestors.find(|subtree| node(subtree, LIMITS).is_some());
+                let expected = deepest
+                    .and_then(|path| Some(Quota { path, limits: parse(path, LIMITS)?, stats: parse(path, STATS)? }));
+                assert_eq!(tree.quota(path), expected, "{path} after {zxid}");
+                found += usize::from(expected.is_some());
+            }
+        }
+        assert!(found > 10_000, "{found}");
     }
 
     #[test]

@@ -5,6 +5,7 @@
 use crate::identity::utf8_or_none;
 use crate::jute::{Decoder, Jute, JuteError, buffer_len, put_ustring};
 use bytes::BufMut;
+use std::sync::Arc;
 
 /// Permission bits.
 pub mod perms {
@@ -84,8 +85,11 @@ impl<'a> AclList<'a> {
         }
 
         let Some(count) = d.count()? else { return Ok(AclList { encoded: NULL }) };
+        // Any bytes are a scheme or an id, so only their lengths can be wrong.
         for _ in 0..count {
-            Acl::decode(d)?;
+            d.int()?;
+            d.buffer()?;
+            d.buffer()?;
         }
 
         let encoded = &start[..start.len() - d.rest().len()];
@@ -123,6 +127,30 @@ impl Jute for AclList<'_> {
 
     fn encode<B: BufMut>(&self, out: &mut B) {
         out.put_slice(self.encoded);
+    }
+}
+
+/// An [`AclList`] that owns its bytes. A clone shares them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedAcl(Arc<[u8]>);
+
+impl SharedAcl {
+    /// The list. It was checked when it was first decoded, so this takes no time.
+    #[inline]
+    pub fn list(&self) -> AclList<'_> {
+        AclList { encoded: &self.0 }
+    }
+
+    /// The encoded list, including its count.
+    #[inline]
+    pub fn encoded(&self) -> &Arc<[u8]> {
+        &self.0
+    }
+}
+
+impl From<AclList<'_>> for SharedAcl {
+    fn from(list: AclList<'_>) -> SharedAcl {
+        SharedAcl(list.encoded.into())
     }
 }
 

@@ -52,7 +52,7 @@ pub mod txn;
 
 pub mod peer;
 
-pub use acl::{Acl, AclList};
+pub use acl::{Acl, AclList, SharedAcl};
 pub use connect::{ConnectRequest, ConnectResponse};
 pub use error::ErrorCode;
 pub use event::{EventType, WatcherEvent};

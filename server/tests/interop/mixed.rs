@@ -484,7 +484,14 @@ fn an_apache_learner_that_is_far_behind_is_sent_our_log() {
 fn a_session_with_many_ephemerals_ends_under_a_corral_leader() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.start_each(&[&ZOOKEEPER, &ZOOKEEPER, &CORRAL]);
-    let mut client = connect(&[ensemble.address(3)]);
+    for id in [3, 1] {
+        end_a_session_with_many_ephemerals(&ensemble, id);
+    }
+}
+
+fn end_a_session_with_many_ephemerals(ensemble: &Ensemble, connected_to: usize) {
+    let mut client = connect(&[ensemble.address(connected_to)]);
+    let mut writer = connect(&[ensemble.address(connected_to)]);
     let name = "x".repeat(60);
     let count = 20_000;
     let at_once = 1000;
@@ -497,7 +504,14 @@ fn a_session_with_many_ephemerals_ends_under_a_corral_leader() {
         let request = Request::Multi(MultiRequest::from_encoded(at_once, &ops));
         client.request(&request).expect("the nodes are created");
     }
-    client.request(&Request::CloseSession).expect("the session is closed");
+
+    // An Apache follower would not answer a write that overtakes the close.
+    std::thread::scope(|scope| {
+        let close = scope.spawn(|| client.request(&Request::CloseSession).map(drop).expect("the session is closed"));
+        while !close.is_finished() {
+            set(&mut writer, "/", b"meanwhile").expect("other clients can write");
+        }
+    });
     for id in 1..=3 {
         let mut client = connect(&[ensemble.address(id)]);
         client.request(&Request::Sync(Some("/"))).expect("the member serves");

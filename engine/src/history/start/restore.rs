@@ -7,13 +7,15 @@
 
 use super::base_snapshot::{Continuation, Selection, Snapshots};
 use super::provenance::{LaterDigests, Provenance};
+use crate::chunk::with_prefaulting;
 use crate::coverage::Probe;
 use crate::disk::thresholds::Thresholds;
 use crate::error::{Corruption, StorageError};
 use crate::snapshot::reader::{self, ReadProgress};
 use crate::tree::Tree;
+use crate::tree::replay::{Planner, Replayer, TxnBatch};
 use crate::txnlog::{Recovered, recover_after};
-use corral_proto::{TxnEntry, Zxid};
+use corral_proto::{TxnHeader, Zxid};
 use crossbeam::channel::{Sender, bounded};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -54,7 +56,7 @@ pub(super) fn distinct_files(snapshots: &[Corruption], segments: &[Corruption]) 
 #[doc(hidden)]
 pub const NEWEST: usize = 500;
 
-/// Upper bound for the memory of these transactions, in bytes. The last chunk that was read is kept even if it
+/// Upper bound for the memory of these transactions, in bytes. The last batch that was read is kept even if it
 /// is larger.
 pub const NEWEST_BYTES: usize = 64 << 20;
 
@@ -141,16 +143,19 @@ pub(super) fn restore_from(
     Ok((Restored { tree, recovered, snapshot, unusable: selection.corrupt, newest }, provenance))
 }
 
-/// The size in bytes at which the reader thread hands a chunk over.
-const CHUNK_BYTES: usize = 256 << 10;
+/// The size in bytes at which the reader thread hands a batch over.
+const BATCH_BYTES: usize = 256 << 10;
 
-/// The number of chunks by which the reader thread may be ahead of the replay.
-const READ_AHEAD_CHUNKS: usize = 8;
+/// The number of batches by which the reader thread may be ahead of the replay.
+const READ_AHEAD_BATCHES: usize = 8;
+
+/// A log with fewer batches fills too few huge pages to be worth a thread that faults them in.
+const PREFAULTED_BATCHES_MIN: usize = 64;
 
 /// The newest applied transactions, encoded.
 type Newest = Vec<(Zxid, Vec<u8>)>;
 
-/// Replays the log onto the tree of the base snapshot. Another thread reads and checks the log meanwhile.
+/// Replays the log onto the tree of the base snapshot. Another thread reads, checks and prepares the log meanwhile.
 fn replay(
     selection: &Selection,
     log: &Path,
@@ -159,91 +164,66 @@ fn replay(
     mut progress: impl FnMut(u64),
 ) -> Result<(Continuation, Newest), StorageError> {
     std::thread::scope(|scope| {
-        let (sender, chunks) = bounded(READ_AHEAD_CHUNKS);
+        let (sender, batches) = bounded(READ_AHEAD_BATCHES);
+        let planner = Planner::new(tree);
         let reader = std::thread::Builder::new()
             .name("replay".to_owned())
-            .spawn_scoped(scope, move || read_chunks(selection, log, &sender))
+            .spawn_scoped(scope, move || read_batches(selection, log, planner, &sender))
             .map_err(StorageError::io("start the reader thread for", log))?;
 
+        let mut replayer = Replayer::default();
         let mut replayed = 0;
         let mut newest = VecDeque::new();
-        for chunk in chunks {
-            apply_chunk(&chunk, tree, later);
-            replayed += chunk.ends.len() as u64;
+        let mut apply = |batch: TxnBatch| {
+            replayer.apply(tree, &batch, |entry, tree| later.observe(entry, tree.digest()));
+            replayed += batch.len() as u64;
             progress(replayed);
 
-            newest.push_back(chunk);
-            evict_old_chunks(&mut newest);
+            newest.push_back(batch);
+            evict_old_batches(&mut newest);
+        };
+
+        let mut batches = batches.into_iter().peekable();
+        batches.by_ref().take(PREFAULTED_BATCHES_MIN).for_each(&mut apply);
+        if batches.peek().is_some() {
+            with_prefaulting(|| batches.for_each(apply));
         }
 
         let continuation = reader.join().expect("the reader thread does not panic")?;
         assert_eq!(replayed, continuation.log.records, "each transaction after the snapshot is applied once");
-        Ok((continuation, newest.iter().flat_map(TxnChunk::entries).collect()))
+        let with_zxid = |record: &[u8]| (TxnHeader::peek(record).expect("it was decoded").zxid, record.to_vec());
+        Ok((continuation, newest.iter().flat_map(TxnBatch::records).map(with_zxid).collect()))
     })
 }
 
-/// Reads the log after the base snapshot, and sends its transactions in chunks.
-fn read_chunks(selection: &Selection, log: &Path, sender: &Sender<TxnChunk>) -> Result<Continuation, StorageError> {
-    let mut chunk = TxnChunk::default();
+/// Reads the log after the base snapshot, and sends its transactions in batches.
+fn read_batches(
+    selection: &Selection,
+    log: &Path,
+    mut planner: Planner,
+    sender: &Sender<TxnBatch>,
+) -> Result<Continuation, StorageError> {
+    let mut batch = TxnBatch::default();
     let result = selection.read_log(Some(log), |record| {
-        chunk.bytes.extend_from_slice(record.bytes);
-        chunk.ends.push(chunk.bytes.len());
-        if chunk.bytes.len() >= CHUNK_BYTES {
-            let _ = sender.send(std::mem::take(&mut chunk));
+        planner.push(&mut batch, &record.entry, record.bytes);
+        if batch.bytes() >= BATCH_BYTES {
+            let _ = sender.send(std::mem::take(&mut batch));
         }
     });
 
-    let _ = sender.send(chunk);
+    let _ = sender.send(batch);
     result
 }
 
-fn apply_chunk(chunk: &TxnChunk, tree: &mut Tree, later: &mut LaterDigests) {
-    assert_eq!(chunk.ends.last().copied().unwrap_or(0), chunk.bytes.len(), "a chunk holds whole transactions");
-
-    let mut records = chunk.records();
-    while records.len() > 0 {
-        let prefetched = tree.prefetch_txns(records.clone());
-        assert!(prefetched > 0, "the replay makes progress");
-        for record in records.by_ref().take(prefetched) {
-            let entry = TxnEntry::decode(record).expect("the reader has decoded it before");
-            tree.apply(&entry, None);
-            later.observe(&entry, tree.digest());
-        }
-    }
-}
-
-/// Drops the oldest chunks as far as [`NEWEST`] allows, or [`NEWEST_BYTES`] requires.
-fn evict_old_chunks(chunks: &mut VecDeque<TxnChunk>) {
-    while chunks.len() > 1 {
-        let later_records: usize = chunks.iter().skip(1).map(|chunk| chunk.ends.len()).sum();
-        let bytes: usize = chunks.iter().map(|chunk| chunk.bytes.len()).sum();
+/// Drops the oldest batches as far as [`NEWEST`] allows, or [`NEWEST_BYTES`] requires.
+fn evict_old_batches(batches: &mut VecDeque<TxnBatch>) {
+    while batches.len() > 1 {
+        let later_records: usize = batches.iter().skip(1).map(TxnBatch::len).sum();
+        let bytes: usize = batches.iter().map(TxnBatch::bytes).sum();
         if later_records < NEWEST && bytes <= NEWEST_BYTES {
             break;
         }
-        chunks.pop_front();
-    }
-}
-
-/// Encoded transactions, one after the other, and the offset where each ends.
-#[derive(Default)]
-struct TxnChunk {
-    bytes: Vec<u8>,
-    ends: Vec<usize>,
-}
-
-impl TxnChunk {
-    fn records(&self) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
-        self.ends.iter().enumerate().map(|(index, end)| {
-            let begin = if index == 0 { 0 } else { self.ends[index - 1] };
-            &self.bytes[begin..*end]
-        })
-    }
-
-    fn entries(&self) -> impl Iterator<Item = (Zxid, Vec<u8>)> + '_ {
-        self.records().map(|bytes| {
-            let entry = TxnEntry::decode(bytes).expect("the reader has decoded it before");
-            (entry.header.zxid, bytes.to_vec())
-        })
+        batches.pop_front();
     }
 }
 

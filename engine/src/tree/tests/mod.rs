@@ -6,7 +6,7 @@ use super::apply::{self, CHECKED};
 use super::*;
 use corral_proto::jute::put_string;
 use corral_proto::txn::CreateTxn;
-use corral_proto::{SubTxns, Txn, TxnEntry, TxnHeader, Xid};
+use corral_proto::{EventType, SubTxns, Txn, TxnEntry, TxnHeader, Xid};
 use proptest::prelude::*;
 
 pub(super) fn header(zxid: i64) -> TxnHeader {

@@ -7,11 +7,11 @@
 //! **Invariants**: a delivery is queued before the tree's write lock is released, so a worker that reads the
 //! tree finds everything that led to this state in its queue; replies and changes are each in zxid order.
 
+use super::changes::Changes;
 use super::hold::{HoldLimits, ReleaseReason};
 use super::watch::WatchKind;
 use crate::requests::session::ConnId;
 use crate::stages::TimedWrite;
-use corral_engine::tree::Change;
 use corral_proto::keeper::Features;
 use corral_proto::{OpCode, SessionId, Xid, Zxid};
 use std::ops::Range;
@@ -21,8 +21,8 @@ use std::time::Duration;
 /// The results of one step for one worker.
 #[derive(Debug, Default)]
 pub struct Delivery {
-    /// The changes of the tree, if one of them may concern a watch or a long read of this worker.
-    pub changes: Option<Arc<[Change]>>,
+    /// The changes that some worker needs, if one of them may concern a watch or a long read of this one.
+    pub changes: Option<Arc<Changes>>,
     /// Messages for connections of this worker, in order.
     pub items: Vec<Item>,
     /// The encoded replies. Each [`Item::Reply`] names its range.

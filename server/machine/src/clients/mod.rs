@@ -3,6 +3,7 @@
 //!
 //! **Not here**: how requests are carried out ([`crate::replica`]), sockets (`corral_server::process`).
 
+pub mod changes;
 pub mod delivery;
 pub mod hold;
 pub mod session_passwords;

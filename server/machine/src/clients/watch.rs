@@ -12,18 +12,18 @@
 //!
 //! **Invariants**: a connection gets at most one event per change, even if several of its watches match; a
 //! closed connection leaves nothing behind; the filter, if there is one, has an entry for each kind of watch on each
-//! path, and one for each recursive watch.
+//! path, one for each recursive watch, and one for each expected watch; a change visits only the watchers that it fires.
 //!
 //! **Not here**: whether the connection may read the node (the worker checks the access control list in the
 //! change), encoding.
 
 mod listing;
 
-use super::watch_filter::{FilterEntries, Scope};
+use super::watch_filter::{FilterEntries, FilterKey, Scope};
 use super::watch_index::WatchIndex;
 use crate::mutation::{self, Mutation};
 use corral_engine::slots::Slots;
-use corral_engine::tree::{Change, path};
+use corral_engine::tree::path;
 use corral_proto::EventType;
 use corral_proto::request::WatcherType;
 use foldhash::fast::FixedState;
@@ -42,7 +42,7 @@ pub enum WatchKind {
 }
 
 impl WatchKind {
-    fn scope(self) -> Scope {
+    pub(super) fn scope(self) -> Scope {
         match self {
             WatchKind::Data => Scope::Data,
             WatchKind::Child => Scope::Children,
@@ -130,10 +130,13 @@ pub struct Watches {
     listing: u16,
     /// The watcher of a connection that is listed next.
     cursor: Number,
-    /// The number of recursive watches. If it is 0, the ancestors of a changed node need no search.
-    recursive: usize,
+    /// The path and the connection of each recursive watch. Without any, the ancestors of a changed node need no
+    /// search.
+    recursive: BTreeSet<(Number, u32)>,
     /// Length in bytes of the longest path that ever had a recursive watch. Longer ancestors need no search either.
     longest_recursive: usize,
+    /// See [`Watches::expect`].
+    expected: usize,
     filter: Option<FilterEntries>,
 }
 
@@ -151,8 +154,9 @@ impl Watches {
             counts: Vec::new(),
             listing: 0,
             cursor: NONE,
-            recursive: 0,
+            recursive: BTreeSet::new(),
             longest_recursive: 0,
+            expected: 0,
             filter: None,
         }
     }
@@ -161,6 +165,33 @@ impl Watches {
     pub(super) fn publish_to(&mut self, filter: FilterEntries) {
         assert!(self.is_empty(), "the filter would miss the existing watches");
         self.filter = Some(filter);
+    }
+
+    /// Enters a watch into the filter that a read on another core may set.
+    pub(super) fn expect(&mut self, key: FilterKey) {
+        if mutation::is_on(Mutation::PiggybackedWatchesMissChanges) {
+            return;
+        }
+        self.expected += 1;
+        if let Some(filter) = &mut self.filter {
+            filter.insert_key(key);
+        }
+    }
+
+    /// Undoes [`Watches::expect`].
+    pub(super) fn forget(&mut self, key: FilterKey) {
+        if mutation::is_on(Mutation::PiggybackedWatchesMissChanges) {
+            return;
+        }
+        self.expected -= 1;
+        if let Some(filter) = &mut self.filter {
+            filter.remove_key(key);
+        }
+    }
+
+    /// Returns true if a watch is expected.
+    pub fn expects_any(&self) -> bool {
+        self.expected > 0
     }
 
     /// Connection `slot` watches for the next change of this kind at `path`.
@@ -273,27 +304,27 @@ impl Watches {
         self.by_key.remove(number, self.hasher.hash_one(key));
     }
 
-    /// The watchers of a path, newest first.
-    fn of_path(&self, watched: Number, kind: WatchKind) -> impl Iterator<Item = (Number, Watcher)> {
-        let one = |number: Number| self.watchers.get(number).map(|watcher| (number, *watcher));
-        let first = self.watched[watched].first[kind as usize];
-        std::iter::successors(one(first), move |(_, watcher)| one(watcher.older_here))
-    }
-
     /// Accounts for a change of the modes of one watcher of a path.
     fn count_change(&mut self, slot: u32, watched: Number, before: u8, after: u8) {
-        let recursive = |modes: u8| usize::from(modes & WatchMode::Recursive as u8 != 0);
         self.count = self.count + after.count_ones() as usize - before.count_ones() as usize;
         let own = &mut self.counts[slot as usize];
         *own = *own + after.count_ones() - before.count_ones();
-        self.recursive = self.recursive + recursive(after) - recursive(before);
 
-        if let Some(filter) = &mut self.filter {
-            match (recursive(before), recursive(after)) {
-                (0, 1) => filter.insert(Scope::Subtree, &self.watched[watched].path),
-                (1, 0) => filter.remove(Scope::Subtree, &self.watched[watched].path),
-                _ => {}
+        let is_recursive = |modes: u8| modes & WatchMode::Recursive as u8 != 0;
+        match (is_recursive(before), is_recursive(after)) {
+            (false, true) => {
+                self.recursive.insert((watched, slot));
+                if let Some(filter) = &mut self.filter {
+                    filter.insert(Scope::Subtree, &self.watched[watched].path);
+                }
             }
+            (true, false) => {
+                self.recursive.remove(&(watched, slot));
+                if let Some(filter) = &mut self.filter {
+                    filter.remove(Scope::Subtree, &self.watched[watched].path);
+                }
+            }
+            _ => {}
         }
     }
 
@@ -310,18 +341,17 @@ impl Watches {
             .map(|watcher| DataWatch { slot: watcher.slot, path: &self.watched[watcher.watched].path })
     }
 
-    /// Returns the connections that get an event for `change`, in the order of their registration. Removes
-    /// the watches that fire once.
-    pub fn fire(&mut self, change: &Change) -> SmallVec<[u32; 2]> {
+    /// Returns the connections that get an `event` for a change at `path`. Removes the watches that fire once.
+    pub fn fire(&mut self, event: EventType, path: &str) -> SmallVec<[u32; 2]> {
         let mut notified = SmallVec::new();
-        let kinds: &[WatchKind] = match change.kind {
+        let kinds: &[WatchKind] = match event {
             EventType::NodeCreated | EventType::NodeDataChanged => &[WatchKind::Data],
             EventType::NodeChildrenChanged => &[WatchKind::Child],
             EventType::NodeDeleted => &[WatchKind::Data, WatchKind::Child],
         };
 
         for (nth, kind) in kinds.iter().enumerate() {
-            let watchers = self.trigger(*kind, &change.path);
+            let watchers = self.trigger(*kind, path);
             // One kind names each connection only once, so only the second kind needs this check.
             if nth == 0 {
                 notified = watchers;
@@ -330,8 +360,8 @@ impl Watches {
             }
 
             let skips_ancestors = mutation::is_on(Mutation::RecursiveWatchesStayAtTheTop);
-            if *kind == WatchKind::Data && self.recursive > 0 && !skips_ancestors {
-                self.add_recursive_watchers(&change.path, &mut notified);
+            if *kind == WatchKind::Data && !self.recursive.is_empty() && !skips_ancestors {
+                self.add_recursive_watchers(path, &mut notified);
             }
         }
         notified
@@ -349,10 +379,8 @@ impl Watches {
             }
             let Some(watched) = self.find(parent) else { continue };
 
-            let watchers = self.of_path(watched, WatchKind::Data);
-            let recursive = watchers.filter(|(_, watcher)| watcher.modes & WatchMode::Recursive as u8 != 0);
-            let mut slots: SmallVec<[u32; 2]> = recursive.map(|(_, watcher)| watcher.slot).collect();
-            slots.reverse();
+            let watches = self.recursive.range((watched, 0)..=(watched, u32::MAX));
+            let slots: SmallVec<[u32; 2]> = watches.map(|(_, slot)| *slot).collect();
             add_new(notified, &slots);
         }
     }
@@ -520,15 +548,8 @@ fn add_new<Slot: Copy + Ord>(notified: &mut SmallVec<[Slot; 2]>, slots: &[Slot])
 #[cfg(test)]
 mod tests {
     use super::*;
-    use corral_engine::tree::child_list::Position;
-    use corral_proto::Zxid;
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
-    use std::sync::Arc;
-
-    fn change(kind: EventType, path: &str) -> Change {
-        Change { zxid: Zxid(1), kind, path: path.into(), acl: Arc::new([]), position: Position::ROOT }
-    }
 
     #[test]
     fn a_watch_fires_once_and_a_deletion_gives_one_event() {
@@ -538,10 +559,25 @@ mod tests {
         watches.add(WatchKind::Child, "/a", 1);
         watches.add(WatchKind::Child, "/a", 2);
         assert_eq!(watches.len(), 3);
-        assert!(watches.fire(&change(EventType::NodeDataChanged, "/b")).is_empty());
-        assert_eq!(watches.fire(&change(EventType::NodeDeleted, "/a")).as_slice(), [1, 2]);
+        assert!(watches.fire(EventType::NodeDataChanged, "/b").is_empty());
+        assert_eq!(watches.fire(EventType::NodeDeleted, "/a").as_slice(), [1, 2]);
         assert!(watches.is_empty());
         assert!(watches.watchers.is_empty());
+    }
+
+    #[test]
+    fn only_the_recursive_watchers_of_an_ancestor_are_listed_for_its_descendants() {
+        let mut watches = Watches::new(1);
+        for slot in 0..100 {
+            watches.add(WatchKind::Data, "/a", slot);
+        }
+        watches.add_recursive("/a", 7);
+        watches.add_recursive("/other", 8);
+        assert_eq!(watches.recursive.len(), 2);
+        assert_eq!(watches.fire(EventType::NodeCreated, "/a/b").as_slice(), [7]);
+
+        assert_eq!(watches.fire(EventType::NodeDataChanged, "/a").len(), 100);
+        assert_eq!(watches.fire(EventType::NodeDeleted, "/a/b").as_slice(), [7]);
     }
 
     #[test]
@@ -553,7 +589,7 @@ mod tests {
         assert!(watches.close(1, usize::MAX));
         assert!(watches.close(9, usize::MAX));
         assert_eq!(watches.len(), 1);
-        assert_eq!(watches.fire(&change(EventType::NodeChildrenChanged, "/a")).as_slice(), [2]);
+        assert_eq!(watches.fire(EventType::NodeChildrenChanged, "/a").as_slice(), [2]);
         assert!(watches.index.is_empty());
         assert!(watches.watched.is_empty());
         assert!(watches.by_conn.is_empty());
@@ -567,7 +603,7 @@ mod tests {
         watches.add_recursive("/", 3);
         watches.add(WatchKind::Data, "/a/b", 2);
         assert_eq!(watches.len(), 5);
-        let mut fire = |kind, path| watches.fire(&change(kind, path)).into_vec();
+        let mut fire = |kind, path| watches.fire(kind, path).into_vec();
         for _ in 0..2 {
             assert_eq!(fire(EventType::NodeDataChanged, "/a"), [1, 2, 3]);
             assert_eq!(fire(EventType::NodeCreated, "/a/b"), [2, 3], "one event for two watches");
@@ -580,7 +616,7 @@ mod tests {
             assert!(watches.close(slot, usize::MAX));
         }
         assert!(watches.is_empty());
-        assert!(watches.recursive == 0);
+        assert!(watches.recursive.is_empty());
         assert!(watches.watchers.is_empty());
     }
 
@@ -592,7 +628,7 @@ mod tests {
         watches.add_recursive("/", 2);
         let deep = "/a".repeat(10_000);
         for _ in 0..1000 {
-            assert_eq!(watches.fire(&change(EventType::NodeDataChanged, &deep)).as_slice(), [1, 2]);
+            assert_eq!(watches.fire(EventType::NodeDataChanged, &deep).as_slice(), [1, 2]);
         }
     }
 
@@ -637,12 +673,12 @@ mod tests {
             for slot in 0..CLIENTS {
                 watches.add(WatchKind::Child, "/a", slot);
             }
-            assert_eq!(watches.fire(&change(EventType::NodeDeleted, "/a")).len(), CLIENTS as usize);
+            assert_eq!(watches.fire(EventType::NodeDeleted, "/a").len(), CLIENTS as usize);
         }
         for slot in 0..CLIENTS {
             watches.add_recursive("/a", slot);
         }
-        assert_eq!(watches.fire(&change(EventType::NodeCreated, "/a/b")).len(), CLIENTS as usize);
+        assert_eq!(watches.fire(EventType::NodeCreated, "/a/b").len(), CLIENTS as usize);
         for slot in 0..CLIENTS {
             assert!(watches.close(slot, usize::MAX));
         }
@@ -679,7 +715,7 @@ mod tests {
             }
         }
         for path in &paths {
-            assert_eq!(watches.fire(&change(EventType::NodeDataChanged, path)).len(), MANY as usize);
+            assert_eq!(watches.fire(EventType::NodeDataChanged, path).len(), MANY as usize);
             for slot in 0..MANY {
                 watches.add(WatchKind::Data, path, slot);
             }
@@ -715,7 +751,7 @@ mod tests {
                         .filter(|watch| (watch.1, watch.2) == (path, gone))
                         .map(|(slot, ..)| *slot)
                         .collect();
-                    assert_eq!(watches.fire(&change(event, path)).as_slice(), expected);
+                    assert_eq!(watches.fire(event, path).as_slice(), expected);
                     list.retain(|watch| (watch.1, watch.2) != (path, gone));
                 }
                 1 => {

@@ -1,18 +1,18 @@
-//! A counting Bloom filter of the paths that each core watches, so that a write wakes only the cores that may have to
-//! send an event.
+//! A counting Bloom filter of the paths that each core watches, so that a change is copied, and a core woken, only if an
+//! event may have to be sent.
 //!
 //! The bits are shared and bit-sliced: a bucket has one bit for each core, side by side, so one lookup answers for 64
 //! cores. Each core keeps its counters to itself, and clears a bit when its counter returns to zero. Counters never
 //! saturate, so the false positive rate depends only on the watches that exist now. A false positive costs a needless
 //! wake-up.
 //!
-//! **Invariant**: there are no false negatives. A core adds entries only under the tree's read lock, and `core-0` looks
-//! changes up under the write lock, which orders the two. An entry may be removed at any time.
+//! **Invariant**: there are no false negatives. `core-0` looks changes up under the tree's write lock. A core adds an
+//! entry under the read lock, or before it hands the read with that watch to `core-0`. Either orders the two. An entry
+//! may be removed at any time.
 //!
 //! **Not here**: which watches really fire ([`super::watch`]), and who is woken ([`crate::machine`]).
 
 use crate::mutation::{self, Mutation};
-use corral_engine::tree::Change;
 use corral_proto::EventType;
 use foldhash::quality::FixedState;
 use smallvec::{SmallVec, smallvec};
@@ -41,6 +41,37 @@ pub(super) enum Scope {
     Subtree,
 }
 
+/// The hash of an entry. It needs no secret seed, because a client that provokes collisions only causes false
+/// positives.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FilterKey(u64);
+
+impl FilterKey {
+    pub(super) fn new(scope: Scope, path: &[u8]) -> FilterKey {
+        FilterKey::of_path(path).within(scope)
+    }
+
+    fn of_path(path: &[u8]) -> FilterKey {
+        FilterKey(FixedState::with_seed(0).hash_one(path))
+    }
+
+    fn within(self, scope: Scope) -> FilterKey {
+        FilterKey(self.0 ^ (scope as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15))
+    }
+}
+
+/// The changes of the tree that a core needs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Interest {
+    /// It has no watches.
+    #[default]
+    None,
+    /// Those that pass the filter.
+    Watched,
+    /// All of them, because a long read is in progress.
+    All,
+}
+
 /// The shared bits of all cores.
 pub struct WatchFilter {
     words: Box<[AtomicU64]>,
@@ -49,13 +80,25 @@ pub struct WatchFilter {
     stride: usize,
     /// The number of [`Scope::Subtree`] entries. Without any, the ancestors of a changed node need no lookup.
     subtrees: AtomicUsize,
+    /// The same for each length of their paths.
+    subtrees_by_len: [AtomicUsize; SUBTREE_PATH_MAX + 1],
 }
 
-/// The result of a lookup: one bit for each core.
+/// One bit for each core.
 pub struct CoreSet(SmallVec<[u64; 1]>);
 
 impl CoreSet {
-    /// Returns true if the core may have a matching watch.
+    /// An empty set for this number of cores.
+    pub fn new(cores: usize) -> CoreSet {
+        CoreSet(smallvec![0; cores.div_ceil(64)])
+    }
+
+    /// Adds a core.
+    pub fn insert(&mut self, core: usize) {
+        self.0[core / 64] |= 1 << (core % 64);
+    }
+
+    /// Returns true if the set has this core.
     pub fn contains(&self, core: usize) -> bool {
         self.0[core / 64] & (1 << (core % 64)) != 0
     }
@@ -67,46 +110,50 @@ impl WatchFilter {
         assert!(buckets.is_power_of_two() && buckets <= 1 << PROBE_BITS, "a part of the hash chooses the bucket");
         let stride = cores.next_power_of_two();
         let words = (0..(buckets * stride).div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
-        WatchFilter { words, buckets, stride, subtrees: AtomicUsize::new(0) }
+        let subtrees_by_len = std::array::from_fn(|_| AtomicUsize::new(0));
+        WatchFilter { words, buckets, stride, subtrees: AtomicUsize::new(0), subtrees_by_len }
     }
 
-    /// The cores that may have a watch that one of these changes fires.
-    pub fn matching_cores(&self, changes: &[Change]) -> CoreSet {
-        let mut cores = CoreSet(smallvec![0; self.stride.div_ceil(64)]);
-        let has_subtrees = self.subtrees.load(Relaxed) > 0 && !mutation::is_on(Mutation::FiltersIgnoreRecursiveWatches);
+    /// Adds the cores that may have a watch which this change fires. Returns false if there is none.
+    pub fn find_watchers(&self, kind: EventType, path: &str, cores: &mut CoreSet) -> bool {
+        let path = path.as_bytes();
+        let key = FilterKey::of_path(path);
+        let mut is_found = false;
+        if matches!(kind, EventType::NodeChildrenChanged | EventType::NodeDeleted) {
+            is_found |= self.look_up(key.within(Scope::Children), cores);
+        }
+        if kind == EventType::NodeChildrenChanged {
+            return is_found;
+        }
 
-        for change in changes {
-            let path = change.path.as_bytes();
-            if matches!(change.kind, EventType::NodeChildrenChanged | EventType::NodeDeleted) {
-                self.look_up(Scope::Children, path, &mut cores);
-            }
-            if change.kind != EventType::NodeChildrenChanged {
-                self.look_up(Scope::Data, path, &mut cores);
-                if has_subtrees {
-                    for ancestor in short_ancestors(path) {
-                        self.look_up(Scope::Subtree, ancestor, &mut cores);
-                    }
-                }
+        is_found |= self.look_up(key.within(Scope::Data), cores);
+        if self.subtrees.load(Relaxed) > 0 && !mutation::is_on(Mutation::FiltersIgnoreRecursiveWatches) {
+            for ancestor in short_ancestors(path).filter(|path| self.subtrees_by_len[path.len()].load(Relaxed) > 0) {
+                is_found |= self.look_up(FilterKey::new(Scope::Subtree, ancestor), cores);
             }
         }
-        cores
+        is_found
     }
 
-    /// Adds the cores that may have this entry.
-    fn look_up(&self, scope: Scope, path: &[u8], cores: &mut CoreSet) {
-        let buckets = self.buckets_of(scope, path);
-        for (group, found) in cores.0.iter_mut().enumerate() {
+    /// Adds the cores that may have this entry. Returns false if there is none.
+    #[inline]
+    fn look_up(&self, key: FilterKey, cores: &mut CoreSet) -> bool {
+        let buckets = self.buckets_of(key);
+        let bits_of_bucket = u64::MAX >> (64 - self.stride.min(64));
+        let mut is_found = false;
+        for (group, known) in cores.0.iter_mut().enumerate() {
             let bits = |bucket: usize| {
                 let (word, shift) = self.locate(bucket, 64 * group);
                 word.load(Relaxed) >> shift
             };
-            *found |= buckets.into_iter().fold(u64::MAX, |all, bucket| all & bits(bucket));
+            let found = buckets.into_iter().fold(bits_of_bucket, |all, bucket| all & bits(bucket));
+            *known |= found;
+            is_found |= found != 0;
         }
+        is_found
     }
 
-    /// The hash needs no secret seed, because a client that provokes collisions only causes false positives.
-    fn buckets_of(&self, scope: Scope, path: &[u8]) -> [usize; PROBES] {
-        let hash = FixedState::with_seed(0).hash_one((scope as u8, path));
+    fn buckets_of(&self, FilterKey(hash): FilterKey) -> [usize; PROBES] {
         std::array::from_fn(|probe| (hash >> (probe * PROBE_BITS)) as usize & (self.buckets - 1))
     }
 
@@ -117,9 +164,18 @@ impl WatchFilter {
     }
 }
 
+/// The path under which a watch is entered.
+fn entered_path(scope: Scope, path: &str) -> &[u8] {
+    let path = path.as_bytes();
+    if scope != Scope::Subtree || path.len() <= SUBTREE_PATH_MAX {
+        return path;
+    }
+    short_ancestors(path).last().unwrap_or_default()
+}
+
 /// The ancestors of a node whose paths have at most [`SUBTREE_PATH_MAX`] bytes, beginning with the root.
 fn short_ancestors(path: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let ends = (0..path.len().min(SUBTREE_PATH_MAX + 1)).filter(move |at| path[*at] == b'/');
+    let ends = memchr::memchr_iter(b'/', &path[..path.len().min(SUBTREE_PATH_MAX + 1)]);
     ends.map(move |end| &path[..end.max(1)])
 }
 
@@ -139,24 +195,23 @@ impl FilterEntries {
         FilterEntries { filter, core, counters: Vec::new(), overflow: BTreeMap::new() }
     }
 
-    fn buckets_of(&self, scope: Scope, path: &str) -> [usize; PROBES] {
-        let mut path = path.as_bytes();
-        if scope == Scope::Subtree && path.len() > SUBTREE_PATH_MAX {
-            path = short_ancestors(path).last().unwrap_or(path);
-        }
-        self.filter.buckets_of(scope, path)
-    }
-
     /// Adds an entry. The caller holds the tree's lock.
     pub(super) fn insert(&mut self, scope: Scope, path: &str) {
+        let path = entered_path(scope, path);
+        if scope == Scope::Subtree {
+            self.filter.subtrees.fetch_add(1, Relaxed);
+            self.filter.subtrees_by_len[path.len()].fetch_add(1, Relaxed);
+        }
+        self.insert_key(FilterKey::new(scope, path));
+    }
+
+    /// Adds an entry that is not for a subtree.
+    pub(super) fn insert_key(&mut self, key: FilterKey) {
         if self.counters.is_empty() {
             self.counters = vec![0; self.filter.buckets];
         }
-        if scope == Scope::Subtree {
-            self.filter.subtrees.fetch_add(1, Relaxed);
-        }
 
-        for bucket in self.buckets_of(scope, path) {
+        for bucket in self.filter.buckets_of(key) {
             match self.counters[bucket].checked_add(1) {
                 Some(count) => self.counters[bucket] = count,
                 None => *self.overflow.entry(bucket).or_default() += 1,
@@ -170,11 +225,17 @@ impl FilterEntries {
 
     /// Removes an entry that was added.
     pub(super) fn remove(&mut self, scope: Scope, path: &str) {
+        let path = entered_path(scope, path);
         if scope == Scope::Subtree {
             self.filter.subtrees.fetch_sub(1, Relaxed);
+            self.filter.subtrees_by_len[path.len()].fetch_sub(1, Relaxed);
         }
+        self.remove_key(FilterKey::new(scope, path));
+    }
 
-        for bucket in self.buckets_of(scope, path) {
+    /// Undoes [`FilterEntries::insert_key`].
+    pub(super) fn remove_key(&mut self, key: FilterKey) {
+        for bucket in self.filter.buckets_of(key) {
             match self.overflow.get_mut(&bucket) {
                 Some(1) => {
                     self.overflow.remove(&bucket);
@@ -194,15 +255,16 @@ impl FilterEntries {
 mod tests {
     use super::*;
     use crate::clients::watch::{WatchKind, Watches};
-    use corral_engine::tree::child_list::Position;
-    use corral_proto::Zxid;
     use corral_proto::request::WatcherType;
     use rand::rngs::SmallRng;
     use rand::seq::IndexedRandom;
     use rand::{Rng, SeedableRng};
 
-    fn change(kind: EventType, path: &str) -> [Change; 1] {
-        [Change { zxid: Zxid(1), kind, path: path.into(), acl: Arc::new([]), position: Position::ROOT }]
+    fn is_found(filter: &WatchFilter, kind: EventType, path: &str, core: usize) -> bool {
+        let mut cores = CoreSet::new(filter.stride);
+        let has_any = filter.find_watchers(kind, path, &mut cores);
+        assert_eq!(has_any, (0..filter.stride).any(|core| cores.contains(core)));
+        cores.contains(core)
     }
 
     fn watches_of(filter: &Arc<WatchFilter>, core: usize) -> Watches {
@@ -238,9 +300,9 @@ mod tests {
                     5 => _ = watches.close(slot, usize::MAX),
                     _ => {
                         let kinds = [NodeCreated, NodeDeleted, NodeDataChanged, NodeChildrenChanged];
-                        let changes = change(*kinds.choose(&mut random).unwrap(), path);
-                        let matches = filter.matching_cores(&changes).contains(*core);
-                        assert!(watches.fire(&changes[0]).is_empty() || matches, "{changes:?}");
+                        let kind = *kinds.choose(&mut random).unwrap();
+                        let matches = is_found(&filter, kind, path, *core);
+                        assert!(watches.fire(kind, path).is_empty() || matches, "{kind:?} {path}");
                     }
                 }
             }
@@ -262,8 +324,8 @@ mod tests {
         }
         watches.add_recursive("/watched", 1);
         let matches = |core: usize| {
-            let changes = (0..10_000).map(|number| change(EventType::NodeDataChanged, &format!("/other/{number}")));
-            changes.filter(|changes| filter.matching_cores(changes).contains(core)).count()
+            let paths = (0..10_000).map(|number| format!("/another/{number}"));
+            paths.filter(|path| is_found(&filter, EventType::NodeDataChanged, path, core)).count()
         };
         assert!(matches(2) < 400, "{}", matches(2));
         assert!(matches(1) == 0, "{}", matches(2));
@@ -278,7 +340,7 @@ mod tests {
             entries.insert(Scope::Data, "/a");
         }
         for _ in 0..1000 {
-            assert!(filter.matching_cores(&change(EventType::NodeCreated, "/a")).contains(1));
+            assert!(is_found(&filter, EventType::NodeCreated, "/a", 1));
             entries.remove(Scope::Data, "/a");
         }
         assert!(is_clear(&filter));

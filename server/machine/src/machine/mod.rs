@@ -281,6 +281,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
 
         driver.admit(now);
         driver.expire(now);
+        driver.continue_closing(now);
         driver.reap_expired_nodes(now);
         driver.receive_from_peers(now, environment)?;
         // If a link has been congested for a tick, mark some of its queued writes to fail with `ThrottledOp`.
@@ -299,9 +300,8 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
             driver.store_membership(later, environment)?;
         }
 
-        // The worker needs the list of tree changes only if it has watches or long reads in progress. The result
-        // is the *deliveries* for this core: the replies and watch events that `core-0` produces for a worker.
-        let local_deliveries = driver.apply(clients.worker.wants_changes(), later, environment);
+        // The result is the *deliveries* for this core: the replies and changes that `core-0` produces for a worker.
+        let local_deliveries = driver.apply(clients.worker.interest(), later, environment);
         driver.publish_role();
         clients.deliver(driver.intake(later), &local_deliveries, later);
 

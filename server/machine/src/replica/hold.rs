@@ -10,15 +10,16 @@
 //! move of a session is noticed ([`super::attachments`]).
 
 use super::attachments::Attachments;
+use super::closing::CLOSING_TIMEOUT_MS;
 use super::unanswered::{Forwarded, Unanswered, UnansweredRenewal, UnansweredSync};
 use super::{Now, PendingClient, Replica, Role, TxnOrigin, keeper};
+use crate::clients::changes::Changes;
 use crate::clients::hold::{HoldLimits, ReleaseReason};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::options::HoldOptions;
 use crate::requests::session::{ConnId, Owner, Sessions};
 use corral_engine::Tree;
-use corral_engine::tree::Change;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::keeper::Features;
 use corral_proto::peer::PeerState;
@@ -54,8 +55,7 @@ pub(super) struct Hold {
     /// The extensions of ClickHouse Keeper that its clients were offered.
     features: Features,
     pub(super) unanswered: Unanswered,
-    changes: Vec<Change>,
-    changes_bytes: usize,
+    changes: Changes,
 }
 
 impl Hold {
@@ -107,8 +107,7 @@ impl Replica {
             leader: if let Role::Following(following) = &role { following.leader } else { None },
             features: self.offered_features(&role),
             unanswered: self.take_unanswered(role),
-            changes: Vec::new(),
-            changes_bytes: 0,
+            changes: Changes::default(),
         }));
     }
 
@@ -131,6 +130,9 @@ impl Replica {
             attachment.has_moved |= matches!(leading.sessions.owner(session), Some(Owner::Learner(_)));
         }
         leading.resume_all_handshakes(&mut self.outbox);
+        for client in leading.closings.clients() {
+            self.release(client.conn, client.session, ReleaseReason::WriteLost);
+        }
 
         let mut unanswered = Unanswered::default();
         for sync in leading.syncs {
@@ -182,13 +184,12 @@ impl Replica {
             Probe::AnsweredFromHistory.hit();
             self.answer_syncs_before(tree, client);
         }
-        let mut changes = Vec::new();
-        self.apply_one(tree, now, Some(&mut changes));
+        let mut changes = self.hold.as_mut().map(|hold| std::mem::take(&mut hold.changes)).unwrap_or_default();
+        self.apply_one(tree, now, Some(&mut |change| changes.push(change)));
 
         let Some(hold) = &mut self.hold else { return };
-        hold.changes_bytes += changes.iter().map(|change| size_of::<Change>() + change.path.len()).sum::<usize>();
-        hold.changes.append(&mut changes);
-        if hold.changes_bytes > hold.options.changes_bytes_max {
+        hold.changes = changes;
+        if hold.changes.bytes() > hold.options.changes_bytes_max {
             self.close_clients(ReleaseReason::TooManyChanges);
         }
     }
@@ -229,7 +230,9 @@ impl Replica {
         self.release_lost_sessions(tree, hold.limits, now.uptime);
         self.outbox.resume();
         if !mutation::is_on(Mutation::HeldWatchesMissChanges) {
-            self.resumed_changes.extend(hold.changes);
+            for change in hold.changes.iter() {
+                self.resumed_changes.push(change);
+            }
         }
 
         let syncs = syncs.into_values().flatten().map(Resend::Sync);
@@ -280,7 +283,7 @@ impl Replica {
         for (session, attachment) in self.attachments.iter_mut() {
             let has_moved = attachment.has_moved && !mutation::is_on(Mutation::MovedSessionsAreResumed);
             let reason = match tree.sessions().get(&session) {
-                None => ReleaseReason::SessionEnded,
+                None | Some(&CLOSING_TIMEOUT_MS) => ReleaseReason::SessionEnded,
                 // Its worker has closed the connection, and its client may have given up its writes long ago.
                 Some(_) if limits.end_for(attachment.client.timeout_ms) <= now => ReleaseReason::Timeout,
                 Some(_) if has_moved => ReleaseReason::SessionMoved,

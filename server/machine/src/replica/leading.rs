@@ -6,8 +6,9 @@
 //! **Not here**: when transactions are committed ([`corral_zab`]), requests of clients ([`super::writes`]).
 
 use super::actions::ActionQueue;
+use super::closing::{CLOSING_TIMEOUT_MS, Closings};
 use super::outbox::Outbox;
-use super::{ReplicaOptions, WaitingSync, millis};
+use super::{ReplicaOptions, TxnOrigin, TxnSource, WaitingSync, millis};
 use crate::mutation::{self, Mutation};
 use crate::requests::reaper::Reaper;
 use crate::requests::sequencer::Sequencer;
@@ -35,6 +36,7 @@ pub(super) struct LeaderState {
     pub(super) sessions: Sessions,
     /// Only with local sessions.
     pub(super) closed_sessions: ClosedSessions,
+    pub(super) closings: Closings,
     pub(super) sequencer: Sequencer,
     pub(super) reaper: Reaper,
     /// The size in bytes of the newest, the smallest and the largest proposal.
@@ -59,6 +61,7 @@ impl LeaderState {
         LeaderState {
             sessions: Sessions::new(options.peer.tick),
             closed_sessions: ClosedSessions::new(&options.peer),
+            closings: Closings::default(),
             sequencer,
             reaper: Reaper::new(options.reaping, now),
             was_stale: false,
@@ -69,10 +72,14 @@ impl LeaderState {
         }
     }
 
-    /// Gives all sessions in the tree their full timeout.
+    /// Gives all sessions in the tree their full timeout, except for those that an earlier leader has begun to close.
     pub(super) fn serve(&mut self, tree: &Tree, now: Duration) {
         for (id, timeout_ms) in tree.sessions() {
             self.sessions.open(*id, millis(*timeout_ms), None, now);
+            if *timeout_ms == CLOSING_TIMEOUT_MS {
+                self.sessions.start_closing(*id);
+                self.closings.push(TxnSource::of_session(*id, TxnOrigin::Nobody));
+            }
         }
     }
 

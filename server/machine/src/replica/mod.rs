@@ -7,7 +7,8 @@
 //!
 //! - `protocol` drives ZAB and follows its changes of role;
 //! - `writes` sequences or forwards requests;
-//! - `sessions` opens, resumes and expires sessions, and `intervention` ends one for an operator.
+//! - `sessions` opens, resumes and expires sessions, `closing` ends those with many nodes, and `intervention` ends one
+//!   for an operator.
 //!
 //! They coordinate parts that own their state:
 //!
@@ -44,6 +45,7 @@
 mod actions;
 mod attachments;
 mod barrier;
+mod closing;
 mod following;
 mod hold;
 mod intervention;
@@ -69,12 +71,13 @@ pub use reconfig::with_logged_change;
 pub use stats::{ElectionCounters, ReplicaCounters};
 pub use txn_ages::TxnTimes;
 
+use crate::clients::changes::Changes;
 use crate::clients::delivery::Delivery;
 use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
 use crate::options::{AccessOptions, HoldOptions, ReaperOptions, SequencerOptions};
 use crate::requests::answer::build_reply;
-use crate::requests::audit::log_ephemerals;
+use crate::requests::authorizer::Authorizer;
 use crate::requests::outstanding::Outstanding;
 use crate::requests::session::{ConnId, Sessions};
 use crate::requests::throttle::{Throttle, ThrottleOptions};
@@ -83,8 +86,9 @@ use actions::ActionQueue;
 use attachments::{Attachments, ends_connection};
 use barrier::Barrier;
 use bytes::BytesMut;
+use closing::audit_deletions;
 use corral_engine::Tree;
-use corral_engine::tree::{Applied, Change, quota};
+use corral_engine::tree::{Applied, OnChange, quota};
 use corral_engine::txnlog::GroupCommit;
 use corral_engine::txnlog::group::RecordSlice;
 use corral_proto::response::Response;
@@ -169,6 +173,8 @@ enum Role {
 /// The state machine of a member.
 pub struct Replica {
     options: ReplicaOptions,
+    /// For the reads that come with a write.
+    access: Authorizer,
     zab: ZabPeer,
     role: Role,
     /// True while clients are served. Read-only clients do not count.
@@ -181,7 +187,7 @@ pub struct Replica {
     hold_options: Option<HoldOptions>,
     hold: Option<Box<Hold>>,
     /// The changes of a hold that has just ended. They go with the next delivery.
-    resumed_changes: Vec<Change>,
+    resumed_changes: Changes,
     /// The number of requests that its clients have sent.
     requests: u64,
     /// See [`Replica::await_end`].
@@ -280,6 +286,7 @@ impl Replica {
 
         let throttle = options.throttle.map(|throttle| Throttle::new(throttle, options.seed, now));
         let mut replica = Replica {
+            access: Authorizer::new(options.access.clone()),
             zab,
             role: Role::Idle,
             serving: false,
@@ -289,7 +296,7 @@ impl Replica {
             attachments: Attachments::default(),
             hold_options: None,
             hold: None,
-            resumed_changes: Vec::new(),
+            resumed_changes: Changes::default(),
             requests: 0,
             awaited_end: None,
             barrier: None,
@@ -366,17 +373,17 @@ impl Replica {
     }
 
     /// Applies committed transactions to the tree and creates the replies, until one of the `limits` is reached.
-    /// If `changes` is given, adds the changes for watches to it.
+    /// Passes the changes for watches to `on_change`, if that is given.
     pub fn apply(
         &mut self,
         tree: &mut Tree,
         limits: ApplyLimits,
         now: Duration,
-        mut changes: Option<&mut Vec<Change>>,
+        mut on_change: Option<&mut OnChange<'_>>,
     ) {
-        let mut resumed_changes = std::mem::take(&mut self.resumed_changes);
-        if let Some(changes) = &mut changes {
-            changes.append(&mut resumed_changes);
+        let resumed_changes = std::mem::take(&mut self.resumed_changes);
+        if let Some(on_change) = &mut on_change {
+            resumed_changes.iter().for_each(on_change);
         }
 
         let mut applied_bytes = 0;
@@ -393,7 +400,7 @@ impl Replica {
 
             // A `sync` is answered in order: after the writes before it, and before those after it.
             self.answer_syncs(tree);
-            applied_bytes += self.apply_one(tree, now, changes.as_deref_mut());
+            applied_bytes += self.apply_one(tree, now, on_change.as_deref_mut());
             self.compare(tree, now);
         }
 
@@ -492,7 +499,7 @@ impl Replica {
     }
 
     /// Applies the oldest proposal and creates its replies. Returns the size of its record.
-    fn apply_one(&mut self, tree: &mut Tree, now: Duration, changes: Option<&mut Vec<Change>>) -> usize {
+    fn apply_one(&mut self, tree: &mut Tree, now: Duration, on_change: Option<&mut OnChange<'_>>) -> usize {
         let Proposal { zxid, from, record, mut reads, .. } =
             self.proposals.pop().expect("the caller has checked that there is one");
         // On a leader, a quorum of others may be faster than the leader's own disk. A learner reports a
@@ -515,18 +522,16 @@ impl Replica {
         if !mutation::is_on(Mutation::ReadsSeeTheWriteBehindThem)
             && let Some(reads) = reads.take()
         {
-            self.outbox.answer_reads(tree, &self.options.access, reads);
+            self.outbox.answer_reads(tree, &self.access, reads);
         }
-        if matches!(entry.txn, Txn::CloseSession { .. })
-            && let Some(user) = &self.options.access.audited_by
-        {
-            log_ephemerals(user, entry.header.session, &tree.ephemerals(entry.header.session));
+        if let Some(user) = &self.options.access.audited_by {
+            audit_deletions(user, tree, &entry, &parts);
         }
 
         let is_own = leads && self.serving;
         let applied = match self.outstanding_txns() {
-            Some(outstanding) => tree.apply_planned(&entry, &parts, outstanding.plan(zxid), changes),
-            None => tree.apply_planned(&entry, &parts, std::iter::empty(), changes),
+            Some(outstanding) => tree.apply_observed(&entry, &parts, outstanding.plan(zxid), on_change),
+            None => tree.apply_observed(&entry, &parts, std::iter::empty(), on_change),
         };
         assert!(
             !is_own || entry.digest.is_none_or(|digest| digest == tree.digest()),
@@ -541,7 +546,7 @@ impl Replica {
 
         // Only the mutation leaves reads unanswered until now.
         if let Some(reads) = reads {
-            self.outbox.answer_reads(tree, &self.options.access, reads);
+            self.outbox.answer_reads(tree, &self.access, reads);
         }
         debug_assert!(tree.last_applied() >= zxid, "a transaction is in the tree before it is answered");
         self.complete_request(&entry, &parts, &applied, from, now);
@@ -692,7 +697,7 @@ impl Replica {
 
     /// Takes what must be delivered to worker `core` since the last call, including `changes`. `applied` is
     /// the time at which they were in the tree.
-    pub fn take_delivery(&mut self, core: usize, changes: Option<&Arc<[Change]>>, applied: Duration) -> Delivery {
+    pub fn take_delivery(&mut self, core: usize, changes: Option<&Arc<Changes>>, applied: Duration) -> Delivery {
         Delivery { changes: changes.cloned(), applied, ..self.outbox.take(core) }
     }
 

@@ -10,8 +10,8 @@ use super::PendingClient;
 use crate::clients::delivery::{Delivery, Item};
 use crate::clients::hold::{HoldLimits, ReleaseReason};
 use crate::clients::worker::{View, answer_piggybacked};
-use crate::options::AccessOptions;
 use crate::requests::ReadsWithWrite;
+use crate::requests::authorizer::Authorizer;
 use crate::requests::session::ConnId;
 use corral_engine::Tree;
 use corral_net::put_frame;
@@ -47,7 +47,7 @@ impl Outbox {
 
     /// Answers the reads that a connection sent right before a write. The tree is in the state before this
     /// write.
-    pub(super) fn answer_reads(&mut self, tree: &Tree, access: &AccessOptions, reads: ReadsWithWrite) {
+    pub(super) fn answer_reads(&mut self, tree: &Tree, access: &Authorizer, reads: ReadsWithWrite) {
         let view = View { tree, access, who: &reads.identities, session: reads.session };
         answer_piggybacked(&view, reads.conn, &reads.frames, self.delivery_for(reads.conn));
     }

@@ -21,10 +21,10 @@
 use super::attachments::SessionClient;
 use super::following::create_session_packet;
 use super::unanswered::{Forwarded, UnansweredRenewal};
-use super::writes::{Scope, Unsequenced};
+use super::writes::Scope;
 use super::{Now, PendingClient, Replica, Reply, Role, TxnOrigin, TxnSource, charge, millis};
 use crate::options::LocalSessions;
-use crate::requests::identity::Identities;
+use crate::requests::sequencer::CLOSE_STEP_NODES;
 use crate::requests::session::{ConnId, Owner, SessionIds};
 use crate::requests::throttle::{Throttle, ThrottleState};
 use crate::requests::{ReadsWithWrite, WriteRequest};
@@ -293,7 +293,14 @@ impl Replica {
         }
 
         let limit = CLOSING_MAX.saturating_sub(leading.sessions.closing()).min(EXPIRE_STEP);
-        let expired = leading.sessions.expired(now.uptime, limit);
+        let mut expired = leading.sessions.expired(now.uptime, limit);
+        let mut nodes = 0;
+        expired.retain(|session| {
+            let is_within_step = nodes < CLOSE_STEP_NODES;
+            nodes += tree.ephemeral_count_of(*session);
+            is_within_step
+        });
+
         for session in &expired {
             if matches!(self.role, Role::Leading(_)) {
                 self.order_expiry(tree, log, now, *session);
@@ -303,15 +310,7 @@ impl Replica {
     }
 
     pub(super) fn order_expiry(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, session: SessionId) {
-        let source = TxnSource::of_session(session, TxnOrigin::Nobody);
-        let request = Unsequenced {
-            source,
-            identities: &Identities::NOBODY,
-            op: OpCode::CloseSession,
-            body: &[],
-            prepared: None,
-        };
-        self.sequence(tree, log, now, request);
+        self.close_session(tree, log, now, TxnSource::of_session(session, TxnOrigin::Nobody));
     }
 
     /// The earliest time at which [`Replica::expire`] has something to do. `None` while too many sessions are
@@ -420,7 +419,7 @@ impl Replica {
         }
 
         if let Some(reads) = ReadsWithWrite::of(request, &mut self.reads_buffer) {
-            self.outbox.answer_reads(tree, &self.options.access, reads);
+            self.outbox.answer_reads(tree, &self.access, reads);
         }
         let client = self.pending_client(request, Reply::Result);
         self.outbox.reply(client, tree.last_applied(), error, &Response::Empty, closes_session);

@@ -26,7 +26,7 @@ use corral_proto::jute::Decoder;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest};
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, Jute, OpCode, Request, SessionId, SubTxns, TreeDigest, Txn, TxnEntry, TxnHeader, Zxid};
+use corral_proto::{ErrorCode, Jute, OpCode, Request, SessionId, TreeDigest, Txn, TxnEntry, TxnHeader, Zxid};
 use corral_zab::LinkId;
 use corral_zab::leadership::Leadership;
 use corral_zab::message::Message;
@@ -122,7 +122,7 @@ impl Replica {
         }
     }
 
-    fn drop_source(&mut self, source: &TxnSource) {
+    pub(super) fn drop_source(&mut self, source: &TxnSource) {
         if let TxnOrigin::Client(client) = source.from {
             self.drop_write(client.conn, client.session);
         }
@@ -239,14 +239,11 @@ impl Replica {
 
         let Unsequenced { source, identities, op, body, prepared } = request;
         let session = source.session;
-        if op == OpCode::CloseSession && !self.delete_excess_ephemerals(tree, log, now, session) {
-            return self.drop_source(&source);
+        if op == OpCode::CloseSession {
+            return self.close_session(tree, log, now, source);
         }
 
         self.append_txn(log, now, source, |leading, zxid, append| {
-            if op == OpCode::CloseSession {
-                leading.sessions.start_closing(session);
-            }
             let context = TxnContext { zxid, time_ms: now.wall_ms, session, identities };
             match prepared {
                 Some(write) => leading.sequencer.sequence(tree, context, write, append),
@@ -282,23 +279,6 @@ impl Replica {
         if let Some(next) = accepted {
             self.step(now.uptime, |zab, out| zab.reconfigure(next, out));
         }
-    }
-
-    /// Deletes ephemeral nodes of a session that is about to be closed, if there are more than the closing
-    /// transaction can list. Returns false if this member no longer leads.
-    fn delete_excess_ephemerals(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, session: SessionId) -> bool {
-        let Role::Leading(leading) = &self.role else { return false };
-        for paths in leading.sequencer.excess_ephemerals(tree, session) {
-            self.append_txn(log, now, TxnSource::LEADER, |leading, zxid, append| {
-                let parts = leading.sequencer.delete_all(tree, zxid, &paths);
-                let txn = Txn::Multi(SubTxns::from_encoded(paths.len() as u32, &parts));
-                append(txn, leading.sequencer.digest(tree, &txn));
-            });
-            if !matches!(self.role, Role::Leading(_)) {
-                return false;
-            }
-        }
-        true
     }
 
     /// Assigns the next zxid and appends a transaction to the log. `decide` provides the transaction.
@@ -446,6 +426,9 @@ impl Replica {
                     now,
                     Unsequenced { source, identities: &identities, op, body, prepared: None },
                 );
+                if op == OpCode::CloseSession {
+                    self.keep_order_of_close(tree, log, now, link, session);
+                }
             }
             // What is left of a write that was shed while it waited for admission.
             Some(OpCode::Error) => {

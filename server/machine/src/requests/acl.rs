@@ -3,14 +3,14 @@
 //! The rules are those of Apache's `ZooKeeperServer.checkACL`, `PrepRequestProcessor.fixupACL` and
 //! `AuthenticationHelper`.
 //!
-//! **Invariant**: a permission that `world:anyone` has is found without a look at the client's identities.
+//! **Invariant**: a result depends only on the settings, the identities and the ACL.
 //!
-//! **Not here**: how each scheme compares ids ([`super::scheme`]).
+//! **Not here**: how each scheme compares ids ([`super::scheme`]), and the reuse of results ([`super::authorizer`]).
 
 use super::identity::Identities;
 use super::scheme::{SUPER, Scheme};
 pub use crate::options::AccessOptions;
-use corral_proto::acl::encode_acls;
+use corral_proto::acl::{encode_acls, perms};
 use corral_proto::identity::encode_ids;
 use corral_proto::{Acl, AclList, ErrorCode, Jute};
 use smallvec::SmallVec;
@@ -21,23 +21,29 @@ impl AccessOptions {
     /// Returns true if the ACL gives the client at least one of the permissions in `wanted` (bits of
     /// [`corral_proto::acl::perms`]).
     pub fn allows(&self, who: &Identities, acl: AclList<'_>, wanted: i32) -> bool {
-        // Nearly all nodes have this ACL, so it is compared without decoding it.
-        acl == AclList::OPEN
-            || self.skip
-            || acl.is_empty()
-            || acl.iter().any(|entry| entry.perms & wanted != 0 && is_world(&entry))
-            || self.grants_to(who, acl, wanted)
+        self.permissions(who, acl) & wanted != 0
+    }
+
+    /// All permissions that the client has on a node with this ACL.
+    pub(super) fn permissions(&self, who: &Identities, acl: AclList<'_>) -> i32 {
+        if self.skip || acl.is_empty() { perms::ALL } else { self.granted(who, acl, is_world) }
     }
 
     /// Returns true if the client is `super`, or an entry of the ACL gives the permission to one of its
     /// identities.
-    #[cold]
     pub fn grants_to(&self, who: &Identities, acl: AclList<'_>, wanted: i32) -> bool {
+        self.granted(who, acl, |_| false) & wanted != 0
+    }
+
+    /// The permissions of the entries that name one of the client's identities, or that `cover_everybody`.
+    fn granted(&self, who: &Identities, acl: AclList<'_>, cover_everybody: fn(&Acl<'_>) -> bool) -> i32 {
         let identities: SmallVec<[(&str, &str); 4]> = who.list().iter().collect();
         if identities.iter().any(|(scheme, _)| *scheme == SUPER) {
-            return true;
+            return perms::ALL;
         }
-        acl.iter().any(|entry| entry.perms & wanted != 0 && self.matches_any(entry, &identities))
+
+        let entries = acl.iter().filter(|entry| cover_everybody(entry) || self.matches_any(*entry, &identities));
+        entries.fold(0, |granted, entry| granted | entry.perms)
     }
 
     /// Returns true if an ACL entry covers one of these identities, each given as its scheme and its id.
@@ -47,14 +53,6 @@ impl AccessOptions {
 
         let is_any_user = scheme == Scheme::Sasl && self.any_sasl_user() == Some(listed);
         identities.iter().any(|(name, own)| *name == scheme.name() && (is_any_user || scheme.matches(own, listed)))
-    }
-
-    /// Like [`AccessOptions::allows`], but returns an error.
-    ///
-    /// # Errors
-    /// [`ErrorCode::NoAuth`] if the client has none of the permissions.
-    pub fn check(&self, who: &Identities, acl: AclList<'_>, wanted: i32) -> Result<(), ErrorCode> {
-        if self.allows(who, acl, wanted) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
     /// Normalizes an ACL from a client and returns it encoded. Duplicates are removed, and each `auth` entry is
@@ -69,10 +67,6 @@ impl AccessOptions {
         acl: AclList<'a>,
         growth_max: usize,
     ) -> Result<Cow<'a, [u8]>, ErrorCode> {
-        if acl == AclList::OPEN {
-            return Ok(Cow::Borrowed(acl.encoded()));
-        }
-
         let who = who.list();
         let mut seen = BTreeSet::new();
         let mut entries: Vec<Acl<'_>> = Vec::new();
@@ -191,7 +185,6 @@ fn is_world(entry: &Acl<'_>) -> bool {
 mod tests {
     use super::*;
     use crate::options::{DigestOptions, SaslOptions};
-    use corral_proto::acl::perms;
 
     const ANYONE: Acl<'static> = Acl { perms: perms::READ, scheme: Some("world"), id: Some("anyone") };
 
@@ -260,7 +253,6 @@ mod tests {
         let access = AccessOptions::default();
         assert!(access.allows(nobody, AclList::READ_ONLY, perms::READ | perms::ADMIN));
         assert!(!access.allows(nobody, AclList::READ_ONLY, perms::WRITE));
-        assert_eq!(access.check(nobody, AclList::READ_ONLY, perms::WRITE), Err(ErrorCode::NoAuth));
         assert!(AccessOptions { skip: true, ..access }.allows(nobody, AclList::READ_ONLY, perms::WRITE));
     }
 

@@ -18,6 +18,7 @@ use corral_proto::{
     Acl, AclList, CreateMode, Decoder, IdList, MultiOp, MultiResult, OpCode, ReplyHeader, Request, SessionId,
 };
 use corral_table::masked;
+use std::fmt;
 
 /// The target of the log messages.
 pub const TARGET: &str = "audit";
@@ -50,17 +51,21 @@ struct Change<'a> {
 
 impl Change<'_> {
     fn log_success(&self, client: &str) {
-        tracing::info!(target: TARGET, "{}", self.line(client, "success"));
+        tracing::info!(target: TARGET, "{client}\t{self}\tresult=success");
     }
 
     fn log_failure(&self, client: &str) {
-        tracing::error!(target: TARGET, "{}", self.line(client, "failure"));
+        tracing::error!(target: TARGET, "{client}\t{self}\tresult=failure");
     }
+}
 
-    fn line(&self, client: &str, result: &str) -> String {
-        let Change { operation, path, details } = self;
-        let path = path.map(|path| format!("\tznode={}", masked(path))).unwrap_or_default();
-        format!("{client}\toperation={operation}{path}{details}\tresult={result}")
+impl fmt::Display for Change<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "operation={}", self.operation)?;
+        if let Some(path) = self.path {
+            write!(f, "\tznode={}", masked(path))?;
+        }
+        f.write_str(&self.details)
     }
 }
 
@@ -142,15 +147,14 @@ fn log_extended_multi<'a>(client: &str, writes: &Batch<'a, Write<'a>>, results: 
     }
 }
 
-/// Logs that ephemeral nodes are deleted with their session. `user` is the user of the server's process.
-pub fn log_ephemerals(user: &str, session: SessionId, paths: &[String]) {
+/// Logs that an ephemeral node is deleted with its session. `user` is the user of the server's process.
+pub fn log_ephemeral(user: &str, session: SessionId, path: &str) {
     let operation = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
-    for path in paths {
-        tracing::info!(
-            target: TARGET,
-            "session={session}\tuser={user}\toperation={operation}\tznode={path}\tresult=success"
-        );
-    }
+    let path = masked(path);
+    tracing::info!(
+        target: TARGET,
+        "session={session}\tuser={user}\toperation={operation}\tznode={path}\tresult=success"
+    );
 }
 
 /// Logs that the server starts (`serverStart`) or stops (`serverStop`).

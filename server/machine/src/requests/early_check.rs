@@ -6,7 +6,7 @@
 //!
 //! **Not here**: the rules of access ([`super::acl`]), all other checks of a write ([`super::sequencer`]).
 
-use super::acl::AccessOptions;
+use super::authorizer::Authorizer;
 use super::identity::Identities;
 use super::prepared::{Action, PreparedWrite, Shape};
 use super::sequencer::ACL_GROWTH_MAX;
@@ -17,7 +17,7 @@ use corral_proto::{ErrorCode, OpCode};
 
 /// The error with which a write is refused. `None` if the leader must decide.
 pub fn early_refusal(
-    access: &AccessOptions,
+    access: &Authorizer,
     who: &Identities,
     tree: &Tree,
     write: PreparedWrite<'_>,
@@ -38,7 +38,7 @@ pub fn early_refusal(
         _ => return None,
     };
 
-    if acl.is_some_and(|acl| access.normalize_acl(who, acl, ACL_GROWTH_MAX).is_err()) {
+    if acl.is_some_and(|acl| access.normalize(who, acl, ACL_GROWTH_MAX).is_err()) {
         return Some(ErrorCode::InvalidAcl);
     }
 

@@ -3,7 +3,8 @@
 //! A write is first decoded and [`prepared`], if possible on its client's core.
 //! The [`sequencer`] checks it against the tree and all [`outstanding`] txns, and turns it into a txn.
 //! When the txn is committed and applied, [`answer`] builds the reply. [`session`] tracks the sessions.
-//! [`identity`] holds the identities of a client, a [`scheme`] verifies them, and [`acl`] checks permissions.
+//! [`identity`] holds the identities of a client, a [`scheme`] verifies them, and the [`authorizer`] checks
+//! permissions by the rules in [`acl`].
 //! A member of an ensemble may check a write before the leader does ([`early_check`]).
 //! The [`reaper`] finds containers and TTL nodes that the server must delete. The [`throttle`] limits how many
 //! sessions are opened. The [`audit`] log says who changed what. [`keeper`] maps the extensions of ClickHouse Keeper to
@@ -14,6 +15,7 @@
 pub mod acl;
 pub mod answer;
 pub mod audit;
+pub mod authorizer;
 pub mod early_check;
 pub mod identity;
 pub mod keeper;

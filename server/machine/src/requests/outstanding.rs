@@ -25,19 +25,18 @@ use corral_engine::tree::apply::Step;
 use corral_engine::tree::child_walk::ChildWalk;
 use corral_engine::tree::prefetch::{Access, BATCH};
 use corral_engine::tree::{Hint, digest};
-use corral_proto::{AclList, SessionId, StatPersisted, TreeDigest, Zxid};
+use corral_proto::{SessionId, SharedAcl, StatPersisted, TreeDigest, Zxid};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use std::collections::{BTreeSet, VecDeque};
 use std::num::NonZeroUsize;
 use std::ops::Range;
-use std::sync::Arc;
 
 /// The state of a node, as far as later txns need it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeState {
-    /// The encoded ACL.
-    pub acl: Arc<[u8]>,
+    /// The ACL.
+    pub acl: SharedAcl,
     /// Versions, times, zxids and owner.
     pub stat: StatPersisted,
     /// The number of children.
@@ -54,13 +53,8 @@ pub struct NodeState {
 
 impl NodeState {
     /// The state of a new node, which has neither children nor data yet.
-    pub fn new(acl: Arc<[u8]>, stat: StatPersisted, hint: Hint) -> NodeState {
+    pub fn new(acl: SharedAcl, stat: StatPersisted, hint: Hint) -> NodeState {
         NodeState { acl, stat, num_children: 0, data_len: 0, digest: 0, newest_creation: None, hint }
-    }
-
-    /// The decoded ACL.
-    pub fn acl(&self) -> AclList<'_> {
-        AclList::from_encoded(&self.acl).expect("the ACL was checked when it arrived")
     }
 }
 
@@ -229,7 +223,7 @@ impl Outstanding {
 
         let id = tree.locate(path, &mut hint)?;
         Some(NodeState {
-            acl: tree.acl_shared(id).clone(),
+            acl: tree.shared_acl(id).clone(),
             stat: tree.persisted(id),
             num_children: tree.num_children(id),
             data_len: tree.data_len(id),
@@ -435,14 +429,11 @@ impl Outstanding {
         }
     }
 
-    /// The paths of the session's ephemeral nodes after all outstanding txns, sorted.
-    pub fn ephemerals(&self, tree: &Tree, session: SessionId) -> Vec<String> {
-        let unchanged = |path: &String| !self.has(tree, path);
-        let mut paths: Vec<String> = tree.ephemerals(session).into_iter().filter(unchanged).collect();
+    /// The paths of the session's ephemeral nodes after all outstanding txns.
+    pub fn ephemerals(&self, tree: &Tree, session: SessionId) -> impl Iterator<Item = String> {
+        let unchanged = tree.ephemeral_paths(session).filter(|path| !self.has(tree, path));
         let owned = self.owned.range((session, 0)..=(session, usize::MAX));
-        paths.extend(owned.map(|(_, number)| self.changes.path(*number).to_owned()));
-        paths.sort();
-        paths
+        unchanged.chain(owned.map(|(_, number)| self.changes.path(*number).to_owned()))
     }
 }
 
@@ -452,7 +443,7 @@ mod tests {
 
     fn state(version: i32) -> NodeState {
         let stat = StatPersisted { version, ..StatPersisted::new(Zxid(1), 0, SessionId(5)) };
-        NodeState::new(AclList::OPEN.encoded().into(), stat, Hint::NONE)
+        NodeState::new(corral_proto::AclList::OPEN.into(), stat, Hint::NONE)
     }
 
     fn version(outstanding: &Outstanding, tree: &Tree, path: &str) -> Option<i32> {
@@ -467,9 +458,9 @@ mod tests {
         outstanding.set_data(&tree, Zxid(2), "/a", state(2), Content::default());
         outstanding.applied(Zxid(1));
         assert_eq!(version(&outstanding, &tree, "/a"), Some(2));
-        assert_eq!(outstanding.ephemerals(&tree, SessionId(5)), ["/a"]);
+        assert!(outstanding.ephemerals(&tree, SessionId(5)).eq(["/a"]));
         outstanding.remove(&tree, Zxid(3), "/a", state(2));
-        assert!(outstanding.ephemerals(&tree, SessionId(5)).is_empty());
+        assert_eq!(outstanding.ephemerals(&tree, SessionId(5)).count(), 0);
         outstanding.applied(Zxid(3));
         assert_eq!(outstanding.get(&tree, "/a"), None);
         assert!(outstanding.get(&tree, "/zookeeper").is_some(), "nodes without an entry come from the tree");

@@ -11,6 +11,7 @@
 //! **Not here**: whether the session is alive (the replica checks this first), zxids (the replica passes them
 //! in), the log.
 
+use super::authorizer::Authorizer;
 use super::keeper::NO_CHANGE;
 use super::outstanding::{NodeState, Outstanding, ParentUpdate};
 use super::prepared::{Action, Content, CreateOptions, Operation, PreparedWrite, PreparedWrites, Shape, Target};
@@ -27,14 +28,17 @@ use corral_proto::acl::perms;
 use corral_proto::jute::{StrList, put_string};
 use corral_proto::request::{Lifetime, PathVersion};
 use corral_proto::txn::CreateTxn;
-use corral_proto::{AclList, CreateMode, ErrorCode, OpCode, SessionId, StatPersisted, SubTxns, TreeDigest, Txn, Zxid};
+use corral_proto::{
+    AclList, CreateMode, ErrorCode, OpCode, SessionId, SharedAcl, StatPersisted, SubTxns, TreeDigest, Txn, Zxid,
+};
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::sync::Arc;
 
 /// Upper bound on the bytes of deletions in one `closeSession` txn, and in each multi that precedes it.
 /// Apache's learners accept at most 1 MiB (`jute.maxbuffer`).
 const CLOSE_BYTES_MAX: usize = 512 << 10;
+/// Upper bound on the deletions in each of these multis. They take a few milliseconds.
+pub(crate) const CLOSE_STEP_NODES: usize = 1024;
 /// Upper bound on the bytes of a multi's log entry in addition to its parts.
 const MULTI_OVERHEAD: usize = 64;
 
@@ -45,12 +49,8 @@ pub(super) const ACL_GROWTH_MAX: usize = 1 << 20;
 /// Turns write requests into txns.
 pub struct Sequencer {
     outstanding: Outstanding,
-    access: AccessOptions,
+    access: Authorizer,
     options: SequencerOptions,
-    /// The last ACL check that passed, for an ACL that is not open to everybody: identities, ACL and wanted
-    /// permission. The next write often comes from the same client and goes to a node with the same ACL. Without this,
-    /// one to a node with a `digest` ACL costs 8 % more CPU than one to an open node, and with it 1 %.
-    last_allowed: Option<AllowedAccess>,
     /// Bytes of [`ACL_GROWTH_MAX`] that the current request has left.
     acl_growth_left: usize,
     /// See [`Sequencer::take_search_work`].
@@ -58,13 +58,6 @@ pub struct Sequencer {
     quota_refusals: Namespaces,
     /// Memory for [`Sequencer::decode_and_sequence`], which is empty between its calls.
     scratch: PreparedWrites,
-}
-
-/// An ACL check that has passed.
-struct AllowedAccess {
-    identities: Identities,
-    acl: Arc<[u8]>,
-    wanted: i32,
 }
 
 /// The operation that makes a multi fail.
@@ -106,7 +99,7 @@ pub struct TxnContext<'a> {
 enum Decision<'a> {
     Ready(Txn<'a>),
     Create(CheckedCreate<'a>),
-    SetAcl { path: &'a str, acl: Cow<'a, [u8]>, version: i32 },
+    SetAcl { path: &'a str, acl: SharedAcl, version: i32 },
 }
 
 impl Decision<'_> {
@@ -114,10 +107,7 @@ impl Decision<'_> {
         match self {
             Decision::Ready(txn) => *txn,
             Decision::Create(creation) => creation.txn(),
-            Decision::SetAcl { path, acl, version } => {
-                let acl = AclList::from_encoded(acl).expect("the ACL was normalized before");
-                Txn::SetAcl { path, acl, version: *version }
-            }
+            Decision::SetAcl { path, acl, version } => Txn::SetAcl { path, acl: acl.list(), version: *version },
         }
     }
 }
@@ -126,7 +116,7 @@ impl Decision<'_> {
 struct CheckedCreate<'a> {
     path: Cow<'a, str>,
     data: Option<&'a [u8]>,
-    acl: Cow<'a, [u8]>,
+    acl: SharedAcl,
     op: OpCode,
     lifetime: Lifetime,
     ttl_ms: i64,
@@ -138,7 +128,7 @@ impl CheckedCreate<'_> {
         let create = CreateTxn {
             path: &self.path,
             data: self.data,
-            acl: AclList::from_encoded(&self.acl).expect("the ACL was normalized before"),
+            acl: self.acl.list(),
             ephemeral: self.lifetime == Lifetime::Ephemeral,
             parent_cversion: self.parent_cversion,
         };
@@ -156,9 +146,8 @@ impl Sequencer {
     pub fn new(access: AccessOptions, options: SequencerOptions) -> Sequencer {
         Sequencer {
             outstanding: Outstanding::new(options.digests),
-            access,
+            access: Authorizer::new(access),
             options,
-            last_allowed: None,
             quota_refusals: Namespaces::default(),
             acl_growth_left: ACL_GROWTH_MAX,
             search_work: 0,
@@ -215,25 +204,20 @@ impl Sequencer {
         write: PreparedWrite<'_>,
         then: impl FnOnce(Txn<'_>, Option<TreeDigest>) -> R,
     ) -> R {
-        let then = |sequencer: &Sequencer, txn: Txn<'_>| then(txn, sequencer.digest(tree, &txn));
-
         match write.shape {
             Shape::Single => {
                 self.limit_acl_growth(write.body.len());
-                match self.decide(tree, context, &write.operation(tree, 0)) {
-                    Ok(decision) => then(self, decision.txn()),
-                    Err(error) => then(self, Txn::Error(error.code())),
-                }
+                let decision = self.decide(tree, context, &write.operation(tree, 0));
+                let txn = decision.as_ref().map_or_else(|error| Txn::Error(error.code()), Decision::txn);
+                then(txn, self.digest(tree, &txn))
             }
             Shape::Multi { count, has_extensions } if !has_extensions || self.options.keeper_extensions => {
                 let (count, parts) = self.multi(tree, context, write, count as usize);
-                then(self, Txn::Multi(SubTxns::from_encoded(count, &parts)))
+                let txn = Txn::Multi(SubTxns::from_encoded(count, &parts));
+                then(txn, self.digest(tree, &txn))
             }
-            Shape::CloseSession => {
-                let (count, paths) = self.close_session(tree, context);
-                then(self, Txn::CloseSession { paths: Some(StrList::from_encoded(count, &paths)) })
-            }
-            Shape::Multi { .. } | Shape::Malformed => then(self, Txn::Error(ErrorCode::MarshallingError.code())),
+            Shape::CloseSession => self.close(tree, context.zxid, context.session, then),
+            Shape::Multi { .. } | Shape::Malformed => then(Txn::Error(ErrorCode::MarshallingError.code()), None),
         }
     }
 
@@ -277,24 +261,34 @@ impl Sequencer {
         Ok(Txn::Reconfig { path: CONFIG, data, version: -1 })
     }
 
-    /// Ephemeral nodes of a session that must be deleted before its `closeSession` txn, because that txn cannot
-    /// hold all of them. Each inner list is for one multi. The result is empty if `closeSession` can hold all
-    /// nodes.
-    pub fn excess_ephemerals(&self, tree: &Tree, session: SessionId) -> Vec<Vec<String>> {
-        let mut pieces = vec![Vec::new()];
+    /// Returns true if one `closeSession` txn can delete all ephemeral nodes of the session.
+    pub fn closes_at_once(&self, tree: &Tree, session: SessionId) -> bool {
+        let mut bytes = 0;
+        self.outstanding.ephemerals(tree, session).all(|path| {
+            bytes += DELETE_LEN + path.len();
+            bytes <= CLOSE_BYTES_MAX
+        })
+    }
+
+    /// Divides the ephemeral nodes of a session into pieces, each for one multi, and returns up to `count` of them. The
+    /// last piece is left for the `closeSession` txn.
+    pub fn excess_ephemerals(&self, tree: &Tree, session: SessionId, count: usize) -> Vec<Vec<String>> {
+        let mut pieces = Vec::new();
+        let mut piece = Vec::new();
         let mut bytes = 0;
         for path in self.outstanding.ephemerals(tree, session) {
             let len = DELETE_LEN + path.len();
-            if bytes + len > CLOSE_BYTES_MAX {
-                pieces.push(Vec::new());
+            if piece.len() == CLOSE_STEP_NODES || bytes + len > CLOSE_BYTES_MAX && !piece.is_empty() {
+                pieces.push(std::mem::take(&mut piece));
                 bytes = 0;
             }
-            bytes += len;
-            pieces.last_mut().expect("there is at least one piece").push(path);
-        }
+            if pieces.len() == count {
+                break;
+            }
 
-        // The `closeSession` txn deletes the nodes of the last piece.
-        pieces.pop();
+            bytes += len;
+            piece.push(path);
+        }
         pieces
     }
 
@@ -309,12 +303,19 @@ impl Sequencer {
         parts
     }
 
-    /// Deletes all ephemeral nodes of the session, including those that outstanding txns create. Returns the
-    /// number of nodes and their encoded paths.
-    fn close_session(&mut self, tree: &Tree, context: TxnContext<'_>) -> (u32, Vec<u8>) {
-        let mut paths = self.outstanding.ephemerals(tree, context.session);
+    /// Deletes all ephemeral nodes of the session, including those that outstanding txns create, and passes the
+    /// `closeSession` txn to `then`.
+    pub fn close<R>(
+        &mut self,
+        tree: &Tree,
+        zxid: Zxid,
+        session: SessionId,
+        then: impl FnOnce(Txn<'_>, Option<TreeDigest>) -> R,
+    ) -> R {
+        let mut paths: Vec<String> = self.outstanding.ephemerals(tree, session).collect();
+        paths.sort();
         if mutation::is_on(Mutation::ClosingTakesTheNodesOfOthers)
-            && let Some(other) = tree.sessions().keys().find(|id| **id > context.session)
+            && let Some(other) = tree.sessions().keys().find(|id| **id > session)
         {
             paths.extend(self.outstanding.ephemerals(tree, *other));
         }
@@ -322,9 +323,10 @@ impl Sequencer {
         let mut raw = Vec::new();
         for path in &paths {
             put_string(&mut raw, path);
-            self.delete_unchecked(tree, context.zxid, path);
+            self.delete_unchecked(tree, zxid, path);
         }
-        (paths.len() as u32, raw)
+        let txn = Txn::CloseSession { paths: Some(StrList::from_encoded(paths.len() as u32, &raw)) };
+        then(txn, self.digest(tree, &txn))
     }
 
     /// Deletes a node without children, and without permission checks.
@@ -396,8 +398,7 @@ impl Sequencer {
             Lifetime::Ttl => SessionId::ttl(ttl_ms).expect("`mode` checked the TTL"),
         };
         let stat = StatPersisted::new(context.zxid, context.time_ms, owner);
-        let shared_acl = if *parent.acl == *acl { parent.acl.clone() } else { (&*acl).into() };
-        let node = NodeState::new(shared_acl, stat, hint);
+        let node = NodeState::new(acl.clone(), stat, hint);
 
         let parent = ParentUpdate { path: parent_target.path, state: parent, stat_before: &before };
         self.outstanding.create(tree, context.zxid, parent, &path, node, request.content);
@@ -489,7 +490,7 @@ impl Sequencer {
         let before = node.stat;
         let version = next_version(before.aversion);
         node.stat.aversion = version;
-        node.acl = (&*acl).into();
+        node.acl = acl.clone();
         self.outstanding.set_stat(tree, context.zxid, request.node.path, node, &before);
         Ok(Decision::SetAcl { path: request.node.path, acl, version })
     }
@@ -609,7 +610,7 @@ impl Sequencer {
             return Err(ErrorCode::BadArguments);
         }
 
-        let authorize = |node: &NodeState| self.access.check(context.identities, node.acl(), perms::DELETE);
+        let authorize = |node: &NodeState| self.access.check(context.identities, node.acl.list(), perms::DELETE);
         let parent = request.parent.expect("a valid path has a slash");
         if let Some(parent) = self.outstanding.get(tree, parent) {
             budget.spend_on_acl(&parent)?;
@@ -625,29 +626,11 @@ impl Sequencer {
         Ok(paths.len())
     }
 
-    /// Checks that the client has the permission `wanted` on a node.
-    fn check(&mut self, who: &Identities, node: &NodeState, wanted: i32) -> Result<(), ErrorCode> {
-        if *node.acl == *AclList::OPEN.encoded() {
-            return Ok(());
-        }
-        if let Some(last) = &self.last_allowed
-            && last.wanted == wanted
-            && last.acl == node.acl
-            && last.identities == *who
-        {
-            return Ok(());
-        }
-
-        self.access.check(who, node.acl(), wanted)?;
-        self.last_allowed = Some(AllowedAccess { identities: who.clone(), acl: node.acl.clone(), wanted });
-        Ok(())
-    }
-
     /// Checks that `count` more nodes and `bytes` more bytes fit into the quota of `path`, if quotas are
     /// enforced. A write over a hard limit fails. If only a soft limit is set, a write that crosses it logs a
     /// warning. As in Apache, outstanding txns do not count yet.
     fn check_quota(&mut self, tree: &Tree, path: &str, count: i64, bytes: i64) -> Result<(), ErrorCode> {
-        if !self.options.enforces_quotas {
+        if !self.options.enforces_quotas || count == 0 && bytes == 0 {
             return Ok(());
         }
         let Some(Quota { path, limits, stats }) = tree.quota(path) else { return Ok(()) };
@@ -677,15 +660,15 @@ impl Sequencer {
         self.acl_growth_left = ACL_GROWTH_MAX.min(txn_bytes_max.saturating_sub(unexpanded_bytes + MULTI_OVERHEAD));
     }
 
-    fn normalize_acl<'a>(&mut self, who: &Identities, acl: AclList<'a>) -> Result<Cow<'a, [u8]>, ErrorCode> {
-        let fixed = self.access.normalize_acl(who, acl, self.acl_growth_left)?;
-        self.acl_growth_left -= fixed.len().saturating_sub(acl.encoded().len());
-        Ok(fixed)
+    fn normalize_acl(&mut self, who: &Identities, acl: AclList<'_>) -> Result<SharedAcl, ErrorCode> {
+        let normalized = self.access.normalize(who, acl, self.acl_growth_left)?;
+        self.acl_growth_left -= normalized.encoded().len().saturating_sub(acl.encoded().len());
+        Ok(normalized)
     }
 
     /// The node of an operation that needs a valid path.
     fn existing(
-        &mut self,
+        &self,
         tree: &Tree,
         who: &Identities,
         request: &Operation<'_>,
@@ -698,15 +681,9 @@ impl Sequencer {
     }
 
     /// A node on which the client has the permission `wanted`.
-    fn accessible(
-        &mut self,
-        tree: &Tree,
-        who: &Identities,
-        node: Target<'_>,
-        wanted: i32,
-    ) -> Result<NodeState, ErrorCode> {
+    fn accessible(&self, tree: &Tree, who: &Identities, node: Target<'_>, wanted: i32) -> Result<NodeState, ErrorCode> {
         let node = self.outstanding.get(tree, node).ok_or(ErrorCode::NoNode)?;
-        self.check(who, &node, wanted)?;
+        self.access.check(who, node.acl.list(), wanted)?;
         Ok(node)
     }
 }

@@ -39,7 +39,7 @@ impl SearchBudget {
 
     /// Pays for checking the ACL of a node.
     pub(super) fn spend_on_acl(&mut self, node: &NodeState) -> Result<(), ErrorCode> {
-        spend(&mut self.work, node.acl.len())
+        spend(&mut self.work, node.acl.encoded().len())
     }
 }
 

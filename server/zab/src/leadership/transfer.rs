@@ -21,6 +21,11 @@ impl Leadership {
         self.committed == self.ordered && acknowledged >= self.ordered
     }
 
+    /// Returns true if the learner on `link` follows a designation, which only Corral does.
+    pub fn takes_transfers(&self, link: LinkId) -> bool {
+        self.transfer_learners().any(|other| other == link)
+    }
+
     /// The links to the learners that follow a designation.
     pub(crate) fn transfer_learners(&self) -> impl Iterator<Item = LinkId> {
         self.learners.iter().filter(|(_, learner)| learner.takes_transfers).map(|(link, _)| *link)

@@ -6,6 +6,7 @@ use super::incoming::Incoming;
 use super::piggyback::{WritesInFlight, has_small_reply};
 use super::queue::ByteQueue;
 use crate::budget::{Bounds, Budget, BudgetState};
+use crate::clients::watch_filter::FilterKey;
 use crate::requests::goes_to_replica;
 use crate::requests::identity::Identities;
 use crate::requests::session::ConnId;
@@ -17,7 +18,6 @@ use corral_net::sasl::Acceptor;
 use corral_net::split_frames;
 use corral_proto::{OpCode, SessionId, Xid, Zxid};
 use std::collections::VecDeque;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -232,6 +232,8 @@ pub(super) struct Conn {
     pub(super) reads_sent: usize,
     /// A frame for each sent request, with the beginning of its first path.
     pub(super) sent_paths: ByteQueue,
+    /// The watches that the piggybacked reads among them will set, in order.
+    pub(super) expected_watches: VecDeque<FilterKey>,
     /// See [`Requester::cached`].
     pub(super) described: Option<(usize, Arc<Client>)>,
     /// The sent requests that are not reads.
@@ -274,6 +276,7 @@ impl Conn {
             sent: 0,
             reads_sent: 0,
             sent_paths: ByteQueue::default(),
+            expected_watches: VecDeque::new(),
             described: None,
             writes_in_flight: WritesInFlight::default(),
             audited: VecDeque::new(),
@@ -380,14 +383,6 @@ impl Conn {
         } else {
             self.writes_in_flight.remove(bytes);
         }
-    }
-
-    /// How many of the requests at these indexes are piggybacked reads that set a watch.
-    pub(super) fn watching_reads(&self, indexes: Range<usize>) -> usize {
-        let sets_watch = |request: &&PendingRequest| {
-            matches!(request, PendingRequest::Sent { kind: RequestKind::Read { sets_watch: true }, .. })
-        };
-        self.waiting.range(indexes).filter(sets_watch).count()
     }
 
     /// Bytes of the requests that the replica has.

@@ -14,6 +14,7 @@ use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
 use super::{Port, WorkerOptions};
 use crate::mutation::{self, Mutation};
+use crate::requests::authorizer::Authorizer;
 use crate::requests::early_check::early_refusal;
 use crate::requests::prepared::{DecodeOutcome, PreparedWrites, Shape};
 use corral_engine::Tree;
@@ -64,6 +65,7 @@ pub(super) struct Situation<'a, P> {
     pub(super) now: Duration,
     pub(super) conn: &'a Conn,
     pub(super) options: &'a WorkerOptions,
+    pub(super) access: &'a Authorizer,
     pub(super) offered: Features,
     /// The member is between two leaders.
     pub(super) is_holding: bool,
@@ -138,7 +140,7 @@ impl<P: Port> Situation<'_, P> {
         if options.access.checks_early
             && let Some((tree, shape)) = tree.zip(write.shape)
             && let Some(error) =
-                early_refusal(&options.access, &conn.identities, tree, decoded.sole_request(shape, request.body()))
+                early_refusal(self.access, &conn.identities, tree, decoded.sole_request(shape, request.body()))
         {
             return Err(Rejection::Denied(error));
         }

@@ -17,10 +17,10 @@ use crate::requests::{goes_to_replica, is_write};
 use crate::stages::WriteOrigin;
 use crate::traffic::ranking::Measure;
 use crate::traffic::sampler::shortened;
-use corral_engine::tree::Change;
+use corral_engine::tree::ChangeRef;
 use corral_net::split_frames;
 use corral_proto::acl::perms;
-use corral_proto::{AclList, Jute, OpCode, ReplyHeader, WatcherEvent, Xid, Zxid};
+use corral_proto::{Jute, OpCode, ReplyHeader, WatcherEvent, Xid, Zxid};
 use std::time::Duration;
 
 /// An [`Item::Reply`] with its bytes.
@@ -128,7 +128,11 @@ impl Worker {
         let (conn, spare_buffers, attribution) = self.conns.with_attribution(slot);
         measure_reply(conn, attribution, now, delivery, reply);
         conn.on_reply(kind, bytes);
-        self.in_flight.on_reply(kind, bytes);
+        self.in_flight.on_reply(bytes);
+        if matches!(kind, RequestKind::Read { sets_watch: true }) {
+            // The watch itself follows in this delivery.
+            self.watches.forget(conn.expected_watches.pop_front().expect("it was recorded with the read"));
+        }
         let extended = if kind == RequestKind::ExtendedWrite { conn.extended_writes.pop_front() } else { None };
 
         if is_audited(reply.op)
@@ -184,18 +188,17 @@ impl Worker {
     }
 
     /// Passes a change to the long reads, and sends an event to each connection whose watch it fires.
-    fn notify(&mut self, now: Duration, change: &Change) {
+    fn notify(&mut self, now: Duration, change: ChangeRef<'_>) {
         self.long_lists.on_change(change);
         self.long_reads.on_change(change);
 
-        let notified = self.watches.fire(change);
+        let notified = self.watches.fire(change.kind, change.path);
         self.conns.stats_mut().record_notified(change.kind, notified.len());
 
         for slot in notified {
-            let acl = AclList::from_encoded(&change.acl).expect("the tree has valid lists");
             let conn = &mut self.conns[slot];
             // The watch is used up even if the client may not read the node (CVE-2024-23944).
-            let may_read = self.options.access.allows(&conn.identities, acl, perms::READ);
+            let may_read = self.access.allows(&conn.identities, change.acl.list(), perms::READ);
             if !may_read || !matches!(conn.phase, Phase::Open(_)) {
                 continue;
             }
@@ -204,7 +207,7 @@ impl Worker {
             let before = out.rest().len();
             out.put_frame(|out| {
                 ReplyHeader { xid: Xid::NOTIFICATION, zxid: change.zxid, error: 0 }.encode(out);
-                WatcherEvent { kind: change.kind, path: &change.path }.encode(out);
+                WatcherEvent { kind: change.kind, path: change.path }.encode(out);
             });
 
             let bytes = out.rest().len() - before;

@@ -220,8 +220,9 @@ impl Worker {
         let conn = &self.conns[slot];
         let request = request.unwrap_or_else(|| conn.held_at(index));
         let options = &self.options;
+        let access = &self.access;
         let is_holding = self.is_holding();
-        Situation { request, index, since, now, conn, options, offered: self.features, is_holding, tree, port }
+        Situation { request, index, since, now, conn, options, access, offered: self.features, is_holding, tree, port }
             .decide(&mut self.decoded)
     }
 
@@ -305,7 +306,7 @@ impl Worker {
         let xid = if op == OpCode::Ping { Xid::PING } else { request.xid };
         let (conn, spare_buffers, attribution) = self.conns.with_attribution(slot);
         let Phase::Open(session) = conn.phase else { return };
-        let view = View { tree, access: &self.options.access, who: &conn.identities, session };
+        let view = View { tree, access: &self.access, who: &conn.identities, session };
 
         let unsent_before = conn.out.rest().len();
         let mut requester = Requester { session, identities: &conn.identities, cached: &mut conn.described };
@@ -359,7 +360,6 @@ impl Worker {
         let read_count = index - conn.sent;
         let read_bytes = conn.piggyback_reads(index);
         let framed_read_bytes = read_bytes + 4 * read_count;
-        let watching_reads = conn.watching_reads(conn.sent..index);
         let (reads, held) = conn.frames.rest().split_at(framed_read_bytes);
 
         let is_new = request.is_some();
@@ -371,6 +371,11 @@ impl Worker {
 
         if self.options.access.audited_by.is_some() && is_audited(op) {
             conn.audited.push_back((conn.identities.clone(), body.into()));
+        }
+
+        for key in piggyback::watches_of(reads) {
+            self.watches.expect(key);
+            conn.expected_watches.push_back(key);
         }
 
         let path = first_path(op, body);
@@ -405,7 +410,7 @@ impl Worker {
             conn.held.release(read_bytes + bytes);
         }
 
-        self.in_flight.on_send(read_count + 1, read_bytes + bytes, watching_reads);
+        self.in_flight.on_send(read_count + 1, read_bytes + bytes);
     }
 
     /// Continues with held requests as far as possible. Breaks if the worker yields.

@@ -12,7 +12,7 @@
 use super::reads::{View, ephemerals_prefix};
 use super::slices::{LOOKUP_COST, SliceLimits};
 use corral_engine::tree::child_list::Progress;
-use corral_engine::tree::{Change, NodeId};
+use corral_engine::tree::{ChangeRef, NodeId};
 use corral_proto::jute::{put_string, string_len};
 use corral_proto::{ErrorCode, EventType};
 use std::collections::BTreeSet;
@@ -39,11 +39,11 @@ impl EphemeralScan {
     }
 
     /// Accounts for a change of the tree.
-    pub(super) fn on_change(&mut self, change: &Change) {
+    pub(super) fn on_change(&mut self, change: ChangeRef<'_>) {
         if change.kind == EventType::NodeCreated && change.path.starts_with(&self.prefix) {
-            self.created.push(change.path.clone());
-        } else if change.kind == EventType::NodeDeleted && self.paths.remove(&change.path) {
-            self.bytes -= string_len(&change.path);
+            self.created.push(change.path.into());
+        } else if change.kind == EventType::NodeDeleted && self.paths.remove(change.path) {
+            self.bytes -= string_len(change.path);
         }
     }
 

@@ -7,7 +7,7 @@
 //!
 //! **Not here**: the queue of each connection ([`super::conn`]).
 
-use super::conn::{Conn, RequestKind};
+use super::conn::Conn;
 use crate::budget::{Budget, BudgetState};
 
 /// The requests that the replica has not answered yet.
@@ -15,47 +15,35 @@ pub(super) struct InFlight {
     count: usize,
     count_max: usize,
     bytes: Budget,
-    /// The number of piggybacked reads among them that set a watch.
-    watching_reads: usize,
 }
 
 impl InFlight {
     pub(super) fn new(count_max: usize, bytes_max: usize) -> InFlight {
-        InFlight { count: 0, count_max, bytes: Budget::new(bytes_max), watching_reads: 0 }
+        InFlight { count: 0, count_max, bytes: Budget::new(bytes_max) }
     }
 
-    /// Adds `count` requests with a total of `bytes`, of which `watching_reads` set a watch.
-    pub(super) fn on_send(&mut self, count: usize, bytes: usize, watching_reads: usize) {
+    /// Adds `count` requests with a total of `bytes`.
+    pub(super) fn on_send(&mut self, count: usize, bytes: usize) {
         self.count += count;
         self.bytes.hold(bytes);
-        self.watching_reads += watching_reads;
     }
 
     /// Releases a request that the replica has answered.
-    pub(super) fn on_reply(&mut self, kind: RequestKind, bytes: usize) {
+    pub(super) fn on_reply(&mut self, bytes: usize) {
         self.count -= 1;
         self.bytes.release(bytes);
-        if matches!(kind, RequestKind::Read { sets_watch: true }) {
-            self.watching_reads -= 1;
-        }
     }
 
     /// Releases all requests of a connection that is gone.
     pub(super) fn on_close(&mut self, conn: &Conn) {
         self.count -= conn.sent;
         self.bytes.release(conn.sent_bytes());
-        self.watching_reads -= conn.watching_reads(0..conn.sent);
     }
 
     /// Returns true if a limit is reached, so that the worker must apply backpressure.
     #[inline]
     pub(super) fn is_full(&self) -> bool {
         self.count >= self.count_max || self.bytes.is_full()
-    }
-
-    /// Returns true if a piggybacked read is about to set a watch.
-    pub(super) fn has_watching_reads(&self) -> bool {
-        self.watching_reads > 0
     }
 
     pub(super) fn held(&self) -> BudgetState {

@@ -129,7 +129,7 @@ impl Worker {
 
         let conn = &self.conns[slot];
         let Phase::Open(session) = conn.phase else { return };
-        let view = View { tree, access: &self.options.access, who: &conn.identities, session };
+        let view = View { tree, access: &self.access, who: &conn.identities, session };
 
         if multi.step(&view, self.slice.limits()) == Ok(Progress::Complete) {
             self.slice.charge(LOOKUP_COST * multi.read_count() + request.frame.len() + multi.encoded_len());

@@ -18,9 +18,9 @@ use super::queue::ByteQueue;
 use super::reads::View;
 use super::slices::SliceLimits;
 use crate::clients::watch::{WatchKind, Watches};
-use crate::options::AccessOptions;
+use crate::requests::authorizer::Authorizer;
 use corral_engine::Tree;
-use corral_engine::tree::Change;
+use corral_engine::tree::ChangeRef;
 use corral_engine::tree::child_list::{ChildList, Progress};
 use corral_net::{end_frame, put_frame, split_frames};
 use corral_proto::acl::perms;
@@ -165,9 +165,9 @@ impl LongLists {
     }
 
     /// Accounts for a change of the tree.
-    pub(super) fn on_change(&mut self, change: &Change) {
+    pub(super) fn on_change(&mut self, change: ChangeRef<'_>) {
         if let Some(listing) = &mut self.listing {
-            listing.children.on_change(change, &mut listing.frame);
+            listing.children.observe(change, &mut listing.frame);
         }
     }
 
@@ -180,7 +180,7 @@ impl LongLists {
     pub(super) fn step(
         &mut self,
         tree: &Tree,
-        access: &AccessOptions,
+        access: &Authorizer,
         limits: SliceLimits,
         conns: &mut Connections,
         watches: &mut Watches,
@@ -250,7 +250,7 @@ impl LongLists {
     fn begin_listing(
         &mut self,
         tree: &Tree,
-        access: &AccessOptions,
+        access: &Authorizer,
         conns: &mut Connections,
         watches: &mut Watches,
         now: Duration,

@@ -16,9 +16,9 @@ use super::multi_read::MultiRead;
 use super::reads::View;
 use super::slices::SliceLimits;
 use crate::clients::watch::Watches;
-use crate::options::AccessOptions;
+use crate::requests::authorizer::Authorizer;
 use corral_engine::Tree;
-use corral_engine::tree::Change;
+use corral_engine::tree::ChangeRef;
 use corral_engine::tree::child_list::Progress;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, Zxid};
@@ -158,7 +158,7 @@ impl LongReads {
     }
 
     /// Accounts for a change of the tree.
-    pub(super) fn on_change(&mut self, change: &Change) {
+    pub(super) fn on_change(&mut self, change: ChangeRef<'_>) {
         for (index, read) in self.queue.iter_mut().enumerate() {
             let has_begun = index == 0 || read.has_share();
             if !has_begun {
@@ -176,7 +176,7 @@ impl LongReads {
     pub(super) fn step(
         &mut self,
         tree: &Tree,
-        access: &AccessOptions,
+        access: &Authorizer,
         limits: SliceLimits,
         conns: &Connections,
         watches: &mut Watches,

@@ -64,10 +64,10 @@ pub use stats::{WorkerCounters, WorkerStats};
 use crate::budget::{Bounds, BudgetState, LargeRequests};
 use crate::clients::session_passwords::SessionPasswords;
 use crate::clients::watch::Watches;
-use crate::clients::watch_filter::FilterEntries;
-use crate::mutation::{self, Mutation};
+use crate::clients::watch_filter::{FilterEntries, Interest};
 use crate::options::{AccessOptions, MultiReadLimits};
 use crate::requests::WriteRequest;
+use crate::requests::authorizer::Authorizer;
 use crate::requests::identity::Identities;
 use crate::requests::prepared::PreparedWrites;
 use crate::requests::session::ConnId;
@@ -155,6 +155,7 @@ pub trait Port {
 /// The clients of one core.
 pub struct Worker {
     options: WorkerOptions,
+    access: Authorizer,
     conns: Connections,
     watches: Watches,
     long_lists: LongLists,
@@ -187,6 +188,7 @@ impl Worker {
         let conns = Connections::new(options.large_requests.clone(), options.bounds.spare_buffers);
 
         Worker {
+            access: Authorizer::new(options.access.clone()),
             options,
             conns,
             watches,
@@ -285,6 +287,9 @@ impl Worker {
     /// Removes a connection that is gone.
     pub fn close(&mut self, slot: u32) {
         let conn = self.conns.remove(slot, &mut self.watches, &self.options.bounds);
+        for key in &conn.expected_watches {
+            self.watches.forget(*key);
+        }
         self.in_flight.on_close(&conn);
         self.activity.on_close(&conn);
         self.long_lists.close(slot);
@@ -366,7 +371,7 @@ impl Worker {
             return;
         }
 
-        let access = &self.options.access;
+        let access = &self.access;
         let limits = self.slice.limits();
 
         self.conns.continue_closing(&mut self.watches);
@@ -418,18 +423,15 @@ impl Worker {
 
 /// State and metrics.
 impl Worker {
-    /// Returns true if the worker must be told of the changes of the tree.
-    pub fn wants_changes(&self) -> bool {
-        !self.watches.is_empty() || self.wants_all_changes()
-    }
-
-    /// Returns true if it also needs the changes that fire none of its watches, because a long read is in progress, or
-    /// a piggybacked read is about to set a watch.
-    pub fn wants_all_changes(&self) -> bool {
-        !self.long_lists.is_idle()
-            || self.long_lists.has_blocked()
-            || !self.long_reads.is_empty()
-            || (self.in_flight.has_watching_reads() && !mutation::is_on(Mutation::PiggybackedWatchesMissChanges))
+    /// The changes of the tree that the worker must be told of.
+    pub fn interest(&self) -> Interest {
+        if !self.long_lists.is_idle() || self.long_lists.has_blocked() || !self.long_reads.is_empty() {
+            Interest::All
+        } else if !self.watches.is_empty() || self.watches.expects_any() {
+            Interest::Watched
+        } else {
+            Interest::None
+        }
     }
 
     /// Returns true if all requests of the connection are answered.

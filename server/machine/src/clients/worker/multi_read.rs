@@ -19,7 +19,7 @@ use super::slices::{LOOKUP_COST, SliceLimits};
 use crate::clients::watch::{WatchKind, Watches};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
-use corral_engine::tree::Change;
+use corral_engine::tree::ChangeRef;
 use corral_engine::tree::child_list::{ChildList, Progress, STEP_BYTES};
 use corral_engine::tree::child_walk::ChildWalk;
 use corral_proto::acl::perms;
@@ -43,7 +43,7 @@ const RESULT_OVERHEAD: usize = 128;
 const FILTER_COST: usize = 32;
 /// The children that are listed between two checks of the slice's limit.
 const CHILDREN_STEP: u32 = 256;
-/// The key of all nodes that hold quota statistics. Any transaction may update them without a [`Change`].
+/// The key of all nodes that hold quota statistics. Any transaction may update them without a change.
 const QUOTA_KEY: u64 = 0;
 
 /// Identifies the results that a change invalidates. `is_list` is true for a result that has only names and no stat. A
@@ -201,16 +201,16 @@ impl MultiRead {
     }
 
     /// Invalidates the results that a change of the tree affects.
-    pub(super) fn on_change(&mut self, change: &Change) {
+    pub(super) fn on_change(&mut self, change: ChangeRef<'_>) {
         if mutation::is_on(Mutation::SlicedReadsIgnoreChanges) {
             return;
         }
 
         // Every kind of change modifies the stat.
-        let data = key(&change.path, false);
+        let data = key(change.path, false);
         self.invalidate(data..=data);
         if change.kind != EventType::NodeDataChanged {
-            let list = key(&change.path, true);
+            let list = key(change.path, true);
             self.invalidate(list..=list);
         }
     }

@@ -8,14 +8,16 @@
 //! So a read stays with the worker if its reply is large, or if the connection's own writes in flight can make it
 //! large. Other clients' writes cannot be foreseen, and [`READS_WITH_WRITE_BYTES_MAX`] allows for their effect.
 //!
-//! **Invariant** (R3): while such a read is in flight, the worker gets all changes, because the watch filter lacks its
-//! watch.
+//! **Invariant** (R3): the watch of such a read is in the watch filter from the moment when the read is sent, so the
+//! worker gets every later change that fires it.
 //!
 //! **Not here**: when a write may pass held reads ([`super::conn`]), and the replies ([`super::reads`]).
 
 use super::incoming::Incoming;
 use super::reads::{View, encode, execute_read, watch_of};
 use crate::clients::delivery::{Delivery, Item};
+use crate::clients::watch::WatchKind;
+use crate::clients::watch_filter::FilterKey;
 use crate::requests::READS_WITH_WRITE_BYTES_MAX;
 use crate::requests::session::ConnId;
 use corral_engine::Tree;
@@ -59,14 +61,27 @@ impl WritesInFlight {
 
 /// For a request that reads a single node, whether it requests a watch. `None` for all other requests.
 pub(super) fn watch_flag(op: OpCode, body: &[u8]) -> Option<bool> {
-    if !matches!(op, OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2) {
-        return None;
-    }
+    peek_read(op, body).map(|(_, _, watch)| watch)
+}
 
-    // Each of them is a path and the flag. The path is decoded once, for the reply.
+/// The watches that the reads in `frames` request.
+pub(super) fn watches_of(frames: &[u8]) -> impl Iterator<Item = FilterKey> {
+    split_frames(frames).filter_map(Incoming::read).filter_map(|read| {
+        let (kind, path, watch) = peek_read(read.op?, read.body())?;
+        watch.then(|| FilterKey::new(kind.scope(), path))
+    })
+}
+
+/// The path and the flag of a request that reads a single node. The path is decoded once, for the reply.
+fn peek_read(op: OpCode, body: &[u8]) -> Option<(WatchKind, &[u8], bool)> {
+    let kind = match op {
+        OpCode::Exists | OpCode::GetData => WatchKind::Data,
+        OpCode::GetChildren | OpCode::GetChildren2 => WatchKind::Child,
+        _ => return None,
+    };
+
     let mut body = Decoder::new(body);
-    let Ok(Some(_path)) = body.buffer() else { return None };
-    body.bool().ok()
+    Some((kind, body.buffer().ok()??, body.bool().ok()?))
 }
 
 /// Returns true if the reply to the read of a single node is small enough for the replica to make it.

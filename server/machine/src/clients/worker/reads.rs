@@ -8,7 +8,8 @@ use super::slices::{LOOKUP_COST, SliceLimits};
 use crate::clients::watch::{WatchKind, Watches};
 use crate::mutation::{self, Mutation};
 use crate::options::MultiReadLimits;
-use crate::requests::acl::{self, AccessOptions};
+use crate::requests::acl;
+use crate::requests::authorizer::Authorizer;
 use crate::requests::identity::Identities;
 use corral_engine::Tree;
 use corral_engine::tree::NodeId;
@@ -35,7 +36,7 @@ pub struct View<'a> {
     /// The whole tree.
     pub tree: &'a Tree,
     /// The access rules.
-    pub access: &'a AccessOptions,
+    pub access: &'a Authorizer,
     /// The client's identities.
     pub who: &'a Identities,
     /// The client's session.
@@ -203,7 +204,7 @@ pub(super) fn execute_read<'a>(
             Ok(Response::Acl(acl, tree.stat(id)))
         }
         Request::WhoAmI => {
-            *scratch = view.access.client_infos(view.who);
+            *scratch = view.access.options().client_infos(view.who);
             Ok(Response::WhoAmI(IdList::from_encoded(scratch).expect("encoded here")))
         }
         Request::GetChildren(read) | Request::GetChildren2(read) => {
@@ -230,9 +231,7 @@ fn list_children<'a>(
     limits: Option<SliceLimits>,
     scratch: &'a mut Vec<u8>,
 ) -> Result<StrList<'a>, ErrorCode> {
-    if let Some(names) = tree.cached_children(id)
-        && limits.is_none_or(|limits| names.len() <= limits.children as usize)
-    {
+    if let Some(names) = tree.cached_children(id) {
         return Ok(names);
     }
 
@@ -276,7 +275,7 @@ pub(super) fn ephemerals_prefix(requested: Option<&str>) -> &str {
 
 /// Appends the encoded names of a node's children, and returns their number. `None` if they exceed one slice.
 pub(super) fn short_list(tree: &Tree, id: NodeId, limits: SliceLimits, names: &mut Vec<u8>) -> Option<u32> {
-    if tree.num_children(id) as u32 > limits.children {
+    if tree.num_children(id) as u32 > limits.children && tree.cached_children(id).is_none() {
         return None;
     }
     tree.children_within(id, SHORT_LIST_BYTES_MAX, names)

@@ -22,7 +22,7 @@ const QUANTA: usize = 4;
 /// The size of one slice of a long read. A read that fits into a slice is answered at once.
 #[derive(Clone, Copy, Debug)]
 pub struct SliceLimits {
-    /// The children of a getChildren reply. At least 1.
+    /// The children of a getChildren reply, unless their names are cached. At least 1.
     pub children: u32,
     /// The work of a multiRead or getEphemerals, in bytes. At least 1.
     pub bytes: usize,

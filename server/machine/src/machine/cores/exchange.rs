@@ -19,13 +19,11 @@ use super::inbox::Inbox;
 use super::reader_gate::ReaderGate;
 use super::relay::{FIRST_FAN_OUT, Relay};
 use crate::clients::delivery::Delivery;
-use crate::clients::watch_filter::{self, WatchFilter};
+use crate::clients::watch_filter::{self, Interest, WatchFilter};
 use crate::clients::worker::ReadBudgets;
-use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::sync::{ArrayQueue, AtomicBool, AtomicI64, Ordering, RwLock};
 use corral_engine::Tree;
-use corral_engine::tree::Change;
 use corral_proto::Zxid;
 use crossbeam::utils::CachePadded;
 use std::sync::Arc;
@@ -59,17 +57,32 @@ pub struct CoreExchange {
     pub(super) queues: Vec<CoreQueues>,
     pub(super) relay: Relay,
     pub(super) read_budgets: ReadBudgets,
-    /// The paths that the cores other than `core-0` watch. Without a filter, a core with watches gets all changes.
+    /// The paths that the cores watch. Without a filter, a core with watches gets all changes.
     pub(super) watch_filter: Option<Arc<WatchFilter>>,
 }
 
 /// The way from `core-0` to one core.
 pub(super) struct CoreQueues {
     pub(super) deliveries: ArrayQueue<Delivery>,
-    /// Whether this core's worker wants the changes of the tree. Set only while the tree's lock is held.
-    pub(super) watching: AtomicBool,
-    /// Whether it wants them regardless of the watch filter. Set only while the tree's lock is held.
-    pub(super) unfiltered: AtomicBool,
+    /// Whether this core's worker wants the changes of the tree.
+    watching: AtomicBool,
+    /// Whether it wants them regardless of the watch filter.
+    unfiltered: AtomicBool,
+}
+
+impl CoreQueues {
+    /// An interest may grow only under the tree's lock, or before the read that causes it is handed over.
+    pub(super) fn set_interest(&self, interest: Interest) {
+        self.watching.store(interest != Interest::None, Ordering::Relaxed);
+        self.unfiltered.store(interest == Interest::All, Ordering::Relaxed);
+    }
+
+    pub(super) fn interest(&self) -> Interest {
+        if !self.watching.load(Ordering::Relaxed) {
+            return Interest::None;
+        }
+        if self.unfiltered.load(Ordering::Relaxed) { Interest::All } else { Interest::Watched }
+    }
 }
 
 impl CoreExchange {
@@ -94,7 +107,7 @@ impl CoreExchange {
             apply_waits: AtomicBool::new(false),
             relay: Relay::new(cores),
             queues: (0..cores).map(|_| of_core()).collect(),
-            watch_filter: (cores > 1).then(|| Arc::new(WatchFilter::new(cores, watch_filter::BUCKETS))),
+            watch_filter: Some(Arc::new(WatchFilter::new(cores, watch_filter::BUCKETS))),
         }
     }
 
@@ -156,27 +169,6 @@ impl CoreExchange {
     pub fn wake_all(&self) {
         for core in 0..self.cores() {
             self.host.wake(core);
-        }
-    }
-
-    /// Returns true if a worker other than that of `core-0` wants the changes of the tree.
-    pub(in crate::machine) fn has_watching_core(&self) -> bool {
-        self.queues[1..].iter().any(|core| core.watching.load(Ordering::Relaxed))
-    }
-
-    /// Returns a function that tells whether a core other than `core-0` needs these `changes`.
-    pub(in crate::machine) fn watchers_of(&self, changes: &[Change]) -> impl FnMut(usize) -> bool {
-        let mut matching_cores = None;
-        move |core| {
-            let queues = &self.queues[core];
-            if !queues.watching.load(Ordering::Relaxed) {
-                return false;
-            }
-
-            let Some(filter) = &self.watch_filter else { return true };
-            let matching_cores = matching_cores.get_or_insert_with(|| filter.matching_cores(changes));
-            let passes = matching_cores.contains(core) || queues.unfiltered.load(Ordering::Relaxed);
-            !Probe::ChangesFilteredOut.hit_if(!passes)
         }
     }
 

@@ -10,11 +10,11 @@ use super::inbox::{ReplicaRequest, RequestBatch};
 use super::intake::Intake;
 use super::port::{ReplicaPort, Route};
 use super::relay::LATER_FAN_OUT;
-use super::run::{Run, WatchInterest};
+use super::run::Run;
 use super::timing::RunTimer;
 use crate::budget::BudgetState;
 use crate::clients::delivery::Delivery;
-use crate::clients::watch_filter::FilterEntries;
+use crate::clients::watch_filter::{FilterEntries, Interest};
 use crate::clients::worker::{Worker, WorkerOptions};
 use crate::coverage::Probe;
 use crate::replica::Now;
@@ -38,7 +38,7 @@ pub struct Clients {
     /// The end of the last lease that has run out here.
     ended_lease: Duration,
     /// The interest that the last run has published.
-    published: WatchInterest,
+    published: Interest,
     /// The worker that handles the clients' connections.
     pub worker: Worker,
     /// The times that writes spent in the stages before the log and after the tree.
@@ -53,10 +53,7 @@ impl Clients {
 
         let mut worker = Worker::new(options);
         worker.share_read_budgets(exchange.read_budgets.clone());
-        // The worker of `core-0` gets its changes without a wake-up, so a filter would save nothing.
-        if core != 0
-            && let Some(filter) = &exchange.watch_filter
-        {
+        if let Some(filter) = &exchange.watch_filter {
             worker.publish_watches_to(FilterEntries::new(filter.clone(), core));
         }
 
@@ -67,7 +64,7 @@ impl Clients {
             session_batch,
             owes_activity: false,
             ended_lease: Duration::ZERO,
-            published: WatchInterest::default(),
+            published: Interest::None,
             worker,
             stages: Stages::default(),
         }
@@ -340,7 +337,7 @@ mod tests {
     #[test]
     fn watches_fire_under_the_lock() {
         let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
-        let delivery = Delivery { changes: Some(Arc::new([])), ..Delivery::default() };
+        let delivery = Delivery { changes: Some(Arc::default()), ..Delivery::default() };
         exchange.queues[1].deliveries.push(delivery).unwrap();
 
         clients.run(Now { uptime: Duration::ZERO, wall_ms: 0 }, None, |run| {

@@ -12,6 +12,7 @@ mod inbox;
 pub(super) mod intake;
 pub(super) mod port;
 pub(crate) mod reader_gate;
+pub(super) mod recipients;
 pub(crate) mod relay;
 pub(super) mod run;
 mod timing;

@@ -9,21 +9,13 @@
 use super::exchange::CoreExchange;
 use super::port::ReplicaPort;
 use crate::clients::delivery::Delivery;
+use crate::clients::watch_filter::Interest;
 use crate::clients::worker::{Port, Worker};
 use crate::mutation::{self, Mutation};
-use crate::sync::{Ordering, RwLockReadGuard};
+use crate::sync::RwLockReadGuard;
 use corral_engine::Tree;
 use std::ops::ControlFlow;
 use std::time::Duration;
-
-/// Which changes of the tree a worker needs.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct WatchInterest {
-    /// It needs changes.
-    watching: bool,
-    /// It needs them regardless of the watch filter.
-    unfiltered: bool,
-}
 
 /// A worker with its access to the tree and to the replica.
 pub struct Run<'a> {
@@ -32,7 +24,7 @@ pub struct Run<'a> {
     pub(super) worker: &'a mut Worker,
     pub(super) port: ReplicaPort<'a>,
     /// The interest that `core-0` knows of.
-    pub(super) published: &'a mut WatchInterest,
+    pub(super) published: &'a mut Interest,
     pub(super) now: Duration,
     pub(super) tree: Option<RwLockReadGuard<'a, Tree>>,
 }
@@ -116,7 +108,10 @@ impl Run<'_> {
         {
             // Replies are bounded by this worker's own requests. Changes are not, so the lock must keep `core-0` from
             // making them faster than their watches fire. The reply to a piggybacked read may add a watch.
-            if delivery.changes.is_some() || self.worker.wants_all_changes() {
+            if delivery.changes.is_some()
+                || self.worker.interest() == Interest::All
+                || self.worker.watches().expects_any()
+            {
                 self.lock(Some(delivery));
             } else {
                 self.worker.deliver(self.now, &delivery);
@@ -144,13 +139,10 @@ impl Run<'_> {
     }
 
     fn publish_interest(&mut self) {
-        let interest =
-            WatchInterest { watching: self.worker.wants_changes(), unfiltered: self.worker.wants_all_changes() };
+        let interest = self.worker.interest();
         // A store in every run would take the cache line away from `core-0`.
         if interest != *self.published {
-            let queues = &self.exchange.queues[self.core];
-            queues.watching.store(interest.watching, Ordering::Relaxed);
-            queues.unfiltered.store(interest.unfiltered, Ordering::Relaxed);
+            self.exchange.queues[self.core].set_interest(interest);
             *self.published = interest;
         }
     }

@@ -177,6 +177,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
+    /// Takes a step of closing a session that has many nodes.
+    pub(super) fn continue_closing(&mut self, now: Now) {
+        if self.replica.can_continue_closing() {
+            self.replica.continue_closing(&self.exchange.tree.read(), &mut self.history.log_mut().group, now);
+        }
+    }
+
     /// Deletes empty containers and expired TTL nodes.
     pub(super) fn reap_expired_nodes(&mut self, now: Now) {
         if self.replica.next_reaping().is_some_and(|at| at <= now.uptime) {
@@ -194,6 +201,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
         self.admission.has_work(&self.exchange, &self.replica, &self.log().group)
             || applies && self.exchange.has_delivery_capacity()
+            || self.replica.can_continue_closing()
             || self.has_actions()
             || self.has_peer_work(environment)
     }

@@ -8,13 +8,16 @@
 
 use super::ReplicaDriver;
 use crate::budget::BudgetState;
+use crate::clients::changes::Changes;
 use crate::clients::delivery::Delivery;
+use crate::clients::watch_filter::{CoreSet, Interest};
+use crate::machine::cores::recipients::ChangeCollector;
 use crate::machine::{CoreEnvironment, TurnError, TurnEvent};
 use crate::mutation::{self, Mutation};
 use crate::replica::{ApplyLimits, Now, Replica};
 use crate::stages::LoggedBatch;
 use corral_engine::disk::{Disk, LogIo};
-use corral_engine::tree::Change;
+use corral_engine::tree::ChangeRef;
 use corral_engine::txnlog::group::RecordSlice;
 use corral_zab::LogState;
 use std::io::{Read, Write};
@@ -124,10 +127,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     }
 
     /// Applies committed transactions and delivers the results to the other cores. Returns the deliveries for this
-    /// core's worker, which must get them before it reads again. They have the changes if it has `own_watches`.
+    /// core's worker, which must get them before it reads again. It has this `interest` in changes.
     pub(in crate::machine) fn apply(
         &mut self,
-        own_watches: bool,
+        interest: Interest,
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Vec<Delivery> {
@@ -140,10 +143,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         while (self.replica.has_committed() || self.replica.has_deliveries()) && self.exchange.has_delivery_capacity() {
             let exchange = self.exchange.clone();
             let mut tree = exchange.tree.write();
-            let wants_changes = own_watches || exchange.has_watching_core();
-            let mut changes = Vec::new();
+            let mut collector = ChangeCollector::new(&exchange, interest);
+            let mut offer = collector.as_mut().map(|collector| |change: ChangeRef<'_>| collector.offer(change));
             let before = tree.last_applied();
-            self.replica.apply(&mut tree, APPLY_LIMITS, now.uptime, wants_changes.then_some(&mut changes));
+            self.replica.apply(&mut tree, APPLY_LIMITS, now.uptime, offer.as_mut().map(|offer| offer as _));
 
             let applied_at = exchange.host.uptime();
             let upto = tree.last_applied();
@@ -154,13 +157,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 environment.observe(TurnEvent::Applied(&tree, self.leads()));
             }
 
-            let changes: Option<Arc<[Change]>> = (!changes.is_empty()).then(|| changes.into());
+            let changes = collector.and_then(ChangeCollector::finish);
             let mut tree = Some(tree);
             if mutation::is_on(Mutation::TheTreeIsFreeBeforeCoresAreTold) {
                 drop(tree.take());
             }
-            let cores_to_wake = exchange
-                .deliver_upto(upto, || self.deliver(changes.as_ref(), own_watches, applied_at, &mut local_deliveries));
+            let cores_to_wake =
+                exchange.deliver_upto(upto, || self.deliver(changes.as_ref(), applied_at, &mut local_deliveries));
 
             // Wake-ups are system calls, for which readers must not wait.
             drop(tree);
@@ -173,17 +176,14 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// `local_deliveries`. Returns the cores that must be woken.
     fn deliver(
         &mut self,
-        changes: Option<&Arc<[Change]>>,
-        own_watches: bool,
+        changes: Option<&(Arc<Changes>, CoreSet)>,
         applied_at: Duration,
         local_deliveries: &mut Vec<Delivery>,
     ) -> Vec<usize> {
-        let mut needs_changes = self.exchange.watchers_of(changes.map_or(&[], |changes| changes));
         let mut cores_to_wake = Vec::new();
         for core in 0..self.exchange.cores() {
             let slowest = self.timeline.take_slowest(core);
-            let is_interested = changes.is_some() && if core == 0 { own_watches } else { needs_changes(core) };
-            let changes = if is_interested { changes } else { None };
+            let changes = changes.and_then(|(changes, recipients)| recipients.contains(core).then_some(changes));
             if changes.is_none() && !self.replica.has_delivery(core) {
                 continue;
             }

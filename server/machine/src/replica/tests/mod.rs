@@ -10,6 +10,7 @@
 //! tests).
 
 mod barrier;
+mod closing;
 mod determinism;
 mod expiry;
 mod hold;
@@ -181,8 +182,7 @@ impl Rig {
     }
 
     fn apply_within(&mut self, limits: ApplyLimits) -> Vec<String> {
-        let mut changes = Vec::new();
-        self.replica.apply(&mut self.tree, limits, self.now.uptime, Some(&mut changes));
+        self.replica.apply(&mut self.tree, limits, self.now.uptime, None);
         assert!(self.tree.last_applied() <= self.durable, "applied transactions are durable");
         (0..CORES).flat_map(|core| self.delivered(core)).collect()
     }
@@ -445,12 +445,13 @@ fn each_worker_gets_the_replies_of_its_connections() {
     rig.request(1, near, 2, set("/b"));
     rig.submit();
     rig.finish();
-    let mut changes = Vec::new();
-    rig.replica.apply(&mut rig.tree, ApplyLimits { txns: 100, bytes: usize::MAX }, rig.now.uptime, Some(&mut changes));
+    let mut changes = Changes::default();
+    let limits = ApplyLimits { txns: 100, bytes: usize::MAX };
+    rig.replica.apply(&mut rig.tree, limits, rig.now.uptime, Some(&mut |change| changes.push(change)));
     assert_eq!(changes.iter().map(|change| change.zxid.0).collect::<Vec<_>>(), [3, 3, 4, 4, 5]);
     assert_eq!(rig.delivered(0), ["1: 1 ok @3", "1: 2 ok @5"]);
     assert_eq!(rig.delivered(1), ["11: 1 ok @4"]);
-    let changes: Arc<[Change]> = changes.into();
+    let changes = Arc::new(changes);
     assert!(Arc::ptr_eq(
         &rig.replica.take_delivery(1, Some(&changes), Duration::ZERO).changes.expect("the changes are delivered"),
         &changes

@@ -31,7 +31,7 @@ fn a_long_list_shows_one_state_and_later_events_and_replies_follow_it() {
     assert_eq!(rig.received(a), NOTHING);
     rig.settle();
     assert_eq!(rig.received(a), ["1: ok [a b c d e] @6", "NodeChildrenChanged /p @7", "2: ok new v0 @9"]);
-    assert!(!rig.worker.wants_changes());
+    assert_eq!(rig.worker.interest(), Interest::None);
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn a_sliced_multi_read_follows_the_events_of_its_state_and_precedes_later_reques
     }
     rig.settle();
     assert_eq!(rig.received(a), ["0: ok new v0 @2", "NodeDataChanged /a @3", "1: ok set v1 set v1 @4", "2: ok @5"]);
-    assert!(!rig.worker.wants_changes());
+    assert_eq!(rig.worker.interest(), Interest::None);
 }
 
 #[test]

@@ -13,11 +13,11 @@
 //! **Not here**: how writes are carried out (see the sequencer's tests), sockets.
 
 use super::*;
+use crate::clients::changes::Changes;
 use crate::clients::delivery::{Delivery, Item};
 use crate::clients::watch::WatchKind;
 use crate::requests::answer::build_reply;
 use crate::requests::sequencer::{Sequencer, SequencerOptions, TxnContext};
-use corral_engine::tree::Change;
 use corral_net::{put_frame, split_frames};
 use corral_proto::acl::encode_acls;
 use corral_proto::jute::{StrList, put_string};
@@ -239,7 +239,7 @@ struct Rig {
     now: Duration,
     /// The results for the next delivery.
     open: Delivery,
-    changes: Vec<Change>,
+    changes: Changes,
     /// Deliveries that the worker has not got yet.
     queued: VecDeque<Delivery>,
     clients: BTreeMap<u32, Client>,
@@ -283,7 +283,7 @@ impl Rig {
             zxid: 0,
             now: Duration::from_secs(1),
             open: Delivery::default(),
-            changes: Vec::new(),
+            changes: Changes::default(),
             queued: VecDeque::new(),
             clients: BTreeMap::new(),
             sessions: 0x100,
@@ -358,7 +358,8 @@ impl Rig {
         });
 
         let (entry, parts) = TxnEntry::decode_with_parts(&bytes).expect("encoded here");
-        let applied = self.tree.apply(&entry, Some(&mut self.changes));
+        let applied =
+            self.tree.apply_observed(&entry, &parts, [].into_iter(), Some(&mut |change| self.changes.push(change)));
         self.sequencer.applied(zxid);
 
         let (error, response) = build_reply(&entry.txn, &parts, &applied);
@@ -377,7 +378,7 @@ impl Rig {
             return false;
         };
 
-        let access = AccessOptions::default();
+        let access = Authorizer::new(AccessOptions::default());
         let view = View { tree: &self.tree, access: &access, who: &who, session };
         answer_piggybacked(&view, conn, &reads, &mut self.open);
 

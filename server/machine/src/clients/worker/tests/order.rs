@@ -236,7 +236,7 @@ fn the_watch_of_a_piggybacked_read_fires_for_the_first_change_that_the_read_has_
         rig.request(a, xid, request);
     }
     assert_eq!(rig.sent(), [1, 4, 5]);
-    assert!(rig.worker.wants_all_changes());
+    assert_eq!(rig.worker.interest(), Interest::Watched);
     rig.apply();
     rig.elsewhere(set("/a"));
     while rig.apply() {}
@@ -244,7 +244,7 @@ fn the_watch_of_a_piggybacked_read_fires_for_the_first_change_that_the_read_has_
     let expected =
         ["1: ok v1 @2", "2: ok set v2 @3", "3: NoNode @3", "NodeDataChanged /a @4", "4: ok v3 @4", "5: ok /missing @5"];
     assert_eq!(rig.received(a), expected);
-    assert!(!rig.worker.wants_changes());
+    assert_eq!(rig.worker.interest(), Interest::None);
 }
 
 #[test]
@@ -257,7 +257,7 @@ fn a_piggybacked_read_of_a_closed_connection_sets_no_watch() {
     rig.worker.close(a);
     assert_eq!(rig.connect(), a, "the slot is used again");
     rig.settle();
-    assert!(!rig.worker.wants_changes());
+    assert_eq!(rig.worker.interest(), Interest::None);
 }
 
 #[test]

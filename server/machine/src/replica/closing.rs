@@ -1,0 +1,153 @@
+//! Ends the sessions whose ephemeral nodes do not fit into one transaction, without holding up the other clients.
+//!
+//! The leader first logs the session again with [`CLOSING_TIMEOUT_MS`]. It then deletes the nodes in multis, each after
+//! the previous one has been applied, and ends with the `closeSession` transaction.
+//!
+//! **Invariant**: a session that has lost a part of its nodes in this way is never used again. The next leader finds
+//! the timeout in its tree, and continues.
+//!
+//! **Not here**: which nodes go into which transaction ([`crate::requests::sequencer`]).
+
+use super::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource};
+use crate::requests::audit::log_ephemeral;
+use corral_engine::Tree;
+use corral_engine::txnlog::GroupCommit;
+use corral_proto::{SessionId, SubTxns, Txn, TxnEntry, Zxid};
+use corral_zab::LinkId;
+use std::collections::VecDeque;
+
+/// The timeout that marks a session as closing. A leader that does not know this lets it expire.
+pub(super) const CLOSING_TIMEOUT_MS: i32 = 0;
+
+/// The sessions that a leader closes in steps, one after the other.
+#[derive(Default)]
+pub(super) struct Closings {
+    /// The sources of their `closeSession` transactions.
+    queue: VecDeque<TxnSource>,
+    /// The transaction of the last step.
+    last_step: Zxid,
+}
+
+impl Closings {
+    pub(super) fn push(&mut self, source: TxnSource) {
+        self.queue.push_back(source);
+    }
+
+    /// The clients of this member that wait for the end of their sessions.
+    pub(super) fn clients(&self) -> impl Iterator<Item = PendingClient> {
+        self.queue.iter().filter_map(|source| match source.from {
+            TxnOrigin::Client(client) => Some(client),
+            TxnOrigin::Nobody => None,
+        })
+    }
+}
+
+impl Replica {
+    /// Orders the end of a session, or its first step.
+    pub(super) fn close_session(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, source: TxnSource) {
+        let session = source.session;
+        let Role::Leading(leading) = &self.role else { return self.drop_source(&source) };
+        if leading.sequencer.closes_at_once(tree, session) {
+            return self.append_close(tree, log, now, source);
+        }
+
+        let before = log.last();
+        self.append_txn(log, now, TxnSource::of_session(session, TxnOrigin::Nobody), |leading, _, append| {
+            leading.sessions.start_closing(session);
+            let txn = Txn::CreateSession { timeout_ms: CLOSING_TIMEOUT_MS };
+            append(txn, leading.sequencer.digest(tree, &txn));
+        });
+        match &mut self.role {
+            Role::Leading(leading) if log.last() > before => leading.closings.push(source),
+            _ => self.drop_source(&source),
+        }
+    }
+
+    fn append_close(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, source: TxnSource) {
+        let session = source.session;
+        self.append_txn(log, now, source, |leading, zxid, append| {
+            leading.sessions.start_closing(session);
+            leading.sequencer.close(tree, zxid, session, append);
+        });
+    }
+
+    /// Returns true if [`Replica::continue_closing`] has something to do.
+    pub fn can_continue_closing(&self) -> bool {
+        let Role::Leading(leading) = &self.role else { return false };
+        let Closings { queue, last_step } = &leading.closings;
+        !queue.is_empty() && self.can_propose() && self.proposals.front().is_none_or(|next| next.zxid > *last_step)
+    }
+
+    /// Takes the next step of closing a session.
+    pub fn continue_closing(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now) {
+        if self.can_continue_closing() {
+            self.take_closing_steps(tree, log, now, 0, 1);
+        }
+    }
+
+    /// Takes all steps for the session that the learner on `link` has just asked to close, unless its later requests
+    /// may overtake that one. Apache's learners need their transactions in the order of their requests, also if they
+    /// are observers behind a follower.
+    pub(super) fn keep_order_of_close(
+        &mut self,
+        tree: &Tree,
+        log: &mut GroupCommit,
+        now: Now,
+        link: LinkId,
+        session: SessionId,
+    ) {
+        let Role::Leading(leading) = &self.role else { return };
+        let is_corral = self.zab.leadership().is_some_and(|leadership| leadership.takes_transfers(link));
+        if (!is_corral || self.options.peer.has_observer_masters)
+            && let Some(index) = leading.closings.queue.iter().rposition(|source| source.session == session)
+        {
+            self.take_closing_steps(tree, log, now, index, usize::MAX);
+        }
+    }
+
+    /// Appends up to `count` transactions for the session at this `index` of the queue.
+    fn take_closing_steps(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, index: usize, count: usize) {
+        let Role::Leading(leading) = &self.role else { return };
+        let pieces = leading.sequencer.excess_ephemerals(tree, leading.closings.queue[index].session, count);
+
+        for paths in &pieces {
+            let before = log.last();
+            self.append_txn(log, now, TxnSource::LEADER, |leading, zxid, append| {
+                leading.closings.last_step = zxid;
+                let parts = leading.sequencer.delete_all(tree, zxid, paths);
+                let txn = Txn::Multi(SubTxns::from_encoded(paths.len() as u32, &parts));
+                append(txn, leading.sequencer.digest(tree, &txn));
+            });
+            if log.last() == before {
+                return;
+            }
+        }
+
+        if pieces.len() < count
+            && let Role::Leading(leading) = &mut self.role
+            && let Some(source) = leading.closings.queue.remove(index)
+        {
+            self.append_close(tree, log, now, source);
+        }
+    }
+}
+
+/// Writes the audit log's lines for the ephemeral nodes that a transaction is about to delete with their session.
+pub(super) fn audit_deletions(user: &str, tree: &Tree, entry: &TxnEntry<'_>, parts: &[Txn<'_>]) {
+    let session = entry.header.session;
+    if matches!(entry.txn, Txn::CloseSession { .. }) {
+        for path in tree.ephemerals(session) {
+            log_ephemeral(user, session, &path);
+        }
+    }
+
+    if session == SessionId::NONE {
+        for part in parts {
+            if let Txn::Delete { path } = part
+                && let Some(id) = tree.find(path)
+            {
+                log_ephemeral(user, tree.persisted(id).owner, path);
+            }
+        }
+    }
+}
