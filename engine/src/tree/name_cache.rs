@@ -42,8 +42,6 @@ const SWEPT_BUFFERS: usize = 1024;
 const PAGE: usize = 64;
 /// The hardware prefetcher takes over after this many bytes.
 const PREFETCHED_BYTES: usize = 512;
-/// The same for a search.
-const SEARCH_PREFETCHED_BYTES: usize = 4096;
 
 /// The names of one node's children.
 #[derive(Debug)]
@@ -98,10 +96,6 @@ impl Names {
             }
         }
 
-        // Each step of the search depends on the one before it, so its cache misses would not overlap.
-        CacheLines::prefetch(|lines| {
-            lines.add_bytes(self.encoded().get(..SEARCH_PREFETCHED_BYTES).unwrap_or(self.encoded()))
-        });
         let mut rest = Decoder::new(self.encoded());
         // Siblings usually differ near their ends, and comparing a word there saves most calls of memcmp.
         let is_match = |other: &[u8]| other.last_chunk::<8>() == name.last_chunk() && other == name;

@@ -3,8 +3,8 @@
 //! The leader first logs the session again with [`CLOSING_TIMEOUT_MS`]. It then deletes the nodes in multis, each after
 //! the previous one has been applied, and ends with the `closeSession` transaction.
 //!
-//! **Invariant**: a session that has lost a part of its nodes in this way is never used again. The next leader finds
-//! the timeout in its tree, and continues.
+//! **Invariant**: a session that has lost a part of its nodes in this way cannot be resumed. The next leader finds the
+//! timeout in its tree, and continues.
 //!
 //! **Not here**: which nodes go into which transaction ([`crate::requests::sequencer`]).
 
@@ -16,7 +16,8 @@ use corral_proto::{SessionId, SubTxns, Txn, TxnEntry, Zxid};
 use corral_zab::LinkId;
 use std::collections::VecDeque;
 
-/// The timeout that marks a session as closing. A leader that does not know this lets it expire.
+/// The timeout that marks a session as closing. ZooKeeper and release 0.3.0 let it expire at their next tick, unless
+/// its client resumes it first.
 pub(super) const CLOSING_TIMEOUT_MS: i32 = 0;
 
 /// The sessions that a leader closes in steps, one after the other.
@@ -69,6 +70,18 @@ impl Replica {
             leading.sessions.start_closing(session);
             leading.sequencer.close(tree, zxid, session, append);
         });
+    }
+
+    /// Disconnects the client of a session that is about to lose its nodes, unless it waits for the reply to its close.
+    pub(super) fn on_marked_as_closing(&mut self, session: SessionId) {
+        let Some(conn) = self.attachments.connection(session) else { return };
+        let is_waiting = match &self.role {
+            Role::Leading(leading) => leading.closings.clients().any(|client| client.conn == conn),
+            _ => false,
+        };
+        if !is_waiting && !self.has_unanswered(conn, session) {
+            self.close_attached(session);
+        }
     }
 
     /// Returns true if [`Replica::continue_closing`] has something to do.

@@ -86,7 +86,7 @@ use actions::ActionQueue;
 use attachments::{Attachments, ends_connection};
 use barrier::Barrier;
 use bytes::BytesMut;
-use closing::audit_deletions;
+use closing::{CLOSING_TIMEOUT_MS, audit_deletions};
 use corral_engine::Tree;
 use corral_engine::tree::{Applied, OnChange, quota};
 use corral_engine::txnlog::GroupCommit;
@@ -599,6 +599,9 @@ impl Replica {
         }
 
         if let Txn::CreateSession { timeout_ms } = entry.txn {
+            if timeout_ms == CLOSING_TIMEOUT_MS && matches!(from, TxnOrigin::Nobody) {
+                return self.on_marked_as_closing(session);
+            }
             self.session_opened(session, timeout_ms, from, now);
             if let TxnOrigin::Client(client) = from {
                 self.outbox.accept_session(client.conn, session, timeout_ms);

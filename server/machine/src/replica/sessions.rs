@@ -399,7 +399,7 @@ impl Replica {
         Some(Scope::Global)
     }
 
-    fn has_unanswered(&self, conn: ConnId, session: SessionId) -> bool {
+    pub(super) fn has_unanswered(&self, conn: ConnId, session: SessionId) -> bool {
         if self.proposals.has_request_of(conn) {
             return true;
         }

@@ -230,6 +230,8 @@ pub(super) struct Conn {
     /// How many requests in `waiting` were sent, and how many of those are reads.
     pub(super) sent: usize,
     pub(super) reads_sent: usize,
+    /// The last of them is a `closeSession`. Nothing follows it, because the leader may answer it late.
+    pub(super) has_sent_close: bool,
     /// A frame for each sent request, with the beginning of its first path.
     pub(super) sent_paths: ByteQueue,
     /// The watches that the piggybacked reads among them will set, in order.
@@ -275,6 +277,7 @@ impl Conn {
             waiting: VecDeque::new(),
             sent: 0,
             reads_sent: 0,
+            has_sent_close: false,
             sent_paths: ByteQueue::default(),
             expected_watches: VecDeque::new(),
             described: None,
@@ -336,6 +339,9 @@ impl Conn {
         kind: RequestKind,
         is_admitted: impl Fn(Incoming<'_>) -> bool,
     ) -> bool {
+        if self.has_sent_close {
+            return false;
+        }
         let read_count = index - self.sent;
         if read_count == 0 {
             return true;

@@ -399,6 +399,7 @@ impl Worker {
         conn.extended_writes.extend(extended);
         conn.writes_in_flight.add(bytes);
         conn.sent += read_count + 1;
+        conn.has_sent_close = op == OpCode::CloseSession;
         let sent = PendingRequest::Sent { xid, since, bytes, kind };
         if is_new {
             conn.frames.advance_and_shrink(framed_read_bytes);

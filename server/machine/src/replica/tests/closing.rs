@@ -61,7 +61,7 @@ fn the_next_leader_finishes_an_interrupted_expiry_and_lets_nobody_resume_the_ses
     let session = rig.opened(1);
     create_ephemerals(&mut rig, 1, session, 3 * CLOSE_STEP_NODES);
     assert_eq!(rig.tick(20_000), [session]);
-    step(&mut rig);
+    assert_eq!(step(&mut rig), ["1: close"], "its client must not believe that it is alive");
     drop(rig);
 
     let mut rig = Rig::restarted(&dir, SessionId(0x200));

@@ -130,6 +130,16 @@ fn the_reply_to_close_session_is_the_last() {
     assert!(rig.tree.find("/b").is_none(), "requests after closeSession are not carried out");
 }
 
+/// Regression: the leader answered the `sync` while it was still closing a large session, and the client got no reply.
+#[test]
+fn nothing_is_sent_behind_close_session() {
+    let mut rig = Rig::new();
+    let a = rig.connect();
+    rig.request(a, 1, Request::CloseSession);
+    rig.request(a, 2, Request::Sync(Some("/")));
+    assert_eq!(rig.sent(), [1]);
+}
+
 #[test]
 fn the_reply_has_a_read_only_flag_only_if_the_request_had_one() {
     for (read_only, len) in [(None, 36), (Some(false), 37), (Some(true), 37)] {
