@@ -73,6 +73,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// A leader's learners do not wait for its disk: they are also sent what has no place there yet.
     fn fan_out_open_batch(&mut self, environment: &mut dyn CoreEnvironment<D, S>) {
+        // That bug needs proposals that are late enough for a revalidation to overtake them.
+        if mutation::is_on(Mutation::RequestsKeepTheirClientsNumbers) {
+            return;
+        }
+
         let has_learners = self.peers.is_some() && self.leads();
         let group = &mut self.history.log_mut().group;
         if has_learners && !group.is_empty() {
