@@ -12,7 +12,7 @@ use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, ZOOKEEPER_3_
 use corral_testkit::identities::{self, check_identities};
 use corral_testkit::operator::{check_that_sessions_end, enable_admin};
 use corral_testkit::writers::Writers;
-use corral_testkit::{StopGuard, connect, create, dump, eventually, http, is_logged};
+use corral_testkit::{StopGuard, connect, create, dump, eventually, http, is_logged, set};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
