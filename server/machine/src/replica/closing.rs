@@ -12,7 +12,7 @@ use super::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource};
 use crate::requests::audit::log_ephemeral;
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
-use corral_proto::{SessionId, SubTxns, Txn, TxnEntry, Zxid};
+use corral_proto::{OpCode, SessionId, SubTxns, Txn, TxnEntry, Zxid};
 use corral_zab::LinkId;
 use std::collections::VecDeque;
 
@@ -75,11 +75,16 @@ impl Replica {
     /// Disconnects the client of a session that is about to lose its nodes, unless it waits for the reply to its close.
     pub(super) fn on_marked_as_closing(&mut self, session: SessionId) {
         let Some(conn) = self.attachments.connection(session) else { return };
-        let is_waiting = match &self.role {
-            Role::Leading(leading) => leading.closings.clients().any(|client| client.conn == conn),
-            _ => false,
+        let is_own_close = |client: PendingClient| client.conn == conn && client.op == OpCode::CloseSession;
+
+        let is_unordered = match &self.role {
+            Role::Leading(leading) => leading.closings.clients().any(is_own_close),
+            Role::Following(following) => following.writes.clients_of(session).any(is_own_close),
+            Role::Idle => false,
         };
-        if !is_waiting && !self.has_unanswered(conn, session) {
+        let is_ordered =
+            || self.proposals.iter().any(|it| matches!(it.from, TxnOrigin::Client(client) if is_own_close(client)));
+        if !is_unordered && !is_ordered() {
             self.close_attached(session);
         }
     }

@@ -40,6 +40,10 @@ impl ForwardedWrites {
         self.by_session.contains_key(&session)
     }
 
+    pub(super) fn clients_of(&self, session: SessionId) -> impl Iterator<Item = PendingClient> {
+        self.by_session.get(&session).into_iter().flatten().map(|request| request.client)
+    }
+
     pub(super) fn push(&mut self, request: Forwarded) {
         self.charge += request.charge;
         self.by_session.entry(request.client.session).or_default().push_back(request);

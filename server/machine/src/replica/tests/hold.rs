@@ -190,3 +190,20 @@ fn clients_stay_if_the_target_is_gone_and_the_old_leader_is_elected_again() {
     join(&mut member, 3, &[], new_leader(3));
     assert_eq!(delivered(&mut member), ["resume"]);
 }
+
+/// Regression: the client went on reading while its ephemeral nodes disappeared.
+#[test]
+fn a_pending_sync_does_not_keep_the_client_of_a_closing_session_connected() {
+    let (mut member, link) = with_client();
+    let now = Now { uptime: member.now, wall_ms: 0 };
+    let body = Request::Sync(Some("/")).to_vec();
+    member.replica.request(&member.tree, &mut member.log, now, &write_request(id(1), SESSION, 5, OpCode::Sync, &body));
+
+    let zxid = Zxid::new(2, 1);
+    let header = TxnHeader { session: SESSION, cxid: Xid(0), zxid, time_ms: 0 };
+    let marker = TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 0 }, digest: None }.to_vec();
+    member.on_message(link, Message::with(PacketKind::Proposal, zxid, marker));
+    member.on_message(link, Message::about(PacketKind::Commit, zxid));
+    member.apply();
+    assert_eq!(delivered(&mut member), [format!("{}: close", id(1).slot)]);
+}
