@@ -15,7 +15,7 @@ use super::prefetch::{Access, BATCH};
 use super::{Hint, Tree, digest, path};
 use corral_proto::{Txn, TxnEntry};
 use foldhash::quality::FixedState;
-use std::collections::HashMap;
+use hashbrown::HashMap;
 
 /// The planner forgets the parents when they take this much memory, which about 300,000 do.
 const PARENTS_BYTES_MAX: usize = 64 << 20;

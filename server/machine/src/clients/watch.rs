@@ -12,7 +12,8 @@
 //!
 //! **Invariants**: a connection gets at most one event per change, even if several of its watches match; a
 //! closed connection leaves nothing behind; the filter, if there is one, has an entry for each kind of watch on each
-//! path, one for each recursive watch, and one for each expected watch; a change visits only the watchers that it fires.
+//! path, one for each recursive watch, and one for each expected watch; a change visits only the watchers that it
+//! fires.
 //!
 //! **Not here**: whether the connection may read the node (the worker checks the access control list in the
 //! change), encoding.

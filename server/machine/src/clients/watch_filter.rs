@@ -1,5 +1,5 @@
-//! A counting Bloom filter of the paths that each core watches, so that a change is copied, and a core woken, only if an
-//! event may have to be sent.
+//! A counting Bloom filter of the paths that each core watches, so that a change is copied, and a core woken, only if
+//! an event may have to be sent.
 //!
 //! The bits are shared and bit-sliced: a bucket has one bit for each core, side by side, so one lookup answers for 64
 //! cores. Each core keeps its counters to itself, and clears a bit when its counter returns to zero. Counters never

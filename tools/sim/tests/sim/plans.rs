@@ -190,7 +190,8 @@ fn plan_without_failover(mutation: Mutation, seed: u64) -> Plan {
     match mutation {
         // Clients reconnect all the time, and the requests of their old connections reach the leader late.
         Mutation::RequestsKeepTheirClientsNumbers => {
-            // While the leader's disk hangs, a proposal leaves long after the revalidation that came behind its request.
+            // While the leader's disk hangs, a proposal leaves long after the revalidation that came behind its
+            // request.
             let late = |_| vec![(Kind::HungDisk(2), 35)];
             let settings = Settings { client_moves: 3 + seed as u32 % 20, client_retries: true, ..Settings::PLAIN };
             Plan { settings, ..in_rounds(seed, Size { clients: 8, steps: 16_000, ..SIZE }, 50, late) }
