@@ -197,6 +197,22 @@ fn a_difference_of_30_percent_is_found() {
     assert!(intervals.rate("the interval of a ratio misses the true value") <= 10.0 && missed <= 10.0);
 }
 
+#[test]
+fn a_difference_of_50_percent_is_not_called_about_as_good() {
+    let mut errors = Errors::default();
+    for (model, is_noisy, seeds) in scenarios() {
+        let specs = [(model, BASE), (model, BASE * 1.5)];
+        let mut simulations =
+            [3, 5, 10].map(|rounds| Simulation::new(&format!("/a /b --rounds {rounds}"), &specs, is_noisy));
+        for seed in seeds {
+            let document = simulations[(seed % 3) as usize].run(seed).document();
+            let is_claimed = document.text(false, None, usize::MAX).contains("about as good");
+            errors.count(&format!("{model:?}"), is_noisy, is_claimed);
+        }
+    }
+    assert!(errors.rate("a disk that is 1.5 times as slow is called about as good") <= 1.0);
+}
+
 /// Allows for the resolution of the simulated histograms.
 fn misses((low, high): (f64, f64), truth: f64) -> bool {
     !(low / 1.004..=high * 1.004).contains(&truth)

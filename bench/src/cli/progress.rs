@@ -1,28 +1,39 @@
-//! The progress line of a run. It is shown on a terminal only, and never written to a file or a pipe.
+//! The progress of a run on standard error: a line that is redrawn on a terminal. In a file or a pipe, a long load
+//! prints a line for each interval, and any other long phase one now and then.
 //!
 //! **Not here**: measuring. The line shows the newest complete interval.
 
-use crate::numbers::cell;
+use crate::numbers::{rate, short, time};
 use corral_measure::load::intervals::{IntervalSample, Window};
 use corral_measure::messages::print_stderr;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::{self, IsTerminal};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// Without a terminal, a load prints no lines unless it takes longer than this, and other phases print one this often.
+const LONG_MS: u64 = 5_000;
 
 /// The progress line.
 #[derive(Debug)]
-pub(crate) struct Progress(ProgressBar);
+pub(crate) struct Progress {
+    bar: ProgressBar,
+    /// When the last line was printed, in ms since the start. `None` on a terminal, and if the progress is hidden.
+    printed_at: Option<AtomicU64>,
+}
 
 impl Progress {
     /// Without a line, for a run that is part of another benchmark.
     pub(crate) fn hidden() -> Progress {
-        Progress(ProgressBar::hidden())
+        Progress { bar: ProgressBar::hidden(), printed_at: None }
     }
 
-    /// With a line, if stderr is a terminal.
+    /// For a run of its own.
     pub(crate) fn start() -> Progress {
-        let target =
-            if io::stderr().is_terminal() { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
-        Progress::styled(ProgressBar::with_draw_target(None, target))
+        if io::stderr().is_terminal() {
+            Progress::styled(ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr()))
+        } else {
+            Progress { bar: ProgressBar::hidden(), printed_at: Some(AtomicU64::new(0)) }
+        }
     }
 
     /// With a line below those of another benchmark.
@@ -32,29 +43,52 @@ impl Progress {
 
     fn styled(bar: ProgressBar) -> Progress {
         let style = ProgressStyle::with_template("{prefix:>8} [{bar:24}] {wide_msg}").expect("a valid template");
-        Progress(bar.with_style(style.progress_chars("=> ")))
+        Progress { bar: bar.with_style(style.progress_chars("=> ")), printed_at: None }
     }
 
     /// Restarts the bar for a phase with this number of steps.
     pub(crate) fn expect(&self, steps: usize) {
-        self.0.set_length(steps as u64);
-        self.0.set_position(0);
+        self.bar.set_length(steps as u64);
+        self.bar.set_position(0);
     }
 
     /// Shows a phase, and returns the function that takes the number of its finished steps and of all.
     pub(crate) fn steps(&self, phase: &'static str, what: String) -> impl Fn(usize, usize) {
         self.phase(phase, what);
         |done, all| {
-            self.0.set_length(all as u64);
-            self.0.set_position(done as u64);
+            self.bar.set_length(all as u64);
+            self.bar.set_position(done as u64);
+            self.print_if_due();
+        }
+    }
+
+    /// Adds this number of steps to the phase.
+    pub(crate) fn expect_more(&self, steps: usize) {
+        self.bar.inc_length(steps as u64);
+    }
+
+    /// Begins the next step, which measures `what`.
+    pub(crate) fn advance(&self, what: String) {
+        self.bar.inc(1);
+        self.phase("probe", what);
+        self.print_if_due();
+    }
+
+    fn print_if_due(&self) {
+        let Some(printed_at) = &self.printed_at else { return };
+        let now_ms = self.bar.elapsed().as_millis() as u64;
+        if now_ms >= printed_at.load(Relaxed) + LONG_MS {
+            printed_at.store(now_ms, Relaxed);
+            let percent = 100 * self.bar.position() / self.bar.length().unwrap_or(0).max(1);
+            print_stderr(&format!("after {} s, {percent} % done: {}", now_ms / 1_000, self.bar.message()));
         }
     }
 
     /// Shows a phase before or after the load.
     pub(crate) fn phase(&self, phase: &'static str, what: String) {
-        self.0.set_prefix(phase);
-        self.0.set_message(what);
-        self.0.tick();
+        self.bar.set_prefix(phase);
+        self.bar.set_message(what);
+        self.bar.tick();
     }
 
     /// Starts the bar for a load in this window.
@@ -65,30 +99,32 @@ impl Progress {
 
     /// Moves the bar to this time since the start of the load.
     pub(crate) fn at(&self, ns: u64) {
-        self.0.set_position(ns / 1_000_000);
+        self.bar.set_position(ns / 1_000_000);
     }
 
     /// Shows the metrics of an interval.
     pub(crate) fn show(&self, sample: &IntervalSample) {
-        self.0.set_prefix(if sample.at_s < 0.0 { "warm-up" } else { "load" });
+        self.bar.set_prefix(if sample.at_s < 0.0 { "warm-up" } else { "load" });
 
-        let ops = cell(sample.ops_per_s, 0);
-        let p50 = cell(sample.p50_us, 0);
-        let p99 = cell(sample.p99_us, 0);
-        let max = cell(sample.max_us, 0);
-        self.0.set_message(format!(
-            "{ops:>9} ops/s  us: p50 {p50:>7}  p99 {p99:>7}  max {max:>7}  {} errors",
-            sample.errors
-        ));
+        let ops = sample.ops_per_s.map_or("n/a".to_owned(), short);
+        let [median, p99, max] =
+            [sample.p50_us, sample.p99_us, sample.max_us].map(|us| us.map_or("n/a".to_owned(), time));
+        let line = format!("{ops:>9}/s  median {median:>7}  p99 {p99:>7}  max {max:>7}  {} errors", sample.errors);
+
+        if self.printed_at.is_some() && self.bar.length() > Some(LONG_MS) {
+            let when = if sample.at_s < 0.0 { "warm-up".to_owned() } else { format!("{} s", rate(sample.at_s)) };
+            print_stderr(&format!("{when:>8} {line}"));
+        }
+        self.bar.set_message(line);
     }
 
     /// Prints a line above the bar.
     pub(crate) fn print_above(&self, line: &str) {
-        self.0.suspend(|| print_stderr(line));
+        self.bar.suspend(|| print_stderr(line));
     }
 
     /// Removes the line.
     pub(crate) fn clear(&self) {
-        self.0.finish_and_clear();
+        self.bar.finish_and_clear();
     }
 }

@@ -2,8 +2,7 @@
 
 use crate::cli::failure::CommandError::{self, Failed, Usage};
 use crate::cli::input::read_as;
-use crate::cli::output::{create, overwrite, print};
-use crate::report::compare::passed;
+use crate::cli::output::{create, overwrite, print, width};
 use crate::report::workloads;
 use crate::report::workloads::Workload;
 use crate::results::compare::Comparison;
@@ -73,10 +72,10 @@ pub(crate) fn run(options: &CompareOptions) -> Result<u8, CommandError> {
     }
 
     let comparison = Comparison::new(fit, &options.fail_if).map_err(Usage)?;
-    let verdict = comparison.gate().check(&options.fail_if);
-    print(&comparison.text()).map_err(Failed)?;
-    let (code, why) = match verdict.map_err(Usage)? {
-        Verdict::Pass => return print(&passed(&options.fail_if)).map(|()| 0).map_err(Failed),
+    let verdict = comparison.gate().check(&options.fail_if).map_err(Usage)?;
+    print(&comparison.document(&options.fail_if, &verdict).full_text(width())).map_err(Failed)?;
+    let (code, why) = match verdict {
+        Verdict::Pass => return Ok(0),
         Verdict::Fail(why) => (1, why),
         Verdict::Undecided(why) => (3, format!("cannot decide: {why}")),
     };

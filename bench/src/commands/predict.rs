@@ -20,7 +20,7 @@ use crate::cli::arguments::{check_dir, parse_duration};
 use crate::cli::command_line;
 use crate::cli::input::{parse_json, read_as, typed};
 use crate::cli::interrupt::{self, SecondInterrupt};
-use crate::cli::output::Output;
+use crate::cli::output::{Output, width};
 use crate::commands::load::plan::LoadPlan;
 use crate::host::volume::VolumeGuard;
 use crate::host::{cpu_usage, warn_if_debug};
@@ -202,7 +202,7 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
             report.warnings.extend(hosts.iter().filter_map(warning));
             report.hosts = hosts;
             report.links = links;
-            return output.write(&report.table(), &report);
+            return output.write(&report.document().full_text(width()), &report);
         }
     };
 
@@ -214,7 +214,7 @@ pub(crate) fn run(options: &PredictOptions, source: Source) -> Result<(), String
     let disk = times.device.as_ref().map_or("The disk".to_owned(), |device| format!("The disk {device}"));
     report.warnings.extend(stalls::warning(&disk, &times.stalls, options.p99));
     report.service_times = Some(times);
-    output.write(&report.table(), &report)
+    output.write(&report.document().full_text(width()), &report)
 }
 
 /// Predicts all loads, and the highest rate. `leader` is the name of the leader's host, if the hosts differ.

@@ -73,7 +73,7 @@ fn cores(cpu: &Cpu) -> Vec<Finding> {
         let finding = slow(
             "deep-sleep",
             format!(
-                "idle cores may enter a deep sleep state ({}) with a wake-up latency of {} us",
+                "idle cores may enter a deep sleep state ({}) with a wake-up latency of {} µs",
                 state.name, state.wake_us
             ),
             "a core has to wake up for each request, and again when the disk write completes",
@@ -196,7 +196,7 @@ fn network(cards: &[NetworkCard]) -> Vec<Finding> {
     let finding = |NetworkCard { name, receive_delay_us: us, .. }: &NetworkCard| {
         info(
             "network-delay",
-            format!("{name} may delay received packets by {us} us (interrupt coalescing)"),
+            format!("{name} may delay received packets by {us} µs (interrupt coalescing)"),
             "in an ensemble, a write is delayed up to four times: as request, proposal, acknowledgement and reply",
             format!("ethtool -C {name} rx-usecs 0; this costs more CPU time under high load"),
         )

@@ -102,7 +102,7 @@ pub(crate) fn slow_members(members: &[MemberWrites]) -> Vec<Finding> {
             findings.push(slow(
                 "slow-raid-member",
                 format!(
-                    "{member} took {mean_us:.0} us per write, and the other members of {array} took {usual_us:.0} us"
+                    "{member} took {mean_us:.0} µs per write, and the other members of {array} took {usual_us:.0} µs"
                 ),
                 "a commit waits for the slowest member that it is written to",
                 format!(

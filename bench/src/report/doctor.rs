@@ -1,11 +1,12 @@
-//! The text of `doctor`.
+//! The report of `doctor`.
 
-use super::table::Table;
-use super::text::line;
+use super::document::{Document, Facts, Section, fact};
+use super::table::{Table, duration};
 use crate::host::Host;
 use crate::host::finding::{Finding, Severity};
 use crate::host::raid::MemberWrites;
 use crate::host::storage::Storage;
+use crate::numbers::{counted, time};
 use crate::results::doctor::DoctorReport;
 use crate::results::doctor::verdict::Measured;
 use corral_engine::disk::block::BlockDevice;
@@ -17,41 +18,62 @@ const OF_INTEREST: [&str; 9] =
     ["noatime", "strictatime", "sync", "dirsync", "discard", "nobarrier", "barrier", "data", "nodatacow"];
 
 impl DoctorReport {
-    /// The report for people.
-    pub(crate) fn table(&self) -> String {
-        let mut out = String::new();
-        if self.environment.build_profile == "debug" {
-            line(
-                &mut out,
-                "WARNING",
-                "this is a debug build, so the results are meaningless: use cargo build --release",
-            );
+    pub(crate) fn document(&self) -> Document {
+        let mut setup = Facts::new();
+        put_storage(&mut setup, "log", &self.log);
+        self.put_hardware(&mut setup);
+        match &self.snapshots {
+            Some(snapshots) => put_storage(&mut setup, "snapshots", snapshots),
+            None => setup.push(fact("snapshots", "in the same directory")),
+        }
+        self.put_host(&mut setup);
+
+        let diagnostics = &self.measured.diagnostics;
+        let [low, high] = <[f64; 2]>::from(diagnostics.floor_range_us).map(time);
+        let mut lead = format!(
+            "A commit takes {}, and between {low} and {high} across the rounds.",
+            time(diagnostics.floor.p50_us)
+        );
+        if diagnostics.is_disturbed() {
+            lead += " The results vary widely because of other load on the machine, so the costs are approximate.";
         }
 
-        put_storage(&mut out, "log", &self.log);
-        self.put_hardware(&mut out);
-        match &self.snapshots {
-            Some(snapshots) => put_storage(&mut out, "snapshots", snapshots),
-            None => line(&mut out, "snapshots", "in the same directory"),
+        Document {
+            headline: self.headline(),
+            lead,
+            summary: Section { table: self.latencies(), facts: self.described_findings(), ..Section::default() },
+            sections: Vec::from_iter(Section::of_facts("Environment", setup)),
+            ..Document::default()
         }
-        self.put_host(&mut out);
-        self.put_measured(&mut out);
-        self.put_findings(&mut out);
-        out
     }
 
-    fn put_hardware(&self, out: &mut String) {
+    /// The findings are sorted, so the first one is the most serious.
+    fn headline(&self) -> String {
+        let serious: Vec<_> = self.findings.iter().filter(|finding| finding.severity != Severity::Info).collect();
+        let Some((first, others)) = serious.split_first() else {
+            return "Nothing was found that needs action".to_owned();
+        };
+
+        let effect =
+            if first.severity == Severity::Loss { "Data can be lost" } else { "Writes are slower than necessary" };
+        match others.len() {
+            0 => format!("{effect}: {}", first.what),
+            more => format!("{effect}: {} (and {})", first.what, counted(more, "other finding", "other findings")),
+        }
+    }
+
+    fn put_hardware(&self, facts: &mut Facts) {
         for hardware in &self.hardware {
             for text in hardware.lines() {
-                line(out, "", &format!("{}: {text}", hardware.disk));
+                facts.push(fact("", format!("{}: {text}", hardware.disk)));
             }
         }
         for MemberWrites { array, member, writes, mean_us } in &self.raid_members {
-            line(out, "", &format!("{member}: {writes} writes as a member of {array}, mean {mean_us:.1} us"));
+            facts.push(fact("", format!("{member}: {writes} writes as a member of {array}, mean {}", time(*mean_us))));
         }
     }
 
-    fn put_host(&self, out: &mut String) {
+    fn put_host(&self, facts: &mut Facts) {
         let Host { cpu, cgroup, system, .. } = &self.host;
         let text = |text: &Option<String>| text.clone().unwrap_or_else(|| "unknown".to_owned());
         let mut cores = format!("{} x {}", self.environment.cores, text(&cpu.model));
@@ -63,9 +85,9 @@ impl DoctorReport {
             write!(cores, ", frequency governor {governor}").expect("a string grows");
         }
         if let Some(state) = cpu.deepest_sleep() {
-            write!(cores, ", wake-up latency {} us", state.wake_us).expect("a string grows");
+            write!(cores, ", wake-up latency {} µs", state.wake_us).expect("a string grows");
         }
-        line(out, "cores", &cores);
+        facts.push(fact("cores", cores));
 
         let swap = match (system.swap_mib, system.swap_used_mib) {
             (Some(0), _) => "no swap".to_owned(),
@@ -73,75 +95,67 @@ impl DoctorReport {
             _ => "swap unknown".to_owned(),
         };
         let huge = text(&system.huge_pages);
-        line(out, "memory", &format!("{} MiB, {swap}, huge pages: {huge}", self.environment.memory_mib));
+        facts.push(fact("memory", format!("{} MiB, {swap}, huge pages: {huge}", self.environment.memory_mib)));
 
         let ring = if system.io_uring_refused.is_some() { "no io_uring" } else { "io_uring works" };
-        line(out, "kernel", &format!("Linux {}, clock {}, {ring}", text(&system.kernel), text(&system.clock_source)));
+        facts.push(fact(
+            "kernel",
+            format!("Linux {}, clock {}, {ring}", text(&system.kernel), text(&system.clock_source)),
+        ));
 
         let cores = cgroup.cpu_cores.map_or("no CPU quota".to_owned(), |cores| format!("CPU quota of {cores} cores"));
         let memory = cgroup.memory_bytes.map_or(String::new(), |bytes| format!(", {} MiB of memory", bytes >> 20));
         let files = system.open_files.map_or(String::new(), |files| format!(", {files} open files"));
-        line(out, "limits", &format!("{cores}{memory}{files}"));
+        facts.push(fact("limits", format!("{cores}{memory}{files}")));
 
         let waited = system.waited_percent;
         if let (Some(cpu), Some(disk), Some(memory)) = (waited.cpu, waited.disk, waited.memory) {
             let text =
                 format!("pressure stalls in the last 10 s: CPU {cpu:.0} %, I/O {disk:.0} %, memory {memory:.0} %");
-            line(out, "load", &text);
+            facts.push(fact("load", text));
         }
     }
 
-    fn put_measured(&self, out: &mut String) {
+    fn latencies(&self) -> Table {
         let Measured { diagnostics, beside_snapshots_us, log_mode, .. } = &self.measured;
-        let mut table = Table::default();
-        out.push('\n');
-        table.row(&format!("{} in the log's directory", size_name(diagnostics.floor.bytes)), ["p50 us"]);
-
         let floor = &diagnostics.floor;
-        let (low, high) = diagnostics.floor_range_us;
         let own_mode = diagnostics.mode(log_mode).filter(|own| own.mode != floor.mode);
-        let p99 = |us: Option<f64>| us.map_or(String::new(), |us| format!(", p99 {us:.1}"));
+        let (beside_us, beside_p99_us) = beside_snapshots_us.unzip();
         let rows = [
-            ("write, not durable", diagnostics.write_us, String::new()),
-            ("flush of the disk's cache", diagnostics.flush_us, String::new()),
-            ("commit", Some(floor.p50_us), format!("{}{}, range {low:.1}-{high:.1}", floor.mode, p99(floor.p99_us))),
-            ("  in the server's I/O mode", own_mode.map(|own| own.p50_us), log_mode.clone()),
-            ("  after a pause of 0.12 s", diagnostics.after_pause_us, String::new()),
-            (
-                "  while snapshots are written",
-                beside_snapshots_us.map(|(p50, _)| p50),
-                beside_snapshots_us.map_or(String::new(), |(_, us)| p99(us).trim_start_matches(", ").to_owned()),
-            ),
+            ("write, not durable", diagnostics.write_us, None, ""),
+            ("flush of the disk's cache", diagnostics.flush_us, None, ""),
+            ("commit", Some(floor.p50_us), floor.p99_us, floor.mode.as_str()),
+            ("  in the server's I/O mode", own_mode.map(|own| own.p50_us), None, log_mode.as_str()),
+            ("  after a pause of 0.12 s", diagnostics.after_pause_us, None, ""),
+            ("  while snapshots are written", beside_us, beside_p99_us.flatten(), ""),
         ];
 
-        for (name, us, more) in rows {
-            if let Some(us) = us {
-                table.row(&format!("  {name}"), [format!("{us:.1}"), more]);
+        let mut table =
+            Table::new(&[&format!("{} in the log's directory", size_name(floor.bytes)), "median", "p99", "mode"]);
+        for (name, median_us, p99_us, mode) in rows {
+            if let Some(median_us) = median_us {
+                table.row(name, [&time(median_us), &duration(p99_us), mode]);
             }
         }
-        *out += &table.to_string();
-
-        if diagnostics.is_disturbed() {
-            out.push_str(
-                "  The results vary widely because of other load on the machine, so the costs are approximate.\n",
-            );
-        }
+        table
     }
 
-    fn put_findings(&self, out: &mut String) {
-        if self.findings.is_empty() {
-            out.push_str("\nno findings\n");
-        }
+    fn described_findings(&self) -> Facts {
+        let mut facts = Facts::new();
         for Finding { id, severity, what, why, remedy, cost_us, .. } in &self.findings {
             let severity = match severity {
                 Severity::Loss => "LOSS",
                 Severity::Slow => "slow",
                 Severity::Info => "note",
             };
-            let cost = cost_us.map_or(String::new(), |us| format!("{us:+.1} us"));
-            writeln!(out, "\n{severity} {cost:>11}  {id}: {what}\n{:18}{why}\n{:18}-> {remedy}", "", "")
-                .expect("a string grows");
+            let cost = cost_us.map_or(String::new(), |us| format!(" (+{})", time(us)));
+            facts.extend([
+                fact(severity, format!("{id}{cost}: {what}")),
+                fact("  effect", why),
+                fact("  remedy", remedy),
+            ]);
         }
+        facts
     }
 }
 
@@ -150,7 +164,7 @@ fn capacity(bytes: u64) -> String {
     if bytes < 10 << 30 { format!("{} MiB", bytes >> 20) } else { format!("{} GiB", bytes >> 30) }
 }
 
-fn put_storage(out: &mut String, name: &str, storage: &Storage) {
+fn put_storage(facts: &mut Facts, name: &str, storage: &Storage) {
     let mut text = storage.file_system.as_ref().map_or("unknown".to_owned(), |system| {
         let name = |option: &&str| option.split('=').next().is_some_and(|name| OF_INTEREST.contains(&name));
         let options: Vec<&str> = system.options.split(',').filter(name).collect();
@@ -164,11 +178,11 @@ fn put_storage(out: &mut String, name: &str, storage: &Storage) {
         write!(text, ", {} of {} free", capacity(space.free_bytes), capacity(space.total_bytes))
             .expect("a string grows");
     }
-    line(out, name, &text);
+    facts.push(fact(name, text));
 
     for (device, settings) in storage.devices() {
         let BlockDevice { name, partition, model, write_cache, scheduler, fua, .. } = device;
-        let facts = [
+        let known = [
             model.clone(),
             settings.firmware.as_ref().map(|version| format!("firmware {version}")),
             write_cache.as_ref().map(|cache| format!("write cache: {cache}")),
@@ -176,8 +190,8 @@ fn put_storage(out: &mut String, name: &str, storage: &Storage) {
             scheduler.as_ref().map(|scheduler| format!("scheduler {scheduler}")),
             settings.queue_requests.map(|requests| format!("queue depth {requests}")),
         ];
-        let parts: Vec<String> = facts.into_iter().flatten().collect();
-        line(out, "", &format!("{}: {}", partition.as_ref().unwrap_or(name), parts.join(", ")));
+        let parts: Vec<String> = known.into_iter().flatten().collect();
+        facts.push(fact("", format!("{}: {}", partition.as_ref().unwrap_or(name), parts.join(", "))));
     }
 }
 
@@ -211,17 +225,17 @@ mod tests {
 
     #[test]
     fn the_table_has_facts_metrics_and_findings() {
-        let table = report().table();
+        let table = report().document().full_text(usize::MAX);
         for part in [
             "snapshots  in the same directory\n",
-            "sda: temperature unknown\n           sda1: 70 writes as a member of md0, mean 31.0 us\n",
+            "sda: temperature unknown\n           sda1: 70 writes as a member of md0, mean 31 µs\n",
             "kernel     Linux ",
-            "  commit                          100.0  uring-direct/dsync, p99 200.0, range 98.0-104.0\n",
-            "    after a pause of 0.12 s       130.0\n",
-            "    while snapshots are written   180.0  p99 900.0\n",
-            "LOSS              no-barriers: it has none\n                  data is lost\n                  -> mount again\n",
-            "slow    +80.0 us  shared-disk: one disk\n",
-            "note              swap: some\n",
+            "Data can be lost: it has none (and one other finding).\nA commit takes 100 µs, and between 98 µs and 104 µs",
+            " 100 µs  200 µs  uring-direct/dsync\n",
+            " 180 µs  900 µs\n",
+            "LOSS       no-barriers: it has none\n  effect   data is lost\n  remedy   mount again\n",
+            "slow       shared-disk (+80 µs): one disk\n",
+            "note       swap: some\n",
         ] {
             assert!(table.contains(part), "{part} is not in\n{table}");
         }

@@ -1,5 +1,5 @@
-//! Renders [results](crate::results). Each command's module describes its report once, with [`table`]s and [`charts`].
-//! That of `load` or `disks` is a [`document`], which becomes [`text`] or [`html`].
+//! Renders [results](crate::results). Each command's module describes its report once, as a [`document`] with
+//! [`table`]s and [`charts`], which becomes [`text`] or [`html`].
 //!
 //! **Invariant**: rendering is pure, and decides nothing.
 
@@ -11,7 +11,7 @@ pub(crate) mod table;
 mod text;
 
 pub(crate) mod card;
-pub(crate) mod compare;
+mod compare;
 pub(crate) mod disks;
 mod doctor;
 mod load;

@@ -26,7 +26,8 @@ impl SweepReport {
             let Latency { p50, p99, p99_9, max, .. } = step.latency_us;
             let [p50, p99, p99_9, max] = [p50, p99, p99_9, max].map(duration);
             let reconnects = count_or_unknown(step.reconnects);
-            table.row(&target, [achieved, p50, p99, p99_9, max, step.errors.to_string(), reconnects, step.verdict()]);
+            let verdict = step.verdict(self.p99_bound_us);
+            table.row(&target, [achieved, p50, p99, p99_9, max, step.errors.to_string(), reconnects, verdict]);
         }
 
         let points = steps.chunk_by(|a, b| a.target_per_s == b.target_per_s).filter_map(median_point).collect();

@@ -28,6 +28,8 @@ fn value(cell: &str) -> f64 {
     number.replace(',', "").parse::<f64>().unwrap() * if unit == "ms" { 1e3 } else { 1.0 }
 }
 
+const STANDINGS_OF_A_TIE: [&str; 3] = ["best", "about as good", "undecided"];
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
@@ -43,7 +45,9 @@ proptest! {
         let text = summary(&report);
 
         let advised = report.names().plain(report.advice.as_ref().unwrap().cell);
-        assert!(has_zookeeper || verdict.starts_with(&format!("Use {advised}")), "{text}");
+        let is_tie = document.summary.table.rows.iter().all(|row| STANDINGS_OF_A_TIE.contains(&row[5].as_str()));
+        let start = if is_tie { "No clear winner: ".to_owned() } else { format!("Use {advised}") };
+        assert!(has_zookeeper || verdict.starts_with(&start), "{text}");
         assert_has(&document.summary.chart.0, &[&format!("class=\"c0\"></i>{advised}<")]);
 
         for (rows, speed) in document.summary.table.rows.chunks(2).zip([2, 4]) {
@@ -51,10 +55,11 @@ proptest! {
             assert_eq!(own[1], advised);
             let ratio = value(&own[speed]) / value(&other[speed]);
             for row in rows.iter().filter(|row| row[5].contains("times")) {
-                assert!((value(&row[5]) - ratio.max(1.0 / ratio)).abs() < 0.0051, "{text}");
+                let expected = if speed == 2 { ratio.max(1.0 / ratio) } else { ratio.min(1.0 / ratio) };
+                assert!((value(&row[5]) - expected).abs() < 0.0051, "{text}");
             }
 
-            if !["best", "about as good"].contains(&own[5].as_str()) {
+            if !STANDINGS_OF_A_TIE.contains(&own[5].as_str()) {
                 let about_load = |sentence: &&str| sentence.starts_with(&format!("With {}, ", own[0]));
                 let sentence = verdict.split(". ").find(about_load).expect(&text);
                 let admissions = [&format!(", {} ", other[1]), "ZooKeeper ranks first", "Corral is 0."];

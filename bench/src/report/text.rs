@@ -16,7 +16,10 @@ impl Document {
         for text in wrapped(&format!("{}.", self.headline), width).into_iter().chain(wrapped(&self.lead, width)) {
             out += &format!("{text}\n");
         }
-        out += &format!("\n{}\n", self.summary.table);
+        out.push('\n');
+        if !self.summary.table.rows.is_empty() {
+            out += &format!("{}\n", self.summary.table);
+        }
         put_facts(&mut out, &self.summary);
 
         for warning in &self.warnings {
@@ -38,6 +41,11 @@ impl Document {
         }
         out
     }
+
+    /// The same with all sections, for a command that has neither `--verbose` nor a page.
+    pub(crate) fn full_text(&self, width: usize) -> String {
+        self.text(true, None, width)
+    }
 }
 
 fn put_facts(out: &mut String, section: &Section) {
@@ -47,7 +55,7 @@ fn put_facts(out: &mut String, section: &Section) {
 }
 
 /// Appends a labelled line.
-pub(super) fn line(out: &mut String, label: &str, text: &str) {
+fn line(out: &mut String, label: &str, text: &str) {
     *out += &printable(&format!("{label:<width$} {text}", width = LABEL - 1));
     out.push('\n');
 }

@@ -51,6 +51,7 @@ impl Metric {
     }
 
     fn parse(name: &str) -> Option<Metric> {
+        let name = if name == "median" { "p50" } else { name };
         Metric::all().find(|metric| metric.to_string() == name)
     }
 

@@ -136,8 +136,14 @@ fn a_condition_decides_the_exit_code() {
     assert!(code == Some(1), "{code:?} {text}");
     assert!(text.contains("  changed"), "{code:?} {text}");
     assert_eq!(text.lines().last().unwrap(), "corral-bench: p99 > 10% holds: +50.0 %");
+    assert!(text.starts_with("FAILED: p99 > 10% holds: +50.0 %.\n"), "{text}");
+    let (_, text) = compare_groups(dir.path(), &[], &before, &after);
+    assert!(text.starts_with("Changed: the p99 by +50.0 %"), "{text}");
+    assert!(text.contains(" 1.51 ms "), "{text}");
+
     let (code, text) = compare_groups(dir.path(), &["p99 > 60%"], &before, &after);
     assert_eq!(code, Some(0), "{text}");
+    assert!(text.starts_with("PASSED: ") && text.contains("rules out a change of +120 %"), "{text}");
     let (code, text) = compare_groups(dir.path(), &["p99 > 1%"], &before, &four(dir.path(), "c", 1020.0));
     assert!(code == Some(3), "{code:?} {text}");
     assert!(text.contains("not significant"), "{code:?} {text}");
@@ -151,7 +157,7 @@ fn too_few_repeats_decide_nothing() {
     let b = with_p99(dir.path(), "b.json", 1200.0);
     let (code, text) = compare(dir.path(), &[&a, &b]);
     assert_eq!(code, Some(0), "{text}");
-    assert!(text.starts_with("same machine and settings"), "{text}");
+    assert!(text.starts_with("There are too few repeats to test for a change.\n"), "{text}");
     assert!(text.contains("+20.0 %"), "{text}");
     for condition in ["p99 > 10%", "p99 > 25%"] {
         let (code, text) = compare(dir.path(), &[&a, &b, "--fail-if", condition]);
@@ -182,7 +188,7 @@ fn only_complete_and_valid_runs_count_and_each_once() {
     let more = [&before[..], &["copy.json".to_owned(), interrupted.clone(), invalid]].concat();
     let (code, text) = compare_groups(dir.path(), &["p99 > 10%"], &more, &after);
     assert_eq!(code, Some(1), "{text}");
-    let lines: Vec<&str> = text.lines().take(3).collect();
+    let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("LEFT OUT")).collect();
     assert_eq!(lines[0], "LEFT OUT   copy.json is the same run as a0.json");
     assert!(lines[1].starts_with("LEFT OUT   interrupted.json was interrupted after 0."), "{text}");
     assert_eq!(lines[2], "LEFT OUT   invalid.json is not valid: the generator was busy");
@@ -201,14 +207,16 @@ fn only_complete_and_valid_runs_count_and_each_once() {
 }
 
 #[test]
-fn differences_of_the_machine_come_first() {
+fn differences_of_the_machine_are_listed_and_those_of_the_method_are_in_the_headline() {
     let dir = temp_dir();
     let mut other = REPORT.clone();
     other["environment"]["kernel"] = json!("7.0");
     other["environment"]["parameters"]["connections"] = json!(99);
     fs::write(dir.path().join("b.json"), other.to_string()).unwrap();
     let (_, text) = compare(dir.path(), &[&with_p99(dir.path(), "a.json", 1000.0), "b.json"]);
-    let lines: Vec<&str> = text.lines().collect();
+    assert!(text.lines().next().unwrap().ends_with("the two sides were measured by different methods."), "{text}");
+    assert!(text.contains("WARNING    the runs differ in --connections, "), "{text}");
+    let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("DIFFERENT")).collect();
     assert_eq!(lines[0], "DIFFERENT  connections: 1 before, 99 after", "{text}");
     assert!(lines[1].starts_with("DIFFERENT  kernel: "), "{text}");
     assert!(lines[1].ends_with(" before, 7.0 after"), "{text}");
@@ -276,7 +284,7 @@ fn the_disk_of_the_server_is_compared_or_called_unknown() {
     ] {
         let (code, text) = compare(dir.path(), &files);
         assert!(code == Some(0), "{files:?}: {text}");
-        assert!(text.starts_with(line), "{files:?}: {text}");
+        assert!(text.lines().any(|found| found.starts_with(line)), "{files:?}: {text}");
         assert!(!text.contains("same machine"), "{files:?}: {text}");
     }
 }

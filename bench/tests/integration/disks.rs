@@ -153,25 +153,22 @@ fn on_a_disk_snapshots_of_a_tiny_tree_give_no_verdict() {
 }
 
 #[test]
-fn a_bad_directory_fails_its_cells_only() {
+fn an_unusable_directory_is_refused_before_anything_is_measured() {
     let dir = temp_dir();
     fs::write(dir.path().join("file"), "").unwrap();
     fs::create_dir(dir.path().join("good")).unwrap();
+
     // A directory of the kernel accepts no files, even from root.
-    let dirs = ["good", "missing", "file", "/proc"].iter().flat_map(|dir| ["--log-dir", dir]);
-    let arguments: Vec<&str> = dirs.chain(["--log-io", "pwrite", "--log-sync", "dsync", "--rounds", "1"]).collect();
-    let (table, report) = compare(dir.path(), &arguments);
-    assert_eq!((list(&report, "failures").len(), list(&report["tables"][0], "rows").len()), (3, 1), "{table}");
-    for why in ["cannot use missing: No such file", "file is not a directory", "cannot write to /proc: "] {
-        assert!(
-            table.lines().any(|line| line.contains(" could not measure ") && line.contains(why)),
-            "{why} is not in\n{table}"
-        );
+    for (bad, why) in [
+        ("missing", "cannot use missing: No such file"),
+        ("file", "file is not a directory"),
+        ("/proc", "cannot write to /proc: "),
+    ] {
+        let output = disks(dir.path(), &["--log-dir", "good", "--log-dir", bad]).output().unwrap();
+        let (table, stderr) = text(&output);
+        assert_eq!((output.status.code(), &*table, stderr.lines().count()), (Some(1), "", 1), "{stderr}");
+        assert!(stderr.contains(why), "{stderr}");
     }
-    let output = disks(dir.path(), &["--log-dir", "missing"]).output().unwrap();
-    let (table, stderr) = text(&output);
-    assert_eq!((output.status.code(), &*table), (Some(1), ""), "{stderr}");
-    assert!(stderr.lines().last().unwrap().contains("cannot use missing: No such file"), "{stderr}");
 }
 
 #[test]

@@ -29,7 +29,7 @@ fn a_directory_of_this_machine_is_examined() {
     assert!(floor > 0.0, "{measured}");
     assert!(measured["after_pause_us"].as_f64().unwrap() > 0.0, "{measured}");
     assert!(stderr.contains("cores "), "the table goes to stderr: {stderr}");
-    assert!(stderr.contains(&format!("{floor:.1}")), "the table goes to stderr: {stderr}");
+    assert!(stderr.contains("A commit takes "), "the table goes to stderr: {stderr}");
     assert_eq!(report["hardware"].as_array().unwrap().is_empty(), report["log"]["block_device"].is_null());
     for disk in report["hardware"].as_array().unwrap() {
         assert!(stderr.contains(&format!("{}: temperature ", disk["disk"].as_str().unwrap())), "{stderr}");

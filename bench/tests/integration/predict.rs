@@ -22,7 +22,7 @@ fn a_saved_prediction_gives_the_same_one_again() {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     assert!(text.contains("one server"), "{text}");
     assert!(text.contains("3 servers"), "{text}");
-    assert!(text.contains("no rate achieves p99 <= 1 us"), "{text}");
+    assert!(text.contains("no rate achieves p99 <= 1 µs"), "{text}");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "only the report is left");
     let again = predict(dir.path(), &["--from", "one.json", "--load", "1x1", "--p99", "1us", "--json", "two.json"]);
     assert_eq!(String::from_utf8(again.stdout).unwrap(), text);

@@ -36,7 +36,7 @@ fn on_a_disk_the_exit_code_says_whether_it_is_good_enough() {
         let report: Value = serde_json::from_slice(&fs::read(dir.path().join("report.json")).unwrap()).unwrap();
         let verdict = report["verdict"].as_str().unwrap();
         assert!(verdict.contains(words), "{text}");
-        assert!(text.ends_with(&format!("verdict    {verdict}\n")), "{text}");
+        assert!(text.starts_with(&format!("{verdict}.\n")), "{text}");
         assert!(report["fits"].as_bool() == fits, "{report}");
         assert!(report["p50_us"].as_f64() > Some(0.0), "{report}");
         fs::remove_file(dir.path().join("report.json")).unwrap();
@@ -71,7 +71,7 @@ fn several_disks_are_compared_in_the_same_rounds() {
     }
     let done = bench(dir.path(), "probe --quick --json - a b").output().unwrap();
     assert!(done.status.success(), "{}", stderr(&done));
-    assert!(stderr(&done).contains("\nfloor  "), "{}", stderr(&done));
+    assert!(stderr(&done).contains(" makes 4 KiB durable in "), "{}", stderr(&done));
     assert!(stderr(&done).contains("the directories a and b are on the same disk"), "{}", stderr(&done));
     let report: Value = serde_json::from_slice(&done.stdout).unwrap();
     for (at, name) in ["a", "b"].into_iter().enumerate() {

@@ -1,7 +1,7 @@
 //! Workload files, session churn and lock contention.
 
 use corral_testkit::bench::{bench, children, finish, load_at, outcome, relative, server, text, worker};
-use corral_testkit::{editors, temp_dir};
+use corral_testkit::{editors, metric, temp_dir};
 use std::fs;
 
 const ALL_OPERATIONS: &str = r#"operation = [
@@ -49,8 +49,46 @@ fn all_operations_run_together_on_both_trees() {
     }
 }
 
+const ALL_REQUESTS: &str = include_str!("../../../docs/workloads/all-requests.toml");
+
+#[test]
+fn every_type_of_request_is_answered_and_has_its_row() {
+    let (server, dir) = server(&["extendedTypesEnabled=true"]);
+    fs::write(dir.path().join("mix.toml"), ALL_REQUESTS).unwrap();
+    let arguments = format!("--workload mix.toml --connections 2 --seed 1 {} --json -", crate::BURST);
+    let (_, report, table) = outcome(&load_at(&[server.address], &arguments).current_dir(dir.path()).output().unwrap());
+
+    assert_eq!((&report["requests"]["answered"], &report["errors"]["total"]), (&200.into(), &0.into()), "{table}");
+    for kind in "get sync check get_acl set_acl count_children list_ephemerals who_am_i remove_watch".split(' ') {
+        assert!(report["latency_by_operation_us"][kind]["count"].as_u64() > Some(0), "{kind}: {table}");
+    }
+    assert_eq!(children(&server, "/"), ["zookeeper"]);
+}
+
+#[test]
+fn a_linearizable_read_is_two_requests_that_count_as_one() {
+    let (server, dir) = server(&[]);
+    let received = |sync: bool| {
+        fs::write(dir.path().join("mix.toml"), format!("[[operation]]\ntype = 'get'\nsync = {sync}")).unwrap();
+        let before = metric(server.address, "zk_packets_received");
+        let arguments = format!("--workload mix.toml --connections 2 --keys 1 {} --json -", crate::BURST);
+        let output = load_at(&[server.address], &arguments).current_dir(dir.path()).output().unwrap();
+        let (_, report, table) = outcome(&output);
+        assert_eq!(report["requests"]["answered"], 200, "{table}");
+        metric(server.address, "zk_packets_received") - before
+    };
+
+    // Pings and the four-letter words of a run vary a little.
+    let syncs = received(true) - received(false);
+    assert!((syncs - 200.0).abs() < 20.0, "{syncs}");
+}
+
 #[test]
 fn a_printed_mix_is_read_back_unchanged() {
+    let printed = print(ALL_REQUESTS, "").unwrap();
+    assert!(printed.contains("sync = true") && printed.contains("ttl_ms = 3600000"), "{printed}");
+    assert_eq!(print(&printed, "").unwrap(), printed);
+
     for mix in "set get mixed multi list create sequential ephemeral production session lock watch".split(' ') {
         let printed = text(&bench(&format!("load --workload {mix} --print-workload")).output().unwrap().stdout);
         assert_eq!(print(&printed, "").unwrap(), printed);
@@ -76,7 +114,7 @@ fn files_of_all_editors_give_the_same_workload() {
 fn a_mistake_names_its_line_and_what_is_allowed() {
     for (contents, expected) in [
         ("", "line 1: there is no operation"),
-        ("\n[[operations]]", "line 2: unknown field `operations`, expected `tree` or `operation`"),
+        ("\n[[operations]]", "line 2: unknown field `operations`, expected one of `name`, `tree`, `operation`"),
         ("[tree]\nkeys = 0", "line 2: keys: expected a whole number from 1"),
         ("\n[[operation]]\nweight = 1", "line 2: the operation needs a `type`"),
         ("[[operation]]\ntype = get", "line 2: "),

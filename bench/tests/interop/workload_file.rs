@@ -62,3 +62,19 @@ fn the_counters_of_zookeeper_confirm_a_mix_of_five_operations() {
         assert!((percent / expected - 1.0).abs() < 0.02, "{name}");
     }
 }
+
+#[test]
+fn zookeeper_accepts_every_type_of_request() {
+    let dir = temp_dir();
+    let server = Standalone::start(Release::V3_9, &dir.path().join("data"), "extendedTypesEnabled=true\n", &[]);
+    fs::write(dir.path().join("mix.toml"), include_str!("../../../docs/workloads/all-requests.toml")).unwrap();
+
+    let arguments = "--workload mix.toml --connections 2 --rate 2000 --warmup 0s --duration 500ms --seed 1 --json -";
+    let (_, report, table) = outcome(&load_at(&[server.address], arguments).current_dir(dir.path()).output().unwrap());
+    assert_eq!(report["errors"]["total"], 0, "{table}");
+    assert_eq!(
+        report["latency_by_operation_us"]["remove_watch"]["count"].as_u64().map(|n| n > 10),
+        Some(true),
+        "{table}"
+    );
+}

@@ -115,6 +115,11 @@ impl Log {
         std::mem::take(&mut self.block)
     }
 
+    /// The number of records that were sent to the disk so far.
+    pub fn records(&self) -> u64 {
+        self.written.records
+    }
+
     /// Sends all records to the disk, without waiting for it.
     pub fn flush(&mut self) {
         if self.block.is_empty() {

@@ -72,6 +72,10 @@ pub struct Context {
 pub struct Pipeline {
     source: Source,
     in_flight: VecDeque<InFlight>,
+    /// The xids of the unanswered `sync` requests that belong to linearizable reads. Each pair counts as one request.
+    syncs: VecDeque<i32>,
+    /// The error of the `sync` before the next read, or 0.
+    sync_error: i32,
     /// The recipe in progress. It follows all requests in flight, and no other request starts until it is complete.
     recipe: Option<Recipe>,
     /// The type of the last recipe. Requests of other types may have waited for it in this generator.
@@ -86,6 +90,8 @@ impl Pipeline {
         Pipeline {
             source,
             in_flight: VecDeque::with_capacity(context.outstanding),
+            syncs: VecDeque::new(),
+            sync_error: 0,
             recipe: None,
             last_recipe: None,
             watches: None,
@@ -133,6 +139,10 @@ impl Pipeline {
         while self.has_capacity(context) {
             let next = self.source.take(&context.workload, now, context.window);
             let Some((intended, operation, request)) = next else { return };
+            if context.workload.is_linearizable(operation) {
+                // A server carries out the requests of a session in order, so the read need not wait for the reply.
+                self.syncs.push_back(send(&Request::Sync(Some(context.workload.root()))).0);
+            }
             let xid = send(&request).0;
             if let Some(watches) = &mut self.watches {
                 watches.on_request(&request, xid, now, &context.workload);
@@ -163,7 +173,15 @@ impl Pipeline {
         workload: &Workload,
         tally: &mut Tally,
     ) -> Result<Operation, UnexpectedReply> {
-        let error = self.in_flight.front().map_or(header.error, |request| error_of(request, header.error, body));
+        if self.syncs.pop_front_if(|xid| *xid == header.xid.0).is_some() {
+            self.sync_error = header.error;
+            return Ok(Operation::Sync);
+        }
+
+        let error = match std::mem::take(&mut self.sync_error) {
+            0 => self.in_flight.front().map_or(header.error, |request| error_of(request, header.error, body)),
+            code => code,
+        };
         if let Some(watches) = &mut self.watches {
             watches.on_reply(header.xid.0, (error == 0).then_some(header.zxid), now, tally);
         }
@@ -205,6 +223,8 @@ impl Pipeline {
 
     fn on_disconnect(&mut self) {
         self.free_since = u64::MAX;
+        self.syncs.clear();
+        self.sync_error = 0;
         if let Some(watches) = &mut self.watches {
             watches.on_disconnect();
         }
@@ -607,7 +627,7 @@ pub fn reconnect_delay(failures: usize, index: usize, connections: usize) -> u64
 fn error_of(request: &InFlight, code: i32, body: &[u8]) -> i32 {
     let malformed = ErrorCode::MarshallingError.code();
     let otherwise = match request.operation.kind {
-        Operation::Multi if body.starts_with(&OpCode::Error.code().to_be_bytes()) => malformed,
+        Operation::Multi | Operation::Check if body.starts_with(&OpCode::Error.code().to_be_bytes()) => malformed,
         Operation::MultiRead if code == 0 => 0,
         _ => return code,
     };

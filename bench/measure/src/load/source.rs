@@ -9,7 +9,7 @@ use super::plan::Plan;
 use super::replay::player::{Player, is_answer};
 use super::workload::generator::RequestGenerator;
 use super::workload::{OperationId, Workload};
-use corral_proto::Request;
+use corral_proto::{ErrorCode, Request};
 
 /// The requests of one client.
 #[derive(Debug)]
@@ -82,7 +82,11 @@ impl Source {
 
     /// True if a reply with this error is as good as one without.
     pub(crate) fn expects(&self, code: i32) -> bool {
-        matches!(self, Source::Recorded(_)) && is_answer(code)
+        match self {
+            Source::Recorded(_) => is_answer(code),
+            // A watch is checked or removed at random, whether it exists or not.
+            _ => code == ErrorCode::NoWatcher.code(),
+        }
     }
 
     /// True if events say how long they took ([`super::workload::Mix::Watch`]).

@@ -146,7 +146,10 @@ impl Watches {
                 push(Target::children(read.path), Effect::Watch)
             }
             Request::SetData(set) => change(set.path, false),
-            Request::Create(create) | Request::Create2(create) => change(create.path, true),
+            Request::Create(create)
+            | Request::Create2(create)
+            | Request::CreateContainer(create)
+            | Request::CreateTtl(create, _) => change(create.path, true),
             Request::Delete(delete) => change(delete.path, true),
             Request::Multi(multi) => {
                 for part in multi.iter() {

@@ -21,6 +21,7 @@ use corral_measure::capture::proxy::Proxy;
 use corral_measure::capture::replies;
 use corral_measure::capture::tap::Recorder;
 use corral_measure::load::hosts::find;
+use corral_measure::messages::print_stderr;
 use corral_net::ClientSecurity;
 use corral_net::listener::listen;
 use corral_net::tls::{ClientConfig, ServerConfig};
@@ -29,10 +30,14 @@ use corral_server::cli::client_options::ClientOptions;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
+
+const LINE_EVERY: Duration = Duration::from_secs(10);
 
 /// Records what clients ask of a service.
 #[derive(Clone, Debug, Args)]
@@ -131,7 +136,7 @@ pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Resul
     let failed = |error| format!("cannot wait for connections: {error}");
     let mut proxy = Proxy::new(listener, certificates.to_clients, servers, recorder).map_err(failed)?;
     output::print(&format!("{address} forwards to {}\n", options.to.join(", ")))?;
-    let ran = proxy.run(&stop, options.duration);
+    let ran = run_with_progress(&mut proxy, &stop, options.duration);
 
     let Recorder { log, sessions, unreadable, .. } = proxy.recorder;
     let written = log.finish()?;
@@ -147,4 +152,21 @@ pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Resul
     }
     output::print(&lines)?;
     ran.map_err(failed)
+}
+
+/// Prints a line now and then, until the capture has taken its `duration` or is interrupted.
+fn run_with_progress(proxy: &mut Proxy, stop: &AtomicBool, duration: Option<Duration>) -> io::Result<()> {
+    let mut elapsed = LINE_EVERY;
+    while duration.is_none_or(|duration| elapsed < duration) {
+        proxy.run(stop, Some(elapsed))?;
+        if stop.load(Relaxed) {
+            return Ok(());
+        }
+
+        let Recorder { log, sessions, .. } = &proxy.recorder;
+        let records = grouped(log.records() as f64, 0);
+        print_stderr(&format!("after {} s: {records} records of {sessions} sessions", elapsed.as_secs()));
+        elapsed += LINE_EVERY;
+    }
+    proxy.run(stop, duration)
 }

@@ -64,6 +64,7 @@ pub(crate) fn run(options: &DisksOptions, plan: &Plan) -> Result<(), String> {
     // Other hosts check and guard their own directories.
     let local_cells = if options.ensemble.hosts.is_empty() { plan.cells.as_slice() } else { &[] };
     for cell in local_cells {
+        cell.dirs().try_for_each(|dir| run::target_dirs::check(dir, plan.is_steady))?;
         if let Server::Apache(jars) = &cell.server
             && let Err(why) = run::apache::check(jars)
         {
@@ -170,12 +171,6 @@ fn compare(
 
     // An entry is one cell (configuration) paired with one scenario. These are the indices of the entries that can run.
     let all = comparison.entries();
-    if !all.is_empty() {
-        // The report repeats this warning, but that can be an hour later.
-        for why in comparison.unusable() {
-            print_stderr(&format!("WARNING: skipped: {why}"));
-        }
-    }
     print_expected_duration(options, plan, all.len());
 
     let report = |comparison: &Comparison<'_>, cpu_busy_max_percent| {

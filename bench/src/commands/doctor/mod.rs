@@ -20,7 +20,7 @@ pub(crate) use options::DoctorOptions;
 
 use super::probe::FloorRounds;
 use crate::cli::interrupt::{self, SecondInterrupt};
-use crate::cli::output::{Output, SCHEMA};
+use crate::cli::output::{Output, SCHEMA, width};
 use crate::host::cpu_usage::Ticks;
 use crate::host::hardware::Hardware;
 use crate::host::raid::{self, MemberCounters};
@@ -58,7 +58,7 @@ pub(crate) fn run(options: &DoctorOptions, server: &Config) -> Result<u8, String
         Err(_) if stop.load(Relaxed) => return Err("interrupted before everything was measured".into()),
         Err(why) => return Err(why),
     };
-    output.write(&report.table(), &report)?;
+    output.write(&report.document().full_text(width()), &report)?;
     Ok(u8::from(report.is_serious()))
 }
 

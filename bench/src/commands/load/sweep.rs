@@ -69,7 +69,7 @@ pub(crate) fn sweep(
             break;
         }
 
-        progress.print_above(&point.line());
+        progress.print_above(&point.line(objective));
         steps.push((rate, point.held));
         points.push(point);
     }

@@ -1,5 +1,6 @@
 //! Measures what `doctor` needs: a quick probe, and a commit after a pause.
 
+use crate::cli::progress::Progress;
 use crate::commands::probe::rounds::Results;
 use crate::commands::probe::{floor_of, probe, why_no_floor};
 use crate::results::probe::diagnostics::{Diagnostics, ModeStats};
@@ -9,7 +10,6 @@ use corral_measure::probe::commits;
 use corral_measure::probe::files::Files;
 use corral_measure::probe::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan, State};
 use corral_measure::statistics::rounds::seed;
-use indicatif::ProgressBar;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -55,7 +55,7 @@ impl Diagnostics {
 fn repeat_commits(report: &mut ProbeReport, dir: &Path, bytes: usize, stop: &AtomicBool) -> Result<Cell, String> {
     let seed = seed(None);
     let mut files = Files::make(dir, seed, stop)?;
-    let results = Results::of(&Plan::all_modes(bytes), seed, &mut files, stop, &ProgressBar::hidden())?;
+    let results = Results::of(&Plan::all_modes(bytes), seed, &mut files, stop, &Progress::hidden())?;
 
     let mut durable = results.cells();
     durable.retain(|(cell, _)| cell.is_durable() && results.metrics(Item::Commits(*cell)).is_some());

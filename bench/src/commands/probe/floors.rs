@@ -50,11 +50,10 @@ impl FloorsReport {
             if ended.is_err() || stop.load(Relaxed) {
                 break;
             }
-            bar.set_message(dirs[at].display().to_string());
-            bar.set_position(turn);
+            bar.advance(dirs[at].display().to_string());
             ended = measured[at].add(&dirs[at], seed.wrapping_add(turn), stop);
         }
-        bar.finish_and_clear();
+        bar.clear();
         ended?;
         let interrupted = stop.load(Relaxed);
 

@@ -29,7 +29,8 @@ pub(crate) use options::ProbeOptions;
 
 use crate::cli::failure::CommandError::{self, Failed, Usage};
 use crate::cli::interrupt;
-use crate::cli::output::{Output, SCHEMA};
+use crate::cli::output::{Output, SCHEMA, width};
+use crate::cli::progress::Progress;
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
@@ -43,11 +44,9 @@ use corral_measure::probe::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan};
 use corral_measure::probe::service_times::ServiceTimes;
 use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::rounds::{seed, shuffled};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use programs::Length;
 use rounds::Results;
 use std::fs;
-use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -86,7 +85,7 @@ fn floor(dirs: &[PathBuf], options: &ProbeOptions) -> Result<(), String> {
     let [dir] = dirs else {
         let rounds = if options.quick { 10 } else { 30 };
         let report = FloorsReport::measure(dirs, rounds, seed(options.seed), &stop)?;
-        return output.write(&report.table(), &report);
+        return output.write(&report.document().full_text(width()), &report);
     };
 
     let (extent, name) = match (options.quick, options.full) {
@@ -95,7 +94,7 @@ fn floor(dirs: &[PathBuf], options: &ProbeOptions) -> Result<(), String> {
         _ => (Extent::Default, "default"),
     };
     let (report, _) = probe(dir, extent, name, seed(options.seed), &stop)?;
-    output.write(&report.table(), &report)
+    output.write(&report.document().full_text(width()), &report)
 }
 
 /// The floor for a server's write: the lowest latency of a durable append in a directory, one at a time, on a zeroed
@@ -121,7 +120,7 @@ impl FloorRounds {
     pub(crate) fn add(&mut self, dir: &Path, seed: u64, stop: &AtomicBool) -> Result<(), String> {
         let mut files = Files::make(dir, seed, stop)?;
         let order = shuffled(&self.plan.items, 1, seed).remove(0);
-        self.results.add_round(&order, &mut files, stop, &ProgressBar::hidden())?;
+        self.results.add_round(&order, &mut files, stop, &Progress::hidden())?;
         if self.results.cells().is_empty() { Err(why_no_floor(&self.results, dir)) } else { Ok(()) }
     }
 
@@ -153,7 +152,7 @@ pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<
     let quota = QuotaMeter::start();
     let results = Results::of(&plan, seed, &mut files, stop, &bar)?;
     let sustained = Results::of(&sustained, seed, &mut files, stop, &bar)?;
-    bar.finish_and_clear();
+    bar.clear();
 
     if stop.load(Relaxed) {
         return Err("interrupted before everything was measured".into());
@@ -206,15 +205,15 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
 
     let finalists = finalists(&first.measured(), auto.io, auto.sync);
     let final_plan = Plan::last(extent, &finalists).with(model_input::items(auto.io, auto.sync));
-    bar.inc_length(final_plan.len() as u64);
+    bar.expect_more(final_plan.len());
     let results = Results::of(&final_plan, seed, &mut files, stop, &bar)?;
     let limit = quota.exhausted();
     first.add_later_refusals(&results);
 
-    bar.set_message("removing the files");
+    bar.phase("clean-up", "removing the files".to_owned());
     let file_bytes = files.bytes();
     drop(files);
-    bar.finish_and_clear();
+    bar.clear();
     if first.rounds == 0 || results.rounds == 0 {
         return Err("interrupted before the first round was complete".into());
     }
@@ -294,11 +293,10 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     Ok((report, best))
 }
 
-/// A progress line, on a terminal only.
-fn progress(measurements: usize) -> ProgressBar {
-    let target = if io::stderr().is_terminal() { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
-    let style = ProgressStyle::with_template("{pos:>4} of {len} [{bar:24}] {wide_msg}").expect("a valid template");
-    ProgressBar::with_draw_target(Some(measurements as u64), target).with_style(style.progress_chars("=> "))
+fn progress(measurements: usize) -> Progress {
+    let progress = Progress::start();
+    progress.expect(measurements);
+    progress
 }
 
 #[cfg(test)]
@@ -315,7 +313,7 @@ mod tests {
         assert!(report.flush_p50_us > Some(0.0));
         assert!(report.floor.paced_p50_us > Some(0.0));
         assert!(report.engine_p50_us > Some(0.0));
-        assert!(report.table().contains(&report.floor.mode), "{}", report.table());
+        assert!(report.document().full_text(usize::MAX).contains(&report.floor.mode), "{report:?}");
         assert!(report.file_system.is_some());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
@@ -342,11 +340,11 @@ mod tests {
         let stop = AtomicBool::new(false);
         let mut files = Files::make(dir.path(), 1, &stop).unwrap();
         let plan = Plan { rounds: 1, ..Plan::short(vec![Item::Commits(Cell::baseline(FLOOR_BYTES))]) };
-        let mut survey = Results::of(&plan, 1, &mut files, &stop, &ProgressBar::hidden()).unwrap();
+        let mut survey = Results::of(&plan, 1, &mut files, &stop, &Progress::hidden()).unwrap();
         assert_eq!(survey.cells().len(), 1);
 
         fs::remove_dir_all(files.dir()).unwrap();
-        let last = Results::of(&plan, 1, &mut files, &stop, &ProgressBar::hidden()).unwrap();
+        let last = Results::of(&plan, 1, &mut files, &stop, &Progress::hidden()).unwrap();
         survey.add_later_refusals(&last);
 
         assert_eq!(survey.cells().len(), 0);

@@ -6,6 +6,7 @@
 //! **Not here**: what to measure ([`corral_measure::probe::plan`]), and summarizing the results
 //! ([`crate::results::probe::metrics`]).
 
+use crate::cli::progress::Progress;
 use crate::results::probe::metrics::{Measured, Metrics, Repeats};
 use corral_measure::probe::distribution::Distribution;
 use corral_measure::probe::error::{ProbeError, failure_message};
@@ -15,7 +16,6 @@ use corral_measure::probe::sample::Sample;
 use corral_measure::probe::{commits, echo, engine};
 use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::rounds::shuffled;
-use indicatif::ProgressBar;
 use std::io;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -45,7 +45,7 @@ impl Results {
         seed: u64,
         files: &mut Files<'_>,
         stop: &AtomicBool,
-        bar: &ProgressBar,
+        bar: &Progress,
     ) -> Result<Results, String> {
         let mut results = Results::none(plan);
         for order in shuffled(&plan.items, plan.rounds, seed) {
@@ -63,7 +63,7 @@ impl Results {
         order: &[Item],
         files: &mut Files<'_>,
         stop: &AtomicBool,
-        bar: &ProgressBar,
+        bar: &Progress,
     ) -> Result<(), String> {
         if stop.load(Relaxed) {
             return Ok(());
@@ -72,8 +72,7 @@ impl Results {
         files.next_round();
         let mut round = Vec::new();
         for item in order {
-            bar.inc(1);
-            bar.set_message(item.to_string());
+            bar.advance(item.to_string());
             if self.refused.iter().any(|(refused, _)| refused == item) {
                 continue;
             }

@@ -192,7 +192,7 @@ fn a_slow_raid_member_is_named() {
     }
     let found: Vec<String> =
         raid::slow_members(&before.writes_since()).into_iter().map(|finding| finding.what).collect();
-    assert_eq!(found, ["nvme1n1 took 400 us per write, and the other members of md0 took 30 us"]);
+    assert_eq!(found, ["nvme1n1 took 400 µs per write, and the other members of md0 took 30 µs"]);
     let idle = MemberCounters::read(&root, &sample.storage("/srv/log", "9:0"));
     assert_eq!(idle.writes_since(), []);
 }

@@ -44,7 +44,7 @@ pub(crate) fn advice(condition: &Condition, estimate: &Estimate, before: &[f64],
     };
 
     match estimate.decidable_limit(condition) {
-        Some(limit) => format!("{runs}, and these runs can rule out '{limit}'"),
+        Some(limit) => format!("{runs}, and these runs would pass '{limit}'"),
         None => runs,
     }
 }

@@ -4,6 +4,7 @@
 //!
 //! **Not here**: finding the change ([`corral_measure::statistics::change`]).
 
+use crate::numbers::short;
 use crate::results::condition::{Expression, Metric};
 use corral_measure::statistics::change::Change;
 use std::fmt;
@@ -30,10 +31,28 @@ impl Condition {
         self.excess(change.ratio) > 0.0 && change.is_certain()
     }
 
-    /// True if a ratio is not beyond twice the limit. Twice a decrease by 50 % is one by 75 %.
+    /// True if a ratio is not beyond twice the limit.
     pub(crate) fn tolerates(&self, ratio: f64) -> bool {
+        self.excess(ratio) <= self.margin()
+    }
+
+    /// The percentage points from the limit to twice the limit. Twice a decrease by 50 % is one by 75 %.
+    fn margin(&self) -> f64 {
         let remaining = if self.is_above { 1.0 } else { (1.0 + self.percent / 100.0).clamp(0.0, 1.0) };
-        self.excess(ratio) <= self.percent.abs() * remaining
+        self.percent.abs() * remaining
+    }
+
+    /// What the runs have shown if the gate passes.
+    pub(crate) fn describe_pass(&self) -> String {
+        if self.metric == Metric::Errors {
+            return format!("{self} does not hold");
+        }
+
+        let excluded = if self.is_above { self.percent + self.margin() } else { self.percent - self.margin() };
+        let excluded = format!("{}{}", if excluded > 0.0 { "+" } else { "" }, short(excluded));
+        format!(
+            "{self}: the estimate is within the limit, and its confidence interval rules out a change of {excluded} %"
+        )
     }
 
     /// By how many percentage points a ratio is beyond the limit.

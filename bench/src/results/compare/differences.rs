@@ -40,7 +40,7 @@ const ALWAYS_IN: [&str; 11] = [
 const SHOWN: usize = 20;
 
 /// One line for each difference, and for what is unknown. Empty only if both sides are known to be the same.
-pub(crate) fn differences(before: &[Saved], after: &[Saved]) -> Vec<String> {
+pub(crate) fn differences(before: &[Saved], after: &[Saved]) -> Vec<(&'static str, String)> {
     let before = Environment::of(before);
     let after = Environment::of(after);
     let owners_before = owners(&before.values);
@@ -54,7 +54,7 @@ pub(crate) fn differences(before: &[Saved], after: &[Saved]) -> Vec<String> {
     for &owner in owners_before.symmetric_difference(&owners_after) {
         if is_one_sided && !owner.starts_with("server ") {
             let side = if owners_before.contains(owner) { "before" } else { "after" };
-            lines.push(format!("DIFFERENT  {owner}: only {side}"));
+            lines.push(("DIFFERENT", format!("{owner}: only {side}")));
             unmatched.push(owner);
         }
     }
@@ -70,12 +70,12 @@ pub(crate) fn differences(before: &[Saved], after: &[Saved]) -> Vec<String> {
     different.sort_by_key(|name| !matches!(part_of_server(name), Some(Part::Host | Part::Disk)));
 
     for name in different.iter().take(SHOWN) {
-        lines.push(format!("DIFFERENT  {name}: {} before, {} after", before.describe(name), after.describe(name)));
+        lines.push(("DIFFERENT", format!("{name}: {} before, {} after", before.describe(name), after.describe(name))));
     }
     if different.len() > SHOWN {
-        lines.push(format!("DIFFERENT  and {} more", different.len() - SHOWN));
+        lines.push(("DIFFERENT", format!("and {} more", different.len() - SHOWN)));
     }
-    lines.extend(unknown(&before.servers, &after.servers));
+    lines.extend(unknown(&before.servers, &after.servers).into_iter().map(|text| ("UNKNOWN", text)));
     lines
 }
 
@@ -137,9 +137,9 @@ fn unknown(before: &[Server], after: &[Server]) -> Vec<String> {
     let after: BTreeSet<_> = after.iter().filter_map(Server::unknown).collect();
 
     let line = |gap: &String| match (before.contains(gap), after.contains(gap)) {
-        (true, true) => format!("UNKNOWN    on both sides: {gap}"),
-        (true, false) => format!("UNKNOWN    before: {gap}"),
-        _ => format!("UNKNOWN    after: {gap}"),
+        (true, true) => format!("on both sides: {gap}"),
+        (true, false) => format!("before: {gap}"),
+        _ => format!("after: {gap}"),
     };
     before.union(&after).map(line).collect()
 }
@@ -178,7 +178,10 @@ mod tests {
             json["places"] = dirs.iter().map(|dir| json!({ "dir": dir, "storage": storage(dir) })).collect();
             Saved::parse(json.to_string().as_bytes()).unwrap()
         };
-        assert_eq!(differences(&[report(&["/a", "/b"])], &[report(&["/a"])]), ["DIFFERENT  /b: only before"]);
+        assert_eq!(
+            differences(&[report(&["/a", "/b"])], &[report(&["/a"])]),
+            [("DIFFERENT", "/b: only before".to_owned())]
+        );
         assert!(differences(&[report(&["/a"])], &[report(&["/a"])]).is_empty());
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! **Not here**: the list of all settings that differ ([`super::differences`]).
 
+use crate::numbers::listed;
 use serde_json::Value;
 
 /// The parameters that define the load, and the warning for runs that differ in one.
@@ -12,6 +13,22 @@ const WARNINGS: [(&str, &str); 2] = [
         "only some runs wrote incompressible values, which make snapshots much larger: repeat the older runs with this \
      version of corral-bench",
     ),
+];
+
+/// The parameters that say how a load is sent and measured, with their options.
+const METHOD: [(&str, &str); 12] = [
+    ("workload", "--workload"),
+    ("rate", "--rate"),
+    ("arrivals", "--arrivals"),
+    ("connections", "--connections"),
+    ("outstanding", "--outstanding"),
+    ("value_size", "--value-size"),
+    ("keys", "--keys"),
+    ("read_ratio", "--read-ratio"),
+    ("distribution", "--distribution"),
+    ("multi_size", "--multi-size"),
+    ("warmup_s", "--warmup"),
+    ("duration_s", "--duration"),
 ];
 
 const BUFFERED_PWRITE: &str = "pwrite/dsync was buffered in the older runs, and now uses direct I/O where that works: \
@@ -28,6 +45,16 @@ pub(crate) fn warnings(reports: &[&Value]) -> Vec<String> {
         warnings.push(BUFFERED_PWRITE.to_owned());
     }
     warnings
+}
+
+/// A warning if these reports, from both sides, were not measured in the same way.
+pub(crate) fn method_warning(reports: &[&Value]) -> Option<String> {
+    let differs = |name| reports.windows(2).any(|pair| parameter(pair[0], name) != parameter(pair[1], name));
+    let options: Vec<String> =
+        METHOD.into_iter().filter(|(name, _)| differs(*name)).map(|(_, option)| option.to_owned()).collect();
+    (!options.is_empty()).then(|| {
+        format!("the runs differ in {}, which alone can explain a change: repeat them alike", listed(&options))
+    })
 }
 
 /// Whether the version that wrote a report of `disks` uses direct I/O for `pwrite/dsync`. `None` if no cell has that

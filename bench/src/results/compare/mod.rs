@@ -37,9 +37,14 @@ pub(crate) fn passes(condition: &str, before: Saved, after: Saved) -> bool {
 /// What two sides have in common, and what not.
 #[derive(Debug)]
 pub(crate) struct Comparison {
-    /// Runs that do not count, and what the others say about themselves.
-    pub remarks: Vec<String>,
-    pub differences: Vec<String>,
+    /// Why runs do not count.
+    pub left_out: Vec<String>,
+    /// What the other runs say about themselves, and how their methods differ.
+    pub warnings: Vec<String>,
+    /// True if the runs did not all send their load in the same way.
+    pub has_different_methods: bool,
+    /// The machines and settings that differ or are unknown, each with its label.
+    pub differences: Vec<(&'static str, String)>,
     /// Names of subjects that only one side has.
     pub alone: Vec<String>,
     pub subjects: Vec<Subject>,
@@ -55,7 +60,7 @@ pub(crate) struct Comparison {
 impl Comparison {
     /// Also compares each operation that one of the `conditions` names.
     pub(crate) fn new(fit: Fit, conditions: &[Condition]) -> Result<Comparison, String> {
-        let Fit { before, after, left_out, warnings, mut omissions, errors } = fit;
+        let Fit { before, after, left_out, mut warnings, mut omissions, errors } = fit;
         let before = before.as_slice();
         let after = after.as_slice();
 
@@ -90,12 +95,15 @@ impl Comparison {
             both.push(Subject::of_operation(operation, before, after));
         }
         omissions.extend(alone.iter().map(|name| format!("a cell was measured {name}")));
-        let left_out = left_out.into_iter().map(|why| format!("LEFT OUT   {why}"));
-        let warnings = warnings.into_iter().map(|warning| format!("WARNING    {warning}"));
-        let remarks = left_out.chain(warnings).collect();
+        let method = inputs::method_warning(&before.iter().chain(after).map(|file| &file.json).collect::<Vec<_>>());
+        let has_different_methods = method.is_some();
+        warnings.extend(method);
+
         let by_round = by_round && first == "disks";
         Ok(Comparison {
-            remarks,
+            left_out,
+            warnings,
+            has_different_methods,
             differences: differences::differences(before, after),
             alone,
             subjects: both,

@@ -8,7 +8,7 @@ use super::directory::DirReport;
 use super::metrics::{Row, Series};
 use super::noise::{self, Noise};
 use super::plan::{Cell, Criterion, Scenario, Server, block_size};
-use super::rule::{Evidence, MATERIAL, Rule, looks_slower};
+use super::rule::{Evidence, MATERIAL, Rule, is_shown_as_fast, looks_slower};
 use super::snapshots;
 use crate::cli::output::as_text;
 use crate::host::placement::Placement;
@@ -125,6 +125,8 @@ pub(crate) enum Standing {
     /// It has no durable opponent.
     Alone,
     AsGood,
+    /// The rounds show neither that it is worse than the winner nor that it is about as good.
+    Undecided,
     StallsMore,
     Other,
     Excluded,
@@ -137,6 +139,7 @@ impl Standing {
         match self {
             Standing::Best => "best",
             Standing::AsGood => "about as good",
+            Standing::Undecided => "undecided",
             Standing::StallsMore => "stalls more",
             Standing::Excluded => "ruled out",
             Standing::NotDurable => "not durable",
@@ -252,7 +255,7 @@ impl Table {
         if Some(cell) == self.winner {
             if self.is_contested(cells) { Standing::Best } else { Standing::Alone }
         } else if self.as_good.contains(&cell) {
-            Standing::AsGood
+            if self.is_shown_as_good(cell) { Standing::AsGood } else { Standing::Undecided }
         } else if self.longer_tail.contains(&cell) {
             Standing::StallsMore
         } else if cells[cell].why_not_durable.is_some() {
@@ -262,6 +265,15 @@ impl Table {
         } else {
             Standing::Other
         }
+    }
+
+    /// True if a cell is shown to be as fast as the winner, and its tail latency is not materially higher.
+    fn is_shown_as_good(&self, cell: usize) -> bool {
+        let (Some(row), Some(winner)) = (self.row(cell), self.winner.and_then(|winner| self.row(winner))) else {
+            return false;
+        };
+        let tails = row.metrics.corrected_p99_us.zip(winner.metrics.corrected_p99_us);
+        row.to_winner.is_some_and(is_shown_as_fast) && tails.is_none_or(|(own, best)| own < best * MATERIAL)
     }
 
     /// A row's ratio to the winner with its interval; `None` for the winner itself, and without one.

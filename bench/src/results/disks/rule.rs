@@ -17,6 +17,8 @@ use corral_measure::statistics::{Candidate, Ratio, compare, rank};
 
 /// Tail latency varies so much that a smaller factor is no reason to choose a disk.
 pub(crate) const MATERIAL: f64 = 1.5;
+/// Two cells are about as good if the confidence interval of their ratio stays below this factor.
+const EQUIVALENT: f64 = 1.25;
 /// The probabilities with which one of several equal cells is called significantly faster, and significantly steadier.
 const SPEED_ERROR: f64 = 0.03;
 const TAIL_ERROR: f64 = 0.02;
@@ -223,6 +225,12 @@ pub(crate) fn loses_on_speed(ratio: Ratio) -> bool {
 /// True if the ratio is significant or material, so that the report must not call the cells equally fast.
 pub(crate) fn looks_slower(ratio: Ratio) -> bool {
     ratio.is_slower() || ratio.ratio >= MATERIAL
+}
+
+/// True if the confidence interval rules out that the first cell is notably slower. A difference that is merely not
+/// significant does not show that.
+pub(crate) fn is_shown_as_fast(ratio: Ratio) -> bool {
+    ratio.interval.is_some_and(|(_, high)| high < EQUIVALENT)
 }
 
 /// The value of a metric over all rounds, and in each. `None` unless it counts stalls.

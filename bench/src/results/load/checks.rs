@@ -1,13 +1,13 @@
 //! Evaluates the conditions of `--fail-if` on the report of a load.
 //!
 //! **Invariant**: a run passes only if it is complete and valid, and every condition could be evaluated. The user's
-//! limits for gaps and errors replace the fixed ones. The generator may have been late, because the latencies
-//! include that.
+//! limits for gaps and errors replace the fixed ones, and that for gaps covers the requests that were lost in one. The
+//! generator may have been late, because the latencies include that.
 
 use super::operations::OperationResult;
-use super::problems::{Problem, describe_pauses};
+use super::problems::{ERROR_PERCENT_MAX, Problem, describe_pauses};
 use super::threshold::Threshold;
-use super::{Kind, LoadReport, members};
+use super::{Kind, LoadReport, Parameters, members};
 use crate::numbers::{grouped, short, time};
 use crate::results::condition::Metric;
 use serde::{Deserialize, Serialize};
@@ -212,16 +212,32 @@ impl LoadReport {
         let limited: u64 = self.operations.iter().filter(is_limited).map(|row| row.errors).sum();
         let accepts_errors = limit("errors").is_some() || limited >= self.errors.total.max(1);
 
+        let accepts_gap = self.open_gap().is_none() && limit("gap").is_some_and(|us| self.gap_us() <= us);
+        let excused = if accepts_gap { self.lost_within_gap() } else { 0 };
+        let unexcused = self.errors.total.saturating_sub(excused) as f64;
+        let gap_explains_errors = excused > 0 && 100.0 * unexcused <= ERROR_PERCENT_MAX * self.requests.due as f64;
+
         let is_accepted = |problem: &&Problem| match problem.kind {
             Kind::GeneratorLate => !limits.is_empty(),
             Kind::Outage if self.open_gap().is_none() => {
                 limit("gap").or(limit("max")).is_some_and(|us| self.gap_us() <= us)
             }
-            Kind::ErrorRate => accepts_errors,
-            Kind::MissedRate => accepts_errors && !self.falls_short(finished as f64),
+            Kind::ErrorRate => accepts_errors || gap_explains_errors,
+            Kind::MissedRate if accepts_errors => !self.falls_short(finished as f64),
+            Kind::MissedRate => gap_explains_errors && !self.falls_short((self.requests.answered + excused) as f64),
             _ => false,
         };
         self.problems.iter().filter(|problem| !is_accepted(problem)).collect()
+    }
+
+    /// The requests that were lost with their connections, up to as many as can have been sent within the longest gap.
+    fn lost_within_gap(&self) -> u64 {
+        let Parameters { rate, connections, outstanding, .. } = self.environment.parameters;
+        let sent = match rate {
+            Some(rate) => (rate * self.gap_us() / 1e6) as u64 + connections as u64,
+            None => (connections * outstanding) as u64,
+        };
+        self.requests.lost.min(sent)
     }
 
     /// Why a run that breaks no limit does not pass.
@@ -239,7 +255,7 @@ mod tests {
     use super::super::tests::report;
     use super::*;
     use corral_measure::load::intervals::Window;
-    use corral_measure::load::measure::{InFlight, Tally};
+    use corral_measure::load::measure::{InFlight, Requests, Tally};
     use corral_measure::load::workload::Operation;
 
     fn exit_code(condition: &str, change: fn(&mut LoadReport)) -> u8 {
@@ -334,6 +350,23 @@ mod tests {
             [0, 1, 3]
         );
         assert_eq!(["max > 5s", "max > 1500ms"].map(|condition| exit_code(condition, |_| ())), [0, 3]);
+    }
+
+    /// Regression: the failover test of the manual was undecided if the leader hung.
+    #[test]
+    fn a_limit_for_the_gap_covers_the_requests_that_were_lost_within_it() {
+        fn fail(report: &mut LoadReport, lost: u64, refused: u64) {
+            report.requests =
+                Requests { due: 10_000, answered: 10_000 - lost - refused, lost, refused, ..Default::default() };
+            report.errors.total = lost + refused;
+            report.problems.push(Problem { kind: Kind::MissedRate, why: String::new() });
+        }
+
+        // About 1,000 requests were due in the gap.
+        assert_eq!(exit_code("gap > 5s", |report| fail(report, 900, 0)), 0);
+        assert_eq!(exit_code("gap > 5s", |report| fail(report, 3_000, 0)), 3);
+        assert_eq!(exit_code("gap > 5s", |report| fail(report, 500, 400)), 3);
+        assert_eq!(exit_code("median > 5s", |report| fail(report, 900, 0)), 3);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use super::server::Server;
 use super::threshold::Objective;
 use super::{Environment, LoadReport, Parameters, Status};
 use crate::cli::output::SCHEMA;
-use crate::numbers::{cell, listed, rate, time};
+use crate::numbers::{listed, rate, short, time};
 use corral_measure::load::latency::Latency;
 use serde::{Deserialize, Serialize};
 
@@ -101,20 +101,37 @@ impl Point {
         Some(format!("at {} requests/s, {}", rate(self.target_per_s), check.describe()))
     }
 
-    /// `pass` or `fail`, with the condition that failed the step.
-    pub(crate) fn verdict(&self) -> String {
-        match self.conditions.iter().find(|check| !check.passes()) {
-            Some(check) => format!("fail: {}", check.describe()),
-            None if self.held => "pass".to_owned(),
-            None => "fail".to_owned(),
+    /// `pass`, or `fail` with the reason. `p99_bound_us` is the limit of `--p99`.
+    pub(crate) fn verdict(&self, p99_bound_us: Option<f64>) -> String {
+        if self.held { "pass".to_owned() } else { format!("fail: {}", self.why_failed(p99_bound_us)) }
+    }
+
+    fn why_failed(&self, p99_bound_us: Option<f64>) -> String {
+        let excessive_p99 = self.latency_us.p99_or_max().zip(p99_bound_us).filter(|(us, bound)| us > bound);
+        let why = if let Some(check) = self.conditions.iter().find(|check| !check.passes()) {
+            check.describe()
+        } else if let Some((us, bound)) = excessive_p99 {
+            format!("p99 was {} (limit {})", time(us), time(bound))
+        } else if let Some(failure) = self.failures.first() {
+            failure.clone()
+        } else if self.errors > 0 {
+            format!("{} requests failed", self.errors)
+        } else {
+            format!("only {} % of the rate was achieved", short(100.0 * self.ops_per_s / self.target_per_s))
+        };
+
+        match &self.limit {
+            Some(limit) => format!("{why}; {limit}"),
+            None if self.generator_was_limit => format!("{why}; the load generator was late or busy"),
+            None => why,
         }
     }
 
     /// The point as one line.
-    pub(crate) fn line(&self) -> String {
-        let Latency { p50, p99, .. } = self.latency_us;
-        let verdict = self.verdict();
-        format!("{} requests/s: p50 {} us, p99 {} us: {verdict}", rate(self.target_per_s), cell(p50, 0), cell(p99, 0))
+    pub(crate) fn line(&self, objective: &Objective) -> String {
+        let [median, p99] = [self.latency_us.p50, self.latency_us.p99].map(|us| us.map_or("n/a".to_owned(), time));
+        let verdict = self.verdict(objective.p99.map(|limit| limit.as_secs_f64() * 1e6));
+        format!("{} requests/s: median {median}, p99 {p99}: {verdict}", rate(self.target_per_s))
     }
 }
 
@@ -260,12 +277,20 @@ impl SweepReport {
         }
     }
 
+    /// False if a member was down, so that the steps did not measure the whole ensemble.
+    fn has_valid_lower_bound(&self) -> bool {
+        self.points.iter().filter(|point| point.held).all(|point| members::down(&point.by_server).is_none())
+    }
+
     /// The result in one sentence.
     pub(crate) fn headline(&self) -> String {
         let subject = self.environment.subject();
         let what = self.environment.parameters.operations();
         let within = self.objective();
         let fact = match (self.why_not_valid(), self.sustained_per_s.map(rate), self.broken_per_s.map(rate)) {
+            (Some(why), Some(low), _) if self.has_valid_lower_bound() => {
+                format!("{subject} sustains at least {low} {what}/s at {within}, but its limit was not found: {why}")
+            }
             (Some(why), ..) => format!("the limit of {subject} at {within} was not found: {why}"),
             (_, Some(low), Some(high)) => format!("{subject} sustains {low} {what}/s at {within}, but not {high}"),
             (_, Some(low), None) => format!("{subject} sustains at least {low} {what}/s at {within}"),
@@ -289,7 +314,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_search_that_the_generator_limited_has_one_verdict() {
+    fn a_search_that_the_generator_limited_states_a_lower_bound() {
         let bound = &Objective::p99(Duration::from_millis(5));
         let report = report(Some(500.0), |_| ());
         let table = |generator_was_limit| {
@@ -300,7 +325,9 @@ mod tests {
         };
         for is_limited in [true, false] {
             let table = table(is_limited);
-            assert_eq!((table.contains("NOT VALID"), table.contains("sustains")), (is_limited, !is_limited), "{table}");
+            assert_eq!(table.contains("NOT VALID"), is_limited, "{table}");
+            assert!(table.contains(if is_limited { "sustains at least 500 " } else { "sustains 500 " }), "{table}");
+            assert!(table.contains("  fail: no connection got a reply for "), "{table}");
         }
     }
 

@@ -6,6 +6,7 @@ use super::metrics::Floor;
 use crate::cli::output::as_text;
 use crate::host::Machine;
 use crate::host::storage::disk_names;
+use crate::numbers::time;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::{Candidate, Ratio, rank};
@@ -52,15 +53,17 @@ pub(crate) fn compare(floors: &[(&Path, &Floor)]) -> Vec<DiskFloor> {
 pub(crate) fn verdict(floors: &[DiskFloor]) -> Option<String> {
     let (fastest, others) = floors.split_first()?;
     let dir = fastest.dir.display();
-    let p50_us = fastest.p50_us;
+    let median = time(fastest.p50_us);
     let (slower, equal): (Vec<_>, Vec<_>) = others.iter().partition(|floor| floor.to_fastest.is_slower());
     let equal: Vec<String> = equal.iter().map(|floor| floor.dir.display().to_string()).collect();
 
     let mut text = match (&equal[..], &slower[..]) {
-        (_, []) => format!("the disks are not significantly different; {dir} makes 4 KiB durable in {p50_us:.1} us"),
-        ([], _) => format!("{dir} is the fastest disk: it makes 4 KiB durable in {p50_us:.1} us"),
+        (_, []) => {
+            format!("No clear winner: the disks are not significantly different; {dir} makes 4 KiB durable in {median}")
+        }
+        ([], _) => format!("{dir} is the fastest disk: it makes 4 KiB durable in {median}"),
         _ => format!(
-            "{dir} makes 4 KiB durable in {p50_us:.1} us, which is not significantly different from {}",
+            "{dir} makes 4 KiB durable in {median}, which is not significantly different from {}",
             equal.join(", ")
         ),
     };
@@ -68,8 +71,9 @@ pub(crate) fn verdict(floors: &[DiskFloor]) -> Option<String> {
     for DiskFloor { dir, p50_us, to_fastest } in slower {
         let _ = write!(
             text,
-            "; {} takes {p50_us:.1} us ({:.2} times as long, paired by round)",
+            "; {} takes {} ({:.2} times as long, paired by round)",
             dir.display(),
+            time(*p50_us),
             to_fastest.ratio
         );
     }
@@ -81,7 +85,7 @@ pub(crate) fn ratio_explanation(floors: &[DiskFloor]) -> Option<String> {
     let (fastest, others) = floors.split_first()?;
     let lower = others.iter().find(|floor| floor.p50_us < fastest.p50_us)?;
     Some(format!(
-        "the ratios are paired by round: {} has the lower p50 over all rounds, but {} was faster within rounds",
+        "the ratios are paired by round: {} has the lower median over all rounds, but {} was faster within rounds",
         lower.dir.display(),
         fastest.dir.display()
     ))
@@ -176,7 +180,7 @@ mod tests {
         let explanation =
             |a: Floor, b: Floor| ratio_explanation(&compare(&[(Path::new("a"), &a), (Path::new("b"), &b)]));
         let found = explanation(floor(1_013.0, 800.0), floor(755.0, 896.0)).unwrap();
-        assert!(found.ends_with("b has the lower p50 over all rounds, but a was faster within rounds"), "{found}");
+        assert!(found.ends_with("b has the lower median over all rounds, but a was faster within rounds"), "{found}");
         assert_eq!(explanation(floor(800.0, 800.0), floor(896.0, 896.0)), None);
     }
 
@@ -189,14 +193,14 @@ mod tests {
             [times, [75.0, 78.0, 155.0, 72.0, 77.0, 72.0, 75.0, 76.0], times.map(|us| us * 2.0)].map(floor);
         let all = [("slow", &slow), ("fast", &fast), ("equal", &equal)].map(|(dir, floor)| (Path::new(dir), floor));
         let verdict_for = |floors| verdict(&compare(floors)).unwrap_or_default();
-        let slower = "slow takes 148.0 us (2.00 times as long, paired by round)";
+        let slower = "slow takes 148 µs (2.00 times as long, paired by round)";
         assert_eq!(
             verdict_for(&all[..2]),
-            format!("fast is the fastest disk: it makes 4 KiB durable in 74.0 us; {slower}")
+            format!("fast is the fastest disk: it makes 4 KiB durable in 74 µs; {slower}")
         );
-        let both = "fast makes 4 KiB durable in 74.0 us, which is not significantly different from equal";
+        let both = "fast makes 4 KiB durable in 74 µs, which is not significantly different from equal";
         assert_eq!(verdict_for(&all), format!("{both}; {slower}"));
-        assert!(verdict_for(&all[1..]).starts_with("the disks are not significantly different"));
+        assert!(verdict_for(&all[1..]).starts_with("No clear winner: the disks are not significantly different"));
         assert_eq!(verdict_for(&all[..1]), "");
     }
 }

@@ -148,7 +148,7 @@ pub(crate) struct ProbeReport {
     pub auto_block_bytes: usize,
     /// What `predict` needs; `None` if something could not be measured.
     pub service_times: Option<ServiceTimes>,
-    /// The lines at the end of the table, which interpret the metrics.
+    /// The lines that interpret the metrics.
     pub verdict: Vec<String>,
     /// The cgroup quota that throttled the run. The results then say nothing about the disk.
     pub limit: Option<String>,
@@ -265,6 +265,10 @@ mod tests {
         }
     }
 
+    fn text(report: &ProbeReport) -> String {
+        report.document().full_text(usize::MAX)
+    }
+
     #[test]
     fn the_json_keeps_its_names() {
         let json = serde_json::to_value(report()).unwrap();
@@ -294,41 +298,33 @@ mod tests {
         let json = serde_json::to_value(report()).unwrap();
         let read: ProbeReport = serde_json::from_value(json.clone()).unwrap();
         assert_eq!(serde_json::to_value(&read).unwrap(), json);
-        assert_eq!(read.table(), report().table());
+        assert_eq!(text(&read), text(&report()));
     }
 
     #[test]
-    fn the_table_has_every_part_and_is_aligned() {
-        let table = report().table();
+    fn the_text_has_every_part() {
+        let text = text(&report());
+        let words = text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
         for part in [
-            "VOLATILE",
-            "directory  /x: tmpfs on tmpfs (rw)",
-            "device     dm-0: model unknown",
-            "  on       sda: model unknown",
+            "Nothing in /x is durable: tmpfs is in memory.\n",
+            "directory /x: tmpfs on tmpfs (rw)",
+            "device dm-0: model unknown",
+            " on sda: model unknown",
             "blocks 4096 B logical, unknown physical",
-            "log        a server uses uring-direct/dsync here, with blocks of 4096 B",
-            "uring-direct/dsync          190.0 (0.95)         -  100.0 (0.50)         -\n",
-            "uring-direct/none (unsafe)             -         -   50.0 (0.25)         -\n",
+            "log a server uses uring-direct/dsync here, with blocks of 4096 B",
+            "uring-direct/dsync 190 µs (0.95) 100 µs (0.50)\n",
+            "uring-direct/none (unsafe) n/a 50 µs (0.25)\n",
             "\n* uring-direct/dsync, zeroed file",
             "uring-direct/dsync, 4 KiB, zeroed, 8 in flight",
-            "  smaller than the device's block size of 4096 B (writing: Invalid argument (os error 22)): \
-             uring-direct/dsync 512 B, \
-             uring-direct/none 512 B\n",
-            "write only 50.0 us",
-            "best mode  this one\n",
+            "smaller than the device's block size of 4096 B (writing: Invalid argument (os error 22)): \
+             uring-direct/dsync 512 B, uring-direct/none 512 B\n",
+            "write only 50 µs",
+            "best mode this one\n",
         ] {
-            assert!(table.contains(part), "{part} is not in\n{table}");
+            assert!(words.contains(part), "{part} is not in\n{text}");
         }
-        let width = |start: &str| {
-            let rows = table.lines().skip_while(|line| !line.starts_with(start)).take_while(|line| !line.is_empty());
-            let widths: Vec<usize> = rows.map(|row| row.len()).collect();
-            assert!(widths.iter().all(|width| *width == widths[0]), "{start}:\n{table}");
-            assert!(widths.len() > 2, "{start}:\n{table}");
-        };
-        width("4 KiB, zeroed file, one at a time");
-        width("4 KiB, the fastest");
-        width("more than one in flight");
-        let details = table.lines().skip_while(|line| !line.starts_with("4 KiB, zeroed file")).nth(1).unwrap();
+
+        let details = text.lines().skip_while(|line| !line.starts_with("4 KiB, zeroed file")).nth(2).unwrap();
         assert!(details.starts_with("uring-direct/dsync "), "{details}");
     }
 }

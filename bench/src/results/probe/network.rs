@@ -107,15 +107,16 @@ mod tests {
             [facts(r#"{"name": "a\u001b"}"#), facts(slow)],
             Machine::default(),
         );
-        let table = report.table();
+        let table = report.document().full_text(usize::MAX);
         for part in [
-            "round trip from a? to b (b:2889) ",
+            "A round trip from a? to b (b:2889) takes 100 µs.\n",
             "160 B, back to back ",
             "16 KiB, back to back ",
             "160 B, 1000 per second ",
-            "after a pause, a round trip takes 290 us more",
-            "a?: found no setting that adds network latency\n",
-            "b: idle cores may enter a deep sleep state (C6) with a wake-up latency of 133 us\n    cpupower ",
+            "After a pause, it takes 290 µs more",
+            "a?         no setting was found that adds network latency\n",
+            "b          idle cores may enter a deep sleep state (C6) with a wake-up latency of 133 µs\n",
+            "           cpupower ",
         ] {
             assert!(table.contains(part), "{part} is not in\n{table}");
         }

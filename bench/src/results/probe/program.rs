@@ -8,7 +8,7 @@
 use super::limit::{Decision, Limit, P99_COMMITS};
 use crate::cli::output::SCHEMA;
 use crate::host::Machine;
-use crate::numbers::grouped;
+use crate::numbers::{grouped, time};
 use corral_measure::probe::programs::Needs;
 use corral_measure::statistics::omission::corrected;
 use corral_measure::statistics::tenths;
@@ -78,13 +78,6 @@ pub(crate) struct Measured<'a> {
     pub limit: Option<Limit>,
 }
 
-/// A time in µs as a text with the decimals that it needs.
-pub(crate) fn ms(us: f64) -> String {
-    let decimals = if us < 100.0 { 3 } else { 2 };
-    let text = format!("{:.decimals$}", us / 1e3);
-    format!("{} ms", text.trim_end_matches('0').trim_end_matches('.'))
-}
-
 /// The kind of disk for which this mean latency of a commit is typical. The bounds are orders of magnitude, not
 /// specifications.
 pub(crate) fn disk_class(mean_us: f64) -> &'static str {
@@ -124,7 +117,7 @@ impl ProgramReport {
         };
 
         let result = format!("{dir} is {} for {name}", if fits == Some(true) { "fast enough" } else { "too slow" });
-        let limit_ms = limit_us.map(ms).unwrap_or_default();
+        let bound = limit_us.map(time).unwrap_or_default();
         let mut verdict = match (&why_volatile, decision) {
             (Some(why), _) => format!("{dir} is not suitable for {name}: {why}, so a power loss deletes its log"),
             _ if let Some(why) = &why_invalid => format!("no verdict for {dir}: {why}"),
@@ -132,22 +125,22 @@ impl ProgramReport {
                 format!("{dir} gives one client of {name} {rate} commits per second, which is {disk_class}")
             }
             (None, Some(Decision::P99 { ns, .. })) => {
-                format!("{result}: the p99 latency of a durable write is {}, and the limit is {limit_ms}", ms(us(ns)))
+                format!("{result}: the p99 latency of a durable write is {}, and the limit is {bound}", time(us(ns)))
             }
             (None, Some(Decision::AllBelow)) => {
                 format!(
-                    "{result}: the slowest of {changes} durable writes took {}, and the limit is {limit_ms}",
-                    ms(max_us)
+                    "{result}: the slowest of {changes} durable writes took {}, and the limit is {bound}",
+                    time(max_us)
                 )
             }
             (None, Some(Decision::TooMany(share))) => {
                 format!(
-                    "{result}: {:.1} % of durable writes reach the limit of {limit_ms}, and a p99 allows 1 %",
+                    "{result}: {:.1} % of durable writes reach the limit of {bound}, and a p99 allows 1 %",
                     share * 100.0
                 )
             }
             (None, Some(Decision::Undecided)) => format!(
-                "no verdict for {dir}: {changes} commits are too few to check a p99 of {limit_ms}; one client of \
+                "no verdict for {dir}: {changes} commits are too few to check a p99 of {bound}; one client of \
                  {name} gets {rate} commits per second"
             ),
         };
@@ -264,11 +257,6 @@ mod tests {
     }
 
     #[test]
-    fn the_fastest_disks_do_not_take_0_ms() {
-        assert_eq!([2.1, 14.0, 280.0, 10_000.0].map(ms), ["0.002 ms", "0.014 ms", "0.28 ms", "10 ms"]);
-    }
-
-    #[test]
     fn only_a_limit_or_volatile_storage_passes_or_fails_a_disk() {
         let volatile = Some("tmpfs is in memory");
         for (report, fits, words) in [
@@ -280,9 +268,10 @@ mod tests {
             (report(50, 40_000, None, None), None, "25 commits per second, which is slower than a typical hard disk"),
             (report(1_000, 2, volatile, None), Some(false), "is not suitable for Redis: tmpfs is in memory"),
         ] {
-            assert!(report.fits == fits, "{}", report.table());
-            assert!(report.verdict.contains(words), "{}", report.table());
-            assert!(report.table().ends_with(&format!("{}\n", report.verdict)));
+            let text = report.document().full_text(usize::MAX);
+            assert!(report.fits == fits, "{text}");
+            assert!(report.verdict.contains(words), "{text}");
+            assert!(text.starts_with(&format!("{}.\n", report.verdict)), "{text}");
             assert_eq!(report.p99_us.is_some(), report.changes == 1_000);
         }
     }

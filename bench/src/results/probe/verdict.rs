@@ -5,6 +5,7 @@
 //! **Not here**: the table ([`crate::report`]).
 
 use super::metrics::{Floor, Measured, Metrics, find, write_only};
+use crate::numbers::time;
 use corral_engine::disk::stack::StorageStack;
 use corral_measure::probe::plan::{Cell, FLOOR_BYTES, MAIN, State, one_at_a_time, size_name};
 use corral_measure::statistics::Ratio;
@@ -72,24 +73,25 @@ impl Facts<'_> {
         let ratio = ratio.map_or(String::new(), |ratio| format!("; {ratio:.2} x pwrite/fdatasync on a growing file"));
         let p50 = floor.p50_us;
         let size = size_name(floor.bytes);
-        lines.push(("floor", format!("{size}: p50 {p50:.1} us, p99 {}{ratio}", us(floor.p99_us))));
+        lines.push(("floor", format!("{size}: median {}, p99 {}{ratio}", time(p50), us(floor.p99_us))));
 
         if let Some(paced) = floor.paced_p50_us {
             let text = format!(
-                "p50 {paced:.1} us with a pause before each write, as between one client's requests (x{:.2})",
+                "median {} with a pause before each write, as between one client's requests (x{:.2})",
+                time(paced),
                 paced / p50
             );
             lines.push(("paced", text));
         }
         if let Some(Metrics { p50_us, p99_us, .. }) = self.engine {
             let ratio = p50_us / p50;
-            let text = format!("a commit of the server's log: p50 {p50_us:.1} us (x{ratio:.2}), p99 {}", us(*p99_us));
+            let text =
+                format!("a commit of the server's log: median {} (x{ratio:.2}), p99 {}", time(*p50_us), us(*p99_us));
             lines.push(("engine", text));
         }
         if let Some(echo) = self.echo {
-            let echo = echo.p50_us;
-            let sum = p50 + echo;
-            lines.push(("target", format!("floor + echo = {p50:.1} + {echo:.1} = {sum:.1} us for one client's write")));
+            let [floor, echo, sum] = [p50, echo.p50_us, p50 + echo.p50_us].map(time);
+            lines.push(("target", format!("floor + echo = {floor} + {echo} = {sum} for one client's write")));
         }
 
         if let Some(text) = self.about_flush() {
@@ -101,8 +103,9 @@ impl Facts<'_> {
 
         let Metrics { p50_us_low: low, p50_us_high: high, .. } = best.metrics;
         if high > low * QUIET {
+            let [low, high] = [low, high].map(time);
             let text = format!(
-                "the floor varied between {low:.1} and {high:.1} us across rounds: the machine had other load (load \
+                "the floor varied between {low} and {high} across rounds: the machine had other load (load \
                  average before: {})",
                 self.load_average
             );
@@ -142,9 +145,10 @@ impl Facts<'_> {
         let fua = if self.stack.has_fua() { "; the device has FUA: a direct dsync write needs no flush" } else { "" };
         match self.sync_us() {
             Some(sync) if flush < FREE_US => Some(format!(
-                "the sync of a file without new data is skipped here; syncing a direct write costs {sync:.1} us{fua}"
+                "the sync of a file without new data is skipped here; syncing a direct write costs {}{fua}",
+                time(sync)
             )),
-            _ => Some(format!("a flush takes {flush:.1} us{fua}")),
+            _ => Some(format!("a flush takes {}{fua}", time(flush))),
         }
     }
 
@@ -165,9 +169,9 @@ fn ratio(measured: &[Measured], cell: Cell, to: Cell) -> Option<f64> {
     Some(find(measured, cell)?.p50_us / find(measured, to)?.p50_us)
 }
 
-/// A percentile in µs, or a dash if there were too few commits for it.
+/// A percentile with its unit, or `n/a` if there were too few commits for it.
 fn us(percentile: Option<f64>) -> String {
-    percentile.map_or("-".to_owned(), |us| format!("{us:.1} us"))
+    percentile.map_or("n/a".to_owned(), time)
 }
 
 #[cfg(test)]
@@ -241,11 +245,11 @@ mod tests {
         let text = text(&facts(&cells, &flush, &device));
         for part in [
             "best mode: log.io=uring-direct log.sync=dsync, zeroed file; auto picks the same\n",
-            "floor: 4 KiB: p50 100.0 us, p99 200.0 us; 0.50 x pwrite/fdatasync on a growing file\n",
-            "paced: p50 100.0 us with a pause before each write, as between one client's requests (x1.00)\n",
-            "engine: a commit of the server's log: p50 52.0 us (x0.52), p99 104.0 us\n",
-            "target: floor + echo = 100.0 + 52.0 = 152.0 us",
-            "flush: a flush takes 52.0 us\n",
+            "floor: 4 KiB: median 100 µs, p99 200 µs; 0.50 x pwrite/fdatasync on a growing file\n",
+            "paced: median 100 µs with a pause before each write, as between one client's requests (x1.00)\n",
+            "engine: a commit of the server's log: median 52 µs (x0.52), p99 104 µs\n",
+            "target: floor + echo = 100 µs + 52 µs = 152 µs",
+            "flush: a flush takes 52 µs\n",
             "files: compared with a growing file: fallocate (does not help) x1.20, zero-filled x0.53\n",
         ] {
             assert!(text.contains(part), "{part} is not in\n{text}");
@@ -264,7 +268,7 @@ mod tests {
         assert!(text(&facts(&plp, &flush, &device)).contains(&format!("{free} (the device reports")));
         let skipped = text(&facts(&skips, &flush, &device));
         assert!(!skipped.contains(free), "{skipped}");
-        assert!(skipped.contains("costs 380.0 us"), "{skipped}");
+        assert!(skipped.contains("costs 380 µs"), "{skipped}");
         let memory = Facts { why_volatile: Some("tmpfs is in memory"), ..facts(&plp, &flush, &device) };
         let memory = text(&memory);
         assert!(memory.starts_with("VOLATILE"), "{memory}");
@@ -288,7 +292,7 @@ mod tests {
         );
         for part in [
             "auto picks pwrite/fdatasync (x1.50, 1.20 to 1.80)\n",
-            "between 90.0 and 300.0 us",
+            "between 90 µs and 300 µs",
             "load average before: 1.50",
             "the device has FUA",
         ] {

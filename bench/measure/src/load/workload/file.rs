@@ -23,6 +23,8 @@ const BYTES_MAX: u64 = 1 << 20;
 const OPERATIONS_MAX: usize = 100;
 const LOCKS_MAX: usize = 10_000;
 const ACL_ENTRIES_MAX: usize = 1000;
+/// The protocol has 40 bits for it.
+const TTL_MS_MAX: usize = (1 << 40) - 1;
 const WEIGHT_MAX: f64 = 1e12;
 const STRUCTURE: &str = "a workload is TOML with a [tree] table and [[operation]] tables, as --print-workload shows";
 
@@ -192,6 +194,11 @@ fn parse_operation(table: &Spanned<Table>) -> Result<OperationSpec, Mistake> {
     {
         return Err(Mistake::in_setting("max_nodes", value, "allowed only if sequential is false"));
     }
+    let kinds = [spec.ephemeral, spec.container, spec.ttl_ms.is_some()].into_iter().filter(|is_set| *is_set).count();
+    if kinds > 1 || spec.container && spec.sequential {
+        let why = "a node is either ephemeral, a container or has ttl_ms, and a container cannot be sequential";
+        return Err(Mistake::at(table, why.to_owned()));
+    }
     // Otherwise the directory could outgrow the reply with which the run lists it for the clean-up.
     if spec.beside_keys && spec.max_nodes.is_none() {
         return Err(Mistake::in_setting("beside_keys", &table.get_ref()["beside_keys"], "allowed only with max_nodes"));
@@ -201,14 +208,30 @@ fn parse_operation(table: &Spanned<Table>) -> Result<OperationSpec, Mistake> {
 
 fn set_in_operation(spec: &mut OperationSpec, key: &str, value: &Value) -> Result<(), String> {
     let allowed: &[&str] = match spec.action {
-        Action::Get | Action::Exists | Action::List => &["type", "weight", "watch", "distribution"],
+        Action::Get | Action::Exists => &["type", "weight", "watch", "sync", "distribution"],
+        Action::List => &["type", "weight", "watch", "sync", "stat", "distribution"],
+        Action::GetAcl | Action::CountChildren => &["type", "weight", "sync", "distribution"],
+        Action::SetAcl | Action::Check => &["type", "weight", "distribution"],
+        Action::AddWatch | Action::CheckWatch | Action::RemoveWatch => &["type", "weight", "recursive", "distribution"],
         Action::Set => &["type", "weight", "value_size", "distribution"],
-        Action::MultiRead => &["type", "weight", "size", "parts", "distribution"],
+        Action::MultiRead => &["type", "weight", "size", "parts", "sync", "distribution"],
         Action::Multi => &["type", "weight", "size", "parts", "value_size", "distribution"],
-        Action::Create => {
-            &["type", "weight", "value_size", "ephemeral", "sequential", "max_nodes", "watched", "beside_keys"]
+        Action::Create => &[
+            "type",
+            "weight",
+            "value_size",
+            "ephemeral",
+            "sequential",
+            "container",
+            "ttl_ms",
+            "stat",
+            "max_nodes",
+            "watched",
+            "beside_keys",
+        ],
+        Action::Delete | Action::Session | Action::Sync | Action::ListEphemerals | Action::WhoAmI => {
+            &["type", "weight"]
         }
-        Action::Delete | Action::Session => &["type", "weight"],
         Action::Lock => &["type", "weight", "locks", "value_size"],
     };
     if key != "name" && !allowed.contains(&key) {
@@ -227,6 +250,11 @@ fn set_in_operation(spec: &mut OperationSpec, key: &str, value: &Value) -> Resul
         "size" => spec.multi_size = count(value, MULTI_SIZE_MAX)?,
         "ephemeral" => spec.ephemeral = boolean(value)?,
         "sequential" => spec.sequential = boolean(value)?,
+        "container" => spec.container = boolean(value)?,
+        "ttl_ms" => spec.ttl_ms = Some(count(value, TTL_MS_MAX)?),
+        "sync" => spec.sync = boolean(value)?,
+        "stat" => spec.stat = boolean(value)?,
+        "recursive" => spec.recursive = boolean(value)?,
         "max_nodes" => spec.max_nodes = Some(count(value, KEYS_MAX)?),
         "locks" => spec.locks = count(value, LOCKS_MAX)?,
         _ => {} // The type has been read already.
@@ -289,14 +317,16 @@ fn word(value: &Value) -> Option<String> {
 }
 
 fn name(value: &Value) -> Result<String, String> {
-    let is_taken = |name: &str| name == "all" || Operation::value_variants().iter().any(|kind| kind.name() == name);
+    // Files of earlier releases may use `check` as a name.
+    let is_type = |name: &str| name != "check" && Operation::value_variants().iter().any(|kind| kind.name() == name);
+    let is_taken = |name: &str| name == "all" || is_type(name);
     let name = word(value).filter(|name| !is_taken(name));
     name.ok_or_else(|| "expected up to 40 letters, digits, - and _ that are not the name of a type".to_owned())
 }
 
 fn parts(value: &Value, multi: Action) -> Result<Vec<Action>, String> {
     let allowed: &[Action] = if multi == Action::Multi {
-        &[Action::Set, Action::Create, Action::Delete]
+        &[Action::Set, Action::Create, Action::Delete, Action::Check]
     } else {
         &[Action::Get, Action::List]
     };

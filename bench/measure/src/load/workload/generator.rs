@@ -10,8 +10,9 @@
 use super::layout::TABLE_KEYS;
 use super::model::{Action, OperationSpec};
 use super::{LOCK_PREFIX, Operation, OperationId, Workload};
+use corral_proto::body::{AddWatchMode, WatcherType};
 use corral_proto::multi::{MultiReadRequest, ReadOp};
-use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetDataRequest};
+use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetAclRequest, SetDataRequest};
 use corral_proto::{MultiOp, MultiRequest, Request};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -20,6 +21,9 @@ use std::ops::Range;
 
 const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
+const CONTAINER: i32 = 4;
+const WITH_TTL: i32 = 5;
+const SEQUENTIAL_WITH_TTL: i32 = 6;
 /// The numbers in the names of created nodes begin at a multiple of this for each entry of the mix.
 const NUMBERS_PER_ENTRY: u64 = 1_000_000_000_000;
 
@@ -83,6 +87,7 @@ impl RequestGenerator {
         let request = match spec.action {
             Action::Get => Request::GetData(self.read(workload, spec)),
             Action::Exists => Request::Exists(self.read(workload, spec)),
+            Action::List if spec.stat => Request::GetChildren2(self.read(workload, spec)),
             Action::List => Request::GetChildren(self.read(workload, spec)),
             Action::Set => {
                 let RequestGenerator { rng, path, value, .. } = self;
@@ -105,17 +110,32 @@ impl RequestGenerator {
                 kind = Operation::Delete;
                 Request::Delete(self.delete(workload, entry))
             }
-            Action::Create => Request::Create(self.create(workload, entry, due)),
+            Action::Create => self.create_request(workload, entry, due),
             Action::Delete => match self.entry_to_shrink(workload) {
                 creator if self.node_count(creator) > 0 => Request::Delete(self.delete(workload, creator)),
                 creator => {
                     entry = creator;
                     kind = Operation::Create;
-                    Request::Create(self.create(workload, creator, due))
+                    self.create_request(workload, creator, due)
                 }
             },
             Action::Session => Request::CloseSession,
             Action::Lock => self.enqueue_for_lock(workload, spec),
+            Action::Sync => Request::Sync(Some(workload.root())),
+            // The protocol has a check only as a part of a multi.
+            Action::Check => {
+                self.encode_check(workload, spec);
+                Request::Multi(MultiRequest::from_encoded(1, &self.multi))
+            }
+            Action::GetAcl => Request::GetAcl(self.read(workload, spec).path),
+            Action::SetAcl => {
+                let path = self.read(workload, spec).path;
+                Request::SetAcl(SetAclRequest { path, acl: workload.acl(), version: -1 })
+            }
+            Action::CountChildren => Request::GetAllChildrenNumber(self.read(workload, spec).path),
+            Action::ListEphemerals => Request::GetEphemerals(Some(workload.root())),
+            Action::WhoAmI => Request::WhoAmI,
+            Action::AddWatch | Action::CheckWatch | Action::RemoveWatch => self.watch_request(workload, spec),
         };
         (OperationId { kind, entry: entry as u8 }, request)
     }
@@ -150,7 +170,7 @@ impl RequestGenerator {
     #[inline]
     fn read(&mut self, workload: &Workload, spec: &OperationSpec) -> PathWatch<'_> {
         let key = workload.some_key(spec.key_choice, &mut self.rng);
-        if spec.action == Action::List {
+        if matches!(spec.action, Action::List | Action::CountChildren) || spec.recursive {
             workload.paths.put_directory(key, &mut self.path);
         } else {
             workload.paths.put_key(key, &mut self.path);
@@ -158,6 +178,28 @@ impl RequestGenerator {
 
         let watch = spec.watch > 0.0 && self.rng.random_bool(spec.watch);
         PathWatch { path: text(&self.path), watch }
+    }
+
+    /// Adds, checks or removes a persistent watch. One-shot watches on the same node are not affected.
+    fn watch_request(&mut self, workload: &Workload, spec: &OperationSpec) -> Request<'_> {
+        let (mode, kind) = if spec.recursive {
+            (AddWatchMode::Recursive, WatcherType::Recursive)
+        } else {
+            (AddWatchMode::Persistent, WatcherType::Persistent)
+        };
+
+        let path = self.read(workload, spec).path;
+        match spec.action {
+            Action::AddWatch => Request::AddWatch(path, mode),
+            Action::CheckWatch => Request::CheckWatches(path, kind),
+            _ => Request::RemoveWatches(path, kind),
+        }
+    }
+
+    fn encode_check(&mut self, workload: &Workload, spec: &OperationSpec) {
+        workload.paths.put_key(workload.some_key(spec.key_choice, &mut self.rng), &mut self.path);
+        self.multi.clear();
+        MultiOp::Check(PathVersion { path: text(&self.path), version: -1 }).encode_into(&mut self.multi);
     }
 
     /// The first request of the lock recipe.
@@ -184,6 +226,10 @@ impl RequestGenerator {
                 }
                 Action::Create | Action::Delete => {
                     MultiOp::Create(self.create(workload, entry, 0)).encode_into(&mut multi)
+                }
+                Action::Check => {
+                    let path = self.read(workload, spec).path;
+                    MultiOp::Check(PathVersion { path, version: -1 }).encode_into(&mut multi)
                 }
                 Action::Get => ReadOp::GetData(self.read(workload, spec).path).encode_into(&mut multi),
                 Action::List => {
@@ -223,6 +269,21 @@ impl RequestGenerator {
             let path = text(path);
             MultiOp::Delete(PathVersion { path, version: -1 }).encode_into(multi);
             MultiOp::Create(workload.create_as(path, workload.some_value(spec, rng, value), 0)).encode_into(multi);
+        }
+    }
+
+    /// Each kind of node has its own request.
+    fn create_request<'a>(&'a mut self, workload: &'a Workload, entry: usize, due: u64) -> Request<'a> {
+        let spec = &workload.operations[entry];
+        let create = self.create(workload, entry, due);
+        match spec.ttl_ms {
+            Some(ms) => {
+                let flags = if spec.sequential { SEQUENTIAL_WITH_TTL } else { WITH_TTL };
+                Request::CreateTtl(CreateRequest { flags, ..create }, ms as i64)
+            }
+            None if spec.container => Request::CreateContainer(CreateRequest { flags: CONTAINER, ..create }),
+            None if spec.stat => Request::Create2(create),
+            None => Request::Create(create),
         }
     }
 

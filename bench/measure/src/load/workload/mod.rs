@@ -309,6 +309,11 @@ impl Workload {
         self.shape.measures_writes_only && matches!(operation, Operation::Get | Operation::List)
     }
 
+    /// True if a `sync` must be sent before each request of this operation.
+    pub(crate) fn is_linearizable(&self, operation: OperationId) -> bool {
+        self.operations[usize::from(operation.entry)].sync
+    }
+
     fn is_deep(&self) -> bool {
         self.shape.tree == Layout::Deep
     }
@@ -406,8 +411,11 @@ impl Workload {
     }
 
     fn create_as<'a>(&'a self, path: &'a str, value: &'a [u8], flags: i32) -> CreateRequest<'a> {
-        let acl = AclList::from_encoded(&self.acl).expect("encoded here");
-        CreateRequest { path, data: Some(value), acl, flags }
+        CreateRequest { path, data: Some(value), acl: self.acl(), flags }
+    }
+
+    fn acl(&self) -> AclList<'_> {
+        AclList::from_encoded(&self.acl).expect("encoded here")
     }
 }
 

@@ -33,12 +33,23 @@ pub enum Action {
     MultiRead,
     Session,
     Lock,
+    Sync,
+    Check,
+    GetAcl,
+    SetAcl,
+    CountChildren,
+    ListEphemerals,
+    WhoAmI,
+    AddWatch,
+    CheckWatch,
+    RemoveWatch,
 }
 
 impl Action {
     /// True if it reads or writes the keys of the tree.
     pub(super) fn uses_keys(self) -> bool {
-        matches!(self, Action::Get | Action::Exists | Action::List | Action::Set | Action::Multi | Action::MultiRead)
+        use Action::{Create, Delete, ListEphemerals, Lock, Session, Sync, WhoAmI};
+        !matches!(self, Create | Delete | Session | Lock | Sync | ListEphemerals | WhoAmI)
     }
 }
 
@@ -50,6 +61,12 @@ pub struct OperationSpec {
     pub weight: f64,
     /// The probability that a read sets a watch.
     pub watch: f64,
+    /// A `sync` precedes each read, which makes it linearizable.
+    pub sync: bool,
+    /// It uses the variant of its request whose reply has the node's metadata.
+    pub stat: bool,
+    /// Its persistent watch is a recursive one on the directory of a key.
+    pub recursive: bool,
     /// Overrides the value sizes of the tree.
     pub values: Option<ValueSizes>,
     /// Overrides the key distribution of the tree.
@@ -63,6 +80,9 @@ pub struct OperationSpec {
     pub beside_keys: bool,
     pub ephemeral: bool,
     pub sequential: bool,
+    pub container: bool,
+    /// The time to live of its nodes.
+    pub ttl_ms: Option<usize>,
     /// A connection that has this many nodes deletes its oldest instead of creating another.
     pub max_nodes: Option<usize>,
     /// The number of locks for which the connections contend.
@@ -80,11 +100,16 @@ impl OperationSpec {
             beside_keys: false,
             weight,
             watch: 0.0,
+            sync: false,
+            stat: false,
+            recursive: false,
             values: None,
             key_choice: None,
             multi_size: MULTI_SIZE,
             ephemeral: false,
             sequential: false,
+            container: false,
+            ttl_ms: None,
             max_nodes: None,
             locks: 1,
         }
@@ -118,17 +143,21 @@ impl OperationSpec {
         if !self.parts.is_empty() {
             settings.push(format!("parts = {:?}", Vec::from_iter(self.parts.iter().map(|part| part.name()))));
         }
-        if self.watched {
-            settings.push("watched = true".to_owned());
-        }
-        if self.beside_keys {
-            settings.push("beside_keys = true".to_owned());
-        }
-        if self.ephemeral {
-            settings.push("ephemeral = true".to_owned());
-        }
-        if self.sequential {
-            settings.push("sequential = true".to_owned());
+
+        let flags = [
+            ("watched", self.watched),
+            ("beside_keys", self.beside_keys),
+            ("ephemeral", self.ephemeral),
+            ("sequential", self.sequential),
+            ("container", self.container),
+            ("recursive", self.recursive),
+            ("stat", self.stat),
+            ("sync", self.sync),
+        ];
+        settings.extend(flags.iter().filter(|(_, is_set)| *is_set).map(|(name, _)| format!("{name} = true")));
+
+        if let Some(ms) = self.ttl_ms {
+            settings.push(format!("ttl_ms = {ms}"));
         }
         if let Some(count) = self.max_nodes {
             settings.push(format!("max_nodes = {count}"));

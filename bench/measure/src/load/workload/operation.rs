@@ -29,6 +29,15 @@ pub enum Operation {
     Session,
     /// Acquiring and releasing a lock.
     Lock,
+    Check,
+    GetAcl,
+    SetAcl,
+    CountChildren,
+    ListEphemerals,
+    WhoAmI,
+    AddWatch,
+    CheckWatch,
+    RemoveWatch,
 }
 
 impl Operation {
@@ -49,6 +58,15 @@ impl Operation {
             Operation::Event => "event",
             Operation::Session => "session",
             Operation::Lock => "lock",
+            Operation::Check => "check",
+            Operation::GetAcl => "get_acl",
+            Operation::SetAcl => "set_acl",
+            Operation::CountChildren => "count_children",
+            Operation::ListEphemerals => "list_ephemerals",
+            Operation::WhoAmI => "who_am_i",
+            Operation::AddWatch => "add_watch",
+            Operation::CheckWatch => "check_watch",
+            Operation::RemoveWatch => "remove_watch",
         }
     }
 }
@@ -100,6 +118,16 @@ impl Action {
             Action::MultiRead => Operation::MultiRead,
             Action::Session => Operation::Session,
             Action::Lock => Operation::Lock,
+            Action::Sync => Operation::Sync,
+            Action::Check => Operation::Check,
+            Action::GetAcl => Operation::GetAcl,
+            Action::SetAcl => Operation::SetAcl,
+            Action::CountChildren => Operation::CountChildren,
+            Action::ListEphemerals => Operation::ListEphemerals,
+            Action::WhoAmI => Operation::WhoAmI,
+            Action::AddWatch => Operation::AddWatch,
+            Action::CheckWatch => Operation::CheckWatch,
+            Action::RemoveWatch => Operation::RemoveWatch,
         }
     }
 }

@@ -119,11 +119,6 @@ impl<'a> Comparison<'a> {
         (0..self.entries.len()).filter(|at| self.entries[*at].failed.is_none()).collect()
     }
 
-    /// Why directories cannot be used, one line for each.
-    pub(crate) fn unusable(&self) -> impl Iterator<Item = String> {
-        self.testbed.dir_reports().into_iter().filter_map(|dir_report| dir_report.why_unusable)
-    }
-
     /// All passes of the run.
     pub(crate) fn passes(&self) -> Vec<Pass> {
         // Populating a large tree takes longer than a measurement, so one server then runs all the loads of a round.

@@ -47,13 +47,13 @@ struct TargetDir {
 
 impl TargetDir {
     /// Inspects `dir`. Measures nothing yet.
-    fn new(dir: &Path, floor_block: BlockSize) -> TargetDir {
+    fn new(dir: &Path, floor_block: BlockSize, is_steady: bool) -> TargetDir {
         let storage = Storage::inspect(dir);
         let dir = dir.to_owned();
         let durability = storage.durability.clone();
         TargetDir {
             stack: storage.stack.clone(),
-            dir_report: DirReport { why_unusable: check(&dir, FREE_BYTES_MIN).err(), ..DirReport::new(&dir, storage) },
+            dir_report: DirReport { why_unusable: check(&dir, is_steady).err(), ..DirReport::new(&dir, storage) },
             mounted: mounted(&dir),
             dir,
             durability,
@@ -77,11 +77,6 @@ impl TargetDir {
             }
         };
         WriteMode::choose_fastest(&self.dir, io, sync, log.block, trial).ok()
-    }
-
-    /// Checks that this number of bytes is free.
-    fn require_free_space(&mut self, bytes: u64) {
-        self.dir_report.why_unusable = check(&self.dir, bytes).err();
     }
 
     /// Says if another file system is there now. Without a disk, its directory still exists and belongs to the disk
@@ -128,13 +123,9 @@ impl TargetDirs {
         let blocks = cells.iter().filter(|cell| cell.server == Server::Corral).map(|cell| block_size(&cell.settings()));
         let floor_block = blocks.max().unwrap_or(BlockSize::MAX);
 
-        let mut target_dirs: Vec<TargetDir> =
-            once(cells.iter().flat_map(Cell::dirs)).into_iter().map(|dir| TargetDir::new(dir, floor_block)).collect();
-        if is_steady {
-            for target_dir in &mut target_dirs {
-                target_dir.require_free_space(LONG_RUN_FREE_BYTES_MIN);
-            }
-        }
+        let target_dirs =
+            once(cells.iter().flat_map(Cell::dirs)).into_iter().map(|dir| TargetDir::new(dir, floor_block, is_steady));
+        let target_dirs = target_dirs.collect();
         TargetDirs { target_dirs, log_dirs: once(cells.iter().flat_map(Cell::log_dirs).cloned()) }
     }
 
@@ -240,8 +231,8 @@ impl TargetDirs {
     }
 }
 
-/// Checks that servers can use a directory, and that this number of bytes is free.
-fn check(dir: &Path, needed_bytes: u64) -> Result<(), String> {
+/// Checks that servers can use a directory, and that it has enough free space for this kind of run.
+pub(crate) fn check(dir: &Path, is_steady: bool) -> Result<(), String> {
     let name = dir.display();
     if !dir.metadata().map_err(|error| format!("cannot use {name}: {error}"))?.is_dir() {
         return Err(format!("{name} is not a directory"));
@@ -250,7 +241,7 @@ fn check(dir: &Path, needed_bytes: u64) -> Result<(), String> {
     let cannot_write = |error| format!("cannot write to {name}: {error}");
     tempfile::tempfile_in(dir).map_err(cannot_write)?;
 
-    let needed = needed_bytes >> 20;
+    let needed = if is_steady { LONG_RUN_FREE_BYTES_MIN } else { FREE_BYTES_MIN } >> 20;
     match free_bytes(dir).map_err(cannot_write)?.map(|free| free >> 20) {
         Some(free) if free < needed => Err(format!("{name} has only {free} MiB free; a server needs {needed} MiB")),
         _ => Ok(()),
@@ -284,7 +275,7 @@ mod tests {
         let parent = corral_testkit::temp_dir();
         let dir = parent.path().join("disk");
         fs::create_dir(&dir).unwrap();
-        let mut target_dir = TargetDir::new(&dir, BlockSize::MAX);
+        let mut target_dir = TargetDir::new(&dir, BlockSize::MAX, false);
         assert_eq!(target_dir.why_replaced(), None);
         fs::remove_dir(&dir).unwrap();
         symlink("/proc", &dir).unwrap();
@@ -299,7 +290,7 @@ mod tests {
     fn an_error_discards_the_floor_of_the_earlier_rounds() {
         let dir = corral_testkit::temp_dir();
         let stop = AtomicBool::new(false);
-        let mut target_dir = TargetDir::new(dir.path(), BlockSize::MAX);
+        let mut target_dir = TargetDir::new(dir.path(), BlockSize::MAX, false);
         target_dir.measure_floor(1, &stop);
         assert!(target_dir.dir_report.floor.is_some());
 

@@ -12,7 +12,7 @@ mod listen;
 
 pub(super) use listen::listen;
 
-use crate::cli::output::Output;
+use crate::cli::output::{Output, width};
 use crate::host::{Machine, NetworkInfo};
 use crate::results::probe::network::NetworkReport;
 use corral_measure::probe::round_trips;
@@ -27,5 +27,5 @@ pub(super) fn measure(host: &str, round: Duration, seed: u64, json: Option<&Path
     let output = Output::open(json)?;
     let (facts, latencies) = round_trips::measure(host, round, seed)?;
     let report = NetworkReport::new(host, &latencies, [NetworkInfo::inspect(), facts], Machine::inspect());
-    output.write(&report.table(), &report)
+    output.write(&report.document().full_text(width()), &report)
 }

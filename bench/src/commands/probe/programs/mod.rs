@@ -11,9 +11,9 @@
 
 use corral_measure::probe::programs::Program;
 
-use super::progress;
 use crate::cli::interrupt::{self, SecondInterrupt};
-use crate::cli::output::Output;
+use crate::cli::output::{Output, width};
+use crate::cli::progress::Progress;
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
@@ -21,7 +21,6 @@ use crate::host::{Machine, cpu_usage};
 use crate::results::probe::limit::{Decision, Limit};
 use crate::results::probe::program::{Measured, ProgramReport};
 use corral_engine::disk::filesystem::FileSystem;
-use corral_measure::messages::print_stderr;
 use corral_measure::probe::files::Files;
 use corral_measure::probe::program_log::Writer;
 use corral_measure::statistics::histogram::histogram;
@@ -94,7 +93,7 @@ pub(super) fn run(
     drop(writer);
 
     let report = ProgramReport::new(&needs, measured, Machine::inspect().with_logs_in([dir]));
-    output.write(&report.table(), &report)?;
+    output.write(&report.document().full_text(width()), &report)?;
     Ok(match report.fits {
         Some(fits) => u8::from(!fits),
         None if report.limit_us.is_some() || stop.load(Relaxed) => 2,
@@ -109,8 +108,8 @@ fn measure(
     Length { usual, longest }: Length,
     stop: &AtomicBool,
 ) -> Result<Histogram<u64>, String> {
-    let bar =
-        progress(usual.as_secs() as usize).with_message("seconds").with_finish(indicatif::ProgressFinish::AndClear);
+    let progress = Progress::start();
+    let show = progress.steps("probe", "committing one write at a time".to_owned());
     let mut latencies = histogram();
     let mut elapsed = Duration::ZERO;
     let mut is_extended = false;
@@ -126,7 +125,7 @@ fn measure(
 
         elapsed += Duration::from_nanos((step.mean() * step.len() as f64) as u64);
         latencies += step;
-        bar.set_position(elapsed.as_secs());
+        show(elapsed.as_secs() as usize, if is_extended { longest } else { usual }.as_secs() as usize);
 
         // The sum of the latencies is rounded.
         if elapsed + STEP / 2 < usual {
@@ -141,8 +140,7 @@ fn measure(
             let commits = latencies.len();
             let seconds = longest.as_secs();
             let text = format!("{commits} commits are too few to check the limit: measuring for up to {seconds} s");
-            bar.suspend(|| print_stderr(&text));
-            bar.set_length(seconds);
+            progress.print_above(&text);
         }
     }
 }

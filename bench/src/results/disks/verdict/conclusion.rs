@@ -10,7 +10,7 @@ use crate::numbers::{counted, factor, listed, time};
 use crate::results::disks::decision::Reservation;
 use crate::results::disks::noise::Noise;
 use crate::results::disks::plan::Criterion;
-use crate::results::disks::rule::{Evidence, Gap, MATERIAL, looks_slower, loses_on_speed};
+use crate::results::disks::rule::{Evidence, Gap, MATERIAL, is_shown_as_fast, looks_slower, loses_on_speed};
 use crate::results::disks::{DisksReport, Row, Table};
 use crate::results::load::describe_pauses;
 use corral_measure::messages::value_name;
@@ -201,11 +201,11 @@ impl Writer<'_> {
 
     /// How the settings of `row` compare with those of `other` on the same disk.
     fn settings(&self, table: &Table, row: &Row, other: &Row) -> String {
-        let is_slower = self.report.rule(table).ratio(row, other).is_none_or(looks_slower);
-        match self.report.sufficient_default(row.cell) {
-            Some(_) if !is_slower && !self.report.has_too_few_rounds() => {
-                "The default settings are as fast as any".to_owned()
-            }
+        let ratio = self.report.rule(table).ratio(row, other).filter(|ratio| !looks_slower(*ratio));
+        match (self.report.sufficient_default(row.cell), ratio) {
+            _ if self.report.has_too_few_rounds() => self.versus(table, row, other),
+            (Some(_), Some(ratio)) if is_shown_as_fast(ratio) => "The default settings are as fast as any".to_owned(),
+            (Some(_), Some(_)) => "No settings are significantly faster than the default".to_owned(),
             _ => self.versus(table, row, other),
         }
     }

@@ -3,6 +3,7 @@
 use crate::numbers::{listed, time};
 use crate::results::disks::DisksReport;
 use crate::results::disks::plan::once;
+use crate::results::disks::ranking::Standing;
 use crate::results::probe::program::{HARD_DISK_MAX_US, SSD_MAX_US, TAIL_CAVEAT, disk_class};
 use std::path::Path;
 
@@ -19,6 +20,10 @@ pub(crate) fn sentence(report: &DisksReport) -> Option<String> {
     }
 
     let log_dir = cell.log_dirs.first()?;
+    if let Some(tie) = tie(report, advice.cell) {
+        return Some(tie);
+    }
+
     let mut text = format!("Use {}", with_device(report, log_dir));
     if *log_dir != cell.data_dir {
         text += &format!(" for the log and {} for snapshots", with_device(report, &cell.data_dir));
@@ -27,17 +32,41 @@ pub(crate) fn sentence(report: &DisksReport) -> Option<String> {
     }
 
     let is_elsewhere = |lines: &Vec<String>| directory_lines(lines) != directory_lines(&advice.zoo_cfg);
-    let is_as_good = |other: usize| {
-        report.cells[other].is_corral
-            && report.cells[other].log_dirs != cell.log_dirs
-            && report.tables.iter().all(|table| table.winner == Some(other) || table.as_good.contains(&other))
-    };
     if report.has_too_few_rounds() && report.time_series.is_empty() || report.cpu_contention().is_some() {
         text += ", as a preliminary result";
-    } else if advice.alternatives.iter().any(is_elsewhere) || (0..report.cells.len()).any(is_as_good) {
+    } else if advice.alternatives.iter().any(is_elsewhere) {
         text += ", although it has no clear lead";
     }
     Some(text)
+}
+
+/// Says so if a cell with its log in another directory has lost to the `advised` one under no load.
+fn tie(report: &DisksReport, advised: usize) -> Option<String> {
+    let cells = &report.cells;
+    let standings = |cell: usize| report.tables.iter().map(move |table| table.standing(cell, cells));
+    let rivals: Vec<usize> = (0..cells.len())
+        .filter(|other| cells[*other].is_corral && cells[*other].log_dirs != cells[advised].log_dirs)
+        .filter(|other| {
+            standings(*other).all(|it| matches!(it, Standing::Best | Standing::AsGood | Standing::Undecided))
+        })
+        .collect();
+    if rivals.is_empty() {
+        return None;
+    }
+
+    let tied = || [advised].into_iter().chain(rivals.iter().copied());
+    let dirs = once(tied().filter_map(|cell| cells[cell].log_dirs.first()));
+    let is_shown = |dir| {
+        let mut own = tied().filter(|cell| cells[*cell].log_dirs.first() == Some(dir));
+        own.any(|cell| standings(cell).all(|it| matches!(it, Standing::Best | Standing::AsGood)))
+    };
+
+    let names = listed(&dirs.iter().map(|dir| with_device(report, dir)).collect::<Vec<_>>());
+    Some(if dirs.iter().copied().all(is_shown) && report.cpu_contention().is_none() {
+        format!("No clear winner: {names} are about as good")
+    } else {
+        format!("No clear winner: the result between {names} is undecided, and needs more --rounds on an idle machine")
+    })
 }
 
 /// Whether the disk of `cell` suffices, by the classes of `probe`. `None` without its floor.

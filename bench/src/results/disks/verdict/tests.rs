@@ -146,7 +146,7 @@ fn a_disk_with_a_failed_floor_loses_a_tie() {
         let mut report = two_disks([(100.0, 200.0); 2]);
         report.dir_reports[failed].why_no_floor = Some("I/O failed".into());
 
-        assert!(on_devices(report.clone()).recommendation.unwrap().ends_with("no clear lead"));
+        assert!(on_devices(report.clone()).recommendation.unwrap().starts_with("No clear winner: "));
         let advice = report.concluded().advice.unwrap();
         assert_eq!(advice.cell, healthy);
         assert!(advice.alternatives.is_empty(), "{advice:?}");
@@ -285,7 +285,7 @@ fn the_first_sentence_names_the_choice_and_its_device() {
     assert_eq!(clear.recommendation.unwrap(), "Use /b (on /dev/vd1)");
 
     let tie = on_devices(two_disks([(100.0, 900.0); 2])).recommendation.unwrap();
-    assert!(tie.ends_with("although it has no clear lead"), "{tie}");
+    assert!(tie.starts_with("No clear winner: /") && tie.ends_with(") are about as good"), "{tie}");
 
     let single = on_devices(unranked(&[in_dir("/a")], &[("1x1", &[(100.0, 900.0)])]));
     assert_eq!(single.recommendation, None);
@@ -313,4 +313,16 @@ fn a_small_gain_does_not_justify_a_disk_for_snapshots() {
     };
     assert_concludes(with(106.0), Some(0), "A separate disk for snapshots shows no clear benefit: ");
     assert_concludes(with(124.0), Some(1), "Snapshots need a separate disk: ");
+}
+
+/// Regression: a disk with half the throughput was called about as good, because its rounds varied widely.
+#[test]
+fn a_wide_confidence_interval_leaves_the_result_undecided() {
+    let mut report = two_disks([(100.0, 900.0), (130.0, 900.0)]);
+    report.tables[0].rows[1].rounds.p50_us = [60.0, 260.0].repeat(5);
+
+    let tie = on_devices(report.clone()).recommendation.unwrap();
+    assert!(tie.starts_with("No clear winner: the result between /a (on /dev/vd0) and /b (on /dev/vd1) is "), "{tie}");
+    let report = report.concluded();
+    assert_eq!(report.tables[0].standing(1, &report.cells).in_words(), "undecided");
 }
