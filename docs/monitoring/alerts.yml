@@ -118,3 +118,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has almost no file descriptors left"
           runbook: docs/troubleshooting.md#connections-are-refused
+      - alert: CorralLargeReplies
+        expr: increase(large_replies{job!=""}[15m]) > 0
+        annotations:
+          summary: "{{ $labels.instance }} sends replies that are close to the limit of Java clients"
+          runbook: docs/troubleshooting.md#large-replies

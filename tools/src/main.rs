@@ -26,7 +26,7 @@ struct Cli {
 enum Tool {
     /// Back up a running or stopped server; later runs are incremental
     Backup(backup::Options),
-    /// Run an ensemble on this machine, or restart, add, remove and replace the members of any ensemble
+    /// Run an ensemble on this machine, or restart, change and recover the members of any ensemble
     Ensemble(ensemble::Options),
     /// Export the data of a stopped server in Apache ZooKeeper's format
     Export(export::Options),
@@ -42,7 +42,7 @@ enum Tool {
     /// Print the licences of all linked libraries, for packages
     #[command(hide = true)]
     Notices(notices::Options),
-    /// Restore a backup to a point in time
+    /// Restore a backup to a point in time, or put a subtree back into a running ensemble
     Restore(backup::restore::Options),
     /// Simulate ensembles with random faults, and check every step
     Sim(sim::Options),

@@ -31,7 +31,7 @@ pub enum Role {
     Looking,
     /// It is not connected to the leader.
     Missing,
-    /// A tool cannot query it.
+    /// A tool, or a member without a leader, cannot connect to it.
     Unreachable,
     #[default]
     #[serde(other)]
@@ -80,6 +80,16 @@ pub struct MemberStatus {
     pub is_log_full: bool,
     /// Its connections.
     pub clients: Option<u64>,
+    /// Whether it is listed as an observer.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_observer: bool,
+    /// Between members: one bit for each condition that it has found itself.
+    #[serde(skip_serializing_if = "is_default")]
+    pub conditions: u64,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// The report of the replica, the log and the tree.
@@ -182,6 +192,8 @@ pub struct ReplicaReport {
     pub snapshots: Histogram,
     /// Number of snapshots that failed.
     pub snapshot_failures: u64,
+    /// No snapshot has been taken since the last of them.
+    pub has_last_snapshot_failed: bool,
     /// Time during which a snapshot was in progress, including the running one.
     pub snapshot_active_ms: u64,
     /// Total size of the completed snapshots.

@@ -1,9 +1,13 @@
-//! The verdict about the ensemble that the status page and `corral-tool top` share.
+//! The verdict about the ensemble that the status page and `corral-tool top` share: the effect on clients, and then
+//! its causes.
 //!
 //! **Invariant**: what is not known is `None`, and never a reason for a verdict.
 //!
-//! **Not here**: how the members exchange their status ([`crate::machine`]).
+//! **Not here**: a server's own conditions ([`super::checks`]), and how the members exchange their status
+//! ([`crate::machine`]).
 
+use super::conditions::{self, Condition, Finding};
+use super::report::{ServerInfo, ServerReport};
 use super::units::time;
 pub use corral_machine::status::{MemberStatus, Role};
 use serde::{Deserialize, Serialize};
@@ -13,23 +17,61 @@ const SLOW_LOG_US: u64 = 10_000;
 const SLOW_FACTOR: u64 = 5;
 /// Any log is slow from this latency on, and so are acknowledgements if others come much sooner.
 const VERY_SLOW_US: u64 = 100_000;
+/// The headline names at most this many causes.
+const CAUSES_MAX: usize = 3;
 
-fn name(member: &MemberStatus) -> String {
-    member.id.map_or_else(|| format!("the server at {}", member.host), |id| format!("server {id}"))
+/// All configured members, with what this server knows about them, and the conditions that they have reported.
+pub fn members(info: &ServerInfo, report: &ServerReport) -> (Vec<MemberStatus>, Vec<Finding>) {
+    let known = &report.replica().members;
+    let mut findings = report.findings.clone();
+    let Some(members) = &info.members else {
+        let host = info.client_address.map(|address| address.to_string()).unwrap_or_default();
+        return (vec![MemberStatus { host, conditions: 0, ..known.first().cloned().unwrap_or_default() }], findings);
+    };
+
+    let is_looking = known.iter().any(|member| member.id == Some(members.me.0) && member.role == Role::Looking);
+    let mut all = Vec::new();
+    for (id, server) in &members.all {
+        let role = if *id == members.me {
+            // A member reports nothing while it replaces its history.
+            Role::Synchronizing
+        } else if is_looking && report.unreachable.contains(id) {
+            Role::Unreachable
+        } else {
+            Role::Unknown
+        };
+        let status = known.iter().find(|member| member.id == Some(id.0)).cloned();
+        let status = status.unwrap_or(MemberStatus { id: Some(id.0), role, ..MemberStatus::default() });
+
+        if *id != members.me {
+            findings.extend(conditions::from_bits(status.conditions, status.id));
+        }
+        all.push(MemberStatus {
+            host: server.host.to_string(),
+            is_observer: server.is_observer,
+            conditions: 0,
+            ..status
+        });
+    }
+    (all, findings)
 }
 
-/// What is wrong with a member, as a phrase that follows its name.
-pub(super) fn problem(member: &MemberStatus, all: &[MemberStatus]) -> Option<String> {
+/// What the status of a member shows beside that of the others, with a phrase that follows its name.
+fn compare(member: &MemberStatus, all: &[MemberStatus]) -> Option<(&'static Condition, String)> {
     let us = |us: u64| time(us as f64 * 1e3);
+    let plain = |condition: &'static Condition| Some((condition, condition.summary.to_owned()));
     match member.role {
-        Role::Missing => return Some("is not connected to the leader".to_owned()),
-        Role::Unreachable => return Some("cannot be reached".to_owned()),
-        Role::Synchronizing => return Some("is still synchronizing with the leader".to_owned()),
-        _ if member.is_log_full => return Some("cannot write, because its log disk is full".to_owned()),
-        Role::Looking => return Some("has no leader".to_owned()),
-        _ if let Some(silence) = member.silent_us => return Some(format!("has been silent for {}", us(silence))),
+        Role::Missing => return plain(conditions::MISSING),
+        Role::Unreachable => return plain(conditions::DOWN),
+        Role::Synchronizing => return Some((conditions::MISSING, "is still synchronizing with the leader".to_owned())),
+        _ if member.is_log_full => return plain(conditions::LOG_FULL),
+        Role::Looking if all.iter().any(|other| other.role.serves()) => return plain(conditions::NO_LEADER),
+        Role::Looking => return None,
+        _ if let Some(silence) = member.silent_us => {
+            return Some((conditions::SILENT, format!("has been silent for {}", us(silence))));
+        }
         _ if let Some(silence) = member.upstream_silent_us => {
-            return Some(format!("has received no heartbeat for {}", us(silence)));
+            return Some((conditions::SILENT, format!("has received no heartbeat for {}", us(silence))));
         }
         _ => {}
     }
@@ -37,54 +79,161 @@ pub(super) fn problem(member: &MemberStatus, all: &[MemberStatus]) -> Option<Str
     let log = member.log_latency_us.unwrap_or(0);
     let best_log = all.iter().filter_map(|other| other.log_latency_us).min().unwrap_or(0);
     if log >= VERY_SLOW_US || log >= SLOW_LOG_US && log / SLOW_FACTOR >= best_log {
-        return Some(format!("is slow, because its log disk takes {} per write", us(log)));
+        return Some((conditions::LOG_SLOW, format!("is slow, because its log disk takes {} per write", us(log))));
     }
 
     let ack = member.ack_latency_us?;
     let best_ack = all.iter().filter_map(|other| other.ack_latency_us).min()?;
     let suspects = if member.log_latency_us.is_some() { "network or CPU" } else { "disk, network or CPU" };
     let is_slow = ack >= VERY_SLOW_US && ack / SLOW_FACTOR >= best_ack;
-    is_slow.then(|| format!("is slow, because its {suspects} delays acknowledgements by {}", us(ack)))
+    is_slow
+        .then(|| (conditions::SLOW, format!("is slow, because its {suspects} delays acknowledgements by {}", us(ack))))
+}
+
+/// The conditions that the table of the members shows.
+fn compare_all(members: &[MemberStatus]) -> Vec<Finding> {
+    let count = |role| members.iter().filter(|member| member.role == role).count();
+    let of_all =
+        |condition: &Condition, text: &str| Finding { text: text.to_owned(), ..Finding::new(condition, None, "") };
+
+    let mut findings = Vec::new();
+    if count(Role::Leader) + count(Role::Standalone) > 1 {
+        findings.push(of_all(conditions::SEVERAL_LEADERS, "several servers lead, so they are not one ensemble"));
+    } else if count(Role::Looking) > 0 && !members.iter().any(|member| member.role.serves()) {
+        let text = if count(Role::Unknown) > 0 { "no leader has been found" } else { "there is no leader" };
+        findings.push(of_all(conditions::NO_LEADER, text));
+    }
+
+    for member in members {
+        let Some((condition, phrase)) = compare(member, members) else { continue };
+        let is_named_by_host = member.id.is_none() && member.role != Role::Standalone;
+        let phrase = if is_named_by_host { format!("at {} {phrase}", member.host) } else { phrase };
+        findings.push(Finding::new(condition, member.id, &phrase));
+    }
+    findings
+}
+
+/// What the findings mean for clients. `None` if nothing shows that they are affected.
+fn effect(members: &[MemberStatus], findings: &[Finding]) -> Option<&'static str> {
+    let any = |condition: &Condition| findings.iter().any(|finding| finding.is(condition));
+    let has_role = |role| members.iter().any(|member| member.role == role);
+    let has = |member: &MemberStatus, some: &[&Condition]| {
+        findings.iter().any(|finding| finding.server_id == member.id && some.iter().any(|one| finding.is(one)))
+    };
+
+    // Whether members with these conditions serve clients, and whether every quorum needs one of them.
+    let affect = |some: &[&Condition]| members.iter().any(|member| member.role.serves() && has(member, some));
+    let hold_up_commits = |some: &[&Condition]| {
+        let voters = || members.iter().filter(|member| !member.is_observer && member.role != Role::Observer);
+        let others = voters().filter(|voter| (voter.role.serves() || voter.role == Role::Unknown) && !has(voter, some));
+        affect(some) && 2 * others.count() <= voters().count()
+    };
+    let blocking = [conditions::SILENT, conditions::LOG_FULL, conditions::LOG_STUCK];
+    let slowing = [conditions::LOG_SLOW, conditions::SLOW];
+    let leader = members.iter().find(|member| matches!(member.role, Role::Leader | Role::Standalone));
+
+    Some(if any(conditions::SEVERAL_LEADERS) {
+        "Clients may see different data"
+    } else if !members.iter().any(|member| member.role.serves()) {
+        if has_role(Role::Unknown) { "Some or all clients are not served" } else { "Clients are not served" }
+    } else if leader.is_some_and(|leader| leader.silent_us.is_some()) || hold_up_commits(&blocking) {
+        "Writes hang"
+    } else if leader.is_none() && has_role(Role::Unreachable) {
+        "Writes may hang"
+    } else if affect(&blocking) {
+        "Some clients get no replies"
+    } else if any(conditions::DIVERGED) {
+        "Some clients may have read wrong data"
+    } else if any(conditions::REFUSALS) {
+        "Some clients cannot connect"
+    } else if hold_up_commits(&slowing) {
+        "Writes are slow"
+    } else if affect(&slowing) {
+        "The writes of some clients are slow"
+    } else {
+        return None;
+    })
 }
 
 /// The health of an ensemble.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Verdict {
     /// `None` if no problem is known, but there may be one.
     pub is_healthy: Option<bool>,
     /// One sentence.
     pub text: String,
+    /// All conditions that hold, the most urgent first.
+    pub conditions: Vec<Finding>,
 }
 
 impl Verdict {
-    /// Names the members that are slow or missing, and the cause.
-    pub fn of(members: &[MemberStatus]) -> Verdict {
-        let describe = |member: &MemberStatus| Some(format!("{} {}", name(member), problem(member, members)?));
-        let count = |role| members.iter().filter(|member| member.role == role).count();
-        let unknown = count(Role::Unknown);
-        let mut problems: Vec<String> = members.iter().filter_map(describe).collect();
-        if count(Role::Leader) + count(Role::Standalone) > 1 {
-            problems.insert(0, "several servers lead, so they are not one ensemble".to_owned());
-        } else if count(Role::Looking) > 0 && unknown == 0 && !members.iter().any(|member| member.role.serves()) {
-            problems = members
-                .iter()
-                .filter(|member| member.role != Role::Looking || member.is_log_full)
-                .filter_map(describe)
-                .collect();
-            problems.insert(0, "there is no leader".to_owned());
+    /// `reported` are the conditions that the members have found themselves.
+    pub fn of(members: &[MemberStatus], reported: &[Finding]) -> Verdict {
+        let mut findings = compare_all(members);
+        for finding in reported {
+            let is_repeated =
+                |known: &Finding| known.server_id == finding.server_id && known.condition == finding.condition;
+            if !findings.iter().any(is_repeated) {
+                findings.push(finding.clone());
+            }
+        }
+        // A stuck disk is also a slow one, and a full one has little space.
+        for (graver, lesser) in
+            [(conditions::LOG_STUCK, conditions::LOG_SLOW), (conditions::LOG_FULL, conditions::LOG_LOW)]
+        {
+            let affected = Vec::from_iter(findings.iter().filter(|it| it.is(graver)).map(|it| it.server_id));
+            findings.retain(|finding| !finding.is(lesser) || !affected.contains(&finding.server_id));
+        }
+        findings.sort_by_key(|finding| (finding.rank(), finding.server_id));
+
+        if findings.is_empty() {
+            return match (members.iter().filter(|member| member.role == Role::Unknown).count(), members.len()) {
+                (0, 1) => Verdict::without_findings(Some(true), "The server is healthy."),
+                (0, all) => Verdict::without_findings(Some(true), &format!("All {all} members are healthy.")),
+                (unknown, all) => {
+                    let text =
+                        format!("No problem is visible, but the status of {unknown} of {all} members is unknown.");
+                    Verdict::without_findings(None, &text)
+                }
+            };
         }
 
-        let mut text = match members.len() {
-            _ if !problems.is_empty() => problems.join("; "),
-            all if unknown > 0 => {
-                format!("no problem is visible, but the status of {unknown} of {all} members is unknown")
-            }
-            1 => "the server is healthy".to_owned(),
-            all => format!("all {all} members are healthy"),
+        let causes = Vec::from_iter(findings.iter().take(CAUSES_MAX).map(|finding| &*finding.text)).join("; ");
+        let text = match effect(members, &findings) {
+            Some(effect) => format!("{effect}: {causes}."),
+            None => format!("Clients are served, but {causes}."),
         };
-        text[..1].make_ascii_uppercase();
-        let is_known = unknown == 0 || !problems.is_empty();
-        Verdict { is_healthy: is_known.then_some(problems.is_empty()), text: text + "." }
+        Verdict { is_healthy: Some(false), text, conditions: findings }
+    }
+
+    /// A verdict that names no condition.
+    pub fn without_findings(is_healthy: Option<bool>, text: &str) -> Verdict {
+        Verdict { is_healthy, text: text.to_owned(), conditions: Vec::new() }
+    }
+
+    /// Returns true if a condition holds for this member.
+    pub(super) fn names(&self, member: &MemberStatus) -> bool {
+        member.role == Role::Unreachable
+            || self.conditions.iter().any(|it| it.server_id.is_some() && it.server_id == member.id)
+    }
+
+    /// The sentences that follow the headline: the causes for which it has no room, and where to read on.
+    pub fn details(&self) -> Vec<String> {
+        let mut sentences =
+            Vec::from_iter(self.conditions.iter().skip(CAUSES_MAX).map(|it| format!("Also, {}.", it.text)));
+
+        let mut entries = Vec::new();
+        for condition in self.conditions.iter().filter_map(Finding::known) {
+            let entry = format!("\"{}\"", condition.entry);
+            if !entries.contains(&entry) {
+                entries.push(entry);
+            }
+        }
+        if !entries.is_empty() {
+            sentences.push(format!("See {} in the manual's Troubleshooting.", entries.join(", ")));
+        }
+        sentences
     }
 }
 
@@ -92,41 +241,86 @@ impl Verdict {
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_verdict_names_the_member_and_the_cause() {
-        let healthy = |id, log_us| MemberStatus {
+    fn healthy(id: i64, log_us: u64) -> MemberStatus {
+        MemberStatus {
             id: Some(id),
-            role: Role::Follower,
+            role: if id == 1 { Role::Leader } else { Role::Follower },
             log_latency_us: Some(log_us),
             ack_latency_us: Some(log_us + 200),
             ..MemberStatus::default()
-        };
-        let with = |third| Verdict::of(&[healthy(1, 300), healthy(2, 300), third]).text;
+        }
+    }
+
+    fn with_roles<const N: usize>(roles: [Role; N]) -> Verdict {
+        Verdict::of(&Vec::from_iter((1..).zip(roles).map(|(id, role)| MemberStatus { role, ..healthy(id, 0) })), &[])
+    }
+
+    #[test]
+    fn the_verdict_names_the_member_and_the_cause() {
+        let with = |third| Verdict::of(&[healthy(1, 300), healthy(2, 300), third], &[]).text;
 
         assert_eq!(with(healthy(3, 9000)), "All 3 members are healthy.");
-        assert_eq!(with(healthy(3, 30_000)), "Server 3 is slow, because its log disk takes 30 ms per write.");
         assert_eq!(
-            with(MemberStatus { ack_latency_us: Some(200_000), ..healthy(3, 300) }),
-            "Server 3 is slow, because its network or CPU delays acknowledgements by 200 ms."
+            with(healthy(3, 30_000)),
+            "The writes of some clients are slow: server 3 is slow, because its log disk takes 30 ms per write."
         );
+        let delayed = with(MemberStatus { ack_latency_us: Some(200_000), ..healthy(3, 300) });
+        assert!(delayed.ends_with("server 3 is slow, because its network or CPU delays acknowledgements by 200 ms."));
         assert_eq!(
             with(MemberStatus { role: Role::Missing, ..healthy(3, 0) }),
-            "Server 3 is not connected to the leader."
+            "Clients are served, but server 3 is not connected to the leader."
         );
         assert_eq!(
             with(MemberStatus { upstream_silent_us: Some(900_000), ..healthy(3, 300) }),
-            "Server 3 has received no heartbeat for 900 ms."
+            "Some clients get no replies: server 3 has received no heartbeat for 900 ms."
         );
         assert!(with(MemberStatus::default()).contains("the status of 1 of 3 members"));
-        assert_eq!(
-            Verdict::of(&[healthy(1, 12_000), healthy(2, 15_000)]).is_healthy,
-            Some(true),
-            "all have hard disks"
-        );
-        assert_eq!(Verdict::of(&[healthy(1, 200_000)]).is_healthy, Some(false));
 
-        let with_roles = |roles: [Role; 2]| Verdict::of(&roles.map(|role| MemberStatus { role, ..healthy(2, 0) })).text;
-        assert_eq!(with_roles([Role::Looking, Role::Unreachable]), "There is no leader; server 2 cannot be reached.");
-        assert!(with_roles([Role::Leader; 2]).starts_with("Several servers lead"));
+        let hard_disks = Verdict::of(&[healthy(1, 12_000), healthy(2, 15_000)], &[]);
+        assert_eq!(hard_disks.is_healthy, Some(true));
+        assert!(Verdict::of(&[healthy(1, 200_000)], &[]).text.starts_with("Writes are slow: "));
+        assert!(with_roles([Role::Leader; 2]).text.starts_with("Clients may see different data: several servers lead"));
+    }
+
+    /// Regression: the page blamed the survivor.
+    #[test]
+    fn without_a_quorum_the_verdict_names_the_lost_members() {
+        let verdict = with_roles([Role::Unreachable, Role::Unreachable, Role::Looking]);
+        assert_eq!(
+            verdict.text,
+            "Clients are not served: there is no leader; server 1 cannot be reached; server 2 cannot be reached."
+        );
+        assert!(!verdict.names(&MemberStatus { role: Role::Looking, ..healthy(3, 0) }));
+
+        let cut_off = with_roles([Role::Unknown, Role::Unknown, Role::Looking]);
+        assert_eq!(cut_off.text, "Some or all clients are not served: no leader has been found.");
+    }
+
+    /// Regression: a frozen leader got the same headline as a frozen follower.
+    #[test]
+    fn writes_hang_if_the_leader_or_a_majority_is_blocked() {
+        let effect = |silent: &[i64]| {
+            let member = |id| MemberStatus { silent_us: silent.contains(&id).then_some(4_000_000), ..healthy(id, 0) };
+            Verdict::of(&[1, 2, 3].map(member), &[]).text.split(':').next().unwrap().to_owned()
+        };
+        assert_eq!(
+            [&[1][..], &[2], &[2, 3]].map(effect),
+            ["Writes hang", "Some clients get no replies", "Writes hang"]
+        );
+        assert!(with_roles([Role::Unreachable, Role::Follower, Role::Follower]).text.starts_with("Writes may hang"));
+    }
+
+    #[test]
+    fn every_condition_changes_the_headline() {
+        let members = [1, 2, 3].map(|id| healthy(id, 300));
+        let all = Vec::from_iter(conditions::ALL.iter().map(|it| Finding::new(it, Some(2), it.summary)));
+        for finding in &all {
+            let verdict = Verdict::of(&members, std::slice::from_ref(finding));
+            assert_eq!(verdict.is_healthy, Some(false));
+            assert!(verdict.text.contains(&finding.text), "{verdict:?}");
+        }
+
+        let verdict = Verdict::of(&members, &all[19..]);
+        assert_eq!(verdict.details().len(), all[19..].len() - CAUSES_MAX + 1);
     }
 }

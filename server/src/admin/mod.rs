@@ -4,8 +4,10 @@
 //! **Not here**: collecting the numbers from the cores, and sockets ([`crate::process`]).
 
 pub(crate) mod authorization;
+pub mod checks;
 pub(crate) mod command_table;
 pub mod commands;
+pub mod conditions;
 pub mod environment;
 pub mod exact_snapshot;
 pub mod health;
@@ -26,5 +28,6 @@ mod units;
 pub mod usage;
 pub mod words;
 
+pub use checks::SAMPLE_EVERY;
 pub use report::{ConnReport, CoreReport, ServerReport};
-pub use status::{Readings, SAMPLE_EVERY};
+pub use status::Readings;

@@ -5,11 +5,12 @@
 //!
 //! **Not here**: collecting it ([`crate::process`]).
 
-use super::health::{self, MemberStatus, Verdict};
+use super::conditions::Finding;
+use super::health::{MemberStatus, Role, Verdict};
 use super::units::{bytes, duration, short, time};
 use super::usage::{EXPLAINED, ROWS, Subtree, TreeUsage, is_below};
 use crate::stages::client::Client;
-use crate::traffic::ranking::{Busy, Load, Rates};
+use crate::traffic::ranking::{Busy, Load, RECENT_SECONDS, Rates};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -43,11 +44,16 @@ pub struct Overview {
     /// Its ports for clients.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub client_ports: Vec<u16>,
+    /// The port of its admin server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub admin_port: Option<u16>,
     /// The members as it lists them, by server id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub election_addresses: BTreeMap<i64, String>,
     /// The verdict about `members`.
     pub verdict: Verdict,
+    /// The conditions that the members have found themselves. The verdict adds those that compare them.
+    pub reported: Vec<Finding>,
     /// All members of the ensemble.
     pub members: Vec<MemberStatus>,
     /// The load of its own clients. `None` if no member has reported any.
@@ -80,6 +86,8 @@ pub struct Row {
     pub name: String,
     /// What follows the name in that cell.
     pub detail: String,
+    /// A second line in that cell.
+    pub note: String,
     /// The other cells.
     pub cells: Vec<String>,
     /// Its share of the whole, for a bar.
@@ -114,13 +122,13 @@ impl Overview {
             name: member.id.map(|id| id.to_string()).unwrap_or_default(),
             detail: member.host.clone(),
             cells: vec![
-                member.role.name(),
+                if member.role == Role::Unreachable { "down".to_owned() } else { member.role.name() },
                 count(member.lag),
                 member.log_latency_us.map_or(NOT_MEASURED.to_owned(), |us| time(us as f64 * 1e3)),
                 count(member.clients),
             ],
-            share: None,
-            is_problem: health::problem(member, &self.members).is_some(),
+            is_problem: self.verdict.names(member),
+            ..Row::default()
         };
         Table {
             columns: &["server", "role", "lag", "log latency", "clients"],
@@ -199,18 +207,29 @@ impl Overview {
 
 fn load_section(load: &Load, whose: &str) -> Section {
     let total = &load.per_second;
+    let mut parts = vec![format!("{} reads", short(total.reads)), format!("{} writes", short(total.writes))];
+    for (rate, what) in [(total.events, "watch events"), (total.new_sessions, "new sessions")] {
+        if rate > 0.0 {
+            parts.push(format!("{} {what}", short(rate)));
+        }
+    }
     let about = format!(
-        "{whose} in the last {}: {} reads, {} writes and {} per second.",
+        "{whose} in the last {}: {} and {} per second. \"Now\" is the last {RECENT_SECONDS} s.",
         duration(load.seconds.round() as u64),
-        short(total.reads),
-        short(total.writes),
+        parts.join(", "),
         bytes(total.bytes as u64)
     );
 
     let named = |name: &String| Row { name: name.clone(), ..Row::default() };
     let tables = vec![
-        Table { columns: &["session", "reads", "writes", "bytes"], rows: busiest(&load.sessions, total, client_row) },
-        Table { columns: &["address", "reads", "writes", "bytes"], rows: busiest(&load.addresses, total, named) },
+        Table {
+            columns: &["session", "reads", "writes", "bytes", "now"],
+            rows: busiest(&load.sessions, total, client_row),
+        },
+        Table {
+            columns: &["address", "reads", "writes", "bytes", "now"],
+            rows: busiest(&load.addresses, total, named),
+        },
         Table {
             columns: &["path", "reads", "writes", "bytes"],
             rows: busiest(&paths_and_subtrees(load), total, named),
@@ -232,7 +251,7 @@ fn paths_and_subtrees(load: &Load) -> Vec<Busy<String>> {
     let mut rows = load.paths.clone();
     for subtree in load.subtrees.iter().filter(|subtree| subtree.per_second.largest_share(total) >= SHOWN_SHARE) {
         if !load.paths.iter().chain(&load.subtrees).any(|inner| explains(inner, subtree)) {
-            rows.push(Busy { name: format!("{}/**", subtree.name), ..*subtree });
+            rows.push(Busy { name: format!("{}/**", subtree.name), ..subtree.clone() });
         }
     }
     rows.sort_by(|one, other| other.per_second.largest_share(total).total_cmp(&one.per_second.largest_share(total)));
@@ -246,15 +265,23 @@ fn busiest<K>(ranked: &[Busy<K>], total: &Rates, name: impl Fn(&K) -> Row) -> Ve
         percent @ ..9.95 => format!("{percent:.1} %"),
         percent => format!("{percent:.0} %"),
     };
-    let row = |busy: &Busy<K>| Row {
-        cells: busy.per_second.shares(total).map(percent).into(),
-        share: Some(busy.per_second.overall_share(total)),
-        ..name(&busy.name)
+    let row = |busy: &Busy<K>| {
+        let mut row = Row {
+            cells: busy.per_second.shares(total).map(percent).into(),
+            share: Some(busy.per_second.overall_share(total)),
+            ..name(&busy.name)
+        };
+        if let Some(now) = &busy.now {
+            row.cells.push(if now.has_ended { "ended".to_owned() } else { format!("{}/s", short(now.per_second)) });
+            row.note = format!("{} {}", now.operation, now.path).trim().to_owned();
+        }
+        row
     };
 
     let shown = ranked.partition_point(|busy| busy.per_second.largest_share(total) >= SHOWN_SHARE);
     let mut shown: Vec<&Busy<K>> = ranked.iter().take(shown.max(SHOWN_MIN)).collect();
     shown.sort_by(|one, other| other.per_second.overall_share(total).total_cmp(&one.per_second.overall_share(total)));
+    shown.sort_by_key(|busy| busy.now.as_ref().map(|now| (now.has_ended, now.per_second == 0.0)));
     shown.into_iter().map(row).collect()
 }
 

@@ -1,5 +1,6 @@
 //! The state of a running server as plain numbers. Each core fills in its own part on request.
 
+use super::conditions::Finding;
 use super::storage::StorageStats;
 use crate::budget::BudgetState;
 use crate::cgroup::CgroupMemory;
@@ -8,7 +9,7 @@ use crate::config::{HostConfig, Members, Setting};
 use crate::stages::{Stages, TimedWrite, slowest};
 use crate::traffic::namespaces::{Namespaces, QuotaTotals};
 pub use corral_machine::status::{LearnerReport, READ_ONLY, ReplicaReport, ScrubStats, SessionLists};
-use corral_proto::SessionId;
+use corral_proto::{ServerId, SessionId};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -109,6 +110,8 @@ pub struct ServerInfo {
     pub is_member_list_stale: bool,
     /// The address on which clients are served.
     pub client_address: Option<SocketAddr>,
+    /// The port of the admin server.
+    pub admin_port: Option<u16>,
     /// The path of the admin server's commands.
     pub command_path: String,
     /// The data directory. `conf` prints its size.
@@ -123,6 +126,8 @@ pub struct ServerInfo {
     pub replayed: u64,
     /// How often this server has ended without being stopped, before this start.
     pub unclean_ends: u64,
+    /// The last of these ends came right before this start.
+    pub follows_unclean_end: bool,
     /// The directory of the snapshots.
     pub snapshot_dir: std::path::PathBuf,
     /// The directory of the log's segments.
@@ -188,6 +193,10 @@ pub struct ServerReport {
     pub tls: Option<TlsReport>,
     /// The certificate for other servers and for operators. `None` without TLS for them.
     pub peer_certificate: Option<CertificateReport>,
+    /// The members whose election ports this one fails to connect to.
+    pub unreachable: Vec<ServerId>,
+    /// The conditions that hold for this server.
+    pub findings: Vec<Finding>,
 }
 
 /// A certificate of the server.

@@ -16,18 +16,13 @@ use super::environment::process;
 use super::overview::Overview;
 use super::report::{READ_ONLY, ServerInfo, ServerReport};
 use super::units::{bytes, duration, short, time};
-use crate::cgroup::CgroupMemory;
 use crate::stages::{Stage, Stages, TimedWrite};
 use corral_engine::histogram::{Histogram, Summary};
 use corral_net::tls::date;
 use corral_table::printable;
 use jiff::Timestamp;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use std::time::Duration;
 use time_series::TimeSeries;
-
-/// How often [`Readings::sample`] is to be called.
-pub const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 
 const STYLE: &str = include_str!("status.css");
 const SCRIPT: &str = include_str!("status.js");
@@ -35,8 +30,6 @@ const SCRIPT: &str = include_str!("status.js");
 const WINDOW_MS: u64 = 10_000;
 /// How many of the slowest writes the page shows.
 const SLOWEST: usize = 8;
-/// A certificate that expires within this many days needs attention.
-const WARN_DAYS: i64 = 14;
 /// Readings that are older than this say nothing about now.
 const OLD_MS: u64 = 60_000;
 
@@ -99,7 +92,7 @@ impl Reading {
 }
 
 impl Readings {
-    /// Records how the server does, for the lines of the last hour.
+    /// Records how the server does, for the lines of the last hour. Call it every [`super::checks::SAMPLE_EVERY`].
     pub fn sample(&mut self, report: &ServerReport) {
         self.time_series.add(report);
     }
@@ -117,7 +110,7 @@ impl Readings {
 
 /// The whole page.
 pub(super) fn page(info: &ServerInfo, report: &ServerReport, overview: &Overview, readings: &mut Readings) -> String {
-    let title = headline(info, report);
+    let title = title(info, report);
     let policy = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'";
 
     let html = html! {
@@ -145,7 +138,7 @@ pub(super) fn page(info: &ServerInfo, report: &ServerReport, overview: &Overview
     html.into_string()
 }
 
-fn headline(info: &ServerInfo, report: &ServerReport) -> String {
+fn title(info: &ServerInfo, report: &ServerReport) -> String {
     let replica = report.replica();
     let members = info.members.as_ref().map_or(1, |members| members.all.len());
     match (replica.mode(), replica.leader) {
@@ -158,50 +151,6 @@ fn headline(info: &ServerInfo, report: &ServerReport) -> String {
     }
 }
 
-/// What needs the operator's attention.
-fn warnings(report: &ServerReport) -> Vec<String> {
-    let replica = report.replica();
-    let mut all = Vec::new();
-    if replica.oldest_batch_wait_ms > 1000 {
-        all.push(format!("The log disk has completed no write for {}.", duration(replica.oldest_batch_wait_ms / 1000)));
-    }
-    let waits = report.storage.waits(Duration::from_millis(report.uptime_ms)).as_secs();
-    if waits > 0
-        && let Some((dir, _)) = &report.storage.reading
-    {
-        all.push(format!("{} has been unresponsive for {}.", dir.display(), duration(waits)));
-    }
-
-    if let Some(memory) = report.cgroup_memory
-        && memory.used_percent() >= CgroupMemory::WARN_PERCENT
-    {
-        let limit = bytes(memory.limit_bytes);
-        all.push(format!("Memory is at {} % of the cgroup's limit of {limit}.", memory.used_percent()));
-    }
-
-    let of_clients = report.tls.as_ref().map(|tls| ("clients", &tls.certificate));
-    let of_peers = report.peer_certificate.as_ref().map(|certificate| ("other servers", certificate));
-    for (what, certificate) in of_clients.into_iter().chain(of_peers) {
-        if certificate.is_reload_rejected {
-            all.push(format!("The changed certificate files for {what} were rejected; see the log messages."));
-        }
-        match certificate.days_left(report.wall_ms) {
-            WARN_DAYS.. => {}
-            ..0 => all.push(format!("The certificate for {what} has expired.")),
-            0 => all.push(format!("The certificate for {what} expires within a day.")),
-            days => all.push(format!("The certificate for {what} expires in {days} days.")),
-        }
-    }
-
-    if replica.snapshot_failures > 0 {
-        all.push(format!("{} snapshots have failed since startup.", replica.snapshot_failures));
-    }
-    if replica.digest_mismatches > 0 {
-        all.push("This server's data has diverged from the leader's (digest mismatch).".to_owned());
-    }
-    all
-}
-
 fn content(
     title: &str,
     info: &ServerInfo,
@@ -210,7 +159,7 @@ fn content(
     readings: &mut Readings,
 ) -> Markup {
     let replica = report.replica();
-    let warnings = warnings(report);
+    let details = overview.verdict.details();
 
     let now = Reading::new(report);
     let earlier = readings.next(&now);
@@ -241,8 +190,10 @@ fn content(
                 (title) " · Corral " (env!("CARGO_PKG_VERSION")) " at " (client_address) ", up for "
                 (duration(report.uptime_ms / 1000))
             }
-            h1.problem[overview.verdict.is_healthy == Some(false)] { (overview.verdict.text) }
-            @if !warnings.is_empty() { ul.warnings aria-label="Warnings" { @for text in &warnings { li { (text) } } } }
+            h1.problem[overview.verdict.is_healthy == Some(false)] { (printable(&overview.verdict.text)) }
+            @if !details.is_empty() {
+                ul.warnings aria-label="Warnings" { @for text in &details { li { (printable(text)) } } }
+            }
         }
         @if info.members.is_some() {
             (tables::members(&overview.member_table()))
@@ -430,25 +381,7 @@ fn key_metric(name: &str, value: &str) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::report::{CertificateReport, TlsReport};
-
-    #[test]
-    fn a_certificate_that_expires_soon_is_a_warning() {
-        let warned = |days: i64| {
-            let certificate = CertificateReport { not_after: days * 86_400 + 1, ..CertificateReport::default() };
-            let tls = TlsReport { certificate, ..TlsReport::default() };
-            let report = ServerReport { tls: Some(tls), ..ServerReport::default() };
-            warnings(&report)
-        };
-        assert_eq!(warned(14), [""; 0]);
-        assert_eq!(warned(13), ["The certificate for clients expires in 13 days."]);
-        assert_eq!(warned(0), ["The certificate for clients expires within a day."]);
-        assert_eq!(warned(-1), ["The certificate for clients has expired."]);
-        let certificate = CertificateReport { not_after: 86_401, ..CertificateReport::default() };
-        let report = ServerReport { peer_certificate: Some(certificate), ..ServerReport::default() };
-        let reported = warnings(&report);
-        assert_eq!(reported, ["The certificate for other servers expires in 1 days."]);
-    }
+    use std::time::Duration;
 
     /// Regression test: the table was gone two seconds after the last write.
     #[test]

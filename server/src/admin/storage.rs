@@ -3,7 +3,7 @@
 //!
 //! **Not here**: that thread ([`crate::process`]), the log's own counters ([`super::report`]).
 
-use corral_engine::disk::filesystem::free_bytes;
+use corral_engine::disk::filesystem::{free_bytes, volume_bytes};
 use corral_engine::snapshot;
 use corral_proto::Zxid;
 use std::path::{Path, PathBuf};
@@ -27,6 +27,8 @@ pub struct DirectoryStats {
     pub size: u64,
     /// Bytes that this process can still write to its volume. More than any disk has if the file system does not say.
     pub free: u64,
+    /// The size in bytes of its volume. 0 if the file system does not say.
+    pub volume: u64,
 }
 
 /// More than any disk has, and what programs in Java can still read. 0 would look like a full disk.
@@ -57,7 +59,11 @@ impl DirectoryStats {
     /// so the one that is known can be used again.
     pub fn read(dir: &Path, known_size: Option<u64>) -> DirectoryStats {
         let free = free_bytes(dir).map_or(0, |free| free.unwrap_or(UNKNOWN_FREE_BYTES));
-        DirectoryStats { size: known_size.unwrap_or_else(|| size_of(dir)), free }
+        DirectoryStats {
+            size: known_size.unwrap_or_else(|| size_of(dir)),
+            free,
+            volume: volume_bytes(dir).unwrap_or(0),
+        }
     }
 }
 

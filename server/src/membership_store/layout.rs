@@ -28,7 +28,7 @@ pub fn is_stored_file(path: &Path) -> bool {
 }
 
 /// The file of the pending configuration beside the configuration file.
-pub(super) fn pending_beside(config_file: &Path) -> PathBuf {
+pub(crate) fn pending_beside(config_file: &Path) -> PathBuf {
     with_suffix(config_file, ".dynamic.next")
 }
 

@@ -13,6 +13,7 @@
 //!
 //! **Not here**: parsing and validating the configured members ([`crate::config`]).
 
+mod config_file;
 mod dropped_voters;
 mod foreign;
 mod layout;
@@ -24,9 +25,10 @@ mod source;
 mod stored;
 mod writer;
 
+pub(crate) use config_file::write_static_members;
 pub use dropped_voters::MissingVoters;
-pub(crate) use layout::MY_ID;
 pub use layout::is_stored_file;
+pub(crate) use layout::{MY_ID, pending_beside};
 pub use members::{MemberAddress, Members};
 pub(crate) use merge::{MergedMembers, merge};
 pub use plan::{MembershipPlan, MembershipStep};

@@ -201,6 +201,8 @@ impl Server {
             peer_certificates.as_ref().map(Certificates::watch).transpose()?,
         ];
         let http = Http::open(&config.http).map_err(|error| format!("cannot start the admin server: {error}"))?;
+        let admin_address = http.as_ref().and_then(Http::admin_address);
+        info.admin_port = admin_address.map(|address| address.port());
 
         let cores = config.host.core_threads;
         let (polls, handles) = open_polls(cores)?;
@@ -242,13 +244,13 @@ impl Server {
             namespaces: Default::default(),
             surveys: Default::default(),
             overview: Default::default(),
+            health: Default::default(),
             info: Mutex::new(Arc::new(info)),
         });
         Logins::start_threads(&shared)?;
         let backups = opened.responder.map(|responder| backups::answer(&shared, responder)).transpose()?;
 
         let (result, ended) = bounded(cores);
-        let admin_address = http.as_ref().and_then(Http::admin_address);
         let mut server = Server {
             shared,
             threads: Vec::new(),

@@ -256,11 +256,13 @@ fn serve(
 
     let described = Described::new(config, &store);
     let size = TreeSize::new(&restored.tree, &restored.recovered);
+    let (unclean_ends, follows_unclean_end) = unclean_shutdowns::begin(&config.data_dir);
     let info = ServerInfo {
         restored_ms: times.total.as_millis() as u64,
         snapshot_read_ms: times.snapshot.as_millis() as u64,
         replayed: restored.recovered.records,
-        unclean_ends: unclean_shutdowns::begin(&config.data_dir),
+        unclean_ends,
+        follows_unclean_end,
         ..info(config, &store)
     };
 

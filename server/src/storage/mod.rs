@@ -20,6 +20,7 @@ pub(crate) mod restore_progress;
 mod revert;
 pub mod risks;
 pub mod store;
+pub mod survivors;
 pub(crate) mod unclean_shutdowns;
 pub(crate) mod volume_size;
 

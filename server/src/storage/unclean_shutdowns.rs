@@ -16,22 +16,23 @@ use std::path::Path;
 const FILE: &str = "corral-ends";
 const RUNNING: &str = " running";
 
-/// A server begins in this data directory. Returns how often those before it have ended without being stopped.
-pub(crate) fn begin(dir: &Path) -> u64 {
-    let before = match fs::read_to_string(dir.join(FILE)) {
+/// A server begins in this data directory. Returns how often those before it have ended without being stopped, and
+/// whether the last one has.
+pub(crate) fn begin(dir: &Path) -> (u64, bool) {
+    let (before, is_last) = match fs::read_to_string(dir.join(FILE)) {
         Ok(text) => match text.trim_end().strip_suffix(RUNNING) {
-            Some(before) => before.parse().unwrap_or(0) + 1,
+            Some(before) => (before.parse().unwrap_or(0) + 1, true),
             // A power loss can leave it empty.
-            None if text.is_empty() => 1,
-            None => text.trim_end().parse().unwrap_or(0),
+            None if text.is_empty() => (1, true),
+            None => (text.trim_end().parse().unwrap_or(0), false),
         },
-        Err(_) => 0,
+        Err(_) => (0, false),
     };
 
     if let Err(error) = record(dir, &format!("{before}{RUNNING}\n")) {
         tracing::warn!("{}: {error}", dir.join(FILE).display());
     }
-    before
+    (before, is_last)
 }
 
 /// The server in this data directory has ended as it should. Does nothing if its file is gone: another disk may be
@@ -57,15 +58,15 @@ mod tests {
     #[test]
     fn only_ends_that_nobody_asked_for_are_counted() {
         let dir = corral_testkit::temp_dir();
-        assert_eq!(begin(dir.path()), 0);
-        assert_eq!([begin(dir.path()), begin(dir.path())], [1, 2]);
+        assert_eq!(begin(dir.path()), (0, false));
+        assert_eq!([begin(dir.path()), begin(dir.path())], [(1, true), (2, true)]);
         end(dir.path());
         end(dir.path());
         assert_eq!(fs::read_to_string(dir.path().join(FILE)).unwrap(), "2\n");
-        assert_eq!([begin(dir.path()), begin(dir.path())], [2, 3]);
+        assert_eq!([begin(dir.path()), begin(dir.path())], [(2, false), (3, true)]);
         for (left, counted) in [("", 1), ("x", 0), ("-1 running", 1)] {
             fs::write(dir.path().join(FILE), left).unwrap();
-            assert_eq!(begin(dir.path()), counted, "{left:?}");
+            assert_eq!(begin(dir.path()).0, counted, "{left:?}");
         }
         fs::remove_file(dir.path().join(FILE)).unwrap();
         end(dir.path());

@@ -29,6 +29,10 @@ use std::fmt;
 /// The most ids in a roster. The oldest appointments are forgotten, and a leader repeats those of its learners.
 pub const IDS_MAX: usize = 256;
 
+/// A disaster recovery makes each survivor promise an epoch that is this much later. The lost voters would need as many
+/// elections to overtake them.
+pub const RECOVERY_EPOCH_GAP: u32 = 10_000;
+
 /// Distinguishes the servers that have used one id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation {
@@ -291,6 +295,12 @@ impl Credentials {
     /// The id of this server's ensemble, once all of its voters have stored one.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.lineage.cluster_id
+    }
+
+    /// Leaves the ensemble of that id. The next leader of servers that have all done so chooses a new one.
+    pub fn forget_cluster_id(&mut self) {
+        self.lineage.cluster_id = None;
+        self.lineage.proposed_id = None;
     }
 
     /// Returns true if the two servers have different cluster ids. A missing id matches any.

@@ -13,6 +13,7 @@
 //! - [`copied_log`] is the log of a base.
 //! - [`manifest`] lists what a successful run has left, and `verifier` checks a backup against it.
 //! - [`restore`] restores a backup to the point in time that `restore_point` finds, reading its log with `replay`.
+//!   `subtree` copies a part of that state into a running ensemble.
 //!
 //! **Invariants**: the server's files are only read. Files are copied, never linked, because a link would share any
 //! corruption. A copied snapshot is verified completely, and copied transactions are read back.
@@ -24,6 +25,7 @@ mod replay;
 pub mod restore;
 mod restore_point;
 mod source;
+mod subtree;
 mod verifier;
 
 use crate::failure::Failure;

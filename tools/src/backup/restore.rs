@@ -1,13 +1,15 @@
-//! `corral-tool restore`: restores a backup into a new data directory, to any point in time that the backup covers.
+//! `corral-tool restore`: restores a backup to any point in time that it covers, into a new data directory or, for a
+//! subtree, into a running ensemble.
 //!
 //! **Invariants**: the backup is only read. The new server has exactly the transactions up to the chosen one.
 //!
-//! **Not here**: which transaction that is (`restore_point`).
+//! **Not here**: which transaction that is (`restore_point`), and the running ensemble (`subtree`).
 
 use super::base::Base;
 use super::manifest::MemberEnd;
 use super::replay::Replay;
 use super::restore_point::{RestorePoint, Target, find};
+use super::subtree;
 use super::verifier::Verifier;
 use crate::failure::Failure;
 use crate::log::repair::refuse_inside;
@@ -15,12 +17,12 @@ use crate::log::writer::SEGMENT_BYTES;
 use crate::log::zxid;
 use crate::new_dir::NewServer;
 use crate::time::{format_ms, parse_ms};
-use corral_engine::StorageError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::{from_backup, identity};
 use corral_engine::shell::quoted_path;
-use corral_proto::Zxid;
+use corral_engine::{StorageError, Tree};
+use corral_proto::{TxnEntry, Zxid};
 use corral_server::conversion::summary;
 use std::fs::{File, TryLockError};
 use std::io::Write;
@@ -33,8 +35,8 @@ pub struct Options {
     #[arg(value_name = "BACKUP")]
     from: PathBuf,
     /// The dataDir of the new server, which must be empty or not exist yet
-    #[arg(value_name = "NEW_DIR")]
-    to: PathBuf,
+    #[arg(value_name = "NEW_DIR", required_unless_present = "path")]
+    to: Option<PathBuf>,
     /// The new server's dataLogDir, if it is separate from the dataDir
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
@@ -53,17 +55,22 @@ pub struct Options {
     /// the later ones
     #[arg(long)]
     allow_incomplete: bool,
+    #[command(flatten)]
+    subtree: subtree::Options,
 }
 
-/// Restores, and reports what the new server has.
+/// Restores, and reports the result.
 ///
 /// # Errors
-/// See [`Failure`]. Nothing new is left then.
+/// See [`Failure`]. No new directory is left then.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
-    let Options { from, to, log_dir, zxid, time, new_cluster_id, allow_incomplete } = options;
-    refuse_inside(to, from)?;
-    if let Some(log_dir) = log_dir {
-        refuse_inside(log_dir, from)?;
+    let Options { from, to, log_dir, zxid, time, allow_incomplete, subtree, .. } = options;
+    for dir in to.iter().chain(log_dir) {
+        refuse_inside(dir, from)?;
+    }
+    if subtree.path.is_some() {
+        // A wrong address is refused before a large backup is read.
+        let _ = subtree.connect()?.close();
     }
     let _lock = lock_shared(from, warn)?;
     let verifier = Verifier::open(from, *allow_incomplete, warn)?;
@@ -73,9 +80,9 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
         (None, Some(zxid)) => Target::Upto(zxid),
         (None, None) => Target::Newest,
     };
-    let RestorePoint { base, tree, replay, upto, others } = find(from, target, &verifier, warn)?;
-    if !others.is_empty() {
-        let others = others.iter().map(|other| format!("{} ({})", other.zxid, format_ms(other.time_ms)));
+    let point = find(from, target, &verifier, warn)?;
+    if !point.others.is_empty() {
+        let others = point.others.iter().map(|other| format!("{} ({})", other.zxid, format_ms(other.time_ms)));
         warn(&format!(
             "the servers' clocks went backwards, so this time occurs more than once in the log. The last occurrence \
              is used. The earlier ones end with {}; use --zxid to restore one of them",
@@ -83,15 +90,44 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
         ));
     }
 
-    let origin = if *new_cluster_id { Origin::default() } else { read_origin(from, &verifier, warn)? };
-    let mut server = NewServer::create(to, log_dir.as_deref(), SEGMENT_BYTES, tree)?;
-    let time_ms = apply_log(&mut server, &base, replay, upto)?;
-    server.tree.is_whole().map_err(|why| Failure::Failed(format!("{}: {why}", base.dir.display())))?;
-    if let Some(difference) = server.tree.difference() {
-        warn(&format!("{difference}: some data was corrupted before or after it was copied"));
+    match (&subtree.path, to) {
+        (Some(path), _) => into_ensemble(subtree, path, point, &verifier, out, warn),
+        (None, Some(to)) => into_directory(options, to, point, &verifier, out, warn),
+        (None, None) => unreachable!("the parser requires one of them"),
     }
+}
 
-    verifier.check_end(&base, warn)?;
+fn into_ensemble(
+    options: &subtree::Options,
+    path: &str,
+    RestorePoint { base, mut tree, replay, upto, .. }: RestorePoint,
+    verifier: &Verifier,
+    out: &mut dyn Write,
+    warn: &mut dyn FnMut(&str),
+) -> Result<(), Failure> {
+    let time = apply_log(&base, replay, tree.last_applied(), upto, |entry| {
+        tree.apply(entry, None);
+        Ok(())
+    })?;
+    check_tree(&tree, &base, verifier, warn)?;
+
+    subtree::run(options, &tree, path, &format!("transaction {}{time}", tree.last_applied()), out, warn)
+}
+
+fn into_directory(
+    options: &Options,
+    to: &Path,
+    RestorePoint { base, tree, replay, upto, .. }: RestorePoint,
+    verifier: &Verifier,
+    out: &mut dyn Write,
+    warn: &mut dyn FnMut(&str),
+) -> Result<(), Failure> {
+    let Options { from, log_dir, new_cluster_id, allow_incomplete, .. } = options;
+    let origin = if *new_cluster_id { Origin::default() } else { read_origin(from, verifier, warn)? };
+    let mut server = NewServer::create(to, log_dir.as_deref(), SEGMENT_BYTES, tree)?;
+    let time =
+        apply_log(&base, replay, server.tree.last_applied(), upto, |entry| Ok(server.apply(entry).map(drop)?))?;
+    check_tree(&server.tree, &base, verifier, warn)?;
 
     // A standalone server would keep showing the old members, and clients that follow that node would move to them.
     if !server.tree.config().0.is_empty() {
@@ -102,7 +138,6 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     from_backup::write(&RealFiles, to, server.tree.last_applied(), &origin)?;
     let tree = server.finish(None, None)?;
 
-    let time = time_ms.map_or(String::new(), |time_ms| format!(" of {}", format_ms(time_ms)));
     let last = tree.last_applied();
     writeln!(out, "{}: {}{time}", to.display(), summary(&tree))?;
 
@@ -137,19 +172,34 @@ fn report_end(end: MemberEnd, last: Zxid, out: &mut dyn Write, warn: &mut dyn Fn
     Ok(())
 }
 
-/// Applies the transactions in `base` up to `upto`. Returns the timestamp of the last one, if there is any.
-fn apply_log(server: &mut NewServer, base: &Base, replay: Replay, upto: Zxid) -> Result<Option<i64>, Failure> {
+/// Applies the transactions in `base` after `start`, up to `upto`. Returns " of TIME" for the last one, if there is
+/// any.
+fn apply_log(
+    base: &Base,
+    replay: Replay,
+    start: Zxid,
+    upto: Zxid,
+    mut apply: impl FnMut(&TxnEntry<'_>) -> Result<(), Failure>,
+) -> Result<String, Failure> {
     let mut applied = Ok(());
     let mut time_ms = None;
-    replay.run(base, server.tree.last_applied(), |entry| {
+    replay.run(base, start, |entry| {
         if applied.is_ok() && entry.header.zxid <= upto {
-            applied = server.apply(entry).map(drop);
+            applied = apply(entry);
             time_ms = Some(entry.header.time_ms);
         }
     })?;
 
     applied?;
-    Ok(time_ms)
+    Ok(time_ms.map_or(String::new(), |time_ms| format!(" of {}", format_ms(time_ms))))
+}
+
+fn check_tree(tree: &Tree, base: &Base, verifier: &Verifier, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+    tree.is_whole().map_err(|why| Failure::Failed(format!("{}: {why}", base.dir.display())))?;
+    if let Some(difference) = tree.difference() {
+        warn(&format!("{difference}: some data was corrupted before or after it was copied"));
+    }
+    verifier.check_end(base, warn)
 }
 
 fn read_origin(backup: &Path, verifier: &Verifier, warn: &mut dyn FnMut(&str)) -> Result<Origin, Failure> {

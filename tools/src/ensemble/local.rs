@@ -265,8 +265,8 @@ pub(super) fn create(dir: &Path, servers: u8, first: u16, options: &[String]) ->
     let hash = Hash::ALL.into_iter().find(|hash| Some(hash.name()) == algorithm).unwrap_or_default();
     let digest = DigestOptions { hash, super_digest: None }.identity(&auth);
 
-    let common =
-        "tickTime=2000 initLimit=10 syncLimit=5 4lw.commands.whitelist=* reconfigEnabled=true standaloneEnabled=false";
+    let common = "tickTime=2000 initLimit=10 syncLimit=5 4lw.commands.whitelist=* reconfigEnabled=true \
+        standaloneEnabled=false enforceQuota=true";
     let mut lines: Vec<String> = common.split(' ').map(str::to_owned).collect();
     lines.push(format!("DigestAuthenticationProvider.superDigest={digest}"));
     lines.extend((1..=servers).map(|id| format!("server.{id}={}", line(first, id))));

@@ -5,8 +5,8 @@
 //! and process id. A member counts as running if the process with that id was started with that configuration.
 //!
 //! **Not here**: a single member (`local`, `remote`), the order and the waits of a rolling restart (`roll`) and of a
-//! change of members (`change`), how clients are spread over the members (`spread`), and moving the leader
-//! (`leadership`).
+//! change of members (`change`), how clients are spread over the members (`spread`), moving the leader
+//! (`leadership`), and the recovery from a lost quorum (`recover`).
 
 #![expect(clippy::disallowed_methods, reason = "waiting for processes needs a clock")]
 
@@ -16,6 +16,7 @@ mod deployment;
 mod leadership;
 mod local;
 mod probe;
+mod recover;
 pub(crate) mod remote;
 mod roll;
 mod spread;
@@ -103,6 +104,9 @@ enum Action {
         #[command(flatten)]
         options: ChangeOptions,
     },
+    /// After a majority is lost for good, make the surviving servers the voters; writes that only the lost ones had are
+    /// lost
+    Recover(recover::Options),
 }
 
 /// Which ensemble is changed, and by whom.
@@ -226,7 +230,7 @@ impl AdminTargets {
 #[derive(Debug, Args)]
 pub(crate) struct AdminOptions {
     /// The port of the admin servers of --hosts
-    #[arg(long, value_name = "PORT", default_value_t = 8080)]
+    #[arg(long, value_name = "PORT", default_value_t = remote::DEFAULT_ADMIN_PORT)]
     admin_port: u16,
     /// A command that connects its standard input and output with the admin server of a member of --hosts, for example
     /// 'ssh -W localhost:8080 {host}'. By default, the admin server listens only on localhost
@@ -276,6 +280,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         Action::Roll(options) => roll(options, out),
         Action::MoveLeader { target, ensemble } => move_leader(ensemble, *target, out),
         Action::Spread(options) => spread(options, out),
+        Action::Recover(options) => recover::run(options, out),
         Action::Status(location) => status(&members(&location.dir)?, out),
         Action::Add { new, observer, joiner, options } => change(options, joiner, out)?.add(new.as_ref(), *observer),
         Action::Remove { old, options } => {

@@ -14,7 +14,7 @@ use corral_net::Endpoint;
 use corral_net::client::{ClientError, endpoints, resolve};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::ErrorKind;
-use std::net::{Ipv6Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::process::{Child, Command, Stdio};
 use std::str::FromStr;
 use std::time::{Duration, Instant};
@@ -77,6 +77,8 @@ pub(super) struct Remote {
     old: Option<Witness>,
 }
 
+pub(super) const DEFAULT_ADMIN_PORT: u16 = 8080;
+
 /// Where the admin server of a member is, and who queries it.
 #[derive(Clone, Debug)]
 pub(crate) struct AdminEndpoint {
@@ -102,6 +104,24 @@ impl AdminEndpoint {
             }
         };
         Ok(Admin { route, identity: self.identity.clone() })
+    }
+
+    /// Like [`AdminEndpoint::of`], but it also tries loopback if `host` is this machine, and prefers the port that the
+    /// member has `reported` to the default one. Another server may answer, so it is only for commands that notice
+    /// that.
+    pub(crate) fn search(&self, host: &Host, reported: Option<u16>) -> Result<Admin, String> {
+        let port = reported.filter(|_| self.port == DEFAULT_ADMIN_PORT).unwrap_or(self.port);
+        let mut admin = AdminEndpoint { port, ..self.clone() }.of(host)?;
+        let Route::Direct(addresses) = &mut admin.route else { return Ok(admin) };
+
+        // Only an address of this machine can be bound.
+        if addresses.iter().any(|address| UdpSocket::bind((address.ip(), 0)).is_ok()) {
+            let loopback = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
+            if !addresses.contains(&loopback) {
+                addresses.push(loopback);
+            }
+        }
+        Ok(admin)
     }
 }
 

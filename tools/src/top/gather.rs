@@ -6,6 +6,7 @@
 //!
 //! **Invariants**: no member counts twice. A note says whose clients are missing from the load.
 
+use crate::ensemble::admin::Admin;
 use crate::ensemble::remote::{AdminEndpoint, Host};
 use corral_net::client::{endpoints, four_letter_word, resolve};
 use corral_net::srvr::Srvr;
@@ -37,6 +38,9 @@ pub(super) struct View {
     /// The number of members that have answered at all.
     #[serde(skip)]
     pub(super) reached: usize,
+    /// Whether any member serves clients.
+    #[serde(skip)]
+    pub(super) is_served: bool,
     /// The number of members whose clients the load covers.
     pub(super) members_in_load: usize,
     /// A member is about to know the recent growth of the tree.
@@ -112,9 +116,15 @@ impl Members {
         Err(last_error)
     }
 
+    /// The admin server of a member. One that has the word `tops` says on which port that is.
+    pub(super) fn admin_of(&self, host: &Host) -> Result<Admin, String> {
+        let endpoint = if self.admin.has_tunnel() { None } else { self.srvr(host).ok() };
+        let reported = endpoint.and_then(|(endpoint, _)| word_overview(&endpoint)?.admin_port);
+        self.admin.search(host, reported)
+    }
+
     fn overview(&self, host: &Host, endpoint: &Endpoint) -> Result<Overview, String> {
-        let word = four_letter_word(endpoint, FourLetterWords::TOP, OVERVIEW_TIMEOUT);
-        if let Ok(overview) = serde_json::from_str(&word.unwrap_or_default()) {
+        if let Some(overview) = word_overview(endpoint) {
             return Ok(overview);
         }
 
@@ -127,7 +137,7 @@ impl Members {
     }
 
     fn admin_overview(&self, host: &Host) -> Result<Overview, AdminFailure> {
-        let admin = self.admin.of(host).map_err(AdminFailure::Unsuitable)?;
+        let admin = self.admin.search(host, None).map_err(AdminFailure::Unsuitable)?;
         let response = admin.route.send("GET /commands/top", &[], "", OVERVIEW_TIMEOUT);
 
         match serde_json::from_value::<Overview>(response.map_err(AdminFailure::Unreachable)?.fields) {
@@ -138,6 +148,10 @@ impl Members {
             _ => Err(AdminFailure::Unsuitable("lacks the command top; upgrade it, or check --admin-port".to_owned())),
         }
     }
+}
+
+fn word_overview(endpoint: &Endpoint) -> Option<Overview> {
+    serde_json::from_str(&four_letter_word(endpoint, FourLetterWords::TOP, OVERVIEW_TIMEOUT).ok()?).ok()
 }
 
 fn merge(mut answers: Vec<Answer>) -> View {
@@ -157,7 +171,7 @@ fn merge(mut answers: Vec<Answer>) -> View {
             Ok(overview) => {
                 counted.push(overview.server_id);
                 view.awaits_tree |= status.role.serves();
-                add_overview(&mut view.overview, overview, status);
+                add_overview(&mut view.overview, overview, status, &counted);
             }
             Err(why) => {
                 view.notes.push(format!("{} {why}", status.host));
@@ -166,18 +180,18 @@ fn merge(mut answers: Vec<Answer>) -> View {
         }
     }
 
-    let Overview { members, verdict, tree, .. } = &mut view.overview;
+    let Overview { members, verdict, reported, tree, .. } = &mut view.overview;
     add_others(members, &counted, others);
-    *verdict = Verdict::of(members);
+    *verdict = Verdict::of(members, reported);
+    view.is_served = members.iter().any(|member| member.role.serves());
     if let Some(difference) = disagreement {
         view.notes.push(format!("{difference}; check --hosts and their server lines"));
         if verdict.is_healthy == Some(true) {
-            let text = "No problem is visible, but the hosts list different members.".to_owned();
-            *verdict = Verdict { is_healthy: None, text };
+            *verdict = Verdict::without_findings(None, "No problem is visible, but the hosts list different members.");
         }
     } else if counted.is_empty() && verdict.is_healthy == Some(true) {
-        let text = "The listed servers serve clients, but their latency and any other members are unknown.".to_owned();
-        *verdict = Verdict { is_healthy: None, text };
+        let text = "The listed servers serve clients, but their latency and any other members are unknown.";
+        *verdict = Verdict::without_findings(None, text);
     }
 
     view.members_in_load = counted.len();
@@ -208,7 +222,7 @@ fn agreed_role(leaders: Role, own: Role) -> Role {
     if leaders == Role::Missing && own.serves() { leaders } else { own }
 }
 
-fn add_overview(all: &mut Overview, mut one: Overview, status: MemberStatus) {
+fn add_overview(all: &mut Overview, mut one: Overview, status: MemberStatus, counted: &[Option<i64>]) {
     // A server can follow before it is a member.
     if one.members.iter().all(|member| member.id != one.server_id) {
         one.members.push(MemberStatus { id: one.server_id, ..status.clone() });
@@ -236,6 +250,11 @@ fn add_overview(all: &mut Overview, mut one: Overview, status: MemberStatus) {
             *known = member;
         }
     }
+
+    // A member's own report has the details, and is newer than what it has told the others.
+    all.reported.retain(|finding| finding.server_id != one.server_id);
+    let is_own_or_new = |id| id == one.server_id || !counted.contains(&id);
+    all.reported.extend(one.reported.into_iter().filter(|finding| is_own_or_new(finding.server_id)));
 
     if let Some(load) = &one.load {
         all.load.get_or_insert_default().merge(load);
@@ -312,12 +331,12 @@ mod tests {
 
         let rows: Vec<_> = view.overview.members.iter().map(|member| (member.id.unwrap(), &*member.host)).collect();
         assert_eq!(rows, [(1, "same:1"), (2, "same:2"), (3, "same:3")]);
-        assert_eq!(view.overview.verdict.text, "Server 2 cannot be reached.");
+        assert_eq!(view.overview.verdict.text, "Clients are served, but server 2 cannot be reached.");
         assert_eq!(view.overview.load.unwrap().per_second.reads, 10.0);
         assert_eq!(view.notes.len(), 3);
 
         let view = merge(vec![answer(2, Role::Unreachable, None), answer(3, Role::Leader, None)]);
-        assert_eq!(view.overview.verdict.text, "The server at same:2 cannot be reached.");
+        assert_eq!(view.overview.verdict.text, "Clients are served, but the server at same:2 cannot be reached.");
     }
 
     /// Regression: both ensembles were called healthy.
@@ -328,7 +347,9 @@ mod tests {
 
         let leader = answer(3, Role::Leader, Some([Role::Missing, Role::Follower, Role::Leader]));
         let stranger = answer(1, Role::Follower, Some([Role::Follower, Role::Follower, Role::Leader]));
-        assert_eq!(merge(vec![stranger, leader]).overview.verdict.text, "Server 1 is not connected to the leader.");
+        assert!(
+            merge(vec![stranger, leader]).overview.verdict.text.ends_with("server 1 is not connected to the leader.")
+        );
     }
 
     #[test]
@@ -350,7 +371,7 @@ mod tests {
         assert!(foreign.notes[0].starts_with("same:3 and same:2 disagree about server 1;"));
 
         let alias = with_lists(Role::Missing, ["localhost:1", "b:1", "c:1"]);
-        assert_eq!(alias.overview.verdict.text, "Server 1 is not connected to the leader.");
+        assert!(alias.overview.verdict.text.ends_with("server 1 is not connected to the leader."));
     }
 
     #[test]

@@ -30,6 +30,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Options of `corral-tool top`.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Exit codes: 0 success; 1 no member serves clients, or the command has failed; 2 invalid input")]
 pub struct Options {
     /// The client addresses of all members
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', default_value = "localhost:2181")]
@@ -37,6 +38,9 @@ pub struct Options {
     /// Print one JSON object. Otherwise a terminal gets a live view, and a pipe one report
     #[arg(long, group = "action")]
     json: bool,
+    /// Print one report, and exit with code 1 unless all members are known to be healthy
+    #[arg(long, conflicts_with_all = ["end_session", "close_connection"])]
+    fail_if_unhealthy: bool,
     /// End this session as if it had expired, which removes its ephemeral nodes and watches
     #[arg(long, value_name = "SESSION", value_parser = session_id, allow_negative_numbers = true, group = "action")]
     end_session: Option<SessionId>,
@@ -56,7 +60,7 @@ fn session_id(text: &str) -> Result<SessionId, &'static str> {
 /// Runs the command.
 ///
 /// # Errors
-/// No member can be reached, or none carries out the order.
+/// No member serves, none carries out the order, or the ensemble is not as healthy as the options require.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let security = options.client.security().map_err(Failure::Usage)?;
     let mut hosts = options.hosts.clone();
@@ -77,18 +81,20 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     if view.reached == 0 {
         return Err(Failure::Failed(format!("{}; check --hosts", printable(&view.notes.join("; ")))));
     }
-    if !options.json && std::io::stdout().is_terminal() {
+    if !options.json && !options.fail_if_unhealthy && std::io::stdout().is_terminal() {
         return Ok(live::show(members, view, REFRESH)?);
     }
 
     let view = await_growth(&members, view, warn);
-    if options.json {
-        return Ok(writeln!(out, "{}", printable_json(json!(view)))?);
+    let lines = if options.json { vec![printable_json(json!(view))] } else { render::lines(&view, None) };
+    let printed = writeln!(out, "{}", lines.join("\n"));
+
+    // The verdict counts even if the reader has closed the pipe.
+    let verdict = &view.overview.verdict;
+    if !view.is_served || options.fail_if_unhealthy && verdict.is_healthy != Some(true) {
+        return Err(Failure::Failed(printable(&verdict.text)));
     }
-    for line in render::lines(&view, None) {
-        writeln!(out, "{line}")?;
-    }
-    Ok(())
+    Ok(printed?)
 }
 
 /// A server walks its tree only when somebody looks, and knows the growth after the second walk.
@@ -116,7 +122,7 @@ fn intervene(members: &Members, what: Intervention, session: SessionId) -> Resul
     let mut unreachable = String::new();
     for host in &members.hosts {
         let name = &host.name;
-        let response = match members.admin.of(host).and_then(|admin| admin.post(command, &body, COMMAND_TIMEOUT)) {
+        let response = match members.admin_of(host).and_then(|admin| admin.post(command, &body, COMMAND_TIMEOUT)) {
             Ok(response) => response,
             Err(why) => {
                 unreachable = format!("{name} {why}; run this on a member, or use --admin-port or --admin-via");

@@ -8,9 +8,11 @@ use corral_server::admin::overview::Table;
 use corral_table::{elided, printable, truncated, width, wrapped};
 
 /// What the columns with numbers take at most in a table of sessions.
-const NUMBERS_WIDTH: usize = 37;
+const NUMBERS_WIDTH: usize = 40;
 /// Room for a session id, and for the ellipsis that replaces its details.
 const NAME_WIDTH_MIN: usize = 20;
+/// A long path in a note is shortened, because it would widen the whole table.
+const NOTE_WIDTH_MAX: usize = 100;
 
 /// The space on a terminal.
 #[derive(Clone, Copy)]
@@ -24,6 +26,7 @@ pub(super) struct Limits {
 pub(super) fn lines(view: &View, limits: Option<Limits>) -> Vec<String> {
     let overview = &view.overview;
     let mut lines = vec![printable(&overview.verdict.text)];
+    lines.extend(overview.verdict.details().iter().map(|sentence| printable(sentence)));
     lines.extend(aligned(&[overview.member_table()], limits.map(|limits| Limits { rows: usize::MAX, ..limits })));
     lines.extend(view.notes.iter().map(|note| format!("Note: {}.", printable(note))));
 
@@ -63,6 +66,9 @@ fn aligned(tables: &[Table], limits: Option<Limits>) -> Vec<String> {
                 .map_or(usize::MAX, |limits| limits.width.saturating_sub(NUMBERS_WIDTH + width(&row.name)).max(1));
             let name = format!("{} {}", row.name, truncated(&printable(&row.detail), detail_max));
             text.row(name.trim(), &row.cells);
+            if !row.note.is_empty() {
+                text.row(&format!("  {}", elided(&printable(&row.note), NOTE_WIDTH_MAX)), [""; 0]);
+            }
         }
     }
 

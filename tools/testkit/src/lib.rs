@@ -76,6 +76,7 @@ pub mod slow_disk;
 pub mod sockets;
 pub mod ssh_hosts;
 pub mod stub;
+pub mod subtrees;
 pub mod suites;
 pub mod tls;
 pub mod volumes;

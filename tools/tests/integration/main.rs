@@ -33,5 +33,7 @@ mod shell;
 mod sim;
 mod snapshot;
 mod startup;
+mod subtree;
+mod survivors;
 mod tidy;
 mod top;

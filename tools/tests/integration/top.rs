@@ -4,7 +4,7 @@ use corral_proto::Request;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::operator::{assert_expired, enable_admin};
 use corral_testkit::output::{Run, run};
-use corral_testkit::{connect, get};
+use corral_testkit::{connect, eventually, get};
 use serde_json::Value;
 use std::process::Command;
 
@@ -31,7 +31,7 @@ fn the_members_are_merged_and_their_clients_text_stays_text() {
     });
 
     let report = top(&["--hosts", &hosts]).expect_success();
-    assert!(report.starts_with("Server 1 cannot be reached"), "{report}");
+    assert!(report.starts_with("Clients are served, but server 1 cannot be reached"), "{report}");
     assert!(report.contains("The clients of 2 of 3 members"), "{report}");
     assert!(report.contains(r"/\u{1b}[2J\u{202e}\n"), "{report}");
     assert!(!report.contains(['\u{1b}', '\u{202e}']), "{report:?}");
@@ -41,8 +41,13 @@ fn the_members_are_merged_and_their_clients_text_stays_text() {
     assert_eq!(json["load"]["paths"][0]["name"], path);
     assert_eq!(json["load"]["sessions"].as_array().unwrap().len(), 2);
 
+    assert!(top(&["--hosts", &hosts, "--fail-if-unhealthy"]).expect_exit(1).contains("server 1 cannot be reached"));
     top(&["--hosts", &hosts, "--end-session", &client.session().id.to_string()]).expect_success();
     assert_expired(client);
     assert!(top(&["--end-session", "bob"]).expect_exit(2).contains("expected a session id"));
     assert!(top(&["--hosts", &ensemble.address(1).to_string()]).expect_exit(1).contains("check --hosts"));
+
+    ensemble.kill(3);
+    let outage = eventually("no member serves", || Some(top(&["--hosts", &hosts])).filter(|run| run.code == Some(1)));
+    assert!(outage.out.starts_with("Clients are not served: there is no leader; server 1 cannot be"), "{outage:?}");
 }

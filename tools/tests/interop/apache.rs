@@ -9,6 +9,7 @@ use corral_proto::{AclList, Stat};
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use corral_testkit::output::{Run, run};
 use corral_testkit::ports::Ports;
+use corral_testkit::subtrees::Sample;
 use corral_testkit::zookeeper::{Release, Standalone};
 use corral_testkit::{Server, WAIT_MAX, http, temp_dir};
 use std::collections::BTreeMap;
@@ -261,4 +262,16 @@ fn a_check_hides_passwords_and_accepts_a_standalone_servers_own_line() {
         assert!(!found.out.contains("secret"), "{found:#?}");
         assert!(!found.out.contains("is not in the list"), "{found:#?}");
     }
+}
+
+#[test]
+fn a_subtree_is_restored_into_zookeeper() {
+    let dir = temp_dir();
+    let target = Standalone::start(Release::V3_9, &dir.path().join("data"), "", &[]);
+    let sample = Sample::new(1_000);
+
+    assert!(
+        sample.restore(target.address, "--apply --auth operator:x").expect_success().contains("Restored 1007 nodes.")
+    );
+    sample.assert_restored(target.address);
 }

@@ -109,7 +109,7 @@ fn the_operator_finds_and_ends_three_incidents() {
         let leaker = scope.spawn(|| keep_doing(leaker, &stop, leak));
         let innocent = scope.spawn(|| keep_doing(innocent, &stop, |client, _| set(client, "/search", b"up").is_ok()));
 
-        let slow = "Server 1 is slow, because its log disk takes";
+        let slow = "The writes of some clients are slow: server 1 is slow, because its log disk takes";
         let shows_leak = |report: &String| first_row(report, ["GROWING", "NODES"]) == Some(LEAK);
         let report = eventually("top shows the leak", || Some(top(&ensemble)).filter(shows_leak));
         println!("{report}");
@@ -136,6 +136,6 @@ fn the_operator_finds_and_ends_three_incidents() {
 
     // The section says to stop the slow member.
     ensemble.kill(1);
-    assert!(top(&ensemble).starts_with("Server 1 cannot be reached."));
-    check_page(&mut browser, &ensemble, 2, "missing", &["Server 1 is not connected to the leader."]);
+    assert!(top(&ensemble).starts_with("Clients are served, but server 1 cannot be reached."));
+    check_page(&mut browser, &ensemble, 2, "missing", &["but server 1 is not connected to the leader."]);
 }

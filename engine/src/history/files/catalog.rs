@@ -321,6 +321,12 @@ pub const ENTRIES: &[Entry] = &[
         purpose: "A member list that was stored with other data",
     },
     Entry {
+        names: &["before-recovery-*"],
+        locations: &[DataDir],
+        class: Class::Quarantined,
+        purpose: "The configuration, the epochs and the member list from before `corral-tool ensemble recover`",
+    },
+    Entry {
         names: &["version-2.imported-*"],
         locations: HOMES,
         class: Class::Quarantined,

@@ -56,6 +56,11 @@ impl Replica {
         self.attachments.connection(session).or_else(|| self.local_sessions.connection(session))
     }
 
+    /// Returns true if this session is open, and known only to this member.
+    pub fn has_local_session(&self, session: SessionId) -> bool {
+        self.local_sessions.timeout(session).is_some()
+    }
+
     /// See [`ZabPeer::transfer_leadership`](corral_zab::ZabPeer::transfer_leadership).
     ///
     /// # Errors

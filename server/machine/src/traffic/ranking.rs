@@ -3,8 +3,10 @@
 //! **Invariant**: a list has whatever causes `SHARE_MIN` of a measure, up to `ROWS_MAX` rows. So merging the lists of
 //! all members misses at most that share.
 
-use super::reservoir::Second;
+use super::activity::{Activity, Doing};
+use super::reservoir::{self, Second};
 use crate::stages::client::Client;
+use corral_proto::SessionId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +16,10 @@ const SHARE_MIN: f64 = 0.002;
 const ROWS_MAX: usize = 1500;
 /// A list has this many rows even if the load is spread evenly.
 const ROWS_MIN: usize = 10;
+/// What a client does now is measured over this many whole seconds, and the current one.
+pub const RECENT_SECONDS: u64 = 5;
+/// The size of a watch event without its path.
+const EVENT_BYTES: usize = 32;
 
 /// What is counted. Each operation of a multi counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,25 +37,42 @@ impl Measure {
     pub const ALL: [Measure; 3] = [Measure::Reads, Measure::Writes, Measure::Bytes];
 }
 
-/// Each [`Measure`] per second.
+/// Each [`Measure`] per second, and what is a part of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 #[expect(missing_docs, reason = "the measures describe them")]
 pub struct Rates {
     pub reads: f64,
     pub writes: f64,
     pub bytes: f64,
+    /// Watch events, which otherwise count only as bytes.
+    pub events: f64,
+    /// The writes that are handshakes for a new session.
+    pub new_sessions: f64,
 }
 
 impl Rates {
-    fn only(measure: Measure, rate: f64) -> Rates {
+    fn of_sample(measure: Measure, activity: Activity, path: &str, rate: f64) -> Rates {
         let [reads, writes, bytes] = Measure::ALL.map(|other| if other == measure { rate } else { 0.0 });
-        Rates { reads, writes, bytes }
+        Rates {
+            reads,
+            writes,
+            bytes,
+            events: if activity == Activity::Event { bytes / (EVENT_BYTES + path.len()) as f64 } else { 0.0 },
+            new_sessions: if activity == Activity::NewSession { writes } else { 0.0 },
+        }
     }
 
     fn add(&mut self, other: Rates) {
         self.reads += other.reads;
         self.writes += other.writes;
         self.bytes += other.bytes;
+        self.events += other.events;
+        self.new_sessions += other.new_sessions;
+    }
+
+    fn operations(&self) -> f64 {
+        self.reads + self.writes + self.events
     }
 
     /// The shares of `total`, in the order of [`Measure::ALL`].
@@ -79,6 +102,18 @@ pub struct Busy<K> {
     pub name: K,
     /// Its load.
     pub per_second: Rates,
+    /// What it does now. `None` for a path.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub now: Option<Doing>,
+}
+
+/// One sample, as a rate over the whole window.
+struct Observation<'a> {
+    client: &'a Client,
+    activity: Activity,
+    path: &'a str,
+    rates: Rates,
+    is_recent: bool,
 }
 
 /// The load of about the last minute. The lists begin with the largest share of any measure.
@@ -99,17 +134,29 @@ pub struct Load {
 }
 
 impl Load {
-    pub(super) fn of(samples: &[Vec<Arc<Second>>; 3], window: Duration) -> Load {
-        let seconds = window.as_secs_f64().max(1.0);
+    pub(super) fn of(samples: &[Vec<(u64, Arc<Second>)>; 3], now: Duration) -> Load {
+        let seconds = reservoir::window(now).as_secs_f64().max(1.0);
+        let first_recent = now.as_secs().saturating_sub(RECENT_SECONDS);
+        let recent_seconds = (now - Duration::from_secs(first_recent)).as_secs_f64().max(1.0);
+
+        let mut all = Vec::new();
         let mut total = Rates::default();
-        let mut clients: BTreeMap<&Client, Rates> = BTreeMap::new();
         let mut paths: BTreeMap<&str, Rates> = BTreeMap::new();
         for measure in Measure::ALL {
-            for (client, path, weight) in samples[measure as usize].iter().flat_map(|second| second.iter()) {
-                let rates = Rates::only(measure, f64::from(weight) / seconds);
-                total.add(rates);
-                clients.entry(client).or_default().add(rates);
-                paths.entry(path).or_default().add(rates);
+            for (at, second) in &samples[measure as usize] {
+                for (sample, path, weight) in second.iter() {
+                    let activity = sample.activity;
+                    let rates = Rates::of_sample(measure, activity, path, f64::from(weight) / seconds);
+                    total.add(rates);
+                    paths.entry(path).or_default().add(rates);
+                    all.push(Observation {
+                        client: &sample.client,
+                        activity,
+                        path,
+                        rates,
+                        is_recent: *at >= first_recent,
+                    });
+                }
             }
         }
         paths.remove("");
@@ -117,61 +164,105 @@ impl Load {
         let paths = Vec::from_iter(paths);
         let mut subtrees = Vec::new();
         find_subtrees(&paths, 1, &total, &mut subtrees);
-        let addresses = summed(clients.iter().map(|(client, rates)| (&*client.address, *rates)));
-        Load {
-            seconds,
-            per_second: total,
-            sessions: ranked(by_session(clients), &total),
-            addresses: ranked(addresses, &total),
-            paths: ranked(paths, &total),
-            subtrees: ranked(subtrees, &total),
-        }
+        let of_paths = |rows: &[(&str, Rates)]| {
+            let rows = ranked(rows.to_vec(), |(_, rates)| rates, &total);
+            rows.into_iter().map(|(path, per_second)| Busy { name: path.to_owned(), per_second, now: None }).collect()
+        };
+
+        let clients = Clients { total, recent_scale: seconds / recent_seconds };
+        let addresses = clients.rank(&mut all, |client| &client.address, |client| client.address.clone());
+        // A refused handshake has no session.
+        let no_session = SessionId::NONE.to_string();
+        all.retain(|observation| observation.client.session != no_session);
+        let sessions = clients.rank(&mut all, |client| &client.session, Client::clone);
+
+        Load { seconds, per_second: total, sessions, addresses, paths: of_paths(&paths), subtrees: of_paths(&subtrees) }
     }
 
     /// Adds the load of another member.
     pub fn merge(&mut self, other: &Load) {
-        fn both<'a, K: Ord>(one: &'a [Busy<K>], other: &'a [Busy<K>]) -> BTreeMap<&'a K, Rates> {
-            summed(one.iter().chain(other).map(|busy| (&busy.name, busy.per_second)))
-        }
-
         self.seconds = self.seconds.max(other.seconds);
         self.per_second.add(other.per_second);
+
         let total = &self.per_second;
-        self.sessions = ranked(by_session(both(&self.sessions, &other.sessions)), total);
-        self.addresses = ranked(both(&self.addresses, &other.addresses), total);
-        self.paths = ranked(both(&self.paths, &other.paths), total);
-        self.subtrees = ranked(both(&self.subtrees, &other.subtrees), total);
+        merge_rows(&mut self.sessions, &other.sessions, |client| &client.session, total);
+        merge_rows(&mut self.addresses, &other.addresses, String::as_str, total);
+        merge_rows(&mut self.paths, &other.paths, String::as_str, total);
+        merge_rows(&mut self.subtrees, &other.subtrees, String::as_str, total);
     }
 }
 
-fn summed<K: Ord>(rows: impl Iterator<Item = (K, Rates)>) -> BTreeMap<K, Rates> {
-    let mut sums: BTreeMap<K, Rates> = BTreeMap::new();
-    for (key, rates) in rows {
-        sums.entry(key).or_default().add(rates);
-    }
-    sums
+/// Ranks sessions or addresses.
+struct Clients {
+    total: Rates,
+    /// Turns the rate of recent samples over the whole window into their current rate.
+    recent_scale: f64,
 }
 
-/// Merges the rows of a session from before and after its authentication. The latter sorts last, and gives the name.
-fn by_session(clients: BTreeMap<&Client, Rates>) -> Vec<(&Client, Rates)> {
-    let mut sessions: Vec<(&Client, Rates)> = Vec::new();
-    for (client, mut rates) in clients {
-        if let Some((_, earlier)) = sessions.pop_if(|(last, _)| last.session == client.session) {
-            rates.add(earlier);
+impl Clients {
+    /// A session has a description from before and one from after its authentication. The latter sorts last, and is
+    /// the one that `name` gets.
+    fn rank<K>(&self, all: &mut [Observation<'_>], key: fn(&Client) -> &str, name: fn(&Client) -> K) -> Vec<Busy<K>> {
+        all.sort_by_key(|observation| (key(observation.client), observation.client));
+        let groups = all.chunk_by(|one, other| key(one.client) == key(other.client));
+        let groups = Vec::from_iter(groups.map(|group| (group, summed(group.iter().map(|it| it.rates)))));
+
+        let row = |(group, per_second): (&[Observation<'_>], Rates)| Busy {
+            name: name(group[group.len() - 1].client),
+            per_second,
+            now: Some(self.doing(group)),
+        };
+        ranked(groups, |(_, rates)| rates, &self.total).into_iter().map(row).collect()
+    }
+
+    fn doing(&self, group: &[Observation<'_>]) -> Doing {
+        let recent = summed(group.iter().filter(|it| it.is_recent).map(|it| it.rates)).operations();
+        // Writes count extra, because they are what makes a tree grow.
+        let share_of = |rates: Rates| {
+            share(rates.operations(), self.total.operations())
+                + share(rates.bytes, self.total.bytes)
+                + share(rates.writes, self.total.writes) / 4.0
+        };
+        let considered = group.iter().filter(|it| it.is_recent || recent == 0.0);
+        Doing::of(recent * self.recent_scale, considered.map(|it| (it.activity, it.path, share_of(it.rates))))
+    }
+}
+
+fn summed(all: impl Iterator<Item = Rates>) -> Rates {
+    let mut sum = Rates::default();
+    for rates in all {
+        sum.add(rates);
+    }
+    sum
+}
+
+/// Of two names with the same key, the one that sorts last is kept.
+fn merge_rows<K: Ord + Clone>(rows: &mut Vec<Busy<K>>, more: &[Busy<K>], key: fn(&K) -> &str, total: &Rates) {
+    let mut all = std::mem::take(rows);
+    all.extend_from_slice(more);
+    all.sort_by(|one, other| (key(&one.name), &other.name).cmp(&(key(&other.name), &one.name)));
+
+    all.dedup_by(|later, kept| {
+        if key(&later.name) != key(&kept.name) {
+            return false;
         }
-        sessions.push((client, rates));
-    }
-    sessions
+
+        kept.per_second.add(later.per_second);
+        match (&mut kept.now, later.now.take()) {
+            (Some(now), Some(other)) => now.merge(&other),
+            (now, other) => *now = now.take().or(other),
+        }
+        true
+    });
+    *rows = ranked(all, |busy| &busy.per_second, total);
 }
 
-fn ranked<'a, K>(rows: impl IntoIterator<Item = (&'a K, Rates)>, total: &Rates) -> Vec<Busy<K::Owned>>
-where
-    K: ToOwned + ?Sized + 'a,
-{
-    let mut rows: Vec<_> = rows.into_iter().map(|(name, rates)| (rates.largest_share(total), name, rates)).collect();
-    rows.sort_by(|(one, ..), (other, ..)| other.total_cmp(one));
-    rows.truncate(rows.partition_point(|(share, ..)| *share >= SHARE_MIN).clamp(ROWS_MIN, ROWS_MAX));
-    rows.into_iter().map(|(_, name, per_second)| Busy { name: name.to_owned(), per_second }).collect()
+/// Sorts rows by their largest share, and drops the negligible ones.
+fn ranked<R>(mut rows: Vec<R>, rates: impl Fn(&R) -> &Rates, total: &Rates) -> Vec<R> {
+    let share = |row: &R| rates(row).largest_share(total);
+    rows.sort_by(|one, other| share(other).total_cmp(&share(one)));
+    rows.truncate(rows.partition_point(|row| share(row) >= SHARE_MIN).clamp(ROWS_MIN, ROWS_MAX));
+    rows
 }
 
 /// Finds the busy subtrees in sorted `paths` whose first `common` bytes are equal. Paths are short, which bounds the
@@ -182,10 +273,7 @@ fn find_subtrees<'a>(paths: &[(&'a str, Rates)], common: usize, total: &Rates, f
         let (first, _) = group[0];
         let Some(root) = next_ancestor(first) else { continue };
 
-        let mut sum = Rates::default();
-        for (_, rates) in group {
-            sum.add(*rates);
-        }
+        let sum = summed(group.iter().map(|(_, rates)| *rates));
         if sum.largest_share(total) >= SHARE_MIN {
             found.push((root, sum));
             find_subtrees(group, root.len() + 1, total, found);

@@ -9,6 +9,7 @@
 //!
 //! **Invariants**: the capacity is never exceeded. The threshold of a second only rises.
 
+use super::activity::Activity;
 use crate::stages::client::Client;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -36,6 +37,7 @@ pub(super) fn window(now: Duration) -> Duration {
 pub(super) struct Sample {
     pub(super) priority: f32,
     pub(super) weight: f32,
+    pub(super) activity: Activity,
     pub(super) client: Arc<Client>,
 }
 
@@ -70,11 +72,9 @@ impl Second {
         dropped
     }
 
-    /// The client and the path of each sample, and the weight that it stands for. An operation may have no path.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Client, &str, f32)> {
-        self.samples
-            .iter()
-            .map(|(sample, path)| (&*sample.client, &self.paths[path.clone()], sample.weight.max(self.threshold)))
+    /// Each sample with its path, and the weight that it stands for. An operation may have no path.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Sample, &str, f32)> {
+        self.samples.iter().map(|(sample, path)| (sample, &self.paths[path.clone()], sample.weight.max(self.threshold)))
     }
 }
 
@@ -124,7 +124,7 @@ impl Reservoir {
     }
 
     /// The seconds of the window that ends at `now`.
-    pub(super) fn read(&self, now: Duration) -> Vec<Arc<Second>> {
-        self.seconds.range(oldest_second(now.as_secs())..).map(|(_, second)| second.clone()).collect()
+    pub(super) fn read(&self, now: Duration) -> Vec<(u64, Arc<Second>)> {
+        self.seconds.range(oldest_second(now.as_secs())..).map(|(at, second)| (*at, second.clone())).collect()
     }
 }

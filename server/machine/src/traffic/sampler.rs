@@ -5,9 +5,11 @@
 //!
 //! **Invariant**: a core waits for the shared samples only when `PENDING_MAX` of its own have queued up.
 
+use super::activity::Activity;
 use super::ranking::{Load, Measure};
-use super::reservoir::{self, Reservoir, Sample};
+use super::reservoir::{Reservoir, Sample};
 use crate::stages::client::Client;
+use corral_proto::OpCode;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -57,7 +59,21 @@ impl Samples {
     /// The load of the minute before `now`. This takes some milliseconds, so it is not for a core.
     pub fn load(&self, now: Duration) -> Load {
         let samples = Measure::ALL.map(|measure| self.0.lock()[measure as usize].read(now));
-        Load::of(&samples, reservoir::window(now))
+        Load::of(&samples, now)
+    }
+}
+
+/// What a client has done or was sent, and on which path.
+#[derive(Clone, Copy)]
+pub(crate) struct Operation<'a> {
+    pub(crate) activity: Activity,
+    pub(crate) path: &'a [u8],
+}
+
+impl Operation<'_> {
+    #[inline(always)]
+    pub(crate) fn request(op: OpCode, path: &[u8]) -> Operation<'_> {
+        Operation { activity: Activity::Request(op), path }
     }
 }
 
@@ -147,7 +163,8 @@ impl Sampler {
     }
 
     /// Offers an operation of a selected request.
-    pub(crate) fn offer(&mut self, selected: Selected, weight: usize, client: &Arc<Client>, path: &[u8]) {
+    pub(crate) fn offer(&mut self, selected: Selected, weight: usize, client: &Arc<Client>, what: Operation<'_>) {
+        let Operation { activity, path } = what;
         let Selected { measure, scale } = selected;
         let stream = &mut self.streams[measure as usize];
         let weight = weight as f32 * scale;
@@ -158,7 +175,7 @@ impl Sampler {
             return;
         }
 
-        let sample = Sample { priority, weight: weight.max(stream.weight_min), client: client.clone() };
+        let sample = Sample { priority, weight: weight.max(stream.weight_min), activity, client: client.clone() };
         match self.shared.0.try_lock() {
             Some(mut reservoirs) => {
                 stream.threshold = reservoirs[measure as usize].insert(self.second, sample, &shortened(path));

@@ -1,10 +1,11 @@
 //! Compares the estimates with exact counts.
 
+use super::activity::Activity;
 use super::namespaces::{NAMED_MAX, Names, Namespaces, OTHER};
 use super::ranking::{Busy, Load, Measure};
-use super::sampler::{PATH_BYTES_MAX, Sampler, Samples};
+use super::sampler::{Operation, PATH_BYTES_MAX, Sampler, Samples};
 use crate::stages::client::Client;
-use corral_proto::SessionId;
+use corral_proto::{OpCode, SessionId};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeMap;
@@ -35,7 +36,12 @@ fn worst_error(rate: impl Fn(u64) -> usize, draw: impl Fn(u64, &mut SmallRng) ->
                 if let Some(selected) = core.select(Duration::from_secs(second), measure, weight) {
                     let client = Client::new(SessionId(random.random()), [("ip", &*subtree.to_string())]);
                     let path = format!("/a/b/c/{subtree}/{}", random.random_range(0..1_000_000));
-                    core.offer(selected, weight, &Arc::new(client), path.as_bytes());
+                    core.offer(
+                        selected,
+                        weight,
+                        &Arc::new(client),
+                        Operation::request(OpCode::GetData, path.as_bytes()),
+                    );
                 }
             }
         }
@@ -86,7 +92,7 @@ fn a_light_load_is_exact_whatever_its_paths_and_is_forgotten_after_a_minute() {
     for (user, path) in [("", &b"/a/b"[..]), ("bob", b"/a/b"), ("bob", b"\xff/\xff"), ("bob", b""), ("bob", &slashes)] {
         let client = Arc::new(Client::new(SessionId(1), [("ip", "::1"), ("digest", user)]));
         let selected = sampler.select(now, Measure::Writes, 1).unwrap();
-        sampler.offer(selected, 1, &client, path);
+        sampler.offer(selected, 1, &client, Operation::request(OpCode::SetData, path));
     }
 
     let load = samples.load(now);
@@ -95,6 +101,38 @@ fn a_light_load_is_exact_whatever_its_paths_and_is_forgotten_after_a_minute() {
     assert_eq!((&*load.paths[0].name, load.paths[0].per_second.writes), ("/a/b", 2.0));
     assert!(load.paths.iter().all(|path| path.name.len() <= PATH_BYTES_MAX + "…".len()));
     assert_eq!(samples.load(Duration::from_secs(61)).per_second.writes, 0.0);
+}
+
+#[test]
+fn a_row_says_what_its_client_does_now() {
+    let samples = Samples::new(Samples::CAPACITY);
+    let mut sampler = Sampler::new(samples.clone(), 1);
+    let mut record = |second, (session, address), measure, activity, path: &str, weight| {
+        let client = Arc::new(Client::new(SessionId(session), [("ip", address)]));
+        let selected = sampler.select(Duration::from_secs(second), measure, weight).unwrap();
+        sampler.offer(selected, weight, &client, Operation { activity, path: path.as_bytes() });
+    };
+    for second in 0..30 {
+        let (op, path) =
+            if second < 24 { (OpCode::GetData, "/old".to_owned()) } else { (OpCode::Create, format!("/new/{second}")) };
+        for _ in 0..10 {
+            record(second, (1, "a"), Measure::Reads, Activity::Request(op), &path, 1);
+            record(second, (2, "b"), Measure::Bytes, Activity::Event, "/flag", 37);
+        }
+        let short_lived = (100 + second as i64, "c");
+        record(second, short_lived, Measure::Writes, Activity::NewSession, "", 1);
+        record(second, short_lived, Measure::Reads, Activity::Request(OpCode::GetData), "/config", 1);
+        record(second, (0, "d"), Measure::Writes, Activity::Reconnection, "", 1);
+    }
+
+    let load = samples.load(Duration::from_secs(30));
+    let doing = |address: &str| {
+        let now = load.addresses.iter().find(|row| row.name == address).unwrap().now.clone().unwrap();
+        format!("{:.0}/s {} {}", now.per_second, now.operation, now.path)
+    };
+    assert_eq!(["a", "b", "c"].map(doing), ["10/s create /new/**", "10/s watch events /flag", "2/s new sessions "]);
+    assert_eq!([load.per_second.events, load.per_second.new_sessions].map(f64::round), [10.0, 1.0]);
+    assert!(load.sessions.iter().all(|row| row.name.session != "0x0"));
 }
 
 #[test]

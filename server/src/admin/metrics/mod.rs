@@ -14,7 +14,9 @@ mod apache;
 mod failover;
 mod namespaces;
 
+use super::conditions;
 use super::environment::process;
+use super::health::{self, Verdict};
 use super::report::{ReplicaReport, ServerInfo, ServerReport, TlsReport, VERSION};
 use crate::stages::Stage;
 use crate::stages::distribution::{Distribution, Tally};
@@ -186,6 +188,7 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport) -> Vec<Metric> {
         all.push(text("peer_state", "The role and the phase of the protocol.", &peer_state(replica)));
     }
 
+    all.push(health_conditions(info, report));
     all.extend(clients(report, replica));
     all.extend([
         gauge("pinned_threads", "Threads pinned to a dedicated CPU (cpu.pin).", info.host.processors.len()),
@@ -229,6 +232,17 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport) -> Vec<Metric> {
     all
 }
 
+fn health_conditions(info: &ServerInfo, report: &ServerReport) -> Metric {
+    let (members, reported) = health::members(info, report);
+    let found = Verdict::of(&members, &reported).conditions;
+    let each = conditions::ALL.iter().map(|one| (one.name.to_owned(), found.iter().any(|it| it.is(one)).into()));
+    Metric {
+        name: "health_condition",
+        help: "1 while this server knows that the condition holds for a member of its ensemble.",
+        value: Value::Each("condition", each.collect()),
+    }
+}
+
 fn peer_state(replica: &ReplicaReport) -> String {
     let role = match replica.state {
         Some((PeerState::Leading, _)) => "leading",
@@ -256,6 +270,8 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
         counter("packets_sent", "Replies and events sent.", all.sent),
         counter("bytes_received_count", "Bytes of requests received.", all.received_bytes),
         counter("response_bytes", "Bytes of replies and events sent.", report.sent_bytes()),
+        gauge("max_client_response_size", "Bytes of the largest reply.", all.largest_reply),
+        counter("large_replies", "Replies above 80 % of jute.maxbuffer, the Java client's limit.", all.large_replies),
         counter("watch_bytes", "Bytes of events sent.", all.event_bytes),
         counter("connection_request_count", "Requests to create or resume a client session.", all.handshakes),
         counter("connection_drop_count", "Connections closed by the client.", report.dropped()),

@@ -39,6 +39,7 @@ fn content(columns: &[&str], rows: &[Row]) -> Markup {
                 tr.problem[row.is_problem] {
                     th scope="row" style=[row.share.map(|share| format!("--share:{:.1}%", 100.0 * share))] {
                         bdi { (printable(&row.name)) } " " bdi.detail { (printable(&row.detail)) }
+                        @if !row.note.is_empty() { br; bdi.detail { (printable(&row.note)) } }
                     }
                     @for cell in &row.cells { td { (cell) } }
                 }

@@ -112,6 +112,7 @@ impl Core {
         let mut machine = CoreMachine::new(shared.exchange.clone(), options, driver, tick);
         machine.clients.worker.set_session_passwords(shared.session_passwords.clone());
         machine.clients.worker.share_load(shared.samples.clone(), shared.namespaces.clone());
+        machine.clients.worker.set_client_reply_limit(shared.config.frame_bytes_max as usize);
         machine.clients.worker.set_multi_read_limits(config.multi_read_limits());
 
         let wake_up = &shared.cores[index].wake_up;
@@ -461,7 +462,7 @@ impl Core {
             && let Some(core_zero_io) = &mut self.environment.core_zero_io
         {
             let clients = self.shared.cores.iter().map(|core| core.conns.load(Ordering::Relaxed) as u64).sum();
-            driver.refresh_status(now.uptime, clients);
+            driver.refresh_status(now.uptime, clients, self.shared.health.conditions(now.uptime));
             core_zero_io.start_housekeeping(driver, now);
         }
         self.environment.conns.close_late(&mut self.machine.clients.worker, now);

@@ -54,6 +54,11 @@ impl CalledCore for Inspected<'_> {
         self.machine.driver.as_ref()?.has_global_session(session)
     }
 
+    fn has_ended(&self, session: SessionId) -> bool {
+        let is_local = self.machine.driver.as_ref().is_some_and(|driver| driver.replica.has_local_session(session));
+        self.has_global_session(session) == Some(false) && !is_local
+    }
+
     fn confirm_commit_point(&mut self, request: u64) -> Confirmation {
         match &mut self.machine.driver {
             Some(driver) => driver.confirm_commit_point(self.now, request),

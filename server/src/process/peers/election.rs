@@ -307,6 +307,7 @@ impl ElectionThread {
                 self.accept(now);
             }
 
+            self.shared.health.set_unreachable(self.conns.unreachable(now).collect());
             for event in self.conns.take_events() {
                 self.send_event(event);
             }

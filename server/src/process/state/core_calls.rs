@@ -35,6 +35,8 @@ pub(crate) trait CalledCore {
     fn is_intervention_confirmed(&self) -> bool;
     /// `None` while the member does not serve.
     fn has_global_session(&self, session: SessionId) -> Option<bool>;
+    /// False unless this member serves, and knows neither a global nor a local session with this id.
+    fn has_ended(&self, session: SessionId) -> bool;
     fn confirm_commit_point(&mut self, request: u64) -> Confirmation;
     /// `None` for a standalone server.
     fn leader_view(&self) -> Option<LeaderView>;

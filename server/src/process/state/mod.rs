@@ -7,6 +7,7 @@ pub(super) mod arrivals;
 pub(super) mod background;
 pub(super) mod background_activity;
 pub(super) mod core_calls;
+mod health;
 pub(super) mod lanes;
 pub(super) mod leadership;
 mod listeners;
@@ -40,6 +41,7 @@ use corral_net::WakeUp;
 use corral_net::listener::Listener;
 use corral_net::tls::PeerOptions;
 use crossbeam::queue::{ArrayQueue, SegQueue};
+use health::Health;
 use lanes::{Lane, LaneQueue};
 use login_threads::Logins;
 use mio::Token;
@@ -107,6 +109,7 @@ pub(super) struct ServerState {
     pub(super) surveys: TreeSurveys,
     /// The newest one.
     pub(super) overview: Mutex<Arc<Overview>>,
+    pub(super) health: Health,
     pub(super) info: Mutex<Arc<ServerInfo>>,
 }
 

@@ -2,12 +2,13 @@
 
 use super::ServerState;
 use super::core_calls::CalledCore;
-use crate::admin::health::{MemberStatus, Role, Verdict};
+use crate::admin::health::{self, Verdict};
 use crate::admin::listings::ListingSource;
 use crate::admin::overview::{Overview, SessionUsage};
-use crate::admin::report::{ReplicaReport, ServerInfo};
+use crate::admin::protected::parse_session;
 use crate::admin::usage::ROWS;
 use crate::stages::client::Client;
+use crate::traffic::ranking::Load;
 use corral_proto::SessionId;
 use std::cmp::Reverse;
 use std::io;
@@ -19,7 +20,7 @@ impl ServerState {
     pub(crate) fn refresh_overview(&self) -> io::Result<Arc<Overview>> {
         let report = self.wait_for_report()?;
         let info = self.info();
-        let members = members(&info, report.replica());
+        let (members, reported) = health::members(&info, &report);
         let ports = info.conf.iter().filter(|(key, _)| matches!(*key, "clientPort" | "secureClientPort"));
         let listed = info.members.iter().flat_map(|members| &members.all);
 
@@ -30,7 +31,9 @@ impl ServerState {
                 .chain(info.client_address.map(|at| at.port()))
                 .collect(),
             election_addresses: listed.map(|(id, member)| (id.0, member.election_address())).collect(),
-            verdict: Verdict::of(&members),
+            admin_port: info.admin_port,
+            verdict: Verdict::of(&members, &reported),
+            reported,
             members,
             load: Some(self.samples.load(self.uptime())),
             ..Overview::default()
@@ -40,11 +43,24 @@ impl ServerState {
         if report.replica().mode().is_some() {
             overview.tree = self.surveys.request(self);
             self.add_holders(&mut overview)?;
+            self.mark_ended_sessions(overview.load.get_or_insert_default())?;
         }
 
         let overview = Arc::new(overview);
         *self.overview.lock() = overview.clone();
         Ok(overview)
+    }
+
+    fn mark_ended_sessions(&self, load: &mut Load) -> io::Result<()> {
+        let sessions = Vec::from_iter(load.sessions.iter().map(|busy| parse_session(&busy.name.session)));
+        let have_ended = self.on_core(0, move |core| {
+            Vec::from_iter(sessions.into_iter().map(|session| session.is_some_and(|session| core.has_ended(session))))
+        })?;
+
+        for (busy, has_ended) in load.sessions.iter_mut().zip(have_ended) {
+            busy.now.get_or_insert_default().has_ended = has_ended;
+        }
+        Ok(())
     }
 
     fn add_holders(&self, overview: &mut Overview) -> io::Result<()> {
@@ -85,22 +101,4 @@ fn notable_clients(
         }
     }
     notable
-}
-
-/// All configured members, with what this one knows about them.
-fn members(info: &ServerInfo, replica: &ReplicaReport) -> Vec<MemberStatus> {
-    let Some(members) = &info.members else {
-        let host = info.client_address.map(|address| address.to_string()).unwrap_or_default();
-        return vec![MemberStatus { host, ..replica.members.first().cloned().unwrap_or_default() }];
-    };
-
-    let mut all = Vec::new();
-    for (id, server) in &members.all {
-        let known = replica.members.iter().find(|member| member.id == Some(id.0)).cloned();
-        // A member reports nothing while it replaces its history.
-        let role = if *id == members.me { Role::Synchronizing } else { Role::Unknown };
-        let status = known.unwrap_or(MemberStatus { id: Some(id.0), role, ..MemberStatus::default() });
-        all.push(MemberStatus { host: server.host.to_string(), ..status });
-    }
-    all
 }

@@ -214,7 +214,7 @@ impl ServerState {
     pub(crate) fn report(&self, wanted: &Wanted) -> ServerReport {
         let cores = self.reports.read(wanted);
         let Now { uptime, wall_ms } = self.now();
-        ServerReport {
+        let mut report = ServerReport {
             cores,
             uptime_ms: uptime.as_millis() as u64,
             wall_ms,
@@ -228,7 +228,13 @@ impl ServerState {
             downloads_failed: self.downloads_failed.each_ref().map(|count| count.load(Ordering::Relaxed)),
             tls: self.tls.as_ref().map(|tls| tls.report()),
             peer_certificate: self.peer_certificates.as_ref().map(|certificates| certificates.report()),
+            ..ServerReport::default()
+        };
+
+        if !wanted.is_brief {
+            self.health.assess(&self.info(), &mut report);
         }
+        report
     }
 }
 

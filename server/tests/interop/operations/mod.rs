@@ -10,6 +10,7 @@ mod disks;
 mod member_lists;
 mod recovery;
 mod routine;
+mod sites;
 mod trial;
 mod wrong_data;
 
@@ -127,6 +128,24 @@ const ROWS: &[Row] = &[
         description: "An empty replacement starts beside a read-only survivor",
         run: recovery::replace_beside_read_only_survivor,
         prevented_loss: Some("writes that only the two lost hosts have"),
+    },
+    Row {
+        name: "site",
+        description: "All three voters are lost, and three observers take over",
+        run: |implementation| sites::fail_over(implementation, ""),
+        prevented_loss: None,
+    },
+    Row {
+        name: "site-reconfig",
+        description: "The same with `reconfigEnabled=true`",
+        run: |implementation| sites::fail_over(implementation, "reconfigEnabled=true"),
+        prevented_loss: None,
+    },
+    Row {
+        name: "site-returns",
+        description: "After `site`, the old voters return, and a survivor gets its old member list back",
+        run: sites::lost_site_returns,
+        prevented_loss: None,
     },
     Row {
         name: "foreign",

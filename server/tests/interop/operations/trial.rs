@@ -57,14 +57,21 @@ pub(super) struct Trial {
 impl Trial {
     /// Sets the timeouts and starts the writers. No server runs yet.
     pub(super) fn new(implementation: Implementation, ensemble: Ensemble) -> Trial {
+        let all = Vec::from_iter(1..=ensemble.count());
+        Trial::with_clients_at(implementation, ensemble, &all)
+    }
+
+    /// The same, but only these servers get clients.
+    pub(super) fn with_clients_at(implementation: Implementation, ensemble: Ensemble, ids: &[usize]) -> Trial {
+        let addresses = Vec::from_iter(ids.iter().map(|id| ensemble.address(*id)));
         for id in 1..=ensemble.count() {
             ensemble.unset(id, &["tickTime", "initLimit", "syncLimit"]);
         }
         ensemble.set(&format!("tickTime={}\ninitLimit={LIMIT_TICKS}\nsyncLimit={LIMIT_TICKS}", TICK.as_millis()));
 
         Trial {
-            writers: Monitor::start(&ensemble.addresses(), Workload::Writes),
-            session: SessionKeeper::start(ensemble.addresses()),
+            writers: Monitor::start(&addresses, Workload::Writes),
+            session: SessionKeeper::start(addresses),
             ensemble,
             implementation,
             readers: None,

@@ -4,9 +4,9 @@ install_three
 cli zk1 create /app
 cli zk1 create /app/config good
 time=$(date -u +%FT%T.%3NZ)
-cli zk1 delete /app/config
-read -r _ zxid _ < <(on zk1 corral-tool log dump /var/lib/corral --op delete)
-run zk1 backup --zxid "s/0xf3d/$((zxid - 1))/"
+cli zk1 deleteall /app
+read -r _ zxid _ < <(on zk1 corral-tool log dump /var/lib/corral --path /app/config)
+run zk1 backup --apply "s/0xf3d/$zxid/"
 prints good cli zk1 get /app/config
 prints last_zxid run zk1 backup snapshot.bin
 

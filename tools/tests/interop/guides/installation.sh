@@ -10,11 +10,23 @@ eventually prints kept cli zk1 get /app/config
 prints 'create.* /app/config' run zk1 monitoring 'log dump'
 prints ^log_disk_bytes_left run zk1 troubleshooting journalctl
 run zk1 troubleshooting 'log verify'
+prints 'healthy|Clients are served' on zk1 corral-tool top
 prints coreThreads run zk2 installation coreThreads 's/4,8,16,32/1,2/; s/--rounds 20 --duration 1s//'
 
 on zk1 sh -ec 'systemctl stop corral; rm -r /var/lib/corral/*'
 install_three
 cli zk1 create /node kept
+cli zk1 create /app
+cli zk1 create /app/locks
+prints 'All clients' run zk1 troubleshooting 'corral-tool top --hosts zk1:2181,zk2:2181,zk3:2181 #'
+
+# The session of a client on another member is ended.
+on zk2 sh -c '{ echo create -e /app/locks/leak; sleep 600; } | corral-cli -server zk2:2181' >/dev/null 2>&1 &
+eventually cli zk1 stat /app/locks/leak
+session=$(cli zk1 stat /app/locks/leak | sed -n 's/^ephemeralOwner = //p')
+run zk1 troubleshooting --end-session "s/0x100000b07320000/$session/"
+prints '^\[\]$' cli zk1 ls /app/locks
+
 for host in zk2 zk3; do on $host systemctl stop corral; done
-run zk1 troubleshooting standaloneEnabled
+run zk1 troubleshooting 'ensemble recover' 's/4,5,6/1/'
 eventually prints kept cli zk1 get /node

@@ -11,7 +11,7 @@ use crate::requests::scheme::Scheme;
 use crate::stages::client::Client;
 use crate::traffic::namespaces::{Names, Namespaces};
 use crate::traffic::ranking::Measure;
-use crate::traffic::sampler::{PATH_BYTES_MAX, Sampler, Samples, Selected};
+use crate::traffic::sampler::{Operation, PATH_BYTES_MAX, Sampler, Samples, Selected};
 use corral_proto::keeper::{Batch, Write};
 use corral_proto::{Decoder, MultiOp, OpCode, SessionId};
 use std::sync::Arc;
@@ -101,11 +101,11 @@ impl Attribution {
         now: Duration,
         by: &mut Requester<'_>,
         measure: Measure,
-        path: &[u8],
+        what: Operation<'_>,
         weight: usize,
     ) {
         if let Some(selected) = self.sampler.select(now, measure, weight) {
-            self.sampler.offer(selected, weight, by.client(), path);
+            self.sampler.offer(selected, weight, by.client(), what);
         }
     }
 
@@ -113,8 +113,9 @@ impl Attribution {
     #[inline(always)]
     pub(super) fn read(&mut self, now: Duration, by: &mut Requester<'_>, op: OpCode, path: &[u8], result_bytes: usize) {
         let bytes = path.len() + result_bytes;
-        self.record(now, by, Measure::Reads, path, 1);
-        self.record(now, by, Measure::Bytes, path, READ_OVERHEAD + bytes);
+        let what = Operation::request(op, path);
+        self.record(now, by, Measure::Reads, what, 1);
+        self.record(now, by, Measure::Bytes, what, READ_OVERHEAD + bytes);
 
         let reads_node = matches!(op, OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2);
         if reads_node && result_bytes > 0 {
@@ -126,8 +127,9 @@ impl Attribution {
     #[inline(always)]
     pub(super) fn write(&mut self, now: Duration, by: &mut Requester<'_>, op: OpCode, path: &[u8], body: &[u8]) {
         if op != OpCode::Multi {
-            self.record(now, by, if is_write(op) { Measure::Writes } else { Measure::Reads }, path, 1);
-            return self.record(now, by, Measure::Bytes, path, REQUEST_HEADER_BYTES + body.len());
+            let what = Operation::request(op, path);
+            self.record(now, by, if is_write(op) { Measure::Writes } else { Measure::Reads }, what, 1);
+            return self.record(now, by, Measure::Bytes, what, REQUEST_HEADER_BYTES + body.len());
         }
 
         let estimated_parts = 1 + body.len() / (PART_BYTES_MIN + path.len());
@@ -146,12 +148,12 @@ impl Attribution {
         let _ = Batch::<Write<'_>>::decode_with(multi, |write| {
             let (path, data) = path_and_data(write);
             let bytes = PART_BYTES_MIN + path.len() + data.map_or(0, <[u8]>::len);
-            self.sampler.offer(selected, weigh(bytes), by.client(), path.as_bytes());
+            self.sampler.offer(selected, weigh(bytes), by.client(), Operation::request(OpCode::Multi, path.as_bytes()));
             is_empty = false;
         });
 
         if is_empty {
-            self.sampler.offer(selected, weigh(multi.len()), by.client(), &[]);
+            self.sampler.offer(selected, weigh(multi.len()), by.client(), Operation::request(OpCode::Multi, &[]));
         }
     }
 }

@@ -45,7 +45,7 @@ pub(super) enum Phase {
     Queued,
     /// The handshake waits for the replica, and nothing is read until it has answered. `read_only` is the
     /// flag from the handshake, or `None` if the client does not know it.
-    Opening { read_only: Option<bool> },
+    Opening { read_only: Option<bool>, is_renewal: bool },
     /// The connection belongs to this session.
     Open(SessionId),
     /// No more requests are read or answered. The connection is closed when all output is sent.

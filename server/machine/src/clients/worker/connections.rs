@@ -25,6 +25,7 @@ use crate::requests::is_write;
 use crate::requests::session::ConnId;
 use crate::stages::distribution::Distribution;
 use crate::traffic::ranking::Measure;
+use crate::traffic::sampler::Operation;
 use corral_proto::response::Response;
 use corral_proto::{Jute, OpCode, ReplyHeader, Xid, Zxid};
 use slab::Slab;
@@ -47,6 +48,8 @@ pub(super) struct Connections {
     spare_buffers: SpareBuffers,
     counters: WorkerCounters,
     stats: WorkerStats,
+    /// A longer reply counts as a large one.
+    pub(super) large_reply_bytes: usize,
     pub(super) attribution: Attribution,
 }
 
@@ -63,6 +66,7 @@ impl Connections {
             spare_buffers: SpareBuffers::new(spare_bytes_max),
             counters: WorkerCounters::default(),
             stats: WorkerStats::default(),
+            large_reply_bytes: usize::MAX,
             attribution: Attribution::default(),
         }
     }
@@ -365,8 +369,15 @@ impl Connections {
     }
 
     /// Records other load that a connection causes.
-    pub(super) fn attribute(&mut self, now: Duration, slot: u32, measure: Measure, path: &[u8], weight: usize) {
-        self.attribution.record(now, &mut self.slots[slot as usize].requester(), measure, path, weight);
+    pub(super) fn attribute(&mut self, now: Duration, slot: u32, measure: Measure, what: Operation<'_>, weight: usize) {
+        self.attribution.record(now, &mut self.slots[slot as usize].requester(), measure, what, weight);
+    }
+
+    /// Records the size of a reply.
+    #[inline]
+    pub(super) fn measure_reply(&mut self, bytes: usize) {
+        self.counters.largest_reply = self.counters.largest_reply.max(bytes as u64);
+        self.counters.large_replies += u64::from(bytes > self.large_reply_bytes);
     }
 
     pub(super) fn stats(&self) -> &WorkerStats {
@@ -389,6 +400,7 @@ impl Connections {
     pub(super) fn reset_counters(&mut self) {
         self.counters.received = 0;
         self.counters.sent = 0;
+        self.counters.largest_reply = 0;
         self.stats.reads = Distribution::default();
         self.stats.writes = Distribution::default();
     }

@@ -15,8 +15,9 @@ use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
 use crate::requests::{goes_to_replica, is_write};
 use crate::stages::WriteOrigin;
+use crate::traffic::activity::Activity;
 use crate::traffic::ranking::Measure;
-use crate::traffic::sampler::shortened;
+use crate::traffic::sampler::{Operation, shortened};
 use corral_engine::tree::ChangeRef;
 use corral_net::split_frames;
 use corral_proto::acl::perms;
@@ -172,6 +173,7 @@ impl Worker {
         if conn.sent < conn.waiting.len() {
             self.conns.retries_mut().push_ready_coalesced(slot);
         }
+        self.conns.measure_reply(reply.frame.len());
         self.conns.count_answer(now, since, slot, reply.op, xid, reply.zxid);
     }
 
@@ -223,7 +225,8 @@ impl Worker {
             let counters = self.conns.counters_mut();
             counters.sent += 1;
             counters.event_bytes += bytes as u64;
-            self.conns.attribute(now, slot, Measure::Bytes, change.path.as_bytes(), bytes);
+            let event = Operation { activity: Activity::Event, path: change.path.as_bytes() };
+            self.conns.attribute(now, slot, Measure::Bytes, event, bytes);
             self.conns.mark_dirty(slot);
         }
     }

@@ -20,6 +20,7 @@ use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
 use crate::requests::{WriteRequest, is_write};
 use crate::traffic::ranking::Measure;
+use crate::traffic::sampler::Operation;
 use corral_engine::Tree;
 use corral_net::split_frames;
 use corral_proto::response::Response;
@@ -286,8 +287,8 @@ impl Worker {
 
         let measure = if is_write(op) { Measure::Writes } else { Measure::Reads };
         let path = if request.keeper_op().is_some() { &[] } else { first_path(op, request.body()) };
-        self.conns.attribute(now, slot, measure, path, 1);
-        self.conns.attribute(now, slot, Measure::Bytes, path, request.frame.len());
+        self.conns.attribute(now, slot, measure, Operation::request(op, path), 1);
+        self.conns.attribute(now, slot, Measure::Bytes, Operation::request(op, path), request.frame.len());
 
         let header = ReplyHeader { xid: request.xid, zxid, error: error.code() };
         self.conns.answer(now, since, slot, op, header, &Response::Empty);
@@ -332,6 +333,7 @@ impl Worker {
             }
 
             self.slice.charge(LOOKUP_COST + body.len() + reply_bytes);
+            self.conns.measure_reply(reply_bytes);
             self.conns.count_answer(now, since, slot, op, xid, zxid);
         }
     }

@@ -14,7 +14,9 @@ use super::conn::{Phase, RequestKind};
 use super::incoming::Incoming;
 use super::{Port, Worker, login};
 use crate::mutation::{self, Mutation};
+use crate::traffic::activity::Activity;
 use crate::traffic::ranking::Measure;
+use crate::traffic::sampler::Operation;
 use corral_engine::Tree;
 use corral_proto::{ConnectRequest, ConnectResponse, Jute, SessionId};
 use std::time::Duration;
@@ -25,6 +27,7 @@ impl Worker {
         let conn = &mut self.conns[slot];
         let id = conn.id(self.options.core, slot);
         let Ok(request) = ConnectRequest::decode(frame) else { return self.conns.hang_up(slot) };
+        let is_renewal = request.session_id != SessionId::NONE;
 
         if self.hold.is_some() {
             conn.phase = Phase::Queued;
@@ -36,7 +39,7 @@ impl Worker {
         // another server.
         if request.last_zxid_seen > tree.last_applied() && !mutation::is_on(Mutation::ClientsFromTheFutureAreServed) {
             if port.await_txn(tree, id, request.last_zxid_seen) {
-                conn.phase = Phase::Opening { read_only: request.read_only };
+                conn.phase = Phase::Opening { read_only: request.read_only, is_renewal };
                 return self.conns.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
             }
 
@@ -57,7 +60,6 @@ impl Worker {
             return self.conns.hang_up(slot);
         }
 
-        let is_renewal = request.session_id != SessionId::NONE;
         let has_capacity = if is_renewal { port.has_capacity_to_renew() } else { port.has_capacity() };
         if !has_capacity {
             conn.phase = Phase::Queued;
@@ -70,7 +72,7 @@ impl Worker {
         }
 
         let timeout_ms = request.timeout_ms.clamp(self.options.min_timeout_ms, self.options.max_timeout_ms);
-        conn.phase = Phase::Opening { read_only: request.read_only };
+        conn.phase = Phase::Opening { read_only: request.read_only, is_renewal };
         match request.session_id {
             SessionId::NONE => port.open_session(tree, id, timeout_ms),
             _ => port.renew_session(id, self.verified_session(slot, &request), timeout_ms),
@@ -115,7 +117,7 @@ impl Worker {
     /// The replica has opened or resumed the session, or there is none (`None`).
     pub(super) fn finish_handshake(&mut self, now: Duration, slot: u32, opened: Option<(SessionId, i32)>) {
         let conn = &mut self.conns[slot];
-        let Phase::Opening { read_only } = conn.phase else { return };
+        let Phase::Opening { read_only, is_renewal } = conn.phase else { return };
 
         let read_only = read_only.map(|_| self.read_only);
         let response = match opened {
@@ -138,6 +140,7 @@ impl Worker {
 
         conn.out.put_frame(|out| response.encode(out));
         self.conns.mark_dirty(slot);
-        self.conns.attribute(now, slot, Measure::Writes, &[], 1);
+        let activity = if is_renewal { Activity::Reconnection } else { Activity::NewSession };
+        self.conns.attribute(now, slot, Measure::Writes, Operation { activity, path: &[] }, 1);
     }
 }

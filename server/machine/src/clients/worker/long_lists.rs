@@ -240,6 +240,7 @@ impl LongLists {
             request.path.as_bytes(),
             frame.len() - headroom - REPLY_HEADER_BYTES,
         );
+        conns.measure_reply(frame.len() - headroom);
         conns[slot].out.append(frame, headroom);
         conns.count_answer(now, since, slot, request.op, xid, zxid);
         conns[slot].out.extend(events.rest());

@@ -8,6 +8,7 @@
 //!
 //! **Not here**: the slices ([`super::multi_read`], [`super::ephemerals`]), getChildren ([`super::long_lists`]).
 
+use super::attribution::REPLY_HEADER_BYTES;
 use super::conn::Phase;
 use super::connections::Connections;
 use super::ephemerals::EphemeralScan;
@@ -79,6 +80,7 @@ impl Query {
                 Query::Ephemerals(scan) => scan.encode(out),
             }
         });
+        conns.measure_reply(REPLY_HEADER_BYTES + bytes);
         conns.count_answer(now, since, slot, self.op(), header.xid, header.zxid);
 
         let Query::Multi(multi) = self else { return conns.attribute_read(now, slot, self.op(), &[], bytes) };

@@ -234,6 +234,11 @@ impl Worker {
         self.large_reads.set_budgets(budgets);
     }
 
+    /// Counts the replies above 80 % of `bytes`, the most that its clients are assumed to accept.
+    pub fn set_client_reply_limit(&mut self, bytes: usize) {
+        self.conns.large_reply_bytes = bytes / 5 * 4;
+    }
+
     /// Records the load together with the other workers. Call it before the first request.
     pub fn share_load(&mut self, samples: Samples, names: Names) {
         let seed = self.options.seed.wrapping_add(self.options.core.into());

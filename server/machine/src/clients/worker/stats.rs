@@ -20,6 +20,10 @@ pub struct WorkerCounters {
     pub sent: u64,
     /// Bytes of events.
     pub event_bytes: u64,
+    /// Bytes of the largest reply.
+    pub largest_reply: u64,
+    /// Replies that are close to what a Java client accepts, or larger.
+    pub large_replies: u64,
     /// Latencies in µs of reads, and of other requests that the replica does not get.
     pub reads: Tally,
     /// Latencies of writes in µs.
@@ -54,6 +58,8 @@ impl WorkerCounters {
             handshakes: self.handshakes + other.handshakes,
             sent: self.sent + other.sent,
             event_bytes: self.event_bytes + other.event_bytes,
+            largest_reply: self.largest_reply.max(other.largest_reply),
+            large_replies: self.large_replies + other.large_replies,
             reads: self.reads.plus(&other.reads),
             writes: self.writes.plus(&other.writes),
             throttled: self.throttled + other.throttled,

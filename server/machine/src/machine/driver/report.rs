@@ -127,6 +127,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             oldest_batch_wait_ms: log.waits_since().map_or(0, |since| now.saturating_sub(since).as_millis() as u64),
             slow_syncs: self.history.slow_syncs,
             snapshot_failures: self.maintenance.failures,
+            has_last_snapshot_failed: self.maintenance.has_last_failed,
             snapshot_active_ms: self.maintenance.active_time(now).as_millis() as u64,
             snapshot_written_bytes: self.maintenance.written_bytes,
             scrub: self.scrub_stats(),
@@ -138,9 +139,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 /// The status and the orders that members exchange.
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Updates the status that the next heartbeats carry. Call it every half tick.
-    pub fn refresh_status(&mut self, now: Duration, clients: u64) {
+    pub fn refresh_status(&mut self, now: Duration, clients: u64, conditions: u64) {
         let own = own_state(&self.replica, &self.history, self.is_behind());
         let is_open = |link| self.peers.as_ref().is_some_and(|peers| peers.links.remote(link).is_some());
+        self.notices.conditions = conditions;
         self.notices.refresh(&own, now, clients, is_open);
     }
 

@@ -61,6 +61,7 @@ pub(super) struct Maintenance {
     /// How long the snapshots took, and how many failed.
     pub(super) snapshots: Histogram,
     pub(super) failures: u64,
+    pub(super) has_last_failed: bool,
     /// The total size of the completed snapshots.
     pub(super) written_bytes: u64,
     /// The duration of all snapshot jobs that have ended, and the start of the running one.
@@ -87,6 +88,7 @@ impl Maintenance {
             counted: LogCounters::default(),
             snapshots: Histogram::default(),
             failures: 0,
+            has_last_failed: false,
             written_bytes: 0,
             active: Duration::ZERO,
             active_since: None,
@@ -275,6 +277,7 @@ impl Maintenance {
                 self.newest_bytes = Some(bytes);
                 self.snapshots.time(took);
                 self.written_bytes += bytes;
+                self.has_last_failed = false;
 
                 self.scrubbing.snapshot_taken();
                 self.retention.snapshot_taken(release_log_upto);
@@ -283,6 +286,7 @@ impl Maintenance {
             SnapshotOutcome::Failed(error) => {
                 Probe::SnapshotFailed.hit();
                 self.failures += 1;
+                self.has_last_failed = true;
                 let pause = self.schedule.failed(now).as_secs();
                 if matches!(error, StorageError::Full { .. }) {
                     self.retention.snapshot_lacked_space();

@@ -60,6 +60,8 @@ struct Neighbour {
 pub(in crate::machine) struct Notices {
     /// This member's connections. It takes part from the first [`Notices::refresh`] on.
     clients: Option<u64>,
+    /// See [`MemberStatus::conditions`].
+    pub(in crate::machine) conditions: u64,
     latency: RecentLatency,
     neighbours: BTreeMap<LinkId, Neighbour>,
     for_leader: Vec<Message>,
@@ -299,6 +301,7 @@ impl Notices {
             log_latency_us: self.latency.log_us(own.syncs).max(stall.map(|stall| stall.as_micros() as u64)),
             is_log_full: own.log.is_full,
             clients: self.clients,
+            conditions: self.conditions,
             ..MemberStatus::default()
         }
     }

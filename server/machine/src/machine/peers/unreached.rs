@@ -44,6 +44,11 @@ impl<P: Ord> Unreached<P> {
         is_due
     }
 
+    /// The targets whose last attempt was recent, and has failed.
+    pub(super) fn failing(&self, now: Duration) -> impl Iterator<Item = &P> {
+        self.0.iter().filter(move |(_, failures)| now <= failures.last + RESET_AFTER).map(|(target, _)| target)
+    }
+
     /// The target was reached.
     pub(super) fn reached(&mut self, target: &P) {
         self.0.remove(target);

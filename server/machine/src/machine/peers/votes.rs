@@ -302,6 +302,12 @@ impl<S: PeerStream> VoteConns<S> {
         std::mem::take(&mut self.events)
     }
 
+    /// The members that have no connection for votes, because the attempts to open one fail.
+    pub fn unreachable(&self, now: Duration) -> impl Iterator<Item = ServerId> {
+        let failing = self.unreached.failing(now).filter(|(_, port)| *port == PeerPort::Election);
+        failing.map(|(id, _)| *id).filter(|id| !self.open.contains_key(id))
+    }
+
     /// When [`VoteConns::tick`] has something to do.
     pub fn deadline(&self) -> Duration {
         let attempts = self.redial.map(|redial| redial.at).into_iter().chain(self.fallbacks.deadline());

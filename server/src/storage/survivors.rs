@@ -1,0 +1,171 @@
+//! Disaster recovery: makes the survivors of an ensemble that has lost its quorum for good its only voters. It runs on
+//! each survivor while that is stopped.
+//!
+//! The lost voters may return and elect a leader of their own. Two things keep it from replacing the survivors'
+//! history. The survivors forget their cluster id, so that their first leader chooses one that the others lack. They
+//! also promise a much later epoch, which holds against servers without a cluster id, such as ZooKeeper's.
+//!
+//! **Invariants**: the log and the snapshots are not touched. Whatever is replaced is first copied. The member list
+//! changes last, so a survivor never starts with the new list and its old identity, and an interrupted run can be
+//! repeated.
+//!
+//! **Not here**: the first election, which needs all survivors and takes the longest history
+//! ([`corral_zab::roster`]).
+
+use super::directories::{Directories, layout};
+use crate::config::Config;
+use crate::membership_store::{pending_beside, write_static_members};
+use corral_engine::StorageError;
+use corral_engine::disk::files::{RealFiles, real};
+use corral_engine::disk::replace_file::{replace_file, sync_dir};
+use corral_engine::history::epochs::{self, Epochs};
+use corral_engine::history::layout::MEMBERSHIP_DIR;
+use corral_proto::{ServerId, Zxid};
+use corral_zab::roster::{Credentials, RECOVERY_EPOCH_GAP};
+use corral_zab::server_spec::ServerSpec;
+use corral_zab::{Configuration, Ensemble};
+use rand::{Rng, SeedableRng};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirBuilder, File};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
+use std::path::{Path, PathBuf};
+
+/// The directory in `dataDir` with the replaced files. A number follows.
+const KEPT: &str = "before-recovery";
+
+/// The recovery of one survivor. Its directories are locked meanwhile.
+#[derive(Debug)]
+pub struct Recovery {
+    /// The new members.
+    pub members: Configuration,
+    /// The members that it drops.
+    pub dropped: BTreeSet<ServerId>,
+    /// The epoch of the last leader whose history this server has.
+    pub epoch: u32,
+    config_file: PathBuf,
+    directories: Directories,
+}
+
+impl Recovery {
+    /// Checks that the server with this configuration can go on with the `survivors`. It changes nothing.
+    ///
+    /// # Errors
+    /// [`StorageError::Refused`] with the reason, or the files cannot be read.
+    pub fn plan(config: &Config, config_file: &Path, survivors: &BTreeSet<ServerId>) -> Result<Recovery, StorageError> {
+        let refused = |why: String| StorageError::Refused { path: config_file.to_owned(), why };
+        let Some(current) = &config.members else {
+            return Err(refused("this is a standalone server, which needs no quorum".to_owned()));
+        };
+        let me = current.me;
+        if !survivors.contains(&me) {
+            return Err(refused(format!(
+                "this is server {me}, which --survivors does not list; run it on the survivors"
+            )));
+        }
+
+        let mut servers = BTreeMap::new();
+        for id in survivors {
+            let line = if *id == me { Some(&current.own) } else { current.membership.server(*id) };
+            let line = line.ok_or_else(|| refused(format!("server {id} is not a member; correct --survivors. To change an earlier recovery, first copy this file back from {KEPT}-1 in dataDir")))?;
+            servers.insert(*id, ServerSpec { is_observer: false, ..line.clone() });
+        }
+        let members = Configuration::new(servers, BTreeMap::new(), BTreeMap::new())
+            .map_err(|error| refused(error.to_string()))?;
+
+        let directories = Directories::lock(layout(config))?;
+        let stored = directories.inventory()?.epochs.map_err(StorageError::from)?;
+        Epochs::check_owner(&directories.layout.data_dir, &directories.layout.log_home, me)?;
+        let promised = stored.promised().filter(|it| it.current > 0 && !it.is_lost && !it.is_incomplete);
+        let Some(promised) = promised else {
+            return Err(refused(format!("server {me} has no complete history; leave it out of --survivors")));
+        };
+
+        let credentials = Credentials::new(0, stored.credentials().as_deref());
+        let former = credentials.roster().former_voters(members.ensemble()).unwrap_or_default();
+        let configured = current.membership.configurations().map(|configuration| &**configuration.ensemble());
+        let all: Vec<&Ensemble> = configured.chain(&former).collect();
+        if all.iter().all(|ensemble| ensemble.is_quorum(|id| survivors.contains(&id))) {
+            let why =
+                "these servers are a quorum, so they need no recovery; start them, and then remove the lost members";
+            return Err(refused(why.to_owned()));
+        }
+
+        let dropped = all.iter().flat_map(|ensemble| ensemble.members()).filter(|id| !survivors.contains(id)).collect();
+        Ok(Recovery { members, dropped, epoch: promised.current, config_file: config_file.to_owned(), directories })
+    }
+
+    /// Makes the survivors the voters. `last` is the end of this server's log. Returns the directory with the files
+    /// that were replaced.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn apply(&self, last: Zxid) -> Result<PathBuf, StorageError> {
+        let data_dir = &self.directories.layout.data_dir;
+        let config_file = &self.config_file;
+        File::options().append(true).open(config_file).map_err(StorageError::io("write to", config_file))?;
+
+        let pending = pending_beside(config_file);
+        let kept = self.keep_copies(&[config_file, &pending, &data_dir.join(epochs::FILE)])?;
+        self.leave_the_old_ensemble(last)?;
+
+        if pending.exists() {
+            fs::remove_file(&pending).map_err(StorageError::io("delete", &pending))?;
+        }
+        write_static_members(config_file, &self.members)?;
+
+        let stored = data_dir.join(MEMBERSHIP_DIR);
+        if stored.exists() {
+            fs::rename(&stored, kept.join(MEMBERSHIP_DIR)).map_err(StorageError::io("move", &stored))?;
+            sync_dir(&RealFiles, &kept)?;
+            sync_dir(&RealFiles, data_dir)?;
+        }
+        Ok(kept)
+    }
+
+    /// Copies those of the files that exist into a new directory. It is private, because a configuration may have
+    /// passwords.
+    fn keep_copies(&self, files: &[&Path]) -> Result<PathBuf, StorageError> {
+        let data_dir = &self.directories.layout.data_dir;
+        let mut names = (1..u32::MAX).map(|number| data_dir.join(format!("{KEPT}-{number}")));
+        let kept = names.find(|dir| !dir.exists()).expect("a directory has fewer entries");
+        DirBuilder::new().mode(0o700).create(&kept).map_err(StorageError::io("create", &kept))?;
+        give_to_owner_of(data_dir, &kept)?;
+
+        for file in files.iter().filter(|file| file.exists()) {
+            let bytes = fs::read(file).map_err(StorageError::io("read", file))?;
+            let name = file.file_name().unwrap_or_default().to_string_lossy();
+            replace_file(&RealFiles, &kept, &name, &bytes)?;
+            give_to_owner_of(data_dir, &kept.join(&*name))?;
+        }
+        sync_dir(&RealFiles, data_dir)?;
+        Ok(kept)
+    }
+
+    fn leave_the_old_ensemble(&self, last: Zxid) -> Result<(), StorageError> {
+        let layout = &self.directories.layout;
+        let mut epochs = Epochs::open_with_copy(real(), &layout.data_dir, &layout.log_home, last)?;
+        epochs.promise(epochs.accepted().saturating_add(RECOVERY_EPOCH_GAP))?;
+
+        let mut credentials = Credentials::load(rand::rngs::SmallRng::from_os_rng().random(), &epochs);
+        credentials.forget_cluster_id();
+        credentials.store(&mut epochs)?;
+
+        for dir in [&layout.data_dir, &layout.log_home] {
+            for name in [epochs::FILE.to_owned(), format!("{}.spare", epochs::FILE)] {
+                give_to_owner_of(dir, &dir.join(name))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The operator is usually root, and the server is not.
+fn give_to_owner_of(dir: &Path, path: &Path) -> Result<(), StorageError> {
+    let owner = dir.metadata().map_err(StorageError::io("read", dir))?;
+    match path.metadata() {
+        Ok(own) if own.uid() != owner.uid() && rustix::process::geteuid().is_root() => {
+            chown(path, Some(owner.uid()), Some(owner.gid())).map_err(StorageError::io("change the owner of", path))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,218 @@
+//! Carries out the steps that restore a subtree, in pipelined batches.
+//!
+//! Some nodes have a temporary ACL until the end. Its marker tells the next run what is left to do if this one is
+//! interrupted:
+//!
+//! - A node whose ACL may not let this client create its children has its own entries, one for this client, and
+//!   [`UNFINISHED`].
+//! - A node whose data and ACL cannot be written by one request is locked: it has only an entry for this client, and
+//!   [`LOCKED`].
+//!
+//! **Invariants**: the data of the backup is never open to more clients than it was there, except to this one. An
+//! existing node is written only if it is still as the plan has seen it.
+
+use super::PROGRESS_NODES;
+use crate::failure::Failure;
+use corral_engine::Tree;
+use corral_engine::tree::NodeId;
+use corral_net::client::{BlockingClient, error_name};
+use corral_proto::acl::{encode_acls, perms};
+use corral_proto::request::{CreateRequest, SetAclRequest, SetDataRequest};
+use corral_proto::response::Response;
+use corral_proto::{Acl, AclList, Decoder, ErrorCode, OpCode, Request, SessionId, Zxid};
+use corral_table::printable;
+use std::collections::BTreeSet;
+
+/// The markers grant nothing.
+pub(super) const UNFINISHED: Acl<'static> =
+    Acl { perms: 0, scheme: Some("digest"), id: Some("corral-restore:unfinished") };
+pub(super) const LOCKED: Acl<'static> = Acl { perms: 0, scheme: Some("digest"), id: Some("corral-restore:locked") };
+/// The server replaces it with an entry for each identity of the client.
+const THIS_CLIENT: Acl<'static> = Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") };
+
+/// The flags of a create request.
+const PERSISTENT: i32 = 0;
+const CONTAINER: i32 = 4;
+const WITH_TTL: i32 = 5;
+
+const BATCH_STEPS: usize = 500;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// A change of one node of the backup.
+#[derive(Clone, Copy)]
+pub(super) struct Step {
+    pub(super) id: NodeId,
+    pub(super) action: Action,
+    /// The last change of the data that the plan has seen, if the step depends on that. A version alone would not
+    /// reveal that the node was deleted and created again.
+    pub(super) seen: Option<Zxid>,
+}
+
+/// The versions are those that the node must have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Create,
+    CreateUnfinished,
+    /// The node is created without its data.
+    CreateLocked,
+    Lock {
+        version: i32,
+    },
+    /// Writes the data of a locked node.
+    Fill,
+    SetData {
+        version: i32,
+    },
+    SetAcl {
+        version: i32,
+    },
+}
+
+impl Action {
+    /// Only a client that has logged in can be named in a temporary ACL.
+    pub(super) fn needs_identity(self) -> bool {
+        matches!(self, Action::CreateUnfinished | Action::CreateLocked | Action::Lock { .. })
+    }
+}
+
+/// Numbers of nodes.
+pub(super) struct Written {
+    pub(super) restored: usize,
+    /// Another client has written them since the plan was made.
+    pub(super) overtaken: usize,
+}
+
+/// The ACLs are set last, because they may forbid the creation of children.
+pub(super) fn apply(
+    client: &mut BlockingClient,
+    tree: &Tree,
+    steps: &[Step],
+    progress: &mut dyn FnMut(&str),
+) -> Result<Written, Failure> {
+    let (acls, others): (Vec<Step>, Vec<Step>) =
+        steps.iter().partition(|step| matches!(step.action, Action::SetAcl { .. }));
+    let mut writer = Writer { client, tree, overtaken: BTreeSet::new(), progress };
+    writer.run("nodes", &others)?;
+    writer.run("ACLs", &acls)?;
+
+    let overtaken = writer.overtaken.len();
+    Ok(Written { restored: steps.chunk_by(|one, other| one.id == other.id).count() - overtaken, overtaken })
+}
+
+struct Writer<'a> {
+    client: &'a mut BlockingClient,
+    tree: &'a Tree,
+    overtaken: BTreeSet<NodeId>,
+    progress: &'a mut dyn FnMut(&str),
+}
+
+impl Writer<'_> {
+    fn run(&mut self, what: &str, steps: &[Step]) -> Result<(), Failure> {
+        let all = steps.len();
+        let mut done = 0;
+        while done < all {
+            let mut bytes = 0;
+            let fits = |step: &&Step| {
+                let before = bytes;
+                bytes += self.tree.data_len(step.id);
+                before < BATCH_BYTES
+            };
+            let end = done + steps[done..].iter().take(BATCH_STEPS).take_while(fits).count();
+
+            self.write_batch(&steps[done..end]).map_err(|why| {
+                Failure::Failed(format!("{why}. {done} of {all} {what} are written; repeat the command to go on"))
+            })?;
+            if end / PROGRESS_NODES > done / PROGRESS_NODES {
+                (self.progress)(&format!("wrote {end} of {all} {what}"));
+            }
+            done = end;
+        }
+        Ok(())
+    }
+
+    fn write_batch(&mut self, steps: &[Step]) -> Result<(), String> {
+        self.find_changed(steps)?;
+
+        // A node is filled only when it is known to be locked.
+        for fills in [false, true] {
+            let is_due = |step: &&Step| (step.action == Action::Fill) == fills && !self.overtaken.contains(&step.id);
+            let due = Vec::from_iter(steps.iter().filter(is_due).copied());
+            self.send(&due)?;
+        }
+        Ok(())
+    }
+
+    /// Finds the nodes that are no longer as the plan has seen them.
+    fn find_changed(&mut self, steps: &[Step]) -> Result<(), String> {
+        let steps = Vec::from_iter(steps.iter().filter(|step| step.seen.is_some()));
+        let paths = Vec::from_iter(steps.iter().map(|step| self.tree.path(step.id)));
+        let requests = Vec::from_iter(paths.iter().map(|path| Request::GetAcl(path)));
+
+        let asked = self.client.pipeline(&requests, |index, header, body| {
+            let changed_at = match Response::decode(OpCode::GetAcl, &mut Decoder::new(body)) {
+                Ok(Response::Acl(_, stat)) if header.error == 0 => Some(stat.mzxid),
+                _ => None,
+            };
+            if changed_at != steps[index].seen {
+                self.overtaken.insert(steps[index].id);
+            }
+        });
+        asked.map_err(|error| error.to_string())
+    }
+
+    fn send(&mut self, steps: &[Step]) -> Result<(), String> {
+        let tree = self.tree;
+        let parts = Vec::from_iter(steps.iter().map(|step| (tree.path(step.id), temporary_acl(tree, *step))));
+        let requests = steps.iter().zip(&parts).map(|(step, (path, acl))| request(tree, *step, path, acl.as_deref()));
+
+        let mut refusal = None;
+        let mut answered = 0;
+        let sent = self.client.pipeline(&Vec::from_iter(requests), |index, header, _| {
+            answered = index + 1;
+            match ErrorCode::from_code(header.error) {
+                _ if header.error == 0 => {}
+                Some(ErrorCode::NodeExists | ErrorCode::BadVersion) => _ = self.overtaken.insert(steps[index].id),
+                _ => _ = refusal.get_or_insert((index, header.error)),
+            }
+        });
+        if let Err(error) = sent {
+            let path = parts.get(answered).map_or(String::new(), |(path, _)| printable(path));
+            return Err(format!("{error}, at {path}; if that recurs, a node may exceed the server's jute.maxbuffer"));
+        }
+
+        let Some((index, code)) = refusal else { return Ok(()) };
+        let remedy = match ErrorCode::from_code(code) {
+            Some(ErrorCode::NoAuth) => "; pass --auth of the superuser, or of a user with that permission",
+            Some(ErrorCode::Unimplemented) => "; a TTL node needs extendedTypesEnabled=true",
+            Some(ErrorCode::QuotaExceeded) => "; raise the quota",
+            _ => "",
+        };
+        Err(format!("{} was refused with {}{remedy}", printable(&parts[index].0), error_name(code)))
+    }
+}
+
+fn temporary_acl(tree: &Tree, step: Step) -> Option<Vec<u8>> {
+    let entries = match step.action {
+        Action::CreateUnfinished => Vec::from_iter(tree.acl(step.id).iter().chain([THIS_CLIENT, UNFINISHED])),
+        Action::CreateLocked | Action::Lock { .. } => vec![THIS_CLIENT, LOCKED],
+        _ => return None,
+    };
+    Some(encode_acls(entries.into_iter()))
+}
+
+fn request<'a>(tree: &'a Tree, step: Step, path: &'a str, temporary_acl: Option<&'a [u8]>) -> Request<'a> {
+    let Step { id, action, .. } = step;
+    let data = if action == Action::CreateLocked { None } else { tree.data(id) };
+    let acl = temporary_acl.map_or(tree.acl(id), |acl| AclList::from_encoded(acl).expect("it was just encoded"));
+    let create = |flags| CreateRequest { path, data, acl, flags };
+
+    let owner = tree.persisted(id).owner;
+    match action {
+        Action::Fill => Request::SetData(SetDataRequest { path, data, version: -1 }),
+        Action::SetData { version } => Request::SetData(SetDataRequest { path, data, version }),
+        Action::Lock { version } | Action::SetAcl { version } => Request::SetAcl(SetAclRequest { path, acl, version }),
+        _ if owner == SessionId::CONTAINER => Request::CreateContainer(create(CONTAINER)),
+        _ if let Some(ttl_ms) = owner.ttl_ms() => Request::CreateTtl(create(WITH_TTL), ttl_ms),
+        _ => Request::Create(create(PERSISTENT)),
+    }
+}

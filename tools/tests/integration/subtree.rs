@@ -1,0 +1,146 @@
+//! `corral-tool restore --path`, which puts a subtree back into a running server.
+//!
+//! **Not here**: ZooKeeper as the target (`interop/apache.rs`), and the choice of a point in time (`backup`).
+
+use corral_proto::request::{CreateRequest, PathVersion};
+use corral_proto::response::Response;
+use corral_proto::{AclList, Request};
+use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::subtrees::{NODES, OWNER, Sample, owner};
+use corral_testkit::{connect, create, create_many, get, set, succeed};
+use std::net::SocketAddr;
+use std::process::Command;
+
+const CONFIG: &str = "/apps/a/config";
+const PRIVATE: &str = "/apps/a/private";
+
+/// Gives everybody these permissions on a node.
+fn permit(server: SocketAddr, path: &str, permissions: &str) {
+    let arguments = ["-server", &server.to_string(), "setAcl", path, &format!("world:anyone:{permissions}")];
+    succeed(Command::new(env!("CARGO_BIN_EXE_corral-cli")).args(arguments));
+}
+
+fn target() -> Ensemble {
+    let mut target = Ensemble::new(1, 0);
+    target.set("forceSync=no\nsnapCount=10000000");
+    target.start_all(&Implementation::Corral);
+    target
+}
+
+#[test]
+fn the_plan_comes_first_and_the_restore_keeps_bytes_and_acls() {
+    let (sample, target) = (Sample::new(0), target());
+    let address = target.address(1);
+
+    let plan = sample.restore(address, "--auth operator:x").expect_success();
+    for words in ["ephemeral in the backup", "Versions, zxids", "counter for sequential children", "Add --apply"] {
+        assert!(plan.contains(words), "{plan}");
+    }
+    assert!(sample.restore(address, "--apply").expect_exit(1).contains("the restore needs an identity"));
+    assert_eq!(get(&mut connect(&[address]), "/apps"), None);
+
+    // Whoever restores a node keeps no access to it.
+    assert!(sample.restore(address, "--apply --auth operator:x").expect_success().contains("Restored 7 nodes."));
+    sample.assert_restored(address);
+    let again = sample.restore(address, &format!("--apply --auth {OWNER}")).expect_success();
+    assert!(again.contains("There is nothing to restore."), "{again}");
+}
+
+#[test]
+fn nodes_that_exist_are_replaced_only_on_request() {
+    let (sample, target) = (Sample::new(0), target());
+    let address = target.address(1);
+    let apply = format!("--apply --auth {OWNER}");
+    sample.restore(address, &apply).expect_success();
+
+    let mut client = owner(address);
+    set(&mut client, CONFIG, b"newer").unwrap();
+    create(&mut client, "/apps/a/new", b"kept").unwrap();
+    assert!(sample.restore(address, &apply).expect_success().contains("--overwrite replaces them"));
+    assert_eq!(get(&mut client, CONFIG).unwrap(), b"newer");
+
+    assert!(sample.restore(address, "--apply --overwrite").expect_exit(1).contains("cannot be compared"));
+    assert!(sample.restore(address, &format!("{apply} --overwrite")).expect_success().contains("Restored 1 node."));
+    sample.assert_restored(address);
+    assert_eq!(get(&mut client, "/apps/a/new").unwrap(), b"kept");
+}
+
+#[test]
+fn a_restore_that_was_interrupted_is_finished_by_the_next() {
+    let (sample, target) = (Sample::new(1), target());
+    let address = target.address(1);
+    let mut client = owner(address);
+    for (path, data, _) in &NODES[..3] {
+        client.request(&Request::Create(CreateRequest { path, data: *data, acl: AclList::OPEN, flags: 0 })).unwrap();
+    }
+
+    // One create is refused, so the private directory is left with its temporary ACL.
+    permit(address, CONFIG, "ra");
+    assert!(sample.restore(address, "--apply --auth operator:x").expect_exit(1).contains("repeat the command"));
+    permit(address, CONFIG, "cdrwa");
+
+    let finished = sample.restore(address, "--apply --auth operator:x").expect_success();
+    assert!(finished.contains("left by an interrupted run"), "{finished}");
+    sample.assert_restored(address);
+}
+
+/// Regression: the data was written first, so everybody could read it if the ACL could not be changed.
+#[test]
+fn protected_data_is_never_written_into_an_open_node() {
+    let (sample, target) = (Sample::new(0), target());
+    let address = target.address(1);
+    let mut client = connect(&[address]);
+    for path in ["/apps", "/apps/a", PRIVATE] {
+        create(&mut client, path, b"open").unwrap();
+    }
+    let overwrite = format!("--apply --overwrite --auth {OWNER}");
+
+    permit(address, PRIVATE, "cdrw");
+    assert!(sample.restore(address, &overwrite).expect_exit(1).contains("/apps/a/private was refused with NoAuth"));
+    assert_eq!(get(&mut client, PRIVATE).unwrap(), b"open");
+
+    let mut client = owner(address);
+    for path in ["/apps/a/private/key", PRIVATE] {
+        client.request(&Request::Delete(PathVersion { path, version: -1 })).unwrap();
+    }
+    create(&mut client, PRIVATE, b"open").unwrap();
+    set(&mut client, "/apps", b"above").unwrap();
+    sample.restore(address, &overwrite).expect_success();
+    sample.assert_restored(address);
+}
+
+/// Regression: its create request was too large, so the server closed the connection in every run.
+#[test]
+fn a_value_that_just_fits_into_a_request_is_restored() {
+    let value = vec![7; 0xf_ffff - 36];
+    let sample = Sample::changed(|client| set(client, CONFIG, &value).unwrap());
+    let target = target();
+    sample.restore(target.address(1), "--apply --auth operator:x").expect_success();
+    sample.assert_restored(target.address(1));
+}
+
+#[test]
+fn an_ephemeral_node_of_a_client_is_left_alone() {
+    let (sample, target) = (Sample::new(1), target());
+    let mut client = owner(target.address(1));
+    create(&mut client, "/apps", b"").unwrap();
+    create(&mut client, "/apps/a", b"").unwrap();
+    create_many(&mut client, &[CONFIG.to_owned()], 1);
+
+    let done = sample.restore(target.address(1), &format!("--apply --overwrite --auth {OWNER}")).expect_success();
+    assert!(done.contains("ephemeral now"), "{done}");
+    assert_eq!(get(&mut client, CONFIG).unwrap(), b"x");
+    assert_eq!(get(&mut client, "/apps").unwrap(), b"", "an ancestor is never overwritten");
+}
+
+#[test]
+#[ignore = "slow; `.ci/full scale` runs it"]
+fn a_million_nodes_are_restored_with_progress() {
+    let (sample, target) = (Sample::new(1_000_000), target());
+    let run = sample.restore(target.address(1), &format!("--apply --auth {OWNER}"));
+    assert!(run.code == Some(0) && run.err.contains("wrote 500000 of 1000007 nodes"), "{run:?}");
+
+    let mut client = owner(target.address(1));
+    let count = client.request(&Request::GetAllChildrenNumber(CONFIG)).unwrap();
+    assert!(matches!(count, Response::Number(1_000_000)), "{count:?}");
+}
