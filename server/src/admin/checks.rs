@@ -70,7 +70,7 @@ impl Counters {
     }
 }
 
-/// The readings of the last [`WINDOW_MAX`], oldest first.
+/// The readings of the longest window, oldest first.
 #[derive(Debug)]
 pub struct Checks(VecDeque<Counters>);
 

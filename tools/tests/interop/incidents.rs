@@ -22,11 +22,11 @@ const EXAMPLE_SESSION: &str = "0x100000b07320000";
 const HOT: &str = "/billing/flags";
 const LEAK: &str = "/app/locks";
 
-/// Runs the first command of the section that contains `text`.
+/// Runs the first command for the whole ensemble that contains `text`.
 fn from_the_manual(ensemble: &Ensemble, text: &str, session: &str) -> Run {
     let (_, blocks) = parse(Path::new("docs/troubleshooting.md"));
-    let (_, block) = blocks.iter().find(|(_, block)| block.contains("--end-session")).unwrap();
-    let line = block.lines().find(|line| line.contains(text)).unwrap().split('#').next().unwrap();
+    let mut lines = blocks.iter().flat_map(|(_, block)| block.lines()).filter(|line| line.contains(EXAMPLE_HOSTS));
+    let line = lines.find(|line| line.contains(text)).unwrap().split('#').next().unwrap();
 
     let hosts = [1, 2, 3].map(|id| ensemble.address(id).to_string()).join(",");
     let line = line.replace(EXAMPLE_HOSTS, &hosts).replace(EXAMPLE_SESSION, session);

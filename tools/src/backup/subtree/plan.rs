@@ -2,7 +2,7 @@
 //!
 //! **Invariants**: only reads, a bounded number at a time. A step for a node precedes those for its children.
 
-use super::write::{self, Action, Step};
+use super::write::{self, Action, Expected, Step};
 use super::{PROGRESS_NODES, SYSTEM_NODE};
 use corral_engine::Tree;
 use corral_engine::tree::NodeId;
@@ -11,7 +11,7 @@ use corral_proto::acl::perms;
 use corral_proto::jute::StrList;
 use corral_proto::request::PathWatch;
 use corral_proto::response::Response;
-use corral_proto::{Acl, AclList, Decoder, ErrorCode, Request, Zxid};
+use corral_proto::{Acl, AclList, Decoder, ErrorCode, Request};
 use corral_server::admin::usage::is_below;
 
 /// The requests of one round trip fit into a socket's buffer, because no reply is read before all are sent.
@@ -77,10 +77,10 @@ struct Node {
 struct Live {
     is_missing: bool,
     is_ephemeral: bool,
-    changed_at: Zxid,
-    /// Whether the data is the same, and its version.
-    data: Option<(bool, i32)>,
-    acl: Option<(AclState, i32)>,
+    has_same_data: Option<bool>,
+    acl: Option<AclState>,
+    /// From the first reply, so that a change between the two is noticed, too.
+    seen: Option<Expected>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -172,43 +172,44 @@ impl Plan {
             own.inspect(|absence| self.absent = Some((path.clone(), *absence)))
         });
         let id = node.id;
-        let always = |action| Step { id, action, seen: None };
-        let if_unchanged = |action| Step { id, action, seen: Some(live.changed_at) };
+        let step = |action, expected| Step { id, action, expected };
+        let [fill, finish] = [Action::SetData, Action::SetAcl].map(|action| step(action, Expected::Marked));
+        let if_unchanged = |action| step(action, live.seen.expect("the node was read"));
         let overwrites = self.overwrites && !node.is_ancestor;
 
-        match (absence, live.data, live.acl) {
+        match (absence, live.has_same_data, live.acl) {
             (Some(Absence::Blocked), ..) => self.blocked.add(path),
             (Some(Absence::Missing), ..) => {
-                self.steps.extend(creation(tree, id).iter().copied().map(always));
+                let creation = creation(tree, id);
+                self.steps.push(step(creation, Expected::Missing));
+                self.steps.extend((creation == Action::CreateLocked).then_some(fill));
+                self.steps.extend((creation != Action::Create).then_some(finish));
+
                 self.missing.add(path);
                 if node.has_sequential_children {
                     self.reset_counters.add(path);
                 }
             }
-            (None, _, Some((AclState::Locked, version))) => {
-                self.steps.extend([Action::Fill, Action::SetAcl { version }].map(always));
+            (None, _, Some(AclState::Locked)) => {
+                self.steps.extend([fill, finish]);
                 self.unfinished.add(path);
             }
-            (None, data, Some((AclState::Unfinished, acl_version))) => {
-                if let Some((false, version)) = data.filter(|_| overwrites) {
-                    self.steps.push(if_unchanged(Action::SetData { version }));
+            (None, has_same_data, Some(AclState::Unfinished)) => {
+                if overwrites && has_same_data == Some(false) {
+                    self.steps.push(if_unchanged(Action::SetData));
                 }
-                self.steps.push(always(Action::SetAcl { version: acl_version }));
+                self.steps.push(finish);
                 self.unfinished.add(path);
             }
             _ if node.is_ancestor => {}
-            (None, Some((true, _)), Some((AclState::Same, _))) => self.same.add(path),
-            (None, Some((has_same_data, version)), Some((acl, acl_version))) => {
+            (None, Some(true), Some(AclState::Same)) => self.same.add(path),
+            (None, Some(has_same_data), Some(acl)) => {
                 match (has_same_data, acl) {
                     _ if !overwrites => {}
-                    (false, AclState::Same) => self.steps.push(if_unchanged(Action::SetData { version })),
-                    (true, _) => self.steps.push(if_unchanged(Action::SetAcl { version: acl_version })),
+                    (false, AclState::Same) => self.steps.push(if_unchanged(Action::SetData)),
+                    (true, _) => self.steps.push(if_unchanged(Action::SetAcl)),
                     // Either order of two plain writes would open one of the values to the wrong clients.
-                    (false, _) => self.steps.extend([
-                        if_unchanged(Action::Lock { version: acl_version }),
-                        always(Action::Fill),
-                        always(Action::SetAcl { version: acl_version.wrapping_add(1) }),
-                    ]),
+                    (false, _) => self.steps.extend([if_unchanged(Action::Lock), fill, finish]),
                 }
                 self.different.add(path);
             }
@@ -217,32 +218,33 @@ impl Plan {
     }
 }
 
-/// The actions that create a missing node.
-fn creation(tree: &Tree, id: NodeId) -> &'static [Action] {
+/// How a missing node is created.
+fn creation(tree: &Tree, id: NodeId) -> Action {
     let lets_anybody_create = |entry: Acl<'_>| entry.scheme == Some("world") && entry.perms & perms::CREATE != 0;
     if tree.data_len(id) > CREATE_BYTES_MAX {
-        &[Action::CreateLocked, Action::Fill, Action::SetAcl { version: 0 }]
+        Action::CreateLocked
     } else if tree.num_children(id) > 0 && !tree.acl(id).iter().any(lets_anybody_create) {
-        &[Action::CreateUnfinished, Action::SetAcl { version: 0 }]
+        Action::CreateUnfinished
     } else {
-        &[Action::Create]
+        Action::Create
     }
 }
 
 impl Live {
     fn take(&mut self, tree: &Tree, id: NodeId, response: &Response<'_>) {
-        match response {
+        let stat = match response {
             Response::Data(data, stat) => {
-                self.is_ephemeral = stat.ephemeral_owner.is_session();
-                self.changed_at = stat.mzxid;
-                self.data = Some((*data == tree.data(id), stat.version));
+                self.has_same_data = Some(*data == tree.data(id));
+                stat
             }
             Response::Acl(acl, stat) => {
-                self.is_ephemeral = stat.ephemeral_owner.is_session();
-                self.acl = compare_acls(*acl, tree.acl(id)).map(|state| (state, stat.aversion));
+                self.acl = compare_acls(*acl, tree.acl(id));
+                stat
             }
-            _ => {}
-        }
+            _ => return,
+        };
+        self.is_ephemeral |= stat.ephemeral_owner.is_session();
+        self.seen.get_or_insert(Expected::unchanged(stat));
     }
 }
 

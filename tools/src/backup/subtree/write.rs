@@ -8,8 +8,9 @@
 //! - A node whose data and ACL cannot be written by one request is locked: it has only an entry for this client, and
 //!   [`LOCKED`].
 //!
-//! **Invariants**: the data of the backup is never open to more clients than it was there, except to this one. An
-//! existing node is written only if it is still as the plan has seen it.
+//! **Invariants**: the data of the backup is never open to more clients than it was there, except to this one. Each
+//! step says what it [expects](Expected) of its node. That is checked one round trip before the write, which is
+//! conditional on the version that the check has seen.
 
 use super::PROGRESS_NODES;
 use crate::failure::Failure;
@@ -19,9 +20,9 @@ use corral_net::client::{BlockingClient, error_name};
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::{CreateRequest, SetAclRequest, SetDataRequest};
 use corral_proto::response::Response;
-use corral_proto::{Acl, AclList, Decoder, ErrorCode, OpCode, Request, SessionId, Zxid};
+use corral_proto::{Acl, AclList, Decoder, ErrorCode, OpCode, Request, SessionId, Stat, Zxid};
 use corral_table::printable;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The markers grant nothing.
 pub(super) const UNFINISHED: Acl<'static> =
@@ -43,35 +44,48 @@ const BATCH_BYTES: usize = 1 << 20;
 pub(super) struct Step {
     pub(super) id: NodeId,
     pub(super) action: Action,
-    /// The last change of the data that the plan has seen, if the step depends on that. A version alone would not
-    /// reveal that the node was deleted and created again.
-    pub(super) seen: Option<Zxid>,
+    pub(super) expected: Expected,
 }
 
-/// The versions are those that the node must have.
+/// The state of a node in which a step may be taken.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Expected {
+    /// The server checks this itself.
+    Missing,
+    /// A version alone would not reveal that the node was deleted and created again.
+    Unchanged { changed_at: Zxid, acl_version: i32 },
+    /// It has a temporary ACL.
+    Marked,
+}
+
+impl Expected {
+    pub(super) fn unchanged(stat: &Stat) -> Expected {
+        Expected::Unchanged { changed_at: stat.mzxid, acl_version: stat.aversion }
+    }
+
+    fn is_met_by(self, acl: AclList<'_>, stat: &Stat) -> bool {
+        match self {
+            Expected::Marked => acl.iter().any(|entry| entry == LOCKED || entry == UNFINISHED),
+            _ => self == Expected::unchanged(stat),
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     Create,
     CreateUnfinished,
     /// The node is created without its data.
     CreateLocked,
-    Lock {
-        version: i32,
-    },
-    /// Writes the data of a locked node.
-    Fill,
-    SetData {
-        version: i32,
-    },
-    SetAcl {
-        version: i32,
-    },
+    Lock,
+    SetData,
+    SetAcl,
 }
 
 impl Action {
     /// Only a client that has logged in can be named in a temporary ACL.
     pub(super) fn needs_identity(self) -> bool {
-        matches!(self, Action::CreateUnfinished | Action::CreateLocked | Action::Lock { .. })
+        matches!(self, Action::CreateUnfinished | Action::CreateLocked | Action::Lock)
     }
 }
 
@@ -89,8 +103,7 @@ pub(super) fn apply(
     steps: &[Step],
     progress: &mut dyn FnMut(&str),
 ) -> Result<Written, Failure> {
-    let (acls, others): (Vec<Step>, Vec<Step>) =
-        steps.iter().partition(|step| matches!(step.action, Action::SetAcl { .. }));
+    let (acls, others): (Vec<Step>, Vec<Step>) = steps.iter().partition(|step| step.action == Action::SetAcl);
     let mut writer = Writer { client, tree, overtaken: BTreeSet::new(), progress };
     writer.run("nodes", &others)?;
     writer.run("ACLs", &acls)?;
@@ -130,40 +143,44 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// A node gets its marker in the first round.
     fn write_batch(&mut self, steps: &[Step]) -> Result<(), String> {
-        self.find_changed(steps)?;
-
-        // A node is filled only when it is known to be locked.
-        for fills in [false, true] {
-            let is_due = |step: &&Step| (step.action == Action::Fill) == fills && !self.overtaken.contains(&step.id);
-            let due = Vec::from_iter(steps.iter().filter(is_due).copied());
-            self.send(&due)?;
+        let (marked, others): (Vec<Step>, Vec<Step>) = steps.iter().partition(|step| step.expected == Expected::Marked);
+        for mut round in [others, marked] {
+            let stats = self.check(&round)?;
+            round.retain(|step| !self.overtaken.contains(&step.id));
+            self.send(&round, &stats)?;
         }
         Ok(())
     }
 
-    /// Finds the nodes that are no longer as the plan has seen them.
-    fn find_changed(&mut self, steps: &[Step]) -> Result<(), String> {
-        let steps = Vec::from_iter(steps.iter().filter(|step| step.seen.is_some()));
+    /// Returns the metadata of the existing nodes that are as expected. The others count as overtaken.
+    fn check(&mut self, steps: &[Step]) -> Result<BTreeMap<NodeId, Stat>, String> {
+        let steps = Vec::from_iter(steps.iter().filter(|step| step.expected != Expected::Missing));
         let paths = Vec::from_iter(steps.iter().map(|step| self.tree.path(step.id)));
         let requests = Vec::from_iter(paths.iter().map(|path| Request::GetAcl(path)));
 
+        let mut stats = BTreeMap::new();
         let asked = self.client.pipeline(&requests, |index, header, body| {
-            let changed_at = match Response::decode(OpCode::GetAcl, &mut Decoder::new(body)) {
-                Ok(Response::Acl(_, stat)) if header.error == 0 => Some(stat.mzxid),
-                _ => None,
-            };
-            if changed_at != steps[index].seen {
-                self.overtaken.insert(steps[index].id);
+            let Step { id, expected, .. } = *steps[index];
+            match Response::decode(OpCode::GetAcl, &mut Decoder::new(body)) {
+                Ok(Response::Acl(acl, stat)) if header.error == 0 && expected.is_met_by(acl, &stat) => {
+                    stats.insert(id, stat);
+                }
+                _ => _ = self.overtaken.insert(id),
             }
         });
-        asked.map_err(|error| error.to_string())
+        asked.map_err(|error| error.to_string())?;
+        Ok(stats)
     }
 
-    fn send(&mut self, steps: &[Step]) -> Result<(), String> {
+    fn send(&mut self, steps: &[Step], stats: &BTreeMap<NodeId, Stat>) -> Result<(), String> {
         let tree = self.tree;
         let parts = Vec::from_iter(steps.iter().map(|step| (tree.path(step.id), temporary_acl(tree, *step))));
-        let requests = steps.iter().zip(&parts).map(|(step, (path, acl))| request(tree, *step, path, acl.as_deref()));
+        let requests = steps
+            .iter()
+            .zip(&parts)
+            .map(|(step, (path, acl))| request(tree, *step, stats.get(&step.id), path, acl.as_deref()));
 
         let mut refusal = None;
         let mut answered = 0;
@@ -194,25 +211,51 @@ impl Writer<'_> {
 fn temporary_acl(tree: &Tree, step: Step) -> Option<Vec<u8>> {
     let entries = match step.action {
         Action::CreateUnfinished => Vec::from_iter(tree.acl(step.id).iter().chain([THIS_CLIENT, UNFINISHED])),
-        Action::CreateLocked | Action::Lock { .. } => vec![THIS_CLIENT, LOCKED],
+        Action::CreateLocked | Action::Lock => vec![THIS_CLIENT, LOCKED],
         _ => return None,
     };
     Some(encode_acls(entries.into_iter()))
 }
 
-fn request<'a>(tree: &'a Tree, step: Step, path: &'a str, temporary_acl: Option<&'a [u8]>) -> Request<'a> {
+/// `stat` is that of the node if it exists.
+fn request<'a>(
+    tree: &'a Tree,
+    step: Step,
+    stat: Option<&Stat>,
+    path: &'a str,
+    temporary_acl: Option<&'a [u8]>,
+) -> Request<'a> {
     let Step { id, action, .. } = step;
     let data = if action == Action::CreateLocked { None } else { tree.data(id) };
     let acl = temporary_acl.map_or(tree.acl(id), |acl| AclList::from_encoded(acl).expect("it was just encoded"));
     let create = |flags| CreateRequest { path, data, acl, flags };
 
     let owner = tree.persisted(id).owner;
+    let checked = || stat.expect("an existing node was checked");
     match action {
-        Action::Fill => Request::SetData(SetDataRequest { path, data, version: -1 }),
-        Action::SetData { version } => Request::SetData(SetDataRequest { path, data, version }),
-        Action::Lock { version } | Action::SetAcl { version } => Request::SetAcl(SetAclRequest { path, acl, version }),
+        Action::SetData => Request::SetData(SetDataRequest { path, data, version: checked().version }),
+        Action::Lock | Action::SetAcl => Request::SetAcl(SetAclRequest { path, acl, version: checked().aversion }),
         _ if owner == SessionId::CONTAINER => Request::CreateContainer(create(CONTAINER)),
         _ if let Some(ttl_ms) = owner.ttl_ms() => Request::CreateTtl(create(WITH_TTL), ttl_ms),
         _ => Request::Create(create(PERSISTENT)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression: protected data was written into nodes that a client had opened or created again.
+    #[test]
+    fn a_node_that_a_client_has_changed_in_any_way_is_not_as_expected() {
+        let seen = Stat { mzxid: Zxid(7), ..Stat::default() };
+        let is_unchanged = |stat| Expected::unchanged(&seen).is_met_by(AclList::OPEN, &stat);
+        assert!(is_unchanged(Stat { num_children: 1, ..seen }));
+        assert!(!is_unchanged(Stat { mzxid: Zxid(8), ..seen }));
+        assert!(!is_unchanged(Stat { aversion: 1, ..seen }));
+
+        let locked = encode_acls([THIS_CLIENT, LOCKED].into_iter());
+        assert!(Expected::Marked.is_met_by(AclList::from_encoded(&locked).unwrap(), &seen));
+        assert!(!Expected::Marked.is_met_by(AclList::OPEN, &seen));
     }
 }
