@@ -63,8 +63,10 @@ impl Comparison {
             );
         }
 
-        let passed = conditions.iter().filter(|_| *verdict == Verdict::Pass);
-        let mut facts: Vec<_> = passed.map(|condition| fact("passed", condition.describe_pass())).collect();
+        let mut facts = Vec::new();
+        if *verdict == Verdict::Pass {
+            facts.extend(conditions.iter().map(|condition| fact("passed", condition.describe_pass())));
+        }
         facts.extend(self.errors.map(|errors| fact("errors", errors.describe())));
         facts.extend(self.left_out.iter().map(|why| fact("LEFT OUT", why)));
         facts.extend(self.differences.iter().map(|(label, text)| fact(label, text)));

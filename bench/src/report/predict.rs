@@ -82,7 +82,8 @@ impl PredictionReport {
             facts.push(fact("network", format!("TCP echo on loopback: median {echo}; between hosts: {more} more")));
         }
         for ((from, to), link) in [(0, 1), (0, 2), (1, 2)].into_iter().zip(&self.links) {
-            let (from, to) = (hosts[from].0, hosts[to].0);
+            let from = hosts[from].0;
+            let to = hosts[to].0;
             facts.push(fact("network", format!("round trip from {from} to {to}: median {}", time(link.p50_us()))));
         }
         facts

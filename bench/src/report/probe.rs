@@ -7,6 +7,7 @@ use crate::numbers::{short, time};
 use crate::results::probe::metrics::{Floor, Metrics};
 use crate::results::probe::{CellName, CellReport, Parameters, ProbeReport, Refused, find, named};
 use corral_engine::disk::block::BlockDevice;
+use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::probe::plan::{Cell, STATES, State, size_name};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +21,12 @@ impl ProbeReport {
                 format!("A durable write of {} takes {} in {dir}", size_name(self.floor.bytes), time(self.floor.p50_us))
             }
         };
-        let verdict = self.verdict.iter().filter(|_| self.limit.is_none()).filter_map(|line| line.split_once(": "));
-        let facts = verdict.map(|(label, text)| fact(label, text)).collect();
+
+        let mut facts = Facts::new();
+        if self.limit.is_none() {
+            let lines = self.verdict.iter().filter_map(|line| line.split_once(": "));
+            facts.extend(lines.map(|(label, text)| fact(label, text)));
+        }
 
         let sizes: BTreeSet<usize> = self.cells.iter().map(|row| row.cell.bytes).collect();
         let mut sections: Vec<_> = sizes.into_iter().map(|bytes| self.states(bytes)).collect();
@@ -47,8 +52,7 @@ impl ProbeReport {
         {
             warnings.push(format!("{warning}, which the percentiles do not show"));
         }
-        if let Some(system) = self.file_system.as_ref().filter(|system| system.is_served()) {
-            let (dir, kind) = (&system.dir, &system.kind);
+        if let Some(FileSystem { dir, kind, .. }) = self.file_system.as_ref().filter(|system| system.is_served()) {
             warnings.push(format!("{dir} is on {kind}: the results depend on the file server, not on a local device"));
         }
         warnings

@@ -218,7 +218,7 @@ impl Verdict {
             || self.conditions.iter().any(|it| it.server_id.is_some() && it.server_id == member.id)
     }
 
-    /// The sentences that follow the headline: the causes for which it has no room, and where to read on.
+    /// The sentences that follow the headline: the remaining causes, and the entries of the manual to read.
     pub fn details(&self) -> Vec<String> {
         let mut sentences =
             Vec::from_iter(self.conditions.iter().skip(CAUSES_MAX).map(|it| format!("Also, {}.", it.text)));

@@ -110,7 +110,10 @@ impl AdminEndpoint {
     /// member has `reported` to the default one. Another server may answer, so it is only for commands that notice
     /// that.
     pub(crate) fn search(&self, host: &Host, reported: Option<u16>) -> Result<Admin, String> {
-        let port = reported.filter(|_| self.port == DEFAULT_ADMIN_PORT).unwrap_or(self.port);
+        let port = match reported {
+            Some(port) if self.port == DEFAULT_ADMIN_PORT => port,
+            _ => self.port,
+        };
         let mut admin = AdminEndpoint { port, ..self.clone() }.of(host)?;
         let Route::Direct(addresses) = &mut admin.route else { return Ok(admin) };
 

@@ -29,7 +29,8 @@ fn target() -> Ensemble {
 
 #[test]
 fn the_plan_comes_first_and_the_restore_keeps_bytes_and_acls() {
-    let (sample, target) = (Sample::new(0), target());
+    let sample = Sample::new(0);
+    let target = target();
     let address = target.address(1);
 
     let plan = sample.restore(address, "--auth operator:x").expect_success();
@@ -48,7 +49,8 @@ fn the_plan_comes_first_and_the_restore_keeps_bytes_and_acls() {
 
 #[test]
 fn nodes_that_exist_are_replaced_only_on_request() {
-    let (sample, target) = (Sample::new(0), target());
+    let sample = Sample::new(0);
+    let target = target();
     let address = target.address(1);
     let apply = format!("--apply --auth {OWNER}");
     sample.restore(address, &apply).expect_success();
@@ -67,7 +69,8 @@ fn nodes_that_exist_are_replaced_only_on_request() {
 
 #[test]
 fn a_restore_that_was_interrupted_is_finished_by_the_next() {
-    let (sample, target) = (Sample::new(1), target());
+    let sample = Sample::new(1);
+    let target = target();
     let address = target.address(1);
     let mut client = owner(address);
     for (path, data, _) in &NODES[..3] {
@@ -87,7 +90,8 @@ fn a_restore_that_was_interrupted_is_finished_by_the_next() {
 /// Regression: the data was written first, so everybody could read it if the ACL could not be changed.
 #[test]
 fn protected_data_is_never_written_into_an_open_node() {
-    let (sample, target) = (Sample::new(0), target());
+    let sample = Sample::new(0);
+    let target = target();
     let address = target.address(1);
     let mut client = connect(&[address]);
     for path in ["/apps", "/apps/a", PRIVATE] {
@@ -121,7 +125,8 @@ fn a_value_that_just_fits_into_a_request_is_restored() {
 
 #[test]
 fn an_ephemeral_node_of_a_client_is_left_alone() {
-    let (sample, target) = (Sample::new(1), target());
+    let sample = Sample::new(1);
+    let target = target();
     let mut client = owner(target.address(1));
     create(&mut client, "/apps", b"").unwrap();
     create(&mut client, "/apps/a", b"").unwrap();
@@ -136,7 +141,8 @@ fn an_ephemeral_node_of_a_client_is_left_alone() {
 #[test]
 #[ignore = "slow; `.ci/full scale` runs it"]
 fn a_million_nodes_are_restored_with_progress() {
-    let (sample, target) = (Sample::new(1_000_000), target());
+    let sample = Sample::new(1_000_000);
+    let target = target();
     let run = sample.restore(target.address(1), &format!("--apply --auth {OWNER}"));
     assert!(run.code == Some(0) && run.err.contains("wrote 500000 of 1000007 nodes"), "{run:?}");
 

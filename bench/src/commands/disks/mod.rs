@@ -29,7 +29,7 @@ use crate::cli::output::{Output, PageFile};
 use crate::host::volume::VolumeGuard;
 use crate::host::{cpu_usage, warn_if_debug};
 use crate::numbers::grouped;
-use crate::results::disks::plan::{Cell, Plan, Server};
+use crate::results::disks::plan::{Cell, Plan, Server, once};
 use crate::results::disks::report::{DisksReport, Failure};
 use crate::results::disks::sampling::{Sampling, WRITES_PER_ROUND};
 use crate::results::disks::steady::format_run_duration;
@@ -63,8 +63,10 @@ pub(crate) fn run(options: &DisksOptions, plan: &Plan) -> Result<(), String> {
     let options = &options.resolved();
     // Other hosts check and guard their own directories.
     let local_cells = if options.ensemble.hosts.is_empty() { plan.cells.as_slice() } else { &[] };
+    for dir in once(local_cells.iter().flat_map(Cell::dirs)) {
+        run::target_dirs::check(dir, plan.is_steady)?;
+    }
     for cell in local_cells {
-        cell.dirs().try_for_each(|dir| run::target_dirs::check(dir, plan.is_steady))?;
         if let Server::Apache(jars) = &cell.server
             && let Err(why) = run::apache::check(jars)
         {

@@ -36,9 +36,11 @@ const BUFFERED_PWRITE: &str = "pwrite/dsync was buffered in the older runs, and 
 
 /// The warnings for these reports, from both sides.
 pub(crate) fn warnings(reports: &[&Value]) -> Vec<String> {
-    let differs = |name| reports.windows(2).any(|pair| parameter(pair[0], name) != parameter(pair[1], name));
-    let mut warnings: Vec<String> =
-        WARNINGS.into_iter().filter(|(name, _)| differs(*name)).map(|(_, warning)| warning.to_owned()).collect();
+    let mut warnings: Vec<String> = WARNINGS
+        .into_iter()
+        .filter(|(name, _)| differs(reports, name))
+        .map(|(_, warning)| warning.to_owned())
+        .collect();
 
     let direct: Vec<bool> = reports.iter().filter_map(|report| has_direct_pwrite(report)).collect();
     if direct.contains(&true) && direct.contains(&false) {
@@ -49,9 +51,8 @@ pub(crate) fn warnings(reports: &[&Value]) -> Vec<String> {
 
 /// A warning if these reports, from both sides, were not measured in the same way.
 pub(crate) fn method_warning(reports: &[&Value]) -> Option<String> {
-    let differs = |name| reports.windows(2).any(|pair| parameter(pair[0], name) != parameter(pair[1], name));
     let options: Vec<String> =
-        METHOD.into_iter().filter(|(name, _)| differs(*name)).map(|(_, option)| option.to_owned()).collect();
+        METHOD.into_iter().filter(|(name, _)| differs(reports, name)).map(|(_, option)| option.to_owned()).collect();
     (!options.is_empty()).then(|| {
         format!("the runs differ in {}, which alone can explain a change: repeat them alike", listed(&options))
     })
@@ -64,6 +65,10 @@ fn has_direct_pwrite(report: &Value) -> Option<bool> {
         report["cells"].as_array()?.iter().filter_map(|cell| cell["picked"].as_str().or(cell["mode"].as_str()));
     // The field `skipped` was added by the same release.
     modes.any(|mode| mode.contains("pwrite/dsync")).then(|| report.get("skipped").is_some())
+}
+
+fn differs(reports: &[&Value], name: &str) -> bool {
+    reports.windows(2).any(|pair| parameter(pair[0], name) != parameter(pair[1], name))
 }
 
 fn parameter<'a>(report: &'a Value, name: &str) -> &'a Value {

@@ -177,9 +177,9 @@ impl ZabPeer {
     /// Returns true from a disaster recovery until the first leader. The survivors' list has no version until then, so
     /// any other list would look newer.
     fn awaits_leader_after_recovery(&self) -> bool {
-        let (accepted, current) = (self.epochs.accepted, self.epochs.current);
+        let epochs = self.epochs;
         let has_version = self.membership.version().max(self.membership.version_floor()) > Zxid::ZERO;
-        current > 0 && accepted.saturating_sub(current) >= RECOVERY_EPOCH_GAP && !has_version
+        epochs.current > 0 && epochs.accepted.saturating_sub(epochs.current) >= RECOVERY_EPOCH_GAP && !has_version
     }
 
     /// No configuration becomes active without a member that is a quorum alone in it. Returns false if this server

@@ -124,8 +124,8 @@ impl RequestGenerator {
             Action::Sync => Request::Sync(Some(workload.root())),
             // The protocol has a check only as a part of a multi.
             Action::Check => {
-                self.encode_check(workload, spec);
-                Request::Multi(MultiRequest::from_encoded(1, &self.multi))
+                self.encode_parts(workload, entry, Action::Check);
+                Request::Multi(MultiRequest::from_encoded(spec.multi_size, &self.multi))
             }
             Action::GetAcl => Request::GetAcl(self.read(workload, spec).path),
             Action::SetAcl => {
@@ -194,12 +194,6 @@ impl RequestGenerator {
             Action::CheckWatch => Request::CheckWatches(path, kind),
             _ => Request::RemoveWatches(path, kind),
         }
-    }
-
-    fn encode_check(&mut self, workload: &Workload, spec: &OperationSpec) {
-        workload.paths.put_key(workload.some_key(spec.key_choice, &mut self.rng), &mut self.path);
-        self.multi.clear();
-        MultiOp::Check(PathVersion { path: text(&self.path), version: -1 }).encode_into(&mut self.multi);
     }
 
     /// The first request of the lock recipe.

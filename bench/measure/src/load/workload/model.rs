@@ -105,7 +105,7 @@ impl OperationSpec {
             recursive: false,
             values: None,
             key_choice: None,
-            multi_size: MULTI_SIZE,
+            multi_size: if action == Action::Check { 1 } else { MULTI_SIZE },
             ephemeral: false,
             sequential: false,
             container: false,

@@ -40,7 +40,8 @@ pub(crate) fn sentence(report: &DisksReport) -> Option<String> {
     Some(text)
 }
 
-/// Says so if a cell with its log in another directory has lost to the `advised` one under no load.
+/// The headline for a tie, in which no load shows that a cell with another log directory is worse than the `advised`
+/// one.
 fn tie(report: &DisksReport, advised: usize) -> Option<String> {
     let cells = &report.cells;
     let standings = |cell: usize| report.tables.iter().map(move |table| table.standing(cell, cells));
