@@ -47,6 +47,19 @@ impl CreateMode {
         };
         Some(CreateMode { lifetime, sequential })
     }
+
+    /// The `flags` of a create request. A container cannot be sequential.
+    pub const fn flags(self) -> i32 {
+        match (self.lifetime, self.sequential) {
+            (Lifetime::Persistent, false) => 0,
+            (Lifetime::Ephemeral, false) => 1,
+            (Lifetime::Persistent, true) => 2,
+            (Lifetime::Ephemeral, true) => 3,
+            (Lifetime::Container, _) => 4,
+            (Lifetime::Ttl, false) => 5,
+            (Lifetime::Ttl, true) => 6,
+        }
+    }
 }
 
 /// The body of create, create2 and createContainer. In createTTL the TTL follows it.
@@ -243,5 +256,17 @@ impl WatcherType {
         let value = d.int()?;
         let found = WatcherType::ALL.into_iter().find(|known| *known as i32 == value);
         found.ok_or(JuteError::Unknown { what: "watch type", value })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_create_mode_is_encoded_as_it_is_decoded() {
+        for flags in 0..=6 {
+            assert_eq!(CreateMode::from_flags(flags).map(CreateMode::flags), Some(flags));
+        }
     }
 }

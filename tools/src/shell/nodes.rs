@@ -10,6 +10,7 @@ use super::words::Arguments;
 use crate::notation::Data;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use corral_proto::request::{CreateMode, Lifetime};
 use corral_proto::{AclList, ErrorCode, SessionId};
 use serde_json::{Value, json};
 
@@ -171,12 +172,13 @@ fn create(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Er
         return Err(Error::usage("-t: the time to live must be between 1 and 1099511627775 ms"));
     }
 
-    // See `CreateMode::from_flags`.
-    let flags = match (ttl_ms, is_container) {
-        (Some(_), _) => 5 + i32::from(is_sequential),
-        (None, true) => 4,
-        (None, false) => i32::from(is_ephemeral) + 2 * i32::from(is_sequential),
+    let lifetime = match ttl_ms {
+        Some(_) => Lifetime::Ttl,
+        None if is_container => Lifetime::Container,
+        None if is_ephemeral => Lifetime::Ephemeral,
+        None => Lifetime::Persistent,
     };
+    let flags = CreateMode { lifetime, sequential: is_sequential }.flags();
     let data = arguments.words.get(1).map(String::as_bytes);
     let encoded = arguments.words.get(2).map(|text| parse_acl(text)).transpose()?;
     let acl = encoded.as_deref().map_or(AclList::OPEN, |acl| AclList::from_encoded(acl).expect("a list just encoded"));

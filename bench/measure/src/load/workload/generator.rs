@@ -12,18 +12,15 @@ use super::model::{Action, OperationSpec};
 use super::{LOCK_PREFIX, Operation, OperationId, Workload};
 use corral_proto::body::{AddWatchMode, WatcherType};
 use corral_proto::multi::{MultiReadRequest, ReadOp};
-use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetAclRequest, SetDataRequest};
+use corral_proto::request::{
+    CreateMode, CreateRequest, Lifetime, PathVersion, PathWatch, SetAclRequest, SetDataRequest,
+};
 use corral_proto::{MultiOp, MultiRequest, Request};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use std::io::Write;
 use std::ops::Range;
 
-const EPHEMERAL: i32 = 1;
-const SEQUENTIAL: i32 = 2;
-const CONTAINER: i32 = 4;
-const WITH_TTL: i32 = 5;
-const SEQUENTIAL_WITH_TTL: i32 = 6;
 /// The numbers in the names of created nodes begin at a multiple of this for each entry of the mix.
 const NUMBERS_PER_ENTRY: u64 = 1_000_000_000_000;
 
@@ -203,7 +200,8 @@ impl RequestGenerator {
         write!(self.path, "{}/{LOCK_PREFIX}{lock}/contender-", workload.root()).expect("a vector grows");
 
         let value = workload.some_value(spec, &mut self.rng, &mut self.value);
-        Request::Create(workload.create_as(text(&self.path), value, EPHEMERAL | SEQUENTIAL))
+        let mode = CreateMode { lifetime: Lifetime::Ephemeral, sequential: true };
+        Request::Create(workload.create_as(text(&self.path), value, mode.flags()))
     }
 
     /// Encodes a multi on keys anywhere in the tree. `default` applies if the entry lists no parts.
@@ -271,11 +269,8 @@ impl RequestGenerator {
         let spec = &workload.operations[entry];
         let create = self.create(workload, entry, due);
         match spec.ttl_ms {
-            Some(ms) => {
-                let flags = if spec.sequential { SEQUENTIAL_WITH_TTL } else { WITH_TTL };
-                Request::CreateTtl(CreateRequest { flags, ..create }, ms as i64)
-            }
-            None if spec.container => Request::CreateContainer(CreateRequest { flags: CONTAINER, ..create }),
+            Some(ms) => Request::CreateTtl(create, ms as i64),
+            None if spec.container => Request::CreateContainer(create),
             None if spec.stat => Request::Create2(create),
             None => Request::Create(create),
         }
@@ -283,9 +278,7 @@ impl RequestGenerator {
 
     fn create<'a>(&'a mut self, workload: &'a Workload, entry: usize, due: u64) -> CreateRequest<'a> {
         let spec = &workload.operations[entry];
-        let mut flags = if spec.ephemeral { EPHEMERAL } else { 0 };
         if spec.sequential {
-            flags |= SEQUENTIAL;
             let number = self.rng.random();
             self.put_stem(workload, entry, number);
             // The server appends its own number. The letter keeps the name apart from those that are numbered here.
@@ -298,8 +291,14 @@ impl RequestGenerator {
             write!(self.path, "-{due}").expect("a vector grows");
         }
 
+        let lifetime = match spec.ttl_ms {
+            Some(_) => Lifetime::Ttl,
+            None if spec.container => Lifetime::Container,
+            None if spec.ephemeral => Lifetime::Ephemeral,
+            None => Lifetime::Persistent,
+        };
         let value = workload.some_value(spec, &mut self.rng, &mut self.value);
-        workload.create_as(text(&self.path), value, flags)
+        workload.create_as(text(&self.path), value, CreateMode { lifetime, sequential: spec.sequential }.flags())
     }
 
     /// Deletes the oldest node that an entry has created.
