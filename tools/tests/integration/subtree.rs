@@ -2,12 +2,13 @@
 //!
 //! **Not here**: ZooKeeper as the target (`interop/apache.rs`), and the choice of a point in time (`backup`).
 
-use corral_proto::request::{CreateRequest, PathVersion};
+use corral_proto::acl::{encode_acls, perms};
+use corral_proto::request::{CreateRequest, PathVersion, SetAclRequest};
 use corral_proto::response::Response;
-use corral_proto::{AclList, Request};
+use corral_proto::{Acl, AclList, Request};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::subtrees::{NODES, OWNER, Sample, owner};
-use corral_testkit::{connect, create, create_many, get, set, succeed};
+use corral_testkit::{connect, create, create_many, get, set, succeed, wait_until};
 use std::net::SocketAddr;
 use std::process::Command;
 
@@ -18,6 +19,15 @@ const PRIVATE: &str = "/apps/a/private";
 fn permit(server: SocketAddr, path: &str, permissions: &str) {
     let arguments = ["-server", &server.to_string(), "setAcl", path, &format!("world:anyone:{permissions}")];
     succeed(Command::new(env!("CARGO_BIN_EXE_corral-cli")).args(arguments));
+}
+
+/// Gives a node the ACL that an interrupted run leaves, with these permissions for everybody.
+fn mark_unfinished(server: SocketAddr, path: &str, permissions: i32) {
+    let everybody = Acl { perms: permissions, scheme: Some("world"), id: Some("anyone") };
+    let marker = Acl { perms: 0, scheme: Some("digest"), id: Some("corral-restore:unfinished") };
+    let acl = encode_acls([everybody, marker].into_iter());
+    let request = SetAclRequest { path, acl: AclList::from_encoded(&acl).unwrap(), version: -1 };
+    connect(&[server]).request(&Request::SetAcl(request)).unwrap();
 }
 
 fn target() -> Ensemble {
@@ -84,6 +94,44 @@ fn a_restore_that_was_interrupted_is_finished_by_the_next() {
 
     let finished = sample.restore(address, "--apply --auth operator:x").expect_success();
     assert!(finished.contains("left by an interrupted run"), "{finished}");
+    sample.assert_restored(address);
+}
+
+/// Regression: the run succeeded without a word, and the ancestor kept its temporary ACL.
+#[test]
+fn an_ancestor_whose_marker_cannot_be_read_is_reported() {
+    let sample = Sample::new(0);
+    for permissions in [perms::CREATE, perms::CREATE | perms::READ] {
+        let target = target();
+        let address = target.address(1);
+        create(&mut connect(&[address]), "/apps", b"").unwrap();
+        mark_unfinished(address, "/apps", permissions);
+
+        let done = sample.restore(address, &format!("--apply --overwrite --auth {OWNER}")).expect_success();
+        assert!(done.contains("1 node could not be checked"), "{done}");
+    }
+}
+
+/// Regression: a node that was not overwritten, because a client had written it meanwhile, kept its temporary ACL.
+#[test]
+fn an_unfinished_node_gets_its_acl_although_a_client_writes_it() {
+    let sample = Sample::new(20_000);
+    let target = target();
+    let address = target.address(1);
+    let mut client = owner(address);
+    for path in ["/apps", "/apps/a", PRIVATE] {
+        create(&mut client, path, b"above").unwrap();
+    }
+    mark_unfinished(address, PRIVATE, perms::ALL);
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| sample.restore(address, &format!("--apply --overwrite --auth {OWNER}")).expect_success());
+        wait_until("the plan is made", || get(&mut client, CONFIG).is_some());
+        set(&mut client, PRIVATE, b"newer").unwrap();
+    });
+
+    assert_eq!(get(&mut client, PRIVATE).unwrap(), b"newer");
+    set(&mut client, PRIVATE, b"secret").unwrap();
     sample.assert_restored(address);
 }
 

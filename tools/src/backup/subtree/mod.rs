@@ -136,12 +136,13 @@ pub(super) fn run(
         )));
     }
 
-    if plan.unreadable.count > 0 {
-        let nodes = counted(plan.unreadable.count as u64, "node");
+    let unchecked = plan.unreadable.count + plan.unreadable_ancestors;
+    if unchecked > 0 {
+        let nodes = counted(unchecked as u64, "node");
         writeln!(out, "{nodes} could not be checked. After an interrupted run, pass the same --auth as it had.")?;
     }
     if plan.steps.is_empty() {
-        writeln!(out, "There is nothing {}to restore.", if plan.unreadable.count > 0 { "else " } else { "" })?;
+        writeln!(out, "There is nothing {}to restore.", if unchecked > 0 { "else " } else { "" })?;
     } else if options.apply {
         let written = write::apply(&mut client, tree, &plan.steps, progress)?;
         writeln!(out, "Restored {}.", counted(written.restored as u64, "node"))?;

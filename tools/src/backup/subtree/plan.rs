@@ -47,6 +47,8 @@ pub(super) struct Plan {
     pub(super) unfinished: Tally,
     pub(super) different: Tally,
     pub(super) unreadable: Tally,
+    /// They are never overwritten, but they may have a marker.
+    pub(super) unreadable_ancestors: usize,
     pub(super) blocked: Tally,
     pub(super) ephemeral: Tally,
     pub(super) same: Tally,
@@ -173,7 +175,8 @@ impl Plan {
         });
         let id = node.id;
         let step = |action, expected| Step { id, action, expected };
-        let [fill, finish] = [Action::SetData, Action::SetAcl].map(|action| step(action, Expected::Marked));
+        let [fill, unlock] = [Action::SetData, Action::SetAcl].map(|action| step(action, Expected::Locked));
+        let finish = step(Action::SetAcl, Expected::Unfinished);
         let if_unchanged = |action| step(action, live.seen.expect("the node was read"));
         let overwrites = self.overwrites && !node.is_ancestor;
 
@@ -182,8 +185,11 @@ impl Plan {
             (Some(Absence::Missing), ..) => {
                 let creation = creation(tree, id);
                 self.steps.push(step(creation, Expected::Missing));
-                self.steps.extend((creation == Action::CreateLocked).then_some(fill));
-                self.steps.extend((creation != Action::Create).then_some(finish));
+                match creation {
+                    Action::CreateLocked => self.steps.extend([fill, unlock]),
+                    Action::CreateUnfinished => self.steps.push(finish),
+                    _ => {}
+                }
 
                 self.missing.add(path);
                 if node.has_sequential_children {
@@ -191,7 +197,7 @@ impl Plan {
                 }
             }
             (None, _, Some(AclState::Locked)) => {
-                self.steps.extend([fill, finish]);
+                self.steps.extend([fill, unlock]);
                 self.unfinished.add(path);
             }
             (None, has_same_data, Some(AclState::Unfinished)) => {
@@ -201,7 +207,7 @@ impl Plan {
                 self.steps.push(finish);
                 self.unfinished.add(path);
             }
-            _ if node.is_ancestor => {}
+            (None, _, acl) if node.is_ancestor => self.unreadable_ancestors += usize::from(acl.is_none()),
             (None, Some(true), Some(AclState::Same)) => self.same.add(path),
             (None, Some(has_same_data), Some(acl)) => {
                 match (has_same_data, acl) {
@@ -209,7 +215,7 @@ impl Plan {
                     (false, AclState::Same) => self.steps.push(if_unchanged(Action::SetData)),
                     (true, _) => self.steps.push(if_unchanged(Action::SetAcl)),
                     // Either order of two plain writes would open one of the values to the wrong clients.
-                    (false, _) => self.steps.extend([if_unchanged(Action::Lock), fill, finish]),
+                    (false, _) => self.steps.extend([if_unchanged(Action::Lock), fill, unlock]),
                 }
                 self.different.add(path);
             }
@@ -248,7 +254,7 @@ impl Live {
     }
 }
 
-/// `None` if the lists differ at most in password hashes, which a server hides from those who may not change the ACL.
+/// `None` if the answer depends on password hashes, which a server hides from those who may not change the ACL.
 fn compare_acls(live: AclList<'_>, wanted: AclList<'_>) -> Option<AclState> {
     let is_hidden = |entry: &Acl<'_>| entry.scheme == Some("digest") && entry.id.is_some_and(|id| id.ends_with(":x"));
     let may_be_equal =
@@ -260,7 +266,9 @@ fn compare_acls(live: AclList<'_>, wanted: AclList<'_>) -> Option<AclState> {
         Some(AclState::Unfinished)
     } else if live.iter().any(|entry| entry == write::LOCKED) {
         Some(AclState::Locked)
-    } else if live.iter().count() == wanted.iter().count() && live.iter().zip(wanted.iter()).all(may_be_equal) {
+    } else if live.iter().any(|entry| entry == write::HIDDEN_MARKER)
+        || live.iter().count() == wanted.iter().count() && live.iter().zip(wanted.iter()).all(may_be_equal)
+    {
         None
     } else {
         Some(AclState::Different)

@@ -10,7 +10,7 @@
 //!
 //! **Invariants**: the data of the backup is never open to more clients than it was there, except to this one. Each
 //! step says what it [expects](Expected) of its node. That is checked one round trip before the write, which is
-//! conditional on the version that the check has seen.
+//! conditional on the version that the check has seen. A run that cannot remove one of its markers fails.
 
 use super::PROGRESS_NODES;
 use crate::failure::Failure;
@@ -18,7 +18,7 @@ use corral_engine::Tree;
 use corral_engine::tree::NodeId;
 use corral_net::client::{BlockingClient, error_name};
 use corral_proto::acl::{encode_acls, perms};
-use corral_proto::request::{CreateRequest, SetAclRequest, SetDataRequest};
+use corral_proto::request::{CreateMode, CreateRequest, Lifetime, SetAclRequest, SetDataRequest};
 use corral_proto::response::Response;
 use corral_proto::{Acl, AclList, Decoder, ErrorCode, OpCode, Request, SessionId, Stat, Zxid};
 use corral_table::printable;
@@ -28,13 +28,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const UNFINISHED: Acl<'static> =
     Acl { perms: 0, scheme: Some("digest"), id: Some("corral-restore:unfinished") };
 pub(super) const LOCKED: Acl<'static> = Acl { perms: 0, scheme: Some("digest"), id: Some("corral-restore:locked") };
+/// What a client sees of either marker if it may not change the ACL.
+pub(super) const HIDDEN_MARKER: Acl<'static> = Acl { perms: 0, scheme: Some("digest"), id: Some("corral-restore:x") };
 /// The server replaces it with an entry for each identity of the client.
 const THIS_CLIENT: Acl<'static> = Acl { perms: perms::ALL, scheme: Some("auth"), id: Some("") };
-
-/// The flags of a create request.
-const PERSISTENT: i32 = 0;
-const CONTAINER: i32 = 4;
-const WITH_TTL: i32 = 5;
 
 const BATCH_STEPS: usize = 500;
 const BATCH_BYTES: usize = 1 << 20;
@@ -54,8 +51,10 @@ pub(super) enum Expected {
     Missing,
     /// A version alone would not reveal that the node was deleted and created again.
     Unchanged { changed_at: Zxid, acl_version: i32 },
-    /// It has a temporary ACL.
-    Marked,
+    /// It has the marker [`LOCKED`].
+    Locked,
+    /// It has the marker [`UNFINISHED`]. Clients may write its data meanwhile.
+    Unfinished,
 }
 
 impl Expected {
@@ -63,9 +62,25 @@ impl Expected {
         Expected::Unchanged { changed_at: stat.mzxid, acl_version: stat.aversion }
     }
 
+    /// Takes the reply to a `getACL`. Returns the node's metadata, or `None` if a client has written the node.
+    ///
+    /// # Errors
+    /// The reply says nothing about the node, for example because the request was throttled.
+    fn check(self, error: i32, body: &[u8]) -> Result<Option<Stat>, String> {
+        match ErrorCode::from_code(error) {
+            _ if error == 0 => match Response::decode(OpCode::GetAcl, &mut Decoder::new(body)) {
+                Ok(Response::Acl(acl, stat)) => Ok(self.is_met_by(acl, &stat).then_some(stat)),
+                _ => Err("the reply is invalid".to_owned()),
+            },
+            Some(ErrorCode::NoNode | ErrorCode::NoAuth) => Ok(None),
+            _ => Err(format!("the request was refused with {}", error_name(error))),
+        }
+    }
+
     fn is_met_by(self, acl: AclList<'_>, stat: &Stat) -> bool {
         match self {
-            Expected::Marked => acl.iter().any(|entry| entry == LOCKED || entry == UNFINISHED),
+            Expected::Locked => acl.iter().any(|entry| entry == LOCKED),
+            Expected::Unfinished => acl.iter().any(|entry| entry == UNFINISHED),
             _ => self == Expected::unchanged(stat),
         }
     }
@@ -145,10 +160,14 @@ impl Writer<'_> {
 
     /// A node gets its marker in the first round.
     fn write_batch(&mut self, steps: &[Step]) -> Result<(), String> {
-        let (marked, others): (Vec<Step>, Vec<Step>) = steps.iter().partition(|step| step.expected == Expected::Marked);
+        let is_marked = |step: &&Step| matches!(step.expected, Expected::Locked | Expected::Unfinished);
+        let (marked, others): (Vec<Step>, Vec<Step>) = steps.iter().partition(is_marked);
         for mut round in [others, marked] {
             let stats = self.check(&round)?;
-            round.retain(|step| !self.overtaken.contains(&step.id));
+            round.retain(|step| match step.expected {
+                Expected::Unfinished => stats.contains_key(&step.id),
+                _ => !self.overtaken.contains(&step.id),
+            });
             self.send(&round, &stats)?;
         }
         Ok(())
@@ -161,17 +180,18 @@ impl Writer<'_> {
         let requests = Vec::from_iter(paths.iter().map(|path| Request::GetAcl(path)));
 
         let mut stats = BTreeMap::new();
+        let mut failure = None;
         let asked = self.client.pipeline(&requests, |index, header, body| {
             let Step { id, expected, .. } = *steps[index];
-            match Response::decode(OpCode::GetAcl, &mut Decoder::new(body)) {
-                Ok(Response::Acl(acl, stat)) if header.error == 0 && expected.is_met_by(acl, &stat) => {
-                    stats.insert(id, stat);
-                }
-                _ => _ = self.overtaken.insert(id),
+            match expected.check(header.error, body) {
+                Ok(Some(stat)) => _ = stats.insert(id, stat),
+                Ok(None) => _ = self.overtaken.insert(id),
+                Err(why) => _ = failure.get_or_insert(format!("{} cannot be checked: {why}", printable(&paths[index]))),
             }
         });
+
         asked.map_err(|error| error.to_string())?;
-        Ok(stats)
+        failure.map_or(Ok(stats), Err)
     }
 
     fn send(&mut self, steps: &[Step], stats: &BTreeMap<NodeId, Stat>) -> Result<(), String> {
@@ -186,9 +206,11 @@ impl Writer<'_> {
         let mut answered = 0;
         let sent = self.client.pipeline(&Vec::from_iter(requests), |index, header, _| {
             answered = index + 1;
-            match ErrorCode::from_code(header.error) {
+            let Step { id, expected, .. } = steps[index];
+            match (ErrorCode::from_code(header.error), expected) {
                 _ if header.error == 0 => {}
-                Some(ErrorCode::NodeExists | ErrorCode::BadVersion) => _ = self.overtaken.insert(steps[index].id),
+                (Some(ErrorCode::NodeExists), Expected::Missing)
+                | (Some(ErrorCode::BadVersion), Expected::Unchanged { .. }) => _ = self.overtaken.insert(id),
                 _ => _ = refusal.get_or_insert((index, header.error)),
             }
         });
@@ -228,16 +250,17 @@ fn request<'a>(
     let Step { id, action, .. } = step;
     let data = if action == Action::CreateLocked { None } else { tree.data(id) };
     let acl = temporary_acl.map_or(tree.acl(id), |acl| AclList::from_encoded(acl).expect("it was just encoded"));
-    let create = |flags| CreateRequest { path, data, acl, flags };
+    let create =
+        |lifetime| CreateRequest { path, data, acl, flags: CreateMode { lifetime, sequential: false }.flags() };
 
     let owner = tree.persisted(id).owner;
     let checked = || stat.expect("an existing node was checked");
     match action {
         Action::SetData => Request::SetData(SetDataRequest { path, data, version: checked().version }),
         Action::Lock | Action::SetAcl => Request::SetAcl(SetAclRequest { path, acl, version: checked().aversion }),
-        _ if owner == SessionId::CONTAINER => Request::CreateContainer(create(CONTAINER)),
-        _ if let Some(ttl_ms) = owner.ttl_ms() => Request::CreateTtl(create(WITH_TTL), ttl_ms),
-        _ => Request::Create(create(PERSISTENT)),
+        _ if owner == SessionId::CONTAINER => Request::CreateContainer(create(Lifetime::Container)),
+        _ if let Some(ttl_ms) = owner.ttl_ms() => Request::CreateTtl(create(Lifetime::Ttl), ttl_ms),
+        _ => Request::Create(create(Lifetime::Persistent)),
     }
 }
 
@@ -255,7 +278,16 @@ mod tests {
         assert!(!is_unchanged(Stat { aversion: 1, ..seen }));
 
         let locked = encode_acls([THIS_CLIENT, LOCKED].into_iter());
-        assert!(Expected::Marked.is_met_by(AclList::from_encoded(&locked).unwrap(), &seen));
-        assert!(!Expected::Marked.is_met_by(AclList::OPEN, &seen));
+        assert!(Expected::Locked.is_met_by(AclList::from_encoded(&locked).unwrap(), &seen));
+        assert!(!Expected::Locked.is_met_by(AclList::OPEN, &seen));
+    }
+
+    /// Regression: any error counted as a client's write, so a node kept its temporary ACL after a successful run.
+    #[test]
+    fn a_check_that_says_nothing_about_the_node_fails_the_run() {
+        let check = |error: ErrorCode| Expected::Locked.check(error as i32, &[]);
+        assert_eq!([check(ErrorCode::NoNode), check(ErrorCode::NoAuth)], [Ok(None), Ok(None)]);
+        assert!(check(ErrorCode::SessionMoved).unwrap_err().contains("SessionMoved"));
+        assert_eq!(Expected::Locked.check(0, &[1]), Err("the reply is invalid".to_owned()));
     }
 }
