@@ -330,7 +330,7 @@ read -r all stolen < <(cpu_ticks)
     "$work"/ZooKeeper/[1-9]-3*.json -- "$work"/Corral/[1-9]-3*.json
   printf '\n%s\n\n' "Durable writes to one key of a standalone server, beside a raw durable append and etcd $(etcd --version | sed -n '1s/.* //p'):"
   printf '%s\n' '| Measurement | Reference | Corral | Ratio (range) |' '|---|---:|---:|---:|'
-  reference_row "p50 of one client beside the disk's floor plus a loopback round trip, µs" floor
+  reference_row "Median of one client beside the disk's floor plus a loopback round trip, µs" floor
   reference_row "1x1 beside etcd, ops/s" etcd-1x1
   reference_row "16x64 beside etcd, ops/s" etcd-16x64
   echo

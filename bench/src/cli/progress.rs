@@ -9,30 +9,53 @@ use corral_measure::messages::print_stderr;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::{self, IsTerminal};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Instant;
 
 /// Without a terminal, a load prints no lines unless it takes longer than this, and other phases print one this often.
 const LONG_MS: u64 = 5_000;
+
+/// Prints a line now and then, for a run without a terminal.
+#[derive(Debug)]
+pub(crate) struct PeriodicLines {
+    start: Instant,
+    /// When the last line was printed, in ms since the start.
+    printed_at: AtomicU64,
+}
+
+impl PeriodicLines {
+    /// `None` on a terminal.
+    pub(crate) fn start() -> Option<PeriodicLines> {
+        (!io::stderr().is_terminal()).then(|| PeriodicLines { start: Instant::now(), printed_at: AtomicU64::new(0) })
+    }
+
+    pub(crate) fn print_if_due(&self, state: impl FnOnce() -> String) {
+        let now_ms = self.start.elapsed().as_millis() as u64;
+        if now_ms >= self.printed_at.load(Relaxed) + LONG_MS {
+            self.printed_at.store(now_ms, Relaxed);
+            print_stderr(&format!("after {} s, {}", now_ms / 1_000, state()));
+        }
+    }
+}
 
 /// The progress line.
 #[derive(Debug)]
 pub(crate) struct Progress {
     bar: ProgressBar,
-    /// When the last line was printed, in ms since the start. `None` on a terminal, and if the progress is hidden.
-    printed_at: Option<AtomicU64>,
+    /// `None` on a terminal, and if the progress is hidden.
+    lines: Option<PeriodicLines>,
 }
 
 impl Progress {
     /// Without a line, for a run that is part of another benchmark.
     pub(crate) fn hidden() -> Progress {
-        Progress { bar: ProgressBar::hidden(), printed_at: None }
+        Progress { bar: ProgressBar::hidden(), lines: None }
     }
 
     /// For a run of its own.
     pub(crate) fn start() -> Progress {
-        if io::stderr().is_terminal() {
-            Progress::styled(ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr()))
-        } else {
-            Progress { bar: ProgressBar::hidden(), printed_at: Some(AtomicU64::new(0)) }
+        match PeriodicLines::start() {
+            None => Progress::styled(ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr())),
+            lines => Progress { bar: ProgressBar::hidden(), lines },
         }
     }
 
@@ -43,7 +66,7 @@ impl Progress {
 
     fn styled(bar: ProgressBar) -> Progress {
         let style = ProgressStyle::with_template("{prefix:>8} [{bar:24}] {wide_msg}").expect("a valid template");
-        Progress { bar: bar.with_style(style.progress_chars("=> ")), printed_at: None }
+        Progress { bar: bar.with_style(style.progress_chars("=> ")), lines: None }
     }
 
     /// Restarts the bar for a phase with this number of steps.
@@ -75,13 +98,11 @@ impl Progress {
     }
 
     fn print_if_due(&self) {
-        let Some(printed_at) = &self.printed_at else { return };
-        let now_ms = self.bar.elapsed().as_millis() as u64;
-        if now_ms >= printed_at.load(Relaxed) + LONG_MS {
-            printed_at.store(now_ms, Relaxed);
+        let Some(lines) = &self.lines else { return };
+        lines.print_if_due(|| {
             let percent = 100 * self.bar.position() / self.bar.length().unwrap_or(0).max(1);
-            print_stderr(&format!("after {} s, {percent} % done: {}", now_ms / 1_000, self.bar.message()));
-        }
+            format!("{percent} % done: {}", self.bar.message())
+        });
     }
 
     /// Shows a phase before or after the load.
@@ -111,7 +132,7 @@ impl Progress {
             [sample.p50_us, sample.p99_us, sample.max_us].map(|us| us.map_or("n/a".to_owned(), time));
         let line = format!("{ops:>9}/s  median {median:>7}  p99 {p99:>7}  max {max:>7}  {} errors", sample.errors);
 
-        if self.printed_at.is_some() && self.bar.length() > Some(LONG_MS) {
+        if self.lines.is_some() && self.bar.length() > Some(LONG_MS) {
             let when = if sample.at_s < 0.0 { "warm-up".to_owned() } else { format!("{} s", rate(sample.at_s)) };
             print_stderr(&format!("{when:>8} {line}"));
         }

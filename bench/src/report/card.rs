@@ -34,7 +34,7 @@ const LINE_MAX: usize = 70;
 pub(crate) fn draw(best: &Best<'_>) -> String {
     let device = plain(best.device.unwrap_or("unknown device"), NAME_MAX);
     let setup: Vec<&str> = best.file_system.into_iter().chain([best.mode]).collect();
-    let metrics = [("p50", best.p50.us), ("p99", best.p99.us), ("p99.9", best.p99_9.us), ("floor", best.floor_us)];
+    let metrics = [("median", best.p50.us), ("p99", best.p99.us), ("p99.9", best.p99_9.us), ("floor", best.floor_us)];
     let axis = Axis::log(metrics.iter().filter_map(|(_, us)| *us));
     let x = |us: f64| format!("{:.1}", MARGIN + axis.at(us) * (WIDTH - 2.0 * MARGIN));
 

@@ -151,7 +151,7 @@ fn over_time(disks: &DisksReport, series: &TimeSeries) -> [Option<Section>; 3] {
     };
     let changes: Vec<Event> = series.phases.windows(2).map(change).collect();
 
-    let mut table = Table::new(&["from", "until", "p50", "p99", "max", "writes/s", "GiB before", "origin"]);
+    let mut table = Table::new(&["from", "until", "median", "p99", "max", "writes/s", "GiB before", "origin"]);
     for phase in &series.phases {
         let [p50, p99, max] = [phase.p50_us, phase.p99_us, phase.max_us].map(duration);
         let origin = phase.origin.map_or(String::new(), |origin| origin.to_string());

@@ -98,7 +98,7 @@ impl LoadReport {
         rows.extend(self.latency_from_send_us.clone().map(|latency| ("from the send time".to_owned(), latency)));
         rows.push(("answered with an error".to_owned(), self.latency_of_refused_us.clone()));
 
-        let mut table = Table::new(&["requests", "mean", "p50", "p90", "p95", "p99", "p99.9", "p99.99", "max"]);
+        let mut table = Table::new(&["requests", "mean", "median", "p90", "p95", "p99", "p99.9", "p99.99", "max"]);
         for (name, Latency { mean, p50, p90, p95, p99, p99_9, p99_99, max, .. }) in rows {
             if max.is_some() {
                 table.row(&name, [mean, p50, p90, p95, p99, p99_9, p99_99, max].map(duration));

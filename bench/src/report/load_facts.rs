@@ -122,7 +122,7 @@ impl LoadReport {
             percent(generator.core_wait_share)
         );
         if let Some(lateness) = &generator.lateness_us {
-            write!(text, "; sent {} us late (p50)", cell(lateness.p50, 0)).expect("a string grows");
+            write!(text, "; sent {} us late (median)", cell(lateness.p50, 0)).expect("a string grows");
             if let Some(p99) = lateness.p99 {
                 write!(text, ", {} us (p99)", grouped(p99, 0)).expect("a string grows");
             }

@@ -101,7 +101,7 @@ fn name(report: &LoadReport) -> String {
 /// The table. `names` are those of the two servers.
 pub(crate) fn table(workloads: &[Workload<'_>], names: [&str; 2]) -> String {
     let [first, second] = names.map(|name| format!("{}, ops/s", plain(name, NAME_MAX)));
-    let mut headings = vec!["Workload", &first, &second, "Ratio (95% CI)", "p50 of each, µs", "p99 of each, µs"];
+    let mut headings = vec!["Workload", &first, &second, "Ratio (95% CI)", "Median of each, µs", "p99 of each, µs"];
     let has_cpu = workloads.iter().any(|workload| workload.server_cpu_us() != [None; 2]);
     if has_cpu {
         headings.extend(["CPU time of each, µs", "CPU ratio"]);

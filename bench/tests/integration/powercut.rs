@@ -59,6 +59,17 @@ fn reboot(disk: &Path) {
 }
 
 #[test]
+fn a_run_without_a_terminal_reports_its_progress() {
+    let dir = temp_dir();
+    fs::create_dir(dir.path().join("disk")).unwrap();
+    let (_witness, address) = witness(dir.path());
+    let (_writer, messages) = write(dir.path(), &address, &["disk"]);
+
+    let line = messages.lines().next().unwrap().unwrap();
+    assert!(line.contains(": after ") && line.ends_with(" writes to disk"), "{line}");
+}
+
+#[test]
 fn one_witness_gives_each_of_several_disks_its_verdict() {
     let dir = temp_dir();
     let dir = dir.path();

@@ -11,6 +11,7 @@ use super::location::Location;
 use super::progress::RunId;
 use super::run_dir::{Claim, Run, RunDir};
 use super::writer::Writer;
+use crate::cli::progress::PeriodicLines;
 use crate::host::volume;
 use corral_engine::disk::device::Device;
 use corral_engine::disk::durability::Durability;
@@ -108,7 +109,7 @@ impl Runs<'_> {
     fn write_in(&self, dir: &Path, claim: Claim) -> Result<u64, String> {
         let run_dir = RunDir::of(dir);
         let (writer, link) = self.begin(&run_dir, dir)?;
-        let error = match self.write_until_stopped(writer, link) {
+        let error = match self.write_until_stopped(dir, writer, link) {
             Ok(recorded) => return Ok(recorded),
             Err(error) => error,
         };
@@ -139,7 +140,8 @@ impl Runs<'_> {
     }
 
     /// Writes until the stop, and then cancels the run. Returns the number of recorded writes.
-    fn write_until_stopped(&self, mut writer: Writer<Device>, mut link: Link) -> Result<u64, String> {
+    fn write_until_stopped(&self, dir: &Path, mut writer: Writer<Device>, mut link: Link) -> Result<u64, String> {
+        let lines = PeriodicLines::start();
         let mut recorded = 0;
         while !self.stop.load(Relaxed) {
             writer.submit();
@@ -159,6 +161,9 @@ impl Runs<'_> {
             recorded = recorded.max(confirmation.writes.count());
             if recorded >= READY && !was_ready {
                 self.mark_ready();
+            }
+            if let Some(lines) = &lines {
+                lines.print_if_due(|| format!("the witness has recorded {recorded} writes to {}", dir.display()));
             }
         }
 

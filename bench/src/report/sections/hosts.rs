@@ -12,7 +12,8 @@ const ROWS_MAX: usize = 300;
 
 /// `None` if the servers ran on the load generator's machine.
 pub(crate) fn section(disks: &DisksReport) -> Option<Section> {
-    let mut table = Table::new(&["members", "load", "host", "role", "device p50", "max", "during the clients' stalls"]);
+    let mut table =
+        Table::new(&["members", "load", "host", "role", "device median", "max", "during the clients' stalls"]);
     for (host, member) in members(&disks.hosts).into_iter().take(ROWS_MAX) {
         let [p50, max] = [member.device_p50_us, member.device_max_us].map(duration);
         let stalls = member.stalls().unwrap_or_default();

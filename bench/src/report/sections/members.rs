@@ -10,7 +10,7 @@ use maud::Markup;
 
 /// The section for several servers. Its chart shows their longest gaps if one was silent, and otherwise latencies.
 pub(crate) fn section(heading: &str, members: &[Member], has_silent_member: bool) -> Option<Section> {
-    let mut table = Table::new(&["server", "role", "requests", "errors", "reconnects", "p50", "p99", "longest gap"]);
+    let mut table = Table::new(&["server", "role", "requests", "errors", "reconnects", "median", "p99", "longest gap"]);
     for member in members {
         let [requests, errors] = [member.requests, member.errors].map(|count| number(count as f64, 0));
         let [p50, p99] = [member.latency_us.p50, member.latency_us.p99].map(duration);
@@ -37,8 +37,8 @@ fn latency_chart(members: &[Member]) -> (String, Markup) {
         latency.into_iter().flat_map(|latency| [latency.p50, latency.p99]).flatten().collect()
     };
 
-    let about = format!("The p50 (dot) and p99 (ring) of {} requests on each server.", operation.unwrap_or("all"));
-    (about, chart(members, &["p50", "p99"], percentiles))
+    let about = format!("The median (dot) and p99 (ring) of {} requests on each server.", operation.unwrap_or("all"));
+    (about, chart(members, &["median", "p99"], percentiles))
 }
 
 fn chart(members: &[Member], names: &[&str], values_us: impl Fn(&Member) -> Vec<f64>) -> Markup {

@@ -72,7 +72,7 @@ fn panel(curve: &Curve, x: Axis, x_ticks: &[f64], y: Axis, bound_us: Option<f64>
         x_unit: per_second,
         y,
         y_unit: time,
-        lines: vec![line("p99", |point| point.p99_us), line("p50", |point| Some(point.p50_us))],
+        lines: vec![line("p99", |point| point.p99_us), line("median", |point| Some(point.p50_us))],
         bound: bound_us.map(|us| Annotation { value: us, label: format!("p99 limit: {}", time(us)) }),
         events: vec![],
         values: points.iter().map(|point| Annotation { value: point.ops_per_s, label: describe(point) }).collect(),
@@ -82,5 +82,5 @@ fn panel(curve: &Curve, x: Axis, x_ticks: &[f64], y: Axis, bound_us: Option<f64>
 
 fn describe(point: &Point) -> String {
     let p99 = point.p99_us.map_or(String::new(), |us| format!(", p99 {}", time(us)));
-    format!("{}/s: p50 {}{p99}", short(point.ops_per_s), time(point.p50_us))
+    format!("{}/s: median {}{p99}", short(point.ops_per_s), time(point.p50_us))
 }

@@ -12,7 +12,7 @@ const IN_TIMINGS: [&str; 5] = ["fsynctime", "batch", "records", "bytes", "io_uri
 
 pub(crate) fn section(server: &Server) -> Option<Section> {
     let timings = &server.timings;
-    let mut table = Table::new(&["writes in the server", "count", "mean", "p50", "p99", "p99.9", "max"]);
+    let mut table = Table::new(&["writes in the server", "count", "mean", "median", "p99", "p99.9", "max"]);
     for Distribution { name, unit, count, mean, p50, p99, p99_9, max } in timings.stages.iter().chain(&timings.other) {
         let values = [mean, p50, p99, p99_9, max]
             .map(|value| if unit == "us" { time(*value) } else { format!("{} {unit}", short(*value)) });

@@ -25,7 +25,7 @@ type Pick = fn(&IntervalSample) -> Option<f64>;
 
 /// The latencies in the chart. Each name is also a CSS class.
 const LATENCIES: [(&str, Pick); 3] =
-    [("max", |sample| sample.max_us), ("p99", |sample| sample.p99_us), ("p50", |sample| sample.p50_us)];
+    [("max", |sample| sample.max_us), ("p99", |sample| sample.p99_us), ("median", |sample| sample.p50_us)];
 
 /// Sums up neighbours until at most [`INTERVALS`] are left. The median stands for the medians, and the highest value
 /// for the percentiles above.
@@ -73,7 +73,7 @@ pub(crate) fn section(heading: &str, about: String, intervals: &[IntervalSample]
     };
     let latency = Chart {
         title: "Latency over time".into(),
-        description: "p50, p99 and the maximum latency of each interval".into(),
+        description: "The median, p99 and maximum latency of each interval".into(),
         x,
         x_ticks: &ticks,
         x_unit: moment,
@@ -145,7 +145,7 @@ fn latency_lines(intervals: &[IntervalSample], unit_s: f64) -> Vec<Line<'static>
 }
 
 fn table(intervals: &[IntervalSample]) -> Table {
-    let mut table = Table::new(&["at", "per second", "p50", "p99", "max", "errors"]);
+    let mut table = Table::new(&["at", "per second", "median", "p99", "max", "errors"]);
     for sample in intervals {
         let [p50, p99, max] = [sample.p50_us, sample.p99_us, sample.max_us].map(duration);
         table.row(
@@ -172,8 +172,8 @@ mod tests {
         };
         let intervals: Vec<IntervalSample> = (0..10).map(interval).collect();
         let chart = section("Over time", "About.".into(), &intervals, &[]).unwrap().chart.into_string();
-        assert_eq!(["p50", "p99"].map(|name| chart.matches(&format!("polyline class=\"{name}\"")).count()), [2, 2]);
-        assert_eq!(chart.matches(">p50</text>").count(), 1, "{chart}");
+        assert_eq!(["median", "p99"].map(|name| chart.matches(&format!("polyline class=\"{name}\"")).count()), [2, 2]);
+        assert_eq!(chart.matches(">median</text>").count(), 1, "{chart}");
     }
 
     #[test]

@@ -21,7 +21,7 @@ struct SlowRule {
 
 /// A write through a healthy follower can take twice as long as one on the leader.
 const SLOW_RULES: [SlowRule; 2] = [
-    SlowRule { percentile: "p50", value: |latency| latency.p50, samples_min: 10, factor: 3.0, margin_us: 1_000.0 },
+    SlowRule { percentile: "median", value: |latency| latency.p50, samples_min: 10, factor: 3.0, margin_us: 1_000.0 },
     SlowRule { percentile: "p99", value: |latency| latency.p99, samples_min: 500, factor: 5.0, margin_us: 20_000.0 },
 ];
 
@@ -190,6 +190,6 @@ mod tests {
             member("d", "get", 50.0),
             member("e", "get", 400.0),
         ];
-        assert_eq!(warnings(&members), ["server c is slow: its set.p50 is 68 ms, against 12 ms on a"]);
+        assert_eq!(warnings(&members), ["server c is slow: its set.median is 68 ms, against 12 ms on a"]);
     }
 }
