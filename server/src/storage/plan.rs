@@ -7,7 +7,8 @@
 
 use super::directories::volumes;
 use super::policy::{self, Conversion, Interrupted};
-use super::refusal::{ImportRefusal, StartRefusal};
+use super::refusal::{ImportRefusal, Reason, StartRefusal};
+use super::survivors;
 use crate::config::{Config, ConfigError};
 use crate::conversion::in_place::ConversionState;
 use crate::conversion::in_place::import::Source;
@@ -51,6 +52,10 @@ pub(super) const CONFIGURED: &str = "the plan was made with a configuration";
 /// # Errors
 /// The server would not start.
 pub fn decide(inventory: &Inventory, layout: &DataLayout, config: Option<&Config>) -> Result<Decision, StartRefusal> {
+    // The command that completes a recovery predicts a start without a configuration.
+    if config.is_some() && inventory.data_dir.names.contains(survivors::UNFINISHED) {
+        return Err(Reason::UnfinishedRecovery.at(&layout.data_dir));
+    }
     let state = ConversionState::read(inventory)?;
 
     let (data, warning) = match (policy::decide_conversion(inventory, &state)?, config) {

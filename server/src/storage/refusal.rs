@@ -84,6 +84,8 @@ pub enum Reason {
 
     #[error(transparent)]
     MemberData(MemberData),
+    #[error("a recovery of this server was interrupted; repeat `corral-tool ensemble recover --apply`")]
+    UnfinishedRecovery,
     #[error("{difference}; {remedy}")]
     DroppedVoters { difference: String, remedy: &'static str },
 

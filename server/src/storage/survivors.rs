@@ -5,9 +5,9 @@
 //! history. The survivors forget their cluster id, so that their first leader chooses one that the others lack. They
 //! also promise a much later epoch, which holds against servers without a cluster id, such as ZooKeeper's.
 //!
-//! **Invariants**: the log and the snapshots are not touched. Whatever is replaced is first copied. The member list
-//! changes last, so a survivor never starts with the new list and its old identity, and an interrupted run can be
-//! repeated.
+//! **Invariants**: the log and the snapshots are not touched. Whatever is replaced is first copied. A server does not
+//! start between the first change and the last, because it would have the old members without the protection of their
+//! cluster id. An interrupted run can be repeated.
 //!
 //! **Not here**: the first election, which needs all survivors and takes the longest history
 //! ([`corral_zab::roster`]).
@@ -32,6 +32,8 @@ use std::path::{Path, PathBuf};
 
 /// The directory in `dataDir` with the replaced files. A number follows.
 const KEPT: &str = "before-recovery";
+/// Its name until the recovery is complete.
+pub(super) const UNFINISHED: &str = "before-recovery-unfinished";
 
 /// The recovery of one survivor. Its directories are locked meanwhile.
 #[derive(Debug)]
@@ -73,7 +75,9 @@ impl Recovery {
             .map_err(|error| refused(error.to_string()))?;
 
         let directories = Directories::lock(layout(config))?;
-        let stored = directories.inventory()?.epochs.map_err(StorageError::from)?;
+        let inventory = directories.inventory()?;
+        let is_unfinished = inventory.data_dir.names.contains(UNFINISHED);
+        let stored = inventory.epochs.map_err(StorageError::from)?;
         Epochs::check_owner(&directories.layout.data_dir, &directories.layout.log_home, me)?;
         let promised = stored.promised().filter(|it| it.current > 0 && !it.is_lost && !it.is_incomplete);
         let Some(promised) = promised else {
@@ -84,7 +88,7 @@ impl Recovery {
         let former = credentials.roster().former_voters(members.ensemble()).unwrap_or_default();
         let configured = current.membership.configurations().map(|configuration| &**configuration.ensemble());
         let all: Vec<&Ensemble> = configured.chain(&former).collect();
-        if all.iter().all(|ensemble| ensemble.is_quorum(|id| survivors.contains(&id))) {
+        if !is_unfinished && all.iter().all(|ensemble| ensemble.is_quorum(|id| survivors.contains(&id))) {
             let why =
                 "these servers are a quorum, so they need no recovery; start them, and then remove the lost members";
             return Err(refused(why.to_owned()));
@@ -119,23 +123,30 @@ impl Recovery {
             sync_dir(&RealFiles, &kept)?;
             sync_dir(&RealFiles, data_dir)?;
         }
-        Ok(kept)
+
+        let mut names = (1..u32::MAX).map(|number| data_dir.join(format!("{KEPT}-{number}")));
+        let finished = names.find(|dir| !dir.exists()).expect("a directory has fewer entries");
+        fs::rename(&kept, &finished).map_err(StorageError::io("rename", &kept))?;
+        sync_dir(&RealFiles, data_dir)?;
+        Ok(finished)
     }
 
-    /// Copies those of the files that exist into a new directory. It is private, because a configuration may have
-    /// passwords.
+    /// Copies those of the files that exist into [`UNFINISHED`], unless an interrupted run has done so. The directory
+    /// is private, because a configuration may have passwords.
     fn keep_copies(&self, files: &[&Path]) -> Result<PathBuf, StorageError> {
         let data_dir = &self.directories.layout.data_dir;
-        let mut names = (1..u32::MAX).map(|number| data_dir.join(format!("{KEPT}-{number}")));
-        let kept = names.find(|dir| !dir.exists()).expect("a directory has fewer entries");
-        DirBuilder::new().mode(0o700).create(&kept).map_err(StorageError::io("create", &kept))?;
+        let kept = data_dir.join(UNFINISHED);
+        DirBuilder::new().recursive(true).mode(0o700).create(&kept).map_err(StorageError::io("create", &kept))?;
         give_to_owner_of(data_dir, &kept)?;
 
         for file in files.iter().filter(|file| file.exists()) {
-            let bytes = fs::read(file).map_err(StorageError::io("read", file))?;
             let name = file.file_name().unwrap_or_default().to_string_lossy();
-            replace_file(&RealFiles, &kept, &name, &bytes)?;
-            give_to_owner_of(data_dir, &kept.join(&*name))?;
+            let copy = kept.join(&*name);
+            if !copy.exists() {
+                let bytes = fs::read(file).map_err(StorageError::io("read", file))?;
+                replace_file(&RealFiles, &kept, &name, &bytes)?;
+            }
+            give_to_owner_of(data_dir, &copy)?;
         }
         sync_dir(&RealFiles, data_dir)?;
         Ok(kept)

@@ -124,6 +124,11 @@ impl Lineage {
             .any(|own| leaders.skips(own.previous) || leaders.start_of(own.epoch).is_some_and(|start| start != own))
     }
 
+    /// Returns true if this history, which ends with `last`, cannot be a part of the leader's.
+    pub(crate) fn is_missing_from(&self, leaders: &Lineage, last: Zxid) -> bool {
+        self.has_forked_from(leaders) || leaders.skips(last)
+    }
+
     /// Compares this member's history, which is `committed` up to one zxid and `logged` up to another, with a leader's
     /// that ends with `leaders_end`.
     pub(crate) fn loss(&self, committed: Zxid, logged: Zxid, leaders: &Lineage, leaders_end: Zxid) -> Loss {

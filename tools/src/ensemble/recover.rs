@@ -53,7 +53,8 @@ pub(super) fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure>
         return Ok(writeln!(out, "Nothing was changed. Add --apply to make these servers the voters.")?);
     }
     out.flush()?;
-    let kept = recovery.apply(last)?;
+    let interrupted = |error| Failure::Failed(format!("{error}; then repeat this command before you start the server"));
+    let kept = recovery.apply(last).map_err(interrupted)?;
     writeln!(
         out,
         "{} now lists these voters. The replaced files are in {}.",

@@ -63,6 +63,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         findings.extend(rules::of_server(server, &members, config_text.as_deref()));
     }
     findings.extend(unchecked_members(&members, options.check.len()));
+    findings.extend(rules::of_observers([&*members].into_iter().chain(config_text.as_deref())));
     if let Some(path) = &options.config
         && let Some(text) = &config_text
     {

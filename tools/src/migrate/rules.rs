@@ -349,6 +349,19 @@ fn problem(error: &ConfigError) -> Finding {
     }
 }
 
+/// Observers often stand by at a second site. ZooKeeper's users fail over to them by editing `zoo.cfg`, which is not
+/// enough for Corral. `texts` are lists of members or whole configuration files.
+pub(super) fn of_observers<'a>(texts: impl Iterator<Item = &'a str>) -> Option<Finding> {
+    let settings = texts.flat_map(|text| config::parse(Path::new("zoo.cfg"), text).unwrap_or_default());
+    let mut lines = settings.filter(|setting| setting.key.starts_with("server."));
+    let has_observers = lines.any(|line| ServerSpec::parse(&line.value).is_some_and(|server| server.is_observer));
+
+    let what =
+        "the ensemble has observers; after the loss of the voters, editing zoo.cfg may not be enough to promote them";
+    let action = "use `corral-tool ensemble recover` in your runbook for a failover to the observers";
+    has_observers.then(|| Finding::new(Severity::Note, what, action))
+}
+
 /// Checks the access control lists.
 pub(super) fn of_acls(scan: &AclScan) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -460,6 +473,14 @@ mod tests {
         // Only the second line has the client port of this server.
         let members = "server.1=a:1:2|b:1:2:observer;2182\nserver.2=c:1:2|d:1:2;2181\nversion=100000000";
         assert_eq!(findings(settings, &[], members), []);
+    }
+
+    #[test]
+    fn an_ensemble_with_observers_learns_how_to_fail_over_to_them() {
+        let voters = "server.1=a:1:2:participant;2181\n# server.2=b:1:2:observer\nversion=0";
+        assert_eq!(of_observers([voters].into_iter()), None);
+        let found = of_observers([voters, "server.2 = b:1:2:observer;2181"].into_iter()).unwrap();
+        assert!(found.weight == Severity::Note && found.action.contains("ensemble recover"), "{found:?}");
     }
 
     #[test]

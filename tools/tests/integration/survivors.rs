@@ -51,6 +51,32 @@ fn one_survivor_goes_on_alone_and_keeps_what_is_replaced() {
     create(&mut client, "/later", b"").unwrap();
 }
 
+/// Regression: the server started with the old members, but without the cluster id that protected its data.
+#[test]
+fn a_server_does_not_start_until_an_interrupted_recovery_is_repeated() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start_all(&CORRAL);
+    create(&mut connect(&[ensemble.address(1)]), "/node", b"kept").unwrap();
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
+    let epochs = fs::read(ensemble.dir(1).join("epochs")).unwrap();
+
+    // A directory in place of the temporary file makes the last write fail.
+    let obstacle = ensemble.config(1).with_added_extension("tmp");
+    fs::create_dir(&obstacle).unwrap();
+    assert!(refusal(&ensemble, 1, "--survivors 1 --apply").contains("repeat this command"));
+    ensemble.start(1, &CORRAL);
+    wait_until("the server exits", || ensemble.try_wait(1).is_some());
+    assert!(ensemble.log_text(1).contains("a recovery of this server was interrupted"));
+
+    fs::remove_dir(&obstacle).unwrap();
+    recover(&ensemble, 1, "--survivors 1 --apply").expect_success();
+    assert_eq!(fs::read(ensemble.dir(1).join("before-recovery-1/epochs")).unwrap(), epochs);
+    ensemble.start(1, &CORRAL);
+    assert_eq!(get(&mut connect(&[ensemble.address(1)]), "/node").unwrap(), b"kept");
+}
+
 #[test]
 fn the_survivor_with_the_latest_history_leads() {
     let mut ensemble = Ensemble::new(5, 2);

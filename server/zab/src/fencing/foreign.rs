@@ -21,7 +21,12 @@ use std::fmt;
 /// The evidence that a server has foreign data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Foreign {
-    ClusterId { own: ClusterId, theirs: ClusterId },
+    ClusterId {
+        own: ClusterId,
+        theirs: ClusterId,
+    },
+    /// It is an observer with this id, whose history is not a part of the leader's. The leader has no id yet.
+    NewVoters(ClusterId),
     LaterHistory(History),
     Roster,
 }
@@ -42,6 +47,12 @@ impl fmt::Display for Foreign {
                 f,
                 "it has the data of another ensemble, with the cluster id {theirs} instead of {own}. Stop whichever \
                  of the two servers has the wrong volume or backup, and give it empty directories"
+            ),
+            Foreign::NewVoters(theirs) => write!(
+                f,
+                "it has the data of the ensemble with the cluster id {theirs}, which these voters lack. To keep that \
+                 data, stop the voters and run `corral-tool ensemble recover` on the observers; otherwise give it empty \
+                 directories"
             ),
             Foreign::Roster => write!(
                 f,
@@ -78,6 +89,15 @@ impl Applicant {
         context.is_leader && context.leadership.is_established() && first.zxid.epoch() > context.own.history.0
     }
 
+    /// Returns its cluster id if it is an observer, and this server has neither that id nor another confirmed one.
+    /// The voters may then have been replaced by empty ones, and the observers have the only copies of the data.
+    pub(super) fn unknown_cluster_id(&self, context: &Context<'_>) -> Option<ClusterId> {
+        let own = &context.own.credentials.lineage;
+        let theirs = self.claim.as_ref()?.credentials.cluster_id()?;
+        let is_unknown = own.cluster_id.is_none() && own.proposed_id != Some(theirs);
+        (is_unknown && !context.membership.is_voter(self.id)).then_some(theirs)
+    }
+
     /// Refuses this server if it waits and has foreign data.
     pub(super) fn refuse_if_foreign(&mut self, context: &Context<'_>) {
         if matches!(self.state, State::Waiting(..))
@@ -97,6 +117,12 @@ impl Applicant {
             && let Some(evidence) = Foreign::by_cluster_id(&context.own.credentials, &claim.credentials)
         {
             return Some(evidence);
+        }
+        if let Some(theirs) = self.unknown_cluster_id(context)
+            && let Some(Claim { credentials, history: (_, last), .. }) = &self.claim
+            && credentials.lineage.is_missing_from(&context.own.credentials.lineage, *last)
+        {
+            return Some(Foreign::NewVoters(theirs));
         }
         if !self.has_promised_later_epoch(context) || mutation::is_on(Mutation::LeadersResignForForeignHistories) {
             return None;
@@ -131,7 +157,7 @@ impl Fencing {
                 let why = format!("server {} has the roster of another history", applicant.id);
                 context.decisions.push(Decision::Close(*link, why));
             } else if let Some((evidence, since)) = applicant.unreported
-                && (matches!(evidence, Foreign::ClusterId { .. })
+                && (matches!(evidence, Foreign::ClusterId { .. } | Foreign::NewVoters(_))
                     || context.leadership.has_quorum_on(|link| (context.last_seen)(link) >= since))
             {
                 applicant.unreported = None;

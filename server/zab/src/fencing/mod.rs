@@ -248,6 +248,14 @@ impl Fencing {
             return;
         }
 
+        // Only an established leader has a lineage to compare with.
+        if context.is_leader && !context.leadership.is_established() && new.unknown_cluster_id(context).is_some() {
+            let why =
+                format!("server {id} has an unknown cluster id, and must wait until a quorum follows this leader");
+            context.decisions.push(Decision::Close(link, why));
+            return;
+        }
+
         new.refuse_if_foreign(context);
         if let Some(claim) = &new.claim
             && new.state != State::Refused

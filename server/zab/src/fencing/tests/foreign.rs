@@ -140,6 +140,31 @@ fn an_observer_takes_the_new_cluster_id_of_its_voters() {
     assert_eq!(cluster_id(cluster, 4), cluster_id(cluster, 3));
 }
 
+/// Regression: it joined them before they had a cluster id, and its history was replaced.
+#[test]
+fn an_observer_keeps_its_data_when_all_voters_return_empty() {
+    for has_observer_masters in [false, true] {
+        let cluster = &mut with_an_observer(has_observer_masters);
+        take(cluster, Step::Propose(ServerId(3)));
+        assert_eq!(serving(cluster), 4);
+        crash(cluster, &[1, 2, 3, 4]);
+        let observer = cluster.members[&ServerId(4)].clone();
+
+        let options = PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) };
+        let cluster = &mut Cluster::new(&[1, 2, 3], &[4], &[], options);
+        // Server 1 cannot store a cluster id, so the leader never confirms one.
+        for id in [2, 3] {
+            cluster.member(ServerId(id)).disk.credentials = Some(Credentials::new(40 + id as u64, None));
+        }
+        cluster.members.insert(ServerId(4), observer.clone());
+        start(cluster, &[4, 1, 2, 3]);
+
+        assert_eq!(serving(cluster), 3);
+        assert_eq!(cluster.members[&ServerId(4)].disk, observer.disk);
+        assert!(cluster.peers().any(|(_, peer)| peer.foreign_servers() > 0));
+    }
+}
+
 /// Regression: it then passed for a new server, and could stand for its successor in an election of all voters.
 #[test]
 fn a_server_whose_roster_is_reset_remains_a_former_holder() {
