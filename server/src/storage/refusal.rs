@@ -84,7 +84,10 @@ pub enum Reason {
 
     #[error(transparent)]
     MemberData(MemberData),
-    #[error("a recovery of this server was interrupted; repeat `corral-tool ensemble recover --apply`")]
+    #[error(
+        "a recovery of this server was interrupted; repeat `corral-tool ensemble recover --apply`. If the old voters \
+         are back, take zoo.cfg from before-recovery-unfinished instead, and give this server empty directories"
+    )]
     UnfinishedRecovery,
     #[error("{difference}; {remedy}")]
     DroppedVoters { difference: String, remedy: &'static str },

@@ -124,9 +124,10 @@ impl Lineage {
             .any(|own| leaders.skips(own.previous) || leaders.start_of(own.epoch).is_some_and(|start| start != own))
     }
 
-    /// Returns true if this history, which ends with `last`, cannot be a part of the leader's.
+    /// Returns true if this history, which ends with `last`, cannot be a part of the leader's. Without a confirmed id
+    /// its end does not count, because the first leader of an ensemble may leave an uncommitted write and another id.
     pub(crate) fn is_missing_from(&self, leaders: &Lineage, last: Zxid) -> bool {
-        self.has_forked_from(leaders) || leaders.skips(last)
+        self.has_forked_from(leaders) || self.cluster_id.is_some() && leaders.skips(last)
     }
 
     /// Compares this member's history, which is `committed` up to one zxid and `logged` up to another, with a leader's

@@ -18,6 +18,10 @@ use corral_proto::{ServerId, Zxid};
 use std::collections::BTreeMap;
 use std::fmt;
 
+/// The refused servers then have the only copies of the data.
+const IF_VOTERS_WERE_LOST: &str =
+    "If all voters were replaced by empty ones, stop them, and run `corral-tool ensemble recover` on the observers";
+
 /// The evidence that a server has foreign data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Foreign {
@@ -25,7 +29,7 @@ pub(crate) enum Foreign {
         own: ClusterId,
         theirs: ClusterId,
     },
-    /// It is an observer with this id, whose history is not a part of the leader's. The leader has no id yet.
+    /// It is an observer with this id, whose history is not a part of the leader's. One of the two ids is unconfirmed.
     NewVoters(ClusterId),
     LaterHistory(History),
     Roster,
@@ -46,18 +50,18 @@ impl fmt::Display for Foreign {
             Foreign::ClusterId { own, theirs } => write!(
                 f,
                 "it has the data of another ensemble, with the cluster id {theirs} instead of {own}. Stop whichever \
-                 of the two servers has the wrong volume or backup, and give it empty directories"
+                 of the two servers has the wrong volume or backup, and give it empty directories. {IF_VOTERS_WERE_LOST}"
             ),
             Foreign::NewVoters(theirs) => write!(
                 f,
-                "it has the data of the ensemble with the cluster id {theirs}, which these voters lack. To keep that \
-                 data, stop the voters and run `corral-tool ensemble recover` on the observers; otherwise give it empty \
-                 directories"
+                "it has the data of the ensemble with the cluster id {theirs}, which these voters lack. \
+                 {IF_VOTERS_WERE_LOST}; otherwise give it empty directories"
             ),
             Foreign::Roster => write!(
                 f,
                 "it knows none of the members that this server knows, so one of the two has an outdated or foreign \
-                 volume. Start the other voters, and give that one empty directories if it does not join them"
+                 volume. Start the other voters, and give that one empty directories if it does not join them. \
+                 {IF_VOTERS_WERE_LOST}"
             ),
             Foreign::LaterHistory((epoch, last)) => write!(
                 f,
@@ -89,12 +93,11 @@ impl Applicant {
         context.is_leader && context.leadership.is_established() && first.zxid.epoch() > context.own.history.0
     }
 
-    /// Returns its cluster id if it is an observer, and this server has neither that id nor another confirmed one.
-    /// The voters may then have been replaced by empty ones, and the observers have the only copies of the data.
+    /// Returns its confirmed or proposed cluster id if it is an observer, and this server has another one or none. The
+    /// voters may then have been replaced by empty ones, and the observers have the only copies of the data.
     pub(super) fn unknown_cluster_id(&self, context: &Context<'_>) -> Option<ClusterId> {
-        let own = &context.own.credentials.lineage;
-        let theirs = self.claim.as_ref()?.credentials.cluster_id()?;
-        let is_unknown = own.cluster_id.is_none() && own.proposed_id != Some(theirs);
+        let theirs = self.claim.as_ref()?.credentials.lineage.stored_id()?;
+        let is_unknown = context.own.credentials.lineage.stored_id() != Some(theirs);
         (is_unknown && !context.membership.is_voter(self.id)).then_some(theirs)
     }
 

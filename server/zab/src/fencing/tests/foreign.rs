@@ -143,11 +143,14 @@ fn an_observer_takes_the_new_cluster_id_of_its_voters() {
 /// Regression: it joined them before they had a cluster id, and its history was replaced.
 #[test]
 fn an_observer_keeps_its_data_when_all_voters_return_empty() {
-    for has_observer_masters in [false, true] {
+    for (has_observer_masters, is_id_confirmed) in [(false, true), (true, true), (false, false)] {
         let cluster = &mut with_an_observer(has_observer_masters);
         take(cluster, Step::Propose(ServerId(3)));
         assert_eq!(serving(cluster), 4);
         crash(cluster, &[1, 2, 3, 4]);
+        if !is_id_confirmed {
+            cluster.member(ServerId(4)).disk.credentials.as_mut().unwrap().lineage.cluster_id = None;
+        }
         let observer = cluster.members[&ServerId(4)].clone();
 
         let options = PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) };
