@@ -163,7 +163,7 @@ class Guide(UnderWrites):
 
         # Other tests keep the CPUs busy, which the verdict may say instead.
         report = release.type(COMPARE)
-        self.assertRegex(report, "Use /classes/(standard|fast)|There is no recommendation, because")
+        self.assertRegex(report, "Use /classes/(standard|fast)|No clear winner|There is no recommendation, because")
         self.assertEqual(set(re.findall(r"/classes/(\w+) +[\d.]+ .s ", report)), {"standard", "fast"}, report)
 
     def test_takeover_and_revert(self):

@@ -18,6 +18,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock};
 
+/// Without a terminal, a line is printed after each so many runs.
+const PROGRESS_RUNS: u64 = 100;
+
 /// Options of `corral-tool sim`.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
@@ -163,6 +166,9 @@ pub fn run(options: &Options, out: &mut impl Write) -> Result<(), Failure> {
         let (counts, coverage) = in_parallel(numbers.clone(), threads, |number| {
             let counts = run_one(number, false);
             bar.inc(1);
+            if bar.is_hidden() && (number - numbers.start + 1).is_multiple_of(PROGRESS_RUNS) {
+                eprintln!("corral-tool: {} of {} runs are done", bar.position(), numbers.end - numbers.start);
+            }
             counts
         });
         bar.finish_and_clear();
