@@ -24,6 +24,7 @@ pub(crate) struct PeriodicLines {
 
 impl PeriodicLines {
     /// `None` on a terminal.
+    #[expect(clippy::disallowed_methods, reason = "a line says when it was written")]
     pub(crate) fn start() -> Option<PeriodicLines> {
         (!io::stderr().is_terminal()).then(|| PeriodicLines { start: Instant::now(), printed_at: AtomicU64::new(0) })
     }
