@@ -67,7 +67,7 @@ impl fmt::Display for Foreign {
                 f,
                 "it has a later history than the leader that a quorum follows (epoch {epoch}, up to {last}), so its \
                  data is from another ensemble, from a clone, or from before a restore. Stop it now, because it could \
-                 win the next election, and give it empty directories"
+                 win the next election, and give it empty directories. {IF_VOTERS_WERE_LOST}"
             ),
         }
     }
