@@ -83,7 +83,7 @@ enum Command {
     Report(ReportOptions),
     /// Show what changed between two saved reports
     Compare(CompareOptions),
-    /// Run the server of one cell until standard input ends
+    /// Run the server of one configuration until standard input ends
     #[command(hide = true)]
     Serve(ServeOptions),
     /// Run another program, which is killed when the parent ends

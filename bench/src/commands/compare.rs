@@ -27,9 +27,9 @@ use std::path::{Path, PathBuf};
                   Closed loops also have corrected-p99, which counts stalls by their duration; a condition on \
                   the p99 also holds if it holds for that. 'errors > 0.1%' limits the error rate of the new runs \
                   of `load`, and 'set.p99 > 50%' the change in one of their operations.\n\n\
-                  Exit codes: 0 if every condition is refuted for every cell, 1 if one holds, 2 for invalid files or \
-                  options or too few repeats, and 3 if the gate cannot decide: a run is invalid, a cell or a \
-                  percentile is missing, the error rate has risen, or the runs vary too much."
+                  Exit codes: 0 if every condition is refuted for every configuration, 1 if one holds, 2 for invalid \
+                  files or options or too few repeats, and 3 if the gate cannot decide: a run is invalid, a \
+                  configuration or a percentile is missing, the error rate has risen, or the runs vary too much."
 )]
 pub(crate) struct CompareOptions {
     /// JSON reports from before the change

@@ -129,7 +129,7 @@ pub(crate) fn put_rows(
         let result = match (load.standing(*cell, cells), load.winner.and_then(|winner| load.row(winner))) {
             (Standing::Other, Some(best)) => match load.slowdown(row, best) {
                 ratio if ratio < 1.005 => "slower in most rounds".to_owned(),
-                ratio if load.compares_throughput() => format!("{} times the throughput", factor(1.0 / ratio)),
+                ratio if load.compares_throughput() => format!("{} % of the throughput", short(100.0 / ratio)),
                 ratio => format!("{} times as slow", factor(ratio)),
             },
             (standing, _) => standing.in_words().to_owned(),

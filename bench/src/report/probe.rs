@@ -45,7 +45,7 @@ impl ProbeReport {
     fn warnings(&self) -> Vec<String> {
         let mut warnings = self.environment.data_risks();
         if self.interrupted {
-            warnings.push("interrupted: some cells are missing or were measured too few times".to_owned());
+            warnings.push("interrupted: some configurations are missing or were measured too few times".to_owned());
         }
         if self.limit.is_none()
             && let Some(warning) = self.stalled_time.warning()
@@ -73,8 +73,8 @@ impl ProbeReport {
         let cells = self.cells.len() + self.refused.len();
         let file_mib = file_bytes >> 20;
         let measured = format!(
-            "{cells} cells in {rounds} rounds, the fastest in {last_rounds} more, {cell_ms} ms each; files of \
-             {file_mib} MiB; seed {seed}"
+            "{cells} configurations in {rounds} rounds, the fastest in {last_rounds} more, {cell_ms} ms each; \
+             files of {file_mib} MiB; seed {seed}"
         );
         let machine = format!("corral-bench {client_version} ({build_profile}), Linux {kernel}, {cores} x {cpu_model}");
         facts.extend([

@@ -54,9 +54,10 @@ proptest! {
             let [own, other] = rows else { panic!("{text}") };
             assert_eq!(own[1], advised);
             let ratio = value(&own[speed]) / value(&other[speed]);
-            for row in rows.iter().filter(|row| row[5].contains("times")) {
+            for row in rows.iter().filter(|row| row[5].starts_with(|c: char| c.is_ascii_digit())) {
                 let expected = if speed == 2 { ratio.max(1.0 / ratio) } else { ratio.min(1.0 / ratio) };
-                assert!((value(&row[5]) - expected).abs() < 0.0051, "{text}");
+                let scale = if row[5].ends_with("% of the throughput") { 100.0 } else { 1.0 };
+                assert!((value(&row[5]) / scale - expected).abs() < 0.0051, "{text}");
             }
 
             if !STANDINGS_OF_A_TIE.contains(&own[5].as_str()) {

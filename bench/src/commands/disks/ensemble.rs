@@ -18,10 +18,10 @@ const TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::fr
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Ensemble on other hosts")]
 pub(crate) struct EnsembleOptions {
-    /// Run each cell as an ensemble on these hosts, and generate the load here. Each is [USER@]HOST as for ssh,
-    /// optionally followed by =IP, the address to listen on [default: the one that ssh connects to]. The first host
-    /// leads. The directories and ZooKeeper's jars must exist on every host. The temporary servers do not authenticate
-    /// clients or peers
+    /// Run each configuration as an ensemble on these hosts, and generate the load here. Each host is [USER@]HOST as
+    /// for ssh, optionally followed by =IP, the address to listen on [default: the one that ssh connects to]. The first
+    /// host leads. The directories and ZooKeeper's jars must exist on every host. The temporary servers do not
+    /// authenticate clients or peers
     #[arg(long = "ensemble", value_name = "HOSTS", value_delimiter = ',')]
     pub hosts: Vec<Destination>,
 
@@ -33,7 +33,8 @@ pub(crate) struct EnsembleOptions {
     #[arg(long, value_name = "TIME", default_value = "30s", requires = "hosts", value_parser = parse_duration)]
     pub ssh_timeout: Duration,
 
-    /// The first TCP port on each host. Corral needs three consecutive ports, and each ZooKeeper cell three more
+    /// The first TCP port on each host. Corral needs three consecutive ports, and each configuration of ZooKeeper
+    /// needs three more
     #[arg(long, value_name = "PORT", default_value = "22181", requires = "hosts",
         value_parser = clap::value_parser!(u16).range(1..))]
     pub port: u16,

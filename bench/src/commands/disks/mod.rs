@@ -118,11 +118,11 @@ pub(crate) fn run(options: &DisksOptions, plan: &Plan) -> Result<(), String> {
         return Ok(());
     }
     if report.interrupted {
-        return Err("interrupted before every cell was measured once".into());
+        return Err("interrupted before every configuration was measured once".into());
     }
     match report.failures.first() {
-        Some(Failure { why, .. }) => Err(format!("no cell could be measured: {why}")),
-        None => Err("no cell could be measured".into()),
+        Some(Failure { why, .. }) => Err(format!("no configuration could be measured: {why}")),
+        None => Err("no configuration could be measured".into()),
     }
 }
 

@@ -50,13 +50,13 @@ const MEASUREMENTS_MAX: usize = 1000;
                   best I/O mode for the log, in a few minutes. The first load is measured first, so after \
                   about 20 seconds on a fast disk you can press Ctrl-C and still get a result.\n\n\
                   Values may be comma-separated lists. Each combination of directories, --log-io, --log-sync and \
-                  -o values is called a cell. Every round measures every cell with a new server process. The \
-                  servers use temporary directories inside those that you name, and these are removed \
+                  -o values is one configuration. Every round measures every configuration with a new server \
+                  process. The servers use temporary directories inside those that you name, and these are removed \
                   afterwards.\n\n\
-                  Cells are compared within rounds. One of several equal cells is named the sole winner by chance in \
-                  at most 5 % of runs.\n\n\
-                  Exit codes: 0 if at least one cell was measured, 1 if none was or a host was lost, 2 for invalid options. The \
-                  report lists every cell that failed, with the reason."
+                  Configurations are compared within rounds. If several are equally fast, one of them is named the \
+                  sole winner by chance in at most 5 % of runs.\n\n\
+                  Exit codes: 0 if at least one configuration was measured, 1 if none was or a host was lost, 2 for \
+                  invalid options. The report lists every configuration that failed, with the reason."
 )]
 pub(crate) struct DisksOptions {
     /// Directories to compare. With several, the server selects the I/O mode for each [default: the current directory]
@@ -140,15 +140,15 @@ pub(crate) struct DisksOptions {
         default_missing_value = "none,writer", hide_possible_values = true)]
     pub noise: Vec<Noise>,
 
-    /// Run each cell once under sustained load for this long, and report when and why it slowed down, for example
-    /// because of exhausted burst credits, a full cache or flash garbage collection. Without a value: 30m
+    /// Run each configuration once under sustained load for this long, and report when and why it slowed down, for
+    /// example because of exhausted burst credits, a full cache or flash garbage collection. Without a value: 30m
     #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "30m", value_parser = parse_steady,
         conflicts_with_all = ["rounds", "duration", "max_duration"])]
     pub steady: Option<Steady>,
 
-    /// The first metric that decides between cells: p99, mean or median. The later ones break ties. The p99 and the
-    /// mean count stalls by their duration; the median ignores them, and stands for the throughput if many writes are
-    /// in flight
+    /// The metric by which configurations are ranked: p99, mean or median. The metrics after it in this list break
+    /// ties. The p99 and the mean count stalls by their duration, whereas the median ignores them. With many writes in
+    /// flight, the throughput takes the place of the median
     #[arg(long, value_enum, value_name = "METRIC", default_value = "p99", hide_possible_values = true)]
     pub rank_by: Criterion,
 
@@ -160,8 +160,8 @@ pub(crate) struct DisksOptions {
     #[arg(long, value_name = "N", default_value = "10", value_parser = parse_count::<1000>)]
     pub rounds: usize,
 
-    /// Duration of each load in each round. A p99 requires 1,000 writes across all rounds, and a p99.9 10,000 [default:
-    /// 400ms, and up to 4s for the first load of few cells; extended up to --max-duration]
+    /// Duration of each load in each round. A p99 requires 1,000 writes across all rounds, and a p99.9 requires 10,000
+    /// [default: 400ms, and up to 4s for the first load if there are few configurations; extended up to --max-duration]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub duration: Option<Duration>,
 

@@ -94,7 +94,7 @@ impl Comparison {
         for operation in BTreeSet::from_iter(conditions.iter().filter_map(|condition| condition.operation.as_deref())) {
             both.push(Subject::of_operation(operation, before, after));
         }
-        omissions.extend(alone.iter().map(|name| format!("a cell was measured {name}")));
+        omissions.extend(alone.iter().map(|name| format!("a configuration was measured {name}")));
         let method = inputs::method_warning(&before.iter().chain(after).map(|file| &file.json).collect::<Vec<_>>());
         let has_different_methods = method.is_some();
         warnings.extend(method);
@@ -197,7 +197,7 @@ mod tests {
             (verdict(same, no_p99), "Undecided(\"p99 > 100% in 1x1: /b: a run has no p99"),
             (
                 verdict(same, |report| report.tables[0].rows.truncate(1)),
-                "Undecided(\"a cell was measured only before: 1x1: /b",
+                "Undecided(\"a configuration was measured only before: 1x1: /b",
             ),
             (
                 verdict(same, |report| report.tables[0].rows[1].metrics.errors = 999),

@@ -463,7 +463,7 @@ impl DisksReport {
         indices.extend(self.hosts.iter().flat_map(|host| &host.members).map(|member| member.cell));
 
         match indices.into_iter().find(|index| *index >= self.cells.len()) {
-            Some(index) => Err(format!("is not a complete report: it has no cell {index}")),
+            Some(index) => Err(format!("is not a complete report: it has no configuration {index}")),
             None => Ok(()),
         }
     }

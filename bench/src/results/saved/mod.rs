@@ -141,7 +141,7 @@ mod tests {
         }
         let mut disks = serde_json::to_value(super::super::disks::example()).unwrap();
         disks["tables"][0]["winner"] = 99.into();
-        assert!(Saved::parse(disks.to_string().as_bytes()).unwrap_err().contains("has no cell 99"));
+        assert!(Saved::parse(disks.to_string().as_bytes()).unwrap_err().contains("has no configuration 99"));
         let nested = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
         assert!(Saved::parse(nested.as_bytes()).is_err());
         assert!(
