@@ -17,7 +17,7 @@ SINGLE, ENSEMBLE = GUIDE.pop("Containers")
 (GOING_BACK,) = GUIDE.pop("Going back")
 assert not GUIDE, "a test must run every block of commands"
 
-IMAGE = "corral:0.3.0"
+IMAGE = "corral:0.4.0"
 COMPOSE = ["docker", "compose", "-f", ROOT / "server/packaging/compose.yaml"]
 SERVICE = {
     "services": {"zookeeper": {"image": IMAGE, "ports": ["2181:2181"], "volumes": ["data:/data", "log:/log"]}},
