@@ -3,9 +3,10 @@
 #
 # Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds: first on the flat tree, and
 # then on a deep tree of a million keys. A secured installation follows, and then three members with clients on all of them. It also
-# compares the p99 at an equal rate, the memory and the restart time, and Corral's writes with the disk's floor and with etcd.
+# compares the p99 at an equal rate, the memory, the restart time and a crash of the leader, and Corral's writes with the disk's floor
+# and with etcd.
 #
-# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes about 50 minutes.
+# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes about 55 minutes.
 # Nothing else should run meanwhile. It needs Java, jq, OpenSSL 3, etcd with etcdctl, and nghttp2's h2load.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
@@ -19,6 +20,7 @@ commit=$(git -C "$docs" describe --always)
 rounds=5
 # Both servers must sustain this rate easily, even on a slow machine.
 equal_rate=2000
+failover_clients=10
 flat=("set 1 1" "set 16 64")
 for workload in set get mixed multi list create sequential ephemeral watch queue; do flat+=("$workload 16 16"); done
 deep=("set 8 64" "multi 8 64" "get 8 64" "list 8 64" "production 8 64")
@@ -258,22 +260,60 @@ measure_equal_rate() {
   done
 }
 
+# usage: kill_member SERVER ID
+kill_member() {
+  local process=${pids[${slot[$1-$2]}]}
+  kill -9 "$process"
+  wait "$process" 2>/dev/null || true
+}
+
 # Every restart follows writes, so that it has a log to replay.
 measure_restarts() {
-  local process began
+  local began
   for round in $(seq $rounds); do
     echo "round $round of $rounds: a restart" >&2
     for server in $(servers_in_round "$round"); do
       load_at_equal_rate "$server" 5s >/dev/null
       settle
-      process=${pids[${slot[$server-1]}]}
-      kill -9 "$process"
-      wait "$process" 2>/dev/null || true
+      kill_member "$server" 1
 
       began=$(date +%s%3N)
       start_member "$server" 1 1
       await_member "$server" 1
       echo $(($(date +%s%3N) - began)) >>"$work/$server/restart"
+    done
+  done
+}
+
+# usage: crash_leader SERVER
+# Kills the leader of three members while the clients of both followers write, and starts it again afterwards.
+crash_leader() {
+  local id leader followers=() load
+  for id in 1 2 3; do
+    if [[ $(srvr $((port[$1] + id))) == *"Mode: leader"* ]]; then leader=$id; else followers+=("127.0.0.1:$((port[$1] + id))"); fi
+  done
+  [ ${#followers[@]} = 2 ] || fail "$1 has no leader; see $work/$1-*/out"
+
+  "$bin/corral-bench" load --hosts "$(IFS=, && echo "${followers[*]}")" --connections $failover_clients --rate 1000 --keys 100 \
+    --warmup 1s --duration 15s --json "$work/load.json" >"$work/load.out" 2>&1 &
+  load=$!
+  sleep 4
+  kill_member "$1" "$leader"
+  wait "$load" || [[ $? = [34] ]] || fail "the load failed; see $work/load.out"
+
+  start_member "$1" "$leader" 3
+  await_member "$1" "$leader"
+}
+
+measure_failovers() {
+  for round in $(seq $rounds); do
+    echo "round $round of $rounds: a crash of the leader" >&2
+    for server in $(servers_in_round "$round"); do
+      settle
+      crash_leader "$server"
+      cp "$work/load.json" "$work/$server/failover-$round.json"
+      jq -e '[.by_server[].longest_gap_ms] | max' "$work/load.json" >>"$work/$server/pause"
+      jq -e .reconnects "$work/load.json" >>"$work/$server/reconnects"
     done
   done
 }
@@ -314,6 +354,7 @@ measure 250 "--duration 5s --reuse --root /secured --auth user:secret" "secured 
 stop
 start 3
 measure 300 "--duration 5s --tree deep --reuse" "${replicated[@]}"
+measure_failovers
 read -r all stolen < <(cpu_ticks)
 
 {
@@ -328,6 +369,10 @@ read -r all stolen < <(cpu_ticks)
   printf '\n%s\n\n' "With three members on the same machine and disk, and a third of the connections on each:"
   "$bin/corral-bench" compare --svg "$work/members.svg" --names "ZooKeeper $version,Corral" \
     "$work"/ZooKeeper/[1-9]-3*.json -- "$work"/Corral/[1-9]-3*.json
+  printf '\n%s\n\n' "The leader of those members is killed, while $failover_clients clients of the followers make 1,000 writes/s:"
+  printf '%s\n' "| Measurement | ZooKeeper $version | Corral | Ratio (range) |" '|---|---:|---:|---:|'
+  server_row "Longest time without a reply, ms" pause
+  server_row "Lost connections" reconnects
   printf '\n%s\n\n' "Durable writes to one key of a standalone server, beside a raw durable append and etcd $(etcd --version | sed -n '1s/.* //p'):"
   printf '%s\n' '| Measurement | Reference | Corral | Ratio (range) |' '|---|---:|---:|---:|'
   reference_row "Median of one client beside the disk's floor plus a loopback round trip, µs" floor
