@@ -19,8 +19,8 @@ Without a file, a server runs standalone on 127.0.0.1:2181 with its data in `./c
   prefix. The [Java flags](security-settings.md#java-system-properties) in `java.env` and `JVMFLAGS` work, too.
 - An unknown key is an error if it resembles a known key or a security setting, or is given with `-o`. Any other unknown key
   gets a warning, as does a misspelt key [in a container](container-image.md#variables-and-keys-without-effect) unless it concerns security.
-- A misnamed key in the file or in a Java flag only gets a warning if its value equals the effective value of the key that it
-  resembles, as with `quorum.auth.learner.loginContext=QuorumLearner`.
+- A misnamed key is harmless if the key that it resembles already has the same value, so it only gets a warning in that case.
+  A common example is `quorum.auth.learner.loginContext=QuorumLearner`.
 - An invalid value is an error that names the allowed ones.
 - `corral-server --check-config --config zoo.cfg` prints all errors and warnings, and each security setting with its
   source. It starts nothing, and reports [what a start would do with the data](failures.md#check-before-a-start).
@@ -84,7 +84,8 @@ fn page() -> String {
                 if let KeySupport::Supported { default, doc } = key.support
                     && prefix_of(key) == prefix
                 {
-                    put(&format!("| `{}` | {} | {} | {doc} |", key.name, key.kind, default_cell(default)));
+                    let values = key.kind.to_string().replace("a whole number from ", "");
+                    put(&format!("| `{}` | {values} | {} | {doc} |", key.name, default_cell(default)));
                 }
             }
         }
