@@ -337,7 +337,8 @@ public final class CuratorRecipes {
         for (int i = 0; i < 120; i++) {
             want.add("p" + i / 40 + "-" + i % 40);
         }
-        Suite.waitFor("all items to be taken", () -> noted(file).size() >= want.size() && client.getChildren().forPath(path).isEmpty());
+        Suite.waitFor(() -> "all items to be taken, with " + client.getChildren().forPath(path).size() + " left", Suite.WAIT_SECONDS,
+            () -> noted(file).size() >= want.size() && client.getChildren().forPath(path).isEmpty());
         make(path + "-end");
         answers(takers); // Only now it is certain that no item is taken twice.
         Suite.equal(sorted(noted(file)), sorted(want), "the taken items");

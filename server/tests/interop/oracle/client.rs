@@ -113,6 +113,8 @@ pub(crate) struct Client {
     pub(crate) session: SessionId,
     /// The zxid of the last reply.
     pub(crate) last_zxid: Zxid,
+    /// True from a reconnect until the next `sync`.
+    pub(crate) has_resumed: bool,
     connection: Connection,
     password: Vec<u8>,
     /// The credentials that the server has accepted. As client libraries do, the client sends them again on each
@@ -127,7 +129,8 @@ impl Client {
         let password = vec![0; 16];
         let last_zxid = Zxid::ZERO;
         let connection = Connection::open(address);
-        let mut client = Client { session, last_zxid, connection, password, credentials: Vec::new() };
+        let mut client =
+            Client { session, last_zxid, has_resumed: false, connection, password, credentials: Vec::new() };
         client.handshake();
         if let Some(credentials) = credentials {
             client.exchange(std::slice::from_ref(credentials));
@@ -139,6 +142,7 @@ impl Client {
     pub(crate) fn reconnect(&mut self, address: SocketAddr) -> Connection {
         let old = std::mem::replace(&mut self.connection, Connection::open(address));
         self.handshake();
+        self.has_resumed = true;
         old
     }
 

@@ -106,8 +106,9 @@ fn compare(scenario: Scenario) {
     for scripts in scripts.chunks(SCRIPTS_MAX) {
         let mut ensembles = start(apache, scenario);
         let credentials = scenario.enforces_authentication.then(|| authentication("digest", b"a:1"));
-        let mut runs =
-            ensembles.each_ref().map(|ensemble| Run::new(ensemble.addresses(), credentials.clone(), scenario.release));
+        let [theirs, ours] = ensembles.each_ref().map(Ensemble::addresses);
+        let mut runs = [(theirs, vec![false; scenario.are_ours.len()]), (ours, scenario.are_ours.to_vec())]
+            .map(|(members, are_ours)| Run::new(members, are_ours, credentials.clone(), scenario.release));
         for number in scripts {
             // Half-way, a server that is alone is killed. It must find everything in its log.
             if scenario.are_ours.len() == 1 && *number == scripts[scripts.len() / 2] {

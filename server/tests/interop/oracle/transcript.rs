@@ -24,6 +24,8 @@ const TEXT_MAX: usize = 2000;
 /// Runs a script against an ensemble.
 pub(crate) struct Run {
     members: Vec<SocketAddr>,
+    /// Which members are ours.
+    are_ours: Vec<bool>,
     /// The clients of the script, each with the member that it is connected to.
     clients: Vec<(usize, Client)>,
     /// One idle client for each member of an ensemble. They show which txns the members have applied.
@@ -37,13 +39,18 @@ pub(crate) struct Run {
 
 impl Run {
     /// Opens the sessions. The last member must lead.
-    pub(crate) fn new(members: Vec<SocketAddr>, credentials: Option<RawRequest>, release: Release) -> Run {
+    pub(crate) fn new(
+        members: Vec<SocketAddr>,
+        are_ours: Vec<bool>,
+        credentials: Option<RawRequest>,
+        release: Release,
+    ) -> Run {
         let client = |member: usize| (member, Client::new(members[member], credentials.as_ref()));
         let clients: Vec<_> = (0..SESSIONS).map(|number| client(number % members.len())).collect();
         let observers = if members.len() == 1 { 0 } else { members.len() };
         let observers = (0..observers).map(|member| client(member).1).collect();
         let known = clients.iter().map(|(_, client)| client.session).collect();
-        Run { members, clients, observers, known, credentials, release }
+        Run { members, are_ours, clients, observers, known, credentials, release }
     }
 
     /// Runs the next step and returns its line.
@@ -170,7 +177,7 @@ impl Run {
 
     /// Sends all requests at once. If the server closes the connection, the client reconnects.
     fn exchange(&mut self, number: usize, requests: &[RawRequest], line: &mut String) {
-        let replies = self.clients[number].1.exchange(requests);
+        let replies = self.replies(number, requests);
         for (request, reply) in requests.iter().zip(&replies) {
             *line += &self.reply(request, reply);
         }
@@ -181,6 +188,30 @@ impl Run {
                 self.reconnect(number);
             }
         }
+    }
+
+    /// In an ensemble, our members log a failed write before the first `sync` of a resumed session. A client of
+    /// Apache's member sends that write itself, so that all later zxids must still be equal.
+    fn replies(&mut self, number: usize, requests: &[RawRequest]) -> Vec<Reply> {
+        let (member, client) = &mut self.clients[number];
+        let Some(sync_at) = requests.iter().position(|(op, _)| *op == OpCode::Sync.code()) else {
+            return client.exchange(requests);
+        };
+        let has_resumed = std::mem::take(&mut client.has_resumed);
+        if !has_resumed || self.members.len() == 1 || self.are_ours[*member] {
+            return client.exchange(requests);
+        }
+
+        let mut body = Vec::new();
+        put_string(&mut body, "/missing");
+        body.extend((-1i32).to_be_bytes());
+        let mut requests = requests.to_vec();
+        requests.insert(sync_at, (OpCode::Delete.code(), body));
+
+        let mut replies = client.exchange(&requests);
+        let failed_write = replies.remove(sync_at);
+        replies[sync_at].events.extend(failed_write.events);
+        replies
     }
 
     fn set_watches(&mut self, number: usize, packets: &[PastWatches], line: &mut String) {
