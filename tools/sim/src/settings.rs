@@ -74,6 +74,8 @@ pub struct Settings {
     pub failover: Option<Failover>,
     /// Members also dial each other at the addresses where they were seen, unlike those of release 0.3.0.
     pub has_fallbacks: bool,
+    /// The voters never have groups or weights, so any majority is a quorum.
+    pub has_equal_voters: bool,
 }
 
 /// The settings of a run in which members hold their clients through a change of leader.
@@ -182,6 +184,7 @@ impl Settings {
         thresholds: Thresholds::PRODUCTION,
         failover: None,
         has_fallbacks: false,
+        has_equal_voters: false,
     };
 
     /// A time that is given for short ticks, in proportion to the ticks of this run.

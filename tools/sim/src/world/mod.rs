@@ -282,7 +282,10 @@ impl World {
         }
 
         let all = (size.servers + size.observers) as i64;
-        let voters = voters(size.servers as i64, &mut random);
+        let mut voters = voters(size.servers as i64, &mut random);
+        if settings.has_equal_voters {
+            voters = voters.into_iter().map(|(id, _)| (id, EQUAL)).collect();
+        }
         let is_weighted = voters.iter().any(|(_, voter)| *voter != EQUAL);
         let observers = (size.servers as i64 + 1..=all).map(ServerId);
         let mut ensemble = Ensemble::new(voters, observers).expect("an ensemble has members");
@@ -427,12 +430,17 @@ impl World {
     fn run_idle(&mut self) {
         let timeout = self.plan.settings.scaled(TIMEOUT);
         let until = self.now + 3 * timeout;
+        let longest_commit_gap = self.counts.longest_commit_gap;
         while self.now < until {
             // An idle ensemble must keep its links once the last fault has no effect any more. That takes up to 1.5 s,
             // because a log tries again only a second after its disk was full.
             self.is_undisturbed |= self.now + timeout / 2 >= until && self.plan.settings.epoch_max == u32::MAX;
             self.step();
         }
+
+        // Nobody has tried to write, so the time without commits was no outage.
+        self.counts.longest_commit_gap = longest_commit_gap;
+        self.last_commit = self.now;
     }
 
     fn settle(&mut self) {

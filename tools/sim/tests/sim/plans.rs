@@ -119,6 +119,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
 }
 
 /// A rolling restart, in which each server returns at a new address, and no name is current again before the end.
+/// The last server thus finds no other one, and the first two must be a quorum without it.
 pub(crate) fn with_stale_names(seed: u64) -> Plan {
     let ms = Duration::from_millis;
     let seed_index = seed as usize;
@@ -128,7 +129,8 @@ pub(crate) fn with_stale_names(seed: u64) -> Plan {
         let answer = [StaleAnswer::Silent, reused, StaleAnswer::Refusing, StaleAnswer::Negative][seed_index / 6 % 4];
         Fault { number, at: ms(1000 + 300 * number as u64), kind: Kind::StaleName(member, answer), lasts: ms(2000) }
     };
-    let settings = Settings { failover: Some(Failover::PLAIN), has_fallbacks: true, ..Settings::PLAIN };
+    let settings =
+        Settings { failover: Some(Failover::PLAIN), has_fallbacks: true, has_equal_voters: true, ..Settings::PLAIN };
     Plan { seed, size: Size { steps: 40_000, ..SIZE }, grows: false, settings, faults: (0..3).map(restart).collect() }
 }
 
