@@ -83,6 +83,13 @@ fn writes_never_block_for_good_on_the_smallest_volume() {
     assert!(counts.commits > 300 * seeds, "{counts:?}");
 }
 
+/// Regression: a leader that was cut off let its uncommitted writes take the space of the next snapshot. Once they were
+/// committed, its log could never be purged.
+#[test]
+fn seed_102_keeps_space_for_a_snapshot_while_nothing_commits() {
+    simulate(with_small_volumes(102), scratch().path(), false);
+}
+
 /// A member with a full volume is told to truncate its log, which needs a new segment.
 #[test]
 fn seed_115_requests_a_snapshot_on_a_full_volume() {

@@ -147,13 +147,16 @@ impl Maintenance {
         let log = member.history.log();
         let applied = member.exchange.tree.read().last_applied();
         let newest_snapshot = self.newest.unwrap_or_default();
-        let coverable = log.bytes_after(newest_snapshot).saturating_sub(log.bytes_after(applied));
+        let uncovered = log.bytes_after(newest_snapshot);
+        let coverable = uncovered.saturating_sub(log.bytes_after(applied));
+        // While a member serves, the rest of its log is about to be committed, and a snapshot can then cover that, too.
+        let soon_coverable = if member.replica.state().is_some() { uncovered } else { coverable };
         let is_short = log.shortage().is_some();
         let is_full = log.is_full();
 
         let failure = self.disk_space.failure;
         let snapshot_bytes = self.next_snapshot_bytes(member);
-        let can_free_space = freed > 0 || (coverable > 0 && failure != Some(Failure::Other));
+        let can_free_space = freed > 0 || (soon_coverable > 0 && failure != Some(Failure::Other));
         let can_help = can_free_space && !member.is_ahead_of_blocked_log();
         // The additional segment is for the log of a restart, and for a leader's backlog.
         let bytes =
