@@ -248,7 +248,7 @@ impl DisksReport {
         let is_measured =
             |cell: usize| self.eligible(main).iter().any(|row| self.cells[row.cell].shares_dirs(&self.cells[cell]));
         let (cell, why) = self.unfinished(main, best).find(|(cell, _)| !is_measured(*cell))?;
-        Some(format!("{} was not measured completely ({why})", self.names().plain(cell)))
+        Some(format!("{} was not measured completely ({why})", self.names().in_sentence(cell)))
     }
 
     /// The candidates that have no complete result and had not lost to `best` by then, each with the reason.

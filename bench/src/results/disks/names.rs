@@ -25,9 +25,15 @@ impl<'a> Names<'a> {
         self.name(cell, &self.picked(cell))
     }
 
-    /// [`Names::full`] without the mode that `auto` has selected, for sentences and narrow tables.
+    /// [`Names::full`] without the mode that `auto` has selected, for narrow tables.
     pub(crate) fn plain(&self, cell: usize) -> String {
         self.name(cell, "")
+    }
+
+    /// [`Names::plain`] for a sentence. A name with a comma is quoted, because it would read as two clauses.
+    pub(crate) fn in_sentence(&self, cell: usize) -> String {
+        let name = self.plain(cell);
+        if name.contains(", ") { format!("\"{name}\"") } else { name }
     }
 
     /// A name that does not depend on whether ZooKeeper was measured, too, or on the mode that `auto` has selected.

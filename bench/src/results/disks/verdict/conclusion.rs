@@ -424,7 +424,7 @@ impl Writer<'_> {
     }
 
     fn name(&self, cell: usize) -> String {
-        self.report.names().plain(cell)
+        self.report.names().in_sentence(cell)
     }
 }
 

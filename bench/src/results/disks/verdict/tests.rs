@@ -224,6 +224,9 @@ fn the_snapshot_comparison_states_its_result() {
     };
     assert_concludes(with(50_000.0), Some(1), "Snapshots need a separate disk: ");
     assert_concludes(with(200.0), Some(0), "A separate disk for snapshots shows no clear benefit: ");
+
+    let tie = text(&with(200.0).concluded());
+    assert!(tie.contains(", and \"log in /a, snapshots in /b\" is not significantly different."), "{tie}");
 }
 
 #[test]
