@@ -300,6 +300,8 @@ crash_leader() {
   sleep 4
   kill_member "$1" "$leader"
   wait "$load" || [[ $? = [34] ]] || fail "the load failed; see $work/load.out"
+  # Such a pause would be reported as shorter than it was.
+  jq -e '.open_gap_ms == 0' "$work/load.json" >/dev/null || fail "$1 had not recovered when the load ended; see $work/$1-*/out"
 
   start_member "$1" "$leader" 3
   await_member "$1" "$leader"
