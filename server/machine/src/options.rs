@@ -105,7 +105,7 @@ impl Hash {
 pub struct DigestOptions {
     /// The hash function.
     pub hash: Hash,
-    /// The identity `user:hash` of the super user. A client with this identity may do everything.
+    /// The identity `user:hash` of the superuser. A client with this identity may do everything.
     pub super_digest: Option<String>,
 }
 

@@ -41,7 +41,7 @@ revert: false
 # A change of replicaCount reconfigures the running ensemble, in Helm hooks. A running ensemble cannot disable this.
 scaling:
   enabled: true
-  # The password of the super user "super", with which the hooks authenticate. It is generated if both are empty. Set one of them
+  # The password of the superuser "super", with which the hooks authenticate. It is generated if both are empty. Set one of them
   # if the chart is rendered without access to the cluster, as Argo CD does. The secret's key is super-password.
   password: ""
   existingSecret: ""

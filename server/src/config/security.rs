@@ -118,7 +118,7 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
             "has no effect without logins; set sasl.jaasFile"),
         ("allowSaslFailedClients SASLAuthenticationProvider.superPassword sasl.serverconfig security.auth_to_local", jaas.is_none(),
             "has no effect without logins; set sasl.jaasFile"),
-        ("zookeeper.superUser", true, "makes a super user here, although ZooKeeper ignores it in zoo.cfg; write superUser, or remove it"),
+        ("zookeeper.superUser", true, "makes a superuser here, although ZooKeeper ignores it in zoo.cfg; write superUser, or remove it"),
         ("ssl.quorum.clientHostnameVerification",
             of_members.is_some_and(|options| !options.checks_name || options.client_auth == ClientAuth::None),
             "has no effect; it needs ssl.quorum.hostnameVerification=true and ssl.quorum.clientAuth=need"),

@@ -11,7 +11,7 @@ others change the tree. Where the order of events and replies matters, the case 
 reads, not its callback threads.
 
 Needs kazoo. The server must accept 60 connections from this address. `--super` is the user:password of the
-server's superDigest; without it, the case about the super user is skipped.
+server's superDigest; without it, the case about the superuser is skipped.
 
 Not here: bytes (`raw_suite.py`), containers, TTL nodes, reconfig, addWatch. kazoo supports neither setWatches
 nor addWatch. This suite encodes setWatches itself, and the official client in `c_client.sh` sends it, too.
@@ -901,7 +901,7 @@ def test_auth_of_the_super_user(t):
     zk, root = start_at_flat_root(t)
     known(t, "owner:secret").create(f"{root}/n", b"x", acl=own(READ))
     admin = known(t, t.options.super)
-    check_equal(admin.get_acls(f"{root}/n")[0], [digest("owner:secret", READ)], "the super user sees the whole hash")
+    check_equal(admin.get_acls(f"{root}/n")[0], [digest("owner:secret", READ)], "the superuser sees the whole hash")
     admin.set(f"{root}/n", b"y")
     admin.set_acls(f"{root}/n", own())
     fails(errors.NoAuthError, zk.get, f"{root}/n")
@@ -1510,7 +1510,7 @@ def test_words(t):
 
 
 def add_options(parser):
-    parser.add_argument("--super", metavar="USER:PASSWORD", help="credentials of the server's super user")
+    parser.add_argument("--super", metavar="USER:PASSWORD", help="credentials of the server's superuser")
 
 
 if __name__ == "__main__":

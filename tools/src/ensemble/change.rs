@@ -512,7 +512,7 @@ fn check_retryable(error: &ClientError, target: &Configuration) -> Result<String
     match error.code() {
         Some(ErrorCode::ReconfigDisabled) => refused(DISABLED),
         Some(ErrorCode::NoAuth) => refused(
-            "it needs write permission on /zookeeper/config; give a super user's credentials (see \
+            "it needs write permission on /zookeeper/config; give a superuser's credentials (see \
              DigestAuthenticationProvider.superDigest) with --auth or --client-configuration",
         ),
         Some(ErrorCode::BadArguments) if target.ensemble().voters().len() == 1 => {

@@ -42,7 +42,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to wait for members to serve, or to stop.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The file in the directory of an ensemble with `user:password` of its super user. Only its owner can read it.
+/// The file in the directory of an ensemble with `user:password` of its superuser. Only its owner can read it.
 const SUPER_USER: &str = "super-user";
 
 /// The file in the directory of a member with its process id and nothing else, for scripts and earlier releases.
@@ -280,7 +280,7 @@ pub(super) fn create(dir: &Path, servers: u8, first: u16, options: &[String]) ->
     Ok(())
 }
 
-/// Generates the credentials of the super user, and stores them in `dir`.
+/// Generates the credentials of the superuser, and stores them in `dir`.
 fn create_super_user(dir: &Path) -> std::io::Result<String> {
     let random = || rand::rngs::OsRng.try_next_u64().map_err(std::io::Error::other);
     let auth = format!("super:{:016x}{:016x}", random()?, random()?);
@@ -330,7 +330,7 @@ fn write_member(ensemble: &Path, first: u16, id: u8, lines: &[String]) -> std::i
     Ok(dir)
 }
 
-/// The credentials of the super user of the ensemble in `dir`. `None` if it has none, or they cannot be read.
+/// The credentials of the superuser of the ensemble in `dir`. `None` if it has none, or they cannot be read.
 pub(super) fn super_user(dir: &Path) -> Option<String> {
     Some(std::fs::read_to_string(dir.join(SUPER_USER)).ok()?.trim().to_owned())
 }

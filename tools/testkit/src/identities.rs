@@ -9,7 +9,7 @@ use corral_proto::response::Response;
 use corral_proto::{Acl, ErrorCode};
 
 /// The client that owns all nodes here, and its id in ACLs. Another client has the same user name but a wrong
-/// password. The super user may do everything.
+/// password. The superuser may do everything.
 const OWNER: (&str, &str) = ("owner:secret", "owner:Vj++wdU3sMAbt+g9TyKj1BT+usI=");
 const OTHER: &str = "owner:guess";
 const SUPER: &str = "super:secret";

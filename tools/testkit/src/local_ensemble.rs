@@ -111,7 +111,7 @@ impl LocalEnsemble {
         run(shell.args(["-server", &self.address(place).to_string(), "config"])).expect_success()
     }
 
-    /// `user:password` of its super user.
+    /// `user:password` of its superuser.
     pub fn super_user(&self) -> String {
         fs::read_to_string(self.dir.join("super-user")).unwrap().trim().to_owned()
     }

@@ -20,7 +20,7 @@ fn members_on_other_hosts_are_replaced() {
     member_changes::members_on_other_hosts_are_replaced(Kind::Corral);
 }
 
-/// The files are those of the first release, which have no super user and no client ports in the lines of members.
+/// The files are those of the first release, which have no superuser and no client ports in the lines of members.
 #[test]
 fn an_ensemble_without_reconfiguration_keeps_working() {
     let ensemble = LocalEnsemble::new(Kind::Corral);

@@ -25,7 +25,7 @@ use plan::{Layout, Plan, Source};
 use sha1::{Digest, Sha1};
 use variables::Variables;
 
-/// The variable with the password of the super user, and the key that it sets.
+/// The variable with the password of the superuser, and the key that it sets.
 pub(crate) const SUPER_PASSWORD: &str = "CORRAL_SUPER_PASSWORD";
 pub(crate) const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
 

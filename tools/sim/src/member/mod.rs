@@ -551,7 +551,7 @@ impl SimulatedMember {
             },
             first_session: SessionId(session::first_id(self.id.0 as u8, 0).0 + ((self.lives as i64) << 16)),
             seed: 1,
-            // Otherwise only a super user may reconfigure.
+            // Otherwise only a superuser may reconfigure.
             access: AccessOptions { skip: reconfig.is_some(), ..AccessOptions::default() },
             rules: SequencerOptions {
                 ttl_nodes: true,

@@ -23,7 +23,7 @@ struct Setup {
     may_block: bool,
 }
 
-/// A server with the user `bob` and the super user `boss`.
+/// A server with the user `bob` and the superuser `boss`.
 fn rig(Setup { enforced, tolerates_failures, may_block }: Setup) -> Rig {
     let sasl = Some(SaslOptions { super_users: vec!["boss".into()], any_user: None });
     let mut rig = Rig::with(1000, AccessOptions { sasl, enforced, ..AccessOptions::default() });
