@@ -2,8 +2,11 @@
 # The power fails while clients write. Every acknowledged write must survive, except on the controls, which show that
 # the test detects a missing sync or flush. Each server has its own disk, so that it cannot profit from other flushes.
 
-# The stack, the expected result, and the settings. The controls without a sync take no snapshots and stay in one log
-# segment, because either would flush the disk, possibly just before the cut.
+# A snapshot, a new log segment and the high-water mark, which is recorded every 30 ticks, all flush the disk. Just before the
+# cut, that would save the writes of a control that does not sync.
+no_flushes='log.sync=none snapCount=1000000 preAllocSize=65536 tickTime=120000'
+
+# The stack, the expected result, and the settings.
 servers=(
   'cut-scsi1  kept log.io=uring-direct log.sync=dsync'
   'cut-fua1   kept log.io=uring-direct log.sync=dsync'
@@ -14,8 +17,8 @@ servers=(
   'cut-fua2   kept log.io=pwrite log.sync=dsync'
   'cut-nvme1  kept log.io=uring-direct log.sync=fdatasync'
   'cut-nvme2  lost log.io=uring-direct log.sync=fdatasync'
-  'cut-scsi4  lost log.io=uring-direct log.sync=none snapCount=1000000 preAllocSize=65536'
-  'cut-scsi5  lost log.io=pwrite log.sync=none snapCount=1000000 preAllocSize=65536'
+  "cut-scsi4  lost log.io=uring-direct $no_flushes"
+  "cut-scsi5  lost log.io=pwrite $no_flushes"
 )
 
 # The clients record their replies on the host, which the power cut does not affect.
