@@ -6,7 +6,7 @@
 # compares the p99 at an equal rate, the memory, the restart time and a crash of the leader, and Corral's writes with the disk's floor
 # and with etcd.
 #
-# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes about 55 minutes.
+# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes about 45 minutes.
 # Nothing else should run meanwhile. It needs Java, jq, OpenSSL 3, etcd with etcdctl, and nghttp2's h2load.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must

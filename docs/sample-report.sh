@@ -1,10 +1,10 @@
 #!/bin/sh
 # Measures docs/sample-report.html and the README's sample again, in the current directory, as root. It compares the local disk with a
-# network block device that adds 20 ms to each write. It needs nbdkit, nbdfuse and an idle machine.
+# network block device that adds 1 ms to each write, like a cloud volume. It needs nbdkit, nbdfuse and an idle machine.
 set -e
 mkdir local network fuse
 truncate -s 3G image
-nbdkit --exit-with-parent -U socket --filter=delay file image delay-write=20ms &
+nbdkit --exit-with-parent -U socket --filter=delay file image delay-write=1ms &
 until [ -S socket ]; do kill -0 $!; sleep 1; done
 nbdfuse fuse/disk --unix socket &
 until [ -e fuse/disk ]; do kill -0 $!; sleep 1; done
