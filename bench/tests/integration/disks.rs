@@ -187,22 +187,27 @@ fn a_directory_in_memory_never_wins() {
     let mounts = fs::read_to_string("/proc/mounts").unwrap();
     assert!(mounts.contains(" /dev/shm tmpfs "), "this test needs a tmpfs at /dev/shm");
     let dirs = ["--log-dir", dir.path().to_str().unwrap(), "--log-dir", memory.to_str().unwrap()];
+
+    // A container has too little space there for a server.
+    if free_bytes(memory).unwrap().is_some_and(|free| free < 512 << 20) {
+        let output = disks(dir.path(), &dirs).output().unwrap();
+        let (table, stderr) = text(&output);
+        assert_eq!((output.status.code(), table.as_str()), (Some(1), ""), "{stderr}");
+        assert!(stderr.contains("/dev/shm has only "), "{stderr}");
+        return;
+    }
+
     let modes = ["--log-io", "uring-direct,pwrite", "--log-sync", "fdatasync,dsync", "--rounds", "1"];
     let (table, report) = compare(dir.path(), &[&dirs[..], &modes].concat());
     let winner = report["tables"][0]["winner"].as_u64();
     let winning_dir = winner.map(|cell| report["cells"][cell as usize]["log_dirs"][0].as_str().unwrap());
     assert_eq!(winning_dir, is_durable(dir.path()).then_some(dirs[1]), "{table}");
 
-    // A container has too little space there for a server.
-    if free_bytes(memory).unwrap().is_some_and(|free| free < 512 << 20) {
-        assert!(table.contains("/dev/shm has only "), "{table}");
-    } else {
-        assert!(table.lines().any(|line| line.contains(" in /dev/shm ") && line.ends_with("not durable")), "{table}");
-        assert!(table.contains("NOT DURABLE: tmpfs is in memory"), "{table}");
-        let missing = WriteMode::missing_feature(memory, LogIo::UringDirect).expect("tmpfs has no direct I/O");
-        assert!(table.contains(&format!("skipped the modes that need {missing}")), "{table}");
-        assert_eq!(report["failures"], serde_json::json!([]));
-    }
+    assert!(table.lines().any(|line| line.contains(" in /dev/shm ") && line.ends_with("not durable")), "{table}");
+    assert!(table.contains("NOT DURABLE: tmpfs is in memory"), "{table}");
+    let missing = WriteMode::missing_feature(memory, LogIo::UringDirect).expect("tmpfs has no direct I/O");
+    assert!(table.contains(&format!("skipped the modes that need {missing}")), "{table}");
+    assert_eq!(report["failures"], serde_json::json!([]));
 }
 
 #[test]
