@@ -360,7 +360,12 @@ impl Election {
     /// Returns true if all other voters took part in the last election.
     #[doc(hidden)]
     pub fn was_complete(&self) -> bool {
-        self.membership.ensemble().voters().all(|voter| voter == self.me || self.seen_voters.contains(&voter))
+        self.unheard_voters().next().is_none()
+    }
+
+    /// The other voters that this member has not heard from in the last election.
+    pub(crate) fn unheard_voters(&self) -> impl Iterator<Item = ServerId> {
+        self.membership.ensemble().voters().filter(|voter| *voter != self.me && !self.seen_voters.contains(voter))
     }
 
     /// Returns true for a voter that is eligible to lead (its quorum weight is not zero), unless it has reported in

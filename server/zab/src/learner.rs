@@ -259,6 +259,11 @@ impl Learner {
         self.phase == Phase::Discovery
     }
 
+    /// Returns true if this learner has promised the epoch, and the leader has yet to send it any history.
+    pub(crate) fn awaits_synchronization(&self) -> bool {
+        self.phase == Phase::Choosing
+    }
+
     /// Returns true if clients may be served.
     pub fn serves(&self) -> bool {
         self.phase == Phase::Broadcast && self.serves_from.is_none()

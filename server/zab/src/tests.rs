@@ -488,3 +488,102 @@ fn a_learner_gets_time_to_store_a_snapshot_when_its_stream_ends() {
     cluster.stabilize(TICK * 2, stalls, take);
     assert!(!is_kept(cluster));
 }
+
+/// An ensemble that has committed a write. All servers are down, and only the first `survivors` still have their disks.
+fn with_lost_disks(voters: &[i64], survivors: usize) -> Cluster {
+    let election_timeouts = ElectionTimeouts { finish: TICK / 10, repeat_min: TICK / 10, repeat_max: TICK * 30 };
+    let options = PeerOptions { election_timeouts, ..PeerOptions::new(ServerId(0), TICK) };
+    let mut cluster = Cluster::new(voters, &[], &[], options);
+    let empty = cluster.members.clone();
+
+    start_all(&mut cluster);
+    run_without(&mut cluster, TICK * 4, |_, _| false);
+    cluster.take(Step::Propose(ServerId(voters.len() as i64)), &mut Run::default());
+    run_without(&mut cluster, TICK, |_, _| false);
+    assert_eq!(cluster.committed.len(), 1);
+
+    for id in voters {
+        cluster.take(Step::Crash(ServerId(*id), 1), &mut Run::default());
+    }
+    cluster.members.extend(empty.into_iter().skip(survivors));
+    cluster
+}
+
+fn start_all(cluster: &mut Cluster) {
+    for id in Vec::from_iter(cluster.members.keys().copied()) {
+        cluster.take(Step::Start(id, 9), &mut Run::default());
+    }
+}
+
+/// Lets `duration` pass, and loses the votes between the servers for which `is_cut` is true.
+fn run_without(cluster: &mut Cluster, duration: Duration, is_cut: impl Fn(i64, i64) -> bool) {
+    let take = |cluster: &mut Cluster, step| match step {
+        Step::Vote(at) if is_cut(cluster.votes[at].from.0, cluster.votes[at].to.0) => _ = cluster.votes.remove(at),
+        _ => cluster.take(step, &mut Run::default()),
+    };
+    cluster.stabilize(duration, |_, _| true, take);
+}
+
+/// Regression: the leader had heard from all voters itself, so it waited for `initLimit`.
+#[test]
+fn an_election_is_repeated_until_the_empty_members_have_heard_each_other() {
+    for (voters, survivors) in [(&[1, 2, 3][..], 1), (&[1, 2, 3, 4, 5], 1), (&[1, 2, 3, 4, 5], 2)] {
+        // Each empty member misses the votes of one other.
+        let empty = &voters[survivors..];
+        let cuts: Vec<_> = empty.iter().zip(empty.iter().cycle().skip(1)).collect();
+
+        for tenths in [1, 2, 5, 15, 45, 300] {
+            let cluster = &mut with_lost_disks(voters, survivors);
+            start_all(cluster);
+            run_without(cluster, TICK * tenths / 10, |from, to| cuts.contains(&(&from, &to)));
+            assert!(cluster.peers().all(|(_, peer)| !peer.serves()), "{empty:?}, {tenths}");
+
+            run_without(cluster, TICK * 3 / 2, |_, _| false);
+            assert!(cluster.has_converged(), "{empty:?}, {tenths}: {:#?}", text::status(cluster));
+        }
+    }
+}
+
+#[test]
+fn an_election_is_repeated_at_once_and_then_with_a_backoff_of_up_to_a_tick() {
+    let cluster = &mut with_lost_disks(&[1, 2, 3], 1);
+    start_all(cluster);
+    let mut rounds_after = |duration| {
+        run_without(cluster, duration, |from, to| from != 1 && to != 1);
+        cluster.peer(ServerId(1)).unwrap().election().round()
+    };
+
+    assert_eq!(rounds_after(Duration::ZERO), 2);
+    assert_eq!(rounds_after(TICK * 2), 6);
+    assert_eq!(rounds_after(TICK * 20), 26);
+}
+
+/// Server 2 and the missing server 3 may have been the only ones with a committed write.
+#[test]
+fn an_election_is_not_repeated_while_a_voter_is_missing() {
+    let cluster = &mut with_lost_disks(&[1, 2, 3], 1);
+    for id in [1, 2] {
+        cluster.take(Step::Start(ServerId(id), 9), &mut Run::default());
+    }
+    run_without(cluster, TICK * 5, |_, _| false);
+
+    let leader = cluster.peer(ServerId(1)).unwrap();
+    assert_eq!(leader.election().round(), 1);
+    assert!(!leader.serves());
+}
+
+/// Regression: it advised to start the missing servers, although all were running.
+#[test]
+fn an_empty_member_names_the_voter_that_it_has_not_heard() {
+    let cluster = &mut with_lost_disks(&[1, 2, 3], 1);
+    start_all(cluster);
+    run_without(cluster, Duration::ZERO, |from, to| from != 1 && to != 1);
+
+    let (link, _) = cluster.peer(ServerId(2)).unwrap().learner().unwrap();
+    let run = &mut Run::default();
+    cluster.take(Step::Close(link, End::Learner), run);
+
+    let Some((_, Action::Drop(_, why))) = run.actions.first() else { panic!("{:?}", run.actions) };
+    assert!(why.contains("It has not heard from server 3 in the election"), "{why}");
+    assert!(!why.contains("Start"), "{why}");
+}

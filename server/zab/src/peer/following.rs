@@ -25,12 +25,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Appended to the log message when this member loses its leader while it has no data.
-pub(super) const NEWCOMER_HINT: &str = ". This server has no data. If its disk was replaced, it may have acknowledged \
-    transactions that only a missing server still has, so it does not count for a quorum until all voters take part. \
-    Start the missing ones. If one is permanently lost, create a file named initialize in dataDir, and restart this \
-    server";
-
 /// Appended to the log message when the leader has not named its epoch.
 const NOT_ADMITTED_HINT: &str = ". It has no quorum, or does not accept this server's id or data; see the leader's log";
 
@@ -251,7 +245,7 @@ impl ZabPeer {
             let hint = if !self.serving && following.learner.is_in_discovery() && self.epochs.current > 0 {
                 NOT_ADMITTED_HINT
             } else if !self.serving && !self.election.may_count() {
-                NEWCOMER_HINT
+                &self.newcomer_hint()
             } else {
                 ""
             };

@@ -4,7 +4,6 @@
 //! **Not here**: the roles ([`super::leading`], [`super::following`]).
 
 use super::ZabPeer;
-use super::following::NEWCOMER_HINT;
 use crate::action::Action;
 use crate::fencing::UNKNOWN_ADDRESS;
 use crate::leadership::{LeaderAction, LinkId};
@@ -68,13 +67,7 @@ impl ZabPeer {
         if ends_synchronization {
             self.review_applicants(now, out);
         }
-
-        // All voters are connected, but too few count towards the quorum, because a member without data counts only
-        // after an election in which all voters took part. Hold such an election now.
-        if self.leadership().is_some_and(|leadership| leadership.needs_full_election()) && !self.election.was_complete()
-        {
-            self.start_election(now, "all voters are now present, so a new election can count every vote", out);
-        }
+        self.repeat_election_if_due(now, out);
     }
 
     /// A part of a larger packet or snapshot has arrived on a link. This restarts its timeout.
@@ -119,7 +112,7 @@ impl ZabPeer {
         let hint = if self.serving {
             ""
         } else if !self.election.may_count() {
-            NEWCOMER_HINT
+            &self.newcomer_hint()
         } else {
             " before this member was synchronized; if it was too slow, a larger initLimit gives it more time"
         };

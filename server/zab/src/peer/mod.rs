@@ -18,6 +18,7 @@ mod leading;
 mod lease;
 mod links;
 mod reconfiguration;
+mod repetition;
 mod timeouts;
 mod transfer;
 mod transitions;
@@ -42,6 +43,7 @@ use following::Following;
 use fuzzy_snapshot::FuzzySnapshot;
 use leading::Leading;
 use reconfiguration::Handover;
+use repetition::Backoff;
 use std::collections::VecDeque;
 use std::time::Duration;
 use transitions::Connecting;
@@ -160,6 +162,7 @@ pub struct ZabPeer {
     next_rejection_report: Duration,
     election: Election,
     candidates: Candidates,
+    backoff: Backoff,
     epochs: MemberEpochs,
     role: Role,
     /// The role ends with a reconfiguration that is committed, but not applied yet.
@@ -219,6 +222,7 @@ impl ZabPeer {
             next_rejection_report: Duration::ZERO,
             election,
             candidates: Candidates::default(),
+            backoff: Backoff::default(),
             epochs,
             role: Role::AwaitingLog(None),
             handover: None,

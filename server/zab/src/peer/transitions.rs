@@ -6,6 +6,7 @@
 
 use super::following::Following;
 use super::leading::Leading;
+use super::repetition::Backoff;
 use super::{LogState, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
 use crate::annex::VoteAnnex;
@@ -57,6 +58,7 @@ impl ZabPeer {
 
         if let Some(leader) = self.leader()
             && self.state() != PeerState::Observing
+            && !self.expects_repetition()
         {
             self.candidates.failed(leader, matches!(self.role, Role::Connecting(_)));
         }
@@ -89,6 +91,7 @@ impl ZabPeer {
 
         if self.serving {
             self.candidates = Candidates::default();
+            self.backoff = Backoff::default();
         }
         self.serving = false;
         self.handover = None;
@@ -382,6 +385,7 @@ impl ZabPeer {
             Role::Leading(_) if self.options.is_standalone => {}
             Role::Leading(_) => {
                 self.tick_learners(now, out);
+                self.repeat_election_if_due(now, out);
                 self.transfer_before_exhaustion(now, out);
                 self.continue_transfer(now, out);
             }
@@ -417,7 +421,7 @@ impl ZabPeer {
             Role::Connecting(connecting) => Some(connecting.deadline()),
             Role::Following(following) => following.deadline(self.serving, self.lease_end()),
             Role::Leading(_) if self.options.is_standalone => None,
-            Role::Leading(leading) => Some(leading.deadline()),
+            Role::Leading(leading) => Some(leading.deadline().min(self.repetition_deadline().unwrap_or(Duration::MAX))),
         }
     }
 
