@@ -9,7 +9,8 @@
 //!
 //! - A page of another origin needs a preflight request to set `Authorization`, and the server refuses `OPTIONS`.
 //! - DNS rebinding gives a page the server's origin. Browsers still add `Origin` to a `POST`, and every request names
-//!   the page's domain in `Host`.
+//!   the page's domain in `Host`. With `admin.trustOpenAcl=true`, such a name is refused only if the request also
+//!   resembles a browser's: a page may change `Accept-Language`, but cannot remove it.
 //!
 //! **Not here**: which commands are protected (`command_table`), the text of the `access` line ([`crate::process`]).
 
@@ -29,6 +30,7 @@ const PERMISSIONS: [i32; 5] = [perms::READ, perms::WRITE, perms::CREATE, perms::
 const WEB_PAGE: &str = "a web page may not send this command; use a client that sends no Origin header, such as curl";
 const FOREIGN_NAME: &str = "the Host header does not name this server, so a web page may have sent the request; address \
                             the server as localhost or by its IP address, or restrict the ACL of / and send credentials";
+const ANY_NAME: &str = ", or set admin.trustOpenAcl=true";
 const OPEN_ACL: &str = "the ACL of / is open, which authorizes only requests from the server's own host; send the \
                         command to localhost there, restrict that ACL and send credentials, or set admin.trustOpenAcl=true";
 
@@ -125,7 +127,8 @@ impl<'a> Policy<'a> {
         }
 
         if needs_no_credentials(&identities, sender, access, acl) && self.may_be_rebound(request, sender, host_name) {
-            return refused("403 Forbidden", FOREIGN_NAME);
+            let remedy = if request.resembles_browser { "" } else { ANY_NAME };
+            return refused("403 Forbidden", &format!("{FOREIGN_NAME}{remedy}"));
         }
         Ok(identities)
     }
@@ -143,7 +146,13 @@ impl<'a> Policy<'a> {
 
     /// Returns true if a web page on this host may have sent a request by DNS rebinding.
     fn may_be_rebound(&self, request: &Request, sender: &Sender, host_name: &str) -> bool {
-        // Other hosts may know the server by any name. With TLS, a browser checks the name against the certificate.
+        // The name is stronger evidence than a browser's habits, so only an explicit setting waives its check.
+        if self.config.trusts_open_acl() == Some(true) && !request.resembles_browser {
+            return false;
+        }
+
+        // Other hosts may know the server by any name. With TLS, a browser checks the name against the certificate. The
+        // headers of a proxy prove nothing here, because a page can add them.
         let is_own = sender.is_loopback() || sender.has_own_address();
         let is_foreign = request.host.as_ref().is_some_and(|host| !self.is_own_name(host, host_name));
         is_own && !sender.uses_tls && is_foreign
@@ -289,6 +298,28 @@ mod tests {
     }
 
     #[test]
+    fn any_sign_of_a_proxy_makes_a_request_remote() {
+        let secured = Rig::new(LOGINS, &[ANYONE]);
+        let trusting = Rig::new(&format!("{LOGINS} admin.trustOpenAcl=true"), &[ANYONE]);
+        for header in [
+            "Via: 1.1 proxy",
+            "Forwarded: for=192.0.2.2",
+            "X-Forwarded-Proto: https",
+            "x-forwarded-host: zk1",
+            "X-Real-IP: 192.0.2.2",
+            "True-Client-IP: 192.0.2.2",
+            "X-Original-URI: /",
+            "X-Envoy-Attempt-Count: 1",
+            "Proxy-Connection: keep-alive",
+            "CDN-Loop: cdn",
+        ] {
+            assert_eq!(secured.status("127.0.0.1", &[IP, header]), 403, "{header}");
+            assert_eq!(trusting.status("127.0.0.1", &[IP, header]), 200, "{header}");
+        }
+        assert_eq!(secured.status("127.0.0.1", &[IP, "X-Request-Id: 1", "Accept-Encoding: gzip"]), 200);
+    }
+
+    #[test]
     fn an_acl_that_is_open_only_to_ipv6_counts_as_open() {
         assert_eq!(Rig::new(LOGINS, &[("ip", "::/0", perms::ALL)]).status("2001:db8::2", &[IP]), 403);
     }
@@ -318,7 +349,7 @@ mod tests {
 
     #[test]
     fn a_web_page_is_refused() {
-        let open = Rig::new("admin.trustOpenAcl=true", &[ANYONE]);
+        let open = Rig::new("", &[ANYONE]);
         let by_address = Rig::new("", &[("ip", "127.0.0.1", perms::ALL), ("ip", OWN, perms::ALL)]);
         for rig in [&open, &by_address] {
             for header in ["Origin: null", "Sec-Fetch-Site: same-origin", "Host: zk1.example:8080"] {
@@ -334,5 +365,32 @@ mod tests {
         let restricted = Rig::new("", &[("digest", DIGEST, perms::ALL)]);
         assert_eq!(restricted.status("127.0.0.1", &[PASSWORD, "Host: zk1.example"]), 200);
         assert_eq!(restricted.status(OTHER, &[PASSWORD, "Origin: http://zk1.example"]), 403);
+    }
+
+    #[test]
+    fn trusting_the_open_acl_accepts_any_name_except_from_a_web_page() {
+        let host = "Host: zk1.example:8080";
+        let by_address = [("ip", "127.0.0.1", perms::ALL), ("ip", OWN, perms::ALL)];
+        for acl in [&[ANYONE][..], &by_address] {
+            let rig = Rig::new(&format!("{LOGINS} admin.trustOpenAcl=true"), acl);
+            let statuses = |headers: &[&str]| ["127.0.0.1", OWN].map(|remote| rig.status(remote, headers));
+
+            for agent in ["User-Agent: curl/8.5.0", "User-Agent: python-requests/2.32.3"] {
+                let script = [IP, host, agent, "Accept: */*", "Accept-Encoding: gzip", "Connection: keep-alive"];
+                assert_eq!(statuses(&script), [200; 2], "{agent}");
+            }
+            for header in [
+                "Origin: null",
+                "Sec-Fetch-Site: same-origin",
+                "Accept-Language: en",
+                "Accept-Language:",
+                "Referer: http://zk1.example:8080/",
+                "User-Agent: Mozilla/5.0",
+            ] {
+                assert_eq!(statuses(&[IP, host, header]), [403; 2], "{header}");
+                assert_eq!(statuses(&[IP, host, header, "Via: 1.1 page"]), [403; 2], "{header}");
+            }
+            assert_eq!(statuses(&[IP, "Host: localhost", "User-Agent: Mozilla/5.0"]), [200; 2]);
+        }
     }
 }

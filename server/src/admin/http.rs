@@ -24,9 +24,12 @@ pub struct Request {
     pub authorization: Option<String>,
     /// The name or address by which the client knows the server, without the port and without brackets.
     pub host: Option<String>,
-    /// It has a header that browsers add, and that a web page cannot remove.
+    /// It has a header that browsers add, and that a web page cannot remove. A plaintext `GET` to the page's own origin
+    /// has none.
     pub is_from_browser: bool,
-    /// A proxy has marked it as the request of another client.
+    /// It has a header that browsers add to every request, but that some other clients send, too.
+    pub resembles_browser: bool,
+    /// It has a header that proxies add.
     pub is_forwarded: bool,
     /// How the client can be sent a body whose length is not known in advance.
     pub framing: Framing,
@@ -131,6 +134,7 @@ impl Request {
         };
 
         let has_any = |names: &[&str]| names.iter().any(|name| header(name).is_some());
+        let has_browser_agent = header("user-agent").is_some_and(|agent| agent.starts_with("Mozilla/"));
         let authority = authority.map(str::to_owned).or_else(|| header("host"));
         Ok(Some(Request {
             method,
@@ -139,11 +143,21 @@ impl Request {
             authorization: header("authorization"),
             host: authority.map(|authority| host_of(&authority).to_owned()),
             is_from_browser: has_any(&["origin", "sec-fetch-site"]),
-            is_forwarded: has_any(&["forwarded", "x-forwarded-for", "x-real-ip"]),
+            resembles_browser: has_any(&["accept-language", "referer"]) || has_browser_agent,
+            is_forwarded: request.headers.iter().any(|header| is_added_by_proxies(header.name)),
             framing: if request.version == Some(0) { Framing::UntilClose } else { Framing::Chunked },
             body: body.unwrap_or_default(),
         }))
     }
+}
+
+/// Returns true for the standard headers of proxies, and for the families of headers in which proxies describe the
+/// original request, such as `X-Forwarded-Proto`, `X-Real-IP` and `X-Original-URI`.
+fn is_added_by_proxies(header: &str) -> bool {
+    let name = header.to_ascii_lowercase();
+    let has_prefix = ["proxy-", "x-proxy", "x-original-", "x-envoy-"].iter().any(|prefix| name.starts_with(prefix));
+    let describes_client = name.contains("forwarded") || name.ends_with("-ip");
+    has_prefix || describes_client || ["via", "cdn-loop", "x-varnish"].contains(&name.as_str())
 }
 
 /// The authority, the path and the query of a request target. Only the absolute form has an authority.
@@ -261,6 +275,7 @@ mod tests {
             authorization: Some("digest a:b".to_owned()),
             host: Some("x".to_owned()),
             is_from_browser: false,
+            resembles_browser: false,
             is_forwarded: false,
             framing: Framing::Chunked,
             body: Vec::new(),
