@@ -26,6 +26,12 @@ fn is_held(conn: &Conn) -> bool {
     matches!(conn.phase, Phase::Open(_) | Phase::Opening { .. } | Phase::Queued)
 }
 
+/// Returns true if the connection counts as resumed or lost. A handshake does not: a client that has lost its
+/// connection would count again with each attempt to reconnect.
+fn is_counted(conn: &Conn) -> bool {
+    matches!(conn.phase, Phase::Open(_))
+}
+
 impl Worker {
     /// Returns true during a hold.
     pub fn is_holding(&self) -> bool {
@@ -66,7 +72,9 @@ impl Worker {
         let held: Vec<u32> = self.conns.iter().filter(|(_, conn)| is_held(conn)).map(|(slot, _)| slot).collect();
         for slot in held {
             Probe::HeldConnectionResumed.hit();
-            self.conns.counters_mut().resumed_after_hold += 1;
+            if is_counted(&self.conns[slot]) {
+                self.conns.counters_mut().resumed_after_hold += 1;
+            }
             self.conns.retries_mut().push_ready(slot);
         }
     }
@@ -81,7 +89,9 @@ impl Worker {
     pub(super) fn release(&mut self, slot: u32, reason: ReleaseReason) {
         if is_held(&self.conns[slot]) {
             reason.probe().hit();
-            self.conns.counters_mut().released[reason as usize] += 1;
+            if is_counted(&self.conns[slot]) {
+                self.conns.counters_mut().released[reason as usize] += 1;
+            }
             self.conns.hang_up(slot);
         }
     }

@@ -46,6 +46,7 @@ fn a_handshake_waits_for_the_end_of_the_hold() {
 
     deliver(&mut rig, Item::Resume);
     assert_eq!(rig.port.opened.len(), 1);
+    assert_eq!(rig.worker.counters().resumed_after_hold, 0);
 }
 
 #[test]
@@ -77,4 +78,5 @@ fn a_member_that_was_cut_off_for_long_holds_nobody() {
     rig.raw(late, &hello(SessionId::NONE).to_vec());
     rig.worker.check_hold(rig.now);
     assert!(rig.is_closing(late));
+    assert_eq!(rig.worker.counters().released[ReleaseReason::Timeout as usize], 1, "a handshake does not count");
 }
