@@ -7,7 +7,7 @@
 //!
 //! **Not here**: the list of metrics ([`super::metrics`]).
 
-use super::metrics::{Aggregate, Metric, QUANTILES, Unit, Value, metrics};
+use super::metrics::{Aggregate, Listing, Metric, QUANTILES, Unit, Value, metrics};
 use super::report::{ServerInfo, ServerReport};
 use corral_engine::histogram::Histogram;
 use std::fmt::Write;
@@ -24,7 +24,7 @@ const DECADES: u32 = 7;
 pub(super) fn exposition(info: &ServerInfo, report: &ServerReport) -> String {
     let mut out = String::new();
     let mut last = String::new();
-    for Metric { name, help, value } in metrics(info, report) {
+    for Metric { name, help, value } in metrics(info, report, Listing::Complete) {
         let (name, kind) = match &value {
             Value::Text(_) | Value::Gauge(_) | Value::GaugeOf(_) | Value::Each(..) => (name.to_owned(), "gauge"),
             Value::Counter(_) | Value::CounterOf(_) => (name.to_owned(), "counter"),
@@ -67,11 +67,12 @@ fn samples(out: &mut String, name: &str, value: Value) -> std::fmt::Result {
     Ok(())
 }
 
-/// The lines of a summary. `label` is empty, or one label with its value.
+/// The lines of a summary. `label` is empty, or one label with its value. Without samples, its quantiles are `NaN`.
 fn summary(out: &mut String, name: &str, label: &str, all: &Aggregate) -> std::fmt::Result {
     let (comma, braces) = around(label);
     for (quantile, value) in QUANTILES.iter().zip(all.quantiles.into_iter().flatten()) {
         if let Some(quantile) = quantile.prometheus {
+            let value = if all.count == 0 { f64::NAN } else { value };
             writeln!(out, "{name}{{{label}{comma}quantile=\"{quantile}\"}} {value}")?;
         }
     }

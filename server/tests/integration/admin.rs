@@ -96,6 +96,19 @@ fn only_what_exists_can_be_read_and_nothing_can_be_changed() {
 }
 
 #[test]
+fn a_trusted_open_acl_lets_a_script_but_no_web_page_use_any_host_name() {
+    let dir = temp_dir();
+    let (_server, admin) = start(dir.path(), &["admin.trustOpenAcl=true"]);
+    let download = |header: &str| {
+        let head = "GET /commands/snapshot HTTP/1.1\r\nHost: zk1.example:8080\r\nAuthorization: ip";
+        exchange(admin, &format!("{head}\r\n{header}\r\n\r\n")).status
+    };
+
+    assert_eq!(download("Accept-Language: en"), 403);
+    assert_eq!(download("User-Agent: curl/8.5.0"), 200);
+}
+
+#[test]
 fn clients_are_served_although_the_port_is_in_use() {
     let dir = temp_dir();
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -247,6 +260,73 @@ fn metrics_follow_the_rules_of_prometheus() {
     assert!(median <= slowest, "{median} ms of {slowest}");
     assert!(value("log_disk_bytes_left", "log_disk_bytes_left") > 1e6);
     assert!(value("process_resident_memory_bytes", "process_resident_memory_bytes") > 1e6);
+}
+
+/// The value of each series in `/metrics`, by its name and labels.
+fn series(admin: SocketAddr) -> Samples {
+    parse_metrics(&get(admin, "/metrics").1).into_values().flat_map(|(_, samples)| samples).collect()
+}
+
+/// Regression: `increase()` missed the first failover of each cause.
+#[test]
+fn a_member_has_its_series_before_it_has_a_leader_or_a_client() {
+    let mut ensemble = Ensemble::new(3, 0);
+    let admins = [1, 2, 3].map(|id| SocketAddr::new(ensemble.address(id).ip(), 8080));
+    for (id, admin) in (1..).zip(&admins) {
+        ensemble.set_for_member(id, &format!("admin.enableServer=true\nadmin.serverAddress={}", admin.ip()));
+    }
+    let admin = admins[2];
+    ensemble.start(3, &Implementation::Corral);
+    eventually("the admin server listens", || TcpStream::connect(admin).ok());
+
+    let first = series(admin);
+    assert_eq!(first["failover_closed_no_quorum"], 0.0);
+    assert_eq!(first["ack_latency_count{key=\"1\"}"], 0.0);
+    assert!(first["ack_latency{key=\"1\",quantile=\"0.5\"}"].is_nan());
+
+    ensemble.start(1, &Implementation::Corral);
+    ensemble.start(2, &Implementation::Corral);
+    ensemble.await_all();
+    assert_eq!(ensemble.leader(), 3);
+    let mut client = connect(&[ensemble.address(3)]);
+    create(&mut client, "/a name without a series", b"").unwrap();
+    let leading = series(admin);
+
+    ensemble.kill(1);
+    ensemble.kill(2);
+    let last = eventually("the client is lost", || {
+        Some(series(admin)).filter(|series| series["failover_lost_connections"] == 1.0)
+    });
+
+    // A member without followers cannot measure these gauges, and the others have their value as a label.
+    let may_appear = "leader_uptime learners followers synced_followers synced_non_voting_followers synced_observers \
+                      pending_syncs last_proposal_size min_proposal_size max_proposal_size learner_queue_bytes \
+                      learner_lag server_state peer_state";
+    let is_late = |key: &&String| {
+        let name = key.split('{').next().expect("a name");
+        !first.contains_key(*key) && !may_appear.split(' ').any(|other| other == name)
+    };
+    let late: Vec<_> = leading.keys().chain(last.keys()).filter(is_late).collect();
+    assert!(late.is_empty(), "{late:?}");
+}
+
+#[test]
+fn a_namespace_has_its_counters_before_their_first_event() {
+    let dir = temp_dir();
+    let (server, admin) = start(dir.path(), &["enforceQuota=true"]);
+    let mut client = server.client();
+    create(&mut client, "/app", b"").unwrap();
+    create(&mut client, "/zookeeper/quota/app", b"").unwrap();
+    create(&mut client, "/zookeeper/quota/app/zookeeper_limits", b"count=-1,bytes=-1=;countHardLimit=1").unwrap();
+    create(&mut client, "/zookeeper/quota/app/zookeeper_stats", b"").unwrap();
+
+    let refusals = "quota_exceeded_error_per_namespace{key=\"app\"}";
+    let before = series(admin);
+    assert_eq!(before["read_per_namespace_count{key=\"app\"}"], 0.0);
+    assert_eq!(before[refusals], 0.0);
+
+    create(&mut client, "/app/more", b"").unwrap_err();
+    assert_eq!(series(admin)[refusals], 1.0);
 }
 
 /// The names of the metrics in an expression of Prometheus.

@@ -3,7 +3,7 @@
 //!
 //! **Invariant**: each one is measured. A name without a meaning here is missing, so that nobody relies on it.
 
-use super::{Aggregate, Metric, Value, counter, gauge, percentiles, summary};
+use super::{Aggregate, Listing, Metric, Value, counter, gauge, percentiles, summary};
 use crate::admin::report::{ReplicaReport, ServerInfo, ServerReport};
 use crate::stages::distribution::Distribution;
 use crate::stages::{Stage, Stages};
@@ -75,7 +75,7 @@ pub(super) fn all(info: &ServerInfo, report: &ServerReport, replica: &ReplicaRep
 }
 
 /// The metrics of the members of an ensemble.
-pub(super) fn members(info: &ServerInfo, replica: &ReplicaReport) -> Vec<Metric> {
+pub(super) fn members(info: &ServerInfo, replica: &ReplicaReport, listing: Listing) -> Vec<Metric> {
     let counters = &replica.counters;
     let times = &counters.times;
     let me = info.members.as_ref().and_then(|members| members.all.get(&members.me));
@@ -136,12 +136,14 @@ pub(super) fn members(info: &ServerInfo, replica: &ReplicaReport) -> Vec<Metric>
         ),
     ];
 
-    match (replica.state, replica.leader) {
-        (Some((PeerState::Leading, _)), _) => all.push(acknowledgements(info, replica)),
-        (Some((PeerState::Observing, _)), Some(leader)) => {
-            all.push(gauge("observer_master_id", "The server that this observer follows.", leader.0));
-        }
-        _ => {}
+    let state = replica.state.map(|(state, _)| state);
+    if state == Some(PeerState::Leading) || listing == Listing::Complete {
+        all.push(acknowledgements(info, replica));
+    }
+    if state == Some(PeerState::Observing)
+        && let Some(leader) = replica.leader
+    {
+        all.push(gauge("observer_master_id", "The server that this observer follows.", leader.0));
     }
     all
 }

@@ -1,10 +1,10 @@
 //! The metrics of the hold: how many connections a change of leader has continued, and why it has closed the others.
 
-use super::{Metric, counter};
+use super::{Listing, Metric, counter};
 use crate::clients::hold::ReleaseReason;
 use crate::clients::worker::WorkerCounters;
 
-pub(super) fn all(workers: &WorkerCounters) -> Vec<Metric> {
+pub(super) fn all(workers: &WorkerCounters, listing: Listing) -> Vec<Metric> {
     let released = |reason: ReleaseReason| {
         let (name, help) = match reason {
             ReleaseReason::Timeout => {
@@ -45,8 +45,7 @@ pub(super) fn all(workers: &WorkerCounters) -> Vec<Metric> {
         counter("failover_lost_connections", lost, workers.released.iter().sum::<u64>()),
     ];
 
-    // A reason is listed once it has occurred, because some monitoring agents read only the first 500 lines.
-    let occurred = ReleaseReason::ALL.into_iter().filter(|reason| workers.released[*reason as usize] > 0);
-    metrics.extend(occurred.map(released));
+    let is_listed = |reason: &ReleaseReason| listing == Listing::Complete || workers.released[*reason as usize] > 0;
+    metrics.extend(ReleaseReason::ALL.into_iter().filter(is_listed).map(released));
     metrics
 }

@@ -8,7 +8,8 @@
 //! readings is exactly what happened between them.
 //!
 //! **Invariants**: a metric that means the same as one of Apache's has its name. `mntr`, `hist`, reports and code
-//! use the same names ([`Stage::name`]).
+//! use the same names ([`Stage::name`]). The complete listing has a series before its first event, because Prometheus
+//! sees no increase in a first sample. A gauge that this server does not measure in its role is absent.
 
 mod apache;
 mod failover;
@@ -22,8 +23,21 @@ use crate::stages::Stage;
 use crate::stages::distribution::{Distribution, Tally};
 use corral_engine::histogram::Histogram;
 use corral_proto::peer::PeerState;
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
+
+/// The limits that apply to each connection or link, and so have no budget while there is none.
+const PER_CONNECTION_LIMITS: [&str; 3] = ["requests", "events", "learner"];
+
+/// Which series an output lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Listing {
+    /// All whose names and labels are known.
+    Complete,
+    /// Rare ones only after their first event, because some monitoring agents read only the first 500 lines of `mntr`.
+    Short,
+}
 
 /// A metric, or several that differ only in one label.
 pub(super) struct Metric {
@@ -176,7 +190,7 @@ fn histogram(name: &'static str, help: &'static str, unit: Unit, histogram: &His
 }
 
 /// All metrics.
-pub(super) fn metrics(info: &ServerInfo, report: &ServerReport) -> Vec<Metric> {
+pub(super) fn metrics(info: &ServerInfo, report: &ServerReport, listing: Listing) -> Vec<Metric> {
     let replica = report.replica();
     let text = |name, help, value: &str| Metric { name, help, value: Value::Text(value.to_owned()) };
     let mode = replica.mode().unwrap_or("none");
@@ -209,9 +223,9 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport) -> Vec<Metric> {
     // As with ZooKeeper, a standalone server reports these as zero.
     let as_member = if info.members.is_some() { replica } else { &ReplicaReport::default() };
     all.extend(ensemble(as_member, report.uptime_ms));
-    all.extend(apache::members(info, as_member));
-    if info.members.is_some() {
-        all.extend(failover::all(&report.totals()));
+    all.extend(apache::members(info, as_member, listing));
+    if info.members.is_some() || listing == Listing::Complete {
+        all.extend(failover::all(&report.totals(), listing));
     }
 
     all.extend(tls(report.tls.as_ref(), report.wall_ms));
@@ -228,7 +242,7 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport) -> Vec<Metric> {
     }));
 
     // These come last, because some monitoring agents read only the first 500 lines.
-    all.extend(namespaces::all(info, report));
+    all.extend(namespaces::all(info, report, listing));
     all
 }
 
@@ -322,7 +336,7 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
         Metric {
             name: "held_bytes",
             help: "Bytes buffered under each memory limit, for the client, learner or core that uses the most.",
-            value: Value::Each("limit", report.held().map(|held| (held.what.to_owned(), held.bytes as u64)).collect()),
+            value: Value::Each("limit", held_bytes(report)),
         },
         gauge(
             "listing_backlog_bytes",
@@ -341,6 +355,12 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
             format_args!("{:.3}", process.processor_time.as_secs_f64()),
         ),
     ]
+}
+
+fn held_bytes(report: &ServerReport) -> Vec<(String, u64)> {
+    let mut bytes = BTreeMap::from(PER_CONNECTION_LIMITS.map(|limit| (limit, 0)));
+    bytes.extend(report.held().map(|held| (held.what, held.bytes as u64)));
+    bytes.into_iter().map(|(limit, bytes)| (limit.to_owned(), bytes)).collect()
 }
 
 fn tls(report: Option<&TlsReport>, wall_ms: i64) -> Vec<Metric> {
@@ -527,7 +547,7 @@ pub(super) fn hist(info: &ServerInfo, report: &ServerReport) -> String {
         Value::Stage(stage, histogram) => Some(format!("zk_{name}_{}_ns\t{histogram}\n", stage.name())),
         _ => None,
     };
-    metrics(info, report).into_iter().filter_map(line).collect()
+    metrics(info, report, Listing::Short).into_iter().filter_map(line).collect()
 }
 
 /// The output of `mntr`.
@@ -538,7 +558,7 @@ pub(super) fn mntr(info: &ServerInfo, report: &ServerReport) -> String {
 /// The names and values for `mntr` and `monitor`.
 pub(super) fn lines(info: &ServerInfo, report: &ServerReport) -> Vec<(String, String)> {
     let mut out = Vec::new();
-    for Metric { name, value, .. } in metrics(info, report) {
+    for Metric { name, value, .. } in metrics(info, report, Listing::Short) {
         let mut put = |name: String, value: &dyn Display| out.push((name, value.to_string()));
         match value {
             Value::Text(value) | Value::Gauge(value) | Value::Counter(value) => put(name.to_owned(), &value),
