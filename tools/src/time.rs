@@ -29,7 +29,7 @@ pub fn parse_ms(text: &str) -> Result<i64, String> {
 
     let time = text.parse::<Timestamp>().or_else(|_| {
         let civil = text.parse::<DateTime>()?;
-        civil.to_zoned(TimeZone::UTC).map(|zoned| zoned.timestamp())
+        civil.to_zoned_datetime(TimeZone::UTC).map(|zoned| zoned.timestamp())
     });
     match time {
         Ok(time) => Ok(time.as_millisecond()),

@@ -205,7 +205,8 @@ fn expiries(
 ) -> io::Result<()> {
     writeln!(out, "{what} Sets ({})/({}):", sets.len(), sets.values().map(Vec::len).sum::<usize>())?;
     for (at, all) in &sets {
-        let date = Timestamp::from_millisecond(report.wall_ms_of(*at)).unwrap_or_default().to_zoned(TimeZone::UTC);
+        let date =
+            Timestamp::from_millisecond(report.wall_ms_of(*at)).unwrap_or_default().to_zoned_datetime(TimeZone::UTC);
         writeln!(out, "{} expire at {}:", all.len(), date.strftime("%a %b %d %H:%M:%S UTC %Y"))?;
         for entry in all {
             writeln!(out, "\t{entry}")?;

@@ -149,7 +149,7 @@ impl Logger {
     fn line(&self, now: Timestamp, level: Level, target: &str, message: &str) -> String {
         let time = || {
             let format = if self.zone == TimeZone::UTC { "%FT%T%.6fZ" } else { "%FT%T%.6f%:z" };
-            now.to_zoned(self.zone.clone()).strftime(format).to_string()
+            now.to_zoned_datetime(self.zone.clone()).strftime(format).to_string()
         };
 
         if self.format == Format::Json {

@@ -155,7 +155,7 @@ pub fn with_stat(text: impl fmt::Display, stat: &Stat, is_wanted: bool) -> Strin
 /// The format of Java's `Date`, in the local time zone.
 fn date(time_ms: i64) -> String {
     match Timestamp::from_millisecond(time_ms) {
-        Ok(time) => time.to_zoned(TimeZone::system()).strftime("%a %b %d %H:%M:%S %Z %Y").to_string(),
+        Ok(time) => time.to_zoned_datetime(TimeZone::system()).strftime("%a %b %d %H:%M:%S %Z %Y").to_string(),
         Err(_) => time::format_ms(time_ms),
     }
 }

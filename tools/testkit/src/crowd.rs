@@ -83,6 +83,6 @@ pub fn open_connection(server: SocketAddr) -> io::Result<RawClient> {
     socket.bind(&SocketAddr::from((address, 0)).into())?;
     socket.connect(&server.into())?;
     socket.set_read_timeout(Some(WAIT_MAX))?;
-    socket.set_nodelay(true)?;
+    socket.set_tcp_nodelay(true)?;
     Ok(RawClient { stream: socket.into() })
 }

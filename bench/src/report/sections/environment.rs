@@ -17,7 +17,7 @@ pub(crate) fn origin(command: &str, machine: &Machine) -> String {
     if machine.unix_seconds > 0
         && let Ok(time) = Timestamp::from_second(machine.unix_seconds as i64)
     {
-        parts.push(time.to_zoned(TimeZone::UTC).strftime("%-d %B %Y, %H:%M UTC").to_string());
+        parts.push(time.to_zoned_datetime(TimeZone::UTC).strftime("%-d %B %Y, %H:%M UTC").to_string());
     }
     parts.push(format!("{} × {}", machine.cores, machine.cpu_model));
     parts.join(" · ")
