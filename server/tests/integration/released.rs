@@ -27,7 +27,7 @@ fn released() -> PathBuf {
 /// The directories of all released versions.
 fn versions() -> Vec<PathBuf> {
     let versions: Vec<_> = fs::read_dir(released()).unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert!(versions.len() >= 7, "{versions:?}");
+    assert!(versions.len() >= 8, "{versions:?}");
     versions
 }
 
