@@ -2,11 +2,28 @@
 //!
 //! Exit codes: 0 success, 1 corruption or failure, 2 invalid input. If the reader of the output closes the pipe
 //! (`| head`), that is not a failure.
+//!
+//! **Invariant**: no tool advises replacing or discarding the files of a running server.
 
-use corral_engine::StorageError;
+use corral_engine::history::log_location;
+use corral_engine::{Corruption, StorageError};
 use corral_server::conversion::error::ConversionError;
 use std::fmt;
+use std::fs::{File, TryLockError};
 use std::io;
+use std::path::Path;
+
+/// The remedy for the files of a running server.
+pub(crate) const KEEP_RUNNING: &str = "the server has its data in memory, so keep it running, and make it take a \
+                                       snapshot (/commands/snapshot?streaming=false on its admin port)";
+
+/// Returns true if a running server has locked this directory, or the one with this log, segment or snapshot.
+pub(crate) fn is_in_use(path: &Path) -> bool {
+    let is_locked = |lock: File| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock));
+    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+
+    path.ancestors().take(3).any(|home| File::open(home.join(log_location::FILE)).is_ok_and(is_locked))
+}
 
 /// Why a tool stops.
 #[derive(Debug)]
@@ -78,9 +95,12 @@ impl From<ConversionError> for Failure {
 
 impl From<StorageError> for Failure {
     fn from(error: StorageError) -> Failure {
-        match &error {
+        match error {
+            StorageError::Corrupt { file, offset, why } if is_in_use(&file) => {
+                Failure::Failed(format!("{}; {KEEP_RUNNING}", Corruption { file, offset, why }))
+            }
             // A server deletes a large file by truncating it in steps, so a reader that has it open finds it shorter.
-            StorageError::Io { source, .. }
+            StorageError::Io { ref source, .. }
                 if matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) =>
             {
                 Failure::Missing(error.to_string())

@@ -4,14 +4,15 @@
 //! fare differently. `log.acceptLoss` is assumed to be unset, and a member is assumed not to be a quorum by itself.
 //!
 //! **Invariants**: the server's files are only read, so it may be running. A write in progress or a purge can look like
-//! corruption, so a problem counts only if two consecutive plans find it.
+//! corruption, so a problem counts only if two consecutive plans find it. The remedies of a refusal may discard data,
+//! so they are never given for a running server, which still has that data in memory.
 //!
 //! **Not here**: the rules and their order ([`plan::decide`]).
 
-use crate::failure::Failure;
+use crate::failure::{Failure, KEEP_RUNNING};
 use corral_engine::history::base_snapshot::Snapshots;
 use corral_engine::history::start_plan::{Effect, Step};
-use corral_engine::history::{DataLayout, Inventory, LocateError, Recovery, StoredHistory, epochs};
+use corral_engine::history::{DataLayout, Inventory, LocateError, Recovery, StoredHistory, epochs, log_location};
 use corral_engine::txnlog::segment;
 use corral_engine::{Corruption, StorageError};
 use corral_proto::{ServerId, Zxid};
@@ -73,6 +74,8 @@ pub(crate) enum Outcome {
         /// `log.acceptLoss` overrides the refusal.
         can_accept_loss: bool,
     },
+    /// The server is running, but would exit after a restart. This has the problem without its remedy.
+    CannotRestart(String),
     /// A running server changed the files during every attempt.
     Running,
 }
@@ -126,11 +129,23 @@ impl Server {
         }
     }
 
+    /// Returns true if a server holds the lock of the `dataDir`.
+    fn is_running(&self) -> bool {
+        matches!(self.files.hold(), Ok(None))
+    }
+
     /// Describes a log that is not the server's own. Either the tool looked in the wrong place, for which the command
     /// has a `remedy`, or the server has the same problem.
     pub(crate) fn explain(&self, error: &LocateError, remedy: &str) -> Result<String, Failure> {
         if let LocateError::CopyOfLog { .. } = error {
             return Ok(format!("{error}; {remedy}"));
+        }
+
+        // A running server has found its log, so the tool has most likely looked in the wrong place.
+        if error.needs_log_dir() && self.is_running() {
+            let recorded = log_location::read(&self.files.layout().data_dir)?;
+            let location = recorded.map(|dir| format!(". The running server has opened its log in {}", dir.display()));
+            return Ok(format!("{error}; {remedy}{}", location.unwrap_or_default()));
         }
 
         let prediction = self.predict(Depth::Checksums)?;
@@ -172,18 +187,40 @@ impl Server {
         }
 
         let is_member = self.member.is_some();
-        let outcome = Outcome::of(&inventory, self.layout(self.member), depth)?;
+        let outcome = self.outcome(&inventory, self.member, depth)?;
         let mut prediction = Prediction { outcome, is_member, alternative: None };
 
         // Healthy data is not read a second time.
         if self.id.is_some() && !(prediction.keeps_data() && prediction.warnings().is_empty()) {
             let other_role = if is_member { None } else { self.id };
-            let other = Outcome::of(&inventory, self.layout(other_role), depth)?;
+            let other = self.outcome(&inventory, other_role, depth)?;
             if mem::discriminant(&other) != mem::discriminant(&prediction.outcome) {
                 prediction.alternative = Some(other);
             }
         }
         Ok(prediction)
+    }
+
+    /// What a start as this member, or else as a standalone server, does.
+    fn outcome(&self, inventory: &Inventory, member: Option<ServerId>, depth: Depth) -> Result<Outcome, Failure> {
+        let refusal = match Outcome::plan(inventory, self.layout(member), depth) {
+            Ok(outcome) => return Ok(outcome),
+            Err(refusal) => refusal,
+        };
+        let can_accept_loss = matches!(refusal, StartRefusal::AcceptableLoss(_));
+
+        let message = match StorageError::from(refusal) {
+            // The server may have permissions that the tool lacks.
+            error @ StorageError::Io { .. } => return Err(error.into()),
+            error if self.is_running() => return Ok(Outcome::CannotRestart(without_remedy(error))),
+            // Unlike the server, a tool does not suggest discarding a log that can be salvaged.
+            StorageError::Corrupt { file, offset, why } if segment::parse_name(&file).is_some() => format!(
+                "{}. Restore a backup, or salvage the readable transactions with `corral-tool log repair`",
+                Corruption { file, offset, why }
+            ),
+            error => error.to_string(),
+        };
+        Ok(Outcome::Refuses { message, can_accept_loss })
     }
 
     /// Describes the acknowledged writes that follow a log which ends with `last`, if there are any.
@@ -196,6 +233,18 @@ impl Server {
 
     fn layout(&self, member: Option<ServerId>) -> DataLayout {
         DataLayout { member, has_others: member.is_some(), ..self.files.layout().clone() }
+    }
+}
+
+/// The problem that an error states. Every refusal does that in its first clause, and then gives its remedies.
+fn without_remedy(error: StorageError) -> String {
+    match error {
+        StorageError::Corrupt { file, offset, why } => Corruption { file, offset, why }.to_string(),
+        StorageError::Refused { path, why } => {
+            let end = [". ", "; "].into_iter().filter_map(|separator| why.find(separator)).min();
+            format!("{}: {}", path.display(), &why[..end.unwrap_or(why.len())])
+        }
+        error => error.to_string(),
     }
 }
 
@@ -217,26 +266,6 @@ fn was_member(inventory: &Inventory) -> bool {
 }
 
 impl Outcome {
-    fn of(inventory: &Inventory, layout: DataLayout, depth: Depth) -> Result<Outcome, Failure> {
-        Outcome::plan(inventory, layout, depth).or_else(Outcome::of_refusal)
-    }
-
-    fn of_refusal(refusal: StartRefusal) -> Result<Outcome, Failure> {
-        let can_accept_loss = matches!(refusal, StartRefusal::AcceptableLoss(_));
-
-        let message = match StorageError::from(refusal) {
-            // The server may have permissions that the tool lacks.
-            error @ StorageError::Io { .. } => return Err(error.into()),
-            // Unlike the server, a tool does not suggest discarding a log that can be salvaged.
-            StorageError::Corrupt { file, offset, why } if segment::parse_name(&file).is_some() => format!(
-                "{}. Restore a backup, or salvage the readable transactions with `corral-tool log repair`",
-                Corruption { file, offset, why }
-            ),
-            error => error.to_string(),
-        };
-        Ok(Outcome::Refuses { message, can_accept_loss })
-    }
-
     fn plan(inventory: &Inventory, layout: DataLayout, depth: Depth) -> Result<Outcome, StartRefusal> {
         let plan = match plan::decide(inventory, &layout, None)? {
             Decision::Start(plan) => match plan.data {
@@ -296,7 +325,7 @@ impl Outcome {
         match self {
             Outcome::Starts(_) | Outcome::Converts | Outcome::Running => "start".to_owned(),
             Outcome::Resynchronizes(_) => "resynchronize with its leader".to_owned(),
-            Outcome::Refuses { message, .. } => format!("refuse: {message}"),
+            Outcome::Refuses { message, .. } | Outcome::CannotRestart(message) => format!("refuse: {message}"),
         }
     }
 }
@@ -369,6 +398,7 @@ impl fmt::Display for Prediction {
                  and then run this command again"
             )?,
             Outcome::Refuses { message, .. } => write!(f, "the server refuses to start: {message}")?,
+            Outcome::CannotRestart(problem) => write!(f, "a restart would fail: {problem}; {KEEP_RUNNING}")?,
             Outcome::Running => write!(f, "the server is running")?,
         }
 

@@ -16,7 +16,7 @@ use super::verify;
 use super::walk::{Walk, find_batch};
 use super::writer::{self, SEGMENT_BYTES, Writer};
 use super::{counted, range, server};
-use crate::failure::Failure;
+use crate::failure::{Failure, KEEP_RUNNING, is_in_use};
 use crate::prediction::{Depth, Outcome, Server};
 use corral_engine::disk::files::RealFiles;
 use corral_proto::{Jute, Zxid};
@@ -129,7 +129,8 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
 
     let from = analysis.begin.after;
     let last = written.last.max(from);
-    if is_corrupt {
+    let is_running = is_in_use(&dir);
+    if is_corrupt && !is_running {
         if let Some(server) = &server {
             report_next_start(server, &options.to, from, last, out)?;
         } else {
@@ -141,13 +142,14 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let range = first.map_or(String::new(), |first| format!(" {}", range(first, written.last)));
     let count = counted(written.records, "transaction");
     let to = options.to.display();
-    writeln!(
-        out,
-        "wrote {count}{range} to {to} and verified them; to use the new log, stop the server, move {} away and put \
-         {to} in its place",
-        dir.display()
-    )?;
-    Ok(())
+    let next_step = if is_running && is_corrupt {
+        format!("do not use the new log: {KEEP_RUNNING}")
+    } else if is_running {
+        "do not use the new log, because it lacks the later writes of the running server".to_owned()
+    } else {
+        format!("to use the new log, stop the server, move {} away and put {to} in its place", dir.display())
+    };
+    Ok(writeln!(out, "wrote {count}{range} to {to} and verified them; {next_step}")?)
 }
 
 /// Prints the corruption in the old log, and everything that the new log lacks.

@@ -8,7 +8,7 @@ use super::analysis::Analysis;
 use super::extent::Extent;
 use super::source::{Segment, file_name};
 use super::{counted, range, server};
-use crate::failure::Failure;
+use crate::failure::{Failure, KEEP_RUNNING, is_in_use};
 use crate::prediction::{Depth, Prediction, Server};
 use corral_engine::StorageError;
 use corral_engine::history::base_snapshot::log_ends_before;
@@ -100,6 +100,7 @@ fn verify(
                 let fault = format!("{} offset {offset}: {why}", file_name(&file));
                 return Err(Failure::Failed(match prediction {
                     Some(prediction) => format!("{dir} is corrupt: {fault}; do not repair it, because {prediction}"),
+                    None if is_in_use(&file) => format!("{dir} is corrupt: {fault}; {KEEP_RUNNING}"),
                     None => format!(
                         "{dir} is corrupt, and a server that needs this part of it will refuse to start: {fault}; \
                          `corral-tool log repair` writes the readable transactions into a new log"
@@ -135,7 +136,10 @@ fn verify(
 
 /// Fails if an intact log that ends with `last` is too short for the snapshot that `--after` stands for.
 fn check_after(dir: &Path, after: Zxid, last: Zxid, server: Option<&Server>) -> Result<(), Failure> {
-    let too_short = |why| Err(Failure::Failed(format!("{why}; put the newest log back, or restore a backup")));
+    let too_short = |why| {
+        let remedy = if is_in_use(dir) { KEEP_RUNNING } else { "put the newest log back, or restore a backup" };
+        Err(Failure::Failed(format!("{why}; {remedy}")))
+    };
 
     if log_ends_before(after, last, after) {
         let dir = dir.display();

@@ -7,7 +7,7 @@
 
 use super::replay::replay_and_find_end;
 use super::source;
-use crate::failure::Failure;
+use crate::failure::{Failure, KEEP_RUNNING, is_in_use};
 use crate::log::source::log_dir;
 use crate::prediction::{Depth, Server};
 use corral_engine::history::StoredHistory;
@@ -68,6 +68,9 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         _ if unusable == 0 => Ok(()),
         [prediction] => {
             Err(Failure::Failed(format!("{unusable} of {checked} snapshots cannot be used, but {prediction}")))
+        }
+        _ if unusable == checked && options.paths.iter().any(|path| is_in_use(path)) => {
+            Err(Failure::Failed(format!("{paths}: no snapshot can be used; {KEEP_RUNNING}")))
         }
         _ if unusable == checked => {
             let which = if checked == 1 { "it" } else { "any of them" };

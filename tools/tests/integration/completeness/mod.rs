@@ -390,6 +390,47 @@ fn every_tool_reports_a_refusal_with_its_remedy() {
     });
 }
 
+/// Regression: a backup with the wrong `--log-dir` advised `log.acceptLoss` for a healthy member.
+#[test]
+fn no_tool_advises_discarding_the_data_of_a_running_server() {
+    let faults: [fn(&Rig); 5] = [
+        |rig| flip(&rig.snapshots.dir.join(snapshot::file_name(Zxid(20))), 40),
+        |rig| rig.mark(41),
+        |rig| fs::remove_dir_all(&rig.log).unwrap(),
+        |rig| rig.corrupt(25, 200),
+        |rig| {
+            fs::create_dir(rig.data.join("version-2")).unwrap();
+            fs::write(rig.data.join("version-2/log.100000001"), include_bytes!("../../golden/log.100000001")).unwrap();
+        },
+    ];
+
+    for (fault, is_member) in faults.into_iter().flat_map(|fault| [(fault, false), (fault, true)]) {
+        let rig = Rig::with_history();
+        if is_member {
+            rig.make_member();
+        }
+        fault(&rig);
+        let lock = fs::File::create(rig.data.join("corral.lock")).unwrap();
+        lock.lock().unwrap();
+
+        let elsewhere = temp_dir();
+        let mut runs = Vec::from(rig.verdicts());
+        runs.push(run_on_dir("verify", &rig.data, &["--after", "20"]));
+        runs.push(run_on_dir("dump", &rig.data, &[]));
+        runs.push(corral_tool(&["snapshot", "stat"], &[&rig.data]));
+        runs.push(corral_tool(&["snapshot", "verify"], &[&rig.data]));
+        runs.push(corral_tool(&["backup", "--log-dir"], &[elsewhere.path(), &rig.data, &rig.backup]));
+        runs.push(corral_tool(&["log", "repair", "--to"], &[&elsewhere.path().join("log"), &rig.data]));
+
+        for run in runs {
+            let text = format!("{}{}", run.out, run.err).to_lowercase();
+            for remedy in ["acceptloss", " away", "delete ", " a backup", "log repair"] {
+                assert!(!text.contains(remedy), "{remedy}: {run:?}");
+            }
+        }
+    }
+}
+
 #[test]
 fn every_tool_fails_on_data_that_a_member_quarantines() {
     let rig = Rig::with_history();
