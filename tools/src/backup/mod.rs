@@ -6,7 +6,8 @@
 //!
 //! A run on a running member succeeds only if it ends at a commit point that the ensemble has confirmed after the run
 //! began. Any other run must copy everything that was durable on the server when it began, and a stopped server must be
-//! able to start with its data. For a member, that proves nothing about the ensemble, and the run says so.
+//! able to start with its data. For a member, that proves nothing about the ensemble, so the run warns, or fails with
+//! `--require-confirmed`.
 //!
 //! - [`base`] finds the parts of a backup.
 //! - `source` reads the server's data, and knows where it must end.
@@ -52,6 +53,10 @@ use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+/// Why the copy of a member does not end at a confirmed commit point.
+const UNCONFIRMED: &str =
+    "this member is stopped, or cannot be asked for a commit point, as with Corral 0.3.0 or earlier";
+
 /// The server, and where its copy is.
 #[derive(Debug, clap::Args)]
 pub struct Options {
@@ -64,6 +69,10 @@ pub struct Options {
     /// The server's dataLogDir, if it has one
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
+    /// Fail without copying anything if the server is a member of an ensemble and cannot confirm a commit point, for
+    /// example because it is stopped
+    #[arg(long)]
+    require_confirmed: bool,
 }
 
 /// Copies what is new, and reports it.
@@ -72,13 +81,23 @@ pub struct Options {
 /// See [`Failure`]. Earlier backups stay as they are. If the server's history can be read only in part, that part is
 /// copied.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
-    let Options { from, to, log_dir } = options;
+    let Options { from, to, log_dir, require_confirmed } = options;
     refuse_inside(to, from)?;
     if let Some(log_dir) = log_dir {
         refuse_inside(to, log_dir)?;
     }
     let server = Server::locate(from, log_dir.as_deref())?;
     refuse_inside(to, &server.files.log)?;
+
+    // On data that no member has used, the lock that reveals one belongs to another program.
+    let may_be_member = !server.files.is_standalone() || from.join(BACKUP_REPLY).exists();
+    let member = if may_be_member { Requester::find(from)? } else { None };
+    if *require_confirmed && member.is_none() && !server.files.is_standalone() {
+        return Err(Failure::Failed(format!(
+            "{}: {UNCONFIRMED}, so nothing was copied; start it, or back up another member",
+            from.display()
+        )));
+    }
 
     // Such data gets a new identity at its next start, so no later backup could continue this one.
     let identity = match server.files.identity {
@@ -90,9 +109,6 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     };
     let _lock = claim(to, identity)?;
 
-    // On data that no member has used, the lock that reveals one belongs to another program.
-    let may_be_member = !server.files.is_standalone() || from.join(BACKUP_REPLY).exists();
-    let member = if may_be_member { Requester::find(from)? } else { None };
     let source = Source { files: &server.files, member };
     let copied = copy(&source, to, warn);
 
@@ -134,10 +150,7 @@ fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<St
         let committed = if is_confirmed { last } else { committed.min(last) };
         let end = manifest.set_end(&base, MemberEnd::new(is_confirmed, committed));
         if !is_confirmed {
-            warn(&format!(
-                "this member is stopped, or cannot be asked for a commit point, as with Corral 0.3.0 or earlier: {}",
-                end.caveat(last)
-            ));
+            warn(&format!("{UNCONFIRMED}: {}", end.caveat(last)));
         }
     }
     manifest.commit(to)?;

@@ -20,7 +20,6 @@ use crate::time::{format_ms, parse_ms};
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::{from_backup, identity};
-use corral_engine::shell::quoted_path;
 use corral_engine::{StorageError, Tree};
 use corral_proto::{TxnEntry, Zxid};
 use corral_server::conversion::summary;
@@ -147,12 +146,11 @@ fn into_directory(
         report_end(end, last, out, warn)?;
     }
 
+    // This states a condition instead of steps, because the procedures differ: the Helm chart empties the others.
     if is_of_ensemble {
         warn(&format!(
-            "this backup is from an ensemble. If only one member is restored, it resynchronizes to the current data \
-             of the others. To restore the ensemble, stop all members, move their data away, and for each one run \
-             `corral-tool restore {} NEW_DIR --zxid {last}{}{}`",
-            quoted_path(from),
+            "this backup is from an ensemble, and a member that keeps its data brings the later writes back. All \
+             members must stay stopped until each of the others is either empty or restored with `--zxid {last}{}{}`",
             if *new_cluster_id { " --new-cluster-id" } else { "" },
             if *allow_incomplete { " --allow-incomplete" } else { "" }
         ));

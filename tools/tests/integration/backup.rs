@@ -6,7 +6,6 @@ use corral_engine::disk::pwrite::Pwrite;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::{DataLayout, from_backup, quarantine, restore};
-use corral_engine::shell::quoted_path;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::tree::image::Builder;
 use corral_engine::txnlog::chain::BatchRef;
@@ -207,9 +206,8 @@ fn a_restore_says_what_the_other_members_of_an_ensemble_need() {
     assert!(run.code == Some(0), "{run:?}");
     assert!(run.err.lines().count() == 2, "{run:?}");
     assert!(run.err.contains(CAVEAT), "the manifest records no commit point: {run:?}");
-    let command = format!("`corral-tool restore {} NEW_DIR --zxid 0x200000002`", quoted_path(&backup));
-    assert!(run.err.contains("stop all members"), "{run:?}");
-    assert!(run.err.contains(&command), "{run:?}");
+    assert!(run.err.contains("All members must stay stopped"), "{run:?}");
+    assert!(run.err.contains("either empty or restored with `--zxid 0x200000002`"), "{run:?}");
     assert_eq!(from_backup::read(&new), Some(Zxid::new(2, 2)), "the server says it, too");
 }
 

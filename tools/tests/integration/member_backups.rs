@@ -7,10 +7,11 @@ use corral_net::client::{BlockingClient, Session};
 use corral_proto::{Request, Txn, Zxid};
 use corral_testkit::backups::{CAVEAT, assert_confirmed_backup_has, back_up, restore};
 use corral_testkit::ensemble::{Ensemble, Implementation};
-
+use corral_testkit::output::run;
 use corral_testkit::{Server, WAIT_MAX, connect, create, eventually, temp_dir};
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 const CORRAL: Implementation = Implementation::Corral;
 
@@ -115,6 +116,28 @@ fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it(
     ensemble.kill(deposed);
     fs::remove_file(data.join("epochs")).unwrap();
     assert!(back_up(&data, &dir.path().join("second")).err.contains(CAVEAT));
+}
+
+#[test]
+fn a_confirmed_copy_can_be_required() {
+    let dir = temp_dir();
+    let back_up = |data: &Path, name: &str| {
+        let mut tool = Command::new(env!("CARGO_BIN_EXE_corral-tool"));
+        run(tool.args(["backup", "--require-confirmed"]).args([data, &dir.path().join(name)]))
+    };
+
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start_all(&CORRAL);
+    back_up(ensemble.dir(1), "running").expect_success();
+
+    ensemble.kill(1);
+    assert!(back_up(ensemble.dir(1), "stopped").expect_exit(1).contains("this member is stopped"));
+    assert!(!dir.path().join("stopped").exists());
+
+    // A standalone server has no ensemble that could have more.
+    let data = dir.path().join("data");
+    Server::start(&data, &[]).kill();
+    back_up(&data, "standalone").expect_success();
 }
 
 /// Regression: the backup waited for a reply, because the job's lock and the leftover file looked like a member.
