@@ -42,6 +42,7 @@ ENV ZOO_AUTOPURGE_PURGEINTERVAL=+0 ZOO_AUTOPURGE_SNAPRETAINCOUNT=+3 ZOO_STANDALO
 # because they would hide the data on a volume at /var/lib/zookeeper.
 VOLUME ["/data", "/log", "/datalog"]
 EXPOSE 2181 2888 3888 8080
-# The check needs no quorum, because Swarm resolves only healthy containers. The server listens once it has loaded its data.
-HEALTHCHECK --interval=10s --timeout=6s --start-period=1h --retries=6 CMD ["corral-health", "live"]
+# The check needs no quorum, because Swarm resolves only healthy containers. It also passes while the data loads, and has its own
+# timeout. A user's check inherits each option that it omits, so a long start period or a short timeout here would change that check.
+HEALTHCHECK --interval=10s --start-period=15s --retries=6 CMD ["corral-health", "live"]
 ENTRYPOINT ["/docker-entrypoint.sh"]

@@ -95,6 +95,7 @@ fn main() -> ExitCode {
     }
 
     let logger = Logger::install(logging);
+    launch.begin_loading();
     warn_of_settings(&launch.warnings);
     let (config, warnings) = match config::load_in(&launch.environment, file.as_deref(), &settings, &defaults) {
         Ok(loaded) => loaded,

@@ -17,8 +17,10 @@ pub(crate) enum Command {
     ServeConfigured(Vec<String>),
     /// The same, with the Java flags that Kafka's start script passes.
     ServeAsKafka(Vec<String>),
-    /// Succeed if the server answers.
+    /// Succeed if the server loads its data or answers.
     Live,
+    /// Succeed if the server answers.
+    Answers,
     /// Succeed if the server serves clients.
     Ready,
     /// The same, and print its mode.
@@ -56,7 +58,9 @@ pub(crate) fn parse(program: &str, arguments: &[String]) -> Option<Result<Comman
         ("zkServer.sh", _) => usage("[--config DIR] start-foreground, status, version"),
         ("zookeeper-server-start", _) => usage("a configuration file"),
         ("zkCli.sh" | "zookeeper-shell", _) => Ok(Command::Execute("corral-cli".into(), arguments.into())),
-        ("healthcheck.sh" | "zookeeperLive.sh", _) | ("corral-health", ["live"]) => Ok(Command::Live),
+        // Charts also use this as a readiness probe, which must hold up a rolling update while the data loads.
+        ("healthcheck.sh", _) => Ok(Command::Answers),
+        ("zookeeperLive.sh", _) | ("corral-health", ["live"]) => Ok(Command::Live),
         ("corral-health", ["ready"]) => Ok(Command::Ready),
         ("corral-health", _) => usage("live, ready"),
         ("cub", ["zk-ready", hosts, seconds]) if let Ok(seconds) = seconds.parse::<u32>() => {
@@ -130,6 +134,8 @@ mod tests {
             ("zkServer.sh --config /c start-foreground", Command::ServeConfigured(words("--config /c/zoo.cfg"))),
             ("zookeeper-server-start /z", Command::ServeAsKafka(words("--config /z"))),
             ("./bin/zkServer.sh status", Command::Status),
+            ("corral-health live", Command::Live),
+            ("/opt/bitnami/scripts/zookeeper/healthcheck.sh", Command::Answers),
             ("cub zk-ready a:1/b 7", Command::AwaitReady("a:1/b".into(), Duration::from_secs(7))),
         ] {
             assert_eq!(command(line), Some(Ok(expected)), "{line}");

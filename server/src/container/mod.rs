@@ -55,6 +55,8 @@ pub struct Launch {
     is_in_container: bool,
     /// `None` outside a container, or if no such directory is writable.
     runtime_dir: Option<RuntimeDir>,
+    /// The lock that tells the health checks that the data is being loaded.
+    loading: Option<fs::File>,
     /// The configuration file was generated from variables.
     is_generated: bool,
     exposes_admin: bool,
@@ -140,6 +142,7 @@ fn run(command: Command, environment: Environment) -> Result<Option<Launch>, Fai
         }
         Command::Execute(program, arguments) => Err(execute(&program, &arguments, &environment)),
         Command::Live => finished(probes::live(&environment)),
+        Command::Answers => finished(probes::answers(&environment)),
         Command::Ready => finished(probes::ready(&environment)),
         Command::Status => finished(probes::status(&environment)),
         Command::AwaitReady(hosts, timeout) => finished(probes::await_ready(&hosts, timeout)),
@@ -339,6 +342,15 @@ impl Launch {
         }
     }
 
+    /// Lets the liveness check pass while the data is loaded or converted. [`Launch::started`] ends that.
+    pub fn begin_loading(&mut self) {
+        let Some(dir) = &self.runtime_dir else { return };
+        match dir.lock(runtime_dir::LOADING) {
+            Ok(lock) => self.loading = Some(lock),
+            Err(why) => tracing::warn!("{why}; health checks will fail until the data is loaded"),
+        }
+    }
+
     /// Applies the image's defaults, and tells the health checks where the server will listen.
     pub fn prepare(&self, config: &mut Config) {
         self.warn_of_replaced_digest(config);
@@ -369,6 +381,8 @@ impl Launch {
     /// # Errors
     /// One line for the operator.
     pub fn started(&mut self, data_dir: &Path) -> Result<(), String> {
+        self.loading = None;
+
         let Some(acl) = self.first_acl.take() else { return Ok(()) };
         first_acl::start(acl, data_dir)
     }

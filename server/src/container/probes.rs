@@ -7,7 +7,7 @@
 #![expect(clippy::disallowed_methods, reason = "a check waits for a server")]
 
 use super::layouts::plan::Properties;
-use super::runtime_dir::{REVERTED, RuntimeDir};
+use super::runtime_dir::{LOADING, REVERTED, RuntimeDir};
 use crate::cli::client_security::{client_security, client_security_in};
 use crate::config::{self, Config, Environment};
 use corral_net::client::endpoints;
@@ -99,7 +99,12 @@ fn mode(answer: &Srvr) -> Result<&str, String> {
     answer.mode().ok_or_else(|| "the server is running, but has no leader and serves no clients".into())
 }
 
+/// A server listens before it releases the lock, so this order of the two checks leaves no gap.
 pub(super) fn live(environment: &Environment) -> Result<(), String> {
+    if RuntimeDir::is_locked(LOADING) { Ok(()) } else { answers(environment) }
+}
+
+pub(super) fn answers(environment: &Environment) -> Result<(), String> {
     if is_reverted() { Ok(()) } else { query(environment).map(drop) }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! **Invariant**: only its owner can enter it, and a server uses it only if it is that owner.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 const PARENTS: [&str; 2] = ["/tmp", "/dev/shm"];
 /// The file that says that the data was converted back, and that no server runs.
 pub(super) const REVERTED: &str = "reverted";
+/// The file that a server locks until it has loaded or converted its data. Unlike a file, a lock ends with its process.
+pub(super) const LOADING: &str = "loading";
 
 pub(super) struct RuntimeDir(PathBuf);
 
@@ -51,6 +53,22 @@ impl RuntimeDir {
         let path = self.0.join(name);
         write_durably(&path, text).map_err(|error| format!("{}: cannot be written: {error}", path.display()))?;
         Ok(path)
+    }
+
+    /// Replaces a file by an empty one, which is locked as long as the result is open.
+    pub(super) fn lock(&self, name: &str) -> Result<File, String> {
+        let path = self.write(name, "")?;
+        let explain = |error| format!("{}: cannot be locked: {error}", path.display());
+
+        let file = File::open(&path).map_err(explain)?;
+        file.lock().map_err(explain)?;
+        Ok(file)
+    }
+
+    /// Returns true if a server holds the lock of this file.
+    pub(super) fn is_locked(name: &str) -> bool {
+        let Some(file) = RuntimeDir::find(name).and_then(|path| File::open(path).ok()) else { return false };
+        matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
     }
 
     /// Deletes the state of an earlier run in this container. The data directory has its own copy of a pending

@@ -1,9 +1,11 @@
 """The image under Docker's engine, with the commands of the manual."""
 
 import json
+import os
 import subprocess
 import tempfile
 import unittest
+import urllib.request
 from pathlib import Path
 
 from cluster import eventually, manual, run
@@ -13,11 +15,14 @@ from writer import Writer
 
 GUIDE = manual("containers.md")
 SINGLE, ENSEMBLE = GUIDE.pop("Containers")
+TOP, STATUS_PAGE = GUIDE.pop("Look at an ensemble")
 (BACK_UP,) = GUIDE.pop("Back up")
+RESTORE, START = GUIDE.pop("Restore")
 (GOING_BACK,) = GUIDE.pop("Going back")
 assert not GUIDE, "a test must run every block of commands"
 
 IMAGE = "corral:0.4.0"
+ANSWERS = "/opt/bitnami/scripts/zookeeper/healthcheck.sh"
 COMPOSE = ["docker", "compose", "-f", ROOT / "server/packaging/compose.yaml"]
 SERVICE = {
     "services": {"zookeeper": {"image": IMAGE, "ports": ["2181:2181"], "volumes": ["data:/data", "log:/log"]}},
@@ -33,6 +38,10 @@ def state(container):
     return json.loads(run("docker", "inspect", container))[0]["State"]
 
 
+def passes(container, *check):
+    return subprocess.run(["docker", "exec", container, *check], capture_output=True, check=False).returncode == 0
+
+
 class Docker(unittest.TestCase):
     def setUp(self):
         self.addCleanup(type_in, "/", "docker ps -aq | xargs -r docker rm --force --volumes; docker volume prune --all --force")
@@ -40,7 +49,7 @@ class Docker(unittest.TestCase):
     def test_one_server_its_backup_and_the_way_back(self):
         type_in(ROOT, SINGLE)
         eventually("a write succeeds", lambda: shell("localhost:2181", "create", "/run"))
-        self.assertIn("a complete copy", type_in(ROOT, BACK_UP))
+        self.assertIn("a complete copy", type_in(ROOT, BACK_UP.replace("corral-zk1-1", "corral")))
         run("docker", "stop", "corral")
         self.assertEqual(state("corral")["ExitCode"], 0)
 
@@ -48,6 +57,8 @@ class Docker(unittest.TestCase):
         project.mkdir()
         (project / "compose.yaml").write_text(json.dumps(SERVICE))
         type_in(project, "docker compose up --wait")
+        # The image's check also passes while the data loads.
+        eventually("it serves", lambda: passes("guide-zookeeper-1", "corral-health", "ready"))
         self.assertTrue(shell("localhost:2181", "create", "/run/compose"))
         type_in(project, GOING_BACK)
 
@@ -78,6 +89,46 @@ class Docker(unittest.TestCase):
             names = shell(server, "sync", "/") and shell(server, "ls", "/")
             self.assertLessEqual(set(acknowledged), set(names.strip("[]\n").split(", ")))
 
+    def test_the_tasks_on_the_ensemble(self):
+        type_in(ROOT, ENSEMBLE)
+        view = json.loads(type_in(ROOT, f"{TOP.strip()} --json 2>/dev/null"))
+        self.assertEqual((view["members_in_load"], view["notes"]), (3, []))
+        with urllib.request.urlopen(type_in(ROOT, STATUS_PAGE).strip(), timeout=30) as reply:
+            self.assertIn(b"<html", reply.read())
+
+        self.assertTrue(shell("localhost:2181", "create", "/earlier"))
+        self.assertIn("a complete copy", type_in(ROOT, BACK_UP))
+        self.assertTrue(shell("localhost:2181", "create", "/later"))
+        advice = type_in(ROOT, f"! {BACK_UP.strip()} --log-dir /log")
+        self.assertRegex(advice, "The running server has opened its log in /datalog\n$")
+
+        type_in(ROOT, RESTORE)
+        type_in(ROOT, START)
+        for port in (2181, 2182, 2183):
+            self.assertCountEqual(shell(f"localhost:{port}", "ls", "/").strip("[]\n").split(", "), ["earlier", "zookeeper"])
+        self.assertTrue(shell("localhost:2181", "create", "/restored"))
+
+    def test_a_server_that_is_loading_is_live_but_not_ready(self):
+        # The server reads this file of its data directory, and a pipe without a writer blocks it.
+        data = Path(tempfile.mkdtemp())
+        data.chmod(0o777)
+        os.mkfifo(data / "epochs")
+        run("docker", "run", "-d", "--name=loading", "--health-interval=1s", f"-v{data}:/data", IMAGE)
+        eventually("it is healthy", lambda: state("loading")["Health"]["Status"] == "healthy", 60)
+        self.assertFalse(passes("loading", ANSWERS))
+        self.assertFalse(passes("loading", "corral-health", "ready"))
+
+    def test_a_server_that_has_stopped_answering_is_not_live(self):
+        run("docker", "run", "-d", "--name=frozen", "-eZOO_HC_TIMEOUT=1", "--health-interval=1s", "--health-retries=1", IMAGE)
+        eventually("it serves", lambda: passes("frozen", "corral-health", "ready"))
+        eventually("it is healthy", lambda: state("frozen")["Health"]["Status"] == "healthy", 60)
+        run("docker", "kill", "--signal=STOP", "frozen")
+        eventually("it is unhealthy", lambda: state("frozen")["Health"]["Status"] == "unhealthy", 60)
+
+    def test_a_users_check_fails_soon_although_it_inherits_the_start_period(self):
+        run("docker", "run", "-d", "--name=own", "--health-cmd=false", "--health-interval=1s", "--health-retries=2", IMAGE)
+        eventually("it is unhealthy", lambda: state("own")["Health"]["Status"] == "unhealthy", 60)
+
     def test_the_health_check_suits_every_layout(self):
         layouts = {
             "own": [IMAGE, "-o", "clientPort=2190"],
@@ -91,6 +142,7 @@ class Docker(unittest.TestCase):
         for name in layouts:
             with self.subTest(name):
                 eventually(f"{name} is healthy", lambda name=name: state(name)["Health"]["Status"] == "healthy", 60)
+                eventually(f"{name} answers", lambda name=name: passes(name, ANSWERS), 60)
 
         run("docker", "run", "-d", "--name=idle", "--health-start-period=1ms", "--health-interval=100ms", IMAGE, "sleep", "infinity")
         eventually("a container without a server is unhealthy", lambda: state("idle")["Health"]["Status"] == "unhealthy")

@@ -97,16 +97,17 @@
             {{- if .Values.metrics.enabled }}
             - {name: metrics, containerPort: {{ $ports.metrics }}}
             {{- end }}
-          {{- /* Pods that start one at a time cannot wait for a quorum. */}}
-          {{- $ready := ternary "ready" "live" (eq .Values.podManagementPolicy "Parallel") }}
-          {{- range $probe, $check := dict "startupProbe" "live" "livenessProbe" "live" "readinessProbe" $ready }}
+          {{- /* A server is live while it loads its data, but does not answer. Pods that start one at a time cannot wait for a quorum. */}}
+          {{- $answers := "/opt/bitnami/scripts/zookeeper/healthcheck.sh" }}
+          {{- $ready := ternary "corral-health, ready" $answers (eq .Values.podManagementPolicy "Parallel") }}
+          {{- range $probe, $check := dict "startupProbe" $answers "livenessProbe" "corral-health, live" "readinessProbe" $ready }}
           {{- $custom := index $.Values (print "custom" (title $probe)) }}
           {{- with index $.Values $probe }}{{ if $custom }}
           {{ $probe }}: {{- include "corral.render" (list $ $custom) | nindent 12 }}
           {{- else if .enabled }}
           {{ $probe }}:
             exec:
-              command: [corral-health, {{ $check }}]
+              command: [{{ $check }}]
             {{- omit . "enabled" "probeCommandTimeout" | toYaml | nindent 12 }}
           {{- end }}{{ end }}
           {{- end }}

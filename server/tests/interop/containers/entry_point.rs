@@ -64,7 +64,8 @@ fn a_member_without_peers_is_alive_and_names_its_ineffective_settings() {
     let peer = runtime.address(2, 2888);
     member.variables.push(format!("ZOO_SERVERS=server.1=0.0.0.0:2888:3888;2182 server.2={peer}:3888;2181"));
     let container = runtime.start(&member);
-    container.await_success(&words("corral-health live"));
+    container.await_success(&words("/opt/bitnami/scripts/zookeeper/healthcheck.sh"));
+    container.exec(&words("corral-health live")).unwrap();
     assert!(container.exec(&words("zkServer.sh status")).unwrap_err().contains("has no leader"));
     assert!(container.exec(&words("cub zk-ready localhost:2182 0")).is_err());
     assert!(http::get(runtime.address(1, 8080), "/commands/ruok").1.contains("ruok"));
@@ -86,7 +87,7 @@ fn the_owner_of_an_unwritable_volume_is_named() {
     let runtime = Runtime::new(1);
     let server = spec(&runtime, "/data /datalog", "ZOO_MY_ID=1");
     let container = runtime.start(&server);
-    container.await_success(&words("corral-health live"));
+    container.await_success(&words("corral-health ready"));
     container.stop();
 
     give(&runtime.volume("data"), 1001);
