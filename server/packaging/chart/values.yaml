@@ -234,6 +234,7 @@ metrics:
     scheme: ""
     tlsConfig: {}
   # Corral's alert rules, and these additional ones. Corral's select this release by the labels `namespace` and `service`.
+  # The alert on backups needs kube-state-metrics.
   prometheusRule:
     enabled: false
     namespace: ""
@@ -293,7 +294,7 @@ podManagementPolicy: Parallel
 updateStrategy:
   type: RollingUpdate
 revisionHistoryLimit: 10
-# The pause after each pod of a rolling update. Empty means none, or 35 if up to three pods are upgraded from ZooKeeper or Corral 0.3.0.
+# The pause after each pod of a rolling update. Empty means none, or with up to three pods 35 while one runs ZooKeeper or Corral 0.3.0.
 minReadySeconds: ""
 podLabels: {}
 podAnnotations: {}

@@ -1,17 +1,18 @@
 #!/usr/bin/env python3
-"""Checks the chart's table of classes and its rendering. It needs only helm. `test_values.py -k WORD` selects tests."""
+"""Checks the chart's table of classes and its rendering. It needs helm and promtool. `test_values.py -k WORD` selects tests."""
 
 import functools
 import json
 import re
 import shutil
+import subprocess
 import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import yaml
-from helm import CHART, CLIENT_SASL, CLIENT_TLS, QUORUM_SASL, QUORUM_TLS, ROOT, SECURE, HelmError, helm
+from helm import CHART, CLIENT_SASL, CLIENT_TLS, QUORUM_SASL, QUORUM_TLS, ROOT, SECURE, HelmError, helm, installed
 
 TABLE = yaml.safe_load((CHART / "files/classes.yaml").read_text())
 DEFAULTS = yaml.safe_load((CHART / "values.yaml").read_text())
@@ -192,6 +193,51 @@ class Rendering(unittest.TestCase):
         for rule in found["PrometheusRule"]["spec"]["groups"][0]["rules"]:
             self.assertRegex(rule["expr"], selector)
             self.assertNotRegex(re.sub(f"{selector}|{syntax}", "", rule["expr"]), "[a-z]", rule["alert"])
+
+    def test_failing_backups_raise_an_alert_while_their_log_exists(self):
+        def scenario(period, last_success, firing):
+            """A job is due every `period` minutes. `last_success` maps that time and the present to the metric's value, if any."""
+            due = [minute - minute % period for minute in range(121)]
+            metrics = {"created": [-1] * 121, "status_last_schedule_time": due}
+            metrics["status_last_successful_time"] = [last_success(time, now) for now, time in enumerate(due)]
+            series = [
+                {"series": f"kube_cronjob_{name}{labels}", "values": " ".join("_" if it is None else str(it + 1000) for it in values)}
+                for name, values in metrics.items()
+            ]
+            fires = {"labels": "{}", "value": 1}
+            query = 'count(ALERTS{alertname="CorralBackupsFail",alertstate="firing"})'
+            checks = [{"expr": query, "eval_time": f"{it}m", "exp_samples": [fires] * (it in firing)} for it in (25, ttl - 10, 120)]
+            return {"interval": "1m", "input_series": series, "promql_expr_test": checks}
+
+        found = objects(EVERYTHING)
+        labels = f'{{namespace="default",cronjob="{found["CronJob-backup"]["metadata"]["name"]}"}}'
+        ttl = found["CronJob-backup"]["spec"]["jobTemplate"]["spec"]["ttlSecondsAfterFinished"] // 60
+        scenarios = {
+            "never succeeded": scenario(15, lambda due, now: None, [ttl - 10, 120]),
+            "daily, failed": scenario(1440, lambda due, now: -900, [ttl - 10, 120]),
+            "failed later": scenario(15, lambda due, now: min(due, 60), [120]),
+            "recovered": scenario(15, lambda due, now: due if due >= 90 else -15, [ttl - 10]),
+            "daily, succeeded": scenario(1440, lambda due, now: 10 if now >= 10 else -900, []),
+            "always running": scenario(1, lambda due, now: due - 1, []),
+        }
+        with tempfile.TemporaryDirectory() as directory:
+            Path(directory, "rules.yml").write_text(json.dumps(found["PrometheusRule"]["spec"]))
+            tests = [it | {"name": name} for name, it in scenarios.items()]
+            Path(directory, "tests.yml").write_text(json.dumps({"rule_files": ["rules.yml"], "tests": tests}))
+            command = [installed("promtool"), "test", "rules", "tests.yml"]
+            result = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        self.assertNotIn("CorralBackupsFail", render(EVERYTHING | {"backup.enabled": False}))
+
+    def test_a_changed_setting_changes_no_immutable_hook(self):
+        one, other = objects(EVERYTHING), objects(EVERYTHING | {"tickTime": 1000, "podAnnotations.round": "two"})
+        self.assertEqual({it["kind"] for name, it in one.items() if it != other[name]}, {"StatefulSet", "ConfigMap"})
+
+    def test_a_pod_that_is_loading_has_neither_started_nor_become_ready(self):
+        for policy in ("Parallel", "OrderedReady"):
+            (container,) = objects({"podManagementPolicy": policy})["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+            for probe in ("startupProbe", "readinessProbe"):
+                self.assertNotIn("live", container[probe]["exec"]["command"])
 
     def test_reused_values_may_lack_newer_defaults(self):
         """With --reuse-values, Helm takes the defaults from the installed chart."""

@@ -18,6 +18,8 @@ from helm import CHART, ROOT, HelmError, helm
 
 NAME = "zk-zookeeper"
 ZOOKEEPER = Path(__file__).with_name("zookeeper-chart")
+RELEASED = "/shared/released/server/packaging/chart"
+RELEASED_0_3_0 = "/shared/0.3.0/server/packaging/chart"
 STATIC = {"scaling.enabled": False}
 # This shortens a hook that can never succeed.
 DOOMED = {"scaling.timeoutSeconds": 10}
@@ -79,6 +81,9 @@ class Release:
     def apply(self, replicas, values=None, *flags, chart=CHART):
         self.submit(replicas, values, *flags, chart=chart)
         self.await_rollout()
+
+    def min_ready_seconds(self):
+        return self.get(f"statefulsets/{NAME}", "apis/apps/v1")["spec"].get("minReadySeconds", 0)
 
     def await_rollout(self):
         def is_done():

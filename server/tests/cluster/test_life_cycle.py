@@ -11,8 +11,8 @@ from contextlib import contextmanager, suppress
 
 import yaml
 from cluster import api, eventually, manual
-from helm import CHART, ROOT
-from release import NAME, NEVER, SMALL, ZOOKEEPER, Case
+from helm import CHART, ROOT, nested
+from release import NAME, NEVER, RELEASED, RELEASED_0_3_0, SMALL, ZOOKEEPER, Case
 from writer import Writer, connections_of_running_pods_stay_open
 
 GUIDE = manual("kubernetes.md")
@@ -20,9 +20,10 @@ INSTALL, TEST = GUIDE.pop("Kubernetes")
 TOP, STATUS_PAGE = GUIDE.pop("Look at an ensemble")
 TAKE_OVER, REVERT = GUIDE.pop("Upgrade from Bitnami's chart")
 (SECURE,) = GUIDE.pop("Secure a running ensemble")
-(BACK_UP,) = GUIDE.pop("Back up")
+ENABLE_BACKUPS, BACK_UP = GUIDE.pop("Back up")
 (RESTORE,) = GUIDE.pop("Restore")
 (COMPARE,) = GUIDE.pop("Compare storage classes")
+(RENDER,) = GUIDE.pop("Without a Helm release")
 assert not GUIDE, "a test must run every block of commands"
 
 
@@ -98,11 +99,19 @@ class Routine(UnderWrites):
             release.kubectl("delete", f"pvc/data-{leader.name}", f"pod/{leader.name}", "--wait=false")
             self.await_successor(leader)
 
-    def test_an_upgrade_from_the_last_release_of_the_chart(self):
-        self.release.apply(3, None, "--wait", chart="/shared/released/server/packaging/chart")
+    def upgrade_from(self, chart):
+        self.release.apply(3, None, "--wait", chart=chart)
         self.start_writer()
         with self.unnoticed_step("upgrade with reused values"):
             self.release.type("helm upgrade zk server/packaging/chart --wait --reuse-values --set podAnnotations.round=two")
+
+    def test_an_upgrade_from_the_last_release_of_the_chart(self):
+        self.upgrade_from(RELEASED)
+        self.assertEqual(self.release.min_ready_seconds(), 0)
+
+    def test_an_upgrade_from_the_chart_of_0_3_0(self):
+        self.upgrade_from(RELEASED_0_3_0)
+        self.assertEqual(self.release.min_ready_seconds(), 35)
 
     def test_the_plain_manifest(self):
         """On the one node, its pods can neither avoid each other nor have a CPU each."""
@@ -139,7 +148,8 @@ class Guide(UnderWrites):
         self.start_writer()
 
         with self.unnoticed_step("tools and backup"):
-            self.assertIn("Succeeded", release.type(TEST))
+            for _ in range(2):
+                self.assertIn("every pod serves clients", release.type(TEST))
             release.type(f"{TOP.strip()} --json >top.json")
             view = json.loads((release.home / "top.json").read_text())
             self.assertEqual((view["members_in_load"], view["notes"], view["verdict"]["is_healthy"]), (3, [], True))
@@ -150,12 +160,15 @@ class Guide(UnderWrites):
             # A scheduled backup would have the later write.
             release.helm("upgrade", CHART, "--reuse-values", values={"backup.schedule": NEVER})
             before = list(release.acknowledged)
+            release.type(ENABLE_BACKUPS)
             self.assertIn("a complete copy", release.type(BACK_UP))
 
         self.writer.stop()
         eventually("a write after the backup succeeds", release.write)
         later = release.acknowledged[-1]
-        release.type(RESTORE)
+        log = release.type(RESTORE)
+        self.assertIn("the chart now empties the other members", log)
+        self.assertNotIn("corral-tool restore", log)
         release.acknowledged = before
         release.check(3)
         for pod in release.pods():
@@ -165,6 +178,24 @@ class Guide(UnderWrites):
         report = release.type(COMPARE)
         self.assertRegex(report, "Use /classes/(standard|fast)|No clear winner|There is no recommendation, because")
         self.assertEqual(set(re.findall(r"/classes/(\w+) +[\d.]+ .s ", report)), {"standard", "fast"}, report)
+
+    def test_rendered_manifests(self):
+        def apply(command, changes):
+            values = SMALL | {"replicaCount": 3, "scaling.password": "secret"} | changes
+            (release.home / "values.yaml").write_text(json.dumps(nested(values)))
+            release.type(command)
+            release.await_rollout()
+
+        release = self.release
+        # Without the option, kubectl creates the hooks as ordinary objects, most of whose fields are immutable.
+        with_hooks = RENDER.replace(" --no-hooks", "")
+        apply(with_hooks, {})
+        self.start_writer()
+        with self.step("kubectl apply of a setting"):
+            apply(with_hooks, {"maxClientCnxns": 70})
+        with self.step("kubectl apply of an image"):
+            apply(RENDER, {"image.tag": "custom"})
+        self.assertEqual({pod.spec["containers"][0]["image"] for pod in release.pods()}, {"corral:custom"})
 
     def test_takeover_and_revert(self):
         release = self.release

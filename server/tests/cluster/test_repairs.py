@@ -3,15 +3,16 @@
 import re
 from pathlib import Path
 
-from cluster import api, eventually
+from cluster import api, eventually, manual
 from helm import HelmError
-from release import DOOMED, NAME, NEVER, SMALL, Case
+from release import DOOMED, NAME, NEVER, RELEASED_0_3_0, SMALL, ZOOKEEPER, Case
 from writer import Writer
 
 MISTYPED = {"image.tag": "mistyped"}
 # The server refuses this value.
 INVALID = {"extraEnvVars": [{"name": "ZOO_CFG_snapCount", "value": "many"}]}
 CHANGED = {"podAnnotations.round": "two"}
+_, BACK_UP = manual("kubernetes.md")["Back up"]
 
 
 class Repairs(Case):
@@ -116,6 +117,41 @@ class Repairs(Case):
         self.scale(3, {"resources.requests.memory": "1Gi", "resources.limits.memory": "1Gi"}, "--wait")
 
 
+class WaitForDns(Case):
+    """Each upgrade waits as long as a pod of an earlier server remains. The partition keeps such pods."""
+
+    def check_waits(self, first_attempt):
+        release, default = self.release, {"minReadySeconds": ""}
+        canary = default | {"updateStrategy.rollingUpdate.partition": 1}
+        old = release.pods()[1]
+
+        release.submit(2, canary | first_attempt, "--no-hooks")
+        self.assertEqual(release.min_ready_seconds(), 35)
+        eventually("the last pod is replaced", lambda: len(pods := release.pods()) == 2 and pods[1].uid != old.uid)
+        release.submit(2, canary, "--no-hooks")
+        self.assertEqual(release.min_ready_seconds(), 35)
+
+        self.scale(2)
+        release.submit(2, default, "--no-hooks")
+        self.assertEqual(release.min_ready_seconds(), 0)
+
+    def test_a_second_attempt_at_an_upgrade_from_0_3_0(self):
+        # The tag does not reveal the version.
+        self.release.values = SMALL | {"image.tag": "custom", "startupProbe.periodSeconds": 2}
+        self.release.apply(2, chart=RELEASED_0_3_0)
+        self.release.values["minReadySeconds"] = 0
+        self.check_waits(INVALID)
+
+    def test_a_canary_with_a_pinned_image_of_0_3_0(self):
+        self.release.apply(2, {"image.tag": "0.3.0"})
+        self.check_waits({})
+
+    def test_a_canary_among_zookeeper(self):
+        self.release.apply(2, chart=ZOOKEEPER)
+        eventually("a write succeeds", self.release.write)
+        self.check_waits({})
+
+
 class Backups(Case):
     def back_up(self, name):
         """Returns the condition with which the job has ended, and its log."""
@@ -189,11 +225,14 @@ class Backups(Case):
         (today,) = backups.glob("2*")
         yesterday = today.rename(today.with_name("2000" + today.name[4:]))
 
-        ending, log = self.back_up("stopped")
-        self.assertEqual(ending, "Failed")
-        self.assertIn("the member does not run", log)
+        output = release.type(BACK_UP)
+        self.assertIn("this member is stopped", output)
+        self.assertRegex(output, "manual-backup +Fail")
+        self.assertEqual(list(backups.glob("2*")), [yesterday])
         self.assertTrue((yesterday / "confirmed").exists(), "a failed backup has replaced a good one")
 
+        # A job that is killed after the copy leaves this state.
+        (yesterday / "manifest.json").touch()
         release.values["backup.schedule"] = NEVER
         release.apply(0)
         self.refused("the last backup has failed", 0, {"backup.restore": "latest"})

@@ -28,10 +28,7 @@ target=/backup/$(date -u +%F)-$cluster-$identity
 
 # A lower KEEP must free a volume that is too full for a backup.
 prune
-output=$(corral-tool backup "$DATA_DIR" "$target" ${LOG_DIR:+--log-dir "$LOG_DIR"} 2>&1) || refuse "$output"
-echo "$output"
-[[ $output != *'cannot be asked for a commit point'* ]] ||
-  refuse "$target may lack writes, because the member does not run; start it, or set backup.member to another one"
+corral-tool backup "$DATA_DIR" "$target" ${LOG_DIR:+--log-dir "$LOG_DIR"} --require-confirmed
 
 touch "$target/confirmed"
 prune

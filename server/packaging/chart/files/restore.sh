@@ -46,3 +46,4 @@ if [ -n "${RESTORE:-}" ]; then
   done
 fi
 sync --file-system "${directories[@]}"
+[ -z "${RESTORE:-}" ] || echo "the chart now empties the other members; start the ensemble once Helm has succeeded"

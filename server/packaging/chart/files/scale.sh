@@ -170,6 +170,7 @@ reconcile() {
     note "waiting for pod $(pod "$id") to serve with $replicas voters; kubectl describe pod and kubectl logs show its state"
     [ "$(voters "$id")" = "$wanted" ] || return
   done
+  echo "every pod serves clients, and the voters are exactly these pods"
 }
 
 # A rollback to a revision with revert=true changes no members, so it must convert all of them.

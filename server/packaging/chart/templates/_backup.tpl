@@ -5,6 +5,10 @@
 {{- set $backup "claim" (default (print (include "corral.fullname" .) "-backup") (tpl (default "" $backup.existingClaim) .)) | toJson }}
 {{- end }}
 
+{{- define "corral.cronJob" -}}
+{{ include "corral.fullname" . | trunc 45 }}-backup
+{{- end }}
+
 {{/*
 The pod of a job that runs a script on the claims of one member. Takes a dict with root, ordinal, script, variables and resources.
 With isLive, it runs beside that member and only reads its claims. With hasBackup, the backup volume is at /backup. With

@@ -7,7 +7,7 @@
 {{- fail (printf "backup.member is %v, which is not the ordinal of a pod; set it below replicaCount" $backup.member) }}
 {{- end }}
 {{- if lt (int $backup.keep) 1 }}{{ fail "backup.keep is invalid; set it to 1 or more" }}{{ end }}
-{{- $name := print (include "corral.fullname" . | trunc 45) "-backup" }}
+{{- $name := include "corral.cronJob" . }}
 {{- $isServing := and (gt $replicas 0) (not .Values.revert) }}
 {{- $job := dict "root" $ "ordinal" $backup.member "resources" $backup.resources "isLive" true "hasBackup" true }}
 apiVersion: batch/v1
@@ -22,8 +22,9 @@ spec:
       activeDeadlineSeconds: {{ int $backup.timeoutSeconds }}
       # The member may be restarting.
       backoffLimit: 2
-      # As long as a finished pod exists, the member's claims cannot be deleted.
-      ttlSecondsAfterFinished: 600
+      # A failed job and its log must outlive the delays of KubeJobFailed and CorralBackupsFail, which are 15 and 30 minutes. But as
+      # long as a finished pod exists, the member's claims cannot be deleted.
+      ttlSecondsAfterFinished: 3600
       template: {{- include "corral.backupPod" (merge (dict "script" (.Files.Get "files/backup.sh") "variables" (dict "KEEP" $backup.keep)) $job) | nindent 8 }}
 {{- if not $backup.existingClaim }}
 ---

@@ -44,6 +44,22 @@ metadata: {{- include "corral.metadata" (dict "root" $ "namespace" .namespace "c
 spec:
   groups:
     {{- ($.Files.Get "files/alerts.yml" | replace "job=\"corral\"" $release | replace "job!=\"\"" $release | fromYaml).groups | toYaml | nindent 4 }}
+    {{- if (include "corral.backup" $ | fromJson).enabled }}
+    {{- $cronJob := printf "{namespace=\"%s\",cronjob=\"%s\"}" (include "corral.namespace" $) (include "corral.cronJob" $) }}
+    - name: corral-backup
+      rules:
+        - alert: CorralBackupsFail
+          # This suits every schedule. A CronJob has no successful time before its first success. The last term covers jobs
+          # that succeed, but follow each other without a pause.
+          expr: >-
+            max by (namespace, cronjob) (kube_cronjob_status_last_schedule_time{{ $cronJob }})
+            > max by (namespace, cronjob) (kube_cronjob_status_last_successful_time{{ $cronJob }} or kube_cronjob_created{{ $cronJob }})
+            unless on (namespace, cronjob) changes(kube_cronjob_status_last_successful_time{{ $cronJob }}[3m]) > 0
+          for: 30m
+          annotations:
+            summary: no job of the CronJob {{ include "corral.namespace" $ }}/{{ include "corral.cronJob" $ }} has succeeded since a backup was due
+            runbook: docs/kubernetes.md#back-up
+    {{- end }}
     {{- with .rules }}
     - name: {{ include "corral.fullname" $ }}-additional
       rules: {{- include "corral.render" (list $ .) | nindent 8 }}

@@ -2,7 +2,6 @@
 {{- $wanted := include "corral.wanted" . | fromJson }}
 {{- if $wanted.isManaged }}
 {{- $ports := .Values.containerPorts }}
-{{- $hasTls := .Values.tls.client.enabled }}
 {{- $open := ternary $ports.tls $ports.client .Values.service.disableBaseClientPort }}
 {{- $pattern := include "corral.host" (list $ "#") }}
 {{- /* files/scale.sh names these fields. */}}
@@ -18,71 +17,42 @@ data:
   surplusClaim: {{ include "corral.surplusClaim" . | quote }}
 {{- /* With no replicas, the ensemble is paused and keeps its members. */}}
 {{- if int .Values.replicaCount }}
-{{- $phases := dict "pre" "pre-upgrade,pre-rollback" "post" "post-install,post-upgrade,post-rollback" "test" "test" }}
+{{- $phases := dict "pre" "pre-upgrade,pre-rollback" "post" "post-install,post-upgrade,post-rollback" }}
 {{- if include "corral.restartsAll" . }}{{ $_ := set (set $phases "pre" "pre-rollback") "restart" "pre-upgrade" }}{{ end }}
 {{- if .Values.revert }}{{ $phases = dict "revert" "pre-rollback" }}{{ end }}
-{{- $isRolling := lt (include "corral.partition" . | int) (int .Values.replicaCount) }}
-{{- $rollout := ternary (include "corral.rollout" .) "" $isRolling }}
+{{- $prefix := include "corral.fullname" . | trunc 52 }}
+{{- $timeout := int .Values.scaling.timeoutSeconds }}
 {{- range $phase, $events := $phases }}
-{{- $suffix := default "pre-scale" (get (dict "post" "post-scale" "test" "test") $phase) }}
-{{- $timeout := ternary 60 (int $.Values.scaling.timeoutSeconds) (eq $phase "test") }}
+{{- $name := printf "%s-%s-scale" $prefix (ternary "post" "pre" (eq $phase "post")) }}
 ---
 apiVersion: batch/v1
 kind: Job
-metadata: {{- include "corral.metadata" (dict "root" $ "name" (printf "%s-%s" (include "corral.fullname" $ | trunc 52) $suffix) "component" "scaling" "annotations" (include "corral.hook" $events | fromYaml)) | nindent 2 }}
+metadata: {{- include "corral.metadata" (dict "root" $ "name" $name "component" "scaling" "annotations" (include "corral.hook" $events | fromYaml)) | nindent 2 }}
 spec:
   # Kubernetes deletes the pod and its log at this deadline, so the script ends before it.
   activeDeadlineSeconds: {{ add $timeout 15 }}
   # The script retries by itself.
   backoffLimit: 0
-  template:
-    {{- include "corral.jobPod" (list $ "scaling") | nindent 4 }}
-      containers:
-        - name: scale
-          {{- include "corral.container" $ | nindent 10 }}
-          command: [/docker-entrypoint.sh, bash, -c, {{ $.Files.Get "files/scale.sh" | quote }}]
-          env:
-            - {name: PHASE, value: {{ $phase }}}
-            - {name: STATE, value: {{ quote $state }}}
-            - {name: ROLLOUT, value: {{ quote $rollout }}}
-            {{- range list "state" "rollout" }}
-            - name: INSTALLED_{{ upper . }}
-              valueFrom:
-                configMapKeyRef: {name: {{ include "corral.fullname" $ }}-servers, key: {{ . }}, optional: true}
-            {{- end }}
-            - {name: POLICY, value: {{ quote $.Values.podManagementPolicy }}}
-            - {name: ALLOWED_OUTAGE, value: {{ default "" $.Values.scaling.allowOutage | quote }}}
-            - {name: TIMEOUT, value: {{ quote $timeout }}}
-            {{- /* The upgrade that creates a secret runs its first hook without it. */}}
-            {{- range $name, $reference := include "corral.passwordVariables" $ | fromYaml }}
-            {{- if regexMatch "SUPER|CLIENT" $name }}
-            - {name: {{ $name }}, valueFrom: {secretKeyRef: {{ set $reference "optional" true | toJson }}}}
-            {{- end }}
-            {{- end }}
-            {{- with $.Values.auth.client }}{{ if .enabled }}
-            - {name: ZOO_ENABLE_AUTH, value: "yes"}
-            - {name: ZOO_CLIENT_USER, value: {{ .clientUser | quote }}}
-            {{- end }}{{ end }}
-            {{- if $hasTls }}
-            - {name: TLS_PORT, value: {{ include "corral.text" $ports.tls }}}
-            - {name: STORES_SCRIPT, value: {{ $.Files.Get "files/stores.sh" | quote }}}
-            - {name: KEY_STORE, value: {{ default "zookeeper.keystore.jks" $.Values.tls.client.existingSecretKeystoreKey | quote }}}
-            - {name: TRUST_STORE, value: {{ default "zookeeper.truststore.jks" $.Values.tls.client.existingSecretTruststoreKey | quote }}}
-            {{- end }}
-            - {name: CLIENT_JVMFLAGS, value: {{ $.Values.scaling.clientFlags | quote }}}
-          resources: {{- include "corral.smallResources" $.Values.scaling.resources | nindent 12 }}
-          volumeMounts:
-            - {name: tmp, mountPath: /tmp}
-            {{- if $hasTls }}
-            - {name: stores, mountPath: /stores}
-            - {name: client-certificates, mountPath: /certs/client, readOnly: true}
-            {{- end }}
-      volumes:
-        - name: tmp
-          emptyDir: {medium: Memory}
-        {{- if $hasTls }}
-        {{- include "corral.storesVolumes" (list $ true (list "client")) | nindent 8 }}
-        {{- end }}
+  template: {{- include "corral.scalingPod" (dict "root" $ "phase" $phase "state" $state "timeout" $timeout) | nindent 4 }}
+{{- end }}
+{{- if not .Values.revert }}
+{{- /* The checksum changes with every setting. It is not in the job, because kubectl apply cannot change a job that it has created. */}}
+{{- $hook := set (include "corral.hook" "pre-upgrade,pre-rollback" | fromYaml) "helm.sh/hook-weight" "-1" }}
+{{- $isRolling := lt (include "corral.partition" . | int) (int .Values.replicaCount) }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "corral.metadata" (dict "root" $ "suffix" "-rollout" "component" "scaling" "annotations" (omit $hook "helm.sh/hook-output-log-policy")) | nindent 2 }}
+data:
+  rollout: {{ ternary (include "corral.rollout" .) "" $isRolling | quote }}
+{{- /* helm test --logs reads the log of a pod with the hook's name, so the test is no job, and stays until the next one. */}}
+{{- $hook = set (include "corral.hook" "test" | fromYaml) "helm.sh/hook-delete-policy" "before-hook-creation" }}
+{{- $test := include "corral.scalingPod" (dict "root" $ "phase" "test" "state" $state "timeout" 60) | fromYaml }}
+---
+apiVersion: v1
+kind: Pod
+metadata: {{- include "corral.metadata" (dict "root" $ "name" (print $prefix "-test") "component" "scaling" "annotations" $hook) | nindent 2 }}
+spec: {{- set $test.spec "activeDeadlineSeconds" 75 | toYaml | nindent 2 }}
 {{- end }}
 {{- end }}
 {{- end }}
