@@ -44,7 +44,7 @@ pub struct Directive {
     pub value: Vec<u8>,
 }
 
-/// Parses the directives of a token, which have commas between them. Values may have quotes.
+/// Parses the directives of a token, which have commas or white space between them. Values may have quotes.
 ///
 /// # Errors
 /// What is wrong with the token.
@@ -67,10 +67,7 @@ pub fn directives(token: &[u8]) -> Result<Vec<Directive>, &'static str> {
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
 
         let (value, after) = value(rest[end + 1..].trim_ascii_start())?;
-        rest = after.trim_ascii_start();
-        if !rest.is_empty() && rest[0] != b',' {
-            return Err("missing comma after a value");
-        }
+        rest = after;
         found.push(Directive { name, value });
     }
 }
@@ -265,10 +262,15 @@ impl Acceptor {
         if !uri.eq_ignore_ascii_case(format!("{protocol}/{realm}").as_bytes()) {
             return Err(Refused::new(format!("its digest-uri is not {protocol}/{realm}")));
         }
-        for (name, wanted) in [("realm", realm.as_bytes()), ("nonce", self.nonce.as_bytes()), ("nc", FIRST)] {
+        for (name, wanted) in [("realm", realm.as_bytes()), ("nonce", self.nonce.as_bytes())] {
             if given.require(name)? != wanted {
                 return Err(Refused::new(format!("its {name} does not match the challenge")));
             }
+        }
+        // Java's server needs neither the count nor its leading zeros. The hashes always have `FIRST`.
+        let is_first = |count| str::from_utf8(count).is_ok_and(|count| u32::from_str_radix(count, 16) == Ok(1));
+        if !given.get("nc")?.is_none_or(is_first) {
+            return Err(Refused::new("its nc does not match the challenge"));
         }
         if given.get("qop")?.is_some_and(|qop| qop != b"auth") {
             return Err(Refused::new("it requires SASL encryption, which is not supported; use TLS"));

@@ -63,6 +63,14 @@ fn recorded_clients_are_accepted() {
 }
 
 #[test]
+fn the_variants_that_java_accepts_are_accepted() {
+    let done = Step::Done { reply: Some(REPLY.as_bytes().to_vec()), name: "bob".to_owned() };
+    for (from, to) in [(",", " "), ("\",", "\""), ("nc=00000001,", ""), ("nc=00000001", "nc=1")] {
+        assert_eq!(answer(RESPONSE.replace(from, to).as_bytes()), Ok(done.clone()), "{from:?} as {to:?}");
+    }
+}
+
+#[test]
 fn a_recorded_server_is_accepted() {
     let user = Initiators::new(&login("username=bob password=bobsecret"), Names::CLIENTS).unwrap();
     let mut initiator = user.begin("", nonce(CNONCE));
@@ -111,7 +119,7 @@ fn wrong_passwords_and_unknown_users_are_refused_alike() {
         ("charset=utf-8", "charset=latin", "a charset other than"),
         ("qop=auth", "nc=00000001", "nc appears twice"),
         ("username=\"bob\",", "", "username is missing"),
-        ("username=\"bob\"", "username=\"bob", "missing comma after a value"),
+        ("username=\"bob\"", "username=\"bob", "a value has no name"),
     ] {
         assert!(refused(from, to).contains(why), "{}", refused(from, to));
     }
@@ -138,7 +146,7 @@ fn directives_may_have_quotes_and_spaces() {
         ("=1", "a value has no name"),
         ("a=\"1", "unterminated quoted value"),
         ("a=\"1\\", "unterminated quoted value"),
-        ("a=1 b=2", "missing comma after a value"),
+        ("a=1 b", "a name has no value"),
     ] {
         assert_eq!(all(text), Err(why), "{text}");
     }
