@@ -322,12 +322,13 @@ pub struct Footer {
     pub nodes: u64,
     /// Size of all payloads before compression, in bytes.
     pub raw_bytes: u64,
-    /// Digest of the tree when the walk ended. `None` in files of format version 1.
+    /// Digest of the tree when the walk ended. `None` in files of format version 1, and if the log may have another one
+    /// because of a [skew](crate::tree::skew).
     pub digest: Option<TreeDigest>,
 }
 
 impl Footer {
-    /// Encoded size in bytes: with the digest, and without it (format version 1).
+    /// Encoded size in bytes: with the digest, and without it.
     const LEN: usize = 40;
     const LEN_BEFORE: usize = 32;
 

@@ -302,5 +302,10 @@ pub(crate) fn load_with(
         let why = "the footer's range ends before it begins".to_owned();
         return Err(StorageError::Corrupt { file: path.to_owned(), offset: summary.file_bytes, why });
     }
-    Ok((tree.finish(start, end, digest), summary))
+
+    let mut tree = tree.finish(start, end, digest);
+    if digest.is_none() {
+        tree.allow_skew();
+    }
+    Ok((tree, summary))
 }

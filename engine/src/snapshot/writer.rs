@@ -244,7 +244,8 @@ fn write_nodes(
             payload.len() - before < WALK_BYTES
         });
         let end = tree.last_applied();
-        let digest = tree.digest();
+        // With a skew, the digest would contradict the log.
+        let digest = tree.skew().is_none().then(|| tree.digest());
         drop(tree);
         out.yielder.yield_if_due();
 
@@ -253,7 +254,7 @@ fn write_nodes(
             count = 0;
         }
         if !has_more {
-            return Ok(Some(Footer { start, end, nodes, raw_bytes: out.raw_bytes, digest: Some(digest) }));
+            return Ok(Some(Footer { start, end, nodes, raw_bytes: out.raw_bytes, digest }));
         }
     }
 }

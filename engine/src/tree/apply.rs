@@ -9,10 +9,11 @@
 
 use super::child_list::Position;
 use super::node::NodeImage;
+use super::skew::Skew;
 use super::{Applied, Change, ChangeRef, Hint, NodeId, OnChange, Tree, path};
 use corral_proto::jute::StrList;
 use corral_proto::txn::CreateTxn;
-use corral_proto::{AclList, EventType, SessionId, StatPersisted, TreeDigest, Txn, TxnEntry, TxnHeader};
+use corral_proto::{AclList, EventType, SessionId, StatPersisted, Txn, TxnEntry, TxnHeader};
 
 /// The plan of one in this many transactions is ignored, so that the digest also checks the leader's own tree.
 pub(super) const CHECKED: i64 = 64;
@@ -93,6 +94,7 @@ impl Tree {
         let header = &entry.header;
         assert!(header.zxid > self.last_applied, "{} is applied after {}", header.zxid, self.last_applied);
 
+        self.nodes.changes.clear();
         let mut plan = plan.take_while(|_| header.zxid.0 % CHECKED != 0);
         let context = &mut Context { header, plan: &mut plan, on_change: on_change.map(|on_change| on_change as _) };
         let applied = match &entry.txn {
@@ -109,24 +111,31 @@ impl Tree {
         if before < self.fuzzy_until && header.zxid >= self.fuzzy_until {
             self.find_quotas();
         }
-        self.compare(entry.digest);
+        self.compare(Some(entry));
         applied
     }
 
-    /// Compares the digest with that of the leader, or with that of the image that the tree was restored from.
-    /// Does nothing while the tree may hold parts of transactions that are yet to be applied.
-    pub(super) fn compare(&mut self, leaders: Option<TreeDigest>) {
+    /// Compares the digest with that of the transaction that was just applied, or with that of the image that the tree
+    /// was restored from. Does nothing while the tree may hold parts of transactions that are yet to be applied.
+    pub(super) fn compare(&mut self, applied: Option<&TxnEntry<'_>>) {
         let is_known = self.placeholders == 0 && !self.digests.is_fuzzy && self.nodes.is_digest_enabled();
         if self.last_applied < self.fuzzy_until || !is_known {
             return;
         }
 
+        let here = self.digest();
+        let leaders = applied.and_then(|entry| entry.digest);
+        if leaders == Some(here) {
+            self.digests.skew = None;
+            self.digests.confirm();
+        } else if let Some((entry, leaders)) = applied.zip(leaders) {
+            let error = leaders.0.wrapping_sub(here.0);
+            self.digests.skew = Skew::after(self.digests.skew, &entry.header, &self.nodes.changes, error);
+        }
+
         let image_digest = self.at_fuzzy_end.take();
         let expected = if self.last_applied == self.fuzzy_until { leaders.or(image_digest) } else { leaders };
-        self.digests.record(self.last_applied, self.digest(), expected);
-        if leaders == Some(self.digest()) {
-            self.digests.confirm();
-        }
+        self.digests.record(self.last_applied, here, expected);
     }
 
     fn apply_one(&mut self, context: &mut Context<'_>, txn: &Txn<'_>) -> Applied {
@@ -274,7 +283,7 @@ impl Tree {
     fn report(&self, context: &mut Context<'_>, kind: EventType, path: &str, id: NodeId) {
         if let Some(on_change) = &mut context.on_change {
             let zxid = context.header.zxid;
-            let position = Position { id, next_sibling: self.nodes.get(id).next_sibling };
+            let position = Position { id, newer: self.nodes.get(id).prev_sibling };
             on_change(ChangeRef { zxid, kind, path, acl: self.shared_acl(id), position });
         }
     }

@@ -1,6 +1,6 @@
 //! Lists the children that a node had at one moment, in steps, while transactions are applied in between.
 //!
-//! New children are put in front of a node's list, so a walk towards its end never meets them. A child that is deleted
+//! The walk begins with the oldest child and counts down, so it ends before it meets a new one. A child that is deleted
 //! before the walk has reached it is listed at once, from its [`Change`].
 //!
 //! **Invariants**: each child of that moment is listed once, and no other. For that, the caller passes in every change,
@@ -19,12 +19,12 @@ pub const STEP_BYTES: usize = 256 << 10;
 #[derive(Clone, Copy, Debug)]
 pub struct Position {
     pub(super) id: NodeId,
-    pub(super) next_sibling: NodeId,
+    pub(super) newer: NodeId,
 }
 
 impl Position {
     /// That of the root.
-    pub const ROOT: Position = Position { id: NodeId::ROOT, next_sibling: NodeId::NONE };
+    pub const ROOT: Position = Position { id: NodeId::ROOT, newer: NodeId::NONE };
 }
 
 /// How far a list is.
@@ -60,7 +60,7 @@ impl ChildList {
         ChildList {
             parent,
             path: tree.path(parent),
-            next: fields.first_child,
+            next: fields.last_child,
             missing: fields.num_children as u32,
             bytes: 0,
             settled,
@@ -86,12 +86,12 @@ impl ChildList {
             return;
         }
 
-        let Position { id, next_sibling } = position;
+        let Position { id, newer } = position;
         let was_pending = self.settle(id);
         if was_pending && kind == EventType::NodeDeleted {
             self.list(name.as_bytes(), names);
             if self.next == id {
-                self.next = next_sibling;
+                self.next = newer;
             }
         }
     }
@@ -109,7 +109,7 @@ impl ChildList {
             if tree.nodes.parent(node) != self.parent || !self.settle(id) {
                 return Progress::Lost;
             }
-            self.next = node.next_sibling;
+            self.next = node.prev_sibling;
             self.list(tree.nodes.name_bytes(id), names);
         }
 
@@ -211,6 +211,29 @@ mod tests {
     }
 
     #[test]
+    fn children_are_listed_oldest_first_in_steps_at_once_and_from_the_cache() {
+        let created = ["c", "a", "d", "b", "j", "e", "i", "f", "h", "g"];
+        let mut tree = Tree::new(1);
+        toggle(&mut tree, "/p");
+        for name in created {
+            toggle(&mut tree, &format!("/p/{name}"));
+        }
+        let id = tree.find("/p").unwrap();
+
+        let mut at_once = Vec::new();
+        tree.children(id, &mut at_once);
+        let mut list = ChildList::new(&tree, id);
+        let mut in_steps = Vec::new();
+        while list.step(&tree, 3, &mut in_steps) == Progress::Partial {}
+        for names in [&at_once, &in_steps] {
+            assert_eq!(Vec::from_iter(StrList::from_encoded(10, names).iter()), created);
+        }
+
+        toggle(&mut tree, "/p/0");
+        assert!(tree.cached_children(id).unwrap().iter().eq(created.into_iter().chain(["0"])));
+    }
+
+    #[test]
     fn a_completed_list_leaves_the_current_names_in_the_cache() {
         let mut tree = Tree::new(1);
         toggle(&mut tree, "/p");
@@ -225,7 +248,7 @@ mod tests {
         }
 
         assert_eq!(list.step(&tree, 20, &mut names), Progress::Complete);
-        assert!(tree.cached_children(id).unwrap().iter().eq((11..=30).rev().map(|number| number.to_string())));
+        assert!(tree.cached_children(id).unwrap().iter().eq((11..=30).map(|number| number.to_string())));
     }
 
     #[test]
@@ -249,7 +272,7 @@ mod tests {
         }
         let [mut one, mut other] = [(); 2].map(|()| ChildList::new(&tree, tree.find("/p").unwrap()));
         assert_eq!(one.step(&Tree::new(2), 9, &mut Vec::new()), Progress::Lost);
-        apply(&mut tree, 4, Txn::Delete { path: "/p/a" });
+        apply(&mut tree, 4, Txn::Delete { path: "/p/b" });
         assert_eq!(other.step(&tree, 9, &mut Vec::new()), Progress::Lost);
     }
 }

@@ -9,10 +9,11 @@
 //! ns instead of 7 to 11.
 //!
 //! A leader puts its digest into each transaction. `DigestHistory` records where a tree's digest differs from its
-//! leader's. After a difference, one of the two trees does not match the transactions.
+//! leader's. After a difference, one of the two trees does not match the transactions. A [`Skew`] is no difference.
 //!
 //! **Not here**: the sum itself (`super::nodes`), and how a member reacts to a difference (the replica).
 
+use super::skew::Skew;
 use corral_proto::{StatPersisted, TreeDigest, Zxid};
 use crc32fast::Hasher;
 use std::collections::VecDeque;
@@ -159,6 +160,8 @@ pub(super) struct DigestHistory {
     /// The first transaction of the current series of differences. `None` if the newest comparison found none.
     difference: Option<Difference>,
     differences: u64,
+    /// The error of the leader's newest digest.
+    pub(super) skew: Option<Skew>,
     /// The tree may hold parts of transactions that are yet to be applied, up to an unknown one.
     pub(super) is_fuzzy: bool,
     /// The tree is from an image, and has not had the leader's digest since. The file of an image that a leader has
@@ -169,7 +172,7 @@ pub(super) struct DigestHistory {
 
 impl DigestHistory {
     /// Records that the tree has the digest `here` after transaction `zxid`. Compares it with the leader's
-    /// digest, if that is known.
+    /// digest, if that is known. The caller has updated the skew.
     pub(super) fn record(&mut self, zxid: Zxid, here: TreeDigest, leaders: Option<TreeDigest>) {
         if zxid.0 % EVERY == 0 {
             self.past.push_back((zxid, here));
@@ -179,9 +182,9 @@ impl DigestHistory {
         }
 
         let Some(leaders) = leaders else { return };
-        if here == leaders {
+        if here == leaders || self.skew.is_some_and(|skew| skew.is_proven()) {
             self.difference = None;
-        } else {
+        } else if self.skew.is_none() {
             self.differences += 1;
             self.difference.get_or_insert(Difference { zxid, here, leaders });
         }

@@ -31,6 +31,7 @@ pub mod path;
 pub mod prefetch;
 pub mod quota;
 pub(crate) mod replay;
+pub mod skew;
 pub mod summary;
 pub mod usage;
 
@@ -47,6 +48,7 @@ use index::{Index, PathHash};
 use node::NodeImage;
 use nodes::Nodes;
 use quota::Quotas;
+use skew::Skew;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -251,6 +253,24 @@ impl Tree {
         self.digests.difference()
     }
 
+    /// The error of the leader's newest digest, if it is one that ZooKeeper is known to make. `None` if the leader had
+    /// this tree's digest, or if there is a [`Tree::difference`].
+    pub fn skew(&self) -> Option<Skew> {
+        self.digests.skew
+    }
+
+    /// The tree was loaded at a moment when the digests of its leader may have had a [`Skew`].
+    pub fn allow_skew(&mut self) {
+        if self.nodes.is_digest_enabled() {
+            self.digests.skew = Some(Skew::unknown(self.last_applied.max(self.fuzzy_until).epoch()));
+        }
+    }
+
+    /// Returns what [`Tree::set_fuzzy`] has set.
+    pub fn is_fuzzy(&self) -> bool {
+        self.digests.is_fuzzy
+    }
+
     /// Returns true until a tree from a leader's snapshot has had the digest that a later transaction carries. That
     /// proves that it holds no parts of further ones.
     pub fn is_unconfirmed(&self) -> bool {
@@ -367,7 +387,7 @@ impl Tree {
         self.nodes.rare(id).num_children
     }
 
-    /// Appends the encoded names of the node's children to `raw`, newest first. Returns their number.
+    /// Appends the encoded names of the node's children to `raw`, oldest first. Returns their number.
     pub fn children(&self, id: NodeId, raw: &mut Vec<u8>) -> u32 {
         self.children_within(id, usize::MAX, raw).expect("there is no limit")
     }

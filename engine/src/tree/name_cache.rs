@@ -5,7 +5,7 @@
 //! they have cost as much as a walk without a read in between. A periodic sweep evicts buffers that are neither read
 //! nor updated. So a directory that nobody lists costs neither memory nor time.
 //!
-//! **Invariants**: a buffer has exactly what a walk would produce, newest child first. It is at most twice as large as
+//! **Invariants**: a buffer has exactly what a walk would produce, oldest child first. It is at most twice as large as
 //! its names, which take at most [`BYTES_MAX`]. All buffers together take at most [`TOTAL_BYTES_MAX`].
 //!
 //! **Not here**: the walk ([`super::nodes`]), and lists that take several steps ([`super::child_list`]).
@@ -27,9 +27,10 @@ const BYTES_MAX: usize = 1 << 20;
 const UPDATE_COST: usize = 512;
 /// A walk costs this much for each byte of the names.
 const WALK_COST: usize = 32;
-/// In a buffer above this size, a deletion first checks whether it is among the [`OLDEST`] children, as in a queue.
+/// In a buffer above this size, a deletion first checks whether it is among the [`NEWEST`] children, which the search
+/// would find last.
 const SEARCHED_BYTES_MAX: usize = 32 << 10;
-const OLDEST: usize = 64;
+const NEWEST: usize = 64;
 /// While the cache is full, further directories are walked for each list.
 const TOTAL_BYTES_MAX: usize = 256 << 20;
 /// A buffer is evicted when the sweep has passed it this often without a read.
@@ -46,7 +47,7 @@ const PREFETCHED_BYTES: usize = 512;
 /// The names of one node's children.
 #[derive(Debug)]
 struct Names {
-    /// The names lie in `start..end`, so that a new one fits in front, and the oldest one goes without a copy.
+    /// The names lie in `start..end`, so that a new one fits at the end, and the oldest one goes without a copy.
     buffer: Box<[u8]>,
     start: u32,
     end: u32,
@@ -68,26 +69,26 @@ impl Names {
     /// Returns the cost beyond the fixed one. That of growing is left out, because it is spread over many names.
     fn insert(&mut self, name: &[u8]) -> usize {
         let len = buffer_len(Some(name));
-        if (self.start as usize) < len {
-            let headroom = len + self.encoded().len() / 8;
-            let mut grown = vec![0; headroom + self.encoded().len()].into_boxed_slice();
-            grown[headroom..].copy_from_slice(self.encoded());
-            self.start = headroom as u32;
-            self.end = grown.len() as u32;
+        if self.end as usize + len > self.buffer.len() {
+            let used = self.encoded().len();
+            let mut grown = vec![0; used + len + used / 8].into_boxed_slice();
+            grown[..used].copy_from_slice(self.encoded());
+            self.start = 0;
+            self.end = used as u32;
             self.buffer = grown;
         }
 
-        self.start -= len as u32;
-        put_buffer(&mut &mut self.buffer[self.start as usize..], Some(name));
+        put_buffer(&mut &mut self.buffer[self.end as usize..], Some(name));
+        self.end += len as u32;
         len
     }
 
-    /// Returns the cost beyond the fixed one. `older` are the lengths of the names of the older siblings.
-    fn remove(&mut self, name: &[u8], mut older: impl Iterator<Item = usize>) -> usize {
+    /// Returns the cost beyond the fixed one. `newer` are the lengths of the names of the newer siblings.
+    fn remove(&mut self, name: &[u8], mut newer: impl Iterator<Item = usize>) -> usize {
         let len = buffer_len(Some(name));
         if self.encoded().len() > SEARCHED_BYTES_MAX {
-            let behind: usize = older.by_ref().take(OLDEST).map(|len| size_of::<i32>() + len).sum();
-            if older.next().is_none() {
+            let behind: usize = newer.by_ref().take(NEWEST).map(|len| size_of::<i32>() + len).sum();
+            if newer.next().is_none() {
                 let end = self.end as usize;
                 assert_eq!(&self.buffer[end - behind - name.len()..end - behind], name, "names are in their order");
                 self.buffer.copy_within(end - behind..end, end - behind - len);
@@ -221,9 +222,9 @@ impl NameCache {
     }
 
     /// A child is deleted. The buffer is dropped before the last one goes, so the next parent with this number finds
-    /// none. `older` are the lengths of the names of its older siblings.
-    pub(super) fn remove(&mut self, parent: RareId, name: &[u8], older: impl Iterator<Item = usize>) {
-        self.update(parent, |names| names.remove(name, older));
+    /// none. `newer` are the lengths of the names of its newer siblings.
+    pub(super) fn remove(&mut self, parent: RareId, name: &[u8], newer: impl Iterator<Item = usize>) {
+        self.update(parent, |names| names.remove(name, newer));
     }
 
     fn update(&mut self, RareId(parent): RareId, update: impl FnOnce(&mut Names) -> usize) {

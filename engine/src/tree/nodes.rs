@@ -16,6 +16,7 @@ use super::heap::{Heap, Moved, StringRef};
 use super::name_cache::NameCache;
 use super::node::{Extra, Node, NodeId, NodeImage, PackedExtra, RareFields, RareId};
 use super::path;
+use super::skew::NumberChanges;
 use crate::chunk::CacheLines;
 use crate::slots::Slots;
 use corral_proto::jute::put_buffer;
@@ -72,6 +73,8 @@ pub(super) struct Nodes {
     /// The total length of all paths without the names at their ends.
     prefix_bytes: u64,
     digest: TreeDigest,
+    /// How the current transaction has changed the digest.
+    pub(super) changes: NumberChanges,
     /// The digest is switched off.
     is_digest_disabled: bool,
     /// See [`Nodes::knowing`].
@@ -133,10 +136,10 @@ impl Nodes {
         self.slots.end()
     }
 
-    /// The children of a node, newest first.
+    /// The children of a node, oldest first.
     pub(super) fn children(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
         let exists = |id: NodeId| (id != NodeId::NONE).then_some(id);
-        std::iter::successors(exists(self.rare(id).first_child), move |id| exists(self.get(*id).next_sibling))
+        std::iter::successors(exists(self.rare(id).last_child), move |id| exists(self.get(*id).prev_sibling))
     }
 
     pub(super) fn name_cache_bytes(&self) -> usize {
@@ -159,7 +162,7 @@ impl Nodes {
         }
     }
 
-    /// Appends the encoded names of the node's children to `raw`, newest first. Returns their number, or `None` if they
+    /// Appends the encoded names of the node's children to `raw`, oldest first. Returns their number, or `None` if they
     /// take more than `bytes_max`.
     pub(super) fn put_children(&self, id: NodeId, bytes_max: usize, raw: &mut Vec<u8>) -> Option<u32> {
         if let Some(names) = self.cached_names(id) {
@@ -180,12 +183,12 @@ impl Nodes {
         // the CPU overlap two of them.
         let mut names: Vec<Option<StringRef>> = vec![None; count];
         for at in 0..count.div_ceil(2) {
-            let front = self.get(newer);
-            let back = self.get(older);
+            let front = self.get(older);
+            let back = self.get(newer);
             names[at] = Some(front.stored);
             names[count - 1 - at] = Some(back.stored);
-            newer = front.next_sibling;
-            older = back.prev_sibling;
+            older = front.prev_sibling;
+            newer = back.next_sibling;
         }
 
         CacheLines::prefetch(|lines| {
@@ -423,7 +426,13 @@ impl Nodes {
         let number = known.unwrap_or_else(|| compute(self));
 
         let before = std::mem::replace(&mut self.get_mut(id).number, number);
-        self.digest = self.digest.exchange(before, number);
+        self.exchange_number(before, number);
+    }
+
+    #[inline]
+    fn exchange_number(&mut self, before: u32, after: u32) {
+        self.digest = self.digest.exchange(before, after);
+        self.changes.push(before, after);
     }
 
     /// Changes the rare fields of the node at `path`. `update` must not change the fields that depend on
@@ -613,10 +622,10 @@ impl Nodes {
         let node = self.slots.remove(id.0);
         let parents_prefix = self.rare_mut(node.parent).prefix.expect("a parent has a prefix");
         self.prefix_bytes -= self.prefixes.lengths(parents_prefix).0 as u64;
-        let older = std::iter::successors(self.slots.get(node.next_sibling.0), |it| self.slots.get(it.next_sibling.0));
-        let older = older.map(|sibling| self.heap.lengths(sibling.stored).0);
-        self.names.remove(node.parent, self.heap.get(node.stored).0, older);
-        self.digest = self.digest.exchange(node.number, 0);
+        let newer = std::iter::successors(self.slots.get(node.prev_sibling.0), |it| self.slots.get(it.prev_sibling.0));
+        let newer = newer.map(|sibling| self.heap.lengths(sibling.stored).0);
+        self.names.remove(node.parent, self.heap.get(node.stored).0, newer);
+        self.exchange_number(node.number, 0);
 
         let moved = self.heap.remove(node.stored);
         self.follow(moved);

@@ -1,11 +1,12 @@
 //! `corral-tool migrate`: inspects a running Apache ZooKeeper ensemble over the network, and reports what would not
 //! work with Corral or needs a change.
 //!
-//! **Invariant**: it only reads. Its one write is the session that it opens and closes.
+//! **Invariant**: it only reads. Its only writes are the sessions that it opens and closes.
 //!
 //! **Not here**: the migration itself, in which the operator replaces one server at a time.
 
 mod acls;
+mod digests;
 mod local_process;
 mod rules;
 mod server;
@@ -105,7 +106,7 @@ struct Inspection {
     servers: Vec<ServerView>,
     /// The text of `/zookeeper/config`.
     members: String,
-    /// The findings about unreachable servers and about ACLs.
+    /// The findings about unreachable servers, ACLs and digests.
     findings: Vec<Finding>,
 }
 
@@ -125,7 +126,7 @@ fn inspect_ensemble(options: &Options) -> Result<Inspection, Failure> {
                     members = Some(text);
                     findings.extend(acls);
                 }
-                servers.push(server);
+                servers.push((server, endpoint));
             }
             Err(error) => {
                 let action = match &security.tls {
@@ -137,6 +138,8 @@ fn inspect_ensemble(options: &Options) -> Result<Inspection, Failure> {
         }
     }
 
+    findings.extend(digests::check(&servers));
+    let servers = servers.into_iter().map(|(server, _)| server).collect();
     Ok(Inspection { servers, members: members.unwrap_or_default(), findings })
 }
 

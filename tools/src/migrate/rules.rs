@@ -40,7 +40,7 @@ impl Finding {
         Finding { weight, servers: Vec::new(), what: what.into(), action: action.into() }
     }
 
-    fn at(self, server: &str) -> Finding {
+    pub(super) fn at(self, server: &str) -> Finding {
         Finding { servers: vec![server.to_owned()], ..self }
     }
 }
@@ -99,12 +99,10 @@ fn of_health(server: &ServerView) -> Vec<Finding> {
         findings.push(Finding::new(Severity::Blocks, what, action));
     }
 
-    for name in ["digest_mismatches_count", "unrecoverable_error_count"] {
-        if let Some(count @ 1..) = server.metric(name) {
-            let action =
-                "replace the data of the member that differs; the four-letter word `hash` shows which one does";
-            findings.push(Finding::new(Severity::Blocks, format!("its data may be wrong: {name} is {count}"), action));
-        }
+    if let Some(count @ 1..) = server.metric("unrecoverable_error_count") {
+        let what = format!("its data may be wrong: unrecoverable_error_count is {count}");
+        let action = "replace the data of the member that differs; the four-letter word `hash` shows which one does";
+        findings.push(Finding::new(Severity::Blocks, what, action));
     }
 
     if let Some(synced) = server.metric("synced_followers")

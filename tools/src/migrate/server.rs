@@ -32,6 +32,8 @@ pub(super) struct ServerView {
     pub(super) has_unknown_flags: bool,
     /// Its server id, if it shows that.
     pub(super) id: Option<i64>,
+    /// The address of its admin server, unless that belongs to another server.
+    pub(super) admin: Option<SocketAddr>,
 }
 
 impl ServerView {
@@ -69,13 +71,6 @@ impl ServerView {
         let fields = |command: &str| if is_own { admin_fields(admin, command) } else { BTreeMap::new() };
         let config = if is_own { config } else { None };
 
-        let mut metrics = fields("monitor");
-        if metrics.is_empty()
-            && let Ok(reply) = four_letter_word(endpoint, "mntr", TIMEOUT)
-        {
-            metrics = parse_mntr(&reply);
-        }
-
         let mut properties = Some(fields("system_properties")).filter(|shown| !shown.is_empty());
         let is_corral = srvr.field("Zookeeper version").is_some_and(|version| version.contains("corral"));
         if properties.is_none() && !is_corral {
@@ -93,15 +88,44 @@ impl ServerView {
         let has_id = is_own && srvr.mode() != Some("standalone");
         let id = if has_id { settings.get("server_id").and_then(|id| id.parse().ok()) } else { None };
 
-        ServerView {
+        let view = ServerView {
             name: name.to_owned(),
             srvr,
-            metrics,
+            metrics: BTreeMap::new(),
             config,
             has_unknown_flags: properties.is_none() && !is_corral,
             properties: properties.unwrap_or_default(),
             id,
+            admin: is_own.then_some(admin),
+        };
+        ServerView { metrics: view.current_metrics(endpoint), ..view }
+    }
+
+    /// Asks the server for its metrics. They are empty if it does not show them.
+    pub(super) fn current_metrics(&self, endpoint: &Endpoint) -> BTreeMap<String, String> {
+        let metrics = self.admin.map(|admin| admin_fields(admin, "monitor")).unwrap_or_default();
+        if metrics.is_empty()
+            && let Ok(reply) = four_letter_word(endpoint, "mntr", TIMEOUT)
+        {
+            return parse_mntr(&reply);
         }
+        metrics
+    }
+
+    /// Asks the server for the digests that its tree has had, by their zxids. They are empty if it does not show them.
+    pub(super) fn past_digests(&self, endpoint: &Endpoint) -> BTreeMap<i64, i64> {
+        if let Some(response) = self.admin.and_then(|admin| command_of(admin, "hash"))
+            && let Some(digests) = response["digests"].as_array()
+        {
+            return digests.iter().filter_map(|entry| entry["zxid"].as_i64().zip(entry["digest"].as_i64())).collect();
+        }
+
+        let reply = four_letter_word(endpoint, "hash", TIMEOUT).unwrap_or_default();
+        let parse = |line: &str| {
+            let (zxid, digest) = line.split_once(": ")?;
+            i64::from_str_radix(zxid, 16).ok().zip(digest.parse().ok())
+        };
+        reply.lines().filter_map(parse).collect()
     }
 
     /// The release, like `3.9.5`.

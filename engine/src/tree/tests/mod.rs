@@ -1,6 +1,7 @@
 //! Compares the tree with a simple model, and tests Apache's rules for replayed transactions by name.
 
 mod replay;
+mod skew;
 
 use super::apply::{self, CHECKED};
 use super::*;

@@ -427,14 +427,16 @@ impl Replica {
             return;
         }
 
-        tree.set_fuzzy(false);
+        let epoch = self.epochs().current;
+        if !self.options.peer.is_standalone {
+            // An epoch start is not a transaction, but clients may have seen its zxid on other members.
+            tree.begin_epoch(Zxid::new(epoch, 0));
+        }
+        let is_observer = matches!(&self.role, Role::Following(following) if following.leader.is_none());
+        self.verifier.end_fuzzy_range(tree, epoch, is_observer);
         tree.set_tentative(false);
         if !self.options.rules.digests {
             tree.stop_digests();
-        }
-        if !self.options.peer.is_standalone {
-            // An epoch start is not a transaction, but clients may have seen its zxid on other members.
-            tree.begin_epoch(Zxid::new(self.epochs().current, 0));
         }
         let (_, config_version) = tree.config();
         reconfig::publish_members(&self.zab, tree);

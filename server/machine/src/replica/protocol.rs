@@ -282,6 +282,7 @@ impl Replica {
                 following.synchronizes_since = Some(now.uptime);
             }
             (PacketKind::NewLeader, Role::Following(following)) if following.link() == link && !self.serving => {
+                self.verifier.on_new_leader(&message);
                 following.leaders_features = leaders_features(&message);
                 following.is_fenced = message.extension(Extension::FencesSessions).is_some();
             }

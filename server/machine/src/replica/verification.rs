@@ -1,7 +1,8 @@
 //! Checks that a member's tree is what the member claims, before anybody relies on it.
 //!
 //! The tree must be at the zxid that the member votes with or acknowledges, and its digest must be the leader's: at the
-//! end of a synchronization with a Corral leader, and after every transaction that carries a digest.
+//! end of a synchronization with a Corral leader, and after every transaction that carries a digest. The
+//! digests of a ZooKeeper leader can be wrong ([`corral_engine::tree::skew`]), so a member does not pass them on.
 //!
 //! **Invariants**: a member whose tree is known to differ is no candidate, serves no read-only clients, and requests
 //! a snapshot from its next leader. It does so once: if that snapshot does not help, another one would not either.
@@ -32,11 +33,13 @@ pub(super) struct Verifier {
     /// The epoch in which this member last loaded a snapshot because its tree had diverged. A second snapshot in that
     /// epoch would not help, whichever member is wrong.
     resynced_in_epoch: Option<u32>,
+    /// The newest epoch in which this member has followed ZooKeeper.
+    zookeepers_epoch: Option<u32>,
 }
 
 impl Verifier {
     pub(super) fn new(tree: &Tree) -> Verifier {
-        Verifier { applied_digest: tree.digest(), resynced_in_epoch: None }
+        Verifier { applied_digest: tree.digest(), resynced_in_epoch: None, zookeepers_epoch: None }
     }
 
     /// Records that a transaction was applied to `tree`.
@@ -47,6 +50,22 @@ impl Verifier {
     /// Records that a snapshot from the leader of `epoch` has replaced a diverged tree.
     pub(super) fn on_resynced(&mut self, epoch: u32) {
         self.resynced_in_epoch = Some(epoch);
+    }
+
+    /// Records the `NEWLEADER` of this member's leader. Only Corral adds extensions to it.
+    pub(super) fn on_new_leader(&mut self, new_leader: &Message) {
+        if new_leader.auth.is_none() {
+            self.zookeepers_epoch = Some(new_leader.zxid.epoch());
+        }
+    }
+
+    /// Lets a tree from a snapshot compare its digests from now on. An observer cannot tell who leads behind its
+    /// observer master.
+    pub(super) fn end_fuzzy_range(&self, tree: &mut Tree, epoch: u32, is_observer: bool) {
+        if tree.is_fuzzy() && (is_observer || self.zookeepers_epoch == Some(epoch)) {
+            tree.allow_skew();
+        }
+        tree.set_fuzzy(false);
     }
 
     fn has_resynced_in(&self, epoch: u32) -> bool {
@@ -92,11 +111,12 @@ impl Verifier {
     }
 
     /// The digest that the tree has when all proposals up to `zxid` are applied, if that is known.
-    fn digest_after(&self, zxid: Zxid, proposals: &Proposals) -> Option<TreeDigest> {
+    pub(super) fn digest_after(&self, zxid: Zxid, proposals: &Proposals) -> Option<TreeDigest> {
         for proposal in proposals.iter().rev().filter(|proposal| proposal.zxid <= zxid) {
             let entry = TxnEntry::decode(&proposal.record).expect("it was checked or encoded here");
             if !matches!(entry.txn, Txn::Error(_)) {
-                return entry.digest;
+                let is_exact = self.zookeepers_epoch != Some(proposal.zxid.epoch());
+                return if is_exact { entry.digest } else { None };
             }
         }
         Some(self.applied_digest)

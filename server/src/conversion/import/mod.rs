@@ -7,8 +7,8 @@
 //! | a single snapshot, or one whose log is lost | the snapshot (`alone`) |
 //!
 //! **Invariants**: Apache's files are only read. The new server has the same nodes, access control lists,
-//! sessions, epochs and last transaction. If the files have a digest of the tree, the new tree has the same one.
-//! Anything that is missing or cannot be verified is reported.
+//! sessions, epochs and last transaction. If the files have a digest of the tree, the new tree has the same one,
+//! except for a [skew](corral_engine::tree::skew). Anything that is missing or cannot be verified is reported.
 
 mod alone;
 
@@ -114,10 +114,17 @@ pub(super) fn import_with_log(
         if is_due { server.ensure_snapshot() } else { Ok(()) }
     };
 
-    snapshot_if_due(&mut server)?;
+    let has_snapshots_digest = |tree: &Tree| image.digest == Some((tree.last_applied(), tree.digest()));
+    let mut is_snapshot_verified = has_snapshots_digest(&server.tree);
     log::replay(&source.logs, &mut progress, warn, |entry| {
-        let applied = server.apply(entry)?;
+        if server.tree.is_fuzzy() && entry.header.zxid >= committed {
+            server.tree.allow_skew();
+            server.tree.set_fuzzy(false);
+        }
+
         snapshot_if_due(&mut server)?;
+        let applied = server.apply(entry)?;
+        is_snapshot_verified |= has_snapshots_digest(&server.tree);
         if let Some(beginning) = &mut beginning {
             beginning.add(&entry.txn, &applied);
         }
@@ -138,19 +145,15 @@ pub(super) fn import_with_log(
         ))
         .into());
     }
-    check(&server.tree, &progress, walked).map_err(|why| {
+    let evidence = check(&server.tree, &progress, walked, is_snapshot_verified).map_err(|why| {
         let has_usable_snapshot = !source.snapshots.is_empty() && !server.tree.is_partial();
         ImportError::Incomplete { dir: source.path.clone(), why, snapshot: has_usable_snapshot.then_some(start) }
     })?;
 
     let tree = finish(server, source, warn)?;
-    let digest = match progress.digest {
-        Some(digest) => alone::same_digest(digest),
-        None => "ZooKeeper computed no digest to compare with".to_owned(),
-    };
     Ok(match beginning {
-        Some(_) => (tree, format!("there was no snapshot, and the log is complete from its beginning; {digest}")),
-        None => (tree, digest),
+        Some(_) => (tree, format!("there was no snapshot, and the log is complete from its beginning; {evidence}")),
+        None => (tree, evidence),
     })
 }
 
@@ -247,9 +250,10 @@ fn is_below_root(txn: &Txn<'_>) -> bool {
     }
 }
 
-/// Checks that the log has completed the tree. `walked` is the last transaction that the snapshot may hold parts
-/// of, if the snapshot says so.
-fn check(tree: &Tree, progress: &Progress, walked: Option<Zxid>) -> Result<(), String> {
+/// Checks that the log has completed the tree, and returns the evidence. `walked` is the last transaction that the
+/// snapshot may hold parts of, if the snapshot says so. `is_snapshot_verified` says that the tree had the snapshot's
+/// digest there.
+fn check(tree: &Tree, progress: &Progress, walked: Option<Zxid>, is_snapshot_verified: bool) -> Result<String, String> {
     let newest = walked.unwrap_or_default().max(tree.newest_write());
     let last = progress.last;
     if newest > last {
@@ -259,15 +263,32 @@ fn check(tree: &Tree, progress: &Progress, walked: Option<Zxid>) -> Result<(), S
     }
     tree.is_whole()?;
 
-    match (progress.digest, progress.gap) {
-        (Some(digest), gap) if digest != tree.digest() => {
-            let gap =
-                gap.map_or(String::new(), |(last, next)| format!("; the log has nothing between {last} and {next}"));
-            let here = tree.digest();
+    let Some(digest) = progress.digest else {
+        return match progress.gap {
+            Some((last, next)) => Err(format!("the log has nothing between transactions {last} and {next}")),
+            None => Ok("ZooKeeper computed no digest to compare with".to_owned()),
+        };
+    };
+
+    // With the right digest, nothing can be missing: some servers skip numbers.
+    let here = tree.digest();
+    if digest == here {
+        return Ok(alone::same_digest(digest));
+    }
+
+    match tree.skew() {
+        Some(skew) if skew.is_proven() => Ok(format!(
+            "the tree has the digest {here}, as the server's had; its log has another one because a client sent a \
+             create whose flags do not match its opcode"
+        )),
+        Some(_) if is_snapshot_verified && progress.gap.is_none() => Ok(String::from(
+            "the tree had the digest of the snapshot, but whether it equals the leader's is unknown: the digests in \
+             the log have been off since then, as they are after a create whose flags do not match its opcode",
+        )),
+        _ => {
+            let describe = |(last, next)| format!("; the log has nothing between {last} and {next}");
+            let gap = progress.gap.map(describe).unwrap_or_default();
             Err(format!("after transaction {last} the tree has the digest {here}, but ZooKeeper's had {digest}{gap}"))
         }
-        (None, Some((last, next))) => Err(format!("the log has nothing between transactions {last} and {next}")),
-        // With the right digest, nothing can be missing: some servers skip numbers.
-        _ => Ok(()),
     }
 }

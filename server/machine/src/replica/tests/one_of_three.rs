@@ -373,6 +373,47 @@ fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
     assert_eq!(member.tree.difference().map(|difference| difference.zxid), Some(Zxid::new(2, 2)));
 }
 
+/// ZooKeeper's digest may be wrong, and followers would take that for their own divergence.
+#[test]
+fn a_new_leader_passes_on_the_digest_of_an_unapplied_proposal_only_if_corral_has_computed_it() {
+    for is_corral in [true, false] {
+        let mut member = TestMember::new();
+        let link = member.follow(2, Message::about(PacketKind::Diff, START));
+        let mut new_leader = Message::about(PacketKind::NewLeader, Zxid::new(2, 0));
+        if is_corral {
+            new_leader = new_leader.with_extension(Extension::FencesSessions, 1);
+        }
+        member.on_message(link, new_leader);
+        member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+        let zxid = Zxid::new(2, 1);
+        member.on_message(link, Message::with(PacketKind::Proposal, zxid, record_with(zxid, TreeDigest(7))));
+
+        let digest = member.replica.verifier.digest_after(zxid, &member.replica.proposals);
+        assert_eq!(digest, is_corral.then_some(TreeDigest(7)));
+    }
+}
+
+#[test]
+fn a_tree_from_zookeepers_snapshot_may_begin_with_a_skew_unlike_one_from_corral() {
+    for is_corral in [true, false] {
+        let mut member = TestMember::new();
+        let start = Zxid::new(2, 1);
+        let link = member.follow(2, Message::about(PacketKind::Snap, start));
+        member.tree = Builder::new(1).finish_fuzzy(start);
+        member.log = GroupCommit::new(start, BlockSize::MAX, Duration::ZERO);
+        member.replica.loaded();
+
+        let mut new_leader = Message::about(PacketKind::NewLeader, Zxid::new(2, 0));
+        if is_corral {
+            new_leader = new_leader.with_extension(Extension::FencesSessions, 1);
+        }
+        member.on_message(link, new_leader);
+        member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+        assert!(member.replica.state().is_some());
+        assert_eq!(member.tree.skew().is_none(), is_corral);
+    }
+}
+
 /// The member loads a snapshot without a named end from the leader of `epoch`.
 fn load_unnamed(member: &mut TestMember, epoch: u32) -> LinkId {
     let start = Zxid::new(epoch, 1);

@@ -131,7 +131,7 @@ fn a_sliced_multi_read_completes_although_every_slice_is_invalidated() {
         rig.elsewhere(delete("/p/x"));
     });
     assert!((2..30).contains(&slices), "{slices}");
-    assert!(rig.received(a)[0].starts_with("1: ok [99 98 "));
+    assert!(rig.received(a)[0].starts_with("1: ok [0 1 2 "));
 }
 
 #[test]

@@ -346,7 +346,7 @@ fn a_multi_read_answers_each_read_by_itself() {
         op.encode_into(&mut raw);
     }
     rig.request(a, 1, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
-    assert_eq!(rig.received(a), ["1: ok [c b] NoNode new v0 [] @3"]);
+    assert_eq!(rig.received(a), ["1: ok [b c] NoNode new v0 [] @3"]);
     // A write operation is not valid in a multiRead.
     let mut write = Vec::new();
     MultiOp::Check(PathVersion { path: "/a", version: -1 }).encode_into(&mut write);
