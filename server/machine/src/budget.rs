@@ -26,7 +26,7 @@ pub struct Bounds {
     pub replies: usize,
     /// Empty buffers that a core keeps for large replies.
     pub spare_buffers: usize,
-    /// Watch events that one client has not read yet.
+    /// Watch events that one client has not read yet, and separately those that wait for its login.
     pub events: usize,
     /// Unfinished writes of all connections of one core.
     pub writes: usize,
@@ -86,7 +86,7 @@ impl Bounds {
         let learner = 2 * self.learner + in_flight + 2 * item;
         // Two batches for each of the two inboxes, and what `core-0` admits.
         let core = CORE_HISTOGRAM_BYTES + self.spare_buffers + 10 * (self.request_batch + item);
-        let connection = 2 * (self.requests + self.replies + self.events + 4 * item);
+        let connection = 2 * (self.requests + self.replies + self.events + 4 * item) + self.events;
 
         tree + tree / 4 + own + learners * learner + cores * core + connections * connection
     }

@@ -2,8 +2,8 @@
 
 use corral_net::client::Session;
 use corral_net::put_frame;
-use corral_proto::request::{Request, SetDataRequest};
-use corral_proto::{ConnectRequest, Jute, Zxid};
+use corral_proto::request::{CreateRequest, Request, RequestHeader, SetDataRequest};
+use corral_proto::{AclList, ConnectRequest, ErrorCode, Jute, OpCode, Xid, Zxid};
 use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::{Server, WAIT_MAX, create, eventually, set, temp_dir};
 use std::io::{Read, Write};
@@ -63,4 +63,25 @@ fn the_log_says_why_a_client_is_sent_away() {
     wait_for_log("at most 2000 bytes are allowed (jute.maxbuffer)");
     assert_closed_silently(&server, Zxid(0x7777));
     wait_for_log("a client has seen 0x7777, but this server has only 0x");
+}
+
+#[test]
+fn a_refusal_that_zookeeper_lacks_is_counted_and_logged_with_its_client_at_a_limited_rate() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &["coreThreads=2"]);
+    let mut client = server.client();
+    let ephemeral = CreateRequest { path: "/a", data: None, acl: AclList::OPEN, flags: 1 };
+    let error = ErrorCode::BadArguments.code();
+    let requests = [Request::CreateContainer(ephemeral); 1000];
+    client.pipeline(&requests, |_, header, _| assert_eq!(header.error, error)).unwrap();
+
+    let mut other = RawClient::with_session(server.address, WAIT_MAX);
+    other.send([RequestHeader { xid: Xid(1), op: OpCode::DeleteContainer.code() }.to_vec()]).unwrap();
+    other.receive().unwrap();
+
+    assert_eq!(server.metric("zk_create_flags_refused_requests"), 1000.0);
+    assert_eq!(server.metric("zk_internal_operation_refused_requests"), 1.0);
+    let logged = |reason| server.log_text().matches(&format!("of a client at 127.0.0.1 is refused ({reason})")).count();
+    eventually("a flood of one reason does not hide another", || (logged("internal_operation") == 1).then_some(()));
+    assert!((1..1000).contains(&logged("create_flags")), "{}", server.log_text());
 }

@@ -5,6 +5,7 @@ mod certificates;
 mod clickhouse;
 mod clients;
 mod containers;
+mod digests;
 mod failover;
 mod first_election;
 mod kerberos_members;

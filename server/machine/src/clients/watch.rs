@@ -368,6 +368,24 @@ impl Watches {
         notified
     }
 
+    /// Returns true if `slot` has a persistent or recursive watch that reports an `event` at `path`.
+    pub(super) fn fires(&self, slot: u32, event: EventType, path: &str) -> bool {
+        if self.has(slot, path, WatcherType::Persistent) {
+            return true;
+        }
+        if event == EventType::NodeChildrenChanged {
+            return false;
+        }
+
+        let ancestors = std::iter::successors(Some(path), |child| {
+            let (parent, name) = path::split(child)?;
+            (!name.is_empty()).then_some(parent)
+        });
+        ancestors
+            .filter(|above| above.len() <= self.longest_recursive)
+            .any(|above| self.has(slot, above, WatcherType::Recursive))
+    }
+
     /// Adds the connections with a recursive watch on an ancestor of `path`.
     fn add_recursive_watchers(&self, path: &str, notified: &mut SmallVec<[u32; 2]>) {
         let mut current = path;

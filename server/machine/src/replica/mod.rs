@@ -524,7 +524,7 @@ impl Replica {
         if !mutation::is_on(Mutation::ReadsSeeTheWriteBehindThem)
             && let Some(reads) = reads.take()
         {
-            self.outbox.answer_reads(tree, &self.access, reads);
+            self.outbox.answer_reads(tree, &self.access, reads, self.stats.refusals());
         }
         if let Some(user) = &self.options.access.audited_by {
             audit_deletions(user, tree, &entry, &parts);
@@ -548,7 +548,7 @@ impl Replica {
 
         // Only the mutation leaves reads unanswered until now.
         if let Some(reads) = reads {
-            self.outbox.answer_reads(tree, &self.access, reads);
+            self.outbox.answer_reads(tree, &self.access, reads, self.stats.refusals());
         }
         debug_assert!(tree.last_applied() >= zxid, "a transaction is in the tree before it is answered");
         self.complete_request(&entry, &parts, &applied, from, now);

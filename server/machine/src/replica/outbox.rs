@@ -12,6 +12,7 @@ use crate::clients::hold::{HoldLimits, ReleaseReason};
 use crate::clients::worker::{View, answer_piggybacked};
 use crate::requests::ReadsWithWrite;
 use crate::requests::authorizer::Authorizer;
+use crate::requests::refusal::{Refusal, Refusals};
 use crate::requests::session::ConnId;
 use corral_engine::Tree;
 use corral_net::put_frame;
@@ -47,9 +48,17 @@ impl Outbox {
 
     /// Answers the reads that a connection sent right before a write. The tree is in the state before this
     /// write.
-    pub(super) fn answer_reads(&mut self, tree: &Tree, access: &Authorizer, reads: ReadsWithWrite) {
+    pub(super) fn answer_reads(
+        &mut self,
+        tree: &Tree,
+        access: &Authorizer,
+        reads: ReadsWithWrite,
+        refusals: &mut Refusals,
+    ) {
         let view = View { tree, access, who: &reads.identities, session: reads.session };
-        answer_piggybacked(&view, reads.conn, &reads.frames, self.delivery_for(reads.conn));
+        if !answer_piggybacked(&view, reads.conn, &reads.frames, self.delivery_for(reads.conn)) {
+            refusals.record(Refusal::ReplyTooLong, reads.session, &reads.identities);
+        }
     }
 
     /// Completes a handshake with the session that was opened or resumed.

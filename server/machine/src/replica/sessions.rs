@@ -419,7 +419,7 @@ impl Replica {
         }
 
         if let Some(reads) = ReadsWithWrite::of(request, &mut self.reads_buffer) {
-            self.outbox.answer_reads(tree, &self.access, reads);
+            self.outbox.answer_reads(tree, &self.access, reads, self.stats.refusals());
         }
         let client = self.pending_client(request, Reply::Result);
         self.outbox.reply(client, tree.last_applied(), error, &Response::Empty, closes_session);

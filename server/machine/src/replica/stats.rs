@@ -7,6 +7,7 @@
 
 use super::txn_ages::{LogPosition, TxnAges, TxnTimes};
 use super::{Now, Replica, Role};
+use crate::requests::refusal::Refusals;
 use crate::requests::throttle::ThrottleState;
 use crate::stages::distribution::Tally;
 use crate::traffic::namespaces::{Names, Namespaces};
@@ -40,6 +41,8 @@ pub struct ReplicaCounters {
     pub sent_away: u64,
     /// How often it stopped leading because a voter looked for a leader again.
     pub leaderships_abandoned: u64,
+    /// The requests that it has refused although ZooKeeper may accept them.
+    pub refusals: Refusals,
 }
 
 /// The elections in which a member took part.
@@ -68,6 +71,10 @@ pub(super) struct StatsRecorder {
 }
 
 impl StatsRecorder {
+    pub(super) fn refusals(&mut self) -> &mut Refusals {
+        &mut self.counters.refusals
+    }
+
     /// Records that an election begins.
     pub(super) fn on_looking(&mut self, now: Duration) {
         self.elections.count += 1;

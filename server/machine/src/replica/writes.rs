@@ -17,6 +17,7 @@ use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
 use crate::requests::identity::Identities;
 use crate::requests::prepared::PreparedWrite;
+use crate::requests::refusal::Refusal;
 use crate::requests::sequencer::TxnContext;
 use crate::requests::session::{ConnId, Owner};
 use crate::requests::{ReadsWithWrite, WriteRequest, is_write};
@@ -250,6 +251,12 @@ impl Replica {
                 None => leading.sequencer.decode_and_sequence(tree, context, op, body, append),
             }
         });
+
+        if let Role::Leading(leading) = &mut self.role
+            && let Some(refusal) = leading.sequencer.take_refusal()
+        {
+            self.stats.refusals().record(refusal, session, identities);
+        }
     }
 
     /// Decides a `reconfig` request, and appends the resulting transaction to the log.
@@ -414,12 +421,16 @@ impl Replica {
                 self.create_session(tree, log, now, source, timeout_ms, Owner::Learner(link));
             }
             Some(op) if is_write(op) => {
-                if let Err(error) = leading.sessions.check_learner(link, session)
-                    && !self.is_learners_local_request(session, op, body)
-                {
-                    return self.append_error(log, now, source, error);
-                }
                 let identities = Identities::from_encoded(message.auth.clone());
+                if let Err(error) = leading.sessions.check_learner(link, session) {
+                    if op != OpCode::CloseSession && leading.closed_sessions.contains(session) {
+                        self.stats.refusals().record(Refusal::ExpiredSession, session, &identities);
+                    }
+                    if !self.is_learners_local_request(session, op, body) {
+                        return self.append_error(log, now, source, error);
+                    }
+                }
+
                 self.sequence(
                     tree,
                     log,

@@ -7,15 +7,24 @@
 //!
 //! **Not here**: how each scheme compares ids ([`super::scheme`]), and the reuse of results ([`super::authorizer`]).
 
-use super::identity::Identities;
+use super::identity::{Identities, decode_as_java};
 use super::scheme::{SUPER, Scheme};
 pub use crate::options::AccessOptions;
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::identity::encode_ids;
+use corral_proto::jute::{Decoder, put_buffer};
 use corral_proto::{Acl, AclList, ErrorCode, Jute};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+
+/// Why an ACL is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AclError {
+    Invalid,
+    /// It would grow by more than is allowed.
+    TooLong,
+}
 
 impl AccessOptions {
     /// Returns true if the ACL gives the client at least one of the permissions in `wanted` (bits of
@@ -65,17 +74,38 @@ impl AccessOptions {
     }
 
     /// Normalizes an ACL from a client and returns it encoded. Duplicates are removed, and each `auth` entry is
-    /// replaced by the identities that the client has proved. These new entries may take up to `growth_max` bytes.
+    /// replaced by the identities that the client has proved. An id that is not UTF-8 gets replacement characters.
+    /// These changes may add up to `growth_max` bytes.
     ///
     /// # Errors
     /// [`ErrorCode::InvalidAcl`] if the ACL is empty, has an unknown scheme or an invalid id, has an `auth`
-    /// entry although the client has proved no identity, or needs more than `growth_max` bytes for `auth`.
+    /// entry although the client has proved no identity, or needs more than `growth_max` further bytes.
     pub fn normalize_acl<'a>(
         &self,
         who: &Identities,
         acl: AclList<'a>,
         growth_max: usize,
     ) -> Result<Cow<'a, [u8]>, ErrorCode> {
+        self.normalized(who, acl, growth_max).map_err(|_| ErrorCode::InvalidAcl)
+    }
+
+    /// Like [`AccessOptions::normalize_acl`], with the reason for a refusal.
+    pub(super) fn normalized<'a>(
+        &self,
+        who: &Identities,
+        acl: AclList<'a>,
+        growth_max: usize,
+    ) -> Result<Cow<'a, [u8]>, AclError> {
+        let Some(readable) = with_readable_ids(acl) else { return self.expanded(who, acl, growth_max) };
+
+        let growth = readable.len().saturating_sub(acl.encoded().len());
+        let growth_left = growth_max.checked_sub(growth).ok_or(AclError::TooLong)?;
+        let readable = AclList::from_encoded(&readable).expect("encoded here");
+        Ok(Cow::Owned(self.expanded(who, readable, growth_left)?.into_owned()))
+    }
+
+    /// Validates the entries, removes duplicates and replaces `auth`.
+    fn expanded<'a>(&self, who: &Identities, acl: AclList<'a>, growth_max: usize) -> Result<Cow<'a, [u8]>, AclError> {
         let who = who.list();
         let mut seen = BTreeSet::new();
         let mut entries: Vec<Acl<'_>> = Vec::new();
@@ -98,20 +128,23 @@ impl AccessOptions {
                     }
 
                     growth += entries[before..].iter().map(Jute::encoded_len).sum::<usize>();
-                    if entries.len() == before || growth > growth_max {
-                        return Err(ErrorCode::InvalidAcl);
+                    if entries.len() == before {
+                        return Err(AclError::Invalid);
+                    }
+                    if growth > growth_max {
+                        return Err(AclError::TooLong);
                     }
                     is_same = false;
                 }
                 (Some(name), Some(id)) if self.scheme(name).is_some_and(|scheme| scheme.is_valid(id)) => {
                     entries.push(entry);
                 }
-                _ => return Err(ErrorCode::InvalidAcl),
+                _ => return Err(AclError::Invalid),
             }
         }
 
         if entries.is_empty() {
-            return Err(ErrorCode::InvalidAcl);
+            return Err(AclError::Invalid);
         }
         if is_same {
             return Ok(Cow::Borrowed(acl.encoded()));
@@ -170,6 +203,24 @@ impl AccessOptions {
             Scheme::Sasl => self.sasl.is_some(),
         })
     }
+}
+
+/// The encoded ACL with replacement characters in the ids that are not UTF-8. `None` if no id is null or needs them.
+fn with_readable_ids(acl: AclList<'_>) -> Option<Vec<u8>> {
+    if acl.iter().all(|entry| entry.id.is_some()) {
+        return None;
+    }
+
+    const CHECKED: &str = "the list was checked when it was decoded";
+    let mut decoder = Decoder::new(acl.encoded());
+    let mut encoded = decoder.int().expect(CHECKED).to_be_bytes().to_vec();
+    while !decoder.is_empty() {
+        encoded.extend(decoder.int().expect(CHECKED).to_be_bytes());
+        put_buffer(&mut encoded, decoder.buffer().expect(CHECKED));
+        let id = decoder.buffer().expect(CHECKED).map(decode_as_java);
+        put_buffer(&mut encoded, id.as_deref().map(str::as_bytes));
+    }
+    Some(encoded)
 }
 
 /// The encoded ACL for a client that may read the node but has no ADMIN permission: `x` replaces the password
@@ -242,6 +293,16 @@ mod tests {
         let proved = [acl(7, "digest", "a:1"), acl(7, "digest", "b:2"), acl(7, "x509", "CN=c"), ANYONE];
         assert_eq!(fixed(&known, &auth), Ok(list(&proved)));
         assert_eq!(fixed(&client(&[]), &auth), Err(ErrorCode::InvalidAcl));
+    }
+
+    #[test]
+    fn an_id_that_is_not_utf8_gets_replacement_characters_up_to_the_limit() {
+        let mut sent = list(&[ANYONE, acl(31, "digest", "u:?")]);
+        *sent.last_mut().unwrap() = 0xff;
+        let sent = AclList::from_encoded(&sent).unwrap();
+        let fixed = |growth_max| AccessOptions::default().normalized(&client(&[]), sent, growth_max);
+        assert_eq!(fixed(2).as_deref(), Ok(&*list(&[ANYONE, acl(31, "digest", "u:\u{fffd}")])));
+        assert_eq!(fixed(1), Err(AclError::TooLong));
     }
 
     #[test]

@@ -9,6 +9,7 @@
 //! **Not here**: the rules ([`super::acl`]).
 
 use super::acl::AccessOptions;
+use super::acl::AclError;
 use super::identity::Identities;
 use corral_proto::acl::perms;
 use corral_proto::{AclList, ErrorCode, SharedAcl};
@@ -88,10 +89,12 @@ impl Authorizer {
     }
 
     /// See [`AccessOptions::normalize_acl`].
-    ///
-    /// # Errors
-    /// The same.
-    pub fn normalize(&self, who: &Identities, acl: AclList<'_>, growth_max: usize) -> Result<SharedAcl, ErrorCode> {
+    pub(super) fn normalize(
+        &self,
+        who: &Identities,
+        acl: AclList<'_>,
+        growth_max: usize,
+    ) -> Result<SharedAcl, AclError> {
         if acl == AclList::OPEN {
             return Ok(self.open.clone());
         }
@@ -102,7 +105,7 @@ impl Authorizer {
             return Ok(normalized);
         }
 
-        let encoded = self.options.normalize_acl(who, acl, growth_max)?;
+        let encoded = self.options.normalized(who, acl, growth_max)?;
         let normalized = SharedAcl::from(AclList::from_encoded(&encoded).expect("it was just encoded"));
         last.set(who, acl, normalized.clone());
         Ok(normalized)
@@ -151,7 +154,7 @@ mod tests {
 
             let growth_max = *[0, 30, 1000].choose(random).unwrap();
             let normalized = authorizer.normalize(&who, acl, growth_max).map(|acl| acl.encoded().to_vec());
-            let expected = authorizer.options().normalize_acl(&who, acl, growth_max).map(|acl| acl.to_vec());
+            let expected = authorizer.options().normalized(&who, acl, growth_max).map(|acl| acl.to_vec());
             assert_eq!(normalized, expected, "step {step}");
         }
         assert!(outcomes.iter().all(|count| *count > 4000), "{outcomes:?}");

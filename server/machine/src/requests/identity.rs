@@ -9,9 +9,11 @@
 //!
 //! **Not here**: how a client proves an identity ([`super::scheme`]), what an identity may do ([`super::acl`]).
 
+use crate::options::Scheme;
 use bytes::Bytes;
 use corral_proto::IdList;
 use corral_proto::identity::encode_ids;
+use std::fmt;
 use std::net::IpAddr;
 
 /// Upper bound on the identities of one connection. (Apache has no bound.)
@@ -61,6 +63,37 @@ impl Identities {
     }
 }
 
+/// The client's address, and the subject of its certificate, for the log.
+impl fmt::Display for Identities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let id = |scheme: Scheme| self.list().iter().find(|(name, _)| *name == scheme.name()).map(|(_, id)| id);
+        write!(f, "{:.64}", id(Scheme::Ip).unwrap_or_default())?;
+        match id(Scheme::X509) {
+            Some(subject) => write!(f, " ({subject:.200})"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Decodes an id or a password as Java does: with one replacement character for each invalid sequence, and also for
+/// each surrogate, which Java's client sends for a character above U+FFFF.
+pub(super) fn decode_as_java(mut bytes: &[u8]) -> String {
+    let mut text = String::new();
+    while let Some(chunk) = bytes.utf8_chunks().next() {
+        text.push_str(chunk.valid());
+        bytes = &bytes[chunk.valid().len()..];
+        let invalid_len = match bytes {
+            [] => break,
+            [0xed, 0xa0..=0xbf, 0x80..=0xbf, ..] => 3,
+            [0xed, 0xa0..=0xbf, ..] => 2,
+            _ => chunk.invalid().len(),
+        };
+        text.push(char::REPLACEMENT_CHARACTER);
+        bytes = &bytes[invalid_len..];
+    }
+    text
+}
+
 /// Formats an address as Java's `InetAddress.getHostAddress` does: IPv6 with all eight groups, and an
 /// IPv4-mapped IPv6 address as IPv4.
 fn address(remote: IpAddr) -> String {
@@ -87,6 +120,19 @@ mod tests {
             ("::ffff:10.1.2.3", "10.1.2.3"),
         ] {
             assert_eq!(of(remote).list().iter().collect::<Vec<_>>(), [("ip", text)]);
+        }
+    }
+
+    /// The expected values come from Java 17.
+    #[test]
+    fn invalid_text_gets_the_replacement_characters_of_java() {
+        for (bytes, text) in [
+            (&b"\xc3\xa9\xff:3"[..], "é?:3"),
+            (b"u\xed\xa0\xbd\xed\xb8\x80:p", "u??:p"),
+            (b"\xed\xa0:\xe2\x82", "?:?"),
+            (b"\xc0\x80", "??"),
+        ] {
+            assert_eq!(decode_as_java(bytes), text.replace('?', "\u{fffd}"));
         }
     }
 

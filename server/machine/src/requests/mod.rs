@@ -8,7 +8,7 @@
 //! A member of an ensemble may check a write before the leader does ([`early_check`]).
 //! The [`reaper`] finds containers and TTL nodes that the server must delete. The [`throttle`] limits how many
 //! sessions are opened. The [`audit`] log says who changed what. [`keeper`] maps the extensions of ClickHouse Keeper to
-//! ordinary txns, and `subtree` finds the nodes of a recursive removal.
+//! ordinary txns, and `subtree` finds the nodes of a recursive removal. A [`refusal`] that ZooKeeper lacks is counted.
 //!
 //! **Not here**: zxids and quorums ([`corral_zab`]), the log, connections.
 
@@ -23,6 +23,7 @@ pub mod outstanding;
 pub mod prefetch;
 pub mod prepared;
 pub mod reaper;
+pub mod refusal;
 pub mod scheme;
 pub mod sequencer;
 pub mod session;

@@ -13,7 +13,7 @@ use corral_engine::tree::digest::ContentChecksum;
 use corral_engine::tree::prefetch::{Access, BATCH};
 use corral_engine::tree::{Hint, path};
 use corral_proto::keeper::{Batch, Features, Write};
-use corral_proto::request::CreateRequest;
+use corral_proto::request::{CreateRequest, Lifetime};
 use corral_proto::{AclList, CreateMode, JuteError, MultiOp, OpCode, Request};
 use std::cell::Cell;
 use std::ops::Range;
@@ -98,8 +98,8 @@ struct RequestedOperation<'a> {
 impl<'a> RequestedOperation<'a> {
     fn single(request: Request<'a>) -> Option<RequestedOperation<'a>> {
         let standard = match request {
-            Request::Create(create) => MultiOp::Create(create),
-            Request::Create2(create) => MultiOp::Create2(create),
+            Request::Create(create) => MultiOp::Create(without_container_flag(create)),
+            Request::Create2(create) => MultiOp::Create2(without_container_flag(create)),
             Request::CreateContainer(create) => MultiOp::CreateContainer(create),
             Request::CreateTtl(create, ttl_ms) => MultiOp::CreateTtl(create, ttl_ms),
             Request::Delete(delete) => MultiOp::Delete(delete),
@@ -117,6 +117,10 @@ impl<'a> RequestedOperation<'a> {
 
     fn part(write: Write<'a>) -> RequestedOperation<'a> {
         match write {
+            // In a multi, ZooKeeper derives the opcode from the flag.
+            Write::Standard(MultiOp::Create(create) | MultiOp::Create2(create)) if has_container_flag(create) => {
+                RequestedOperation::standard(MultiOp::CreateContainer(create))
+            }
             Write::Standard(op) => RequestedOperation::standard(op),
             Write::CheckNotExists(check) => {
                 RequestedOperation::at(check.path, Action::CheckNotExists { version: check.version })
@@ -161,6 +165,16 @@ impl<'a> RequestedOperation<'a> {
     fn at(path: &'a str, action: Action) -> RequestedOperation<'a> {
         RequestedOperation { action, path, data: None, acl: AclList::NULL }
     }
+}
+
+fn has_container_flag(create: CreateRequest<'_>) -> bool {
+    CreateMode::from_flags(create.flags).is_some_and(|mode| mode.lifetime == Lifetime::Container)
+}
+
+/// Several libraries send the container flag with an ordinary create, and ZooKeeper then creates a persistent node.
+/// Their applications rely on that: a container would vanish with its last child.
+fn without_container_flag(create: CreateRequest<'_>) -> CreateRequest<'_> {
+    if has_container_flag(create) { CreateRequest { flags: CreateMode::PERSISTENT.flags(), ..create } } else { create }
 }
 
 /// A range of bytes.

@@ -9,7 +9,7 @@
 //! **Not here**: the identities of a connection ([`super::identity`]), what an identity may do
 //! ([`super::acl`]).
 
-use super::identity::Identities;
+use super::identity::{Identities, decode_as_java};
 pub use crate::options::{DigestOptions, Hash, SaslOptions, Scheme};
 use corral_net::sasl::is_principal;
 use corral_net::tls::distinguished_name;
@@ -115,7 +115,7 @@ impl DigestOptions {
 
     /// The identities of a client after it has sent these credentials. None if there are too many.
     pub(super) fn add(&self, who: &Identities, sent: &[u8]) -> Option<Identities> {
-        let id = self.identity(&String::from_utf8_lossy(sent));
+        let id = self.identity(&decode_as_java(sent));
         let own = (Scheme::Digest.name(), &*id);
         let is_super = self.super_digest.as_ref() == Some(&id);
         if is_super { who.with(&[(SUPER, ""), own]) } else { who.with(&[own]) }

@@ -11,10 +11,12 @@
 //! **Not here**: whether the session is alive (the replica checks this first), zxids (the replica passes them
 //! in), the log.
 
+use super::acl::AclError;
 use super::authorizer::Authorizer;
 use super::keeper::NO_CHANGE;
 use super::outstanding::{NodeState, Outstanding, ParentUpdate};
 use super::prepared::{Action, Content, CreateOptions, Operation, PreparedWrite, PreparedWrites, Shape, Target};
+use super::refusal::Refusal;
 use super::subtree::{self, DELETE_LEN, SearchBudget};
 use crate::mutation::{self, Mutation};
 use crate::options::AccessOptions;
@@ -55,6 +57,8 @@ pub struct Sequencer {
     acl_growth_left: usize,
     /// See [`Sequencer::take_search_work`].
     search_work: usize,
+    /// See [`Sequencer::take_refusal`].
+    refusal: Option<Refusal>,
     quota_refusals: Namespaces,
     /// Memory for [`Sequencer::decode_and_sequence`], which is empty between its calls.
     scratch: PreparedWrites,
@@ -151,6 +155,7 @@ impl Sequencer {
             quota_refusals: Namespaces::default(),
             acl_growth_left: ACL_GROWTH_MAX,
             search_work: 0,
+            refusal: None,
             scratch: PreparedWrites::default(),
         }
     }
@@ -166,6 +171,12 @@ impl Sequencer {
     /// even if it fails.
     pub fn take_search_work(&mut self) -> usize {
         std::mem::take(&mut self.search_work)
+    }
+
+    /// Why the last request has failed, if ZooKeeper might have accepted it.
+    #[inline]
+    pub fn take_refusal(&mut self) -> Option<Refusal> {
+        self.refusal.take()
     }
 
     /// Tells the sequencer that all txns up to `zxid` are applied to the tree.
@@ -364,6 +375,7 @@ impl Sequencer {
         let path = if sequential {
             // The last sequence number is used up. Refuse the request, so that no name is given twice.
             if parent.stat.created == i32::MAX {
+                self.refusal = Some(Refusal::SequenceExhausted);
                 return Err(ErrorCode::BadArguments);
             }
             Cow::Owned(format!("{}{:010}", request.node.path, parent.stat.created))
@@ -406,9 +418,9 @@ impl Sequencer {
         Ok(Decision::Create(CheckedCreate { path, data, acl, op, lifetime, ttl_ms, parent_cversion }))
     }
 
-    /// Checks that the flags of a create request are known, and that the operation and the TTL match them. (Apache
-    /// accepts some combinations that do not match.)
-    fn mode(&self, CreateOptions { op, mode, ttl_ms }: CreateOptions) -> Result<CreateMode, ErrorCode> {
+    /// Checks that the flags of a create request are known, and that the operation and the TTL match them. Apache
+    /// accepts some combinations that do not match, and gives the node a lifetime that its client has not asked for.
+    fn mode(&mut self, CreateOptions { op, mode, ttl_ms }: CreateOptions) -> Result<CreateMode, ErrorCode> {
         let mode = mode.ok_or(ErrorCode::BadArguments)?;
         let fits = match mode.lifetime {
             Lifetime::Persistent | Lifetime::Ephemeral => matches!(op, OpCode::Create | OpCode::Create2),
@@ -416,7 +428,15 @@ impl Sequencer {
             Lifetime::Ttl if !self.options.ttl_nodes => return Err(ErrorCode::Unimplemented),
             Lifetime::Ttl => op == OpCode::CreateTtl && SessionId::ttl(ttl_ms).is_some(),
         };
-        if fits { Ok(mode) } else { Err(ErrorCode::BadArguments) }
+        if fits {
+            return Ok(mode);
+        }
+
+        // Apache refuses a missing or invalid TTL, too.
+        if mode.lifetime != Lifetime::Ttl {
+            self.refusal = Some(Refusal::CreateFlags);
+        }
+        Err(ErrorCode::BadArguments)
     }
 
     /// Returns true if no outstanding txn changes the node.
@@ -661,7 +681,12 @@ impl Sequencer {
     }
 
     fn normalize_acl(&mut self, who: &Identities, acl: AclList<'_>) -> Result<SharedAcl, ErrorCode> {
-        let normalized = self.access.normalize(who, acl, self.acl_growth_left)?;
+        let normalized = self.access.normalize(who, acl, self.acl_growth_left);
+        if matches!(normalized, Err(AclError::TooLong)) {
+            self.refusal = Some(Refusal::AclTooLong);
+        }
+
+        let normalized = normalized.map_err(|_| ErrorCode::InvalidAcl)?;
         self.acl_growth_left -= normalized.encoded().len().saturating_sub(acl.encoded().len());
         Ok(normalized)
     }

@@ -19,6 +19,7 @@ use super::conditions;
 use super::environment::process;
 use super::health::{self, Verdict};
 use super::report::{ReplicaReport, ServerInfo, ServerReport, TlsReport, VERSION};
+use crate::requests::refusal::Refusal;
 use crate::stages::Stage;
 use crate::stages::distribution::{Distribution, Tally};
 use corral_engine::histogram::Histogram;
@@ -28,7 +29,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 /// The limits that apply to each connection or link, and so have no budget while there is none.
-const PER_CONNECTION_LIMITS: [&str; 3] = ["requests", "events", "learner"];
+const PER_CONNECTION_LIMITS: [&str; 4] = ["requests", "events", "withheld_events", "learner"];
 
 /// Which series an output lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -228,6 +229,7 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport, listing: Listing
         all.extend(failover::all(&report.totals(), listing));
     }
 
+    all.push(refusals(report, listing));
     all.extend(tls(report.tls.as_ref(), report.wall_ms));
     all.extend(certificates(report));
     all.extend(storage(info, report, replica));
@@ -316,7 +318,11 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
             all.large_requests_rejected,
         ),
         counter("throttled_ops", "Requests refused after throttled_op_wait_time.", all.throttled),
-        counter("slow_watchers_closed", "Connections closed because of too many unread events.", all.slow_watchers),
+        counter(
+            "slow_watchers_closed",
+            "Connections closed because of too many unread events.",
+            all.refusals.count(Refusal::UnreadEvents),
+        ),
         counter("auth_failed_count", "Failed authentications.", all.auth_failures),
         counter(
             "digest_mismatches_count",
@@ -355,6 +361,16 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
             format_args!("{:.3}", process.processor_time.as_secs_f64()),
         ),
     ]
+}
+
+fn refusals(report: &ServerReport, listing: Listing) -> Metric {
+    let all = report.totals().refusals.plus(&report.replica().counters.refusals);
+    let counts = Refusal::ALL.into_iter().map(|refusal| (refusal.name().to_owned(), all.count(refusal)));
+    Metric {
+        name: "refused_requests",
+        help: "Requests that ZooKeeper may accept, by the reason for which they were refused.",
+        value: Value::CounterOf(counts.filter(|(_, count)| listing == Listing::Complete || *count > 0).collect()),
+    }
 }
 
 fn held_bytes(report: &ServerReport) -> Vec<(String, u64)> {

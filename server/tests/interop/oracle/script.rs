@@ -218,6 +218,7 @@ impl Script {
                     ("digest", b"b:2"),
                     ("digest", b"none"),
                     ("digest", b"\xc3\xa9\xff:3"),
+                    ("digest", b"\xed\xa0\xbd\xed\xb8\x80:4"),
                     ("ip", b"x"),
                     ("world", b"anyone"),
                     ("nobody", b"x"),
@@ -251,6 +252,8 @@ impl Script {
             (OpCode::Create, 1, None),
             (OpCode::Create, 2, None),
             (OpCode::Create2, 3, None),
+            (OpCode::Create, 4, None),
+            (OpCode::Create2, 4, None),
             (OpCode::Create, 7, None),
             (OpCode::Create, -1, None),
             (OpCode::Create, 5, None),
@@ -355,7 +358,7 @@ impl Script {
             let acl = if acl == AclList::NULL && !self.is_alone() { AclList::OPEN } else { acl };
             let of = PathVersion { path: &path, version: self.values.version() };
             let create = |flags| CreateRequest { path: &path, data: data.as_deref(), acl, flags };
-            let flags = self.values.one_of(&[0, 0, 1, 2]);
+            let flags = self.values.one_of(&[0, 0, 1, 2, 4]);
             match self.values.random.random_range(0..10) {
                 0..3 => MultiOp::Create(create(flags)),
                 3..4 => MultiOp::Create2(create(flags)),

@@ -177,8 +177,12 @@ impl Run {
 
     /// Sends all requests at once. If the server closes the connection, the client reconnects.
     fn exchange(&mut self, number: usize, requests: &[RawRequest], line: &mut String) {
-        let replies = self.replies(number, requests);
-        for (request, reply) in requests.iter().zip(&replies) {
+        let mut replies = self.replies(number, requests);
+        for (request, reply) in requests.iter().zip(&mut replies) {
+            // After a login, our server sends the events that it has withheld, and that `set_watches` has left out.
+            if request.0 == OpCode::Auth.code() && self.are_ours[self.clients[number].0] {
+                reply.events.retain(|(_, _, zxid)| *zxid != Zxid(-1));
+            }
             *line += &self.reply(request, reply);
         }
         let (last, reply) = requests.iter().zip(&replies).next_back().expect("there is a request");
@@ -218,8 +222,8 @@ impl Run {
         let client = &mut self.clients[number].1;
         let last = client.last_zxid;
 
-        // Apache's server also sends events for nodes that the client may not read. Ours does not. Leave those
-        // events out.
+        // Apache's server also sends events for nodes that the client may not read. Ours withholds them. Leave
+        // those events out.
         let mut hidden: Vec<&String> = packets.iter().flat_map(|packet| packet.lists.iter().flatten()).collect();
         hidden.retain(|path| client.may_not_read(path));
 

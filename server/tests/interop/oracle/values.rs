@@ -157,8 +157,16 @@ impl Values {
             &[Acl { perms: 31, scheme: None, id: None }],
         ];
 
-        let chosen = self.random.random_range(0..=lists.len());
-        // One past the end stands for the null list.
-        lists.get(chosen).map_or(vec![0xff; 4], |list| encode_acls(list.iter().copied()))
+        let chosen = self.random.random_range(0..lists.len() + 2);
+        match lists.get(chosen) {
+            Some(list) => encode_acls(list.iter().copied()),
+            None if chosen == lists.len() => AclList::NULL.encoded().to_vec(),
+            None => {
+                // An invalid byte, and a surrogate as Java's client sends it.
+                let mut list = encode_acls([anyone, entry(31, "digest", "u:????")].into_iter());
+                *list.last_chunk_mut().expect("it ends with the id") = [0xff, 0xed, 0xa0, 0xbd];
+                list
+            }
+        }
     }
 }

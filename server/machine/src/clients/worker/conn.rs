@@ -5,6 +5,7 @@ use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
 use super::piggyback::{WritesInFlight, has_small_reply};
 use super::queue::ByteQueue;
+use super::withheld::WithheldEvents;
 use crate::budget::{Bounds, Budget, BudgetState};
 use crate::clients::watch_filter::FilterKey;
 use crate::requests::goes_to_replica;
@@ -223,6 +224,8 @@ pub(super) struct Conn {
     answers_max: usize,
     /// Upper bound for the bytes of events in `out`.
     pub(super) events: Budget,
+    /// The events that wait for the client to log in.
+    pub(super) withheld: WithheldEvents,
     /// A held request could continue, but the client has too many unread replies.
     pub(super) waits_to_be_read: bool,
     /// Requests without a reply, in order: first the sent ones, then the held ones.
@@ -273,6 +276,7 @@ impl Conn {
             unsent: None,
             answers_max: bounds.replies,
             events: Budget::new(bounds.events),
+            withheld: WithheldEvents::new(bounds.events),
             waits_to_be_read: false,
             waiting: VecDeque::new(),
             sent: 0,
@@ -433,8 +437,8 @@ impl Conn {
     }
 
     /// Memory held for the client, with its upper bounds.
-    pub(super) fn held_for_client(&self) -> [BudgetState; 2] {
-        [self.held.of("requests"), self.events.of("events")]
+    pub(super) fn held_for_client(&self) -> [BudgetState; 3] {
+        [self.held.of("requests"), self.events.of("events"), self.withheld.held()]
     }
 
     /// Returns true if the connection has requests that will still be answered. A handshake does not count: its client

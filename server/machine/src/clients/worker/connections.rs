@@ -22,12 +22,13 @@ use crate::budget::{Bounds, BudgetState, LargeRequests};
 use crate::clients::watch::Watches;
 use crate::requests::identity::Identities;
 use crate::requests::is_write;
+use crate::requests::refusal::Refusal;
 use crate::requests::session::ConnId;
 use crate::stages::distribution::Distribution;
 use crate::traffic::ranking::Measure;
 use crate::traffic::sampler::Operation;
 use corral_proto::response::Response;
-use corral_proto::{Jute, OpCode, ReplyHeader, Xid, Zxid};
+use corral_proto::{Jute, OpCode, ReplyHeader, SessionId, Xid, Zxid};
 use slab::Slab;
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
@@ -275,6 +276,7 @@ impl Connections {
 
         let us = now.saturating_sub(since).as_micros() as u64;
         conn.counters.answered(now, us, op, xid, zxid);
+        conn.withheld.on_answer(op);
         self.counters.sent += 1;
         if !conn.dirty {
             conn.dirty = true;
@@ -371,6 +373,13 @@ impl Connections {
     /// Records other load that a connection causes.
     pub(super) fn attribute(&mut self, now: Duration, slot: u32, measure: Measure, what: Operation<'_>, weight: usize) {
         self.attribution.record(now, &mut self.slots[slot as usize].requester(), measure, what, weight);
+    }
+
+    /// Counts and logs a refusal of this connection's client.
+    pub(super) fn record_refusal(&mut self, slot: u32, refusal: Refusal) {
+        let conn = &self.slots[slot as usize];
+        let session = conn.session.map_or(SessionId::NONE, |(session, _)| session);
+        self.counters.refusals.record(refusal, session, &conn.identities);
     }
 
     /// Records the size of a reply.

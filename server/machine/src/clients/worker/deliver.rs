@@ -13,6 +13,7 @@ use crate::clients::delivery::{Delivery, Item};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
+use crate::requests::refusal::Refusal;
 use crate::requests::{goes_to_replica, is_write};
 use crate::stages::WriteOrigin;
 use crate::traffic::activity::Activity;
@@ -199,9 +200,16 @@ impl Worker {
 
         for slot in notified {
             let conn = &mut self.conns[slot];
+            if !matches!(conn.phase, Phase::Open(_)) {
+                continue;
+            }
+
             // The watch is used up even if the client may not read the node (CVE-2024-23944).
-            let may_read = self.access.allows(&conn.identities, change.acl.list(), perms::READ);
-            if !may_read || !matches!(conn.phase, Phase::Open(_)) {
+            if !self.access.allows(&conn.identities, change.acl.list(), perms::READ) {
+                let is_withheld = conn.withheld.is_restoring() && !self.watches.fires(slot, change.kind, change.path);
+                if is_withheld && !conn.withheld.push(change.kind, change.path, change.acl) {
+                    self.conns.record_refusal(slot, Refusal::WithheldEvents);
+                }
                 continue;
             }
 
@@ -219,7 +227,7 @@ impl Worker {
                 Probe::SlowWatcherClosed.hit();
                 conn.out = ByteQueue::default();
                 conn.phase = Phase::Closing;
-                self.conns.counters_mut().slow_watchers += 1;
+                self.conns.record_refusal(slot, Refusal::UnreadEvents);
             }
 
             let counters = self.conns.counters_mut();

@@ -15,9 +15,10 @@ use super::multi_read::MultiRead;
 use super::queue::ByteQueue;
 use super::reads::{self, View};
 use super::slices::LOOKUP_COST;
-use super::{HELD_MAX, Port, Worker, keeper, login, piggyback};
+use super::{HELD_MAX, Port, Worker, keeper, piggyback};
 use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
+use crate::requests::refusal::Refusal;
 use crate::requests::{WriteRequest, is_write};
 use crate::traffic::ranking::Measure;
 use crate::traffic::sampler::Operation;
@@ -237,6 +238,10 @@ impl Worker {
             Some(OpCode::Sasl) => self.auth_exchange(now, since, slot, xid).log_in(request),
             Some(OpCode::Auth) => self.auth_exchange(now, since, slot, xid).authenticate(request),
             None | Some(OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession | OpCode::Error) => {
+                if matches!(op, Some(OpCode::DeleteContainer | OpCode::CreateSession)) {
+                    self.conns.record_refusal(slot, Refusal::InternalOperation);
+                }
+
                 let error = ErrorCode::Unimplemented.code();
                 let header = ReplyHeader { xid, zxid: Zxid(-1), error };
                 self.conns.answer(now, since, slot, OpCode::Error, header, &Response::Empty);
@@ -262,7 +267,7 @@ impl Worker {
                 tracing::warn!(
                     target: "corral_server::clients::worker",
                     "a client at {} is refused: it has not authenticated as this server requires",
-                    login::describe(&self.conns[slot].identities)
+                    self.conns[slot].identities
                 );
                 let error = ErrorCode::SessionClosedRequireSaslAuth;
                 return self.auth_exchange(now, since, slot, request.xid).reject(op, error);
@@ -302,6 +307,9 @@ impl Worker {
         if let Some(read) = self.extended_read(tree, slot, request, &decoded) {
             return self.answer_extended_read(tree, now, since, slot, request, read);
         }
+        if decoded.is_err() {
+            self.conns.record_refusal(slot, Refusal::Malformed);
+        }
 
         let zxid = tree.last_applied();
         let xid = if op == OpCode::Ping { Xid::PING } else { request.xid };
@@ -312,7 +320,16 @@ impl Worker {
         let unsent_before = conn.out.rest().len();
         let mut requester = Requester { session, identities: &conn.identities, cached: &mut conn.described };
         let mut on_part = |op, path: &str, bytes| attribution.read(now, &mut requester, op, path.as_bytes(), bytes);
-        let reply = reads::ReplyTarget { xid, zxid, out: &mut conn.out, spare_buffers, on_part: &mut on_part };
+        let mut lost_events = 0;
+        let reply = reads::ReplyTarget {
+            xid,
+            zxid,
+            out: &mut conn.out,
+            spare_buffers,
+            withheld: &mut conn.withheld,
+            lost_events: &mut lost_events,
+            on_part: &mut on_part,
+        };
         let is_answered =
             reads::answer(&view, self.slice.limits(), &self.multi_read_limits, &mut self.watches, slot, decoded, reply);
 
@@ -335,6 +352,10 @@ impl Worker {
             self.slice.charge(LOOKUP_COST + body.len() + reply_bytes);
             self.conns.measure_reply(reply_bytes);
             self.conns.count_answer(now, since, slot, op, xid, zxid);
+        }
+
+        if lost_events > 0 {
+            self.conns.record_refusal(slot, Refusal::WithheldEvents);
         }
     }
 

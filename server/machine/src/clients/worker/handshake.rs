@@ -12,7 +12,7 @@
 
 use super::conn::{Phase, RequestKind};
 use super::incoming::Incoming;
-use super::{Port, Worker, login};
+use super::{Port, Worker};
 use crate::mutation::{self, Mutation};
 use crate::traffic::activity::Activity;
 use crate::traffic::ranking::Measure;
@@ -89,7 +89,7 @@ impl Worker {
         tracing::warn!(
             "a client at {} is refused: wrong password for session {session}; if it owns that session, check that all \
              members have the same sessionPassword.secrets",
-            login::describe(&self.conns[slot].identities)
+            self.conns[slot].identities
         );
         None
     }

@@ -13,9 +13,12 @@ use super::conn::{Login, Phase};
 use super::connections::Connections;
 use super::incoming::Incoming;
 use crate::options::Scheme;
+use crate::requests::authorizer::Authorizer;
 use crate::requests::identity::Identities;
+use crate::requests::refusal::Refusal;
 use crate::requests::session::ConnId;
 use corral_net::sasl::{Acceptor, Acceptors, NameRules, Nonce, Refused, Step};
+use corral_proto::acl::perms;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, OpCode, ReplyHeader, Request, Xid, Zxid};
 use sha2::{Digest, Sha256};
@@ -111,19 +114,10 @@ impl LoginStep {
     }
 }
 
-/// A client's address, and the subject of its certificate, for the log.
-pub(super) fn describe(who: &Identities) -> String {
-    let id = |scheme: Scheme| who.list().iter().find(|(name, _)| *name == scheme.name()).map(|(_, id)| id);
-    let address = id(Scheme::Ip).unwrap_or_default();
-    match id(Scheme::X509) {
-        Some(subject) => format!("{address} ({subject:.200})"),
-        None => address.to_owned(),
-    }
-}
-
 /// One request that authenticates its client or is refused for lack of authentication, and the state that it affects.
 pub(super) struct AuthExchange<'a> {
     pub(super) options: &'a WorkerOptions,
+    pub(super) access: &'a Authorizer,
     pub(super) conns: &'a mut Connections,
     pub(super) logins: &'a mut Logins,
     pub(super) slot: u32,
@@ -143,11 +137,18 @@ impl AuthExchange<'_> {
 
         let conn = &mut self.conns[self.slot];
         let Some(identities) = self.options.access.authenticate(&conn.identities, scheme, auth) else {
-            let client = describe(&conn.identities);
-            tracing::warn!("a client at {client} is refused: it cannot authenticate with the scheme \"{scheme:.40}\"");
+            // Any password gives a digest identity.
+            if scheme == Scheme::Digest.name() && auth.is_some() && self.options.access.digest.is_some() {
+                self.conns.record_refusal(self.slot, Refusal::TooManyIdentities);
+            } else {
+                let client = &conn.identities;
+                tracing::warn!(
+                    "a client at {client} is refused: it cannot authenticate with the scheme \"{scheme:.40}\""
+                );
+            }
             return self.reject(OpCode::Auth, ErrorCode::AuthFailed);
         };
-        conn.identities = identities;
+        self.grant(identities);
 
         let header = ReplyHeader { xid: self.xid, zxid: Zxid::ZERO, error: 0 };
         self.conns.answer(self.now, self.since, self.slot, OpCode::Auth, header, &Response::Empty);
@@ -201,14 +202,24 @@ impl AuthExchange<'_> {
                 let options = self.options.login.as_ref().expect("there are logins only with options");
                 let user = options.rules.name(&name, options.acceptors.default_realm());
                 let Some(who) = self.options.access.log_in(&conn.identities, &user) else {
+                    self.conns.record_refusal(self.slot, Refusal::TooManyIdentities);
                     return self.refuse_login("it has too many identities");
                 };
 
-                conn.identities = who;
                 conn.login = Login::Over;
+                self.grant(who);
                 self.answer_login(reply.as_deref());
             }
             Err(why) => self.refuse_login(&why.to_string()),
+        }
+    }
+
+    /// Gives the connection its new identities, and the withheld events that they may see.
+    fn grant(&mut self, identities: Identities) {
+        let conn = &mut self.conns[self.slot];
+        if conn.identities != identities {
+            conn.withheld.release(|acl| self.access.allows(&identities, acl, perms::READ), &mut conn.out);
+            conn.identities = identities;
         }
     }
 
@@ -219,7 +230,7 @@ impl AuthExchange<'_> {
 
     fn refuse_login(&mut self, why: &str) {
         let conn = &mut self.conns[self.slot];
-        tracing::warn!("a client at {} cannot log in: {why:.300}", describe(&conn.identities));
+        tracing::warn!("a client at {} cannot log in: {why:.300}", conn.identities);
         conn.login = Login::None;
 
         let is_enforced = self.options.access.enforced.contains(&Scheme::Sasl);

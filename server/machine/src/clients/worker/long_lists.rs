@@ -19,6 +19,7 @@ use super::reads::View;
 use super::slices::SliceLimits;
 use crate::clients::watch::{WatchKind, Watches};
 use crate::requests::authorizer::Authorizer;
+use crate::requests::refusal::Refusal;
 use corral_engine::Tree;
 use corral_engine::tree::ChangeRef;
 use corral_engine::tree::child_list::{ChildList, Progress};
@@ -219,6 +220,7 @@ impl LongLists {
             return conns.hang_up(slot);
         }
         if is_too_long {
+            conns.record_refusal(slot, Refusal::ReplyTooLong);
             let header = ReplyHeader { xid, zxid: listing.zxid, error: ErrorCode::MarshallingError.code() };
             conns.answer(now, since, slot, listing.request.op, header, &Response::Empty);
             return listing.release_events(conns, watches);

@@ -18,6 +18,7 @@ use super::reads::View;
 use super::slices::SliceLimits;
 use crate::clients::watch::Watches;
 use crate::requests::authorizer::Authorizer;
+use crate::requests::refusal::Refusal;
 use corral_engine::Tree;
 use corral_engine::tree::ChangeRef;
 use corral_engine::tree::child_list::Progress;
@@ -245,6 +246,7 @@ impl LongReads {
             Ok(Progress::Complete) => query.answer(conns, now, since, slot, header),
             Ok(_) => conns.hang_up(slot),
             Err(error) => {
+                conns.record_refusal(slot, Refusal::ReplyTooLong);
                 let header = ReplyHeader { error: error.code(), ..header };
                 conns.attribute_read(now, slot, query.op(), &[], 0);
                 conns.answer(now, since, slot, query.op(), header, &Response::Empty);

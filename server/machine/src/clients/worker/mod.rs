@@ -50,6 +50,7 @@ mod retry_queue;
 mod slices;
 mod stats;
 mod timeouts;
+mod withheld;
 
 pub use conn::{ConnCounters, UnsentReplies};
 pub use keeper::is_multi_read;
@@ -422,7 +423,16 @@ impl Worker {
     }
 
     fn auth_exchange(&mut self, now: Duration, since: Duration, slot: u32, xid: Xid) -> AuthExchange<'_> {
-        AuthExchange { options: &self.options, conns: &mut self.conns, logins: &mut self.logins, slot, xid, since, now }
+        AuthExchange {
+            options: &self.options,
+            access: &self.access,
+            conns: &mut self.conns,
+            logins: &mut self.logins,
+            slot,
+            xid,
+            since,
+            now,
+        }
     }
 }
 

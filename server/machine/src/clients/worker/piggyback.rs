@@ -113,14 +113,16 @@ fn has_short_list(tree: &Tree, id: NodeId) -> bool {
     }
 }
 
-/// Answers the reads in `frames` from the current tree. Closes the connection if the replies have become too large.
-pub fn answer_piggybacked(view: &View<'_>, conn: ConnId, frames: &[u8], out: &mut Delivery) {
+/// Answers the reads in `frames` from the current tree. Closes the connection and returns false if the replies have
+/// become too large.
+pub fn answer_piggybacked(view: &View<'_>, conn: ConnId, frames: &[u8], out: &mut Delivery) -> bool {
     let zxid = view.tree.last_applied();
     let begin = out.bytes.len();
     for frame in split_frames(frames) {
         let start = out.bytes.len();
         if start - begin > READS_WITH_WRITE_BYTES_MAX {
-            return out.items.push(Item::Close { conn });
+            out.items.push(Item::Close { conn });
+            return false;
         }
 
         let incoming = Incoming::read(frame).expect("the worker has read the header before");
@@ -141,4 +143,5 @@ pub fn answer_piggybacked(view: &View<'_>, conn: ConnId, frames: &[u8], out: &mu
             out.items.push(Item::Watch { conn, kind, path: end..out.bytes.len() });
         }
     }
+    true
 }

@@ -5,6 +5,7 @@
 
 use super::queue::{ByteQueue, SpareBuffers};
 use super::slices::{LOOKUP_COST, SliceLimits};
+use super::withheld::{WithheldEvents, put_missed_event};
 use crate::clients::watch::{WatchKind, Watches};
 use crate::mutation::{self, Mutation};
 use crate::options::MultiReadLimits;
@@ -18,9 +19,7 @@ use corral_proto::jute::{StrList, put_string};
 use corral_proto::multi::{MultiReadRequest, MultiResult, ReadOp};
 use corral_proto::request::{AddWatchMode, SetWatchesRequest};
 use corral_proto::response::Response;
-use corral_proto::{
-    AclList, ErrorCode, EventType, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, WatcherEvent, Xid, Zxid,
-};
+use corral_proto::{AclList, ErrorCode, EventType, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
 
 /// Upper bound in bytes for the names in the reply to a piggybacked read. They were few when it was sent, but the
 /// writes in flight can add more.
@@ -67,6 +66,9 @@ pub(super) struct ReplyTarget<'a> {
     pub(super) zxid: Zxid,
     pub(super) out: &'a mut ByteQueue,
     pub(super) spare_buffers: &'a mut SpareBuffers,
+    pub(super) withheld: &'a mut WithheldEvents,
+    /// Counts the events that could not be withheld.
+    pub(super) lost_events: &'a mut usize,
     /// Gets each operation of a multiRead with its path and the bytes of its result.
     pub(super) on_part: &'a mut dyn FnMut(OpCode, &str, usize),
 }
@@ -81,11 +83,11 @@ pub(super) fn answer(
     request: Result<Request<'_>, ErrorCode>,
     reply: ReplyTarget<'_>,
 ) -> bool {
-    let ReplyTarget { xid, zxid, out, spare_buffers, on_part } = reply;
+    let ReplyTarget { xid, zxid, out, spare_buffers, withheld, lost_events, on_part } = reply;
     let mut scratch = Vec::new();
     let response = match request {
         Ok(Request::SetWatches(request) | Request::SetWatches2(request)) => {
-            set_watches(view, watches, slot, &request, out);
+            *lost_events += set_watches(view, watches, slot, &request, out, withheld);
             Ok(Response::Empty)
         }
         Ok(Request::MultiRead(request)) => {
@@ -337,24 +339,22 @@ fn read_all<'a>(
 
 /// Registers the watches that a client had on its former connection, and sends the events that it missed. The
 /// rules are those of Apache's `DataTree.setWatches` and the table in the protocol reference. Unlike Apache,
-/// this sends no events for nodes that the client may not read.
+/// this withholds the events for nodes that the client may not read. Returns how many of those are lost.
 fn set_watches(
     view: &View<'_>,
     watches: &mut Watches,
     slot: u32,
     request: &SetWatchesRequest<'_>,
     out: &mut ByteQueue,
-) {
-    let mut notify = |kind: EventType, path: &str| {
-        if mutation::is_on(Mutation::MissedEventsAreForgotten) {
-            return;
+    withheld: &mut WithheldEvents,
+) -> usize {
+    let mut lost = 0;
+    let mut notify = |kind: EventType, path: &str| match view.tree.find(path) {
+        _ if mutation::is_on(Mutation::MissedEventsAreForgotten) => {}
+        Some(id) if !view.allows(id, perms::READ) => {
+            lost += usize::from(!withheld.push(kind, path, view.tree.shared_acl(id)));
         }
-        if view.tree.find(path).is_none_or(|id| view.allows(id, perms::READ)) {
-            out.put_frame(|out| {
-                ReplyHeader { xid: Xid::NOTIFICATION, zxid: Zxid(-1), error: 0 }.encode(out);
-                WatcherEvent { kind, path }.encode(out);
-            });
-        }
+        _ => put_missed_event(out, kind, path),
     };
     let tree = view.tree;
     let stat = |path: &str| tree.find(path).map(|id| tree.stat(id));
@@ -389,4 +389,5 @@ fn set_watches(
     for path in request.recursive.iter() {
         watches.add_recursive(path, slot);
     }
+    lost
 }

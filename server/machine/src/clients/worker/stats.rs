@@ -4,6 +4,7 @@
 
 use super::conn::Conn;
 use crate::clients::hold::ReleaseReason;
+use crate::requests::refusal::Refusals;
 use crate::stages::distribution::{Distribution, Tally};
 use corral_proto::EventType;
 
@@ -30,8 +31,8 @@ pub struct WorkerCounters {
     pub writes: Tally,
     /// Requests refused because they had waited too long.
     pub throttled: u64,
-    /// Connections closed because they had too many unread events.
-    pub slow_watchers: u64,
+    /// Requests refused although ZooKeeper may accept them.
+    pub refusals: Refusals,
     /// Connections closed because there was no capacity for another large request.
     pub large_requests_rejected: u64,
     /// Failed `auth` requests, and requests refused because enforced authentication was missing.
@@ -63,7 +64,7 @@ impl WorkerCounters {
             reads: self.reads.plus(&other.reads),
             writes: self.writes.plus(&other.writes),
             throttled: self.throttled + other.throttled,
-            slow_watchers: self.slow_watchers + other.slow_watchers,
+            refusals: self.refusals.plus(&other.refusals),
             large_requests_rejected: self.large_requests_rejected + other.large_requests_rejected,
             auth_failures: self.auth_failures + other.auth_failures,
             misplaced_replies: self.misplaced_replies + other.misplaced_replies,

@@ -274,3 +274,102 @@ fn a_learner_checks_a_path_early_that_is_longer_than_its_queue() {
     assert_eq!(rig.received(slot), ["1: NoAuth @0"]);
     assert!(rig.sent().is_empty());
 }
+
+/// Restores a data watch and a child watch on `/a`, and a watch for the creation of `/b`, as of the first transaction.
+fn restore_watches(rig: &mut Rig, client: u32) {
+    let [a, b] = ["/a", "/b"].map(|path| {
+        let mut encoded = Vec::new();
+        put_string(&mut encoded, path);
+        encoded
+    });
+    let [data, exist, child] = [&a, &b, &a].map(|encoded| StrList::from_encoded(1, encoded));
+    let none = StrList::EMPTY;
+    let request = SetWatchesRequest { relative_zxid: Zxid(1), data, exist, child, persistent: none, recursive: none };
+    rig.request(client, -8, Request::SetWatches(request));
+    assert_eq!(rig.received(client), [format!("-8: ok @{}", rig.zxid)]);
+}
+
+/// Fires the watches of `restore_watches`.
+fn change_secrets(rig: &mut Rig, acl: &[u8]) {
+    for request in [set("/a"), secret("/a/kid", acl), secret("/b", acl)] {
+        rig.elsewhere(request);
+    }
+    rig.hand_over();
+}
+
+#[test]
+fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity() {
+    let acl = list_of_u(perms::WRITE | perms::CREATE);
+    for changes_first in [true, false] {
+        let mut rig = Rig::new();
+        let client = rig.connect();
+        rig.elsewhere(secret("/a", &acl));
+        if changes_first {
+            change_secrets(&mut rig, &acl);
+            restore_watches(&mut rig, client);
+        } else {
+            restore_watches(&mut rig, client);
+            change_secrets(&mut rig, &acl);
+        }
+
+        rig.request(client, -4, auth("u:wrong"));
+        assert_eq!(rig.received(client), ["-4: ok @0"]);
+
+        rig.request(client, -4, auth("u:p"));
+        let mut received = rig.received(client);
+        assert_eq!(received.pop().unwrap(), "-4: ok @0");
+        received.sort();
+        assert_eq!(received, ["NodeChildrenChanged /a @-1", "NodeCreated /b @-1", "NodeDataChanged /a @-1"]);
+
+        rig.request(client, -4, auth("v:p"));
+        assert_eq!(rig.received(client), ["-4: ok @0"]);
+        assert!(rig.worker.held().all(|budget| budget.what != "withheld_events" || budget.bytes == 0));
+    }
+}
+
+/// ZooKeeper drops the events of these watches, too.
+#[test]
+fn nothing_is_withheld_for_persistent_watches_or_after_the_first_ordinary_request() {
+    let acl = list_of_u(perms::WRITE | perms::CREATE);
+    for is_persistent in [true, false] {
+        let mut rig = Rig::new();
+        let client = rig.connect();
+        rig.elsewhere(secret("/a", &acl));
+        if is_persistent {
+            let mut root = Vec::new();
+            put_string(&mut root, "/");
+            let recursive = StrList::from_encoded(1, &root);
+            let none = StrList::EMPTY;
+            let relative_zxid = Zxid(1);
+            let request =
+                SetWatchesRequest { relative_zxid, data: none, exist: none, child: none, persistent: none, recursive };
+            rig.request(client, -8, Request::SetWatches2(request));
+        } else {
+            restore_watches(&mut rig, client);
+            rig.request(client, 1, Request::WhoAmI);
+        }
+        rig.received(client);
+
+        change_secrets(&mut rig, &acl);
+        rig.request(client, -4, auth("u:p"));
+        assert_eq!(rig.received(client), ["-4: ok @0"]);
+    }
+}
+
+#[test]
+fn withheld_events_are_bounded_and_their_loss_is_counted() {
+    let mut rig = Rig::new();
+    rig.worker.options.bounds.events = 1000;
+    let client = rig.connect();
+    let acl = list_of_u(perms::WRITE | perms::CREATE);
+    rig.elsewhere(secret("/a", &acl));
+    change_secrets(&mut rig, &acl);
+    for _ in 0..100 {
+        restore_watches(&mut rig, client);
+    }
+
+    let withheld = rig.worker.held().find(|budget| budget.what == "withheld_events").unwrap();
+    assert!((1000..1200).contains(&withheld.bytes), "{withheld:?}");
+    assert!(rig.worker.counters().refusals.count(Refusal::WithheldEvents) > 90);
+    assert!(!rig.is_closing(client), "that would tell it that the nodes have changed");
+}

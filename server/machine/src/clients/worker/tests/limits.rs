@@ -307,7 +307,7 @@ fn a_client_that_does_not_read_its_events_is_disconnected_at_the_bound() {
     }
     assert!(rig.is_closing(slow));
     assert!(!rig.is_closing(reads));
-    assert_eq!(rig.worker.counters().slow_watchers, 1);
+    assert_eq!(rig.worker.counters().refusals.count(Refusal::UnreadEvents), 1);
 }
 
 /// Regression: events counted until the client had read everything. So one that was always a little behind was
@@ -328,7 +328,7 @@ fn a_client_that_reads_its_events_late_stays_connected() {
         rig.some_bytes(late, unread - 1);
     }
     assert!(!rig.is_closing(late));
-    assert_eq!(rig.worker.counters().slow_watchers, 0);
+    assert_eq!(rig.worker.counters().refusals.count(Refusal::UnreadEvents), 0);
 }
 
 /// `largeRequestMaxBytes`, section 1.3 of the protocol reference. Small requests are always taken.

@@ -17,6 +17,7 @@ use crate::clients::changes::Changes;
 use crate::clients::delivery::{Delivery, Item};
 use crate::clients::watch::WatchKind;
 use crate::requests::answer::build_reply;
+use crate::requests::refusal::Refusal;
 use crate::requests::sequencer::{Sequencer, SequencerOptions, TxnContext};
 use corral_net::{put_frame, split_frames};
 use corral_proto::acl::encode_acls;

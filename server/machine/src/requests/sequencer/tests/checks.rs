@@ -14,7 +14,7 @@ fn create_is_checked_in_the_order_of_the_reference() {
         // The flags are checked before the path, the ACL and the parent.
         ("/missing/x", bad, 7, "BadArguments"),
         ("/missing/x", open, -1, "BadArguments"),
-        ("/missing/x", open, 4, "BadArguments"),
+        ("/missing/x", open, 4, "NoNode"),
         ("/missing/x", open, 5, "BadArguments"),
         ("/missing/x", open, 6, "BadArguments"),
         // Then a path without a slash or with a NUL, before the ACL.
@@ -89,7 +89,6 @@ fn the_flags_of_a_create_must_match_its_operation_and_ttl() {
         (CreateTtl, 5, 1, "InvalidAcl"),
         (CreateTtl, 6, longest, "InvalidAcl"),
         // The flags belong to another operation.
-        (Create, 4, -1, "BadArguments"),
         (Create2, 5, -1, "BadArguments"),
         (CreateContainer, 0, -1, "BadArguments"),
         (CreateContainer, 5, -1, "BadArguments"),
@@ -465,4 +464,31 @@ fn a_deletion_below_a_pzxid_from_the_future_has_the_predicted_digest() {
     assert_eq!(rig.request(delete("/p/c", -1)), "delete /p/c");
     rig.apply();
     assert_eq!((rig.stat("/p").pzxid, rig.tree.difference()), (Zxid(1000), None));
+}
+
+/// What ZooKeeper 3.9.5 does with the forms that aiozk, go-zookeeper and the crate `zookeeper` send.
+#[test]
+fn the_container_flag_makes_a_persistent_node_alone_and_a_container_in_a_multi() {
+    let flagged = |path| CreateRequest { path, data: None, acl: AclList::OPEN, flags: 4 };
+    let mut rig = Rig::new();
+    rig.request(Request::Create(flagged("/a")));
+    rig.request(Request::Create2(flagged("/b")));
+    rig.multi(&[MultiOp::Create(flagged("/c")), MultiOp::Create2(flagged("/d"))]);
+    assert_eq!(rig.sequencer.take_refusal(), None);
+    rig.apply();
+
+    let owners = ["/a", "/b", "/c", "/d"].map(|path| rig.tree.persisted(rig.tree.find(path).unwrap()).owner);
+    assert_eq!(owners, [SessionId::NONE, SessionId::NONE, SessionId::CONTAINER, SessionId::CONTAINER]);
+}
+
+#[test]
+fn flags_that_would_give_a_node_a_surprising_lifetime_are_refused_with_a_reason() {
+    let mut rig = Rig::new();
+    for flags in 0..4 {
+        let create = CreateRequest { path: "/a", data: None, acl: AclList::OPEN, flags };
+        assert_eq!(rig.request(Request::CreateContainer(create)), "BadArguments");
+        assert_eq!(rig.sequencer.take_refusal(), Some(Refusal::CreateFlags));
+        assert_eq!(rig.multi(&[MultiOp::CreateTtl(create, 1000)]), "[BadArguments]");
+        assert_eq!(rig.sequencer.take_refusal(), Some(Refusal::CreateFlags));
+    }
 }

@@ -1,0 +1,111 @@
+//! The requests that Corral refuses although ZooKeeper may accept them. An application that works with ZooKeeper can
+//! fail on one, so each is counted, and logged with its client and its reason.
+//!
+//! **Invariant**: each reason logs from a call site of its own, so that a flood of one does not suppress the others.
+//!
+//! **Not here**: the decisions to refuse, and the rate limit of the log (`corral_server::cli`).
+
+use super::identity::Identities;
+use corral_proto::SessionId;
+
+/// Why a request was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The flags of a create contradict its opcode.
+    CreateFlags,
+    /// The parent has no sequence number left.
+    SequenceExhausted,
+    /// The identities that replace `auth` would make an ACL too long.
+    AclTooLong,
+    /// A write of a global session that has ended would pass for one of a local session.
+    ExpiredSession,
+    /// Only servers send this operation.
+    InternalOperation,
+    /// The request cannot be decoded, or has a null path.
+    Malformed,
+    /// The connection has too many identities.
+    TooManyIdentities,
+    /// The reply would exceed its limit.
+    ReplyTooLong,
+    /// The client has too many unread events.
+    UnreadEvents,
+    /// Too many events wait for the client to log in.
+    WithheldEvents,
+}
+
+impl Refusal {
+    /// All reasons, in the order of their declaration.
+    pub const ALL: [Refusal; 10] = [
+        Refusal::CreateFlags,
+        Refusal::SequenceExhausted,
+        Refusal::AclTooLong,
+        Refusal::ExpiredSession,
+        Refusal::InternalOperation,
+        Refusal::Malformed,
+        Refusal::TooManyIdentities,
+        Refusal::ReplyTooLong,
+        Refusal::UnreadEvents,
+        Refusal::WithheldEvents,
+    ];
+
+    /// The name in the metric and in the log.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Refusal::CreateFlags => "create_flags",
+            Refusal::SequenceExhausted => "sequence_exhausted",
+            Refusal::AclTooLong => "acl_too_long",
+            Refusal::ExpiredSession => "expired_session",
+            Refusal::InternalOperation => "internal_operation",
+            Refusal::Malformed => "malformed",
+            Refusal::TooManyIdentities => "too_many_identities",
+            Refusal::ReplyTooLong => "reply_too_long",
+            Refusal::UnreadEvents => "unread_events",
+            Refusal::WithheldEvents => "withheld_events",
+        }
+    }
+
+    fn log(self, session: SessionId, who: &Identities) {
+        macro_rules! warn {
+            ($why:literal) => {
+                tracing::warn!("session {session} of a client at {who} is refused ({}): {}", self.name(), $why)
+            };
+        }
+
+        match self {
+            Refusal::CreateFlags => warn!("the flags of its create contradict the opcode; correct the client"),
+            Refusal::SequenceExhausted => warn!("the parent has no sequence number left; create the parent anew"),
+            Refusal::AclTooLong => warn!("its identities make an ACL with auth entries too long; use fewer of them"),
+            Refusal::ExpiredSession => warn!("it wrote after its session had ended; it must open a new session"),
+            Refusal::InternalOperation => warn!("only servers send deleteContainer or createSession; use delete"),
+            Refusal::Malformed => warn!("its request cannot be decoded, or has a null path; correct the client"),
+            Refusal::TooManyIdentities => warn!("its connection has too many identities; use several connections"),
+            Refusal::ReplyTooLong => warn!("the reply exceeds its limit; read fewer nodes at once"),
+            Refusal::UnreadEvents => warn!("it does not read its watch events, so its connection is closed"),
+            Refusal::WithheldEvents => warn!("too many events wait for its login, so some are lost; log in first"),
+        }
+    }
+}
+
+/// How often each reason has occurred.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Refusals([u64; Refusal::ALL.len()]);
+
+impl Refusals {
+    /// Counts and logs a refusal.
+    #[cold]
+    pub fn record(&mut self, refusal: Refusal, session: SessionId, who: &Identities) {
+        self.0[refusal as usize] += 1;
+        refusal.log(session, who);
+    }
+
+    /// The count of one reason.
+    pub fn count(&self, refusal: Refusal) -> u64 {
+        self.0[refusal as usize]
+    }
+
+    /// The sums of the counts.
+    #[must_use]
+    pub fn plus(&self, other: &Refusals) -> Refusals {
+        Refusals(std::array::from_fn(|reason| self.0[reason] + other.0[reason]))
+    }
+}
