@@ -7,15 +7,25 @@
 //! Each case is an asynchronous function with its own path. Cases run one after the other. Every wait has a
 //! deadline.
 //!
-//! **Not here**: lost connections (the client offers no way to cut one), SASL, TLS.
+//! A second test cuts the connection of a client that has logged in with SASL.
+//!
+//! **Not here**: Kerberos and TLS.
 
-use corral_testkit::{Server, temp_dir};
+#![expect(clippy::disallowed_methods, reason = "threads relay the connection that a test cuts")]
+
+use corral_net::client::BlockingClient;
+use corral_proto::acl::{AclList, encode_acls, perms};
+use corral_proto::request::{CreateRequest, Request};
+use corral_testkit::sasl::{bobs_sections, log_in, write_jaas};
+use corral_testkit::{Server, set, temp_dir};
 use std::collections::BTreeSet;
 use std::error::Error as AnyError;
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use zookeeper_client::{
     Acl, Acls, AddWatchMode, AuthId, AuthUser, Client, CreateMode, CreateOptions, Error, EventType, LockOptions,
-    LockPrefix, MultiReadResult, MultiWriteError, MultiWriteResult, Permission,
+    LockPrefix, MultiReadResult, MultiWriteError, MultiWriteResult, OneshotWatcher, Permission, SaslOptions,
 };
 
 type Outcome = Result<(), Box<dyn AnyError>>;
@@ -242,4 +252,109 @@ async fn the_lock(one: Client, other: Client) -> Outcome {
     let held = tokio::time::timeout(WAIT, waits).await??;
     held.set_data("/guarded", b"2", Some(0)).await?;
     Ok(())
+}
+
+/// The client restores its watches in the middle of its SASL exchange, when it may not yet read the nodes.
+#[test]
+fn watches_survive_a_reconnect_with_sasl() -> Outcome {
+    let dir = temp_dir();
+    let jaas = format!("sasl.jaasFile={}", write_jaas(dir.path(), &bobs_sections()).display());
+    let server = Server::start(&dir.path().join("data"), &[&jaas]);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(reconnect_with_sasl(server.address))
+}
+
+async fn reconnect_with_sasl(server: SocketAddr) -> Outcome {
+    let mut writer = log_in(server, "bob", "bobsecret")?;
+    create_private(&mut writer, "/changed");
+    create_private(&mut writer, "/unchanged");
+    let stranger = Client::connect(&server.to_string()).await?;
+    equal!(stranger.get_data("/changed").await.err(), Some(Error::NoAuth));
+
+    let relay = Relay::start(server);
+    let login = SaslOptions::digest_md5("bob", "bobsecret");
+    let connector = Client::connector().with_sasl(login).with_session_timeout(2 * WAIT);
+    let client = connector.connect(&relay.address.to_string()).await?;
+    let missed = watch_private(&client, "/changed").await?;
+    let restored = watch_private(&client, "/unchanged").await?;
+
+    relay.while_cut(|| change_private(&mut writer, "/changed"));
+    expect_events(missed).await?;
+
+    change_private(&mut writer, "/unchanged");
+    expect_events(restored).await
+}
+
+/// Creates a node that only the user bob may read.
+fn create_private(writer: &mut BlockingClient, path: &str) {
+    let acl = encode_acls([corral_proto::Acl { perms: perms::ALL, scheme: Some("sasl"), id: Some("bob") }].into_iter());
+    let create = CreateRequest { path, data: None, acl: AclList::from_encoded(&acl).unwrap(), flags: 0 };
+    writer.request(&Request::Create(create)).unwrap();
+}
+
+/// Watches the data and the children of a node, and the existence of a child. Returns the event that each watch awaits.
+async fn watch_private(client: &Client, path: &str) -> Result<[(OneshotWatcher, EventType); 3], Error> {
+    let (_, _, data) = client.get_and_watch_data(path).await?;
+    let (_, children) = client.list_and_watch_children(path).await?;
+    let (_, existence) = client.check_and_watch_stat(&format!("{path}/child")).await?;
+    Ok([
+        (data, EventType::NodeDataChanged),
+        (children, EventType::NodeChildrenChanged),
+        (existence, EventType::NodeCreated),
+    ])
+}
+
+/// Triggers all watches of [`watch_private`].
+fn change_private(writer: &mut BlockingClient, path: &str) {
+    set(writer, path, b"new").unwrap();
+    create_private(writer, &format!("{path}/child"));
+}
+
+async fn expect_events(watches: [(OneshotWatcher, EventType); 3]) -> Outcome {
+    for (watcher, expected) in watches {
+        let event = tokio::time::timeout(WAIT, watcher.changed()).await;
+        let event = event.map_err(|_| format!("the event {expected:?} did not arrive"))?;
+        equal!(event.event_type, expected);
+    }
+    Ok(())
+}
+
+/// Relays a client's connections to a server, because the client itself offers no way to cut one.
+struct Relay {
+    address: SocketAddr,
+    /// The client's latest connection. A new one is not relayed while this is locked.
+    connection: Arc<Mutex<Option<TcpStream>>>,
+}
+
+impl Relay {
+    fn start(server: SocketAddr) -> Relay {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let relay = Relay { address: listener.local_addr().unwrap(), connection: Arc::default() };
+        let connection = relay.connection.clone();
+        std::thread::spawn(move || {
+            for client in listener.incoming() {
+                let client = client.unwrap();
+                *connection.lock().unwrap() = Some(client.try_clone().unwrap());
+                let server = TcpStream::connect(server).unwrap();
+                forward(client.try_clone().unwrap(), server.try_clone().unwrap());
+                forward(server, client);
+            }
+        });
+        relay
+    }
+
+    /// Cuts the connection, and keeps the client from reconnecting until `act` returns.
+    fn while_cut(&self, act: impl FnOnce()) {
+        let connection = self.connection.lock().unwrap();
+        connection.as_ref().expect("the client has connected").shutdown(Shutdown::Both).unwrap();
+        act();
+    }
+}
+
+/// Copies bytes in a new thread until either connection ends.
+fn forward(mut from: TcpStream, mut to: TcpStream) {
+    std::thread::spawn(move || {
+        let _ = std::io::copy(&mut from, &mut to);
+        let _ = to.shutdown(Shutdown::Both);
+    });
 }
