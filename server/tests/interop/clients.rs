@@ -4,7 +4,8 @@
 //! The suites are in `tests/clients`. They also run by hand, and against ZooKeeper; the head of each one says what it
 //! proves.
 //!
-//! **Not here**: how soon timeouts fire, and Patroni (`timing/clients.rs`).
+//! **Not here**: how soon timeouts fire, and Patroni (`timing/clients.rs`); [`super::aiozk`] and
+//! [`super::zookeeper_crate`].
 
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::suites::{kazoo_suite, python, raw_suite, run_suite, script};

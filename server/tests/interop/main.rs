@@ -1,6 +1,7 @@
 //! The server with programs of other projects: ZooKeeper's servers, clients in several languages, ClickHouse, Helm and
 //! a browser. `.ci/install` installs them.
 
+mod aiozk;
 mod certificates;
 mod clickhouse;
 mod clients;
@@ -22,3 +23,4 @@ mod status_page;
 mod swap;
 mod tls;
 mod upgrade;
+mod zookeeper_crate;
