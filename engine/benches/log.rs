@@ -4,7 +4,6 @@
 //! the temporary directory of the build. Compare the commits with `corral-bench probe` in the same directory: a
 //! commit of one record is one durable append of at most 4 KiB.
 
-#![expect(missing_docs, reason = "criterion's macro creates a function without docs")]
 #![expect(clippy::disallowed_methods, reason = "the benchmark reads an environment variable and measures time")]
 
 use corral_engine::disk::device::Device;

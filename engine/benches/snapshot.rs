@@ -1,7 +1,6 @@
 //! Benchmark of snapshots: writes a flat and a deep tree of 100,000 leaves and reads them back, with each compression.
 //! `CORRAL_BENCH_DIR` sets the directory.
 
-#![expect(missing_docs, reason = "criterion's macro creates a function without docs")]
 #![expect(clippy::disallowed_methods, reason = "the benchmark reads an environment variable")]
 
 mod shapes;

@@ -1,8 +1,6 @@
 //! Benchmarks of the tree: it applies txns, and serves reads while another thread applies txns. One lock
 //! protects the tree, as in a server. Each runs on a flat tree of 100,000 leaves and on a deep tree of a million.
 
-#![expect(missing_docs, reason = "criterion's macro creates a function without docs")]
-
 mod shapes;
 
 use corral_proto::Txn;
