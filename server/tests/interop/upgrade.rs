@@ -1,11 +1,11 @@
 //! Rolling upgrades from the last release, and downgrades to it. `.ci/full upgrade` builds that release and runs these
 //! tests.
 
-use corral_testkit::backups::{CAVEAT, assert_confirmed_backup_has, back_up};
+use corral_testkit::backups::assert_confirmed_backup_has;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::load::Load;
 use corral_testkit::membership::NO_CHANGE;
-use corral_testkit::{built, connect, create, temp_dir};
+use corral_testkit::{built, connect, create};
 use std::path::PathBuf;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -64,7 +64,7 @@ fn a_disk_is_replaced_under_a_released_leader() {
 
 #[test]
 #[ignore = "needs the released server; part of `.ci/full upgrade`"]
-fn a_backup_is_confirmed_under_a_released_leader_but_not_after_a_downgrade() {
+fn a_backup_is_confirmed_under_a_released_leader_and_after_a_downgrade() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.corral = released();
     for id in [3, 2] {
@@ -81,6 +81,5 @@ fn a_backup_is_confirmed_under_a_released_leader_but_not_after_a_downgrade() {
     ensemble.corral = released();
     ensemble.start(1, &CORRAL);
     ensemble.await_all();
-    let dir = temp_dir();
-    assert!(back_up(ensemble.dir(1), &dir.path().join("backup")).expect_exit(0).contains(CAVEAT));
+    assert_confirmed_backup_has(ensemble.dir(1), "/before");
 }
