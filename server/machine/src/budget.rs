@@ -26,7 +26,7 @@ pub struct Bounds {
     pub replies: usize,
     /// Empty buffers that a core keeps for large replies.
     pub spare_buffers: usize,
-    /// Watch events that one client has not read yet, and separately those that wait for its login.
+    /// Watch events that one client has not read yet, and separately the watches that wait for its login.
     pub events: usize,
     /// Unfinished writes of all connections of one core.
     pub writes: usize,

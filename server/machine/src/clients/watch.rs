@@ -368,22 +368,11 @@ impl Watches {
         notified
     }
 
-    /// Returns true if `slot` has a persistent or recursive watch that reports an `event` at `path`.
-    pub(super) fn fires(&self, slot: u32, event: EventType, path: &str) -> bool {
-        if self.has(slot, path, WatcherType::Persistent) {
-            return true;
-        }
-        if event == EventType::NodeChildrenChanged {
-            return false;
-        }
-
-        let ancestors = std::iter::successors(Some(path), |child| {
-            let (parent, name) = path::split(child)?;
-            (!name.is_empty()).then_some(parent)
-        });
-        ancestors
-            .filter(|above| above.len() <= self.longest_recursive)
-            .any(|above| self.has(slot, above, WatcherType::Recursive))
+    /// The connections that watch for the next change of this kind at `path`.
+    pub(super) fn one_shot_watchers(&self, kind: WatchKind, path: &str) -> SmallVec<[u32; 2]> {
+        let newest = self.find(path).and_then(|watched| self.watchers.get(self.watched[watched].first[kind as usize]));
+        let watchers = std::iter::successors(newest, |watcher| self.watchers.get(watcher.older_here));
+        watchers.filter(|watcher| watcher.modes & WatchMode::Once as u8 != 0).map(|watcher| watcher.slot).collect()
     }
 
     /// Adds the connections with a recursive watch on an ancestor of `path`.

@@ -29,8 +29,8 @@ pub enum Refusal {
     ReplyTooLong,
     /// The client has too many unread events.
     UnreadEvents,
-    /// Too many events wait for the client to log in.
-    WithheldEvents,
+    /// Too many restored watches wait for the client to log in.
+    WithheldWatches,
 }
 
 impl Refusal {
@@ -45,7 +45,7 @@ impl Refusal {
         Refusal::TooManyIdentities,
         Refusal::ReplyTooLong,
         Refusal::UnreadEvents,
-        Refusal::WithheldEvents,
+        Refusal::WithheldWatches,
     ];
 
     /// The name in the metric and in the log.
@@ -60,7 +60,7 @@ impl Refusal {
             Refusal::TooManyIdentities => "too_many_identities",
             Refusal::ReplyTooLong => "reply_too_long",
             Refusal::UnreadEvents => "unread_events",
-            Refusal::WithheldEvents => "withheld_events",
+            Refusal::WithheldWatches => "withheld_watches",
         }
     }
 
@@ -81,7 +81,7 @@ impl Refusal {
             Refusal::TooManyIdentities => warn!("its connection has too many identities; use several connections"),
             Refusal::ReplyTooLong => warn!("the reply exceeds its limit; read fewer nodes at once"),
             Refusal::UnreadEvents => warn!("it does not read its watch events, so its connection is closed"),
-            Refusal::WithheldEvents => warn!("too many events wait for its login, so some are lost; log in first"),
+            Refusal::WithheldWatches => warn!("too many watches wait for its login, so some are lost; log in first"),
         }
     }
 }

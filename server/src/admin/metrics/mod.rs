@@ -29,7 +29,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 /// The limits that apply to each connection or link, and so have no budget while there is none.
-const PER_CONNECTION_LIMITS: [&str; 4] = ["requests", "events", "withheld_events", "learner"];
+const PER_CONNECTION_LIMITS: [&str; 4] = ["requests", "events", "withheld_watches", "learner"];
 
 /// Which series an output lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

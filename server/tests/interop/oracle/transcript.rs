@@ -10,7 +10,9 @@ use super::script::{Handshake, PastWatches, SESSIONS, Script, Step};
 use corral_net::client::four_letter_word;
 use corral_proto::jute::put_string;
 use corral_proto::response::Response;
-use corral_proto::{ConnectRequest, ConnectResponse, Decoder, ErrorCode, MultiResult, OpCode, SessionId, Stat, Zxid};
+use corral_proto::{
+    ConnectRequest, ConnectResponse, Decoder, ErrorCode, EventType, MultiResult, OpCode, SessionId, Stat, Zxid,
+};
 use corral_testkit::WAIT_MAX;
 use corral_testkit::zookeeper::Release;
 use std::collections::BTreeSet;
@@ -179,10 +181,7 @@ impl Run {
     fn exchange(&mut self, number: usize, requests: &[RawRequest], line: &mut String) {
         let mut replies = self.replies(number, requests);
         for (request, reply) in requests.iter().zip(&mut replies) {
-            // After a login, our server sends the events that it has withheld, and that `set_watches` has left out.
-            if request.0 == OpCode::Auth.code() && self.are_ours[self.clients[number].0] {
-                reply.events.retain(|(_, _, zxid)| *zxid != Zxid(-1));
-            }
+            reply.events.retain(|event| !is_withheld(self.are_ours[self.clients[number].0], event));
             *line += &self.reply(request, reply);
         }
         let (last, reply) = requests.iter().zip(&replies).next_back().expect("there is a request");
@@ -222,14 +221,15 @@ impl Run {
         let client = &mut self.clients[number].1;
         let last = client.last_zxid;
 
-        // Apache's server also sends events for nodes that the client may not read. Ours withholds them. Leave
-        // those events out.
+        // Our server withholds the one-shot watches on nodes that the client may not read, so leave those out.
         let mut hidden: Vec<&String> = packets.iter().flat_map(|packet| packet.lists.iter().flatten()).collect();
         hidden.retain(|path| client.may_not_read(path));
 
         let request = |packet: &PastWatches| {
             let mut body = (last.0 - packet.behind).to_be_bytes().to_vec();
-            for list in &packet.lists {
+            for (index, list) in packet.lists.iter().enumerate() {
+                let is_one_shot = index < 3;
+                let list = Vec::from_iter(list.iter().filter(|path| !is_one_shot || !hidden.contains(path)));
                 body.extend((list.len() as u32).to_be_bytes());
                 for path in list.iter() {
                     put_string(&mut body, path);
@@ -240,8 +240,7 @@ impl Run {
         let requests: Vec<RawRequest> = packets.iter().map(request).collect();
 
         let replies = client.exchange(&requests);
-        for (request, mut reply) in requests.iter().zip(replies) {
-            reply.events.retain(|(_, path, _)| !hidden.contains(&path));
+        for (request, reply) in requests.iter().zip(replies) {
             *line += &self.reply(request, &reply);
         }
     }
@@ -271,6 +270,8 @@ impl Run {
             assert!(Instant::now() < late, "{line}: the members do not apply the same txns: {zxids:?}");
         }
 
+        let is_ours = |number: usize| self.clients.get(number).is_some_and(|(member, _)| self.are_ours[*member]);
+        events.retain(|(number, event)| !is_withheld(is_ours(*number), event));
         *line += &self.events(events.iter().map(|(number, event)| (number.to_string(), event)));
     }
 
@@ -376,6 +377,11 @@ impl Run {
             None => "an unknown session".to_owned(),
         }
     }
+}
+
+/// Our server reports the creation of a protected node once the client may read it. Apache's drops that event.
+fn is_withheld(is_ours: bool, (kind, _, zxid): &Event) -> bool {
+    is_ours && *kind == EventType::NodeCreated && *zxid == Zxid(-1)
 }
 
 /// The text, or its beginning and a checksum if it is long.

@@ -5,7 +5,7 @@ use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
 use super::piggyback::{WritesInFlight, has_small_reply};
 use super::queue::ByteQueue;
-use super::withheld::WithheldEvents;
+use super::withheld::WithheldWatches;
 use crate::budget::{Bounds, Budget, BudgetState};
 use crate::clients::watch_filter::FilterKey;
 use crate::requests::goes_to_replica;
@@ -224,8 +224,8 @@ pub(super) struct Conn {
     answers_max: usize,
     /// Upper bound for the bytes of events in `out`.
     pub(super) events: Budget,
-    /// The events that wait for the client to log in.
-    pub(super) withheld: WithheldEvents,
+    /// The restored watches that wait for the client to log in.
+    pub(super) withheld: WithheldWatches,
     /// A held request could continue, but the client has too many unread replies.
     pub(super) waits_to_be_read: bool,
     /// Requests without a reply, in order: first the sent ones, then the held ones.
@@ -276,7 +276,7 @@ impl Conn {
             unsent: None,
             answers_max: bounds.replies,
             events: Budget::new(bounds.events),
-            withheld: WithheldEvents::new(bounds.events),
+            withheld: WithheldWatches::new(bounds.events),
             waits_to_be_read: false,
             waiting: VecDeque::new(),
             sent: 0,

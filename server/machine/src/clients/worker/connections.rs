@@ -276,7 +276,6 @@ impl Connections {
 
         let us = now.saturating_sub(since).as_micros() as u64;
         conn.counters.answered(now, us, op, xid, zxid);
-        conn.withheld.on_answer(op);
         self.counters.sent += 1;
         if !conn.dirty {
             conn.dirty = true;

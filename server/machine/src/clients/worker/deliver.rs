@@ -9,7 +9,9 @@ use super::Worker;
 use super::attribution::{Attribution, REPLY_HEADER_BYTES};
 use super::conn::{Conn, PendingRequest, Phase, RequestKind, UnsentReplies};
 use super::queue::ByteQueue;
+use super::withheld::Awaited;
 use crate::clients::delivery::{Delivery, Item};
+use crate::clients::watch::WatchKind;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
@@ -22,7 +24,7 @@ use crate::traffic::sampler::{Operation, shortened};
 use corral_engine::tree::ChangeRef;
 use corral_net::split_frames;
 use corral_proto::acl::perms;
-use corral_proto::{Jute, OpCode, ReplyHeader, WatcherEvent, Xid, Zxid};
+use corral_proto::{AclList, EventType, Jute, OpCode, ReplyHeader, WatcherEvent, Xid, Zxid};
 use std::time::Duration;
 
 /// An [`Item::Reply`] with its bytes.
@@ -190,26 +192,36 @@ impl Worker {
         self.conns.hang_up(slot);
     }
 
+    /// A restored watch on a missing node is set at once, so a protected node can appear before the client has logged
+    /// in.
+    fn withhold_creation(&mut self, change: ChangeRef<'_>) {
+        for slot in self.watches.one_shot_watchers(WatchKind::Data, change.path) {
+            let conn = &mut self.conns[slot];
+            let is_withheld =
+                conn.withheld.has_restored && !self.access.allows(&conn.identities, change.acl.list(), perms::READ);
+            if is_withheld && !conn.withheld.push(Awaited::Creation, change.path) {
+                self.conns.record_refusal(slot, Refusal::WithheldWatches);
+            }
+        }
+    }
+
     /// Passes a change to the long reads, and sends an event to each connection whose watch it fires.
     fn notify(&mut self, now: Duration, change: ChangeRef<'_>) {
         self.long_lists.on_change(change);
         self.long_reads.on_change(change);
+
+        if change.kind == EventType::NodeCreated && change.acl.list() != AclList::OPEN {
+            self.withhold_creation(change);
+        }
 
         let notified = self.watches.fire(change.kind, change.path);
         self.conns.stats_mut().record_notified(change.kind, notified.len());
 
         for slot in notified {
             let conn = &mut self.conns[slot];
-            if !matches!(conn.phase, Phase::Open(_)) {
-                continue;
-            }
-
             // The watch is used up even if the client may not read the node (CVE-2024-23944).
-            if !self.access.allows(&conn.identities, change.acl.list(), perms::READ) {
-                let is_withheld = conn.withheld.is_restoring() && !self.watches.fires(slot, change.kind, change.path);
-                if is_withheld && !conn.withheld.push(change.kind, change.path, change.acl) {
-                    self.conns.record_refusal(slot, Refusal::WithheldEvents);
-                }
+            let may_read = self.access.allows(&conn.identities, change.acl.list(), perms::READ);
+            if !may_read || !matches!(conn.phase, Phase::Open(_)) {
                 continue;
             }
 

@@ -15,6 +15,7 @@ use super::multi_read::MultiRead;
 use super::queue::ByteQueue;
 use super::reads::{self, View};
 use super::slices::LOOKUP_COST;
+use super::withheld::Restorer;
 use super::{HELD_MAX, Port, Worker, keeper, piggyback};
 use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
@@ -26,6 +27,7 @@ use corral_engine::Tree;
 use corral_net::split_frames;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, OpCode, ReplyHeader, Request, Xid, Zxid};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -114,7 +116,10 @@ impl Worker {
     ) -> Option<ControlFlow<()>> {
         let conn = &self.conns[slot];
         let request = Incoming::read(frame)?;
-        let is_ping = request.op == Some(OpCode::Ping) && request.body().is_empty() && conn.waiting.is_empty();
+        let is_ping = request.op == Some(OpCode::Ping)
+            && request.body().is_empty()
+            && conn.waiting.is_empty()
+            && conn.withheld.is_empty();
         // Writes that wait for capacity go first, and they are retried under the lock.
         let would_overtake = !is_ping && self.waits_to_write();
         if !matches!(conn.phase, Phase::Open(_)) || request.keeper_op().is_some() || would_overtake {
@@ -231,12 +236,20 @@ impl Worker {
     /// Answers a request that does not go to the replica.
     #[inline(always)]
     fn execute(&mut self, tree: &Tree, now: Duration, since: Duration, slot: u32, request: Incoming<'_>) {
+        self.release_withheld_watches(tree, slot);
+
         let Incoming { xid, op, .. } = request;
         match op {
             // Apache closes the connection without a reply if it cannot read the body of `sasl` or `auth`.
             // For other operations it replies with an error.
-            Some(OpCode::Sasl) => self.auth_exchange(now, since, slot, xid).log_in(request),
-            Some(OpCode::Auth) => self.auth_exchange(now, since, slot, xid).authenticate(request),
+            Some(OpCode::Sasl) => {
+                self.auth_exchange(now, since, slot, xid).log_in(request);
+                self.release_withheld_watches(tree, slot);
+            }
+            Some(OpCode::Auth) => {
+                self.auth_exchange(now, since, slot, xid).authenticate(request);
+                self.release_withheld_watches(tree, slot);
+            }
             None | Some(OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession | OpCode::Error) => {
                 if matches!(op, Some(OpCode::DeleteContainer | OpCode::CreateSession)) {
                     self.conns.record_refusal(slot, Refusal::InternalOperation);
@@ -249,6 +262,27 @@ impl Worker {
             }
             Some(op) => self.read(tree, now, since, slot, op, request),
         }
+    }
+
+    /// Restores the withheld watches of a connection, as far as its client may read their nodes now.
+    #[inline]
+    fn release_withheld_watches(&mut self, tree: &Tree, slot: u32) {
+        let conn = &self.conns[slot];
+        if !conn.withheld.is_due(tree) || !matches!(conn.phase, Phase::Open(_)) || self.is_holding() {
+            return;
+        }
+
+        let Conn { identities: who, withheld, out, .. } = &mut self.conns[slot];
+        let watches = &mut self.watches;
+        withheld.release(&mut Restorer {
+            tree,
+            access: &self.access,
+            who,
+            watches,
+            slot,
+            out,
+            verdicts: BTreeMap::new(),
+        });
     }
 
     /// Answers a request with an error instead of executing it, and records the failure in the audit log.
@@ -320,14 +354,14 @@ impl Worker {
         let unsent_before = conn.out.rest().len();
         let mut requester = Requester { session, identities: &conn.identities, cached: &mut conn.described };
         let mut on_part = |op, path: &str, bytes| attribution.read(now, &mut requester, op, path.as_bytes(), bytes);
-        let mut lost_events = 0;
+        let mut lost_watches = 0;
         let reply = reads::ReplyTarget {
             xid,
             zxid,
             out: &mut conn.out,
             spare_buffers,
             withheld: &mut conn.withheld,
-            lost_events: &mut lost_events,
+            lost_watches: &mut lost_watches,
             on_part: &mut on_part,
         };
         let is_answered =
@@ -354,8 +388,8 @@ impl Worker {
             self.conns.count_answer(now, since, slot, op, xid, zxid);
         }
 
-        if lost_events > 0 {
-            self.conns.record_refusal(slot, Refusal::WithheldEvents);
+        if lost_watches > 0 {
+            self.conns.record_refusal(slot, Refusal::WithheldWatches);
         }
     }
 
@@ -443,6 +477,9 @@ impl Worker {
             self.retry_handshake(tree, port, now, slot);
             return ControlFlow::Continue(());
         }
+
+        // Another thread may have finished its login.
+        self.release_withheld_watches(tree, slot);
 
         loop {
             let conn = &mut self.conns[slot];

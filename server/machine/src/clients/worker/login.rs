@@ -13,12 +13,10 @@ use super::conn::{Login, Phase};
 use super::connections::Connections;
 use super::incoming::Incoming;
 use crate::options::Scheme;
-use crate::requests::authorizer::Authorizer;
 use crate::requests::identity::Identities;
 use crate::requests::refusal::Refusal;
 use crate::requests::session::ConnId;
 use corral_net::sasl::{Acceptor, Acceptors, NameRules, Nonce, Refused, Step};
-use corral_proto::acl::perms;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, OpCode, ReplyHeader, Request, Xid, Zxid};
 use sha2::{Digest, Sha256};
@@ -117,7 +115,6 @@ impl LoginStep {
 /// One request that authenticates its client or is refused for lack of authentication, and the state that it affects.
 pub(super) struct AuthExchange<'a> {
     pub(super) options: &'a WorkerOptions,
-    pub(super) access: &'a Authorizer,
     pub(super) conns: &'a mut Connections,
     pub(super) logins: &'a mut Logins,
     pub(super) slot: u32,
@@ -214,11 +211,10 @@ impl AuthExchange<'_> {
         }
     }
 
-    /// Gives the connection its new identities, and the withheld events that they may see.
     fn grant(&mut self, identities: Identities) {
         let conn = &mut self.conns[self.slot];
         if conn.identities != identities {
-            conn.withheld.release(|acl| self.access.allows(&identities, acl, perms::READ), &mut conn.out);
+            conn.withheld.on_new_identity();
             conn.identities = identities;
         }
     }

@@ -423,16 +423,7 @@ impl Worker {
     }
 
     fn auth_exchange(&mut self, now: Duration, since: Duration, slot: u32, xid: Xid) -> AuthExchange<'_> {
-        AuthExchange {
-            options: &self.options,
-            access: &self.access,
-            conns: &mut self.conns,
-            logins: &mut self.logins,
-            slot,
-            xid,
-            since,
-            now,
-        }
+        AuthExchange { options: &self.options, conns: &mut self.conns, logins: &mut self.logins, slot, xid, since, now }
     }
 }
 

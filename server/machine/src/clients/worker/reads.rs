@@ -5,9 +5,8 @@
 
 use super::queue::{ByteQueue, SpareBuffers};
 use super::slices::{LOOKUP_COST, SliceLimits};
-use super::withheld::{WithheldEvents, put_missed_event};
+use super::withheld::{Awaited, Restorer, WithheldWatches};
 use crate::clients::watch::{WatchKind, Watches};
-use crate::mutation::{self, Mutation};
 use crate::options::MultiReadLimits;
 use crate::requests::acl;
 use crate::requests::authorizer::Authorizer;
@@ -19,7 +18,8 @@ use corral_proto::jute::{StrList, put_string};
 use corral_proto::multi::{MultiReadRequest, MultiResult, ReadOp};
 use corral_proto::request::{AddWatchMode, SetWatchesRequest};
 use corral_proto::response::Response;
-use corral_proto::{AclList, ErrorCode, EventType, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
+use corral_proto::{AclList, ErrorCode, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
+use std::collections::BTreeMap;
 
 /// Upper bound in bytes for the names in the reply to a piggybacked read. They were few when it was sent, but the
 /// writes in flight can add more.
@@ -66,9 +66,9 @@ pub(super) struct ReplyTarget<'a> {
     pub(super) zxid: Zxid,
     pub(super) out: &'a mut ByteQueue,
     pub(super) spare_buffers: &'a mut SpareBuffers,
-    pub(super) withheld: &'a mut WithheldEvents,
-    /// Counts the events that could not be withheld.
-    pub(super) lost_events: &'a mut usize,
+    pub(super) withheld: &'a mut WithheldWatches,
+    /// Counts the watches that could not be withheld.
+    pub(super) lost_watches: &'a mut usize,
     /// Gets each operation of a multiRead with its path and the bytes of its result.
     pub(super) on_part: &'a mut dyn FnMut(OpCode, &str, usize),
 }
@@ -83,11 +83,11 @@ pub(super) fn answer(
     request: Result<Request<'_>, ErrorCode>,
     reply: ReplyTarget<'_>,
 ) -> bool {
-    let ReplyTarget { xid, zxid, out, spare_buffers, withheld, lost_events, on_part } = reply;
+    let ReplyTarget { xid, zxid, out, spare_buffers, withheld, lost_watches, on_part } = reply;
     let mut scratch = Vec::new();
     let response = match request {
         Ok(Request::SetWatches(request) | Request::SetWatches2(request)) => {
-            *lost_events += set_watches(view, watches, slot, &request, out, withheld);
+            *lost_watches += set_watches(view, watches, slot, &request, out, withheld);
             Ok(Response::Empty)
         }
         Ok(Request::MultiRead(request)) => {
@@ -337,48 +337,33 @@ fn read_all<'a>(
     Ok(results)
 }
 
-/// Registers the watches that a client had on its former connection, and sends the events that it missed. The
-/// rules are those of Apache's `DataTree.setWatches` and the table in the protocol reference. Unlike Apache,
-/// this withholds the events for nodes that the client may not read. Returns how many of those are lost.
+/// Registers the watches that a client had on its former connection, and sends the events that it missed. Unlike
+/// Apache, this withholds the one-shot watches on nodes that the client may not read. Returns how many of those are
+/// lost.
 fn set_watches(
     view: &View<'_>,
     watches: &mut Watches,
     slot: u32,
     request: &SetWatchesRequest<'_>,
     out: &mut ByteQueue,
-    withheld: &mut WithheldEvents,
+    withheld: &mut WithheldWatches,
 ) -> usize {
+    let View { tree, access, who, .. } = *view;
+    let mut restorer = Restorer { tree, access, who, watches, slot, out, verdicts: BTreeMap::new() };
+    let seen = request.relative_zxid;
+    let lists = [
+        (Awaited::Data(seen), request.data),
+        (Awaited::Creation, request.exist),
+        (Awaited::Children(seen), request.child),
+    ];
+
+    withheld.has_restored = true;
     let mut lost = 0;
-    let mut notify = |kind: EventType, path: &str| match view.tree.find(path) {
-        _ if mutation::is_on(Mutation::MissedEventsAreForgotten) => {}
-        Some(id) if !view.allows(id, perms::READ) => {
-            lost += usize::from(!withheld.push(kind, path, view.tree.shared_acl(id)));
-        }
-        _ => put_missed_event(out, kind, path),
-    };
-    let tree = view.tree;
-    let stat = |path: &str| tree.find(path).map(|id| tree.stat(id));
-
-    for path in request.data.iter() {
-        match stat(path) {
-            None => notify(EventType::NodeDeleted, path),
-            Some(stat) if stat.mzxid > request.relative_zxid => notify(EventType::NodeDataChanged, path),
-            Some(_) => watches.add(WatchKind::Data, path, slot),
-        }
-    }
-
-    for path in request.exist.iter() {
-        match stat(path) {
-            Some(_) => notify(EventType::NodeCreated, path),
-            None => watches.add(WatchKind::Data, path, slot),
-        }
-    }
-
-    for path in request.child.iter() {
-        match stat(path) {
-            None => notify(EventType::NodeDeleted, path),
-            Some(stat) if stat.pzxid > request.relative_zxid => notify(EventType::NodeChildrenChanged, path),
-            Some(_) => watches.add(WatchKind::Child, path, slot),
+    for (awaited, paths) in lists {
+        for path in paths.iter() {
+            if !restorer.restore(awaited, path, false) && !withheld.push(awaited, path) {
+                lost += 1;
+            }
         }
     }
 

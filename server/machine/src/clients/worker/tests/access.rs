@@ -2,6 +2,7 @@
 
 use super::*;
 use corral_proto::acl::perms;
+use corral_proto::request::WatcherType;
 
 /// The digest identity of the credentials `u:p`.
 const U: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
@@ -312,52 +313,62 @@ fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity()
             change_secrets(&mut rig, &acl);
         }
 
+        rig.request(client, 1, Request::WhoAmI);
         rig.request(client, -4, auth("u:wrong"));
-        assert_eq!(rig.received(client), ["-4: ok @0"]);
+        assert_eq!(rig.received(client), ["1: ok ip:10.1.2.3 @4", "-4: ok @0"]);
 
         rig.request(client, -4, auth("u:p"));
         let mut received = rig.received(client);
-        assert_eq!(received.pop().unwrap(), "-4: ok @0");
+        assert_eq!(received.remove(0), "-4: ok @0");
         received.sort();
         assert_eq!(received, ["NodeChildrenChanged /a @-1", "NodeCreated /b @-1", "NodeDataChanged /a @-1"]);
 
         rig.request(client, -4, auth("v:p"));
         assert_eq!(rig.received(client), ["-4: ok @0"]);
-        assert!(rig.worker.held().all(|budget| budget.what != "withheld_events" || budget.bytes == 0));
+        assert!(rig.worker.held().all(|budget| budget.what != "withheld_watches" || budget.bytes == 0));
     }
 }
 
-/// ZooKeeper drops the events of these watches, too.
 #[test]
-fn nothing_is_withheld_for_persistent_watches_or_after_the_first_ordinary_request() {
-    let acl = list_of_u(perms::WRITE | perms::CREATE);
-    for is_persistent in [true, false] {
+fn a_withheld_watch_on_an_unchanged_node_is_set_when_its_client_may_read_that() {
+    let acl = list_of_u(perms::WRITE | perms::ADMIN);
+    for logs_in in [true, false] {
         let mut rig = Rig::new();
         let client = rig.connect();
         rig.elsewhere(secret("/a", &acl));
-        if is_persistent {
-            let mut root = Vec::new();
-            put_string(&mut root, "/");
-            let recursive = StrList::from_encoded(1, &root);
-            let none = StrList::EMPTY;
-            let relative_zxid = Zxid(1);
-            let request =
-                SetWatchesRequest { relative_zxid, data: none, exist: none, child: none, persistent: none, recursive };
-            rig.request(client, -8, Request::SetWatches2(request));
-        } else {
-            restore_watches(&mut rig, client);
-            rig.request(client, 1, Request::WhoAmI);
-        }
-        rig.received(client);
+        restore_watches(&mut rig, client);
 
-        change_secrets(&mut rig, &acl);
-        rig.request(client, -4, auth("u:p"));
-        assert_eq!(rig.received(client), ["-4: ok @0"]);
+        if !logs_in {
+            rig.elsewhere(Request::SetAcl(SetAclRequest { path: "/a", acl: AclList::OPEN, version: -1 }));
+        }
+        rig.request(client, -2, if logs_in { auth("u:p") } else { Request::Ping });
+        assert_eq!(rig.received(client).len(), 1);
+
+        rig.elsewhere(set("/a"));
+        rig.hand_over();
+        assert_eq!(rig.received(client), [format!("NodeDataChanged /a @{}", rig.zxid)]);
     }
 }
 
+/// Regression: the bound, and checkWatches, told a client whether a node that it may not read had changed.
 #[test]
-fn withheld_events_are_bounded_and_their_loss_is_counted() {
+fn a_client_cannot_tell_whether_the_node_of_a_withheld_watch_has_changed() {
+    let observe = |has_changed: bool| {
+        let mut rig = Rig::new();
+        let client = rig.connect();
+        rig.elsewhere(secret("/a", &list_of_u(perms::WRITE)));
+        rig.elsewhere(set(if has_changed { "/a" } else { "/" }));
+        restore_watches(&mut rig, client);
+
+        rig.request(client, 1, Request::CheckWatches("/a", WatcherType::Data));
+        let withheld = rig.worker.held().find(|budget| budget.what == "withheld_watches");
+        (rig.received(client), withheld, rig.worker.watches().len())
+    };
+    assert_eq!(observe(true), observe(false));
+}
+
+#[test]
+fn withheld_watches_are_bounded_and_their_loss_is_counted() {
     let mut rig = Rig::new();
     rig.worker.options.bounds.events = 1000;
     let client = rig.connect();
@@ -368,8 +379,8 @@ fn withheld_events_are_bounded_and_their_loss_is_counted() {
         restore_watches(&mut rig, client);
     }
 
-    let withheld = rig.worker.held().find(|budget| budget.what == "withheld_events").unwrap();
+    let withheld = rig.worker.held().find(|budget| budget.what == "withheld_watches").unwrap();
     assert!((1000..1200).contains(&withheld.bytes), "{withheld:?}");
-    assert!(rig.worker.counters().refusals.count(Refusal::WithheldEvents) > 90);
-    assert!(!rig.is_closing(client), "that would tell it that the nodes have changed");
+    assert!(rig.worker.counters().refusals.count(Refusal::WithheldWatches) > 90);
+    assert!(!rig.is_closing(client), "it would restore them again in the same order");
 }
