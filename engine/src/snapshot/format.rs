@@ -322,8 +322,8 @@ pub struct Footer {
     pub nodes: u64,
     /// Size of all payloads before compression, in bytes.
     pub raw_bytes: u64,
-    /// Digest of the tree when the walk ended. `None` in files of format version 1, and if the log may have another one
-    /// because of a [skew](crate::tree::skew).
+    /// Digest of the tree when the walk ended, or zero if that is unknown. `None` in files of format version 1, and if
+    /// the log may have another one because of a [skew](crate::tree::skew).
     pub digest: Option<TreeDigest>,
 }
 

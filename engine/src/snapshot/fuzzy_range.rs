@@ -13,13 +13,15 @@ use super::format::{Footer, Header};
 use crate::disk::files::Files;
 use crate::disk::metadata_file::MetadataFile;
 use crate::error::StorageError;
-use corral_proto::Zxid;
+use corral_proto::{TreeDigest, Zxid};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
 /// The name of the record in the directory of the snapshots.
 pub const FILE: &str = "fuzzy-range";
+/// The key that says that the snapshot is from a leader whose digests may have a [skew](crate::tree::skew).
+const SKEW: &str = "skew";
 
 /// What a member knows about the fuzzy range of a leader's snapshot until it has served with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -87,6 +89,14 @@ fn key(header: &Header) -> String {
 /// # Errors
 /// When a file cannot be read or written.
 pub fn record(files: &dyn Files, dir: &Path, end: Zxid) -> Result<(), StorageError> {
+    record_received(files, dir, end, false)
+}
+
+/// The same for a snapshot from a leader whose digests may have a skew.
+///
+/// # Errors
+/// As [`record`].
+pub fn record_received(files: &dyn Files, dir: &Path, end: Zxid, may_have_skew: bool) -> Result<(), StorageError> {
     let snapshots = super::list(dir)?;
     let Some((start, path)) = snapshots.first() else { return Ok(()) };
     if end <= *start {
@@ -94,22 +104,23 @@ pub fn record(files: &dyn Files, dir: &Path, end: Zxid) -> Result<(), StorageErr
     }
 
     let header = read_header(path)?;
-    MetadataFile::write(files, dir, FILE, &format!("{}={:016x}\n", key(&header), end.0))
+    let skew = if may_have_skew { format!("{SKEW}=possible\n") } else { String::new() };
+    MetadataFile::write(files, dir, FILE, &format!("{}={:016x}\n{skew}", key(&header), end.0))
 }
 
 /// Widens the range in the footer of the snapshot at `path` to the recorded one.
 pub(super) fn widen(path: &Path, header: &Header, footer: Footer) -> Result<Footer, StorageError> {
-    let end = match MetadataFile::read(path.parent().unwrap_or(path), FILE) {
-        Ok(Some(file)) => file.optional(&key(header), parse_zxid)?,
-        Ok(None) | Err(StorageError::Corrupt { .. }) => None,
+    let file = match MetadataFile::read(path.parent().unwrap_or(path), FILE) {
+        Ok(Some(file)) => file,
+        Ok(None) | Err(StorageError::Corrupt { .. }) => return Ok(footer),
         Err(error) => return Err(error),
     };
+    let Some(end) = file.optional(&key(header), parse_zxid)?.filter(|end| *end > footer.end) else { return Ok(footer) };
 
-    match end {
-        // The digest in such a footer is that of the fuzzy image.
-        Some(end) if end > footer.end => Ok(Footer { end, digest: None, ..footer }),
-        _ => Ok(footer),
-    }
+    // The digest in such a footer is that of the fuzzy image.
+    let may_have_skew = file.optional(SKEW, |_| Some(()))?.is_some();
+    let digest = if may_have_skew { None } else { Some(TreeDigest::default()) };
+    Ok(Footer { end, digest, ..footer })
 }
 
 fn read_header(path: &Path) -> Result<Header, StorageError> {

@@ -127,10 +127,12 @@ impl Tree {
         let leaders = applied.and_then(|entry| entry.digest);
         if leaders == Some(here) {
             self.digests.skew = None;
-            self.digests.confirm();
         } else if let Some((entry, leaders)) = applied.zip(leaders) {
             let error = leaders.0.wrapping_sub(here.0);
             self.digests.skew = Skew::after(self.digests.skew, &entry.header, &self.nodes.changes, error);
+        }
+        if leaders == Some(here) || self.digests.skew.is_some_and(|skew| skew.is_proven()) {
+            self.digests.confirm();
         }
 
         let image_digest = self.at_fuzzy_end.take();

@@ -259,7 +259,8 @@ impl Tree {
         self.digests.skew
     }
 
-    /// The tree was loaded at a moment when the digests of its leader may have had a [`Skew`].
+    /// The tree was loaded at a moment when the digests of its leader may have had a [`Skew`]. The next comparison then
+    /// accepts any digest, so the tree must be known to be a copy of that leader's.
     pub fn allow_skew(&mut self) {
         if self.nodes.is_digest_enabled() {
             self.digests.skew = Some(Skew::unknown(self.last_applied.max(self.fuzzy_until).epoch()));

@@ -9,22 +9,19 @@
 //! combinations are tried. A real divergence matches one of them with a probability of about one in a million, and the
 //! next reset of the leader's error reveals it even then.
 //!
-//! A skew that was not seen to arise is *unproven*: the tree was loaded while it lasted, or a transaction changed too
-//! many nodes. It counts as a divergence if it persists.
+//! A skew is *unproven* if it cannot be derived: a transaction has changed too many nodes, or the tree was loaded while
+//! it lasted. Only a tree that is known to be a copy of its leader's may begin with one, because a divergence from
+//! before the load would look the same.
 //!
 //! **Invariants**: a tree that had the leader's digest after one transaction never has an unproven skew after the next;
-//! no skew outlasts its epoch.
+//! no skew outlasts its epoch, or a long pause between two transactions.
 //!
 //! **Not here**: what follows from a divergence (`digest`, and the server's replica).
 
 use corral_proto::{SessionId, TxnHeader};
 
-/// How long an unproven skew may last, by the leader's clock.
-const UNPROVEN_MS_MAX: u64 = 60_000;
-/// Only a busy leader always has an outstanding write. So the time starts at this much, and grows with each
-/// transaction.
-const UNPROVEN_MS_MIN: u64 = 1000;
-const UNPROVEN_MS_PER_TXN: u64 = 20;
+/// No write is outstanding for this long. A leader that could not commit would have been replaced.
+const PAUSE_MS_MAX: u64 = 60_000;
 /// The errors of this many changes are combined. A single create or delete makes two.
 const CHANGES_MAX: usize = 4;
 
@@ -87,40 +84,36 @@ fn is_sum_of_some(terms: &[u64], sum: u64) -> bool {
     }
 }
 
-/// How long a skew has been unproven, and how long it may be.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Probation {
-    since_ms: i64,
-    allowed_ms: u64,
-}
-
-impl Probation {
-    /// Accounts for a transaction. `None` if the time is over.
-    fn extended(self, time_ms: i64) -> Option<Probation> {
-        let allowed_ms = UNPROVEN_MS_MAX.min(self.allowed_ms + UNPROVEN_MS_PER_TXN);
-        (time_ms.abs_diff(self.since_ms) <= allowed_ms).then_some(Probation { allowed_ms, ..self })
-    }
-}
-
 /// The error in the digests of a ZooKeeper leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Skew {
     epoch: u32,
-    /// The leader's digest minus the tree's. `None` before the first comparison of a loaded tree.
-    error: Option<u64>,
-    /// It begins with the first transaction whose error could not be derived.
-    probation: Option<Probation>,
+    /// `None` before the first comparison of a loaded tree.
+    newest: Option<Comparison>,
+    is_proven: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Comparison {
+    /// The leader's digest minus the tree's.
+    error: u64,
+    time_ms: i64,
 }
 
 impl Skew {
     /// The skew of a tree that was loaded in `epoch`, before its first comparison.
     pub(super) fn unknown(epoch: u32) -> Skew {
-        Skew { epoch, error: None, probation: None }
+        Skew { epoch, newest: None, is_proven: false }
     }
 
     /// Returns true if the transactions account for the whole error, so that the trees are known to be equal.
     pub fn is_proven(&self) -> bool {
-        self.error.is_some() && self.probation.is_none()
+        self.is_proven
+    }
+
+    fn may_last_until(&self, header: &TxnHeader) -> bool {
+        let is_recent = |newest: Comparison| header.time_ms.abs_diff(newest.time_ms) <= PAUSE_MS_MAX;
+        self.epoch == header.zxid.epoch() && self.newest.is_none_or(is_recent)
     }
 
     /// The skew after a transaction whose digest is too large by `error`. `None` if the trees have diverged.
@@ -130,26 +123,18 @@ impl Skew {
         changes: &NumberChanges,
         error: u64,
     ) -> Option<Skew> {
-        let epoch = header.zxid.epoch();
-        let previous = previous.filter(|skew| skew.epoch == epoch);
-        let is_unchanged = previous.is_some_and(|skew| skew.error == Some(error));
-        if !is_unchanged && changes.can_cause(error, header.session) {
-            return Some(Skew { epoch, error: Some(error), probation: None });
-        }
-
-        let previous = previous?;
-        let probation = match previous.error {
-            Some(before) if is_unchanged || changes.can_cause(error.wrapping_sub(before), header.session) => {
-                previous.probation
-            }
+        let previous = previous.filter(|skew| skew.may_last_until(header));
+        let error_before = previous.and_then(|skew| skew.newest).map(|newest| newest.error);
+        let is_proven = match error_before {
+            Some(before) if before == error => previous?.is_proven,
+            _ if changes.can_cause(error, header.session) => true,
+            Some(before) if changes.can_cause(error.wrapping_sub(before), header.session) => previous?.is_proven,
             Some(_) if changes.is_complete() => return None,
-            _ => previous.probation.or(Some(Probation { since_ms: header.time_ms, allowed_ms: UNPROVEN_MS_MIN })),
+            _ if previous.is_none() => return None,
+            _ => false,
         };
 
-        let probation = match probation {
-            Some(probation) => Some(probation.extended(header.time_ms)?),
-            None => None,
-        };
-        Some(Skew { epoch, error: Some(error), probation })
+        let newest = Some(Comparison { error, time_ms: header.time_ms });
+        Some(Skew { epoch: header.zxid.epoch(), newest, is_proven })
     }
 }

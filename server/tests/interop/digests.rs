@@ -81,7 +81,10 @@ fn import(ensemble: &Ensemble, id: usize, to: &std::path::Path) -> Run {
 #[test]
 fn members_import_follow_restart_and_take_over_while_the_digests_are_wrong() {
     let mut ensemble = Ensemble::new(3, 0);
+    // The import needs a snapshot from before the error began.
+    ensemble.set_for_member(1, "snapCount=100000000");
     ensemble.start_each(&[&ZOOKEEPER; 3]);
+    ensemble.set_for_member(1, "snapCount=2000");
 
     under_load(ensemble.address(LEADER), || {
         await_more_mismatches(&ensemble);
@@ -119,7 +122,7 @@ fn data_whose_last_digest_is_wrong_is_imported_and_starts() {
 
     let dir = temp_dir();
     let imported = import(&ensemble, 1, dir.path());
-    assert!(imported.code == Some(0) && imported.out.contains("as the server's had"), "{imported:#?}");
+    assert!(imported.code == Some(0) && imported.out.contains("ZooKeeper's are wrong"), "{imported:#?}");
 
     for _ in 0..2 {
         let server = Server::start(dir.path(), &[]);
@@ -169,6 +172,11 @@ fn the_check_and_the_import_find_a_zookeeper_member_that_really_differs() {
     let expected = format!("[\"{}\"] \"its tree differs from that of ", ensemble.address(1));
     assert!(findings.iter().any(|finding| finding.starts_with(&expected)), "{findings:#?}");
 
+    // Its own snapshot has the digest of its wrong tree, which must not pass for a verification.
+    let snapshots = || ensemble.log_text(1).matches("Snapshot taken").count();
+    let before = snapshots();
+    create_many(&mut client, &Vec::from_iter((0..2500).map(|number| format!("/{number}"))), 0);
+    wait_until("ZooKeeper takes a snapshot", || snapshots() > before);
     create(&mut client, "/last", b"").unwrap();
     ensemble.kill(1);
     let refused = import(&ensemble, 1, temp_dir().path());

@@ -1,10 +1,11 @@
 //! Finds out whether a server that has counted digest mismatches has a wrong tree.
 //!
-//! ZooKeeper also counts the wrong digests of its own leader ([`corral_engine::tree::skew`]). A diverged server counts
-//! one for every transaction, so one transaction without a mismatch clears it. A busy leader may have no such
-//! transaction. The digests of `hash` then decide, because they are those of the trees themselves.
+//! ZooKeeper also counts the wrong digests of its own leader ([`corral_engine::tree::skew`]). A diverged learner counts
+//! one for every transaction, so one transaction without a mismatch shows that it and its leader have the same tree. A
+//! busy leader may have no such transaction. The digests of `hash` then decide, because they are those of the trees
+//! themselves.
 //!
-//! **Invariant**: a server is cleared only by evidence that is newer than its mismatches.
+//! **Invariant**: a server is cleared only by a comparison with another tree that is newer than its mismatches.
 
 use super::rules::{Finding, Severity};
 use super::server::{ServerView, TIMEOUT};
@@ -21,10 +22,11 @@ const SESSIONS_MAX: usize = 64;
 #[derive(Debug, Default)]
 struct Evidence {
     name: String,
+    mode: String,
     mismatches: u64,
     /// Its last transaction after it had counted them.
     counted_at: Option<i64>,
-    /// It has applied a later transaction without a mismatch.
+    /// It has applied a later transaction of another server without a mismatch.
     has_agreed: bool,
     /// The digests of `hash`, by their zxids.
     digests: BTreeMap<i64, i64>,
@@ -51,12 +53,14 @@ fn open_and_close_session(endpoint: &Endpoint) -> Result<(), ClientError> {
     BlockingClient::connect(endpoint, Session::new(TIMEOUT), TIMEOUT)?.close()
 }
 
-/// Opens and closes sessions on a server that has counted mismatches, until it applies them without a further one, or
-/// has recorded a new digest that can be compared with those of others.
+/// Opens and closes sessions on a server, until it applies them without a mismatch, or has
+/// recorded a new digest that can be compared with those of others.
 fn observe(server: &ServerView, endpoint: &Endpoint, has_others: bool) -> Evidence {
     let mismatches = server.metric(MISMATCHES).unwrap_or(0);
-    let mut evidence = Evidence { name: server.name.clone(), mismatches, ..Evidence::default() };
-    if mismatches == 0 {
+    let mode = server.mode().unwrap_or_default().to_owned();
+    let is_learner = matches!(&*mode, "follower" | "observer");
+    let mut evidence = Evidence { name: server.name.clone(), mode, mismatches, ..Evidence::default() };
+    if !is_learner && !has_others {
         return evidence;
     }
 
@@ -75,7 +79,7 @@ fn observe(server: &ServerView, endpoint: &Endpoint, has_others: bool) -> Eviden
         }
 
         // A local session is no transaction.
-        evidence.has_agreed = zxid() > zxid_before && count() == count_before;
+        evidence.has_agreed = is_learner && zxid() > zxid_before && count() == count_before;
         let has_new_digest = || server.past_digests(endpoint).into_keys().next_back() >= evidence.counted_at;
         if evidence.has_agreed || has_others && has_new_digest() {
             break;
@@ -87,7 +91,8 @@ fn observe(server: &ServerView, endpoint: &Endpoint, has_others: bool) -> Eviden
 fn judge(server: &Evidence, all: &[Evidence]) -> Finding {
     let counted = format!("{MISMATCHES} is {}", server.mismatches);
     let mut differing = Vec::new();
-    let mut is_equal = server.has_agreed;
+    let is_followed = server.mode == "leader" && all.iter().any(|other| other.has_agreed);
+    let mut is_equal = server.has_agreed || is_followed;
     for other in all.iter().filter(|other| other.name != server.name) {
         let common = server.digests.iter().rfind(|(zxid, _)| other.digests.contains_key(zxid));
         let Some((zxid, digest)) = common else { continue };
@@ -102,9 +107,13 @@ fn judge(server: &Evidence, all: &[Evidence]) -> Finding {
         let what = format!("its tree differs from that of {}, and {counted}", differing.join(" and "));
         Finding::new(Severity::Blocks, what, "replace the data of the member that differs from the others")
     } else if is_equal {
-        let what = "ZooKeeper has counted digest mismatches, but the tree is right; a create with the container flag \
-                    causes them";
+        let what = "ZooKeeper has counted digest mismatches, as after a create with the container flag, but the tree \
+                    now equals that of another member";
         Finding::new(Severity::Note, what, "")
+    } else if server.mode == "standalone" {
+        let what = format!("{counted}, and it is unknown whether its data is wrong, because there is no other tree");
+        let action = "check the data, unless clients send creates with the container flag, which also cause this";
+        Finding::new(Severity::Note, what, action)
     } else {
         let what = format!("its data may be wrong: {counted}, and nothing shows that its tree is right");
         let action = "list all members, enable the admin server or the four-letter word `hash`, and check again";
@@ -120,6 +129,7 @@ mod tests {
     fn verdict(has_agreed: bool, own: &[(i64, i64)], others: &[(i64, i64)]) -> (Severity, String) {
         let server = |name: &str, digests: &[(i64, i64)]| Evidence {
             name: name.to_owned(),
+            mode: "follower".to_owned(),
             mismatches: 3,
             counted_at: Some(200),
             has_agreed,
@@ -128,6 +138,22 @@ mod tests {
         let all = [server("a", own), server("b", others)];
         let finding = judge(&all[0], &all);
         (finding.weight, finding.what.chars().take(30).collect())
+    }
+
+    /// Its digests come from its own tree, so they agree with it whatever it holds.
+    #[test]
+    fn a_server_is_never_cleared_by_itself() {
+        let server = |mode: &str, has_agreed| Evidence {
+            name: mode.to_owned(),
+            mode: mode.to_owned(),
+            mismatches: 3,
+            has_agreed,
+            ..Evidence::default()
+        };
+        let judged = |all: &[Evidence]| judge(&all[0], all);
+        assert!(judged(&[server("standalone", false)]).what.contains("it is unknown"));
+        assert_eq!(judged(&[server("leader", false)]).weight, Severity::Blocks);
+        assert_eq!(judged(&[server("leader", false), server("follower", true)]).weight, Severity::Note);
     }
 
     #[test]

@@ -2,8 +2,9 @@
 //! `interop/apache.rs` does the same with running servers.
 
 use crate::common;
+use corral_engine::tree::digest::number;
 use corral_proto::snapshot_file::{FileSum, HEADER, SEAL};
-use corral_proto::{Jute, TreeDigest, TxnEntry, Zxid};
+use corral_proto::{Jute, SessionId, StatPersisted, TreeDigest, Txn, TxnEntry, Zxid};
 use corral_testkit::output::{Run, run};
 use corral_testkit::temp_dir;
 use corral_tools::apache::log::{Progress, replay};
@@ -107,9 +108,8 @@ fn an_imported_member_keeps_its_id_and_its_epochs_and_can_be_exported_again() {
     }
 }
 
-/// The transactions of the log, as 3.4 writes them: without digests. They get other numbers, from the first one of
-/// `epoch` on.
-fn as_of_3_4(which: std::ops::Range<usize>, epoch: u32) -> Vec<u8> {
+/// Some transactions of the log, each after an `edit`.
+fn edited(which: std::ops::Range<usize>, mut edit: impl FnMut(&mut TxnEntry<'_>)) -> Vec<u8> {
     let mut log = LOG[..16].to_vec();
     let mut at = 16;
     let mut records = Vec::new();
@@ -118,10 +118,9 @@ fn as_of_3_4(which: std::ops::Range<usize>, epoch: u32) -> Vec<u8> {
         at += 12 + len + 1;
     }
     assert_eq!(records.len(), 16);
-    for (number, record) in (1..).zip(&records[which]) {
+    for record in &records[which] {
         let mut entry = TxnEntry::decode(record).unwrap();
-        entry.header.zxid = Zxid::new(epoch, number);
-        entry.digest = None;
+        edit(&mut entry);
         let bytes = entry.to_vec();
         log.extend(u64::from(adler32(&bytes.as_slice())).to_be_bytes());
         log.extend((bytes.len() as u32).to_be_bytes());
@@ -129,6 +128,57 @@ fn as_of_3_4(which: std::ops::Range<usize>, epoch: u32) -> Vec<u8> {
         log.push(b'B');
     }
     log
+}
+
+/// The transactions of the log, as 3.4 writes them: without digests. They get other numbers, from the first one of
+/// `epoch` on.
+fn as_of_3_4(which: std::ops::Range<usize>, epoch: u32) -> Vec<u8> {
+    let mut number = 0;
+    edited(which, |entry| {
+        number += 1;
+        entry.header.zxid = Zxid::new(epoch, number);
+        entry.digest = None;
+    })
+}
+
+/// The log of a leader that takes the first persistent node for a container, and is never idle afterwards.
+fn with_wrong_digests() -> Vec<u8> {
+    let mut error = None;
+    edited(0..16, |entry| {
+        if let Txn::Create(node) | Txn::Create2(node) = entry.txn
+            && !node.ephemeral
+        {
+            let stat = |owner| StatPersisted::new(entry.header.zxid, entry.header.time_ms, owner);
+            let numbers =
+                [SessionId::NONE, SessionId::CONTAINER].map(|owner| number(node.path, node.data, &stat(owner)));
+            error.get_or_insert(numbers);
+        }
+        if let Some((digest, [right, wrong])) = entry.digest.as_mut().zip(error) {
+            *digest = digest.exchange(right, wrong);
+        }
+    })
+}
+
+/// Regression: a diverged member was imported, because its own snapshot had the digest of its tree. It then led.
+#[test]
+fn digests_that_are_wrong_since_before_the_newest_snapshot_need_an_older_one() {
+    let dir = temp_dir();
+    let mut digest = None;
+    let (_, snapshot) = exported(&dir.path().join("first"), &edited(0..12, |entry| digest = entry.digest.or(digest)));
+    let snapshot = as_apaches(&fs::read(snapshot).unwrap(), digest.map(|digest| (Zxid::new(1, 12), digest)));
+
+    let [old, new] = ["old", "new"].map(|name| dir.path().join(name));
+    apache(&old, &with_wrong_digests());
+    fs::write(old.join("version-2/snapshot.10000000c"), snapshot).unwrap();
+    let refused = tool(&["import"], &old, &new);
+    assert!(refused.expect_exit(1).contains("the tree has the digest 12809881777, but ZooKeeper's had"), "{refused:?}");
+    assert!(!new.exists());
+
+    fs::write(old.join("version-2/snapshot.100000000"), SNAPSHOT).unwrap();
+    let imported = tool(&["import"], &old, &new);
+    assert_eq!(imported.code, Some(0), "{imported:?}");
+    assert!(imported.err.contains("trying again from"), "{imported:?}");
+    assert!(imported.out.contains("up to transaction 0x100000010"), "{imported:?}");
 }
 
 /// Servers of 3.4 may have no snapshot yet, and Apache's later ones do not start with their data.

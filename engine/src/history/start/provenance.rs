@@ -9,7 +9,8 @@
 //!
 //! **Not here**: what a start does with the verdict (`start_plan`).
 
-use corral_proto::{TreeDigest, Txn, TxnEntry, Zxid};
+use crate::tree::Tree;
+use corral_proto::{Txn, TxnEntry, Zxid};
 
 /// Where the base snapshot comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,14 +38,14 @@ impl LaterDigests {
         LaterDigests { base_end, has_agreed: false, last_had_digest: None }
     }
 
-    /// Records a replayed transaction, and the digest of the tree after it.
-    pub(super) fn observe(&mut self, entry: &TxnEntry<'_>, tree: TreeDigest) {
+    /// Records a replayed transaction, and the tree after it.
+    pub(super) fn observe(&mut self, entry: &TxnEntry<'_>, tree: &Tree) {
         // A failed request never has a digest.
         if entry.header.zxid < self.base_end || matches!(entry.txn, Txn::Error(_)) {
             return;
         }
 
-        self.has_agreed |= entry.digest == Some(tree);
+        self.has_agreed |= entry.digest == Some(tree.digest()) || tree.skew().is_some_and(|skew| skew.is_proven());
         self.last_had_digest = Some(entry.digest.is_some());
     }
 

@@ -175,7 +175,7 @@ fn replay(
         let mut replayed = 0;
         let mut newest = VecDeque::new();
         let mut apply = |batch: TxnBatch| {
-            replayer.apply(tree, &batch, |entry, tree| later.observe(entry, tree.digest()));
+            replayer.apply(tree, &batch, |entry, tree| later.observe(entry, tree));
             replayed += batch.len() as u64;
             progress(replayed);
 

@@ -97,7 +97,7 @@ fn the_wrong_digests_of_zookeeper_are_no_difference_however_long_they_last() {
             assert_eq!(tree.skew().map(|skew| skew.is_proven()), (leader.error != 0).then_some(true), "seed {seed}");
             skewed += usize::from(leader.error != 0);
 
-            leader.next.time_ms += 100_000;
+            leader.next.time_ms += 10_000;
             match random.random_range(0..20) {
                 0 => leader.drain(),
                 // Only the oldest writes are committed.
@@ -148,8 +148,8 @@ fn a_tree_that_is_loaded_during_a_skew_agrees_when_that_ends() {
 }
 
 #[test]
-fn an_unproven_skew_is_a_difference_if_it_persists_or_outlasts_its_epoch() {
-    let later = |header: TxnHeader| TxnHeader { time_ms: header.time_ms + 2000, ..header };
+fn a_skew_is_a_difference_if_it_outlasts_a_long_pause_or_its_epoch() {
+    let later = |header: TxnHeader| TxnHeader { time_ms: header.time_ms + 60_000, ..header };
     let next_epoch = |header: TxnHeader| TxnHeader { zxid: Zxid::new(2, 1), ..header };
     for advance in [later, next_epoch] {
         let (mut leader, mut tree) = loaded_during_a_skew();
@@ -165,14 +165,13 @@ fn an_unproven_skew_is_a_difference_if_it_persists_or_outlasts_its_epoch() {
 }
 
 #[test]
-fn a_busy_leader_may_have_an_unproven_skew_for_a_minute() {
+fn an_unproven_skew_may_last_as_long_as_the_leader_is_busy() {
     let (mut leader, mut tree) = loaded_during_a_skew();
-    let began_ms = leader.next.time_ms;
-    while tree.difference().is_none() {
+    for _ in 0..1000 {
         tree.apply(&leader.set("/"), None);
-        leader.next.time_ms += 9;
+        leader.next.time_ms += 1000;
     }
-    assert_eq!((leader.next.time_ms - began_ms) / 1000, 60);
+    assert_eq!(tree.differences(), 0);
 }
 
 #[test]

@@ -427,13 +427,14 @@ impl Replica {
             return;
         }
 
-        let epoch = self.epochs().current;
         if !self.options.peer.is_standalone {
             // An epoch start is not a transaction, but clients may have seen its zxid on other members.
-            tree.begin_epoch(Zxid::new(epoch, 0));
+            tree.begin_epoch(Zxid::new(self.epochs().current, 0));
         }
-        let is_observer = matches!(&self.role, Role::Following(following) if following.leader.is_none());
-        self.verifier.end_fuzzy_range(tree, epoch, is_observer);
+        if tree.is_fuzzy() && self.may_have_skew() {
+            tree.allow_skew();
+        }
+        tree.set_fuzzy(false);
         tree.set_tentative(false);
         if !self.options.rules.digests {
             tree.stop_digests();

@@ -35,11 +35,18 @@ pub(super) struct Verifier {
     resynced_in_epoch: Option<u32>,
     /// The newest epoch in which this member has followed ZooKeeper.
     zookeepers_epoch: Option<u32>,
+    /// The newest epoch whose `NEWLEADER` had no digest. ZooKeeper may lead it, perhaps behind an observer master.
+    unverified_epoch: Option<u32>,
 }
 
 impl Verifier {
     pub(super) fn new(tree: &Tree) -> Verifier {
-        Verifier { applied_digest: tree.digest(), resynced_in_epoch: None, zookeepers_epoch: None }
+        Verifier {
+            applied_digest: tree.digest(),
+            resynced_in_epoch: None,
+            zookeepers_epoch: None,
+            unverified_epoch: None,
+        }
     }
 
     /// Records that a transaction was applied to `tree`.
@@ -54,18 +61,13 @@ impl Verifier {
 
     /// Records the `NEWLEADER` of this member's leader. Only Corral adds extensions to it.
     pub(super) fn on_new_leader(&mut self, new_leader: &Message) {
+        let epoch = Some(new_leader.zxid.epoch());
         if new_leader.auth.is_none() {
-            self.zookeepers_epoch = Some(new_leader.zxid.epoch());
+            self.zookeepers_epoch = epoch;
         }
-    }
-
-    /// Lets a tree from a snapshot compare its digests from now on. An observer cannot tell who leads behind its
-    /// observer master.
-    pub(super) fn end_fuzzy_range(&self, tree: &mut Tree, epoch: u32, is_observer: bool) {
-        if tree.is_fuzzy() && (is_observer || self.zookeepers_epoch == Some(epoch)) {
-            tree.allow_skew();
+        if new_leader.extension(Extension::TreeDigest).is_none() {
+            self.unverified_epoch = epoch;
         }
-        tree.set_fuzzy(false);
     }
 
     fn has_resynced_in(&self, epoch: u32) -> bool {
@@ -103,6 +105,7 @@ impl Verifier {
     /// Adds to `NEWLEADER` the digest that this leader's tree has after everything committed, if that is known.
     pub(super) fn with_digest(&self, new_leader: Message, zab: &ZabPeer, proposals: &Proposals) -> Message {
         if let Some(leadership) = zab.learner_master()
+            && self.zookeepers_epoch != Some(new_leader.zxid.epoch())
             && let Some(digest) = self.digest_after(leadership.committed(), proposals)
         {
             return new_leader.with_extension(Extension::TreeDigest, digest.0);
@@ -124,6 +127,11 @@ impl Verifier {
 }
 
 impl Replica {
+    /// Returns true if the digests of this member's leader may have a skew.
+    pub fn may_have_skew(&self) -> bool {
+        self.zab.learner().is_some_and(|(_, learner)| self.verifier.unverified_epoch == Some(learner.epoch()))
+    }
+
     /// Asserts that `tree` is where this member claims to be. Call this before the member votes, acknowledges
     /// `NEWLEADER` or serves.
     pub fn check_position(&mut self, tree: &Tree) {

@@ -118,7 +118,8 @@ pub(super) fn import_newest(
         )));
     }
 
-    let (named, image) = newest(source, warn, |path, start| snapshot::read_alone(path, Some(start)))?;
+    let (named, image) =
+        newest(&source.path, &source.snapshots, warn, |path, start| snapshot::read_alone(path, Some(start)))?;
     let mut evidence = Consistency::of(&image, Some(named)).evidence();
     if !is_complete {
         evidence = format!("later writes are lost with the log; {evidence}");

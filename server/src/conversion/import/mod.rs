@@ -23,7 +23,10 @@ use corral_engine::history::restore::is_before;
 use corral_engine::tree::{Applied, NodeId};
 use corral_engine::{StorageError, Tree};
 use corral_proto::{Txn, Zxid};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// How many of the newest snapshots an import skips in each further attempt to verify the tree.
+const SKIPPED_SNAPSHOTS: [usize; 3] = [1, 3, 7];
 
 /// The directories of the new server. They must be empty or not exist yet.
 #[derive(Clone, Copy, Debug)]
@@ -93,10 +96,44 @@ pub(super) fn import_with_log(
     to: Target<'_>,
     warn: &mut dyn FnMut(&str),
 ) -> Result<(Tree, String), ImportError> {
-    let (start, image) = if source.snapshots.is_empty() {
+    let unverified = match import_from(source, &source.snapshots, to, warn)? {
+        Attempt::Imported(tree, evidence) => return Ok((*tree, evidence)),
+        Attempt::Unverified(error) => error,
+    };
+
+    // A skew that began before the newest snapshot can only be derived from an older one. A log of an earlier epoch may
+    // have transactions that a leader's snapshot has replaced.
+    let epoch = source.snapshots.first().map(|(start, _)| start.epoch());
+    let of_epoch = &source.snapshots[..source.snapshots.partition_point(|(start, _)| Some(start.epoch()) == epoch)];
+    for skipped in SKIPPED_SNAPSHOTS.into_iter().filter(|skipped| skipped / 2 + 1 < of_epoch.len()) {
+        let older = &of_epoch[skipped.min(of_epoch.len() - 1)..];
+        warn(&format!("the log's digests do not confirm the tree; trying again from {}", older[0].1.display()));
+        if let Ok(Attempt::Imported(tree, evidence)) = import_from(source, older, to, &mut |_| ()) {
+            return Ok((*tree, evidence));
+        }
+    }
+    Err(unverified)
+}
+
+/// The result of an import from one snapshot.
+enum Attempt {
+    /// With the evidence.
+    Imported(Box<Tree>, String),
+    /// The tree has not had the digests of the log.
+    Unverified(ImportError),
+}
+
+/// Imports the first of these `snapshots` that is whole, and the log after it.
+fn import_from(
+    source: &Directory,
+    snapshots: &[(Zxid, PathBuf)],
+    to: Target<'_>,
+    warn: &mut dyn FnMut(&str),
+) -> Result<Attempt, ImportError> {
+    let (start, image) = if snapshots.is_empty() {
         (Zxid::ZERO, Image { tree: Tree::new(0), digest: None })
     } else {
-        newest(source, warn, snapshot::read)?
+        newest(&source.path, snapshots, warn, snapshot::read)?
     };
     // A server that has applied nothing yet writes a digest of zero.
     let digest = image.digest.filter(|(zxid, _)| *zxid == start && start > Zxid::ZERO).map(|(_, digest)| digest);
@@ -114,17 +151,13 @@ pub(super) fn import_with_log(
         if is_due { server.ensure_snapshot() } else { Ok(()) }
     };
 
-    let has_snapshots_digest = |tree: &Tree| image.digest == Some((tree.last_applied(), tree.digest()));
-    let mut is_snapshot_verified = has_snapshots_digest(&server.tree);
     log::replay(&source.logs, &mut progress, warn, |entry| {
         if server.tree.is_fuzzy() && entry.header.zxid >= committed {
-            server.tree.allow_skew();
             server.tree.set_fuzzy(false);
         }
 
         snapshot_if_due(&mut server)?;
         let applied = server.apply(entry)?;
-        is_snapshot_verified |= has_snapshots_digest(&server.tree);
         if let Some(beginning) = &mut beginning {
             beginning.add(&entry.txn, &applied);
         }
@@ -145,16 +178,20 @@ pub(super) fn import_with_log(
         ))
         .into());
     }
-    let evidence = check(&server.tree, &progress, walked, is_snapshot_verified).map_err(|why| {
-        let has_usable_snapshot = !source.snapshots.is_empty() && !server.tree.is_partial();
-        ImportError::Incomplete { dir: source.path.clone(), why, snapshot: has_usable_snapshot.then_some(start) }
-    })?;
 
-    let tree = finish(server, source, warn)?;
-    Ok(match beginning {
-        Some(_) => (tree, format!("there was no snapshot, and the log is complete from its beginning; {evidence}")),
-        None => (tree, evidence),
-    })
+    let has_usable_snapshot = !snapshots.is_empty() && !server.tree.is_partial();
+    let incomplete =
+        |why| ImportError::Incomplete { dir: source.path.clone(), why, snapshot: has_usable_snapshot.then_some(start) };
+    check(&server.tree, &progress, walked).map_err(incomplete)?;
+    let mut evidence = match compare_digests(&server.tree, &progress) {
+        Ok(evidence) => evidence,
+        Err(why) => return Ok(Attempt::Unverified(incomplete(why))),
+    };
+
+    if beginning.is_some() {
+        evidence = format!("there was no snapshot, and the log is complete from its beginning; {evidence}");
+    }
+    Ok(Attempt::Imported(Box::new(finish(server, source, warn)?), evidence))
 }
 
 /// Gives the new server the epochs and the id of the old one.
@@ -177,12 +214,13 @@ fn finish(server: NewServer, source: &Directory, warn: &mut dyn FnMut(&str)) -> 
 
 /// Reads the newest snapshot that is whole. Also returns the transaction in its name.
 fn newest(
-    source: &Directory,
+    dir: &Path,
+    snapshots: &[(Zxid, PathBuf)],
     warn: &mut dyn FnMut(&str),
     read: impl Fn(&Path, Zxid) -> Result<Image, StorageError>,
 ) -> Result<(Zxid, Image), ConversionError> {
     let mut corruption = None;
-    for (start, path) in &source.snapshots {
+    for (start, path) in snapshots {
         match read(path, *start) {
             Ok(image) => return Ok((*start, image)),
             Err(error @ StorageError::Corrupt { .. }) => {
@@ -193,7 +231,7 @@ fn newest(
         }
     }
 
-    let no_snapshot = || ConversionError::Usage(format!("{}: there is no snapshot here", source.path.display()));
+    let no_snapshot = || ConversionError::Usage(format!("{}: there is no snapshot here", dir.display()));
     Err(corruption.unwrap_or_else(no_snapshot))
 }
 
@@ -250,10 +288,9 @@ fn is_below_root(txn: &Txn<'_>) -> bool {
     }
 }
 
-/// Checks that the log has completed the tree, and returns the evidence. `walked` is the last transaction that the
-/// snapshot may hold parts of, if the snapshot says so. `is_snapshot_verified` says that the tree had the snapshot's
-/// digest there.
-fn check(tree: &Tree, progress: &Progress, walked: Option<Zxid>, is_snapshot_verified: bool) -> Result<String, String> {
+/// Checks that the log has completed the tree. `walked` is the last transaction that the snapshot may hold parts
+/// of, if the snapshot says so.
+fn check(tree: &Tree, progress: &Progress, walked: Option<Zxid>) -> Result<(), String> {
     let newest = walked.unwrap_or_default().max(tree.newest_write());
     let last = progress.last;
     if newest > last {
@@ -263,32 +300,35 @@ fn check(tree: &Tree, progress: &Progress, walked: Option<Zxid>, is_snapshot_ver
     }
     tree.is_whole()?;
 
-    let Some(digest) = progress.digest else {
-        return match progress.gap {
-            Some((last, next)) => Err(format!("the log has nothing between transactions {last} and {next}")),
-            None => Ok("ZooKeeper computed no digest to compare with".to_owned()),
-        };
+    match (progress.digest, progress.gap) {
+        (None, Some((last, next))) => Err(format!("the log has nothing between transactions {last} and {next}")),
+        // With the right digest, nothing can be missing: some servers skip numbers.
+        _ => Ok(()),
+    }
+}
+
+/// Returns the evidence that the tree is the leader's. An imported tree has a skew only after it has agreed with a
+/// digest in the log. The snapshot's own digest proves nothing, because a diverged server also writes one.
+fn compare_digests(tree: &Tree, progress: &Progress) -> Result<String, String> {
+    let here = tree.digest();
+    let digest = match progress.digest {
+        None => return Ok("ZooKeeper computed no digest to compare with".to_owned()),
+        Some(digest) if digest == here => return Ok(alone::same_digest(digest)),
+        Some(digest) => digest,
     };
 
-    // With the right digest, nothing can be missing: some servers skip numbers.
-    let here = tree.digest();
-    if digest == here {
-        return Ok(alone::same_digest(digest));
+    if tree.skew().is_some_and(|skew| skew.is_proven() || progress.gap.is_none()) {
+        return Ok(
+            "the tree has had the digests in the log, up to a create whose flags do not match its opcode, after \
+                   which ZooKeeper's are wrong"
+                .to_owned(),
+        );
     }
 
-    match tree.skew() {
-        Some(skew) if skew.is_proven() => Ok(format!(
-            "the tree has the digest {here}, as the server's had; its log has another one because a client sent a \
-             create whose flags do not match its opcode"
-        )),
-        Some(_) if is_snapshot_verified && progress.gap.is_none() => Ok(String::from(
-            "the tree had the digest of the snapshot, but whether it equals the leader's is unknown: the digests in \
-             the log have been off since then, as they are after a create whose flags do not match its opcode",
-        )),
-        _ => {
-            let describe = |(last, next)| format!("; the log has nothing between {last} and {next}");
-            let gap = progress.gap.map(describe).unwrap_or_default();
-            Err(format!("after transaction {last} the tree has the digest {here}, but ZooKeeper's had {digest}{gap}"))
-        }
-    }
+    let describe = |(last, next)| format!("; the log has nothing between {last} and {next}");
+    let gap = progress.gap.map(describe).unwrap_or_default();
+    Err(format!(
+        "after transaction {} the tree has the digest {here}, but ZooKeeper's had {digest}{gap}",
+        progress.last
+    ))
 }

@@ -266,7 +266,8 @@ impl<D: Disk, S> Resync<'_, D, S> {
         let end = tree.last_txn().min(self.replica.durable_upto());
         drop(tree);
         self.history.barrier().sync()?;
-        let recorded = fuzzy_range::record(&*snapshots.files, &snapshots.dir, end);
+        let recorded =
+            fuzzy_range::record_received(&*snapshots.files, &snapshots.dir, end, self.replica.may_have_skew());
         if let Err(error) = recorded.and_then(|()| self.history.epochs().set_incomplete(false)) {
             tracing::warn!("{error}; this server cannot be backed up or reverted until it has been restarted");
         }

@@ -403,11 +403,14 @@ fn a_tree_from_zookeepers_snapshot_may_begin_with_a_skew_unlike_one_from_corral(
         member.log = GroupCommit::new(start, BlockSize::MAX, Duration::ZERO);
         member.replica.loaded();
 
-        let mut new_leader = Message::about(PacketKind::NewLeader, Zxid::new(2, 0));
+        let new_leader = Message::about(PacketKind::NewLeader, Zxid::new(2, 0));
         if is_corral {
-            new_leader = new_leader.with_extension(Extension::FencesSessions, 1);
+            let digest = member.tree.digest();
+            member.on_message(link, new_leader.with_extension(Extension::TreeDigest, digest.0));
+            member.replica.verify(&mut member.tree, &mut member.log, member.now, link, start, digest);
+        } else {
+            member.on_message(link, new_leader);
         }
-        member.on_message(link, new_leader);
         member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
         assert!(member.replica.state().is_some());
         assert_eq!(member.tree.skew().is_none(), is_corral);
