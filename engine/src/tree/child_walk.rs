@@ -31,12 +31,19 @@ impl Seen {
 pub struct ChildWalk {
     parent: Seen,
     passed: Vec<Seen>,
+    is_oldest_first: bool,
 }
 
 impl ChildWalk {
     /// Begins with the newest child of `parent`.
     pub fn new(tree: &Tree, parent: NodeId) -> ChildWalk {
-        ChildWalk { parent: Seen::now(tree, parent), passed: Vec::new() }
+        ChildWalk { parent: Seen::now(tree, parent), passed: Vec::new(), is_oldest_first: false }
+    }
+
+    /// Begins with the oldest child, as a list for a client does. This walk also visits all children that are created
+    /// meanwhile, so it may not end while the node keeps getting new ones.
+    pub fn oldest_first(tree: &Tree, parent: NodeId) -> ChildWalk {
+        ChildWalk { is_oldest_first: true, ..ChildWalk::new(tree, parent) }
     }
 
     /// The next child and its name. `None` after the last one, and if the parent was deleted.
@@ -46,9 +53,11 @@ impl ChildWalk {
         }
 
         let next = match self.passed.last() {
+            Some(last) if self.is_oldest_first => tree.nodes.get(last.id).prev_sibling,
             Some(last) => tree.nodes.get(last.id).next_sibling,
-            None if self.parent.exists_in(tree) => tree.nodes.rare(self.parent.id).first_child,
-            None => NodeId::NONE,
+            None if !self.parent.exists_in(tree) => NodeId::NONE,
+            None if self.is_oldest_first => tree.nodes.rare(self.parent.id).last_child,
+            None => tree.nodes.rare(self.parent.id).first_child,
         };
         if next == NodeId::NONE {
             return None;

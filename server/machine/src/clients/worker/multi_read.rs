@@ -302,7 +302,7 @@ impl MultiRead {
                 (Ok(Response::Data(data, tree.stat(id))), data.map_or(0, <[u8]>::len))
             }
             (Ok(id), ReadKind::FilteredList(filter)) if filter != ListFilter::All => {
-                let cursor = Cursor::Filtered(ChildWalk::new(tree, id), filter);
+                let cursor = Cursor::Filtered(ChildWalk::oldest_first(tree, id), filter);
                 self.listing = Some(Listing { index, stat: tree.stat(id), count: 0, cursor });
                 return;
             }
