@@ -99,7 +99,7 @@ pub fn record(files: &dyn Files, dir: &Path, end: Zxid) -> Result<(), StorageErr
 pub fn record_received(files: &dyn Files, dir: &Path, end: Zxid, may_have_skew: bool) -> Result<(), StorageError> {
     let snapshots = super::list(dir)?;
     let Some((start, path)) = snapshots.first() else { return Ok(()) };
-    if end <= *start {
+    if end <= *start && !may_have_skew {
         return Ok(());
     }
 
@@ -115,12 +115,16 @@ pub(super) fn widen(path: &Path, header: &Header, footer: Footer) -> Result<Foot
         Ok(None) | Err(StorageError::Corrupt { .. }) => return Ok(footer),
         Err(error) => return Err(error),
     };
-    let Some(end) = file.optional(&key(header), parse_zxid)?.filter(|end| *end > footer.end) else { return Ok(footer) };
+    let Some(end) = file.optional(&key(header), parse_zxid)? else { return Ok(footer) };
 
-    // The digest in such a footer is that of the fuzzy image.
-    let may_have_skew = file.optional(SKEW, |_| Some(()))?.is_some();
-    let digest = if may_have_skew { None } else { Some(TreeDigest::default()) };
-    Ok(Footer { end, digest, ..footer })
+    if file.optional(SKEW, |_| Some(()))?.is_some() {
+        Ok(Footer { end: end.max(footer.end), digest: None, ..footer })
+    } else if end > footer.end {
+        // The digest in such a footer is that of the fuzzy image.
+        Ok(Footer { end, digest: Some(TreeDigest::default()), ..footer })
+    } else {
+        Ok(footer)
+    }
 }
 
 fn read_header(path: &Path) -> Result<Header, StorageError> {

@@ -4,7 +4,7 @@ use super::blocks::Blocks;
 use super::format::{BLOCK_BYTES, BLOCK_BYTES_MAX, BlockHeader, Compression, Kind};
 use super::received::ReceivedSnapshot;
 use super::writer::{SnapshotOptions, take, write_when_durable};
-use super::{file_name, list, reader, spare};
+use super::{file_name, fuzzy_range, list, reader, spare};
 use crate::disk::lease;
 use crate::error::StorageError;
 use crate::history::retention::take_snapshot;
@@ -374,4 +374,20 @@ fn a_purged_snapshot_is_overwritten_unless_it_has_a_reader_or_another_name() {
     let mut read = Vec::new();
     reader.read_to_end(&mut read).unwrap();
     assert!(read == expected && fs::read(&link).unwrap() == linked);
+}
+
+/// Regression: after a restart, a member took the skew of its leader for a divergence if the fuzzy range was empty.
+#[test]
+fn only_a_snapshot_that_is_recorded_so_may_begin_with_a_skew() {
+    for (end, may_have_skew) in [(5, true), (9, true), (5, false), (9, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = options(&dir, Compression::None);
+        let mut tree = Tree::new(1);
+        apply(&mut tree, 5, Txn::Error(-101));
+        let path = take(&options, &tree.into(), 0, &false.into()).unwrap().unwrap().path;
+
+        fuzzy_range::record_received(&*options.files, &options.dir, Zxid(end), may_have_skew).unwrap();
+        let (tree, summary) = reader::load(&path, 1, |_| ()).unwrap();
+        assert_eq!((tree.skew().is_some(), summary.footer.end), (may_have_skew, Zxid(end)));
+    }
 }

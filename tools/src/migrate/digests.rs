@@ -5,7 +5,8 @@
 //! busy leader may have no such transaction. The digests of `hash` then decide, because they are those of the trees
 //! themselves.
 //!
-//! **Invariant**: a server is cleared only by a comparison with another tree that is newer than its mismatches.
+//! **Invariant**: a server is cleared only by a comparison between a leader and its learner that is newer than its
+//! mismatches.
 
 use super::rules::{Finding, Severity};
 use super::server::{ServerView, TIMEOUT};
@@ -97,7 +98,8 @@ fn judge(server: &Evidence, all: &[Evidence]) -> Finding {
         let common = server.digests.iter().rfind(|(zxid, _)| other.digests.contains_key(zxid));
         let Some((zxid, digest)) = common else { continue };
         if other.digests[zxid] == *digest {
-            is_equal |= server.counted_at.is_some_and(|counted_at| *zxid >= counted_at);
+            let has_leader = (server.mode == "leader") != (other.mode == "leader");
+            is_equal |= has_leader && server.counted_at.is_some_and(|counted_at| *zxid >= counted_at);
         } else {
             differing.push(other.name.as_str());
         }
@@ -129,7 +131,7 @@ mod tests {
     fn verdict(has_agreed: bool, own: &[(i64, i64)], others: &[(i64, i64)]) -> (Severity, String) {
         let server = |name: &str, digests: &[(i64, i64)]| Evidence {
             name: name.to_owned(),
-            mode: "follower".to_owned(),
+            mode: if name == "a" { "follower" } else { "leader" }.to_owned(),
             mismatches: 3,
             counted_at: Some(200),
             has_agreed,
@@ -148,11 +150,14 @@ mod tests {
             mode: mode.to_owned(),
             mismatches: 3,
             has_agreed,
-            ..Evidence::default()
+            counted_at: Some(100),
+            digests: BTreeMap::from([(128, 1)]),
         };
         let judged = |all: &[Evidence]| judge(&all[0], all);
         assert!(judged(&[server("standalone", false)]).what.contains("it is unknown"));
         assert_eq!(judged(&[server("leader", false)]).weight, Severity::Blocks);
+        let alias = Evidence { name: "localhost".to_owned(), ..server("follower", false) };
+        assert_eq!(judged(&[server("follower", false), alias]).weight, Severity::Blocks);
         assert_eq!(judged(&[server("leader", false), server("follower", true)]).weight, Severity::Note);
     }
 

@@ -172,8 +172,15 @@ fn digests_that_are_wrong_since_before_the_newest_snapshot_need_an_older_one() {
     fs::write(old.join("version-2/snapshot.10000000c"), snapshot).unwrap();
     let refused = tool(&["import"], &old, &new);
     assert!(refused.expect_exit(1).contains("the tree has the digest 12809881777, but ZooKeeper's had"), "{refused:?}");
+    assert!(!refused.err.contains("--without-log"), "{refused:?}");
     assert!(!new.exists());
 
+    // The log ends with the snapshot's last transaction, a refused write, which has no digest.
+    let log = old.join("version-2/log.100000001");
+    fs::write(&log, edited(0..12, |entry| entry.digest = entry.digest.map(|digest| digest.exchange(0, 1)))).unwrap();
+    assert!(tool(&["import"], &old, &new).expect_exit(1).contains("but ZooKeeper's had"));
+
+    fs::write(&log, with_wrong_digests()).unwrap();
     fs::write(old.join("version-2/snapshot.100000000"), SNAPSHOT).unwrap();
     let imported = tool(&["import"], &old, &new);
     assert_eq!(imported.code, Some(0), "{imported:?}");

@@ -368,13 +368,6 @@ impl Watches {
         notified
     }
 
-    /// The connections that watch for the next change of this kind at `path`.
-    pub(super) fn one_shot_watchers(&self, kind: WatchKind, path: &str) -> SmallVec<[u32; 2]> {
-        let newest = self.find(path).and_then(|watched| self.watchers.get(self.watched[watched].first[kind as usize]));
-        let watchers = std::iter::successors(newest, |watcher| self.watchers.get(watcher.older_here));
-        watchers.filter(|watcher| watcher.modes & WatchMode::Once as u8 != 0).map(|watcher| watcher.slot).collect()
-    }
-
     /// Adds the connections with a recursive watch on an ancestor of `path`.
     fn add_recursive_watchers(&self, path: &str, notified: &mut SmallVec<[u32; 2]>) {
         let mut current = path;

@@ -81,7 +81,9 @@ impl Refusal {
             Refusal::TooManyIdentities => warn!("its connection has too many identities; use several connections"),
             Refusal::ReplyTooLong => warn!("the reply exceeds its limit; read fewer nodes at once"),
             Refusal::UnreadEvents => warn!("it does not read its watch events, so its connection is closed"),
-            Refusal::WithheldWatches => warn!("too many watches wait for its login, so some are lost; log in first"),
+            Refusal::WithheldWatches => {
+                warn!("too many watches wait for its login, so some miss their events; log in first")
+            }
         }
     }
 }

@@ -89,6 +89,27 @@ pub fn replay(
     Ok(())
 }
 
+/// The digest that the leader had after the transaction `zxid`. `None` if the logs do not show it, or cannot be read.
+pub(crate) fn digest_at(logs: &[(Zxid, PathBuf)], zxid: Zxid) -> Option<TreeDigest> {
+    // A refused write has no digest, so the transaction before it may be in the previous file.
+    let started = logs.partition_point(|(first, _)| *first <= zxid);
+    let logs = &logs[started.saturating_sub(2)..started];
+
+    let mut progress = Progress { last: Zxid::ZERO, digest: None, gap: None };
+    let mut newest: Option<(Zxid, Option<TreeDigest>)> = None;
+    let replayed = replay(logs, &mut progress, &mut |_| (), |entry| {
+        let at = entry.header.zxid;
+        if at <= zxid {
+            let unchanged = newest.filter(|(before, _)| before.next() == Some(at)).and_then(|(_, digest)| digest);
+            newest = Some((at, if matches!(entry.txn, Txn::Error(_)) { unchanged } else { entry.digest }));
+        }
+        Ok(())
+    });
+
+    replayed.ok()?;
+    newest.filter(|(at, _)| *at == zxid)?.1
+}
+
 /// The logs that may hold transactions after `last`. `logs` are all logs of the server, oldest first.
 pub fn needed_after(logs: &[(Zxid, PathBuf)], last: Zxid) -> &[(Zxid, PathBuf)] {
     let next = last.0.saturating_add(1);

@@ -151,7 +151,9 @@ fn import_from(
         if is_due { server.ensure_snapshot() } else { Ok(()) }
     };
 
+    let mut has_later_write = false;
     log::replay(&source.logs, &mut progress, warn, |entry| {
+        has_later_write |= !matches!(entry.txn, Txn::Error(_));
         if server.tree.is_fuzzy() && entry.header.zxid >= committed {
             server.tree.set_fuzzy(false);
         }
@@ -163,6 +165,11 @@ fn import_from(
         }
         Ok(())
     })?;
+
+    // The snapshot's own digest only shows that it was converted correctly, because a diverged server also writes one.
+    if !has_later_write {
+        progress.digest = log::digest_at(&source.logs, start).or(progress.digest);
+    }
 
     if beginning.as_ref().is_some_and(|beginning| beginning.is_missing(&server.tree, &progress)) {
         return Err(ImportError::NoBeginning { dir: source.path.clone() });
@@ -185,7 +192,15 @@ fn import_from(
     check(&server.tree, &progress, walked).map_err(incomplete)?;
     let mut evidence = match compare_digests(&server.tree, &progress) {
         Ok(evidence) => evidence,
-        Err(why) => return Ok(Attempt::Unverified(incomplete(why))),
+        Err(why) if progress.gap.is_some() => return Ok(Attempt::Unverified(incomplete(why))),
+        // The snapshot is as doubtful as the tree, so an import of it alone is no remedy.
+        Err(why) => {
+            let why = format!(
+                "{why}. If clients send creates with the container flag, let ZooKeeper log one write while it is \
+                 otherwise idle, and try again"
+            );
+            return Ok(Attempt::Unverified(ImportError::Incomplete { dir: source.path.clone(), why, snapshot: None }));
+        }
     };
 
     if beginning.is_some() {
@@ -307,8 +322,8 @@ fn check(tree: &Tree, progress: &Progress, walked: Option<Zxid>) -> Result<(), S
     }
 }
 
-/// Returns the evidence that the tree is the leader's. An imported tree has a skew only after it has agreed with a
-/// digest in the log. The snapshot's own digest proves nothing, because a diverged server also writes one.
+/// Returns the evidence that the tree is right. An imported tree has a skew only after it has agreed with a
+/// digest in the log.
 fn compare_digests(tree: &Tree, progress: &Progress) -> Result<String, String> {
     let here = tree.digest();
     let digest = match progress.digest {

@@ -221,7 +221,8 @@ impl Run {
         let client = &mut self.clients[number].1;
         let last = client.last_zxid;
 
-        // Our server withholds the one-shot watches on nodes that the client may not read, so leave those out.
+        // Our server withholds the events of one-shot watches on nodes that the client may not read, so leave those
+        // watches out.
         let mut hidden: Vec<&String> = packets.iter().flat_map(|packet| packet.lists.iter().flatten()).collect();
         hidden.retain(|path| client.may_not_read(path));
 

@@ -9,9 +9,7 @@ use super::Worker;
 use super::attribution::{Attribution, REPLY_HEADER_BYTES};
 use super::conn::{Conn, PendingRequest, Phase, RequestKind, UnsentReplies};
 use super::queue::ByteQueue;
-use super::withheld::Awaited;
 use crate::clients::delivery::{Delivery, Item};
-use crate::clients::watch::WatchKind;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
@@ -24,7 +22,7 @@ use crate::traffic::sampler::{Operation, shortened};
 use corral_engine::tree::ChangeRef;
 use corral_net::split_frames;
 use corral_proto::acl::perms;
-use corral_proto::{AclList, EventType, Jute, OpCode, ReplyHeader, WatcherEvent, Xid, Zxid};
+use corral_proto::{Jute, OpCode, ReplyHeader, WatcherEvent, Xid, Zxid};
 use std::time::Duration;
 
 /// An [`Item::Reply`] with its bytes.
@@ -192,27 +190,10 @@ impl Worker {
         self.conns.hang_up(slot);
     }
 
-    /// A restored watch on a missing node is set at once, so a protected node can appear before the client has logged
-    /// in.
-    fn withhold_creation(&mut self, change: ChangeRef<'_>) {
-        for slot in self.watches.one_shot_watchers(WatchKind::Data, change.path) {
-            let conn = &mut self.conns[slot];
-            let is_withheld =
-                conn.withheld.has_restored && !self.access.allows(&conn.identities, change.acl.list(), perms::READ);
-            if is_withheld && !conn.withheld.push(Awaited::Creation, change.path) {
-                self.conns.record_refusal(slot, Refusal::WithheldWatches);
-            }
-        }
-    }
-
     /// Passes a change to the long reads, and sends an event to each connection whose watch it fires.
     fn notify(&mut self, now: Duration, change: ChangeRef<'_>) {
         self.long_lists.on_change(change);
         self.long_reads.on_change(change);
-
-        if change.kind == EventType::NodeCreated && change.acl.list() != AclList::OPEN {
-            self.withhold_creation(change);
-        }
 
         let notified = self.watches.fire(change.kind, change.path);
         self.conns.stats_mut().record_notified(change.kind, notified.len());
@@ -225,6 +206,7 @@ impl Worker {
                 continue;
             }
 
+            conn.withheld.on_event(change.kind, change.path);
             let out = self.long_lists.events_of(slot).unwrap_or(&mut conn.out);
             let before = out.rest().len();
             out.put_frame(|out| {

@@ -116,10 +116,7 @@ impl Worker {
     ) -> Option<ControlFlow<()>> {
         let conn = &self.conns[slot];
         let request = Incoming::read(frame)?;
-        let is_ping = request.op == Some(OpCode::Ping)
-            && request.body().is_empty()
-            && conn.waiting.is_empty()
-            && conn.withheld.is_empty();
+        let is_ping = request.op == Some(OpCode::Ping) && request.body().is_empty() && conn.waiting.is_empty();
         // Writes that wait for capacity go first, and they are retried under the lock.
         let would_overtake = !is_ping && self.waits_to_write();
         if !matches!(conn.phase, Phase::Open(_)) || request.keeper_op().is_some() || would_overtake {
@@ -236,8 +233,6 @@ impl Worker {
     /// Answers a request that does not go to the replica.
     #[inline(always)]
     fn execute(&mut self, tree: &Tree, now: Duration, since: Duration, slot: u32, request: Incoming<'_>) {
-        self.release_withheld_watches(tree, slot);
-
         let Incoming { xid, op, .. } = request;
         match op {
             // Apache closes the connection without a reply if it cannot read the body of `sasl` or `auth`.
@@ -264,11 +259,11 @@ impl Worker {
         }
     }
 
-    /// Restores the withheld watches of a connection, as far as its client may read their nodes now.
+    /// Restores the withheld watches of a connection that has gained an identity.
     #[inline]
     fn release_withheld_watches(&mut self, tree: &Tree, slot: u32) {
         let conn = &self.conns[slot];
-        if !conn.withheld.is_due(tree) || !matches!(conn.phase, Phase::Open(_)) || self.is_holding() {
+        if !conn.withheld.is_due() || !matches!(conn.phase, Phase::Open(_)) || self.is_holding() {
             return;
         }
 
@@ -283,6 +278,7 @@ impl Worker {
             out,
             verdicts: BTreeMap::new(),
         });
+        self.slice.exhaust();
     }
 
     /// Answers a request with an error instead of executing it, and records the failure in the audit log.

@@ -5,9 +5,9 @@
 
 use super::queue::{ByteQueue, SpareBuffers};
 use super::slices::{LOOKUP_COST, SliceLimits};
-use super::withheld::{Awaited, Restorer, WithheldWatches};
+use super::withheld::{Awaited, Restored, Restorer, WithheldWatches};
 use crate::clients::watch::{WatchKind, Watches};
-use crate::options::MultiReadLimits;
+use crate::options::{MultiReadLimits, Scheme};
 use crate::requests::acl;
 use crate::requests::authorizer::Authorizer;
 use crate::requests::identity::Identities;
@@ -104,6 +104,12 @@ pub(super) fn answer(
                 }
             }
             results.map(Response::Multi)
+        }
+        // A withheld watch counts as set, even if a change that its client may not see has used it up.
+        Ok(Request::CheckWatches(path, what)) if withheld.has(path, what) => Ok(Response::Empty),
+        Ok(Request::RemoveWatches(path, what)) if withheld.remove(path, what) => {
+            watches.remove(slot, path, what);
+            Ok(Response::Empty)
         }
         Ok(request) => read(view, limits, watches, slot, request, &mut scratch),
         Err(error) => Err(error),
@@ -338,8 +344,8 @@ fn read_all<'a>(
 }
 
 /// Registers the watches that a client had on its former connection, and sends the events that it missed. Unlike
-/// Apache, this withholds the one-shot watches on nodes that the client may not read. Returns how many of those are
-/// lost.
+/// Apache, this withholds the events for nodes that the client may not read. Returns the number of watches whose events
+/// could not be withheld.
 fn set_watches(
     view: &View<'_>,
     watches: &mut Watches,
@@ -357,12 +363,14 @@ fn set_watches(
         (Awaited::Children(seen), request.child),
     ];
 
-    withheld.has_restored = true;
+    let is_anonymous = who.list().iter().all(|(scheme, _)| scheme == Scheme::Ip.name());
     let mut lost = 0;
     for (awaited, paths) in lists {
         for path in paths.iter() {
-            if !restorer.restore(awaited, path, false) && !withheld.push(awaited, path) {
-                lost += 1;
+            match restorer.restore(awaited, path) {
+                Restored::OnProtectedNode => lost += usize::from(!withheld.insert(awaited, path)),
+                Restored::OnMissingNode if is_anonymous => _ = withheld.insert(awaited, path),
+                Restored::OnMissingNode | Restored::Done => {}
             }
         }
     }

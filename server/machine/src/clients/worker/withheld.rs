@@ -1,11 +1,13 @@
-//! Restores the one-shot watches of a resumed session, and withholds those on nodes that its client may not read yet.
+//! Restores the one-shot watches of a resumed session, and withholds the events that its client may not see yet.
 //!
-//! Some libraries send setWatches on a new connection before their credentials. A watch on a protected node is then
-//! neither set nor fired. It waits with the zxid that its client had seen, and is restored when the connection gains an
-//! identity, or an ACL changes, so that the client may read the node.
+//! Some libraries send setWatches on a new connection before their credentials. A watch on a protected node is then set
+//! whether or not the node has changed, and is remembered with the zxid that its client had seen. When the connection
+//! gains an identity, each remembered watch is restored again, which finds the changes from before and after
+//! setWatches. A watch on a missing node is remembered, too, because a protected node may appear there.
 //!
-//! **Invariant**: what is withheld, charged or lost at the bound depends only on the requests, and on whether a node
-//! exists and is readable. `exists` reveals as much, so nothing discloses a change of such a node (CVE-2026-59739).
+//! **Invariants**: a watch is forgotten when its event is sent, so it fires once. What is set, charged or lost at the
+//! bound depends only on the requests, and on whether a node exists and is readable. `exists` reveals as much, so
+//! nothing discloses a change of a protected node (CVE-2026-59739).
 
 use super::queue::ByteQueue;
 use crate::budget::{Budget, BudgetState};
@@ -16,9 +18,13 @@ use crate::requests::identity::Identities;
 use corral_engine::Tree;
 use corral_engine::tree::NodeId;
 use corral_proto::acl::perms;
+use corral_proto::request::WatcherType;
 use corral_proto::{AclList, EventType, Jute, ReplyHeader, WatcherEvent, Xid, Zxid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// What a remembered watch takes beside its path, in a half-empty node of its map.
+const WATCH_BYTES: usize = 2 * size_of::<(Box<str>, Awaited)>();
 
 /// What a one-shot watch waits for.
 #[derive(Clone, Copy, Debug)]
@@ -31,56 +37,100 @@ pub(super) enum Awaited {
     Children(Zxid),
 }
 
-/// The withheld watches of one connection.
+impl Awaited {
+    fn kind(self) -> WatchKind {
+        if matches!(self, Awaited::Children(_)) { WatchKind::Child } else { WatchKind::Data }
+    }
+}
+
+/// What has become of a restored watch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Restored {
+    /// It has fired, or is set on a node that its client may read.
+    Done,
+    /// It is set on a node that its client may not read.
+    OnProtectedNode,
+    /// It waits for the creation of its node.
+    OnMissingNode,
+}
+
+/// The restored watches of one connection that wait for its login.
 #[derive(Debug)]
 pub(super) struct WithheldWatches {
-    watches: Vec<(Awaited, Box<str>)>,
+    /// By their [`WatchKind`], and then by their paths.
+    watches: [BTreeMap<Box<str>, Awaited>; 2],
     budget: Budget,
-    /// The [`Tree::acl_changes`] of the last check. `None` if the connection has gained an identity since.
-    checked_at: Option<u64>,
-    /// The client has sent setWatches.
-    pub(super) has_restored: bool,
+    /// The connection has gained an identity since the last [`WithheldWatches::release`].
+    is_due: bool,
 }
 
 impl WithheldWatches {
     pub(super) fn new(bytes_max: usize) -> WithheldWatches {
-        WithheldWatches { watches: Vec::new(), budget: Budget::new(bytes_max), checked_at: None, has_restored: false }
+        WithheldWatches { watches: Default::default(), budget: Budget::new(bytes_max), is_due: false }
     }
 
     #[inline]
-    pub(super) fn is_empty(&self) -> bool {
-        self.watches.is_empty()
-    }
-
-    /// Returns true if the client may have become able to read some of the nodes.
-    #[inline]
-    pub(super) fn is_due(&self, tree: &Tree) -> bool {
-        !self.is_empty() && self.checked_at != Some(tree.acl_changes())
+    pub(super) fn is_due(&self) -> bool {
+        self.is_due
     }
 
     pub(super) fn on_new_identity(&mut self) {
-        self.checked_at = None;
+        self.is_due = self.budget.held() > 0;
     }
 
-    /// Withholds a watch. Returns false if it is lost, because the bound is reached.
-    pub(super) fn push(&mut self, awaited: Awaited, path: &str) -> bool {
+    /// Remembers a watch. Returns false if the bound is reached.
+    pub(super) fn insert(&mut self, awaited: Awaited, path: &str) -> bool {
         if self.budget.is_full() {
             return false;
         }
 
-        self.budget.hold(charge(path));
-        self.watches.push((awaited, path.into()));
+        if self.watches[awaited.kind() as usize].insert(path.into(), awaited).is_none() {
+            self.budget.hold(WATCH_BYTES + path.len());
+        }
         true
     }
 
-    /// Restores the watches whose nodes the client may read now.
+    pub(super) fn has(&self, path: &str, what: WatcherType) -> bool {
+        one_shot_kinds(what).iter().any(|kind| self.watches[*kind as usize].contains_key(path))
+    }
+
+    /// Forgets the watches of this type. Returns false if there were none.
+    pub(super) fn remove(&mut self, path: &str, what: WatcherType) -> bool {
+        let before = self.budget.held();
+        for kind in one_shot_kinds(what) {
+            if self.watches[*kind as usize].remove(path).is_some() {
+                self.budget.release(WATCH_BYTES + path.len());
+            }
+        }
+        self.budget.held() < before
+    }
+
+    /// Forgets the watches whose event the client has got.
+    #[inline]
+    pub(super) fn on_event(&mut self, event: EventType, path: &str) {
+        if self.budget.held() == 0 {
+            return;
+        }
+
+        let what = match event {
+            EventType::NodeCreated | EventType::NodeDataChanged => WatcherType::Data,
+            EventType::NodeChildrenChanged => WatcherType::Children,
+            EventType::NodeDeleted => WatcherType::Any,
+        };
+        self.remove(path, what);
+    }
+
+    /// Restores the watches again, with the connection's new identities.
     pub(super) fn release(&mut self, restorer: &mut Restorer<'_>) {
-        self.checked_at = Some(restorer.tree.acl_changes());
-        for (awaited, path) in std::mem::take(&mut self.watches) {
-            if restorer.restore(awaited, &path, true) {
-                self.budget.release(charge(&path));
-            } else {
-                self.watches.push((awaited, path));
+        self.is_due = false;
+        for (watches, what) in self.watches.iter_mut().zip([WatcherType::Data, WatcherType::Children]) {
+            for (path, awaited) in std::mem::take(watches) {
+                restorer.watches.remove(restorer.slot, &path, what);
+                if restorer.restore(awaited, &path) == Restored::Done {
+                    self.budget.release(WATCH_BYTES + path.len());
+                } else {
+                    watches.insert(path, awaited);
+                }
             }
         }
     }
@@ -90,9 +140,13 @@ impl WithheldWatches {
     }
 }
 
-/// The list grows by doubling.
-fn charge(path: &str) -> usize {
-    2 * size_of::<(Awaited, Box<str>)>() + path.len()
+fn one_shot_kinds(what: WatcherType) -> &'static [WatchKind] {
+    match what {
+        WatcherType::Data => &[WatchKind::Data],
+        WatcherType::Children => &[WatchKind::Child],
+        WatcherType::Any => &[WatchKind::Data, WatchKind::Child],
+        WatcherType::Persistent | WatcherType::Recursive => &[],
+    }
 }
 
 /// Sets the watches of one connection, or sends the events that it has missed.
@@ -108,26 +162,28 @@ pub(super) struct Restorer<'a> {
 }
 
 impl Restorer<'_> {
-    /// Returns false, and has no effect, if the client may not read the node. The rules are those of Apache's
-    /// `DataTree.setWatches`. `has_existed` says that the node was there when the watch was withheld.
-    pub(super) fn restore(&mut self, awaited: Awaited, path: &str, has_existed: bool) -> bool {
+    /// For a node that the client may read, the rules are those of Apache's `DataTree.setWatches`.
+    pub(super) fn restore(&mut self, awaited: Awaited, path: &str) -> Restored {
         let id = self.tree.find(path);
-        if id.is_some_and(|id| !self.may_read(id)) {
-            return false;
+        let is_protected = id.is_some_and(|id| !self.may_read(id));
+        let missed = match (awaited, id.map(|id| self.tree.stat(id))) {
+            _ if is_protected => None,
+            (Awaited::Creation, stat) => stat.map(|_| EventType::NodeCreated),
+            (_, None) => Some(EventType::NodeDeleted),
+            (Awaited::Data(seen), Some(stat)) => (stat.mzxid > seen).then_some(EventType::NodeDataChanged),
+            (Awaited::Children(seen), Some(stat)) => (stat.pzxid > seen).then_some(EventType::NodeChildrenChanged),
+        };
+        if let Some(event) = missed {
+            self.notify(event, path);
+            return Restored::Done;
         }
 
-        match (awaited, id.map(|id| self.tree.stat(id))) {
-            (Awaited::Creation, None) if !has_existed => self.watches.add(WatchKind::Data, path, self.slot),
-            (Awaited::Creation, _) => self.notify(EventType::NodeCreated, path),
-            (_, None) => self.notify(EventType::NodeDeleted, path),
-            (Awaited::Data(seen), Some(stat)) if stat.mzxid > seen => self.notify(EventType::NodeDataChanged, path),
-            (Awaited::Data(_), _) => self.watches.add(WatchKind::Data, path, self.slot),
-            (Awaited::Children(seen), Some(stat)) if stat.pzxid > seen => {
-                self.notify(EventType::NodeChildrenChanged, path);
-            }
-            (Awaited::Children(_), _) => self.watches.add(WatchKind::Child, path, self.slot),
+        self.watches.add(awaited.kind(), path, self.slot);
+        match id {
+            None => Restored::OnMissingNode,
+            Some(_) if is_protected => Restored::OnProtectedNode,
+            Some(_) => Restored::Done,
         }
-        true
     }
 
     fn may_read(&mut self, id: NodeId) -> bool {

@@ -330,7 +330,7 @@ fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity()
 }
 
 #[test]
-fn a_withheld_watch_on_an_unchanged_node_is_set_when_its_client_may_read_that() {
+fn a_withheld_watch_fires_once_as_soon_as_its_client_may_read_the_node() {
     let acl = list_of_u(perms::WRITE | perms::ADMIN);
     for logs_in in [true, false] {
         let mut rig = Rig::new();
@@ -338,16 +338,39 @@ fn a_withheld_watch_on_an_unchanged_node_is_set_when_its_client_may_read_that() 
         rig.elsewhere(secret("/a", &acl));
         restore_watches(&mut rig, client);
 
-        if !logs_in {
+        if logs_in {
+            rig.request(client, -4, auth("u:p"));
+            assert_eq!(rig.received(client), ["-4: ok @0"]);
+        } else {
             rig.elsewhere(Request::SetAcl(SetAclRequest { path: "/a", acl: AclList::OPEN, version: -1 }));
         }
-        rig.request(client, -2, if logs_in { auth("u:p") } else { Request::Ping });
-        assert_eq!(rig.received(client).len(), 1);
 
         rig.elsewhere(set("/a"));
         rig.hand_over();
         assert_eq!(rig.received(client), [format!("NodeDataChanged /a @{}", rig.zxid)]);
+        rig.request(client, -4, auth("v:p"));
+        assert_eq!(rig.received(client), ["-4: ok @0"]);
     }
+}
+
+#[test]
+fn nothing_is_sent_for_a_removed_watch_or_for_a_protected_node_that_has_come_and_gone() {
+    let acl = list_of_u(perms::WRITE);
+    let mut rig = Rig::new();
+    let client = rig.connect();
+    rig.elsewhere(secret("/a", &acl));
+    restore_watches(&mut rig, client);
+    for request in [set("/a"), secret("/b", &acl), delete("/b")] {
+        rig.elsewhere(request);
+    }
+
+    rig.request(client, 1, Request::RemoveWatches("/a", WatcherType::Data));
+    rig.request(client, -4, auth("u:p"));
+    assert_eq!(rig.received(client), ["1: ok @4", "-4: ok @0"]);
+
+    rig.elsewhere(secret("/b", &acl));
+    rig.hand_over();
+    assert_eq!(rig.received(client), ["NodeCreated /b @5"]);
 }
 
 /// Regression: the bound, and checkWatches, told a client whether a node that it may not read had changed.
@@ -359,10 +382,12 @@ fn a_client_cannot_tell_whether_the_node_of_a_withheld_watch_has_changed() {
         rig.elsewhere(secret("/a", &list_of_u(perms::WRITE)));
         rig.elsewhere(set(if has_changed { "/a" } else { "/" }));
         restore_watches(&mut rig, client);
+        let watch_count = rig.worker.watches().len();
+        rig.elsewhere(set(if has_changed { "/a" } else { "/" }));
 
         rig.request(client, 1, Request::CheckWatches("/a", WatcherType::Data));
         let withheld = rig.worker.held().find(|budget| budget.what == "withheld_watches");
-        (rig.received(client), withheld, rig.worker.watches().len())
+        (rig.received(client), withheld, watch_count)
     };
     assert_eq!(observe(true), observe(false));
 }
@@ -370,17 +395,15 @@ fn a_client_cannot_tell_whether_the_node_of_a_withheld_watch_has_changed() {
 #[test]
 fn withheld_watches_are_bounded_and_their_loss_is_counted() {
     let mut rig = Rig::new();
-    rig.worker.options.bounds.events = 1000;
+    rig.worker.options.bounds.events = 100;
     let client = rig.connect();
     let acl = list_of_u(perms::WRITE | perms::CREATE);
     rig.elsewhere(secret("/a", &acl));
     change_secrets(&mut rig, &acl);
-    for _ in 0..100 {
-        restore_watches(&mut rig, client);
-    }
+    restore_watches(&mut rig, client);
 
     let withheld = rig.worker.held().find(|budget| budget.what == "withheld_watches").unwrap();
-    assert!((1000..1200).contains(&withheld.bytes), "{withheld:?}");
-    assert!(rig.worker.counters().refusals.count(Refusal::WithheldWatches) > 90);
+    assert!((100..200).contains(&withheld.bytes), "{withheld:?}");
+    assert_eq!(rig.worker.counters().refusals.count(Refusal::WithheldWatches), 1);
     assert!(!rig.is_closing(client), "it would restore them again in the same order");
 }
