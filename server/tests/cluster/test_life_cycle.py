@@ -199,7 +199,9 @@ class Guide(UnderWrites):
 
     def test_takeover_and_revert(self):
         release = self.release
-        release.apply(3, chart=ZOOKEEPER)
+        # Without a hook, a ZooKeeper pod can vanish while the service still routes to it. As the guide warns, the client then waits for
+        # its connection timeout, whichever server replaces the pod.
+        release.apply(3, {"lifecycleHooks.preStop.exec.command": ["sleep", "3"]}, chart=ZOOKEEPER)
         self.start_writer()
 
         # ZooKeeper's elections take longer than Corral's.

@@ -5,6 +5,7 @@ replicaCount: 1
 minServerId: 1
 zooServers: ""
 commonLabels: {}
+lifecycleHooks: {}
 service: {headless: {servicenameOverride: ""}}
 # The whole name of the headless service.
 serviceName: ""

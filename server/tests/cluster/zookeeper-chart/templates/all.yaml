@@ -53,6 +53,9 @@ spec:
           ports: [{name: client, containerPort: 2181}]
           # Bitnami's check needs no quorum.
           readinessProbe: {tcpSocket: {port: client}, periodSeconds: 1}
+          {{- with .Values.lifecycleHooks }}
+          lifecycle: {{ toJson . }}
+          {{- end }}
           volumeMounts:
             - {name: data, mountPath: /bitnami/zookeeper}
             {{- with .Values.dataLogDir }}
