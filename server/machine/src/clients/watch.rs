@@ -368,6 +368,20 @@ impl Watches {
         notified
     }
 
+    /// The connections with a one-shot data watch on `path`.
+    pub fn one_shot_watchers(&self, path: &str) -> SmallVec<[u32; 2]> {
+        let mut slots = SmallVec::new();
+        let mut at = self.find(path).map_or(NONE, |watched| self.watched[watched].first[WatchKind::Data as usize]);
+        while at != NONE {
+            let Watcher { slot, older_here, modes, .. } = self.watchers[at];
+            if modes & WatchMode::Once as u8 != 0 {
+                slots.push(slot);
+            }
+            at = older_here;
+        }
+        slots
+    }
+
     /// Adds the connections with a recursive watch on an ancestor of `path`.
     fn add_recursive_watchers(&self, path: &str, notified: &mut SmallVec<[u32; 2]>) {
         let mut current = path;

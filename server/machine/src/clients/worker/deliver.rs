@@ -9,6 +9,7 @@ use super::Worker;
 use super::attribution::{Attribution, REPLY_HEADER_BYTES};
 use super::conn::{Conn, PendingRequest, Phase, RequestKind, UnsentReplies};
 use super::queue::ByteQueue;
+use super::withheld::Awaited;
 use crate::clients::delivery::{Delivery, Item};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
@@ -22,7 +23,7 @@ use crate::traffic::sampler::{Operation, shortened};
 use corral_engine::tree::ChangeRef;
 use corral_net::split_frames;
 use corral_proto::acl::perms;
-use corral_proto::{Jute, OpCode, ReplyHeader, WatcherEvent, Xid, Zxid};
+use corral_proto::{AclList, EventType, Jute, OpCode, ReplyHeader, WatcherEvent, Xid, Zxid};
 use std::time::Duration;
 
 /// An [`Item::Reply`] with its bytes.
@@ -190,10 +191,27 @@ impl Worker {
         self.conns.hang_up(slot);
     }
 
+    /// Remembers the restored watches that the creation of a protected node is about to use up.
+    fn withhold_creation(&mut self, change: ChangeRef<'_>) {
+        for slot in self.watches.one_shot_watchers(change.path) {
+            let conn = &mut self.conns[slot];
+            if !conn.withheld.awaits_creations || self.access.allows(&conn.identities, change.acl.list(), perms::READ) {
+                continue;
+            }
+
+            if !conn.withheld.insert(Awaited::Creation, change.path) {
+                self.conns.record_refusal(slot, Refusal::WithheldWatches);
+            }
+        }
+    }
+
     /// Passes a change to the long reads, and sends an event to each connection whose watch it fires.
     fn notify(&mut self, now: Duration, change: ChangeRef<'_>) {
         self.long_lists.on_change(change);
         self.long_reads.on_change(change);
+        if change.kind == EventType::NodeCreated && change.acl.list() != AclList::OPEN {
+            self.withhold_creation(change);
+        }
 
         let notified = self.watches.fire(change.kind, change.path);
         self.conns.stats_mut().record_notified(change.kind, notified.len());

@@ -7,7 +7,7 @@ use super::queue::{ByteQueue, SpareBuffers};
 use super::slices::{LOOKUP_COST, SliceLimits};
 use super::withheld::{Awaited, Restored, Restorer, WithheldWatches};
 use crate::clients::watch::{WatchKind, Watches};
-use crate::options::{MultiReadLimits, Scheme};
+use crate::options::MultiReadLimits;
 use crate::requests::acl;
 use crate::requests::authorizer::Authorizer;
 use crate::requests::identity::Identities;
@@ -363,14 +363,13 @@ fn set_watches(
         (Awaited::Children(seen), request.child),
     ];
 
-    let is_anonymous = who.list().iter().all(|(scheme, _)| scheme == Scheme::Ip.name());
     let mut lost = 0;
     for (awaited, paths) in lists {
         for path in paths.iter() {
             match restorer.restore(awaited, path) {
                 Restored::OnProtectedNode => lost += usize::from(!withheld.insert(awaited, path)),
-                Restored::OnMissingNode if is_anonymous => _ = withheld.insert(awaited, path),
-                Restored::OnMissingNode | Restored::Done => {}
+                Restored::OnMissingNode => withheld.awaits_creations = true,
+                Restored::Done => {}
             }
         }
     }

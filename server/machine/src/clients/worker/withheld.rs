@@ -3,7 +3,8 @@
 //! Some libraries send setWatches on a new connection before their credentials. A watch on a protected node is then set
 //! whether or not the node has changed, and is remembered with the zxid that its client had seen. When the connection
 //! gains an identity, each remembered watch is restored again, which finds the changes from before and after
-//! setWatches. A watch on a missing node is remembered, too, because a protected node may appear there.
+//! setWatches. A watch on a missing node is remembered only when a protected node appears there, so that it usually
+//! costs no more than any other watch.
 //!
 //! **Invariants**: a watch is forgotten when its event is sent, so it fires once. What is set, charged or lost at the
 //! bound depends only on the requests, and on whether a node exists and is readable. `exists` reveals as much, so
@@ -62,11 +63,18 @@ pub(super) struct WithheldWatches {
     budget: Budget,
     /// The connection has gained an identity since the last [`WithheldWatches::release`].
     is_due: bool,
+    /// The connection has restored a watch on a missing node. Which ones is not recorded.
+    pub(super) awaits_creations: bool,
 }
 
 impl WithheldWatches {
     pub(super) fn new(bytes_max: usize) -> WithheldWatches {
-        WithheldWatches { watches: Default::default(), budget: Budget::new(bytes_max), is_due: false }
+        WithheldWatches {
+            watches: Default::default(),
+            budget: Budget::new(bytes_max),
+            is_due: false,
+            awaits_creations: false,
+        }
     }
 
     #[inline]
