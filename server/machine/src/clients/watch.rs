@@ -64,6 +64,8 @@ pub enum WatchMode {
 }
 
 const EVERY: u8 = WatchMode::Once as u8 | WatchMode::Persistent as u8 | WatchMode::Recursive as u8;
+/// Marks a one-shot watch that was restored on a missing node. It is no mode, and is cleared with [`WatchMode::Once`].
+const RESTORED: u8 = 8;
 
 /// Index of a [`Watched`] or a [`Watcher`] in its slab.
 type Number = u32;
@@ -200,6 +202,12 @@ impl Watches {
         self.put(kind, WatchMode::Once, path, slot);
     }
 
+    /// Connection `slot` restores a watch for the creation of `path`. See [`Watches::restored_watchers`].
+    pub fn add_restored(&mut self, path: &str, slot: u32) {
+        let number = self.put(WatchKind::Data, WatchMode::Once, path, slot);
+        self.watchers[number].modes |= RESTORED;
+    }
+
     /// Connection `slot` watches for every change of `path` and of its list of children.
     pub fn add_persistent(&mut self, path: &str, slot: u32) {
         if mutation::is_on(Mutation::PersistentWatchesFireOnce) {
@@ -215,7 +223,7 @@ impl Watches {
         self.put(WatchKind::Data, WatchMode::Recursive, path, slot);
     }
 
-    fn put(&mut self, kind: WatchKind, mode: WatchMode, path: &str, slot: u32) {
+    fn put(&mut self, kind: WatchKind, mode: WatchMode, path: &str, slot: u32) -> Number {
         let watched = match self.find(path) {
             Some(watched) => watched,
             None => self.insert_path(path),
@@ -228,7 +236,8 @@ impl Watches {
         let before = self.watchers[number].modes;
         let after = before | mode as u8;
         self.watchers[number].modes = after;
-        self.count_change(slot, watched, before, after);
+        self.count_change(slot, watched, before & EVERY, after & EVERY);
+        number
     }
 
     /// Inserts a watcher without modes at the head of the lists of its path and of its connection.
@@ -368,13 +377,13 @@ impl Watches {
         notified
     }
 
-    /// The connections with a one-shot data watch on `path`.
-    pub fn one_shot_watchers(&self, path: &str) -> SmallVec<[u32; 2]> {
+    /// The connections that have restored a watch for the creation of `path`.
+    pub fn restored_watchers(&self, path: &str) -> SmallVec<[u32; 2]> {
         let mut slots = SmallVec::new();
         let mut at = self.find(path).map_or(NONE, |watched| self.watched[watched].first[WatchKind::Data as usize]);
         while at != NONE {
             let Watcher { slot, older_here, modes, .. } = self.watchers[at];
-            if modes & WatchMode::Once as u8 != 0 {
+            if modes & RESTORED != 0 {
                 slots.push(slot);
             }
             at = older_here;
@@ -417,10 +426,11 @@ impl Watches {
     /// Takes `modes` from a watcher, and removes it if none is left.
     fn clear(&mut self, number: Number, modes: u8) {
         let Watcher { slot, watched, modes: before, .. } = self.watchers[number];
-        let after = before & !modes;
+        let mark = if modes & WatchMode::Once as u8 == 0 { 0 } else { RESTORED };
+        let after = before & !(modes | mark);
         self.watchers[number].modes = after;
 
-        self.count_change(slot, watched, before, after);
+        self.count_change(slot, watched, before & EVERY, after & EVERY);
         if after == 0 {
             self.unlink(number);
         }

@@ -193,9 +193,9 @@ impl Worker {
 
     /// Remembers the restored watches that the creation of a protected node is about to use up.
     fn withhold_creation(&mut self, change: ChangeRef<'_>) {
-        for slot in self.watches.one_shot_watchers(change.path) {
+        for slot in self.watches.restored_watchers(change.path) {
             let conn = &mut self.conns[slot];
-            if !conn.withheld.awaits_creations || self.access.allows(&conn.identities, change.acl.list(), perms::READ) {
+            if self.access.allows(&conn.identities, change.acl.list(), perms::READ) {
                 continue;
             }
 

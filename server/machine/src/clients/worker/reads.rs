@@ -366,10 +366,8 @@ fn set_watches(
     let mut lost = 0;
     for (awaited, paths) in lists {
         for path in paths.iter() {
-            match restorer.restore(awaited, path) {
-                Restored::OnProtectedNode => lost += usize::from(!withheld.insert(awaited, path)),
-                Restored::OnMissingNode => withheld.awaits_creations = true,
-                Restored::Done => {}
+            if restorer.restore(awaited, path) == Restored::OnProtectedNode && !withheld.insert(awaited, path) {
+                lost += 1;
             }
         }
     }

@@ -7,8 +7,9 @@
 //! costs no more than any other watch.
 //!
 //! **Invariants**: a watch is forgotten when its event is sent, so it fires once. What is set, charged or lost at the
-//! bound depends only on the requests, and on whether a node exists and is readable. `exists` reveals as much, so
-//! nothing discloses a change of a protected node (CVE-2026-59739).
+//! bound depends only on the requests, on whether a node exists and is readable, and on whether a watched node was
+//! created. `exists` and checkWatches reveal as much, so nothing discloses a change of a protected node
+//! (CVE-2026-59739).
 
 use super::queue::ByteQueue;
 use crate::budget::{Budget, BudgetState};
@@ -47,12 +48,10 @@ impl Awaited {
 /// What has become of a restored watch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Restored {
-    /// It has fired, or is set on a node that its client may read.
+    /// It has fired, or is set on a node that is missing or that its client may read.
     Done,
     /// It is set on a node that its client may not read.
     OnProtectedNode,
-    /// It waits for the creation of its node.
-    OnMissingNode,
 }
 
 /// The restored watches of one connection that wait for its login.
@@ -63,18 +62,11 @@ pub(super) struct WithheldWatches {
     budget: Budget,
     /// The connection has gained an identity since the last [`WithheldWatches::release`].
     is_due: bool,
-    /// The connection has restored a watch on a missing node. Which ones is not recorded.
-    pub(super) awaits_creations: bool,
 }
 
 impl WithheldWatches {
     pub(super) fn new(bytes_max: usize) -> WithheldWatches {
-        WithheldWatches {
-            watches: Default::default(),
-            budget: Budget::new(bytes_max),
-            is_due: false,
-            awaits_creations: false,
-        }
+        WithheldWatches { watches: Default::default(), budget: Budget::new(bytes_max), is_due: false }
     }
 
     #[inline]
@@ -86,15 +78,18 @@ impl WithheldWatches {
         self.is_due = self.budget.held() > 0;
     }
 
-    /// Remembers a watch. Returns false if the bound is reached.
+    /// Remembers a watch, unless an earlier one of its kind waits on that path. Returns false if the bound is reached.
     pub(super) fn insert(&mut self, awaited: Awaited, path: &str) -> bool {
+        let watches = &mut self.watches[awaited.kind() as usize];
+        if watches.contains_key(path) {
+            return true;
+        }
         if self.budget.is_full() {
             return false;
         }
 
-        if self.watches[awaited.kind() as usize].insert(path.into(), awaited).is_none() {
-            self.budget.hold(WATCH_BYTES + path.len());
-        }
+        watches.insert(path.into(), awaited);
+        self.budget.hold(WATCH_BYTES + path.len());
         true
     }
 
@@ -186,12 +181,11 @@ impl Restorer<'_> {
             return Restored::Done;
         }
 
-        self.watches.add(awaited.kind(), path, self.slot);
         match id {
-            None => Restored::OnMissingNode,
-            Some(_) if is_protected => Restored::OnProtectedNode,
-            Some(_) => Restored::Done,
+            Some(_) => self.watches.add(awaited.kind(), path, self.slot),
+            None => self.watches.add_restored(path, self.slot),
         }
+        if is_protected { Restored::OnProtectedNode } else { Restored::Done }
     }
 
     fn may_read(&mut self, id: NodeId) -> bool {

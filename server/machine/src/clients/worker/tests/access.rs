@@ -375,13 +375,14 @@ fn nothing_is_sent_for_a_removed_watch_or_for_a_protected_node_that_has_come_and
 
 /// Regression: each restored watch on a missing node was remembered, which doubled its memory.
 #[test]
-fn a_creation_is_withheld_only_when_it_uses_up_a_one_shot_watch() {
+fn a_creation_is_withheld_only_when_it_uses_up_a_restored_watch() {
     let acl = list_of_u(perms::WRITE);
     let mut rig = Rig::new();
     let client = rig.connect();
     rig.elsewhere(create("/a"));
     restore_watches(&mut rig, client);
     rig.request(client, 1, Request::AddWatch("/c", AddWatchMode::Persistent));
+    rig.request(client, 2, Request::Exists(PathWatch { path: "/c", watch: true }));
     rig.elsewhere(secret("/c", &acl));
     rig.hand_over();
     assert!(rig.worker.held().all(|budget| budget.what != "withheld_watches" || budget.bytes == 0));
@@ -389,7 +390,7 @@ fn a_creation_is_withheld_only_when_it_uses_up_a_one_shot_watch() {
     rig.elsewhere(secret("/b", &acl));
     rig.hand_over();
     rig.request(client, -4, auth("u:p"));
-    assert_eq!(rig.received(client), ["1: ok @1", "-4: ok @0", "NodeCreated /b @-1"]);
+    assert_eq!(rig.received(client), ["1: ok @1", "2: NoNode @1", "-4: ok @0", "NodeCreated /b @-1"]);
 }
 
 /// Regression: the bound, and checkWatches, told a client whether a node that it may not read had changed.
