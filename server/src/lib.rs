@@ -43,8 +43,13 @@
 //! - `container`: the container image's entry point and health checks.
 
 pub use corral_machine::options;
+
+// Only other people's programs use these paths.
 #[doc(hidden)]
-pub use corral_machine::{budget, clients, coverage, machine, mutation, replica, requests, stages, traffic, transfer};
+pub use corral_machine::{
+    budget, clients, coverage, event_loop as machine, mutation, replica, requests, stages, streaming as transfer,
+    traffic,
+};
 
 #[doc(hidden)]
 pub mod cgroup;
@@ -55,13 +60,6 @@ mod settings;
 pub mod membership_store;
 
 pub mod config;
-
-/// The former paths of [`corral_zab`] and `transfer`.
-#[doc(hidden)]
-pub mod consensus {
-    pub use crate::transfer;
-    pub use corral_zab::*;
-}
 
 #[doc(hidden)]
 pub mod admin;

@@ -1,11 +1,10 @@
-//! Memory budgets: how many bytes the server holds for a client, a learner or another core, and the upper
-//! bound.
+//! Memory budgets: how many bytes are charged for a client, a learner or another core, and the upper bound.
 //!
-//! A budget counts the memory that is *held*: a slice counts the whole buffer that it keeps alive, not only
-//! its own length. The owner of a budget decides what happens at the bound: it makes the other side wait, or
-//! disconnects it. One more item may always exceed the bound, so an item of any size can pass.
+//! A slice is *charged* for the whole buffer that it keeps alive, not only for its own length. The owner of a budget
+//! decides what happens at the bound: it makes the other side wait, or disconnects it. One more item may always exceed
+//! the bound, so an item of any size can pass.
 //!
-//! **Invariant**: no more bytes are released than are held.
+//! **Invariant**: no more bytes are uncharged than are charged.
 
 use crate::mutation::{self, Mutation};
 use std::sync::Arc;
@@ -128,14 +127,14 @@ pub struct Shape {
 pub struct BudgetState {
     /// What the bytes are for.
     pub what: &'static str,
-    /// Bytes held.
+    /// Bytes charged.
     pub bytes: usize,
     /// The bound in bytes. The last item may exceed it.
     pub max: usize,
 }
 
 impl BudgetState {
-    /// Returns true if more bytes are held than the bound allows.
+    /// Returns true if more bytes are charged than the bound allows.
     pub fn is_exceeded(&self) -> bool {
         reaches(self.bytes, self.max + 1)
     }
@@ -145,33 +144,33 @@ fn reaches(bytes: usize, bound: usize) -> bool {
     bytes >= bound && !mutation::is_on(Mutation::BoundsAreIgnored)
 }
 
-/// Counts held bytes against an upper bound.
+/// Counts charged bytes against an upper bound.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    held: usize,
+    charged: usize,
     max: usize,
 }
 
 impl Budget {
     /// An empty budget with a bound of `max` bytes.
     pub const fn new(max: usize) -> Budget {
-        Budget { held: 0, max }
+        Budget { charged: 0, max }
     }
 
-    /// Adds `bytes` to the held bytes.
-    pub fn hold(&mut self, bytes: usize) {
-        self.held += bytes;
+    /// Charges `bytes`, even beyond the bound.
+    pub fn charge(&mut self, bytes: usize) {
+        self.charged += bytes;
     }
 
-    /// Releases `bytes`. Panics if fewer are held.
-    pub fn release(&mut self, bytes: usize) {
-        assert!(bytes <= self.held, "cannot release {bytes} bytes, only {} are held", self.held);
-        self.held -= bytes;
+    /// Takes back the charge for `bytes`. Panics if fewer are charged.
+    pub fn uncharge(&mut self, bytes: usize) {
+        assert!(bytes <= self.charged, "cannot uncharge {bytes} bytes, only {} are charged", self.charged);
+        self.charged -= bytes;
     }
 
     /// The state of this budget, labelled `what`.
     pub fn of(&self, what: &'static str) -> BudgetState {
-        BudgetState { what, bytes: self.held, max: self.max }
+        BudgetState { what, bytes: self.charged, max: self.max }
     }
 
     /// The bound in bytes.
@@ -179,19 +178,19 @@ impl Budget {
         self.max
     }
 
-    /// Bytes held now.
-    pub fn held(&self) -> usize {
-        self.held
+    /// Bytes charged now.
+    pub fn charged(&self) -> usize {
+        self.charged
     }
 
     /// Returns true if the bound is reached. The owner should accept nothing more.
     pub fn is_full(&self) -> bool {
-        reaches(self.held, self.max)
+        reaches(self.charged, self.max)
     }
 
-    /// Returns true if more bytes are held than the bound allows.
+    /// Returns true if more bytes are charged than the bound allows.
     pub fn is_exceeded(&self) -> bool {
-        reaches(self.held, self.max + 1)
+        reaches(self.charged, self.max + 1)
     }
 }
 
@@ -203,13 +202,13 @@ pub struct LargeRequests {
     /// Requests with more bytes than this are large.
     threshold: usize,
     max: usize,
-    held: Arc<AtomicUsize>,
+    charged: Arc<AtomicUsize>,
 }
 
 impl LargeRequests {
     /// A request with more than `threshold` bytes is large. All large ones together may have `max` bytes.
     pub fn new(threshold: usize, max: usize) -> LargeRequests {
-        LargeRequests { threshold, max, held: Arc::default() }
+        LargeRequests { threshold, max, charged: Arc::default() }
     }
 
     /// No request is large.
@@ -219,21 +218,21 @@ impl LargeRequests {
 
     /// Returns true if a request of this size may be accepted.
     pub fn has_capacity(&self, bytes: usize) -> bool {
-        bytes <= self.threshold || self.held.load(Ordering::Relaxed) + bytes <= self.max
+        bytes <= self.threshold || self.charged.load(Ordering::Relaxed) + bytes <= self.max
     }
 
     /// Counts a request that was accepted.
-    pub fn hold(&self, bytes: usize) {
+    pub fn charge(&self, bytes: usize) {
         if bytes > self.threshold {
-            self.held.fetch_add(bytes, Ordering::Relaxed);
+            self.charged.fetch_add(bytes, Ordering::Relaxed);
         }
     }
 
     /// Counts a request no longer, because it was answered or its client is gone.
-    pub fn release(&self, bytes: usize) {
+    pub fn uncharge(&self, bytes: usize) {
         if bytes > self.threshold {
-            let before = self.held.fetch_sub(bytes, Ordering::Relaxed);
-            assert!(bytes <= before, "cannot release {bytes} bytes, only {before} are held");
+            let before = self.charged.fetch_sub(bytes, Ordering::Relaxed);
+            assert!(bytes <= before, "cannot uncharge {bytes} bytes, only {before} are charged");
         }
     }
 }
@@ -259,36 +258,36 @@ mod tests {
     #[test]
     fn one_item_may_exceed_the_bound() {
         let mut budget = Budget::new(10);
-        budget.hold(9);
+        budget.charge(9);
         assert!(!budget.is_full());
-        budget.hold(100);
+        budget.charge(100);
         assert!(budget.is_full());
         assert!(budget.is_exceeded());
-        budget.release(99);
-        assert_eq!((budget.held(), budget.is_full(), budget.is_exceeded()), (10, true, false));
+        budget.uncharge(99);
+        assert_eq!((budget.charged(), budget.is_full(), budget.is_exceeded()), (10, true, false));
     }
 
     #[test]
     fn only_large_requests_are_counted_and_all_cores_share_the_count() {
         let one = LargeRequests::new(10, 30);
         let other = LargeRequests::none();
-        one.hold(10);
+        one.charge(10);
         assert!(one.has_capacity(30));
         assert!(!one.has_capacity(31));
-        one.clone().hold(20);
+        one.clone().charge(20);
         assert!(one.has_capacity(10));
         assert!(!one.has_capacity(11));
-        one.release(10);
-        one.release(20);
+        one.uncharge(10);
+        one.uncharge(20);
         assert!(one.has_capacity(30));
         assert!(other.has_capacity(usize::MAX));
     }
 
     #[test]
-    #[should_panic(expected = "cannot release 2 bytes, only 1 are held")]
-    fn bytes_cannot_be_released_twice() {
+    #[should_panic(expected = "cannot uncharge 2 bytes, only 1 are charged")]
+    fn bytes_cannot_be_uncharged_twice() {
         let mut budget = Budget::new(10);
-        budget.hold(1);
-        budget.release(2);
+        budget.charge(1);
+        budget.uncharge(2);
     }
 }

@@ -29,7 +29,7 @@ corral_engine::probes! {
     DigestDiffersAfterSync,
     /// A member has learned that its tree is wrong, and has stopped being a candidate.
     TreeDiverged,
-    /// A snapshot transfer has broken off, and the member has restored its own tree again.
+    /// The stream of a snapshot has broken off, and the member has restored its own tree again.
     TreeReloaded,
     /// A write of a client of `core-0` has waited for admission.
     WriteWaitsForAdmission,

@@ -8,12 +8,12 @@
 //! - [`mutation`], [`coverage`], `sync`: the hooks of the simulator and of the model checker;
 //! - [`options`], [`budget`]: the settings, and the bounds on memory;
 //! - [`stages`], [`traffic`]: the timing of writes, and the attribution of requests to clients and paths;
-//! - [`transfer`]: the snapshots and log ranges that a leader sends to a learner;
+//! - [`streaming`]: the snapshots and log ranges that a leader sends to a learner;
 //! - [`requests`]: the processing of one request: validation, access control, sessions, transactions, replies;
 //! - [`clients`]: client connections, the order of their requests, and their watches;
 //! - [`replica`]: one member of the ensemble: it votes, orders, logs, applies and replies;
 //! - [`status`]: what a member reports about itself;
-//! - [`machine`]: the order in which a core does all of this in one event-loop iteration.
+//! - [`event_loop`]: the order in which a core does all of this in one iteration of its loop.
 //!
 //! Only [`options`] is a stable API, as a part of `corral-server`.
 
@@ -25,13 +25,13 @@
 pub mod budget;
 pub mod clients;
 pub mod coverage;
-pub mod machine;
+pub mod event_loop;
 pub mod mutation;
 pub mod options;
 pub mod replica;
 pub mod requests;
 pub mod stages;
 pub mod status;
+pub mod streaming;
 mod sync;
 pub mod traffic;
-pub mod transfer;

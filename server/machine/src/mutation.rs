@@ -123,7 +123,7 @@ mutations! {
         UncommittedWritesTakeTheReserve,
         BurstsCloseLinks,
         RetriedWritesPileUp,
-        TransfersWaitForATimer,
+        StreamsWaitForATimer,
         SessionsExpireDuringShutdown,
         SlicedReadsIgnoreChanges,
         FiltersIgnoreRecursiveWatches,

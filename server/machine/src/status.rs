@@ -1,6 +1,6 @@
 //! What a member reports about itself and about the other members, as plain numbers.
 //!
-//! **Not here**: how they are collected ([`crate::machine`]), judged and shown (the server's `admin` module).
+//! **Not here**: how they are collected ([`crate::event_loop`]), judged and shown (the server's `admin` module).
 
 use crate::replica::{ElectionCounters, ReplicaCounters};
 use crate::requests::throttle::ThrottleState;

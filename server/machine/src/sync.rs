@@ -1,6 +1,6 @@
 //! The lock, the queues and the atomics that the cores share.
 //!
-//! They have a module of their own because `tests/interleavings` compiles [`crate::machine`] with those of a model
+//! They have a module of their own because `tests/interleavings` compiles [`crate::event_loop`] with those of a model
 //! checker instead.
 
 use crossbeam::utils::Backoff;

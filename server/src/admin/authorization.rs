@@ -17,10 +17,10 @@
 use super::command_table::{Command, Protected};
 use super::http::{Request, Response};
 use crate::config::Config;
-use crate::options::{AccessOptions, Scheme};
-use crate::requests::identity::Identities;
-use crate::requests::scheme::SUPER;
 use corral_engine::Tree;
+use corral_machine::options::{AccessOptions, Scheme};
+use corral_machine::requests::identity::Identities;
+use corral_machine::requests::scheme::SUPER;
 use corral_proto::AclList;
 use corral_proto::acl::perms;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

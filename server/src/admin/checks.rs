@@ -12,8 +12,8 @@ use super::conditions::{self, Condition, Finding};
 use super::report::{ServerInfo, ServerReport};
 use super::units::{bytes, duration, short};
 use crate::cgroup::CgroupMemory;
-use crate::traffic::errors::{PERIODS, REJECTIONS};
-use crate::traffic::ranking::RECENT_STEP;
+use corral_machine::traffic::errors::{PERIODS, REJECTIONS};
+use corral_machine::traffic::ranking::RECENT_STEP;
 use std::collections::VecDeque;
 use std::time::Duration;
 

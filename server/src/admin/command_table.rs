@@ -6,8 +6,8 @@
 //! **Not here**: whether a request is authorized ([`super::authorization`]), the responses ([`super::commands`],
 //! [`super::protected`]).
 
-use crate::replica::Intervention;
 use Access::{ChangesState, Public, RevealsData, Unsupported};
+use corral_machine::replica::Intervention;
 
 /// A command that needs an identity with all permissions on the root node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

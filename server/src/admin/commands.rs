@@ -11,7 +11,7 @@ use super::metrics::{average_ms, lines};
 use super::overview::Overview;
 use super::report::{ConnReport, READ_ONLY, ReplicaReport, ServerInfo, ServerReport, VERSION};
 use super::words::{NOT_SERVING, TRACE_MASK};
-use crate::stages::{Stage, TimedWrite, slowest};
+use corral_machine::stages::{Stage, TimedWrite, slowest};
 use corral_proto::{OpCode, ServerId, TreeDigest, Zxid};
 use corral_zab::server_spec::{Endpoint, ServerSpec};
 use serde_json::{Value, json};

@@ -10,13 +10,13 @@
 //!
 //! **Not here**: the walk, the log and the files ([`crate::process`]).
 //!
-//! [`SnapshotEncoder`]: crate::transfer::SnapshotEncoder
+//! [`SnapshotEncoder`]: corral_machine::streaming::SnapshotEncoder
 
-use crate::transfer::restore_node;
 use corral_engine::Tree;
 use corral_engine::tree::digest::number;
 use corral_engine::tree::image::Builder;
 use corral_engine::tree::path;
+use corral_machine::streaming::restore_node;
 use corral_proto::peer::Parsed;
 use corral_proto::peer::snapshot::{OPEN_ACL, Parser, SnapshotRecord};
 use corral_proto::snapshot_file::{FileSum, HEADER};
@@ -241,7 +241,7 @@ impl SnapshotWriter<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transfer::{SnapshotDecoder, SnapshotEncoder};
+    use corral_machine::streaming::{SnapshotDecoder, SnapshotEncoder};
     use corral_proto::jute::{StrList, put_string};
     use corral_proto::request::PathVersion;
     use corral_proto::txn::CreateTxn;

@@ -4,7 +4,7 @@
 //! **Invariant**: what is not known is `None`, and never a reason for a verdict.
 //!
 //! **Not here**: a server's own conditions ([`super::checks`]), and how the members exchange their status
-//! ([`crate::machine`]).
+//! ([`corral_machine::event_loop`]).
 
 use super::conditions::{self, Condition, Finding};
 use super::report::{ServerInfo, ServerReport};

@@ -2,14 +2,14 @@
 
 use super::conditions::Finding;
 use super::storage::StorageStats;
-use crate::budget::BudgetState;
 use crate::cgroup::CgroupMemory;
-use crate::clients::worker::{ConnCounters, WorkerCounters, WorkerStats};
 use crate::config::{HostConfig, Members, Setting};
-use crate::stages::{Stages, TimedWrite, slowest};
-use crate::traffic::errors::Errors;
-use crate::traffic::namespaces::{Namespaces, QuotaTotals};
+use corral_machine::budget::BudgetState;
+use corral_machine::clients::worker::{ConnCounters, WorkerCounters, WorkerStats};
+use corral_machine::stages::{Stages, TimedWrite, slowest};
 pub use corral_machine::status::{LearnerReport, READ_ONLY, ReplicaReport, ScrubStats, SessionLists};
+use corral_machine::traffic::errors::Errors;
+use corral_machine::traffic::namespaces::{Namespaces, QuotaTotals};
 use corral_proto::{ServerId, SessionId};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -68,8 +68,8 @@ pub struct CoreReport {
     pub errors: Errors,
     /// The reads of its clients in each namespace.
     pub namespace_reads: Namespaces,
-    /// The memory that this core holds for others. Of several clients or learners, the one that holds most.
-    pub held: Vec<BudgetState>,
+    /// The budgets of this core. Of several clients or learners, the one with the largest charge.
+    pub budgets: Vec<BudgetState>,
     /// Number of connections that this core refused because there were too many.
     pub refused: u64,
     /// Number of connections that their clients have closed.
@@ -317,10 +317,10 @@ impl ServerReport {
         self.cores.iter().map(|core| core.sent_bytes).sum()
     }
 
-    /// The memory held for others, by the limit that applies. Of several clients, learners or cores, the one that
-    /// holds most.
-    pub fn held(&self) -> impl Iterator<Item = BudgetState> {
-        largest(self.cores.iter().flat_map(|core| &core.held).copied())
+    /// The memory charged for others, by the limit that applies. Of several clients, learners or cores, the one with
+    /// the largest charge.
+    pub fn budgets(&self) -> impl Iterator<Item = BudgetState> {
+        largest(self.cores.iter().flat_map(|core| &core.budgets).copied())
     }
 
     /// Number of watches on all cores.

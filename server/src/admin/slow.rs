@@ -1,15 +1,15 @@
 //! The output of `slow`: the slowest writes of the last hour, with their time in each stage.
 //!
 //! The first line names the columns, and each other line is a write, the slowest first. Tabs separate the cells.
-//! `beside` lists the server's own background I/O during the write ([`crate::stages::background_work`]).
+//! `beside` lists the server's own background I/O during the write ([`corral_machine::stages::background_work`]).
 //!
 //! The first 20 writes are the slowest of the hour. The others follow because a program may be interested in a part
 //! of it: what is new in the second of two readings contains the 20 slowest writes between them.
 //!
-//! **Not here**: which writes are remembered ([`crate::stages::slowest`]).
+//! **Not here**: which writes are remembered ([`corral_machine::stages::slowest`]).
 
 use super::report::ServerReport;
-use crate::stages::{Stage, TimedWrite, WriteOrigin};
+use corral_machine::stages::{Stage, TimedWrite, WriteOrigin};
 use corral_table::masked;
 use jiff::Timestamp;
 use std::fmt::Write;

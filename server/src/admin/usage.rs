@@ -7,8 +7,8 @@
 //!
 //! **Not here**: the walk ([`corral_engine::tree::usage`]), and when it runs ([`crate::process`]).
 
-use crate::traffic::sampler::PATH_BYTES_MAX;
 use corral_engine::tree::usage::{Size, SubtreeUsage};
+use corral_machine::traffic::sampler::PATH_BYTES_MAX;
 use corral_proto::Zxid;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

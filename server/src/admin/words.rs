@@ -9,7 +9,7 @@ use super::metrics::{average_ms, hist, mntr};
 use super::report::{ConnReport, READ_ONLY, ServerInfo, ServerReport, VERSION};
 use super::slow::slow;
 use crate::config::FourLetterWords;
-use crate::requests::session::round_up;
+use corral_machine::requests::session::round_up;
 use corral_proto::OpCode;
 use corral_table::masked;
 use jiff::Timestamp;

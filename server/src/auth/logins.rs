@@ -1,10 +1,10 @@
 //! Loads the SASL settings for clients: the JAAS section that lists who may log in, and the replay cache of Kerberos.
 //!
-//! **Not here**: the replies to a client ([`crate::clients::worker`]), the tokens ([`corral_net::sasl`]).
+//! **Not here**: the replies to a client ([`corral_machine::clients::worker`]), the tokens ([`corral_net::sasl`]).
 
-use crate::clients::worker::LoginOptions;
 use crate::config::{Config, SaslConfig};
-use crate::options::Scheme;
+use corral_machine::clients::worker::LoginOptions;
+use corral_machine::options::Scheme;
 use corral_net::sasl::{Acceptors, Names, fresh_nonce};
 use corral_net::tls::Password;
 use std::fs::OpenOptions;

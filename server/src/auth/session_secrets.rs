@@ -2,10 +2,10 @@
 //!
 //! **Invariant**: a list that is set but unusable is an error, and never falls back to public passwords.
 //!
-//! **Not here**: the syntax of the list, and the passwords ([`crate::clients::session_passwords`]).
+//! **Not here**: the syntax of the list, and the passwords ([`corral_machine::clients::session_passwords`]).
 
-use crate::clients::session_passwords::SessionPasswords;
 use crate::config::{Config, Setting, text};
+use corral_machine::clients::session_passwords::SessionPasswords;
 use std::fs::File;
 use std::io::{self, Read};
 

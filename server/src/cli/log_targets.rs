@@ -42,6 +42,8 @@ const MOVES: &[(&str, &str)] = &[
     ("corral_machine::machine::truncation", "corral_machine::machine::resync::truncation"),
     ("corral_machine::machine::votes", "corral_machine::machine::peers::votes"),
     ("corral_server::process::clients", "corral_server::process::client_ports"),
+    ("corral_server::process::peers::transfers", "corral_server::process::peers::streams"),
+    ("corral_machine::machine", "corral_machine::event_loop"),
 ];
 
 /// The targets of the messages of `module`. The first one is shown, and all of them can be selected.

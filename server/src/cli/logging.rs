@@ -5,14 +5,14 @@
 //!
 //! **Not here**: the names of targets ([`super::log_targets`]), waiting for whoever reads the messages
 //! (`super::stderr`), the transaction log ([`corral_engine::txnlog`]), the contents of the audit log
-//! ([`crate::requests::audit`]).
+//! ([`corral_machine::requests::audit`]).
 
 #![expect(clippy::disallowed_methods, reason = "messages have a time, and systemd describes stderr in the environment")]
 
 use super::log_targets::{is_selected, targets_of, unmatched_filters};
 use super::stderr::StderrWriter;
-use crate::requests::audit;
 use clap::ValueEnum;
+use corral_machine::requests::audit;
 use corral_table::{is_plain, is_terminal_control, printable_json};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;

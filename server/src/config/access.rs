@@ -2,12 +2,12 @@
 //! `DigestAuthenticationProvider.*`, `X509AuthenticationProvider.superUser`, `superUser`, `letAnySaslUserDoX`,
 //! `enforce.auth.*`, `sessionRequireClientSASLAuth`, `audit.enable`.
 //!
-//! **Not here**: the access checks ([`crate::requests::acl`]), how clients log in ([`super::sasl`]).
+//! **Not here**: the access checks ([`corral_machine::requests::acl`]), how clients log in ([`super::sasl`]).
 
 use super::ConfigError;
 use super::effective::{EffectiveSettings, bad};
 use super::keys;
-use crate::options::{AccessOptions, DigestOptions, Hash, SaslOptions, Scheme};
+use corral_machine::options::{AccessOptions, DigestOptions, Hash, SaslOptions, Scheme};
 use std::sync::Arc;
 
 const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";

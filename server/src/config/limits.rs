@@ -1,10 +1,10 @@
 //! The settings that limit the rate of new connections (`connection_throttle_*`), and the size of a multiRead.
 //!
-//! **Not here**: enforcing them ([`crate::requests::throttle`], [`crate::clients::worker`]).
+//! **Not here**: enforcing them ([`corral_machine::requests::throttle`], [`corral_machine::clients::worker`]).
 
 use super::Config;
 use super::effective::EffectiveSettings;
-use crate::options::{MultiReadLimits, RandomRefusals, ThrottleOptions};
+use corral_machine::options::{MultiReadLimits, RandomRefusals, ThrottleOptions};
 use std::time::Duration;
 
 impl Config {

@@ -59,11 +59,11 @@ pub use sasl::{JaasFile, SaslConfig};
 pub use tls::TlsConfig;
 pub(crate) use unknown_keys::{IMAGE_VARIABLE, looks_like_security};
 
-use crate::options::{AccessOptions, LocalSessions, ReaperOptions, SequencerOptions, ThrottleOptions};
 use crate::settings::file;
 use corral_engine::disk::{BlockSize, LogIo, LogSync};
 use corral_engine::history::Inventory;
 use corral_engine::snapshot::format::Compression;
+use corral_machine::options::{AccessOptions, LocalSessions, ReaperOptions, SequencerOptions, ThrottleOptions};
 use corral_net::tls::Hosts;
 use corral_proto::ServerId;
 use corral_zab::election::ElectionTimeouts;

@@ -30,10 +30,10 @@ use super::{
     SnapshotConfig, VolumeShare,
 };
 use crate::membership_store::{MembershipStore, MergedMembers, merge};
-use crate::options::{LocalSessions, ReaperOptions, SequencerOptions};
 use crate::settings::parsed::ParsedConfig;
 use corral_engine::disk::{BlockSize, LogIo, LogSync};
 use corral_engine::snapshot::format::Compression;
+use corral_machine::options::{LocalSessions, ReaperOptions, SequencerOptions};
 use corral_net::tls::Hosts;
 use corral_zab::election::ElectionTimeouts;
 use corral_zab::leadership::SyncLimits;

@@ -7,7 +7,7 @@
 
 use super::effective::EffectiveSettings;
 use super::{Config, Https, Setting, keys};
-use crate::options::Scheme;
+use corral_machine::options::Scheme;
 use corral_net::tls::ClientAuth;
 use corral_table::printable;
 

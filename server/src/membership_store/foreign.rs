@@ -4,10 +4,10 @@
 //! **Not here**: what counts as data, and which identity it has ([`corral_engine::history`]); the quarantine (`plan`).
 
 use super::layout::DIR;
-use crate::mutation::{self, Mutation};
 use corral_engine::history::Inventory;
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::history::start_plan::Identities;
+use corral_machine::mutation::{self, Mutation};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 

@@ -22,8 +22,6 @@ use super::layout::{
 use super::members::Members;
 use super::refusal::MembershipRefusal;
 use super::stored::StoredMembers;
-use crate::coverage::Probe;
-use crate::mutation::{self, Mutation};
 use crate::settings::ConfigError;
 use crate::settings::file::Setting;
 use crate::settings::parsed::{ParsedConfig, configured_members};
@@ -32,6 +30,8 @@ use corral_engine::StorageError;
 use corral_engine::disk::files::Files;
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::identity::Identity;
+use corral_machine::coverage::Probe;
+use corral_machine::mutation::{self, Mutation};
 use corral_proto::Zxid;
 use corral_zab::Configuration;
 use corral_zab::server_spec::ServerSpec;

@@ -7,8 +7,8 @@
 
 use super::state::ServerState;
 use crate::os::spawn;
-use crate::replica::Confirmation;
 use crate::storage::commit_point::Responder;
+use corral_machine::replica::Confirmation;
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use std::io;
 use std::path::PathBuf;

@@ -5,7 +5,7 @@
 //! **Invariant**: a core waits for this thread only before it replaces the log and snapshots, which uses the same
 //! directories.
 //!
-//! **Not here**: how deleted files are replaced ([`crate::machine`]), the directories at a start
+//! **Not here**: how deleted files are replaced ([`corral_machine::event_loop`]), the directories at a start
 //! ([`crate::storage::store`]).
 
 use super::state::ServerState;

@@ -2,8 +2,8 @@
 //!
 //! Each core has one thread with an event loop. `core-0` also owns the log and the replica, which orders and applies
 //! the writes, and drives the ZAB state machine in [`corral_zab`]. The other cores only serve clients. The logic of an
-//! event-loop iteration does no I/O and is in [`crate::machine`]. The modules here wait, read and write. Each of them
-//! imports only from those listed above it:
+//! event-loop iteration does no I/O and is in [`corral_machine::event_loop`]. The modules here wait, read and write.
+//! Each of them imports only from those listed above it:
 //!
 //! | module | job |
 //! |---|---|
@@ -12,7 +12,7 @@
 //! | `state` | the state that all threads share, and the queues between them |
 //! | `backups`, `directory_monitor`, `storage_jobs` | the threads that answer backups, monitor the directories, take snapshots and scrub |
 //! | `memory_monitor` | the warning before the memory limit of the cgroup is reached |
-//! | `peers` | connections to other members: handshakes, votes, and transfers to learners |
+//! | `peers` | connections to other members: handshakes, votes, and streams to learners |
 //! | `client_ports` | client sockets and their TLS handshakes |
 //! | `admin` | the HTTP admin server |
 //! | `core` | the event loop of a core |

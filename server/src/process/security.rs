@@ -9,9 +9,9 @@ use super::peers::sasl;
 use crate::admin::authorization::Policy;
 use crate::admin::command_table::{Access, COMMANDS};
 use crate::auth::{certificates, logins, session_secrets};
-use crate::clients::session_passwords::SessionPasswords;
 use crate::config::{Config, FourLetterWords, Https};
-use crate::options::Scheme;
+use corral_machine::clients::session_passwords::SessionPasswords;
+use corral_machine::options::Scheme;
 use corral_net::tls::ClientAuth;
 use corral_zab::server_spec::is_loopback;
 

@@ -1,12 +1,10 @@
 //! The threads for slow storage work. One takes snapshots, purges old ones, and records the end of the log. Another
 //! scrubs the log and snapshots at the lowest priority. If purging is disabled, a third compacts the log.
 //!
-//! **Not here**: when a job is due ([`crate::machine`]); how it is done ([`corral_engine::history`]).
+//! **Not here**: when a job is due ([`corral_machine::event_loop`]); how it is done ([`corral_engine::history`]).
 
 use super::state::ServerState;
 use super::state::background::{Background, Run};
-use crate::machine::{Job, JobEvent, ScrubEvent};
-use crate::stages::background_work::BackgroundWork;
 use corral_engine::StorageError;
 use corral_engine::disk::cold_read::Series;
 use corral_engine::disk::files::RealFiles;
@@ -15,6 +13,8 @@ use corral_engine::history::purge::purge;
 use corral_engine::history::retention::{SnapshotOutcome, take_snapshot_after};
 use corral_engine::history::scrub::{ScrubOrder, check};
 use corral_engine::snapshot::writer::{LogDependency, SnapshotOptions};
+use corral_machine::event_loop::{Job, JobEvent, ScrubEvent};
+use corral_machine::stages::background_work::BackgroundWork;
 use rustix::process::setpriority_process;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

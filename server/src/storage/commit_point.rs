@@ -10,14 +10,14 @@
 //! **Invariants**: a backup accepts only the result of a round that began after its request. Whatever happens to the
 //! two files, a running member is not taken for a stopped one.
 //!
-//! **Not here**: how a round confirms a commit point ([`crate::replica`]), and the member's thread
+//! **Not here**: how a round confirms a commit point ([`corral_machine::replica`]), and the member's thread
 //! ([`crate::process`]).
 
 #![expect(clippy::disallowed_methods, reason = "a backup waits for the member")]
 
-use crate::replica::Confirmation;
 use corral_engine::StorageError;
 use corral_engine::history::catalog::{BACKUP_REPLY, BACKUP_REQUEST};
+use corral_machine::replica::Confirmation;
 use corral_proto::Zxid;
 use rustix::fs::{AtFlags, Mode, OFlags, fstat, openat, statat, unlinkat};
 use rustix::io::Errno;

@@ -1,5 +1,5 @@
 //! Logs the progress and the remaining time of a restore: at startup, after a truncation, and after an incomplete
-//! transfer.
+//! snapshot from the leader.
 //!
 //! **Not here**: the restore itself ([`corral_engine::history::restore`]).
 

@@ -1,11 +1,11 @@
 //! How much of a volume is available to a server, and whether that is enough. Other programs may use most of a volume.
 
-use crate::budget::Bounds;
 use corral_engine::disk::filesystem::{free_bytes, volume_bytes};
 use corral_engine::disk::stack::StorageStack;
 use corral_engine::history::DataLayout;
 use corral_engine::snapshot;
 use corral_engine::txnlog::group::BATCH_BYTES;
+use corral_machine::budget::Bounds;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

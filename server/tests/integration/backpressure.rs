@@ -1,9 +1,9 @@
 //! The memory of members whose clients write more than the ensemble can commit, and of members that replace their tree.
 
+use corral_machine::budget::Bounds;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::AclList;
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
-use corral_server::budget::Bounds;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::{WAIT_MAX, connect, create, eventually, get, metric, set};

@@ -4,11 +4,11 @@
 //! which start from such a snapshot (`tools/tests/interop/apache.rs`).
 
 use corral_engine::snapshot;
+use corral_machine::streaming::SnapshotDecoder;
 use corral_proto::Zxid;
 use corral_proto::multi::{MultiOp, MultiRequest};
 use corral_proto::request::{PathVersion, Request, SetDataRequest};
 use corral_proto::snapshot_file::HEADER;
-use corral_server::transfer::SnapshotDecoder;
 use corral_testkit::http::{Answer, exchange};
 use corral_testkit::{Server, StopGuard, create, create_many, get, temp_dir};
 use std::net::SocketAddr;

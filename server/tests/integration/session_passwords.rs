@@ -1,8 +1,8 @@
 //! Session secrets: only the owner can resume a session, and rolling restarts change the secret without losing it.
 
+use corral_machine::clients::session_passwords::SessionPasswords;
 use corral_net::client::{BlockingClient, ClientError, Session, four_letter_word};
 use corral_proto::Zxid;
-use corral_server::clients::session_passwords::SessionPasswords;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::local_sessions::{WITH_UPGRADE, owner, resume};
 use corral_testkit::membership::create_with_flags;

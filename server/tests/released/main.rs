@@ -1,4 +1,5 @@
-//! Runs `program.rs`, which uses the libraries as they were released. Cargo builds it as an example, but only if no target is named.
+//! Runs `program.rs`, which uses the libraries as they were released. Cargo builds it as an example, but only if no
+//! target is named.
 
 use corral_testkit::{built, succeed, temp_dir};
 use std::process::Command;

@@ -8,10 +8,10 @@
 
 use corral_engine::Tree;
 use corral_engine::history::restore::restore;
+use corral_machine::budget::Bounds;
 use corral_net::client::{BlockingClient, Session, four_letter_word};
 use corral_proto::acl::AclList;
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
-use corral_server::budget::Bounds;
 use corral_testkit::crowd::{BATCH, Crowd, SPARE_DESCRIPTORS, open_connection, raise_descriptor_limit};
 use corral_testkit::ensemble::{Ensemble, Implementation, SHORT_SYNC_LIMIT};
 use corral_testkit::raw::RawClient;

@@ -784,8 +784,8 @@ fn next_alone(zxid: Zxid) -> Zxid {
     zxid.next().unwrap_or_else(|| Zxid::new(zxid.epoch() + 1, 1))
 }
 
-const SYNCED: Message = Message { kind: PacketKind::Sync, zxid: Zxid::ZERO, data: None, auth: None, held: 0 };
-const UP_TO_DATE: Message = Message { kind: PacketKind::UpToDate, zxid: Zxid(-1), data: None, auth: None, held: 0 };
+const SYNCED: Message = Message { kind: PacketKind::Sync, zxid: Zxid::ZERO, data: None, auth: None, charge: 0 };
+const UP_TO_DATE: Message = Message { kind: PacketKind::UpToDate, zxid: Zxid(-1), data: None, auth: None, charge: 0 };
 
 #[cfg(test)]
 mod tests;

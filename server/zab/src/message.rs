@@ -22,7 +22,7 @@ pub struct Message {
     pub auth: Option<Bytes>,
     /// Bytes of memory that `data` keeps allocated. For a slice of a log batch this includes its share of the
     /// batch's header and padding.
-    pub held: usize,
+    pub charge: usize,
 }
 
 /// A number that only Corral members read. It travels in a packet's list of identities, which Apache's members and
@@ -97,8 +97,8 @@ impl Message {
 
     /// A received packet. Its data has its own memory.
     pub fn new(kind: PacketKind, zxid: Zxid, data: Option<Bytes>) -> Message {
-        let held = data.as_ref().map_or(0, Bytes::len);
-        Message { kind, zxid, data, auth: None, held }
+        let charge = data.as_ref().map_or(0, Bytes::len);
+        Message { kind, zxid, data, auth: None, charge }
     }
 
     /// A packet without data. `zxid` is a transaction or the start of an epoch.
@@ -113,7 +113,7 @@ impl Message {
 
     /// A packet with a transaction.
     pub fn carrying(kind: PacketKind, zxid: Zxid, record: Record) -> Message {
-        Message { kind, zxid, data: Some(record.bytes), auth: None, held: record.held }
+        Message { kind, zxid, data: Some(record.bytes), auth: None, charge: record.charge }
     }
 
     /// The same packet with one more extension.
@@ -178,12 +178,12 @@ pub struct Record {
     /// The encoded transaction.
     pub bytes: Bytes,
     /// Bytes of memory that `bytes` keeps allocated.
-    pub held: usize,
+    pub charge: usize,
 }
 
 impl From<Bytes> for Record {
     fn from(bytes: Bytes) -> Record {
-        Record { held: bytes.len(), bytes }
+        Record { charge: bytes.len(), bytes }
     }
 }
 

@@ -25,7 +25,7 @@ corral_engine::probes! {
     InterruptedInstallationCompleted,
     /// A write to a closed peer has reset a connection.
     ConnectionReset,
-    /// A transfer has queued a chunk just before the core that waits for it went to sleep.
+    /// A stream has queued a chunk just before the core that waits for it went to sleep.
     PieceQueuedBeforeSleep,
     /// A child watch has fired.
     ChildWatchFired,
@@ -100,7 +100,7 @@ impl Coverage {
 
 /// Collects the hits since the last call. Returns the server's probes among them, each with its index.
 pub(super) fn collect() -> Vec<(usize, &'static str)> {
-    let server = corral_server::coverage::take_hits();
+    let server = corral_machine::coverage::take_hits();
     COLLECTED.with_borrow_mut(|Coverage(collected)| {
         let is_new = collected.is_empty();
         for (name, hits) in server.iter().chain(&Probe::take_hits()).filter(|(_, hits)| is_new || *hits > 0) {

@@ -1,7 +1,7 @@
 //! A deterministic simulator: it runs whole ensembles in one thread.
 //! A seed reproduces a run. `corral-tool sim` is its command line.
 //!
-//! Every core of every member runs the production state machine (`corral_server::machine`), with the engine's
+//! Every core of every member runs the production state machine (`corral_machine::event_loop`), with the engine's
 //! log, snapshots and recovery, the codecs of packets, records and frames, and the workers that serve
 //! clients. Network, disk and clock are simulated. After every step the simulator checks the guarantees R1 to R6
 //! (listed in `client` and `history`) and the properties of ZAB. It also checks that a ready reply is never delayed

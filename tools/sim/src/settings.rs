@@ -8,7 +8,7 @@
 //! (`member`).
 
 use corral_engine::disk::thresholds::Thresholds;
-use corral_server::budget::Bounds;
+use corral_machine::budget::Bounds;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use std::time::Duration;

@@ -4,10 +4,10 @@
 
 use super::network::Pipe;
 use super::settings::Settings;
+use corral_machine::event_loop::{PeerPort, VoteConns, VoteOptions};
 use corral_proto::ServerId;
 use corral_proto::peer::Notification;
 use corral_server::config::Members;
-use corral_server::machine::{PeerPort, VoteConns, VoteOptions};
 use corral_zab::roster::Credentials;
 use std::collections::VecDeque;
 use std::time::Duration;

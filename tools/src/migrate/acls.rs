@@ -2,11 +2,11 @@
 //!
 //! **Invariants**: only reads; a bounded number of them at a time, and of nodes in total.
 
+use corral_machine::requests::scheme::Scheme;
 use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
 use corral_proto::{Decoder, ErrorCode};
-use corral_server::requests::scheme::Scheme;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The number of nodes that are requested at a time.

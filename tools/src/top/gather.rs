@@ -285,7 +285,7 @@ fn add_others(members: &mut Vec<MemberStatus>, counted: &[Option<i64>], mut othe
 #[cfg(test)]
 mod tests {
     use super::*;
-    use corral_server::traffic::ranking::{Load, Rates, RecentLoad};
+    use corral_machine::traffic::ranking::{Load, Rates, RecentLoad};
 
     fn answer(port: u16, role: Role, knows: Option<[Role; 3]>) -> Answer {
         let member =

@@ -1,4 +1,4 @@
-//! One simulated server: the production code of a core (`corral_server::machine`) with simulated connections and a
+//! One simulated server: the production code of a core (`corral_machine::event_loop`) with simulated connections and a
 //! simulated disk.
 //!
 //! It has one core. The first connections of a real server also live on one core, and with them the log.
@@ -24,19 +24,19 @@ use corral_engine::txnlog::allocator::{SegmentAllocator, SegmentMaker};
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{Log, LogOptions, Recovered, recover};
 use corral_engine::{StorageError, Tree};
+use corral_machine::budget::{Bounds, LargeRequests};
+use corral_machine::clients::worker::{Worker, WorkerOptions};
+use corral_machine::event_loop::{
+    CoreEnvironment, CoreExchange, CoreMachine, DriverOptions, Job, JobEvent, Jobs, PeerEvent, ReplicaDriver,
+    ScrubOptions, StreamChunk, StreamRequest, TurnEvent,
+};
+use corral_machine::replica::{Now, Replica, ReplicaOptions};
+use corral_machine::streaming::SnapshotEncoder;
 use corral_net::frame::Frames;
 use corral_proto::peer::{Notification, PeerState};
 use corral_proto::{ServerId, SessionId, Zxid};
-use corral_server::budget::{Bounds, LargeRequests};
-use corral_server::clients::worker::{Worker, WorkerOptions};
 use corral_server::config::{self, Config, Defaults};
-use corral_server::machine::{
-    CoreEnvironment, CoreExchange, CoreMachine, DriverOptions, Job, JobEvent, Jobs, PeerEvent, ReplicaDriver,
-    ScrubOptions, StreamChunk, TransferRequest, TurnEvent,
-};
 use corral_server::process::replica_options;
-use corral_server::replica::{Now, Replica, ReplicaOptions};
-use corral_server::transfer::SnapshotEncoder;
 use corral_zab::LinkId;
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::MemberEpochs;
@@ -387,8 +387,8 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for Outside {
         Ok(())
     }
 
-    fn send(&mut self, request: TransferRequest, pieces: Sender<StreamChunk>, _: Weak<()>) -> Result<(), String> {
-        let TransferRequest::Tree { zxid, .. } = request else { unreachable!("no learner falls behind") };
+    fn send(&mut self, request: StreamRequest, pieces: Sender<StreamChunk>, _: Weak<()>) -> Result<(), String> {
+        let StreamRequest::Tree { zxid, .. } = request else { unreachable!("no learner falls behind") };
         let tree = self.exchange.tree.read();
         let mut bytes = Vec::new();
         let mut encoder = SnapshotEncoder::new(&tree, zxid, &mut bytes);

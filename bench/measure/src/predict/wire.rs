@@ -7,7 +7,7 @@
 
 use crate::probe::link::Link;
 use crate::probe::service_times::WakeUp;
-use corral_server::machine::Host;
+use corral_machine::event_loop::Host;
 use corral_zab::LinkId;
 use rand::Rng;
 use rand::rngs::SmallRng;

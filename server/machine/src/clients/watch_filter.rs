@@ -10,7 +10,7 @@
 //! entry under the read lock, or before it hands the read with that watch to `core-0`. Either orders the two. An entry
 //! may be removed at any time.
 //!
-//! **Not here**: which watches really fire ([`super::watch`]), and who is woken ([`crate::machine`]).
+//! **Not here**: which watches really fire ([`super::watch`]), and who is woken ([`crate::event_loop`]).
 
 use crate::mutation::{self, Mutation};
 use corral_proto::EventType;

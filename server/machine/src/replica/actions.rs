@@ -1,4 +1,4 @@
-//! Holds the actions of ZAB between the step that emits them and their execution, by the replica or by its caller.
+//! Queues the actions of ZAB between the step that emits them and their execution, by the replica or by its caller.
 //!
 //! **Invariants**: the caller gets its actions in the order in which they were queued;
 //! [`ActionQueue::has_unstored_membership`] is true exactly while an [`Action::StoreMembership`] is among them.

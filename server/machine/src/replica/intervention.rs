@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: a global session ends with the same transaction as one that expires.
 //!
-//! **Not here**: how the order reaches the member that can carry it out ([`crate::machine`]).
+//! **Not here**: how the order reaches the member that can carry it out ([`crate::event_loop`]).
 
 use super::following::request_packet;
 use super::{Now, Replica, Role};

@@ -327,25 +327,19 @@ impl Replica {
     /// Takes the next records of the log, and sends them to the learners. They are slices of the memory that is written
     /// to the disk.
     pub fn replicate(&mut self, records: impl Iterator<Item = RecordSlice>) {
-        for RecordSlice { zxid, bytes, held } in records {
+        for RecordSlice { zxid, bytes, held: charge } in records {
             self.proposals.attach_record(zxid, bytes.clone());
             if let Role::Leading(leading) = &mut self.role {
                 leading.record_proposal(bytes.len());
                 self.stats.count_proposal();
             }
 
-            self.actions.broadcast(&mut self.zab, zxid, Record { bytes, held });
+            self.actions.broadcast(&mut self.zab, zxid, Record { bytes, charge });
         }
 
         if let Role::Leading(leading) = &mut self.role {
             leading.answer_renewals(&self.zab, &mut self.actions);
         }
-    }
-
-    /// The former name of [`Replica::replicate`].
-    #[deprecated(note = "renamed to `replicate`")]
-    pub fn cut(&mut self, records: impl Iterator<Item = RecordSlice>) {
-        self.replicate(records);
     }
 
     /// The newest transaction that is durable on this member.

@@ -4,7 +4,8 @@
 //! they were added; the byte ranges of an item refer to the delivery that contains it; during a hold, the items for
 //! single connections are withheld.
 //!
-//! **Not here**: when deliveries are handed over ([`crate::machine`]), and their effect ([`crate::clients::worker`]).
+//! **Not here**: when deliveries are handed over ([`crate::event_loop`]), and their effect
+//! ([`crate::clients::worker`]).
 
 use super::PendingClient;
 use crate::clients::delivery::{Delivery, Item};

@@ -29,7 +29,7 @@ pub(super) struct Proposal {
     pub(super) record: Bytes,
     /// Reads that are answered right before it is applied.
     pub(super) reads: Option<ReadsWithWrite>,
-    /// The memory that is held until it is applied, in bytes.
+    /// The memory that is charged until it is applied, in bytes.
     charge: usize,
 }
 

@@ -369,12 +369,6 @@ impl Replica {
         self.step(now, event);
     }
 
-    /// The former name of [`Replica::on_zab_event`].
-    #[deprecated(note = "renamed to `on_zab_event`")]
-    pub fn tell(&mut self, now: Duration, event: impl FnOnce(&mut ZabPeer, &mut Vec<Action>)) {
-        self.on_zab_event(now, event);
-    }
-
     /// See [`ZabPeer::durable`].
     pub fn durable(&mut self, log: &mut GroupCommit, now: Duration, durable: Durable) {
         self.step_with_log(Some(log), now, |zab, out| zab.durable(now, durable, out));
@@ -383,12 +377,6 @@ impl Replica {
     /// See [`ZabPeer::on_log_state`].
     pub fn on_log_state(&mut self, now: Duration, state: LogState) {
         self.step(now, |zab, out| zab.on_log_state(now, state, out));
-    }
-
-    /// The former name of [`Replica::on_log_state`].
-    #[deprecated(note = "renamed to `on_log_state`")]
-    pub fn log_is(&mut self, now: Duration, state: LogState) {
-        self.on_log_state(now, state);
     }
 
     /// See [`ZabPeer::notified`].

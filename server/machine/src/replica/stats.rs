@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: metrics never influence what the replica does. The other files only report events.
 //!
-//! **Not here**: metrics of the surrounding machine, such as its disk ([`crate::machine`]), and output
+//! **Not here**: metrics of the surrounding machine, such as its disk ([`crate::event_loop`]), and output
 //! (`corral_server::admin`).
 
 use super::txn_ages::{LogPosition, TxnAges, TxnTimes};

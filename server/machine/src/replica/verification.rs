@@ -7,7 +7,7 @@
 //! **Invariants**: a member whose tree is known to differ is no candidate, serves no read-only clients, and requests
 //! a snapshot from its next leader. It does so once: if that snapshot does not help, another one would not either.
 //!
-//! **Not here**: computing digests ([`corral_engine::tree::digest`]), and replacing the tree ([`crate::machine`]).
+//! **Not here**: computing digests ([`corral_engine::tree::digest`]), and replacing the tree ([`crate::event_loop`]).
 
 use super::proposals::Proposals;
 use super::{Replica, Role};

@@ -33,15 +33,6 @@ impl AccessOptions {
         self.permissions(who, acl) & wanted != 0
     }
 
-    /// Like [`AccessOptions::allows`], but returns an error.
-    ///
-    /// # Errors
-    /// [`ErrorCode::NoAuth`] if the client has none of the permissions.
-    #[deprecated(note = "use `allows`")]
-    pub fn check(&self, who: &Identities, acl: AclList<'_>, wanted: i32) -> Result<(), ErrorCode> {
-        if self.allows(who, acl, wanted) { Ok(()) } else { Err(ErrorCode::NoAuth) }
-    }
-
     /// All permissions that the client has on a node with this ACL.
     pub(super) fn permissions(&self, who: &Identities, acl: AclList<'_>) -> i32 {
         if self.skip || acl.is_empty() { perms::ALL } else { self.granted(who, acl, is_world) }

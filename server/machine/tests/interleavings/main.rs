@@ -4,16 +4,16 @@
 //! the old values that weak memory allows. Scenarios with a whole server are limited to orders with few preemptions,
 //! because most bugs need only one or two. `CORRAL_PREEMPTIONS=1` allows one more, as in `.ci/run`.
 //!
-//! The server's own files are under test: `src/machine` and `net/src/wake_up.rs` are compiled into this test,
+//! The server's own files are under test: `src/event_loop` and `net/src/wake_up.rs` are compiled into this test,
 //! with the primitives from [`sync`]. A feature or a `cfg` would need a second build of the whole server instead.
 //!
 //! **Not here**: the logic of a turn (the simulator), real threads and sockets (`realtime.rs`).
 
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "each case runs in a process of its own")]
 
-#[path = "../../src/machine/mod.rs"]
+#[path = "../../src/event_loop/mod.rs"]
 #[expect(dead_code, unreachable_pub, unused_imports, reason = "only the server uses all of it")]
-mod machine;
+mod event_loop;
 #[path = "../../../../net/src/wake_up.rs"]
 #[expect(unreachable_pub, unused_imports, reason = "only the server uses all of it")]
 mod wake_up;
@@ -25,8 +25,8 @@ mod sync;
 
 use client::Operation::{Get, GetAll, Ping, Set, SetAll, Sync, Watch};
 use corral_machine::mutation::Mutation::{self, *};
-// `machine` uses these modules by their paths in the library.
-use corral_machine::{budget, clients, coverage, mutation, replica, requests, stages, status, transfer};
+// `event_loop` uses these modules by their paths in the library.
+use corral_machine::{budget, clients, coverage, mutation, replica, requests, stages, status, streaming};
 use libtest_mimic::{Arguments, Failed, Trial};
 use loom::sync::atomic::AtomicBool;
 use loom::thread;
@@ -47,7 +47,7 @@ struct Case {
     finds: Option<&'static str>,
 }
 
-const fn holds(name: &'static str, scenario: fn()) -> Case {
+const fn passes(name: &'static str, scenario: fn()) -> Case {
     Case { name, scenario, bug: || (), finds: None }
 }
 
@@ -56,20 +56,20 @@ const fn finds(finds: &'static str, name: &'static str, scenario: fn(), bug: fn(
 }
 
 static CASES: [Case; 23] = [
-    holds("a_thread_with_a_message_does_not_sleep", messages::<false>),
-    holds("a_polling_thread_with_a_message_does_not_sleep", messages::<true>),
-    holds("events_come_first_and_multis_are_whole", one_multi),
-    holds("requests_of_several_cores_are_not_lost", many_requests),
-    holds("requests_that_share_a_batch_keep_their_order", || explore(Some(1), || serve(PIPELINE))),
-    holds("requests_are_not_lost_when_the_replica_has_no_room", full_mailbox),
-    holds("events_come_before_the_zxid_in_a_ping", ping),
-    holds("a_piggybacked_watch_loses_no_event", piggybacked_watch),
-    holds("no_relayed_wake_up_is_lost", || explore(Some(1), relay::two_rounds)),
-    holds("no_reader_stays_at_the_gate", waiting_readers),
-    holds("deliveries_are_not_lost_when_a_core_has_no_room", many_deliveries),
-    holds("events_come_first_when_readers_yield", yielding_reads),
-    holds("the_watch_filter_loses_no_event", filtered_watch),
-    holds("a_multi_read_in_slices_is_atomic", || sliced_multi_read(1)),
+    passes("a_thread_with_a_message_does_not_sleep", messages::<false>),
+    passes("a_polling_thread_with_a_message_does_not_sleep", messages::<true>),
+    passes("events_come_first_and_multis_are_whole", one_multi),
+    passes("requests_of_several_cores_are_not_lost", many_requests),
+    passes("requests_that_share_a_batch_keep_their_order", || explore(Some(1), || serve(PIPELINE))),
+    passes("requests_are_not_lost_when_the_replica_has_no_room", full_mailbox),
+    passes("events_come_before_the_zxid_in_a_ping", ping),
+    passes("a_piggybacked_watch_loses_no_event", piggybacked_watch),
+    passes("no_relayed_wake_up_is_lost", || explore(Some(1), relay::two_rounds)),
+    passes("no_reader_stays_at_the_gate", waiting_readers),
+    passes("deliveries_are_not_lost_when_a_core_has_no_room", many_deliveries),
+    passes("events_come_first_when_readers_yield", yielding_reads),
+    passes("the_watch_filter_loses_no_event", filtered_watch),
+    passes("a_multi_read_in_slices_is_atomic", || sliced_multi_read(1)),
     finds("R4: ", "slices_that_ignore_changes", || sliced_multi_read(2), || turn_on(SlicedReadsIgnoreChanges)),
     finds("deadlock", "wake_ups_without_fences", messages::<false>, || FENCES_ARE_MISSING.set(true)),
     finds("R1: ", "reads_that_overtake_writes", many_requests, || turn_on(ReadsOvertakeWrites)),
@@ -218,7 +218,7 @@ fn piggybacked_watch() {
 /// Two readers meet a writer that takes the lock twice.
 fn waiting_readers() {
     explore(Some(2), || {
-        let shared = Arc::new((machine::cores::reader_gate::ReaderGate::default(), sync::RwLock::new(0)));
+        let shared = Arc::new((event_loop::cores::reader_gate::ReaderGate::default(), sync::RwLock::new(0)));
         for shared in [shared.clone(), shared.clone()] {
             thread::spawn(move || assert_eq!(*shared.0.read(&shared.1) % 2, 0, "a reader sees half of a write"));
         }

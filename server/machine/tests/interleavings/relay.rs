@@ -1,7 +1,7 @@
 //! Wake-ups that pass from thread to thread. A whole server with enough cores for that has too many interleavings.
 
-use crate::machine::Host;
-use crate::machine::cores::relay::Relay;
+use crate::event_loop::Host;
+use crate::event_loop::cores::relay::Relay;
 use crate::sync::{AtomicI64, Ordering, Poll, Token};
 use crate::wake_up::WakeUp;
 use loom::thread;

@@ -4,9 +4,9 @@
 //! deadlock.
 
 use crate::client::{Client, NODES, Operation};
-use crate::machine::{
+use crate::event_loop::{
     CoreEnvironment, CoreExchange, CoreMachine, DriverOptions, Host, Job, JobEvent, Jobs, PeerEvent, ReplicaDriver,
-    ScrubOptions, StreamChunk, TransferRequest,
+    ScrubOptions, StreamChunk, StreamRequest,
 };
 use crate::sync::{Poll, Token};
 use crate::wake_up::WakeUp;
@@ -189,7 +189,7 @@ impl Core {
                 let _ = self.machine.run(NOW, |run| run.frame(slot, &frame, |_, _| ()));
             }
         }
-        self.machine.turn(NOW, &mut self.clients).expect("the disk works");
+        self.machine.run_turn(NOW, &mut self.clients).expect("the disk works");
     }
 
     /// True if a request waits that the worker wants.
@@ -330,7 +330,7 @@ impl CoreEnvironment<Pwrite, Empty> for Clients {
         unreachable!("{ALONE}")
     }
 
-    fn send(&mut self, _: TransferRequest, _: Sender<StreamChunk>, _: Weak<()>) -> Result<(), String> {
+    fn send(&mut self, _: StreamRequest, _: Sender<StreamChunk>, _: Weak<()>) -> Result<(), String> {
         unreachable!("{ALONE}")
     }
 

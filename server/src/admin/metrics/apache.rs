@@ -5,8 +5,8 @@
 
 use super::{Aggregate, Listing, Metric, Value, counter, gauge, percentiles, summary};
 use crate::admin::report::{ReplicaReport, ServerInfo, ServerReport};
-use crate::stages::distribution::Distribution;
-use crate::stages::{Stage, Stages};
+use corral_machine::stages::distribution::Distribution;
+use corral_machine::stages::{Stage, Stages};
 use corral_proto::EventType;
 use corral_proto::peer::PeerState;
 

@@ -1,8 +1,8 @@
 //! The metrics of the hold: how many connections a change of leader has continued, and why it has closed the others.
 
 use super::{Listing, Metric, counter};
-use crate::clients::hold::ReleaseReason;
-use crate::clients::worker::WorkerCounters;
+use corral_machine::clients::hold::ReleaseReason;
+use corral_machine::clients::worker::WorkerCounters;
 
 pub(super) fn all(workers: &WorkerCounters, listing: Listing) -> Vec<Metric> {
     let released = |reason: ReleaseReason| {

@@ -19,10 +19,10 @@ use super::conditions;
 use super::environment::process;
 use super::health::{self, Verdict};
 use super::report::{ReplicaReport, ServerInfo, ServerReport, TlsReport, VERSION};
-use crate::requests::refusal::Refusal;
-use crate::stages::Stage;
-use crate::stages::distribution::{Distribution, Tally};
 use corral_engine::histogram::Histogram;
+use corral_machine::requests::refusal::Refusal;
+use corral_machine::stages::Stage;
+use corral_machine::stages::distribution::{Distribution, Tally};
 use corral_proto::ErrorCode;
 use corral_proto::peer::PeerState;
 use std::collections::BTreeMap;
@@ -344,7 +344,7 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
         Metric {
             name: "held_bytes",
             help: "Bytes buffered under each memory limit, for the client, learner or core that uses the most.",
-            value: Value::Each("limit", held_bytes(report)),
+            value: Value::Each("limit", charged_bytes(report)),
         },
         gauge(
             "listing_backlog_bytes",
@@ -385,9 +385,9 @@ fn refusals(report: &ServerReport, listing: Listing) -> Metric {
     }
 }
 
-fn held_bytes(report: &ServerReport) -> Vec<(String, u64)> {
+fn charged_bytes(report: &ServerReport) -> Vec<(String, u64)> {
     let mut bytes = BTreeMap::from(PER_CONNECTION_LIMITS.map(|limit| (limit, 0)));
-    bytes.extend(report.held().map(|held| (held.what, held.bytes as u64)));
+    bytes.extend(report.budgets().map(|budget| (budget.what, budget.bytes as u64)));
     bytes.into_iter().map(|(limit, bytes)| (limit.to_owned(), bytes)).collect()
 }
 

@@ -1,11 +1,11 @@
 //! ZooKeeper's metrics for each namespace.
 //!
-//! **Invariant**: each has a bounded number of series ([`crate::traffic::namespaces`]).
+//! **Invariant**: each has a bounded number of series ([`corral_machine::traffic::namespaces`]).
 
 use super::{Aggregate, Listing, Metric, Value, gauge};
 use crate::admin::report::{ServerInfo, ServerReport};
-use crate::stages::distribution::Tally;
-use crate::traffic::namespaces::{Namespaces, OTHER};
+use corral_machine::stages::distribution::Tally;
+use corral_machine::traffic::namespaces::{Namespaces, OTHER};
 use std::collections::BTreeMap;
 
 pub(super) fn all(info: &ServerInfo, report: &ServerReport, listing: Listing) -> Vec<Metric> {

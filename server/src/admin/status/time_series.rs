@@ -8,8 +8,8 @@
 //! **Not here**: when samples are taken ([`crate::process`]), drawing ([`super::chart`]).
 
 use crate::admin::report::ServerReport;
-use crate::stages::distribution::Distribution;
 use corral_engine::histogram::Histogram;
+use corral_machine::stages::distribution::Distribution;
 use std::collections::VecDeque;
 
 /// How far back the samples go.

@@ -6,10 +6,10 @@
 use super::PROGRESS_INTERVAL;
 use super::directory::Directory;
 use crate::progress::ProgressTimer;
-use crate::transfer::{SnapshotDecoder, SnapshotEncoder};
 use corral_engine::disk::files::Files;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::{StorageError, Tree};
+use corral_machine::streaming::{SnapshotDecoder, SnapshotEncoder};
 use corral_proto::jute::Decoder;
 use corral_proto::peer::snapshot::SnapshotRecord;
 use corral_proto::snapshot_file::{DIGEST_VERSION, FileSum, HEADER, SEAL};

@@ -20,7 +20,7 @@ use crate::process::state::lanes::{Chunk, Lane, StreamedReply};
 use crate::process::state::leadership;
 use crate::process::state::reports::Wanted;
 use crate::process::state::shedding::Shedding;
-use crate::requests::identity::Identities;
+use corral_machine::requests::identity::Identities;
 use corral_net::WakeUp;
 use corral_net::tls::{Certificate, PortKind, Stream, begins_tls};
 use mio::net::TcpStream;
@@ -99,7 +99,7 @@ enum JobOutput {
 struct FileBody {
     file: File,
     /// There is no other snapshot until this one is sent.
-    _hold: Arc<()>,
+    _permit: Arc<()>,
 }
 
 impl Conn {
@@ -201,7 +201,7 @@ impl Conn {
     ) -> bool {
         loop {
             let is_late = now >= self.deadline(config);
-            let transferred = match &mut self.state {
+            let progress = match &mut self.state {
                 State::Arriving => return !is_late,
                 State::Receiving(bytes) => {
                     let mut chunk = [0; 4096];
@@ -230,7 +230,7 @@ impl Conn {
                 }
                 State::Making { command, is_head, download } => {
                     let Some(result) = download.take() else { return !has_disconnected(&mut self.stream) };
-                    let next = send_download(shared, result, *command, *is_head, &download.hold, config);
+                    let next = send_download(shared, result, *command, *is_head, &download.permit, config);
                     let Some(next) = next else { return false };
                     self.last_activity = now;
                     self.state = next;
@@ -279,7 +279,7 @@ impl Conn {
                 State::Draining => return !is_late && !has_disconnected(&mut self.stream),
             };
 
-            match transferred {
+            match progress {
                 Ok(0) => return false,
                 Ok(_) => self.last_activity = now,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -559,14 +559,14 @@ fn send_download(
     result: Result<FinishedSnapshot, DownloadError>,
     command: Protected,
     is_head: bool,
-    hold: &Arc<()>,
+    permit: &Arc<()>,
     config: &HttpConfig,
 ) -> Option<State> {
     let response = match result {
         Ok(FinishedSnapshot { zxid, bytes, file }) => {
             let response = Protected::snapshot(zxid, bytes, file.is_some());
             let rest = match file {
-                Some(file) if !is_head => Some(Rest::File(FileBody { file, _hold: hold.clone() })),
+                Some(file) if !is_head => Some(Rest::File(FileBody { file, _permit: permit.clone() })),
                 _ => None,
             };
             return Some(State::Sending(encoded(response, is_head, config), 0, rest));

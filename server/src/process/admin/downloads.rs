@@ -14,10 +14,10 @@ use crate::admin::report::Extra;
 use crate::admin::storage::newest_snapshot;
 use crate::os::spawn;
 use crate::process::state::ServerState;
-use crate::transfer::SnapshotEncoder;
 use corral_engine::disk::pace::Pace;
 use corral_engine::txnlog::LiveLogReader;
 use corral_engine::yielding::Yielder;
+use corral_machine::streaming::SnapshotEncoder;
 use corral_proto::Zxid;
 use crossbeam::channel::{Receiver, bounded};
 use std::fs::File;
@@ -47,7 +47,7 @@ pub(crate) struct Downloads {
 pub(crate) struct Download {
     result: Receiver<Result<FinishedSnapshot, DownloadError>>,
     /// Present until the snapshot has been sent. Until then there is no other one.
-    pub(crate) hold: Arc<()>,
+    pub(crate) permit: Arc<()>,
 }
 
 /// A complete snapshot.
@@ -87,8 +87,8 @@ impl Downloads {
             return None;
         }
 
-        let hold = Arc::new(());
-        self.current = Arc::downgrade(&hold);
+        let permit = Arc::new(());
+        self.current = Arc::downgrade(&permit);
         self.last = Some(now);
 
         let (outbox, result) = bounded(1);
@@ -100,7 +100,7 @@ impl Downloads {
             let _ = outbox.send(job.serves().and_then(make));
             shared.wake_admin();
         });
-        Some(thread.map(|_| Download { result, hold }))
+        Some(thread.map(|_| Download { result, permit }))
     }
 }
 
@@ -302,11 +302,11 @@ impl Write for PacedFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transfer::{TransferError, read_log_range};
     use corral_engine::disk::device::Device;
     use corral_engine::disk::files::real;
     use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
     use corral_engine::txnlog::{Log, LogOptions, recover, segment};
+    use corral_machine::streaming::{StreamError, read_log_range};
     use corral_proto::{ServerId, SessionId, Txn, TxnEntry, TxnHeader, Xid};
     use corral_zab::log_range::LogRange;
     use std::os::unix::fs::FileExt;
@@ -356,7 +356,7 @@ mod tests {
         let why = changes(dir.path(), Zxid(3), Zxid(9)).unwrap_err();
         assert!(why.contains(&location), "{why}");
         match sent(Zxid(9)) {
-            Err(TransferError::Lacking(why)) => assert!(why.contains(&location), "{why}"),
+            Err(StreamError::Lacking(why)) => assert!(why.contains(&location), "{why}"),
             _ => panic!("a part was sent as if it were all"),
         }
     }

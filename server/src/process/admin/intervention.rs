@@ -6,9 +6,9 @@
 use crate::admin::http::Response;
 use crate::admin::protected::Protected;
 use crate::process::state::ServerState;
-use crate::replica::Intervention;
-use crate::requests::audit;
-use crate::requests::identity::Identities;
+use corral_machine::replica::Intervention;
+use corral_machine::requests::audit;
+use corral_machine::requests::identity::Identities;
 use corral_proto::SessionId;
 use std::io;
 use std::net::IpAddr;

@@ -5,14 +5,11 @@
 //! not want to read for now is put on a list and read again without an event.
 //!
 //! **Not here**: where they come from ([`crate::process::state::arrivals`]), a single socket ([`super::sockets`]), what
-//! frames mean ([`crate::clients::worker`]), the loop ([`crate::process::core::event_loop`]).
+//! frames mean ([`corral_machine::clients::worker`]), the loop ([`crate::process::core::event_loop`]).
 
 use super::sockets::{ReadOutcome, SCRATCH, Socket, State};
 use crate::admin::report::ConnReport;
 use crate::admin::words;
-use crate::clients::worker::{Worker, is_multi_read};
-use crate::machine::CoreMachine;
-use crate::machine::ReplicaDriver;
 use crate::process::peers::socket::PeerSocket;
 use crate::process::state::DRAIN;
 use crate::process::state::ServerState;
@@ -20,14 +17,17 @@ use crate::process::state::arrivals::Arrival;
 use crate::process::state::lanes::Chunk;
 use crate::process::state::shedding::{Candidate, Part};
 use crate::process::state::word_replies::WordReply;
-use crate::replica::Now;
-use crate::requests::prefetch;
-use crate::stages::background_work::BackgroundWork;
-use crate::stages::slowest::SlowestWrites;
-use crate::stages::{Stage, Stages, TimedWrite};
 use corral_engine::disk::device::Device;
 use corral_engine::disk::ring::{Ring, RingId, SocketEvent, WatchId};
 use corral_engine::tree::prefetch::BATCH;
+use corral_machine::clients::worker::{Worker, is_multi_read};
+use corral_machine::event_loop::CoreMachine;
+use corral_machine::event_loop::ReplicaDriver;
+use corral_machine::replica::Now;
+use corral_machine::requests::prefetch;
+use corral_machine::stages::background_work::BackgroundWork;
+use corral_machine::stages::slowest::SlowestWrites;
+use corral_machine::stages::{Stage, Stages, TimedWrite};
 use corral_net::FrameError;
 use mio::{Interest, Registry, Token};
 use std::io;

@@ -8,7 +8,7 @@
 //! read buffer; after an invalid frame nothing more is taken from that connection, and other connections are
 //! not affected.
 //!
-//! **Not here**: what frames mean ([`crate::clients::worker`]), encryption ([`corral_net::tls`]).
+//! **Not here**: what frames mean ([`corral_machine::clients::worker`]), encryption ([`corral_net::tls`]).
 
 use crate::admin::words;
 use corral_engine::disk::ring::WatchId;

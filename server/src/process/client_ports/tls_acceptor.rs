@@ -17,7 +17,7 @@ use crate::process::state::DRAIN;
 use crate::process::state::arrivals::Arrival;
 use crate::process::state::tls_state::TlsState;
 use crate::process::state::{ServerState, WAKE_UP};
-use crate::requests::identity::Identities;
+use corral_machine::requests::identity::Identities;
 use corral_net::WakeUp;
 use corral_net::listener::Listener;
 use corral_net::tls::{Certificate, ServerOptions, Stream, begins_tls};

@@ -1,32 +1,23 @@
 //! The I/O that a core's machine needs, with sockets, a device and threads. Every core has an [`ThreadEnvironment`];
 //! only `core-0` has an [`CoreZeroIo`].
 //!
-//! **Not here**: when this I/O happens ([`crate::machine`]).
+//! **Not here**: when this I/O happens ([`corral_machine::event_loop`]).
 
 use super::heap_trimmer::HeapTrimmer;
 use super::peer_sockets::PeerSockets;
 use super::ring_watches::RingWatches;
-use crate::budget::Bounds;
-use crate::clients::worker::Worker;
 use crate::config::{Config, Members};
-use crate::machine::{
-    CoreEnvironment, DriverOptions, Job, JobEvent, Jobs, PeerEvent, ReplicaDriver, RestoreObserver, ScrubOptions,
-    StreamChunk, TransferRequest,
-};
 use crate::os::spawn;
 use crate::process::client_ports::conns::Conns;
 use crate::process::directory_monitor::DirectoryMonitor;
 use crate::process::peers::handshake::PeerHandshake;
 use crate::process::peers::ports::Ports;
 use crate::process::peers::socket::PeerSocket;
-use crate::process::peers::transfers;
+use crate::process::peers::streams;
 use crate::process::state::background::REPORT_EVERY;
 use crate::process::state::background_activity::BackgroundActivity;
 use crate::process::state::{LINKS, ServerState};
 use crate::process::storage_jobs::HistoryThreads;
-use crate::replica::{Now, Replica, ReplicaOptions, with_logged_change};
-use crate::requests::session;
-use crate::stages::background_work::BackgroundWork;
 use crate::storage::bootstrap_policy::bootstrap_policy;
 use crate::storage::directories::DirectoryLock;
 use crate::storage::restore_progress;
@@ -43,6 +34,15 @@ use corral_engine::snapshot::spare;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_engine::{Corruption, StorageError};
+use corral_machine::budget::Bounds;
+use corral_machine::clients::worker::Worker;
+use corral_machine::event_loop::{
+    CoreEnvironment, DriverOptions, Job, JobEvent, Jobs, PeerEvent, ReplicaDriver, RestoreObserver, ScrubOptions,
+    StreamChunk, StreamRequest,
+};
+use corral_machine::replica::{Now, Replica, ReplicaOptions, with_logged_change};
+use corral_machine::requests::session;
+use corral_machine::stages::background_work::BackgroundWork;
 use corral_proto::peer::Notification;
 use corral_proto::{ServerId, SessionId, Zxid};
 use corral_zab::LinkId;
@@ -378,14 +378,14 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
         Ok(())
     }
 
-    fn send(&mut self, what: TransferRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String> {
+    fn send(&mut self, what: StreamRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String> {
         let shared = self.shared.clone();
         self.start_thread("transfer", move || match what {
-            TransferRequest::Tree { zxid, names_fuzzy_end, .. } => {
-                transfers::send_tree(&shared, zxid, names_fuzzy_end, &chunks, &wanted)
+            StreamRequest::Tree { zxid, names_fuzzy_end, .. } => {
+                streams::send_tree(&shared, zxid, names_fuzzy_end, &chunks, &wanted)
             }
-            TransferRequest::Log { range, checks_trunc } => {
-                transfers::send_log(&shared, &shared.info().segment_dir, range, checks_trunc, &chunks)
+            StreamRequest::Log { range, checks_trunc } => {
+                streams::send_log(&shared, &shared.info().segment_dir, range, checks_trunc, &chunks)
             }
         })
     }

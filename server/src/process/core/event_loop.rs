@@ -6,27 +6,27 @@
 //!
 //! **Invariant**: a core does not sleep while it has work that no event announces.
 //!
-//! **Not here**: the logic of a turn ([`crate::machine`]), the I/O that a turn needs ([`super::environment`]), waiting
-//! ([`super::poller`]).
+//! **Not here**: the logic of a turn ([`corral_machine::event_loop`]), the I/O that a turn needs
+//! ([`super::environment`]), waiting ([`super::poller`]).
 
 use super::environment::{CoreZeroIo, StartupState, ThreadEnvironment};
 use super::inspected::Inspected;
 use super::poller::Poller;
 use super::ring_watches::RingWatches;
 use crate::admin::report::{CoreReport, Extra, largest};
-use crate::budget::Bounds;
-use crate::clients::worker::WorkerOptions;
-use crate::machine::{CoreMachine, ReplicaDriver, half_tick};
 use crate::process::client_ports::conns::ProductionMachine;
 use crate::process::client_ports::conns::{Conns, ring_of};
 use crate::process::state::arrivals::Arrival;
 use crate::process::state::placement::UtilizationMeter;
 use crate::process::state::{LINKS, LISTENER, ServerState, WAKE_UP};
-use crate::replica::Now;
-use crate::stages::background_work::BackgroundWork;
 use corral_engine::disk::ring::SocketEvent;
 use corral_engine::yielding::Yielder;
+use corral_machine::budget::Bounds;
+use corral_machine::clients::worker::WorkerOptions;
+use corral_machine::event_loop::{CoreMachine, ReplicaDriver, half_tick};
 use corral_machine::options::HoldOptions;
+use corral_machine::replica::Now;
+use corral_machine::stages::background_work::BackgroundWork;
 use corral_net::listener::Listener;
 use corral_zab::LinkId;
 use mio::{Events, Interest, Poll, Registry, Token};
@@ -440,7 +440,7 @@ impl Core {
             conn_count: self.environment.conns.open_count(),
             // Report memory usage per kind of limit. Where each client or learner has its own limit, report the largest
             // user.
-            held: largest(self.machine.held()).collect(),
+            budgets: largest(self.machine.budgets()).collect(),
             refused: self.refused + self.environment.conns.refused(),
             dropped: self.environment.conns.dropped(),
             shed: self.environment.conns.shed(),

@@ -2,11 +2,11 @@
 
 use crate::admin::leadership::LeaderView;
 use crate::admin::report::{ConnReport, SessionLists};
-use crate::clients::worker::Worker;
-use crate::machine::ReplicaDriver;
 use crate::process::client_ports::conns::{Conns, ProductionMachine};
 use crate::process::state::core_calls::CalledCore;
-use crate::replica::{Confirmation, Intervention, Now};
+use corral_machine::clients::worker::Worker;
+use corral_machine::event_loop::ReplicaDriver;
+use corral_machine::replica::{Confirmation, Intervention, Now};
 use corral_proto::{ServerId, SessionId};
 use corral_zab::TransferError;
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! The thread of one core: its event loop, and the I/O that its state machine ([`crate::machine`]) requests.
+//! The thread of one core: its event loop, and the I/O that its state machine ([`corral_machine::event_loop`])
+//! requests.
 
 mod busy_poll;
 pub(super) mod environment;

@@ -5,7 +5,6 @@
 //!
 //! **Not here**: when to listen and to dial ([`corral_zab`]).
 
-use crate::machine::PeerPort;
 use crate::membership_store::{Members, MembershipStore, is_same_list};
 use crate::os::is_local;
 use crate::process::client_ports::rebinding::ClientPorts;
@@ -18,6 +17,7 @@ use crate::settings::parsed::configured_members;
 use corral_engine::StorageError;
 use corral_engine::disk::files;
 use corral_engine::history::epochs::Epochs;
+use corral_machine::event_loop::PeerPort;
 use corral_net::listener::Listener;
 use corral_zab::precedes_recovery;
 use corral_zab::roster::Credentials;

@@ -1,7 +1,7 @@
 //! Finds a way to a member that has a name, several addresses, or needs a handshake. This blocks, so it runs on a
 //! thread of its own.
 //!
-//! **Not here**: which member is dialled when ([`crate::machine::VoteConns`]), and the handshake
+//! **Not here**: which member is dialled when ([`corral_machine::event_loop::VoteConns`]), and the handshake
 //! ([`super::handshake`]).
 
 use super::socket::PeerSocket;
@@ -16,7 +16,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// [`crate::machine::VoteOptions::retry`]. Also the first pause between two attempts to open a connection.
+/// [`corral_machine::event_loop::VoteOptions::retry`]. Also the first pause between two attempts to open a connection.
 pub(super) const RETRY: Duration = Duration::from_millis(500);
 
 /// The first and the longest pause before an address that has refused is dialled again, while another one has yet to

@@ -1,8 +1,9 @@
-//! The election thread, which provides sockets, name resolution and a clock to [`crate::machine::VoteConns`]. Host
-//! names are resolved on other threads ([`crate::process::resolver`]), so a hung lookup delays no vote. TLS and SASL
-//! handshakes ([`super::handshake`]) also run on other threads, if a connection needs one.
+//! The election thread, which provides sockets, name resolution and a clock to
+//! [`corral_machine::event_loop::VoteConns`]. Host names are resolved on other threads ([`crate::process::resolver`]),
+//! so a hung lookup delays no vote. TLS and SASL handshakes ([`super::handshake`]) also run on other threads, if a
+//! connection needs one.
 //!
-//! **Not here**: which connections there are, and what they carry ([`crate::machine::VoteConns`]).
+//! **Not here**: which connections there are, and what they carry ([`corral_machine::event_loop::VoteConns`]).
 
 use super::dialing::{InProgress, RETRY, Route, open, reach_any};
 use super::handshake::PeerHandshake;
@@ -10,11 +11,11 @@ use super::pending_handshakes::PendingHandshakes;
 use super::ports;
 use super::socket::PeerSocket;
 use crate::config::{Config, Members};
-use crate::machine::{Attempt, PeerEvent, PeerPort, VoteConns, VoteEnvironment, VoteOptions};
 use crate::os::spawn;
 use crate::process::moving_port::MovingPort;
 use crate::process::resolver::Resolver;
 use crate::process::state::ServerState;
+use corral_machine::event_loop::{Attempt, PeerEvent, PeerPort, VoteConns, VoteEnvironment, VoteOptions};
 use corral_net::WakeUp;
 use corral_net::listener::Listener;
 use corral_proto::ServerId;

@@ -19,7 +19,7 @@ use super::socket::PeerSocket;
 use super::warnings::PeerWarnings;
 use crate::auth::certificates::Certificates;
 use crate::config::{Config, MemberTls, Members};
-use crate::machine::{self, PeerPort};
+use corral_machine::event_loop::{self, PeerPort};
 use corral_net::tls::{PeerOptions, ServerName, Stream};
 use corral_proto::peer::{Hello, Parsed};
 use mio::net::TcpStream;
@@ -60,7 +60,7 @@ impl PeerHandshake {
         certificates: Option<Arc<Certificates<PeerOptions>>>,
     ) -> Result<PeerHandshake, String> {
         let hello = Mutex::new(
-            config.members.as_ref().map_or_else(Vec::new, |members| machine::hello(members.me, &members.own)),
+            config.members.as_ref().map_or_else(Vec::new, |members| event_loop::hello(members.me, &members.own)),
         );
         let tls = config.peer_tls.as_ref().and_then(|tls| tls.members).zip(certificates);
         let sasl = PeerSasl::load(config)?;
@@ -70,7 +70,7 @@ impl PeerHandshake {
 
     /// Announces this member's current address from now on.
     pub(crate) fn set_members(&self, members: &Members) {
-        *self.hello.lock() = machine::hello(members.me, &members.own);
+        *self.hello.lock() = event_loop::hello(members.me, &members.own);
     }
 
     /// Returns true if other members log in with Kerberos.

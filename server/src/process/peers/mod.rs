@@ -1,4 +1,4 @@
-//! Connections to the other members of an ensemble: their ports, the handshake, the election thread, and transfers to
+//! Connections to the other members of an ensemble: their ports, the handshake, the election thread, and streams to
 //! learners.
 
 mod dialing;
@@ -9,5 +9,5 @@ mod pending_handshakes;
 pub(super) mod ports;
 pub mod sasl;
 pub(super) mod socket;
-pub(super) mod transfers;
+pub(super) mod streams;
 mod warnings;

@@ -10,9 +10,9 @@
 use super::handshake::PeerHandshake;
 use super::socket::PeerSocket;
 use crate::config::Members;
-use crate::machine::PeerPort;
 use crate::os::spawn;
 use crate::process::resolver::Resolver;
+use corral_machine::event_loop::PeerPort;
 use mio::net::TcpStream;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};

@@ -7,7 +7,7 @@
 //! **Not here**: encryption ([`corral_net::tls`]).
 
 use super::warnings::PeerWarnings;
-use crate::machine::PeerStream;
+use corral_machine::event_loop::PeerStream;
 use corral_net::tls::Stream;
 use mio::net::TcpStream;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};

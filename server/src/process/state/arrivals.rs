@@ -7,7 +7,7 @@
 use super::placement::{self, CoreLoad};
 use super::{CoreHandle, ServerState};
 use crate::os::{descriptors_max, open_descriptors};
-use crate::requests::identity::Identities;
+use corral_machine::requests::identity::Identities;
 use corral_net::tls::Stream;
 use mio::net::TcpStream;
 use std::net::{IpAddr, SocketAddr};
@@ -88,7 +88,7 @@ impl CoreHandle {
 const RESERVED: u64 = 128;
 /// And for each core thread, which may accept a connection that it refuses, or move its listeners.
 const RESERVED_PER_CORE: u64 = 3;
-/// And for each member: its link, its election connections, a transfer and its pending handshakes.
+/// And for each member: its link, its election connections, a stream to a learner and its pending handshakes.
 const RESERVED_PER_MEMBER: u64 = 24;
 
 impl ServerState {

@@ -4,7 +4,7 @@
 //! **Invariant**: at most one job runs at a time, and none after [`Background::interrupt`] until the next one begins.
 //!
 //! **Not here**: the jobs ([`crate::process::storage_jobs`], [`crate::process::directory_monitor`]), and when they are
-//! due ([`crate::machine`]).
+//! due ([`corral_machine::event_loop`]).
 
 use super::ServerState;
 use crate::os::spawn;

@@ -5,9 +5,9 @@
 //!
 //! **Not here**: the log's own writes, which do not go through [`Files`].
 
-use crate::stages::background_work::{BackgroundWork, SideWorks};
 use corral_engine::disk::WriteMode;
 use corral_engine::disk::files::{Files, RealFiles};
+use corral_machine::stages::background_work::{BackgroundWork, SideWorks};
 use std::fs::File;
 use std::io;
 use std::path::Path;

@@ -6,9 +6,9 @@
 use super::ServerState;
 use crate::admin::leadership::LeaderView;
 use crate::admin::report::{ConnReport, SessionLists};
-use crate::clients::worker::Worker;
-use crate::replica::{Confirmation, Intervention};
-use crate::requests::session::ConnId;
+use corral_machine::clients::worker::Worker;
+use corral_machine::replica::{Confirmation, Intervention};
+use corral_machine::requests::session::ConnId;
 use corral_proto::{ServerId, SessionId};
 use corral_zab::TransferError;
 use crossbeam::channel::{RecvTimeoutError, bounded};

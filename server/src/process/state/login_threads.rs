@@ -5,8 +5,8 @@
 //! to the core that has sent the step.
 
 use super::ServerState;
-use crate::clients::worker::{LoginOptions, LoginStep};
 use crate::os::spawn;
+use corral_machine::clients::worker::{LoginOptions, LoginStep};
 use crossbeam::channel::{Receiver, Sender, unbounded};
 use std::sync::Arc;
 

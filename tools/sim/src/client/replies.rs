@@ -3,10 +3,10 @@
 //! **Not here**: the requests (`requests`).
 
 use super::*;
+use corral_machine::requests::goes_to_replica;
 use corral_proto::jute::{Decoder, StrList};
 use corral_proto::response::ReplyHeader;
 use corral_proto::{ConnectResponse, ErrorCode, EventType, MultiResult, Stat, WatcherEvent};
-use corral_server::requests::goes_to_replica;
 
 impl Client {
     /// Handles a frame from the server. Returns a line for the journal if the session has changed.

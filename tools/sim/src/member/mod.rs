@@ -15,7 +15,7 @@ mod twins;
 
 pub(super) use corruption::WrongTree;
 pub(super) use model::Replacement;
-pub(super) use process::{Life, ProcessState, Transfer, TransferSource};
+pub(super) use process::{Life, ProcessState, Stream, StreamSource};
 
 use super::history::{Entry, fingerprint};
 use super::network::{LifeId, Pipe};
@@ -40,18 +40,18 @@ use corral_engine::tree::CONFIG;
 use corral_engine::txnlog::allocator::{SegmentAllocator, SegmentMaker};
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
+use corral_machine::budget::LargeRequests;
+use corral_machine::clients::worker::{SliceLimits, WorkerOptions};
+use corral_machine::event_loop::{CoreExchange, CoreMachine, DriverOptions, ReplicaDriver, ScrubOptions};
+use corral_machine::options::HoldOptions;
+use corral_machine::replica::{LocalSessions, Replica, ReplicaOptions, with_logged_change};
+use corral_machine::requests::acl::AccessOptions;
+use corral_machine::requests::reaper::ReaperOptions;
+use corral_machine::requests::sequencer::SequencerOptions;
+use corral_machine::requests::session;
 use corral_proto::peer::PeerState;
 use corral_proto::{Jute, ServerId, SessionId};
-use corral_server::budget::LargeRequests;
-use corral_server::clients::worker::{SliceLimits, WorkerOptions};
-use corral_server::machine::{CoreExchange, CoreMachine, DriverOptions, ReplicaDriver, ScrubOptions};
 use corral_server::membership_store::{Members, MembershipStore};
-use corral_server::options::HoldOptions;
-use corral_server::replica::{LocalSessions, Replica, ReplicaOptions, with_logged_change};
-use corral_server::requests::acl::AccessOptions;
-use corral_server::requests::reaper::ReaperOptions;
-use corral_server::requests::sequencer::SequencerOptions;
-use corral_server::requests::session;
 use corral_zab::committed_log::CommittedLog as Newest;
 use corral_zab::election::{BootstrapPolicy, ElectionTimeouts};
 use corral_zab::leadership::SyncLimits;
@@ -134,7 +134,7 @@ pub(super) struct SimulatedMember {
     wall_error_ms: i64,
     pub(super) paused_until: Duration,
     /// It does not start before this time, so that the others elect a leader without it.
-    pub(super) held_until: Duration,
+    pub(super) kept_down_until: Duration,
     /// It does not start before this time, because its disk is being replaced.
     pub(super) in_repair_until: Duration,
     /// It has lost power and does not run yet: it does not even refuse connections.
@@ -208,7 +208,7 @@ impl SimulatedMember {
             start_fault: None,
             wall_error_ms: 0,
             paused_until: Duration::ZERO,
-            held_until: Duration::ZERO,
+            kept_down_until: Duration::ZERO,
             in_repair_until: Duration::ZERO,
             is_dark: false,
             slow_until: Duration::ZERO,
@@ -435,8 +435,8 @@ impl SimulatedMember {
                 members,
                 connected_learners: VecDeque::new(),
                 peer_events: VecDeque::new(),
-                transfers: BTreeMap::new(),
-                next_transfer: 0,
+                streams: BTreeMap::new(),
+                next_stream: 0,
                 conns: vec![BTreeMap::new(); cores],
                 unread: vec![BTreeSet::new(); cores],
                 wakes_at: vec![Duration::MAX; cores],

@@ -13,11 +13,11 @@ use corral_engine::snapshot::received::QueueWriter;
 use corral_engine::snapshot::writer::{Beginning, SnapshotOptions};
 use corral_engine::txnlog::allocator::SegmentMaker;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
+use corral_machine::event_loop::{CoreExchange, CoreMachine, Host, Job, JobEvent, PeerEvent, StreamChunk};
+use corral_machine::replica::{Now, Replica};
+use corral_machine::streaming::SnapshotEncoder;
 use corral_proto::Zxid;
-use corral_server::machine::{CoreExchange, CoreMachine, Host, Job, JobEvent, PeerEvent, StreamChunk};
 use corral_server::membership_store::{Members, MembershipStore};
-use corral_server::replica::{Now, Replica};
-use corral_server::transfer::SnapshotEncoder;
 use corral_zab::log_range::LogRange;
 use crossbeam::channel::Sender;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -78,8 +78,8 @@ pub(in super::super) struct ProcessState {
     pub(in super::super) connected_learners: VecDeque<Pipe>,
     pub(in super::super) peer_events: VecDeque<PeerEvent<Pipe>>,
     /// The histories that are being sent to learners.
-    pub(in super::super) transfers: BTreeMap<u64, Transfer>,
-    pub(in super::super) next_transfer: u64,
+    pub(in super::super) streams: BTreeMap<u64, Stream>,
+    pub(in super::super) next_stream: u64,
     /// The client connections of each core, from the slot in its worker to the connection's id in the
     /// simulator.
     pub(in super::super) conns: Vec<BTreeMap<u32, u64>>,
@@ -101,17 +101,17 @@ pub(in super::super) struct ProcessState {
 }
 
 /// A history on its way to a learner. In production, a separate thread sends it.
-pub(in super::super) struct Transfer {
+pub(in super::super) struct Stream {
     /// The member that it is for.
     pub(in super::super) learner: usize,
     pub(in super::super) chunks: Sender<StreamChunk>,
     pub(in super::super) wanted: Weak<()>,
     /// Chunks that are ready, but not sent yet.
     pub(in super::super) ready: VecDeque<StreamChunk>,
-    pub(in super::super) what: TransferSource,
+    pub(in super::super) what: StreamSource,
 }
 
-pub(in super::super) enum TransferSource {
+pub(in super::super) enum StreamSource {
     Tree { zxid: Zxid, names_fuzzy_end: bool, encoder: Option<SnapshotEncoder> },
     Log { range: LogRange, checks_trunc: bool },
     Done,

@@ -264,7 +264,7 @@ impl World {
     fn plan_restarts(&mut self, last: &[usize], late: Duration) {
         for member in 0..self.members.len() {
             if last.contains(&member) {
-                self.members[member].held_until = late;
+                self.members[member].kept_down_until = late;
                 match self.members[member].life {
                     Some(_) => self.isolate(member, late),
                     None => self.at(late, Event::Start(member)),
@@ -278,7 +278,7 @@ impl World {
 
     /// Lets a member that is down start at the given time.
     pub(super) fn release(&mut self, member: usize, at: Duration) {
-        self.members[member].held_until = Duration::ZERO;
+        self.members[member].kept_down_until = Duration::ZERO;
         if self.members[member].life.is_none() {
             self.at(at, Event::Start(member));
         }

@@ -114,7 +114,7 @@ impl World {
         let others = (0..self.members.len()).filter(|other| *other != index);
         let kinds = match self.random.random_range(0..8) {
             0..3 => {
-                self.members[index].held_until = self.now + lasts;
+                self.members[index].kept_down_until = self.now + lasts;
                 vec![Kind::PowerLoss(index)]
             }
             3 => others.map(|other| Kind::OneWay(other, index)).collect(),

@@ -6,7 +6,7 @@
 use super::super::aim::{Operation, Step};
 use super::super::client::{NEVER_CREATED, SUBTREE, TWINS};
 use super::super::history::{Entry, fingerprint};
-use super::super::member::{KEEP, ProcessState, Replacement, Transfer, TransferSource, tree_fingerprint};
+use super::super::member::{KEEP, ProcessState, Replacement, Stream, StreamSource, tree_fingerprint};
 use super::super::network::{LifeId, Pipe, Purpose};
 use super::super::votes::{OBSERVER_MASTER_PORT, VoteCommand};
 use super::*;
@@ -18,12 +18,12 @@ use corral_engine::history::purge::purge;
 use corral_engine::history::scrub::ScrubOrder;
 use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
-use corral_proto::peer::{PacketKind, Vote};
-use corral_server::clients::worker::Worker;
-use corral_server::machine::{
-    CoreEnvironment, Job, JobEvent, Jobs, PeerEvent, ScrubEvent, StreamChunk, TransferRequest, TurnEvent,
+use corral_machine::clients::worker::Worker;
+use corral_machine::event_loop::{
+    CoreEnvironment, Job, JobEvent, Jobs, PeerEvent, ScrubEvent, StreamChunk, StreamRequest, TurnEvent,
 };
-use corral_server::replica::Replica;
+use corral_machine::replica::Replica;
+use corral_proto::peer::{PacketKind, Vote};
 use corral_zab::log_range::LogRange;
 use corral_zab::roster::Credentials;
 use corral_zab::{Membership, PeerPort};
@@ -170,12 +170,12 @@ impl SimulatedEnvironment<'_> {
         self.world.members[self.index()].sim_disk.file_calls()
     }
 
-    fn begin_transfer(&mut self, learner: usize, what: TransferSource, chunks: Sender<StreamChunk>, wanted: Weak<()>) {
-        self.process.next_transfer += 1;
-        let number = self.process.next_transfer;
-        self.process.transfers.insert(number, Transfer { learner, chunks, wanted, ready: VecDeque::new(), what });
+    fn begin_stream(&mut self, learner: usize, what: StreamSource, chunks: Sender<StreamChunk>, wanted: Weak<()>) {
+        self.process.next_stream += 1;
+        let number = self.process.next_stream;
+        self.process.streams.insert(number, Stream { learner, chunks, wanted, ready: VecDeque::new(), what });
         let at = self.world.within(1_000);
-        self.world.at(at, Event::Transfer(self.process.id, number));
+        self.world.at(at, Event::Stream(self.process.id, number));
     }
 
     /// The index of the host that a range of the log is for. Two hosts may have the learner's id.
@@ -283,10 +283,10 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
         Ok(())
     }
 
-    fn send(&mut self, what: TransferRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String> {
+    fn send(&mut self, what: StreamRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String> {
         let _simulator = Scope::unmetered();
         let (learner, source) = match what {
-            TransferRequest::Tree { link, zxid, names_fuzzy_end } => {
+            StreamRequest::Tree { link, zxid, names_fuzzy_end } => {
                 let member = &self.world.members[self.index()];
                 let history = member.entries[..member.count_upto(zxid)].to_vec();
                 let mut learner = self.index();
@@ -298,13 +298,13 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 self.world.counts.snapshots += 1;
                 self.world.trace(Some(self.index()), || format!("sends a snapshot of {zxid}"));
                 let names_fuzzy_end = names_fuzzy_end && self.world.plan.settings.names_fuzzy_ends;
-                (learner, TransferSource::Tree { zxid, names_fuzzy_end, encoder: None })
+                (learner, StreamSource::Tree { zxid, names_fuzzy_end, encoder: None })
             }
-            TransferRequest::Log { range, checks_trunc } => {
-                (self.recipient_of(&range), TransferSource::Log { range, checks_trunc })
+            StreamRequest::Log { range, checks_trunc } => {
+                (self.recipient_of(&range), StreamSource::Log { range, checks_trunc })
             }
         };
-        self.begin_transfer(learner, source, chunks, wanted);
+        self.begin_stream(learner, source, chunks, wanted);
         Ok(())
     }
 

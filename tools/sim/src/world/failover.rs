@@ -9,8 +9,8 @@
 use super::super::client::own_number;
 use super::super::history::Entry;
 use super::*;
+use corral_machine::clients::worker::Worker;
 use corral_proto::{Txn, TxnEntry};
-use corral_server::clients::worker::Worker;
 
 /// The writes of the clients to their own nodes.
 #[derive(Default)]

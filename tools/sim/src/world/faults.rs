@@ -247,7 +247,7 @@ impl World {
         self.live_sessions.calm_from(busy_until.fold(self.now, Duration::max));
 
         for member in &mut self.members {
-            member.held_until = Duration::ZERO;
+            member.kept_down_until = Duration::ZERO;
             member.in_repair_until = Duration::ZERO;
             member.slow_until = Duration::ZERO;
             member.hung_until = Duration::ZERO;

@@ -7,7 +7,7 @@ use super::super::network::{Purpose, Side, WireId, Wires};
 use super::super::votes::CONNECT_TIMEOUT;
 use super::steps::Cause;
 use super::*;
-use corral_server::machine::PeerPort;
+use corral_machine::event_loop::PeerPort;
 use std::io::ErrorKind;
 
 /// The pause after which TCP repeats an attempt to open a connection that nobody has answered. It doubles each time.

@@ -1,12 +1,12 @@
 //! The simulated world: members, network and clients on one timeline, with checks at every step.
 //!
 //! Everything that happens is an [`Event`] at a moment, and each step handles the next event. A member reacts
-//! with a turn of one of its cores, which runs the production state machine (`corral_server::machine`). What
+//! with a turn of one of its cores, which runs the production state machine (`corral_machine::event_loop`). What
 //! the turn sends, writes or waits for becomes new events, at moments drawn from the seed of the run.
 //!
 //! - `steps`: runs the turns of cores. `environment` turns their effects into events, and `properties` and
 //!   `resources` check the result.
-//! - `transfers`: the threads that send histories.
+//! - `streams`: the threads that send histories.
 //! - `links`: connections between members. `votes`: the thread that opens them.
 //! - `clients`: connections between clients and members.
 //! - `sessions`: what clients may expect of their sessions. `failover`: what they may expect of a change of leader.
@@ -35,7 +35,7 @@ mod script;
 mod sessions;
 mod shutdown;
 mod steps;
-mod transfers;
+mod streams;
 mod votes;
 
 pub use script::{Setup, SyncKind};
@@ -49,11 +49,11 @@ use super::member::{Life, SimulatedMember};
 use super::network::{LifeId, Network, Purpose, Side, WireId};
 use super::plan::Plan;
 use corral_engine::Tree;
+use corral_machine::event_loop::PeerPort;
+use corral_machine::replica::Now;
 use corral_net::frame::Frames;
 use corral_proto::peer::{Notification, PeerState};
 use corral_proto::{ServerId, Zxid};
-use corral_server::machine::PeerPort;
-use corral_server::replica::Now;
 use corral_zab::LinkId;
 use corral_zab::election::BootstrapPolicy;
 use corral_zab::ensemble::Voter;
@@ -115,7 +115,7 @@ enum Event {
     Snapshot(LifeId),
     /// The writer of a leader's snapshot takes a step.
     WriteReceived(LifeId),
-    Transfer(LifeId, u64),
+    Stream(LifeId, u64),
     /// Another thread has something for `core-0`.
     Prompt(LifeId),
     /// A learner has connected to the quorum port.
@@ -445,7 +445,7 @@ impl World {
 
     fn settle(&mut self) {
         let began = self.now;
-        // The tree shrinks when sessions expire, but a transfer that has begun still carries their ephemeral nodes.
+        // The tree shrinks when sessions expire, but a stream that has begun still carries their ephemeral nodes.
         let mut sending_time = Duration::ZERO;
         let mut until = |world: &mut World, timeout: Duration, what: &str, is_done: &dyn Fn(&World) -> bool| {
             while !is_done(world) {
@@ -544,7 +544,7 @@ impl World {
             | Event::Supply(life)
             | Event::Snapshot(life)
             | Event::WriteReceived(life)
-            | Event::Transfer(life, _)
+            | Event::Stream(life, _)
             | Event::Votes(life)
             | Event::Found(life, ..) => Some((life.member, None)),
             Event::Wire(id, side) => self.network.wires.borrow().get(*id).map(|wire| {
@@ -603,7 +603,7 @@ impl World {
             Event::Supply(id) if self.is_alive(id) => self.supply(id),
             Event::Snapshot(id) if self.is_alive(id) => self.take_snapshot(id),
             Event::WriteReceived(id) if self.is_alive(id) => self.write_received(id),
-            Event::Transfer(id, number) if self.is_alive(id) => self.transfer(id, number),
+            Event::Stream(id, number) if self.is_alive(id) => self.stream(id, number),
             Event::Prompt(id) if self.is_alive(id) => self.prompt(id),
             Event::LearnerConnected(id) if self.is_alive(id) => {
                 self.on_core(id.member, 0, Cause::Event, |_, machine, _| machine.learner_waiting());
@@ -649,8 +649,8 @@ impl World {
     }
 
     fn start(&mut self, index: usize) {
-        let SimulatedMember { life, held_until, in_repair_until, .. } = &self.members[index];
-        if life.is_some() || self.members[index].is_decommissioned || self.now < *held_until.max(in_repair_until) {
+        let SimulatedMember { life, kept_down_until, in_repair_until, .. } = &self.members[index];
+        if life.is_some() || self.members[index].is_decommissioned || self.now < *kept_down_until.max(in_repair_until) {
             return;
         }
 

@@ -66,7 +66,7 @@ impl World {
         for index in 0..self.members.len() {
             let delay_max_us = pick(&mut self.random, &[1_000, 1_000, 80_000]);
             let back = self.within(delay_max_us);
-            self.members[index].held_until = back;
+            self.members[index].kept_down_until = back;
             self.at(back, Event::Start(index));
         }
 

@@ -1,14 +1,14 @@
 //! The properties that are checked at the end of a turn: memory bounds, staleness and backpressure.
 //!
 //! **Not here**: the properties of ZAB (`history`), the guarantees to clients (`client`), session expiry (`sessions`),
-//! and promptness (`clients`, `transfers`).
+//! and promptness (`clients`, `streams`).
 
 use super::super::network::{ClosedLink, Pipe};
 use super::super::settings::Settings;
 use super::*;
 use corral_engine::disk::simulated::SimulatedDisk;
-use corral_server::budget::BudgetState;
-use corral_server::machine::CoreMachine;
+use corral_machine::budget::BudgetState;
+use corral_machine::event_loop::CoreMachine;
 
 /// The largest items, in bytes, that may go beyond a bound, without the padding of a value: a request or an event of
 /// the simulated clients, a record with the memory block that it holds, and the data of one read from a link.
@@ -27,7 +27,7 @@ impl World {
     /// Checks that a core with this number of client connections holds no more than each bound and its last items.
     pub(super) fn check_bounds(&self, machine: &CoreMachine<SimulatedDisk, Pipe>, connections: usize) {
         let Settings { bounds, value_max, .. } = self.plan.settings;
-        for BudgetState { what, bytes, max } in machine.held() {
+        for BudgetState { what, bytes, max } in machine.budgets() {
             let last = match what {
                 // A learner that is joining logs a proposal when it is committed, and one commit may cover a whole
                 // window. The batches of one read are padded to whole blocks, which adds up to half in the simulator's

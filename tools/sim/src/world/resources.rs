@@ -10,7 +10,7 @@ use super::properties::{READ_MAX, RECORD_MAX};
 use super::*;
 use corral_engine::snapshot;
 use corral_engine::txnlog::segment;
-use corral_server::budget::{Bounds, Shape};
+use corral_machine::budget::{Bounds, Shape};
 use std::fs;
 
 /// The memory of a tree beside its nodes.

@@ -88,8 +88,9 @@ impl World {
 
         // The old leader may survive with one follower. Otherwise it has to time out first.
         let has_quorum = |world: &World| {
-            let serving = world.members.iter().filter(|member| member.serves() && member.held_until <= world.now);
-            serving.count() == 2 && world.members.iter().any(|member| member.leads() && member.held_until <= world.now)
+            let serving = world.members.iter().filter(|member| member.serves() && member.kept_down_until <= world.now);
+            serving.count() == 2
+                && world.members.iter().any(|member| member.leads() && member.kept_down_until <= world.now)
         };
         let elected = self.run_until(has_quorum);
         assert!(elected.is_some(), "liveness: a quorum is up, but does not serve");
@@ -182,7 +183,7 @@ impl World {
     /// Kills a member, which stays down until it is released.
     fn stop(&mut self, member: usize) {
         self.live_sessions.disturbed(FOREVER);
-        self.members[member].held_until = FOREVER;
+        self.members[member].kept_down_until = FOREVER;
         self.die(member, false, FOREVER);
     }
 

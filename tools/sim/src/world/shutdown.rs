@@ -3,7 +3,7 @@
 //! **Invariants** that are checked: a member that is shutting down expires no session, because it no longer receives
 //! its clients' pings; it leaves no gap among the segments of its log.
 //!
-//! **Not here**: the shutdown itself (`corral_server::machine`), and crashes (`faults`).
+//! **Not here**: the shutdown itself (`corral_machine::event_loop`), and crashes (`faults`).
 
 use super::super::coverage::Probe;
 use super::*;

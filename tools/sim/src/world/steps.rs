@@ -1,7 +1,7 @@
 //! Runs the turns of cores and the jobs beside them, and checks that a core neither spins nor blocks without a reason.
 //!
-//! **Not here**: the turn itself (`corral_server::machine`), its effects (`environment`), and what arrives from members
-//! (`links`) and clients (`clients`).
+//! **Not here**: the turn itself (`corral_machine::event_loop`), its effects (`environment`), and what arrives from
+//! members (`links`) and clients (`clients`).
 
 use super::super::aim::{Operation, Step};
 use super::super::member::{KEEP, Life, ProcessState};
@@ -12,8 +12,8 @@ use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::retention::{SnapshotOutcome, conclude};
 use corral_engine::snapshot::format::Footer;
 use corral_engine::snapshot::writer::{Beginning, LogDependency, write_from};
+use corral_machine::event_loop::{CoreMachine, Job, JobEvent, ReplicaDriver, TurnError};
 use corral_proto::peer::PeerState;
-use corral_server::machine::{CoreMachine, Job, JobEvent, ReplicaDriver, TurnError};
 use std::sync::atomic::AtomicBool;
 
 /// The time of one operation on a file or its name.
@@ -114,7 +114,7 @@ impl World {
 
         let has_work = machine.has_work(&environment);
         let SimulatedEnvironment { changes_history, elsewhere, .. } = environment;
-        assert!(has_work || !is_chunk_awaited, "promptness: a piece of a transfer waits for nothing but a timer");
+        assert!(has_work || !is_chunk_awaited, "promptness: a chunk of a stream waits for nothing but a timer");
         // With the smallest slices, a backlog of long reads takes hundreds of turns.
         if machine.clients.worker.counters().sent != sent_before {
             process.turns_without_input[core] = 0;

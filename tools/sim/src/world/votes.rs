@@ -1,5 +1,5 @@
-//! The election thread of each member. It runs the production state machine (`corral_server::machine::VoteConns`) over
-//! simulated connections.
+//! The election thread of each member. It runs the production state machine (`corral_machine::event_loop::VoteConns`)
+//! over simulated connections.
 //!
 //! **Invariant** that is checked: a vote counts for the server that has sent it, wherever a name leads.
 //!
@@ -11,7 +11,7 @@ use super::super::plan::StaleAnswer;
 use super::super::votes::{ResolvedMember, VoteCommand, VoteThread};
 
 use super::*;
-use corral_server::machine::{Attempt, PeerEvent, PeerPort, VoteEnvironment};
+use corral_machine::event_loop::{Attempt, PeerEvent, PeerPort, VoteEnvironment};
 use corral_zab::Membership;
 use corral_zab::server_spec::Endpoint;
 use std::io;

@@ -6,7 +6,7 @@
 use crate::pins::{self, SEARCH_MAX};
 use crate::plans::{AT_ONCE, DESPITE_STALE_NAMES, HAND_OVER, plan_for};
 use crate::{scratch, threads};
-use corral_server::mutation::{self, Mutation};
+use corral_machine::mutation::{self, Mutation};
 use corral_sim::enumeration::{self, Setup, SyncKind};
 use corral_sim::{Counts, in_parallel, simulate};
 use parking_lot::Mutex;

@@ -1,7 +1,7 @@
 //! The fault plans of the tests. A plan depends only on its arguments.
 
-use corral_server::budget::Bounds;
-use corral_server::mutation::Mutation;
+use corral_machine::budget::Bounds;
+use corral_machine::mutation::Mutation;
 use corral_sim::DEFAULT_STEPS;
 use corral_sim::aim::{Crash, Operation, Restart, Step, Trigger, Victims};
 use corral_sim::change::{Change, Who};

@@ -42,7 +42,7 @@ pub(super) enum Login {
 pub(super) enum Phase {
     /// No handshake yet.
     New,
-    /// The handshake is held, because the replica cannot take it now. Nothing is read until that is done.
+    /// The handshake waits, because the replica cannot take it now. Nothing is read until that is done.
     Queued,
     /// The handshake waits for the replica, and nothing is read until it has answered. `read_only` is the
     /// flag from the handshake, or `None` if the client does not know it.
@@ -69,7 +69,7 @@ pub(super) enum PendingRequest {
     },
     /// The request waits for earlier requests or for capacity in the replica's queue. Its frame is in
     /// [`Conn::frames`].
-    Held {
+    Queued {
         /// The client's number for the request.
         xid: Xid,
         /// `None` if no such operation exists.
@@ -97,15 +97,15 @@ impl PendingRequest {
     /// The size of the request in bytes.
     pub(super) fn bytes(&self) -> usize {
         let (PendingRequest::Sent { bytes, .. }
-        | PendingRequest::Held { bytes, .. }
+        | PendingRequest::Queued { bytes, .. }
         | PendingRequest::Deferred { bytes, .. }) = self;
         *bytes
     }
 
-    /// The request itself, which is held at the beginning of `frames`.
+    /// The request itself, which is queued at the beginning of `frames`.
     pub(super) fn incoming<'a>(&self, frames: &'a [u8]) -> Incoming<'a> {
-        let PendingRequest::Held { xid, op, .. } = *self else { unreachable!("the replica has it") };
-        Incoming { xid, op, frame: split_frames(frames).next().expect("its frame is held") }
+        let PendingRequest::Queued { xid, op, .. } = *self else { unreachable!("the replica has it") };
+        Incoming { xid, op, frame: split_frames(frames).next().expect("its frame is queued") }
     }
 }
 
@@ -226,9 +226,9 @@ pub(super) struct Conn {
     pub(super) events: Budget,
     /// The restored watches that wait for the client to log in.
     pub(super) withheld: WithheldWatches,
-    /// A held request could continue, but the client has too many unread replies.
+    /// A queued request could continue, but the client has too many unread replies.
     pub(super) waits_to_be_read: bool,
-    /// Requests without a reply, in order: first the sent ones, then the held ones.
+    /// Requests without a reply, in order: first the sent ones, then the queued ones.
     pub(super) waiting: VecDeque<PendingRequest>,
     /// How many requests in `waiting` were sent, and how many of those are reads.
     pub(super) sent: usize,
@@ -250,9 +250,9 @@ pub(super) struct Conn {
     pub(super) extended_writes: VecDeque<ExtendedWrite>,
     /// The client has read the feature flags, so its multiRead requests get Keeper's replies and limits.
     pub(super) expects_keeper: bool,
-    /// The frames of the held requests.
+    /// The frames of the queued requests.
     pub(super) frames: ByteQueue,
-    pub(super) held: Budget,
+    pub(super) budget: Budget,
     /// Length of the frame of which only a part has arrived. 0 if there is none.
     pub(super) receiving: usize,
     /// The rest of that frame is not read yet ([`super::large_reads`]).
@@ -292,7 +292,7 @@ impl Conn {
             extended_writes: VecDeque::new(),
             expects_keeper: false,
             frames: ByteQueue::default(),
-            held: Budget::new(bounds.requests),
+            budget: Budget::new(bounds.requests),
             receiving: 0,
             waits_for_share: false,
             kept: 0,
@@ -312,31 +312,35 @@ impl Conn {
         Requester { session, identities: &self.identities, cached: &mut self.described }
     }
 
-    /// The index of the held request that may be handled next. If the replica has no request of this connection, that
+    /// The index of the queued request that may be handled next. If the replica has no request of this connection, that
     /// is the first one. Otherwise it is the next request for the replica, unless too many reads are before it.
-    pub(super) fn next_held(&self) -> Option<usize> {
+    pub(super) fn next_queued(&self) -> Option<usize> {
         if self.has_unread_replies() || !matches!(self.phase, Phase::Open(_)) {
             return None;
         }
         if self.sent == 0 {
-            return matches!(self.waiting.front()?, PendingRequest::Held { .. }).then_some(0);
+            return matches!(self.waiting.front()?, PendingRequest::Queued { .. }).then_some(0);
         }
 
-        let mut held = self.waiting.range(self.sent..).take(READS_MAX + 1);
-        let reads = held.position(|held| {
-            matches!(held, PendingRequest::Held { kind: RequestKind::Write | RequestKind::Sync, .. })
+        let mut queued = self.waiting.range(self.sent..).take(READS_MAX + 1);
+        let reads = queued.position(|queued| {
+            matches!(queued, PendingRequest::Queued { kind: RequestKind::Write | RequestKind::Sync, .. })
         })?;
         Some(self.sent + reads)
     }
 
-    /// The held request at `index`.
-    pub(super) fn held_at(&self, index: usize) -> Incoming<'_> {
-        let PendingRequest::Held { xid, op, .. } = self.waiting[index] else { unreachable!("the replica has it") };
-        Incoming { xid, op, frame: split_frames(self.frames.rest()).nth(index - self.sent).expect("its frame is held") }
+    /// The queued request at `index`.
+    pub(super) fn queued_at(&self, index: usize) -> Incoming<'_> {
+        let PendingRequest::Queued { xid, op, .. } = self.waiting[index] else { unreachable!("the replica has it") };
+        Incoming {
+            xid,
+            op,
+            frame: split_frames(self.frames.rest()).nth(index - self.sent).expect("its frame is queued"),
+        }
     }
 
-    /// Returns true if the request at `index` may be sent while earlier ones have no reply. That requires that the held
-    /// requests before it can be piggybacked on it, which only the tree can show, and that each
+    /// Returns true if the request at `index` may be sent while earlier ones have no reply. That requires that the
+    /// queued requests before it can be piggybacked on it, which only the tree can show, and that each
     /// `is_admitted`.
     pub(super) fn may_pass(
         &self,
@@ -359,24 +363,24 @@ impl Conn {
             return false;
         }
 
-        let mut held = self.waiting.range(self.sent..index).zip(split_frames(self.frames.rest()));
-        held.all(|(request, frame)| self.piggybacked(tree, request, frame).is_some_and(&is_admitted))
+        let mut queued = self.waiting.range(self.sent..index).zip(split_frames(self.frames.rest()));
+        queued.all(|(request, frame)| self.piggybacked(tree, request, frame).is_some_and(&is_admitted))
     }
 
-    /// A held request, if it is a read whose reply is small, even after the writes in flight.
+    /// A queued request, if it is a read whose reply is small, even after the writes in flight.
     fn piggybacked<'a>(&self, tree: &Tree, request: &PendingRequest, frame: &'a [u8]) -> Option<Incoming<'a>> {
-        let PendingRequest::Held { kind: RequestKind::Read { .. }, xid, op: Some(op), .. } = *request else {
+        let PendingRequest::Queued { kind: RequestKind::Read { .. }, xid, op: Some(op), .. } = *request else {
             return None;
         };
         let read = Incoming { xid, op: Some(op), frame };
         (!self.writes_in_flight.may_enlarge_reply(op) && has_small_reply(tree, op, read.body())).then_some(read)
     }
 
-    /// Marks the held reads before `index` as sent. Returns their bytes, without the length fields.
+    /// Marks the queued reads before `index` as sent. Returns their bytes, without the length fields.
     pub(super) fn piggyback_reads(&mut self, index: usize) -> usize {
         let mut total_bytes = 0;
         for request in self.waiting.range_mut(self.sent..index) {
-            let PendingRequest::Held { xid, since, bytes, kind, .. } = *request else {
+            let PendingRequest::Queued { xid, since, bytes, kind, .. } = *request else {
                 unreachable!("sent requests are in front")
             };
             *request = PendingRequest::Sent { xid, since, bytes, kind };
@@ -440,9 +444,9 @@ impl Conn {
         self.extended_writes.shrink_to_fit();
     }
 
-    /// Memory held for the client, with its upper bounds.
-    pub(super) fn held_for_client(&self) -> [BudgetState; 3] {
-        [self.held.of("requests"), self.events.of("events"), self.withheld.held()]
+    /// The budgets of the client, with its upper bounds.
+    pub(super) fn budgets_for_client(&self) -> [BudgetState; 3] {
+        [self.budget.of("requests"), self.events.of("events"), self.withheld.budget_state()]
     }
 
     /// Returns true if the connection has requests that will still be answered. A handshake does not count: its client

@@ -171,7 +171,7 @@ impl Connections {
     pub(super) fn begin_frame(&mut self, slot: u32, len: usize) {
         if self.slots[slot as usize].receiving == 0 && self.admit(slot, len) {
             self.slots[slot as usize].receiving = len;
-            self.unanswered.large.hold(len);
+            self.unanswered.large.charge(len);
         }
     }
 
@@ -180,18 +180,18 @@ impl Connections {
     pub(super) fn end_frame(&mut self, slot: u32) -> bool {
         let reserved = std::mem::take(&mut self[slot].receiving);
         if reserved > 0 {
-            self.unanswered.large.release(reserved);
+            self.unanswered.large.uncharge(reserved);
         }
         reserved > 0
     }
 
-    /// Holds a request behind the others of its connection.
-    pub(super) fn hold(&mut self, slot: u32, kind: RequestKind, request: Incoming<'_>, since: Duration) {
+    /// Queues a request behind the others of its connection.
+    pub(super) fn enqueue(&mut self, slot: u32, kind: RequestKind, request: Incoming<'_>, since: Duration) {
         let Incoming { xid, op, frame } = request;
         let conn = &mut self.slots[slot as usize];
-        conn.held.hold(frame.len());
+        conn.budget.charge(frame.len());
         conn.frames.put_frame(|out| out.extend_from_slice(frame));
-        conn.waiting.push_back(PendingRequest::Held { xid, op, since, bytes: frame.len(), kind });
+        conn.waiting.push_back(PendingRequest::Queued { xid, op, since, bytes: frame.len(), kind });
         self.unanswered.add(frame.len());
     }
 
@@ -369,8 +369,8 @@ impl Connections {
 
         // No more bytes of events can be unread than bytes in all.
         let unread = conn.out.rest().len() + deferred_events;
-        let read = conn.events.held().saturating_sub(unread);
-        conn.events.release(read);
+        let read = conn.events.charged().saturating_sub(unread);
+        conn.events.uncharge(read);
 
         if conn.waits_to_be_read && !conn.has_unread_replies() {
             conn.waits_to_be_read = false;
@@ -388,8 +388,8 @@ impl Connections {
         }
     }
 
-    pub(super) fn spare_buffers_held(&self) -> BudgetState {
-        self.spare_buffers.held()
+    pub(super) fn spare_buffers_budget(&self) -> BudgetState {
+        self.spare_buffers.budget_state()
     }
 }
 
@@ -478,17 +478,17 @@ impl Unanswered {
     #[inline]
     fn add(&mut self, bytes: usize) {
         self.count += 1;
-        self.large.hold(bytes);
+        self.large.charge(bytes);
     }
 
     fn remove(&mut self, bytes: usize) {
         self.count -= 1;
-        self.large.release(bytes);
+        self.large.uncharge(bytes);
     }
 
     /// The connection is gone, and with it all its requests.
     fn remove_all(&mut self, conn: &Conn) {
-        self.large.release(conn.receiving);
+        self.large.uncharge(conn.receiving);
         for request in &conn.waiting {
             self.remove(request.bytes());
         }

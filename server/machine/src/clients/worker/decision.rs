@@ -1,6 +1,6 @@
 //! Decides what happens to a request: whether it waits, is refused, goes to the replica, or is executed on this core.
 //!
-//! [`Situation::decide`] runs right before a request is sent or executed, whether it is new or was held, and with or
+//! [`Situation::decide`] runs right before a request is sent or executed, whether it is new or was queued, and with or
 //! without the tree's lock. A new admission check belongs in [`Situation::check`], which also sees the reads that
 //! travel with a write. It may run several times for one request, so it must have no side effect.
 //!

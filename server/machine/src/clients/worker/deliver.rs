@@ -47,7 +47,7 @@ impl Reply<'_> {
 impl Worker {
     /// Sends the events and replies of one delivery, in zxid order. Requests that waited for these replies
     /// continue with the next [`Worker::retry`]. The caller must pass in *all* queued deliveries before that
-    /// call: a held read sees the newest tree, and every event up to that state must be sent before the
+    /// call: a queued read sees the newest tree, and every event up to that state must be sent before the
     /// read's reply.
     pub fn deliver(&mut self, now: Duration, delivery: &Delivery) {
         let mut changes = delivery.changes.iter().flat_map(|changes| changes.iter()).peekable();
@@ -236,7 +236,7 @@ impl Worker {
 
             let bytes = out.rest().len() - before;
             conn.counters.sent += 1;
-            conn.events.hold(bytes);
+            conn.events.charge(bytes);
             if conn.events.is_exceeded() {
                 Probe::SlowWatcherClosed.hit();
                 conn.out = ByteQueue::default();

@@ -1,4 +1,4 @@
-//! Takes the frames of connections, carries out the decision about each request, and retries the held ones.
+//! Takes the frames of connections, carries out the decision about each request, and retries the queued ones.
 //!
 //! A large request for which there is no memory closes its connection before any decision.
 //!
@@ -16,7 +16,7 @@ use super::queue::ByteQueue;
 use super::reads::{self, View};
 use super::slices::LOOKUP_COST;
 use super::withheld::Restorer;
-use super::{HELD_MAX, Port, Worker, keeper, piggyback};
+use super::{Port, QUEUED_MAX, Worker, keeper, piggyback};
 use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
 use crate::requests::refusal::Refusal;
@@ -39,7 +39,7 @@ struct Candidate<'a> {
     index: usize,
     /// When it was read.
     since: Duration,
-    /// The request itself, or `None` if it is held at `index`.
+    /// The request itself, or `None` if it is queued at `index`.
     request: Option<Incoming<'a>>,
 }
 
@@ -55,8 +55,10 @@ impl Worker {
             Phase::Open(_) => !self.is_holding() || mutation::is_on(Mutation::HeldPingsAreAnswered),
             Phase::Queued | Phase::Opening { .. } | Phase::Closing => false,
         };
-        let is_full =
-            conn.waiting.len() >= HELD_MAX || conn.held.is_full() || conn.has_unread_replies() || conn.waits_for_share;
+        let is_full = conn.waiting.len() >= QUEUED_MAX
+            || conn.budget.is_full()
+            || conn.has_unread_replies()
+            || conn.waits_for_share;
         accepts_frames && !is_full && !self.is_backpressured(conn) && !self.is_shutting_down
     }
 
@@ -194,7 +196,7 @@ impl Worker {
             }
             Some(request) => request,
             None if conn.waiting.is_empty() => return self.conns.hang_up(slot),
-            None => return self.conns.hold(slot, RequestKind::Unreadable, Incoming::without_header(frame), now),
+            None => return self.conns.enqueue(slot, RequestKind::Unreadable, Incoming::without_header(frame), now),
         };
 
         // As with Apache, `sasl` does not keep the session alive: if a client sends nothing else, its session expires.
@@ -207,9 +209,9 @@ impl Worker {
             Decision::Send(write) => self.send(Some(tree), port, candidate, write),
             Decision::Execute => self.execute(tree, now, now, slot, request),
             Decision::Reject(why) => self.reject(tree, now, now, slot, request, why),
-            Decision::WaitToFail => self.conns.hold(slot, RequestKind::Other, request, now),
+            Decision::WaitToFail => self.conns.enqueue(slot, RequestKind::Other, request, now),
             wait @ (Decision::Wait | Decision::WaitForCapacity) => {
-                self.conns.hold(slot, classify(request), request, now);
+                self.conns.enqueue(slot, classify(request), request, now);
                 // Any other request is retried after the reply to the one before it.
                 if matches!(wait, Decision::WaitForCapacity) && candidate.index == 0 {
                     self.conns.retries_mut().push_stalled_write(slot);
@@ -222,7 +224,7 @@ impl Worker {
     fn decide(&mut self, tree: Option<&Tree>, port: &impl Port, now: Duration, candidate: Candidate<'_>) -> Decision {
         let Candidate { slot, index, since, request } = candidate;
         let conn = &self.conns[slot];
-        let request = request.unwrap_or_else(|| conn.held_at(index));
+        let request = request.unwrap_or_else(|| conn.queued_at(index));
         let options = &self.options;
         let access = &self.access;
         let is_holding = self.is_holding();
@@ -413,7 +415,7 @@ impl Worker {
         }
     }
 
-    /// Hands a request over to the replica, together with the held reads before it.
+    /// Hands a request over to the replica, together with the queued reads before it.
     fn send(&mut self, tree: Option<&Tree>, port: &mut impl Port, candidate: Candidate<'_>, write: DecodedWrite) {
         let Candidate { slot, index, since, request } = candidate;
         let DecodedWrite { kind, shape, extended } = write;
@@ -423,10 +425,10 @@ impl Worker {
         let read_count = index - conn.sent;
         let read_bytes = conn.piggyback_reads(index);
         let framed_read_bytes = read_bytes + 4 * read_count;
-        let (reads, held) = conn.frames.rest().split_at(framed_read_bytes);
+        let (reads, queued) = conn.frames.rest().split_at(framed_read_bytes);
 
         let is_new = request.is_some();
-        let request = request.unwrap_or_else(|| conn.waiting[index].incoming(held));
+        let request = request.unwrap_or_else(|| conn.waiting[index].incoming(queued));
         let body = extended.as_ref().map_or(request.body(), |write| &write.multi);
         let xid = request.xid;
         let bytes = request.frame.len();
@@ -470,18 +472,18 @@ impl Worker {
         let sent = PendingRequest::Sent { xid, since, bytes, kind };
         if is_new {
             conn.frames.advance_and_shrink(framed_read_bytes);
-            conn.held.release(read_bytes);
+            conn.budget.uncharge(read_bytes);
             self.conns.insert_request(slot, index, sent);
         } else {
             conn.waiting[index] = sent;
             conn.frames.advance_and_shrink(framed_read_bytes + 4 + bytes);
-            conn.held.release(read_bytes + bytes);
+            conn.budget.uncharge(read_bytes + bytes);
         }
 
         self.in_flight.on_send(read_count + 1, read_bytes + bytes);
     }
 
-    /// Continues with held requests as far as possible. Breaks if the worker yields.
+    /// Continues with queued requests as far as possible. Breaks if the worker yields.
     fn advance(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32) -> ControlFlow<()> {
         if matches!(self.conns[slot].phase, Phase::Queued) {
             self.retry_handshake(tree, port, now, slot);
@@ -494,8 +496,8 @@ impl Worker {
         loop {
             let conn = &mut self.conns[slot];
             conn.waits_to_be_read = conn.has_unread_replies();
-            let Some(index) = conn.next_held() else { return ControlFlow::Continue(()) };
-            let PendingRequest::Held { since, bytes, kind, .. } = conn.waiting[index] else {
+            let Some(index) = conn.next_queued() else { return ControlFlow::Continue(()) };
+            let PendingRequest::Queued { since, bytes, kind, .. } = conn.waiting[index] else {
                 unreachable!("sent requests are in front")
             };
             if kind == RequestKind::Unreadable {
@@ -507,7 +509,7 @@ impl Worker {
             let rejection = match self.decide(Some(tree), port, now, candidate) {
                 Decision::Wait => return ControlFlow::Continue(()),
                 Decision::WaitToFail => {
-                    if let PendingRequest::Held { kind, .. } = &mut self.conns[slot].waiting[index] {
+                    if let PendingRequest::Queued { kind, .. } = &mut self.conns[slot].waiting[index] {
                         *kind = RequestKind::Other;
                     }
                     return ControlFlow::Continue(());
@@ -529,7 +531,7 @@ impl Worker {
 
             let conn = &mut self.conns[slot];
             let mut frames = std::mem::take(&mut conn.frames);
-            conn.held.release(bytes);
+            conn.budget.uncharge(bytes);
             let request = self.conns.pop_request(slot).expect("it was looked at above").incoming(frames.rest());
             match rejection {
                 Some(why) => self.reject(tree, now, since, slot, request, why),
@@ -537,8 +539,8 @@ impl Worker {
             }
 
             frames.advance_and_shrink(4 + bytes);
-            let newly_held = std::mem::replace(&mut self.conns[slot].frames, frames);
-            assert!(newly_held.rest().is_empty(), "a held request that continues is not held again");
+            let newly_queued = std::mem::replace(&mut self.conns[slot].frames, frames);
+            assert!(newly_queued.rest().is_empty(), "a queued request that continues is not queued again");
 
             if self.slice.should_yield(port) {
                 return ControlFlow::Break(());
@@ -546,7 +548,7 @@ impl Worker {
         }
     }
 
-    /// Continues with held requests: those for which the replica had no capacity, and those that waited for a
+    /// Continues with queued requests: those for which the replica had no capacity, and those that waited for a
     /// reply or for the client to read. If the worker yields, [`Worker::has_ready`] stays true.
     pub fn retry(&mut self, tree: &Tree, port: &mut impl Port, now: Duration) {
         let slots = self.conns.retries_mut().take_all();

@@ -1,6 +1,6 @@
 //! The session handshake: a client opens a new session or resumes an existing one.
 //!
-//! If the queue to the replica is full, the handshake is held and retried when there is capacity, as requests are.
+//! If the queue to the replica is full, the handshake is queued and retried when there is capacity, as requests are.
 //! When a member fails, all its clients reconnect at once, and rejecting some of them would only move the load to the
 //! next server. A handshake also waits during a change of leader ([`super::hold`]).
 //!
@@ -33,7 +33,7 @@ impl Worker {
         if self.hold.is_some() {
             conn.phase = Phase::Queued;
             self.hold_handshake();
-            return self.conns.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
+            return self.conns.enqueue(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
         }
 
         // A client that has seen a newer state than this server must not see the older one (R2). It waits, or tries
@@ -41,7 +41,7 @@ impl Worker {
         if request.last_zxid_seen > tree.last_applied() && !mutation::is_on(Mutation::ClientsFromTheFutureAreServed) {
             if port.await_txn(tree, id, request.last_zxid_seen) {
                 conn.phase = Phase::Opening { read_only: request.read_only, is_renewal };
-                return self.conns.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
+                return self.conns.enqueue(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
             }
 
             // If no server has that state, the client tries them all without end, and does not know why.
@@ -69,7 +69,7 @@ impl Worker {
             } else {
                 self.conns.retries_mut().push_stalled_write(slot);
             }
-            return self.conns.hold(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
+            return self.conns.enqueue(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
         }
 
         let timeout_ms = request.timeout_ms.clamp(self.options.min_timeout_ms, self.options.max_timeout_ms);
@@ -98,14 +98,14 @@ impl Worker {
         None
     }
 
-    /// Offers the replica a handshake that was held. It is held again if there is still no capacity.
+    /// Offers the replica a handshake that was queued. It is queued again if there is still no capacity.
     pub(super) fn retry_handshake(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32) {
-        let held = self.conns.pop_request(slot).expect("the handshake is held");
+        let queued = self.conns.pop_request(slot).expect("the handshake is queued");
         let conn = &mut self.conns[slot];
         let frames = std::mem::take(&mut conn.frames);
-        let Incoming { frame, .. } = held.incoming(frames.rest());
+        let Incoming { frame, .. } = queued.incoming(frames.rest());
 
-        conn.held.release(frame.len());
+        conn.budget.uncharge(frame.len());
         self.handshake(tree, port, now, slot, frame);
     }
 

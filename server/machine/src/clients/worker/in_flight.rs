@@ -1,6 +1,6 @@
 //! Accounts for the requests that a worker has sent to the replica, over all its connections.
 //!
-//! Only these requests count against the worker-wide limits. Held requests are bounded per connection, so a client
+//! Only these requests count against the worker-wide limits. Queued requests are bounded per connection, so a client
 //! that reads slowly does not slow down the others.
 //!
 //! **Invariant**: each request is released exactly once, by its reply or when its connection is removed.
@@ -25,19 +25,19 @@ impl InFlight {
     /// Adds `count` requests with a total of `bytes`.
     pub(super) fn on_send(&mut self, count: usize, bytes: usize) {
         self.count += count;
-        self.bytes.hold(bytes);
+        self.bytes.charge(bytes);
     }
 
     /// Releases a request that the replica has answered.
     pub(super) fn on_reply(&mut self, bytes: usize) {
         self.count -= 1;
-        self.bytes.release(bytes);
+        self.bytes.uncharge(bytes);
     }
 
     /// Releases all requests of a connection that is gone.
     pub(super) fn on_close(&mut self, conn: &Conn) {
         self.count -= conn.sent;
-        self.bytes.release(conn.sent_bytes());
+        self.bytes.uncharge(conn.sent_bytes());
     }
 
     /// Returns true if a limit is reached, so that the worker must apply backpressure.
@@ -46,7 +46,7 @@ impl InFlight {
         self.count >= self.count_max || self.bytes.is_full()
     }
 
-    pub(super) fn held(&self) -> BudgetState {
+    pub(super) fn budget_state(&self) -> BudgetState {
         self.bytes.of("writes")
     }
 }

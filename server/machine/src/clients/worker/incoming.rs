@@ -32,7 +32,7 @@ impl<'a> Incoming<'a> {
         Some(Incoming { xid, op, frame })
     }
 
-    /// Wraps a frame that has no request header, such as a handshake, so that it can be held.
+    /// Wraps a frame that has no request header, such as a handshake, so that it can be queued.
     pub(super) fn without_header(frame: &'a [u8]) -> Incoming<'a> {
         Incoming { xid: Xid(0), op: None, frame }
     }

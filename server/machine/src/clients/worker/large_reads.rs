@@ -193,7 +193,7 @@ impl LargeReads {
         Share::request(&self.budgets.oversized, BYTES_MAX)
     }
 
-    /// The reply has these `bytes`, which its connection holds until they are sent.
+    /// The reply has these `bytes`, which are charged to its connection until they are sent.
     pub(super) fn sends(&mut self, slot: u32, mut share: Share, bytes: usize) {
         share.bytes = bytes;
         share.queue.lock().insert(share.place, bytes);
@@ -224,7 +224,7 @@ impl LargeReads {
         self.holders.retain(|holder| holder.slot != slot);
     }
 
-    pub(super) fn held(&self) -> BudgetState {
+    pub(super) fn budget_state(&self) -> BudgetState {
         let granted = self.holders.iter().filter(|holder| holder.usage != Use::Waiting);
         let bytes = granted.map(|holder| holder.share.bytes).sum();
         BudgetState { what: "large_reads", bytes, max: 2 * BYTES_MAX }

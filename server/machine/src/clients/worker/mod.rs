@@ -3,7 +3,7 @@
 //!
 //! Reads are answered here, from the shared tree. Writes go to the replica through a [`Port`], and their
 //! replies come back in a [`Delivery`](crate::clients::delivery::Delivery). A request that must not overtake an
-//! earlier one of its connection is held until that one is answered. But a small read between two writes goes to
+//! earlier one of its connection is queued until that one is answered. But a small read between two writes goes to
 //! the replica with the second write, and is answered right before that write is applied. So a pipeline of reads
 //! and writes needs no more disk writes than one of writes alone.
 //!
@@ -15,7 +15,7 @@
 //! - A read sees every earlier write of its connection and no later one.
 //! - Before the reply to a read, the client gets all events up to the state that the read saw. For this, the
 //!   caller passes in all queued deliveries *after* it has locked the tree and *before* it passes in frames.
-//! - The memory for one connection is bounded ([`HELD_MAX`], [`Bounds`]). At the bound its socket is not
+//! - The memory for one connection is bounded ([`QUEUED_MAX`], [`Bounds`]). At the bound its socket is not
 //!   read, and received requests wait. A client that does not read its events is disconnected. Its session
 //!   lives on, and after a reconnect the client learns what it has missed. (Apache's servers keep all
 //!   events.)
@@ -94,7 +94,7 @@ use std::time::Duration;
 use timeouts::SessionActivity;
 
 /// Upper bound for the unanswered requests of one connection.
-pub const HELD_MAX: usize = 2000;
+pub const QUEUED_MAX: usize = 2000;
 
 /// Options of a worker.
 #[derive(Clone, Debug)]
@@ -112,7 +112,7 @@ pub struct WorkerOptions {
     pub outstanding_max: usize,
     /// Requests that have waited longer than this are refused (`throttled_op_wait_time`). `None`: never.
     pub throttled_after: Option<Duration>,
-    /// Upper bounds for the memory that clients can make this worker hold.
+    /// Upper bounds for the memory that clients can make this worker use.
     pub bounds: Bounds,
     /// The limit on large requests of all workers (`largeRequestMaxBytes`).
     pub large_requests: LargeRequests,
@@ -521,10 +521,14 @@ impl Worker {
         }
     }
 
-    /// Memory held for the clients, each part with its upper bound.
-    pub fn held(&self) -> impl Iterator<Item = BudgetState> {
-        let per_connection = self.conns.iter().flat_map(|(_, conn)| conn.held_for_client());
-        per_connection.chain([self.in_flight.held(), self.conns.spare_buffers_held(), self.large_reads.held()])
+    /// The budgets of the clients.
+    pub fn budgets(&self) -> impl Iterator<Item = BudgetState> {
+        let per_connection = self.conns.iter().flat_map(|(_, conn)| conn.budgets_for_client());
+        per_connection.chain([
+            self.in_flight.budget_state(),
+            self.conns.spare_buffers_budget(),
+            self.large_reads.budget_state(),
+        ])
     }
 
     /// The details of one connection for `cons`: its session and timeout in ms, its counters, and its

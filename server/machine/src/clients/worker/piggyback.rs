@@ -11,7 +11,7 @@
 //! **Invariant** (R3): the watch of such a read is in the watch filter from the moment when the read is sent, so the
 //! worker gets every later change that fires it.
 //!
-//! **Not here**: when a write may pass held reads ([`super::conn`]), and the replies ([`super::reads`]).
+//! **Not here**: when a write may pass queued reads ([`super::conn`]), and the replies ([`super::reads`]).
 
 use super::incoming::Incoming;
 use super::reads::{View, encode, execute_read, watch_of};

@@ -1,4 +1,4 @@
-//! A queue of bytes. It holds the output of a socket, or the held requests of a connection.
+//! A queue of bytes. It stores the output of a socket, or the queued requests of a connection.
 //!
 //! An empty queue should not keep a large buffer, because there are many queues. But memory that is freed goes back to
 //! the kernel, and getting it again takes longer than sending a reply from it. So the queues of a core share their
@@ -97,7 +97,7 @@ impl ByteQueue {
 pub(super) struct SpareBuffers {
     /// The last one was used last, so it is most likely in the processor's cache.
     buffers: Vec<Vec<u8>>,
-    held: Budget,
+    budget: Budget,
     /// The bytes of smaller buffers that idle connections have kept. They count against the same bound.
     kept: usize,
 }
@@ -105,7 +105,7 @@ pub(super) struct SpareBuffers {
 impl SpareBuffers {
     /// Keeps at most `max` bytes.
     pub(super) fn new(max: usize) -> SpareBuffers {
-        SpareBuffers { buffers: Vec::new(), held: Budget::new(max), kept: 0 }
+        SpareBuffers { buffers: Vec::new(), budget: Budget::new(max), kept: 0 }
     }
 
     /// Gives a buffer to a queue that becomes large with `more` bytes, if there is one.
@@ -114,7 +114,7 @@ impl SpareBuffers {
             && queue.bytes.capacity() <= KEEP
             && let Some(mut bytes) = self.buffers.pop()
         {
-            self.held.release(bytes.capacity());
+            self.budget.uncharge(bytes.capacity());
             bytes.extend_from_slice(queue.rest());
             *queue = ByteQueue { bytes, consumed: 0 };
         }
@@ -122,11 +122,11 @@ impl SpareBuffers {
 
     /// Takes the large buffer of a queue that is empty. Frees it if it is too large, or if the budget is exhausted.
     pub(super) fn take_from(&mut self, queue: &mut ByteQueue) {
-        let free_space = SHARED_MAX.min(self.held.max() - self.held.held() - self.kept);
+        let free_space = SHARED_MAX.min(self.budget.max() - self.budget.charged() - self.kept);
         if let Some(bytes) = queue.take_large_buffer()
             && bytes.capacity() <= free_space
         {
-            self.held.hold(bytes.capacity());
+            self.budget.charge(bytes.capacity());
             self.buffers.push(bytes);
         }
     }
@@ -138,7 +138,7 @@ impl SpareBuffers {
             return true;
         }
 
-        let kept_max = (self.held.max() / 4).min(self.held.max() - self.held.held());
+        let kept_max = (self.budget.max() / 4).min(self.budget.max() - self.budget.charged());
         if self.kept + bytes > kept_max {
             return false;
         }
@@ -150,10 +150,10 @@ impl SpareBuffers {
 
     /// Frees the large buffers, and forgets those of the connections.
     pub(super) fn free(&mut self) {
-        *self = SpareBuffers::new(self.held.max());
+        *self = SpareBuffers::new(self.budget.max());
     }
 
-    pub(super) fn held(&self) -> BudgetState {
-        BudgetState { bytes: self.held.held() + self.kept, ..self.held.of("spare_buffers") }
+    pub(super) fn budget_state(&self) -> BudgetState {
+        BudgetState { bytes: self.budget.charged() + self.kept, ..self.budget.of("spare_buffers") }
     }
 }

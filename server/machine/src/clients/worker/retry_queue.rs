@@ -1,4 +1,4 @@
-//! The connections whose held requests must be retried, by what they wait for.
+//! The connections whose queued requests must be retried, by what they wait for.
 //!
 //! An entry is only a hint: a slot may be listed twice, and its connection may be gone.
 //!
@@ -10,11 +10,11 @@
 /// The slots of the connections to retry.
 #[derive(Default)]
 pub(super) struct RetryQueue {
-    /// Connections with held requests for which the replica had no capacity.
+    /// Connections with queued requests for which the replica had no capacity.
     stalled_writes: Vec<u32>,
     /// The same for handshakes that resume a session.
     stalled_renewals: Vec<u32>,
-    /// Connections whose held requests can continue now.
+    /// Connections whose queued requests can continue now.
     ready: Vec<u32>,
 }
 

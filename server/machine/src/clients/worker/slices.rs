@@ -9,7 +9,7 @@
 //! **Invariant**: a worker completes a quantum of work between two yields, so a continuous stream of writes cannot
 //! starve it.
 //!
-//! **Not here**: how a waiting write is detected ([`crate::machine`]).
+//! **Not here**: how a waiting write is detected ([`crate::event_loop`]).
 
 use super::Port;
 use crate::coverage::Probe;

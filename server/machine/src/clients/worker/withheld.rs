@@ -75,7 +75,7 @@ impl WithheldWatches {
     }
 
     pub(super) fn on_new_identity(&mut self) {
-        self.is_due = self.budget.held() > 0;
+        self.is_due = self.budget.charged() > 0;
     }
 
     /// Remembers a watch, unless an earlier one of its kind waits on that path. Returns false if the bound is reached.
@@ -89,7 +89,7 @@ impl WithheldWatches {
         }
 
         watches.insert(path.into(), awaited);
-        self.budget.hold(WATCH_BYTES + path.len());
+        self.budget.charge(WATCH_BYTES + path.len());
         true
     }
 
@@ -99,19 +99,19 @@ impl WithheldWatches {
 
     /// Forgets the watches of this type. Returns false if there were none.
     pub(super) fn remove(&mut self, path: &str, what: WatcherType) -> bool {
-        let before = self.budget.held();
+        let before = self.budget.charged();
         for kind in one_shot_kinds(what) {
             if self.watches[*kind as usize].remove(path).is_some() {
-                self.budget.release(WATCH_BYTES + path.len());
+                self.budget.uncharge(WATCH_BYTES + path.len());
             }
         }
-        self.budget.held() < before
+        self.budget.charged() < before
     }
 
     /// Forgets the watches whose event the client has got.
     #[inline]
     pub(super) fn on_event(&mut self, event: EventType, path: &str) {
-        if self.budget.held() == 0 {
+        if self.budget.charged() == 0 {
             return;
         }
 
@@ -130,7 +130,7 @@ impl WithheldWatches {
             for (path, awaited) in std::mem::take(watches) {
                 restorer.watches.remove(restorer.slot, &path, what);
                 if restorer.restore(awaited, &path) == Restored::Done {
-                    self.budget.release(WATCH_BYTES + path.len());
+                    self.budget.uncharge(WATCH_BYTES + path.len());
                 } else {
                     watches.insert(path, awaited);
                 }
@@ -138,7 +138,7 @@ impl WithheldWatches {
         }
     }
 
-    pub(super) fn held(&self) -> BudgetState {
+    pub(super) fn budget_state(&self) -> BudgetState {
         self.budget.of("withheld_watches")
     }
 }

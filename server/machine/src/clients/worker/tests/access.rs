@@ -325,7 +325,7 @@ fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity()
 
         rig.request(client, -4, auth("v:p"));
         assert_eq!(rig.received(client), ["-4: ok @0"]);
-        assert!(rig.worker.held().all(|budget| budget.what != "withheld_watches" || budget.bytes == 0));
+        assert!(rig.worker.budgets().all(|budget| budget.what != "withheld_watches" || budget.bytes == 0));
     }
 }
 
@@ -385,7 +385,7 @@ fn a_creation_is_withheld_only_when_it_uses_up_a_restored_watch() {
     rig.request(client, 2, Request::Exists(PathWatch { path: "/c", watch: true }));
     rig.elsewhere(secret("/c", &acl));
     rig.hand_over();
-    assert!(rig.worker.held().all(|budget| budget.what != "withheld_watches" || budget.bytes == 0));
+    assert!(rig.worker.budgets().all(|budget| budget.what != "withheld_watches" || budget.bytes == 0));
 
     rig.elsewhere(secret("/b", &acl));
     rig.hand_over();
@@ -406,7 +406,7 @@ fn a_client_cannot_tell_whether_the_node_of_a_withheld_watch_has_changed() {
         rig.elsewhere(set(if has_changed { "/a" } else { "/" }));
 
         rig.request(client, 1, Request::CheckWatches("/a", WatcherType::Data));
-        let withheld = rig.worker.held().find(|budget| budget.what == "withheld_watches");
+        let withheld = rig.worker.budgets().find(|budget| budget.what == "withheld_watches");
         (rig.received(client), withheld, watch_count)
     };
     assert_eq!(observe(true), observe(false));
@@ -422,7 +422,7 @@ fn withheld_watches_are_bounded_and_their_loss_is_counted() {
     change_secrets(&mut rig, &acl);
     restore_watches(&mut rig, client);
 
-    let withheld = rig.worker.held().find(|budget| budget.what == "withheld_watches").unwrap();
+    let withheld = rig.worker.budgets().find(|budget| budget.what == "withheld_watches").unwrap();
     assert!((100..200).contains(&withheld.bytes), "{withheld:?}");
     assert_eq!(rig.worker.counters().refusals.count(Refusal::WithheldWatches), 1);
     assert!(!rig.is_closing(client), "it would restore them again in the same order");

@@ -24,7 +24,7 @@ fn requests_wait_in_order_while_the_replica_is_full() {
     rig.port.capacity = 1;
     rig.retry();
     assert_eq!(rig.sent(), [1]);
-    assert!(rig.dirty().contains(&a), "fewer requests are held, so its socket may be read again");
+    assert!(rig.dirty().contains(&a), "fewer requests are queued, so its socket may be read again");
     assert_eq!((rig.received(a), rig.received(b)), (vec![], vec![]));
     assert!(rig.worker.is_stalled(), "B still waits");
     rig.settle();
@@ -108,15 +108,15 @@ fn a_connection_with_too_many_requests_is_not_read_until_they_are_answered() {
     let mut rig = Rig::with_outstanding_max(usize::MAX);
     let a = rig.connect();
     rig.request(a, 1, create("/a"));
-    for held in 1..HELD_MAX {
+    for queued in 1..QUEUED_MAX {
         let flow = rig.request(a, 2, Request::Ping);
-        assert_eq!(flow, held + 1 < HELD_MAX, "{held} requests are held");
+        assert_eq!(flow, queued + 1 < QUEUED_MAX, "{queued} requests are queued");
     }
     rig.dirty();
     rig.settle();
     assert!(rig.worker.wants_more(a));
     assert_eq!(rig.dirty(), [a], "its socket must be checked again");
-    assert_eq!(rig.received(a).len(), HELD_MAX);
+    assert_eq!(rig.received(a).len(), QUEUED_MAX);
 }
 
 /// If a client does not read its replies, its further reads and writes wait until it does.
@@ -129,7 +129,7 @@ fn requests_wait_while_the_client_does_not_read_its_replies() {
     let a = rig.connect();
     rig.request(a, 1, set("/missing"));
     for xid in 2..=7 {
-        assert!(rig.request(a, xid, get("/a")), "the held requests are small");
+        assert!(rig.request(a, xid, get("/a")), "the queued requests are small");
     }
     rig.request(a, 8, set("/a"));
     rig.apply();
@@ -152,7 +152,7 @@ fn requests_wait_while_the_client_does_not_read_its_replies() {
 }
 
 #[test]
-fn a_connection_with_too_many_held_bytes_is_not_read_until_they_are_gone() {
+fn a_connection_with_too_many_queued_bytes_is_not_read_until_they_are_gone() {
     let mut rig = Rig::new();
     let a = rig.connect();
     let data = vec![b'x'; Bounds::PRODUCTION.requests / 2];
@@ -170,7 +170,7 @@ fn a_connection_with_too_many_held_bytes_is_not_read_until_they_are_gone() {
     rig.apply();
     rig.hand_over();
     assert_eq!(rig.sent(), [4, 5]);
-    assert!(rig.worker.wants_more(a), "sent requests are not held here");
+    assert!(rig.worker.wants_more(a), "sent requests are not queued here");
     rig.settle();
     assert_eq!(rig.received(a).len(), 5);
 }
@@ -251,7 +251,7 @@ fn messages_for_a_closed_connection_do_not_reach_the_next_one_in_its_slot() {
 fn a_connection_may_close_at_any_moment() {
     let mut rig = Rig::new();
     rig.elsewhere(create("/a"));
-    // Close connections before the handshake, during it, with watches, and with sent, held and stalled
+    // Close connections before the handshake, during it, with watches, and with sent, queued and stalled
     // requests.
     let before = rig.accept();
     rig.close(before);
@@ -346,8 +346,8 @@ fn a_large_request_without_capacity_closes_its_connection() {
     rig.request(a, 2, write);
     rig.request(a, 3, watch("/a"));
     rig.request(a, 4, write);
-    assert!(rig.request(b, 1, set("/a")), "one is sent, one is held behind a read");
-    assert!(!large.has_capacity(200), "one is sent, one is held behind a read");
+    assert!(rig.request(b, 1, set("/a")), "one is sent, one is queued behind a read");
+    assert!(!large.has_capacity(200), "one is sent, one is queued behind a read");
     assert!(!rig.request(b, 2, write));
     assert!(rig.is_closing(b));
     // The first part of a frame is enough to know that there is no capacity.
@@ -405,7 +405,7 @@ fn connections_share_their_large_buffers_up_to_a_bound() {
     rig.worker.conns = Connections::new(LargeRequests::none(), 250_000);
     rig.elsewhere(create("/a"));
     rig.elsewhere(Request::SetData(SetDataRequest { path: "/a", data: Some(&[b'x'; 100_000]), version: -1 }));
-    let spare = |rig: &Rig| rig.worker.held().find(|held| held.what == "spare_buffers").unwrap().bytes;
+    let spare = |rig: &Rig| rig.worker.budgets().find(|budget| budget.what == "spare_buffers").unwrap().bytes;
     let [a, b, c] = [(); 3].map(|()| rig.connect());
     rig.request(a, 1, get("/a"));
     let reply = rig.bytes(a);

@@ -46,7 +46,7 @@ fn a_pipeline_of_reads_yields_only_to_a_waiting_write_and_only_after_a_quantum()
 }
 
 #[test]
-fn held_reads_yield_in_turn_and_see_events_before_newer_state() {
+fn queued_reads_yield_in_turn_and_see_events_before_newer_state() {
     let mut rig = rig_with(&["/a"], SliceLimits::MIN);
     let a = rig.connect();
     let b = rig.connect();

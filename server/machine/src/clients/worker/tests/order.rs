@@ -14,7 +14,7 @@ fn replies_leave_in_request_order() {
     rig.request(a, 5, set("/missing"));
     rig.request(a, 6, get("/a"));
     assert_eq!(rig.received(a), [""; 0], "the reads wait for the write before them");
-    assert_eq!(rig.sent(), [1], "a write behind a held read is not sent, because the read must not see it");
+    assert_eq!(rig.sent(), [1], "a write behind a queued read is not sent, because the read must not see it");
     rig.apply();
     rig.hand_over();
     assert_eq!(rig.received(a), ["1: ok v1 @2", "2: ok set v1 @2", "-2: ok @2"]);
@@ -159,10 +159,10 @@ fn a_watch_is_not_fired_by_a_change_that_the_read_has_seen() {
     assert_eq!(rig.received(a), ["NodeDataChanged /a @4"]);
 }
 
-/// The hardest case of R3. The reply to a write releases a held read, and the tree that the read sees is
+/// The hardest case of R3. The reply to a write releases a queued read, and the tree that the read sees is
 /// newer than that write. Events for the changes in between must come before the read's reply.
 #[test]
-fn a_held_read_is_answered_after_every_event_that_it_may_reflect() {
+fn a_queued_read_is_answered_after_every_event_that_it_may_reflect() {
     for cut in [false, true] {
         let mut rig = Rig::new();
         for path in ["/a", "/b"] {
@@ -184,9 +184,9 @@ fn a_held_read_is_answered_after_every_event_that_it_may_reflect() {
     }
 }
 
-/// The same for a watch that the held read sets. It must not fire for a change that the read has seen.
+/// The same for a watch that the queued read sets. It must not fire for a change that the read has seen.
 #[test]
-fn a_watch_that_a_held_read_sets_is_not_fired_by_what_the_read_has_seen() {
+fn a_watch_that_a_queued_read_sets_is_not_fired_by_what_the_read_has_seen() {
     for cut in [false, true] {
         let mut rig = Rig::new();
         for path in ["/a", "/b"] {

@@ -525,7 +525,7 @@ fn a_session_that_was_silent_for_long_is_reported_at_once() {
 }
 
 #[test]
-fn the_latency_of_a_held_request_counts_from_its_arrival() {
+fn the_latency_of_a_queued_request_counts_from_its_arrival() {
     let mut rig = Rig::new();
     let a = rig.connect();
     rig.request(a, 1, create("/a"));
