@@ -81,12 +81,6 @@ impl CommittedLog {
         self.check_size();
     }
 
-    /// The former name of [`Self::truncate`].
-    #[deprecated(note = "renamed to `truncate`")]
-    pub fn cut(&mut self, upto: Zxid) {
-        self.truncate(upto);
-    }
-
     fn check_size(&self) {
         let sizes = self.entries.iter().map(|(_, record)| record.len());
         debug_assert_eq!(self.bytes, sizes.sum::<usize>(), "the size is that of the records");
@@ -106,12 +100,6 @@ impl CommittedLog {
     pub fn has_capacity_for(&self, count: u32) -> bool {
         let bytes = self.bytes / self.entries.len().max(1) * count as usize;
         bytes < self.bytes_max / 4
-    }
-
-    /// The former name of [`CommittedLog::has_capacity_for`].
-    #[deprecated(note = "renamed to `has_capacity_for`")]
-    pub fn has_room_for(&self, count: u32) -> bool {
-        self.has_capacity_for(count)
     }
 
     /// All transactions, oldest first.

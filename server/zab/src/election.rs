@@ -86,9 +86,6 @@ const ONLY_SESSIONS: Zxid = Zxid(1);
 /// The epoch in the placeholder vote of a member that is no candidate. It loses against every real vote.
 const NO_CANDIDATE: i64 = -1;
 
-/// The former name of [`BootstrapPolicy`].
-pub use BootstrapPolicy as Newcomer;
-
 /// How the operator has configured a member that has never synchronized with a leader. Such a member is new, or its
 /// disks were replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

@@ -16,6 +16,13 @@
 //! [`membership`] says who the members are and what a quorum is, also while they change. A standalone server is its own
 //! quorum: it leads without an election, and its writes take the same path. [`roster`] says which server holds each id.
 //!
+//! # Stability
+//!
+//! This crate is internal to Corral, and its API may change in any release. Only the types that `corral_server::config`
+//! exposes are stable, as a part of `corral-server`: [`election::ElectionTimeouts`], [`leadership::SyncLimits`],
+//! [`reconfig::ReconfigRules`], [`Membership`], [`Configuration`], [`Ensemble`] and [`server_spec::ServerSpec`], with
+//! the types in their fields and methods.
+//!
 //! # Example
 //!
 //! The only voter of an ensemble elects itself, establishes an epoch, and commits a proposal once it is durable:
@@ -85,9 +92,6 @@ pub use leadership::LinkId;
 pub use lineage::Loss;
 pub use membership::Membership;
 pub use peer::{LogState, PeerOptions, Phase, TransferError, TransferStatus, ZabPeer, half_tick, precedes_recovery};
-
-/// The former name of [`ZabPeer`].
-pub use peer::ZabPeer as Peer;
 
 #[cfg(test)]
 mod exhaustive;

@@ -238,28 +238,9 @@ impl ZabPeer {
         }
     }
 
-    /// The former name of [`ZabPeer::on_log_state`].
-    #[deprecated(note = "renamed to `on_log_state`")]
-    pub fn log_is(&mut self, now: Duration, state: LogState, out: &mut Vec<Action>) {
-        self.on_log_state(now, state, out);
-    }
-
     /// Handles a notification without an annex ([`ZabPeer::on_notification`]).
     pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>, out: &mut Vec<Action>) {
         self.on_notification(now, from, UNKNOWN_ADDRESS, notification, &VoteAnnex::default(), out);
-    }
-
-    /// The former signature of [`ZabPeer::on_notification`].
-    #[deprecated(note = "use `on_notification`")]
-    pub fn notified_from(
-        &mut self,
-        now: Duration,
-        (from, address): (ServerId, SocketAddr),
-        notification: &Notification<'_>,
-        annex: &VoteAnnex,
-        out: &mut Vec<Action>,
-    ) {
-        self.on_notification(now, from, address, notification, annex, out);
     }
 
     /// Handles a notification that arrived on the election port.
