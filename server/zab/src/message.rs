@@ -65,7 +65,7 @@ pub(crate) const SERVE_FROM: &str = "corral-serve-from";
 
 /// The field in a leader's `PING` with a newer stamp than [`Extension::Stamp`]. It counts once the learner has applied
 /// [`SERVE_FROM`].
-pub(crate) const HELD_STAMP: &str = "corral-held-stamp";
+pub(crate) const CONDITIONAL_STAMP: &str = "corral-held-stamp";
 
 /// The field in the `ACKEPOCH` of a learner that verifies a [`PREFIX_CRC`].
 pub(crate) const CHECKS_TRUNC: &str = "corral-checks-trunc";

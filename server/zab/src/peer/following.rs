@@ -3,20 +3,20 @@
 //!
 //! **Invariant**: only valid transactions are appended to the log.
 //!
-//! **Not here**: the protocol on the link ([`Learner`]), and how stale the tree may be ([`super::lease`]).
+//! **Not here**: the protocol on the link ([`Learner`]), and the timers and the lease ([`super::liveness`]).
 
 use super::fuzzy_snapshot::FuzzySnapshot;
 use super::identity::Exchange;
 use super::leading::Leading;
-use super::lease::Lease;
+use super::liveness::{LeaderLiveness, Timing, stamp};
 use super::reconfiguration::Handover;
-use super::{PeerOptions, Role, ZabPeer, half_tick};
+use super::{PeerOptions, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::leadership::LinkId;
 use crate::learner::{Learner, LearnerAction};
-use crate::message::{Extension, HELD_STAMP, Message, SERVE_FROM, TAKES_TRANSFERS};
+use crate::message::{Extension, Message, TAKES_TRANSFERS};
 use crate::mutation::{self, Mutation};
 use bytes::Bytes;
 use corral_proto::peer::PacketKind;
@@ -47,17 +47,9 @@ pub(super) struct Following {
     pub(super) activations: VecDeque<(Zxid, ServerId)>,
     /// Its observers, if it is an observer master.
     pub(super) observers: Option<Box<Leading>>,
-    /// How long the leader may be silent before it has synchronized this learner.
-    init_timeout: Duration,
-    /// How long it may be silent after that.
-    sync_timeout: Duration,
-    silent_until: Duration,
-    lease: Lease,
+    pub(super) liveness: LeaderLiveness,
     /// The lease has ended, and the clients were disconnected.
     is_stale: bool,
-    /// When the next heartbeat is due without a ping. Only a leader that returns stamps needs those. They keep its
-    /// stamp fresh while its pings wait in a long queue, or are rarer than this member's ticks.
-    next_heartbeat: Option<Duration>,
 }
 
 impl Following {
@@ -68,8 +60,6 @@ impl Following {
         options: &PeerOptions,
         now: Duration,
     ) -> Following {
-        let init_timeout = options.tick * options.init_limit;
-        let sync_timeout = options.tick * options.sync_limit;
         Following {
             learner,
             link,
@@ -80,28 +70,18 @@ impl Following {
             ignores_configuration: false,
             activations: VecDeque::new(),
             observers: None,
-            init_timeout,
-            sync_timeout,
-            silent_until: now + init_timeout,
-            lease: Lease::new(sync_timeout + options.tick),
+            liveness: LeaderLiveness::new(Timing::new(options), now),
             is_stale: false,
-            next_heartbeat: None,
         }
     }
 
     pub(super) fn deadline(&self, serving: bool, lease_end: Option<Duration>) -> Option<Duration> {
         // Once the lease has expired, the next deadline is the stall timeout: a learner that cannot apply the commits
         // it has received for a whole lease term disconnects from the leader and returns to `LOOKING`.
-        let lease = lease_end.map(|end| if self.is_stale { self.lease.stalled_from() } else { end });
+        let lease = lease_end.map(|end| if self.is_stale { self.liveness.lease.stalled_from() } else { end });
         let observers = self.observers.as_ref().map(|observers| observers.deadline());
-        let heartbeat = if serving { self.next_heartbeat } else { None };
-        [Some(self.silent_until), lease, heartbeat, observers].into_iter().flatten().min()
-    }
-
-    /// When the leader's last packet arrived. A leader that no longer hears this learner returns an old stamp, which is
-    /// at most a tick old otherwise, and the contact then counts as lost with that stamp.
-    pub(super) fn last_contact(&self) -> Duration {
-        self.silent_until.min(self.lease.end()).saturating_sub(self.sync_timeout)
+        let heartbeat = if serving { self.liveness.next_heartbeat } else { None };
+        [Some(self.liveness.silent_from()), lease, heartbeat, observers].into_iter().flatten().min()
     }
 
     /// A cluster id describes a history, so it goes when that is replaced. An observer keeps none of its own either,
@@ -111,17 +91,9 @@ impl Following {
     }
 
     /// Renews the lease with the stamps in the leader's ping, and replies with a heartbeat.
-    fn on_ping(&mut self, ping: &Message, now: Duration, tick: Duration, out: &mut Vec<Action>) {
-        let returned = ping.extension(Extension::Stamp).map(|us| Duration::from_micros(us).min(now));
-        self.lease.renew(self.learner.committed(), returned.unwrap_or(now), now);
-        if let Some(proposal) = ping.number(SERVE_FROM)
-            && let Some(us) = ping.number(HELD_STAMP)
-        {
-            self.lease.renew_after(Zxid(proposal as i64), Duration::from_micros(us).min(now));
-        }
-        self.lease.advance(self.learner.applicable());
-
-        self.next_heartbeat = if returned.is_some() { Some(now + half_tick(tick)) } else { None };
+    fn on_ping(&mut self, ping: &Message, now: Duration, out: &mut Vec<Action>) {
+        self.liveness.on_ping(ping, self.learner.committed(), now);
+        self.liveness.lease.advance(self.learner.applicable());
         self.heartbeat(ping.zxid, now, out);
     }
 
@@ -129,11 +101,6 @@ impl Following {
     fn heartbeat(&self, zxid: Zxid, now: Duration, out: &mut Vec<Action>) {
         out.push(Action::Send(self.link, stamp(Message::with(PacketKind::Ping, zxid, Bytes::new()), now)));
     }
-}
-
-/// Adds a learner's clock to its packet ([`super::lease`]).
-fn stamp(message: Message, now: Duration) -> Message {
-    message.with_extension(Extension::Stamp, now.as_micros() as u64)
 }
 
 impl ZabPeer {
@@ -173,7 +140,7 @@ impl ZabPeer {
             LearnerAction::Send(message) => out.push(Action::Send(link, message)),
             LearnerAction::Promise(epoch) => self.promise(epoch, out),
             LearnerAction::AdoptEpoch(epoch) => {
-                following.lease.acknowledged(now);
+                following.liveness.lease.acknowledged(now);
                 self.check_fuzzy_end(None)?;
                 self.adopt_leaders_membership(out);
                 self.record_synchronization(out);
@@ -203,7 +170,7 @@ impl ZabPeer {
                 self.election.established(following.learner.epoch().into());
                 self.fuzzy = FuzzySnapshot::default();
                 self.committed = following.learner.applicable();
-                following.lease.begin(now);
+                following.liveness.lease.begin(now);
                 if self.check_lease(now, out) {
                     self.serving = true;
                     out.push(Action::Serve);
@@ -213,7 +180,7 @@ impl ZabPeer {
             LearnerAction::Pass(ping)
                 if ping.kind == PacketKind::Ping && ping.extension(Extension::SessionMoved).is_none() =>
             {
-                following.on_ping(&ping, now, self.options.tick, out);
+                following.on_ping(&ping, now, out);
             }
             LearnerAction::Pass(message) => out.push(Action::Deliver(link, message)),
             LearnerAction::Leave(why) => return Err(why),
@@ -240,7 +207,7 @@ impl ZabPeer {
 
     pub(super) fn tick_following(&mut self, now: Duration, out: &mut Vec<Action>) {
         let Role::Following(following) = &mut self.role else { return };
-        if now >= following.silent_until {
+        if now >= following.liveness.silent_from() {
             let limit = if following.learner.is_synchronized() { "syncLimit" } else { "initLimit" };
             let hint = if !self.serving && following.learner.is_in_discovery() && self.epochs.current > 0 {
                 NOT_ADMITTED_HINT
@@ -251,23 +218,12 @@ impl ZabPeer {
             };
             self.start_election(now, &format!("the leader was silent for {limit} ticks{hint}"), out);
         } else if self.serving {
-            if following.next_heartbeat.is_some_and(|due| due <= now) {
-                following.next_heartbeat = Some(now + half_tick(self.options.tick));
+            if following.liveness.take_heartbeat(now) {
                 following.heartbeat(following.learner.committed(), now, out);
             }
             if self.check_lease(now, out) {
                 self.tick_learners(now, out);
             }
-        }
-    }
-
-    /// Restarts the leader's timeout. Call this while backpressure from a working disk keeps this member from reading
-    /// from its leader, because the leader's silence is then no sign of a failure.
-    pub fn reset_leader_timeout(&mut self, now: Duration) {
-        if let Role::Following(following) = &mut self.role {
-            let timeout =
-                if following.learner.is_synchronized() { following.sync_timeout } else { following.init_timeout };
-            following.silent_until = now + timeout;
         }
     }
 
@@ -338,22 +294,6 @@ impl ZabPeer {
         self.catch_up_limit = end;
     }
 
-    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of
-    /// pings. One that is a quorum by itself needs none, because nobody can replace it.
-    pub fn lease_end(&self) -> Option<Duration> {
-        if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) {
-            return None;
-        }
-
-        match &self.role {
-            Role::Following(following) => Some(following.lease.end()),
-            Role::Leading(leading) if !self.membership.is_quorum_alone(self.options.me) => {
-                Some(leading.timeouts.deserted_by())
-            }
-            _ => None,
-        }
-    }
-
     /// Returns true if this member keeps its links, but may be too far behind to serve clients.
     pub fn is_stale(&self) -> bool {
         match &self.role {
@@ -367,11 +307,11 @@ impl ZabPeer {
     /// returns false.
     fn check_lease(&mut self, now: Duration, out: &mut Vec<Action>) -> bool {
         let Role::Following(following) = &mut self.role else { return false };
-        following.lease.advance(following.learner.applicable());
-        let is_stale = now >= following.lease.end() && !mutation::is_on(Mutation::StaleLearnersServe);
+        following.liveness.lease.advance(following.learner.applicable());
+        let is_stale = now >= following.liveness.lease.end() && !mutation::is_on(Mutation::StaleLearnersServe);
 
         // An observer master would renew the leases of its observers with a stale tree.
-        if is_stale && (now >= following.lease.stalled_from() || following.observers.is_some()) {
+        if is_stale && (now >= following.liveness.lease.stalled_from() || following.observers.is_some()) {
             Probe::LeaseExpired.hit();
             let cause = if following.learner.applicable() >= following.learner.committed() {
                 "the link to the leader is too slow"

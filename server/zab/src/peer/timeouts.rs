@@ -10,13 +10,15 @@
 //! after each attempt that was too slow. A synchronized learner answers nothing until the epoch is established, so
 //! until then it is never late. The leader waits for its first quorum as long as a voter makes progress.
 //!
-//! **Not here**: when transactions are committed ([`Leadership`]).
+//! **Not here**: when transactions are committed ([`Leadership`]), and the ping interval, the timeout for silence and
+//! the term of a lease ([`super::liveness`]).
 
+use super::liveness::{Stamps, Timing};
 use super::{LogState, PeerOptions};
 use crate::coverage::Probe;
 use crate::fencing::Fencing;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
-use crate::message::{Extension, HELD_STAMP, Message, SERVE_FROM};
+use crate::message::{Extension, Message};
 use crate::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -42,8 +44,8 @@ pub(super) struct LeaderStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct LearnerTimeouts {
     links: BTreeMap<LinkId, LinkTimeouts>,
-    tick: Duration,
-    /// How long a synchronized learner may be silent, or leave a proposal unacknowledged.
+    pub(super) timing: Timing,
+    /// How long a proposal may wait for a learner's acknowledgement, or for the leader's own disk (`syncLimit`).
     sync_timeout: Duration,
     /// How long a learner may take to be synchronized.
     catch_up_timeout: Duration,
@@ -83,23 +85,7 @@ struct LinkTimeouts {
     awaited_ack: Option<(Zxid, Duration)>,
     /// True if it has read everything that it lacked, but has not yet acknowledged that it is durable.
     has_taken_all: bool,
-    /// The newest stamp of its clock, which pings return to it ([`super::lease`]).
-    stamp: Option<u64>,
-    /// Newer stamps, by what a follower may have committed early when they arrived. Until the leader has committed
-    /// that, a ping returns the stamp only with that condition, in fields that earlier releases ignore.
-    held_stamps: BTreeMap<Zxid, u64>,
-}
-
-impl LinkTimeouts {
-    fn add_stamps(&self, mut ping: Message) -> Message {
-        if let Some(stamp) = self.stamp {
-            ping = ping.with_extension(Extension::Stamp, stamp);
-        }
-        match self.held_stamps.last_key_value() {
-            Some((zxid, stamp)) => ping.with_number(HELD_STAMP, *stamp).with_number(SERVE_FROM, zxid.0 as u64),
-            None => ping,
-        }
-    }
+    stamps: Stamps,
 }
 
 impl LearnerTimeouts {
@@ -107,9 +93,10 @@ impl LearnerTimeouts {
         let tick = options.tick;
         let init_timeout = tick * options.init_limit;
         let sync_timeout = tick * options.sync_limit;
+        let timing = Timing::new(options);
         LearnerTimeouts {
             links: BTreeMap::new(),
-            tick,
+            timing,
             sync_timeout,
             catch_up_timeout: init_timeout + sync_timeout,
             late: BTreeMap::new(),
@@ -120,7 +107,7 @@ impl LearnerTimeouts {
             first_quorum: 3 * init_timeout,
             // The first followers need a moment to connect.
             waits_until: now + options.epoch_wait.unwrap_or(tick / 2),
-            next_ping_at: now + tick / 2,
+            next_ping_at: now + timing.ping_interval,
             ping_rounds: 0,
             behind_since: None,
             unconfirmed: VecDeque::new(),
@@ -149,8 +136,7 @@ impl LearnerTimeouts {
                 silent_until,
                 awaited_ack: None,
                 has_taken_all: false,
-                stamp: None,
-                held_stamps: BTreeMap::new(),
+                stamps: Stamps::default(),
             },
         );
     }
@@ -220,10 +206,9 @@ impl LearnerTimeouts {
     pub(super) fn record_timestamp(&mut self, leadership: &Leadership, link: LinkId, message: &Message) {
         if let Some(stamp) = message.extension(Extension::Stamp)
             && let Some(timeouts) = self.links.get_mut(&link)
-            && (!self.is_stale || self.has_observer_masters || timeouts.stamp.is_none())
+            && (!self.is_stale || self.has_observer_masters || timeouts.stamps.newest.is_none())
         {
-            timeouts.stamp.get_or_insert(stamp);
-            timeouts.held_stamps.insert(leadership.possibly_committed().unwrap_or(leadership.committed()), stamp);
+            timeouts.stamps.record(stamp, leadership.possibly_committed().unwrap_or(leadership.committed()));
         }
     }
 
@@ -247,8 +232,8 @@ impl LearnerTimeouts {
             return;
         }
 
-        let is_deserted = leadership.is_established() && needs_followers && now >= self.deserted_by();
-        self.next_ping_at = now + self.tick / 2;
+        let is_deserted = leadership.is_established() && needs_followers && now >= self.lease_end();
+        self.next_ping_at = now + self.timing.ping_interval;
         self.ping_rounds += 1;
 
         if let Err(why) = self.check_disk(log, now) {
@@ -297,7 +282,7 @@ impl LearnerTimeouts {
         Ok(())
     }
 
-    /// Updates the unconfirmed proposals, and releases the stamps that were held for those that are now committed.
+    /// Updates the unconfirmed proposals, and the stamps that have waited for those that are now committed.
     fn track_early_commits(&mut self, leadership: &Leadership, now: Duration) {
         let committed = leadership.committed();
         self.unconfirmed.retain(|(zxid, _)| *zxid > committed);
@@ -308,9 +293,7 @@ impl LearnerTimeouts {
         }
 
         for timeouts in self.links.values_mut() {
-            for (_, stamp) in timeouts.held_stamps.extract_if(..=committed, |_, _| true) {
-                timeouts.stamp = Some(stamp);
-            }
+            timeouts.stamps.advance(committed);
         }
     }
 
@@ -332,7 +315,7 @@ impl LearnerTimeouts {
 
             let synchronizing = leadership.synchronizing(*link);
             let is_silent = if leadership.is_synchronized(*link) {
-                leadership.is_established() && now >= timeouts.last_seen + self.sync_timeout
+                leadership.is_established() && self.timing.is_silent(timeouts.last_seen, now)
             } else {
                 now >= timeouts.silent_until
             };
@@ -368,7 +351,7 @@ impl LearnerTimeouts {
     pub(super) fn ping(&self, link: LinkId, proposed: Zxid) -> Message {
         let ping = Message::about(PacketKind::Ping, proposed);
         match self.links.get(&link) {
-            Some(timeouts) => timeouts.add_stamps(ping),
+            Some(timeouts) => timeouts.stamps.add_to(ping),
             None => ping,
         }
     }
@@ -376,7 +359,8 @@ impl LearnerTimeouts {
     /// A silent learner keeps its link for longer during its synchronization, but it may have elected another leader by
     /// now.
     fn check_quorum(&mut self, leadership: &Leadership, fencing: &Fencing, now: Duration, out: &mut Vec<LeaderAction>) {
-        let is_recent = |timeouts: &LinkTimeouts| now < timeouts.last_seen.max(timeouts.last_read) + self.sync_timeout;
+        let is_recent =
+            |timeouts: &LinkTimeouts| !self.timing.is_silent(timeouts.last_seen.max(timeouts.last_read), now);
         let is_alive = |link| leadership.is_synchronized(link) || self.links.get(&link).is_some_and(is_recent);
         // A replacement is awaited, because no other leader could synchronize it without the missing voters.
         if !leadership.has_quorum_on(|link| is_alive(link) || fencing.lacks_history(link)) {
@@ -388,9 +372,9 @@ impl LearnerTimeouts {
         self.is_stale = may_lag || !leadership.has_quorum_on(is_alive);
     }
 
-    /// The time by which all learners have left this leader if it sends no more pings.
-    pub(super) fn deserted_by(&self) -> Duration {
-        self.next_ping_at + self.sync_timeout + self.tick
+    /// The end of the leader's own lease. If it sends no more pings, all learners have left it by then.
+    pub(super) fn lease_end(&self) -> Duration {
+        self.next_ping_at + self.timing.lease_term
     }
 
     /// The earliest time at which [`LearnerTimeouts::tick`] has something to do.

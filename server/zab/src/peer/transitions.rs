@@ -99,24 +99,6 @@ impl ZabPeer {
         self.resume_if_ready(now, out);
     }
 
-    /// The latest time at which the leader was known to hear this member. A leader without a quorum has none.
-    fn contact(&self, now: Duration) -> Option<Duration> {
-        match &self.role {
-            Role::Following(following) => Some(following.last_contact()),
-            Role::Leading(leading) => {
-                let is_recent = |link| now <= leading.timeouts.last_seen(link) + self.options.tick;
-                leading.leadership.has_quorum_on(is_recent).then_some(now)
-            }
-            _ => None,
-        }
-    }
-
-    /// When this member was last in contact with its leader, in the role in which it has last served. `None` if it was
-    /// a leader that had lost its quorum. It is recorded only after [`ZabPeer::enable_transfers`].
-    pub fn last_contact(&self) -> Option<Duration> {
-        self.last_contact
-    }
-
     /// Returns true if this member is looking for a leader, and the voters that are not known to be down are no quorum.
     pub fn is_quorum_down(&self) -> bool {
         matches!(self.role, Role::Looking) && !self.membership.is_quorum(|voter| !self.election.is_gone(voter))

@@ -1,0 +1,336 @@
+//! Failure detection and leases: what a leader and its learners know about each other from pings.
+//!
+//! - The *ping interval* says how often a leader pings its learners.
+//! - The *timeout for silence* says when a member gives up on the other end of a link.
+//! - The *last contact* is when the link was last known to work in both directions. It limits the hold of clients.
+//! - The *lease* bounds how stale a member's tree may be while it serves.
+//!
+//! A ping travels behind everything that the leader had committed when it sent the ping. So once the learner has
+//! applied all that, its tree is as fresh as the ping. To know the ping's age, the learner sends its clock's time twice
+//! a tick, and a Corral leader returns the newest stamp with each ping. An Apache leader returns none, and then the
+//! ping counts as sent when it arrived. That still covers the learner's own disk, but not a slow link.
+//!
+//! A learner whose pings are old when they arrive has a slow link. It keeps the link, because a new synchronization
+//! would need the same bandwidth, and serves again when it has caught up. One that cannot even apply what has arrived
+//! is *stalled*, and leaves.
+//!
+//! **Invariants**: neither the last contact nor a lease depends on the timeout for silence. Until a learner's lease
+//! ends, its tree has every transaction that any member of this epoch had committed one term ago.
+//!
+//! **Not here**: what a member does about a failure ([`super::following`], [`super::timeouts`]), and the timeouts for
+//! disks, acknowledgements and the synchronization of learners ([`super::timeouts`]).
+
+use super::{PeerOptions, Role, ZabPeer, half_tick};
+use crate::message::{CONDITIONAL_STAMP, Extension, Message, SERVE_FROM};
+use crate::mutation::{self, Mutation};
+use corral_proto::Zxid;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+/// The intervals and timeouts of failure detection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Timing {
+    /// How often a leader pings.
+    pub(super) ping_interval: Duration,
+    /// How often a learner sends a heartbeat while no ping arrives.
+    heartbeat_interval: Duration,
+    /// How long a leader may be silent before it has synchronized a learner.
+    init_timeout: Duration,
+    /// How long either of them may be silent after that.
+    silence_timeout: Duration,
+    /// How old the newest reply on a working link may be.
+    reply_age_max: Duration,
+    /// How long a lease lasts after a renewal: `syncLimit`, and a tick for a stamp's way to the leader and back.
+    pub(super) lease_term: Duration,
+}
+
+impl Timing {
+    pub(super) fn new(&PeerOptions { tick, init_limit, sync_limit, .. }: &PeerOptions) -> Timing {
+        Timing {
+            ping_interval: tick / 2,
+            heartbeat_interval: half_tick(tick),
+            init_timeout: tick * init_limit,
+            silence_timeout: tick * sync_limit,
+            reply_age_max: tick,
+            lease_term: tick * sync_limit + tick,
+        }
+    }
+
+    /// Returns true if a learner that was last heard at this time has been silent for too long.
+    pub(super) fn is_silent(&self, last_heard: Duration, now: Duration) -> bool {
+        now >= last_heard + self.silence_timeout
+    }
+}
+
+/// What a learner knows about its leader.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct LeaderLiveness {
+    timing: Timing,
+    /// When something last came from the leader, or [`ZabPeer::reset_leader_timeout`] was called.
+    last_heard: Duration,
+    /// How long the leader may be silent from then on.
+    timeout: Duration,
+    /// When the next heartbeat is due without a ping. Only a leader that returns stamps needs those. They keep its
+    /// stamp fresh while its pings wait in a long queue, or are rarer than this member's ticks.
+    pub(super) next_heartbeat: Option<Duration>,
+    pub(super) lease: Lease,
+}
+
+impl LeaderLiveness {
+    pub(super) fn new(timing: Timing, now: Duration) -> LeaderLiveness {
+        let lease = Lease { term: timing.lease_term, ..Lease::default() };
+        LeaderLiveness { timing, last_heard: now, timeout: timing.init_timeout, next_heartbeat: None, lease }
+    }
+
+    fn heard(&mut self, now: Duration, is_synchronized: bool) {
+        self.last_heard = now;
+        self.timeout = if is_synchronized { self.timing.silence_timeout } else { self.timing.init_timeout };
+    }
+
+    /// The time from which the leader has been silent for too long.
+    pub(super) fn silent_from(&self) -> Duration {
+        self.last_heard + self.timeout
+    }
+
+    /// When the leader's last packet arrived. A leader that no longer hears this learner returns an old stamp, and the
+    /// contact then counts as lost with that stamp.
+    fn last_contact(&self) -> Duration {
+        self.last_heard.min(self.lease.fresh_as_of + self.timing.reply_age_max)
+    }
+
+    /// Takes the stamps of a ping that has arrived behind the commits up to `committed`.
+    pub(super) fn on_ping(&mut self, ping: &Message, committed: Zxid, now: Duration) {
+        let time_of = |stamp| Duration::from_micros(stamp).min(now);
+        let returned = ping.extension(Extension::Stamp).map(time_of);
+        self.lease.renewals.push_back(PendingRenewal { committed, sent: returned.unwrap_or(now), arrived: now });
+        if let Some(proposal) = ping.number(SERVE_FROM)
+            && let Some(stamp) = ping.number(CONDITIONAL_STAMP)
+        {
+            self.lease.conditional.insert(Zxid(proposal as i64), time_of(stamp));
+        }
+        self.next_heartbeat = returned.map(|_| now + self.timing.heartbeat_interval);
+    }
+
+    /// Returns true if a heartbeat is due, and then schedules the next one.
+    pub(super) fn take_heartbeat(&mut self, now: Duration) -> bool {
+        let is_due = self.next_heartbeat.is_some_and(|due| due <= now);
+        if is_due {
+            self.next_heartbeat = Some(now + self.timing.heartbeat_interval);
+        }
+        is_due
+    }
+}
+
+/// Adds a learner's clock to its packet.
+pub(super) fn stamp(message: Message, now: Duration) -> Message {
+    message.with_extension(Extension::Stamp, now.as_micros() as u64)
+}
+
+/// A learner's lease. All times are on its own clock.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Lease {
+    term: Duration,
+    /// The tree has everything that the leader had committed at this time.
+    fresh_as_of: Duration,
+    /// The tree has every commit that had arrived at this time.
+    applied_as_of: Duration,
+    /// The next values of these two times.
+    renewals: VecDeque<PendingRenewal>,
+    /// Further values of `fresh_as_of`, which wait for proposals that a follower may have committed early. The leader
+    /// may never commit those, so waiting for them does not make this learner stalled.
+    conditional: BTreeMap<Zxid, Duration>,
+}
+
+/// A ping that was sent at `sent` or later. It renews the lease once `committed` is applied.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct PendingRenewal {
+    committed: Zxid,
+    sent: Duration,
+    arrived: Duration,
+}
+
+impl Lease {
+    /// The learner acknowledges `NEWLEADER`. The leader's reply travels behind everything that is committed by now.
+    pub(super) fn acknowledged(&mut self, now: Duration) {
+        self.fresh_as_of = now;
+    }
+
+    /// The learner has applied everything up to the leader's reply. Nobody knows how long that reply was on its way, so
+    /// it does not renew the lease.
+    pub(super) fn begin(&mut self, now: Duration) {
+        self.applied_as_of = now;
+    }
+
+    /// Everything up to `applied` is committed and durable here.
+    pub(super) fn advance(&mut self, applied: Zxid) {
+        for (_, sent) in self.conditional.extract_if(..=applied, |_, _| true) {
+            self.fresh_as_of = self.fresh_as_of.max(sent);
+        }
+        while let Some(renewal) = self.renewals.pop_front_if(|renewal| renewal.committed <= applied) {
+            self.fresh_as_of = self.fresh_as_of.max(renewal.sent);
+            self.applied_as_of = renewal.arrived;
+        }
+    }
+
+    /// The time from which the learner must not serve.
+    pub(super) fn end(&self) -> Duration {
+        self.fresh_as_of + self.term
+    }
+
+    /// The time from which the learner is stalled. It is not before [`Lease::end`].
+    pub(super) fn stalled_from(&self) -> Duration {
+        self.applied_as_of.max(self.fresh_as_of) + self.term
+    }
+}
+
+/// The stamps of a learner's clock, which its leader returns with each ping.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Stamps {
+    /// The newest stamp that renews the lease without a condition.
+    pub(super) newest: Option<u64>,
+    /// Newer stamps, by what a follower may have committed early when they arrived. Until the leader has committed
+    /// that, a ping returns the stamp only with that condition, in fields that earlier releases ignore.
+    conditional: BTreeMap<Zxid, u64>,
+}
+
+impl Stamps {
+    /// A stamp has arrived at a time when no member had committed anything after `upto`.
+    pub(super) fn record(&mut self, stamp: u64, upto: Zxid) {
+        self.newest.get_or_insert(stamp);
+        self.conditional.insert(upto, stamp);
+    }
+
+    /// The leader has committed everything up to `committed`.
+    pub(super) fn advance(&mut self, committed: Zxid) {
+        for (_, stamp) in self.conditional.extract_if(..=committed, |_, _| true) {
+            self.newest = Some(stamp);
+        }
+    }
+
+    pub(super) fn add_to(&self, mut ping: Message) -> Message {
+        if let Some(stamp) = self.newest {
+            ping = ping.with_extension(Extension::Stamp, stamp);
+        }
+        match self.conditional.last_key_value() {
+            Some((zxid, stamp)) => ping.with_number(CONDITIONAL_STAMP, *stamp).with_number(SERVE_FROM, zxid.0 as u64),
+            None => ping,
+        }
+    }
+}
+
+impl ZabPeer {
+    /// Restarts the leader's timeout. Call this while backpressure from a working disk keeps this member from reading
+    /// from its leader, because the leader's silence is then no sign of a failure.
+    pub fn reset_leader_timeout(&mut self, now: Duration) {
+        if let Role::Following(following) = &mut self.role {
+            following.liveness.heard(now, following.learner.is_synchronized());
+        }
+    }
+
+    /// The latest time at which the leader was known to hear this member. A leader without a quorum has none.
+    pub(super) fn contact(&self, now: Duration) -> Option<Duration> {
+        match &self.role {
+            Role::Following(following) => Some(following.liveness.last_contact()),
+            Role::Leading(leading) => {
+                let timeouts = &leading.timeouts;
+                let is_recent = |link| now <= timeouts.last_seen(link) + timeouts.timing.reply_age_max;
+                leading.leadership.has_quorum_on(is_recent).then_some(now)
+            }
+            _ => None,
+        }
+    }
+
+    /// When this member was last in contact with its leader, in the role in which it has last served. `None` if it was
+    /// a leader that had lost its quorum. It is recorded only after [`ZabPeer::enable_transfers`].
+    pub fn last_contact(&self) -> Option<Duration> {
+        self.last_contact
+    }
+
+    /// When this member must stop serving unless its lease is renewed. A leader renews its own with every round of
+    /// pings. One that is a quorum by itself needs none, because nobody can replace it.
+    pub fn lease_end(&self) -> Option<Duration> {
+        if !self.serving || mutation::is_on(Mutation::StaleLearnersServe) {
+            return None;
+        }
+
+        match &self.role {
+            Role::Following(following) => Some(following.liveness.lease.end()),
+            Role::Leading(leading) if !self.membership.is_quorum_alone(self.options.me) => {
+                Some(leading.timeouts.lease_end())
+            }
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corral_proto::ServerId;
+    use corral_proto::peer::PacketKind;
+
+    fn s(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    /// A tick of 1 s, and a `syncLimit` that makes the lease last for 10 s.
+    fn timing() -> Timing {
+        Timing::new(&PeerOptions { init_limit: 20, sync_limit: 9, ..PeerOptions::new(ServerId(1), s(1)) })
+    }
+
+    /// A ping that returns a stamp of the time `sent`.
+    fn ping(sent: Duration) -> Message {
+        stamp(Message::about(PacketKind::Ping, Zxid::ZERO), sent)
+    }
+
+    #[test]
+    fn a_shorter_timeout_for_silence_changes_neither_the_last_contact_nor_the_lease() {
+        // The stamp is fresh in the first case. In the second, the leader has not heard the learner since 25 s.
+        for (sent, last_contact, lease_end) in [(s(30), s(30), s(40)), (s(25), s(26), s(35))] {
+            for silence_timeout in [timing().silence_timeout, Duration::from_millis(500)] {
+                let mut liveness = LeaderLiveness::new(Timing { silence_timeout, ..timing() }, s(0));
+                liveness.heard(s(30), true);
+                liveness.on_ping(&ping(sent), Zxid::ZERO, s(30));
+                liveness.lease.advance(Zxid::ZERO);
+
+                assert_eq!(liveness.silent_from(), s(30) + silence_timeout);
+                assert_eq!(liveness.last_contact(), last_contact);
+                assert_eq!(liveness.lease.end(), lease_end);
+                assert_eq!(liveness.lease.stalled_from(), s(40));
+            }
+        }
+    }
+
+    #[test]
+    fn a_leader_may_be_silent_for_init_limit_until_it_has_synchronized_the_learner() {
+        let mut liveness = LeaderLiveness::new(timing(), s(1));
+        assert_eq!(liveness.silent_from(), s(21));
+        liveness.heard(s(2), false);
+        assert_eq!(liveness.silent_from(), s(22));
+        liveness.heard(s(3), true);
+        assert_eq!(liveness.silent_from(), s(12));
+    }
+
+    #[test]
+    fn a_ping_renews_the_lease_from_its_stamp_and_only_when_its_commits_are_applied() {
+        let mut liveness = LeaderLiveness::new(timing(), s(0));
+        liveness.lease.acknowledged(s(1));
+        liveness.lease.begin(s(3));
+        liveness.on_ping(&ping(s(4)), Zxid(8), s(9));
+
+        let mut lease = liveness.lease;
+        lease.advance(Zxid(7));
+        assert_eq!((lease.end(), lease.stalled_from()), (s(11), s(13)));
+        lease.advance(Zxid(8));
+        assert_eq!((lease.end(), lease.stalled_from()), (s(14), s(19)));
+    }
+
+    /// Regression: the lease began when the reply was read, although commits had waited behind it.
+    #[test]
+    fn a_late_reply_from_the_leader_leaves_the_learner_stale_but_not_stalled() {
+        let mut lease = LeaderLiveness::new(timing(), s(0)).lease;
+        lease.acknowledged(s(1));
+        lease.begin(s(60));
+        assert_eq!((lease.end(), lease.stalled_from()), (s(11), s(70)));
+    }
+}
