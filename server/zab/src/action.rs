@@ -52,7 +52,8 @@ pub enum Action {
     /// Append this valid transaction to the log. Then call [`ZabPeer::logged`](crate::ZabPeer::logged), and later
     /// [`ZabPeer::durable`](crate::ZabPeer::durable).
     Append(Zxid, Bytes),
-    /// Truncate the log to this transaction and restore the tree from it. Then call
+    /// If [`ZabPeer::check_truncation`](crate::ZabPeer::check_truncation) allows it, truncate the log to this
+    /// transaction and restore the tree from it. Then call
     /// [`ZabPeer::truncated`](crate::ZabPeer::truncated) or
     /// [`ZabPeer::truncation_refused`](crate::ZabPeer::truncation_refused).
     Truncate(Zxid),

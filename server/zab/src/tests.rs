@@ -59,6 +59,7 @@ impl Simulation {
             } else {
                 cluster.member(id).commits_early = false;
                 cluster.member(id).checks_trunc = false;
+                cluster.member(id).options.like_older_release = true;
             }
         }
 

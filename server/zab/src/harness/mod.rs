@@ -18,7 +18,7 @@ use crate::committed_log::{BYTES_MAX, CommittedLog};
 use crate::ensemble::Voter;
 use crate::fencing::UNKNOWN_ADDRESS;
 use crate::log_range::{LogRange, LogRangeWalk};
-use crate::message::{MemberEpochs, Message};
+use crate::message::{CHECKS_TRUNC, MemberEpochs, Message};
 use crate::reconfig::{ReconfigRules, Refusal};
 use crate::roster::Credentials;
 use crate::{Action, Configuration, Ensemble, LinkId, Membership, PeerOptions, PeerPort, Transition, ZabPeer};
@@ -27,7 +27,7 @@ use corral_engine::txnlog::Durable;
 use corral_proto::peer::vote::VERSION;
 use corral_proto::peer::{Notification, PacketKind, PeerState, Vote};
 use corral_proto::request::ReconfigRequest;
-use corral_proto::{Jute, ServerId, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_proto::{IdList, Jute, ServerId, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,6 +81,7 @@ impl Disk {
 pub(crate) struct Member {
     pub(crate) options: PeerOptions,
     pub(crate) commits_early: bool,
+    /// False for a server that offers no checked `TRUNC`, such as ZooKeeper. Its packets then lose the offer.
     pub(crate) checks_trunc: bool,
     pub(crate) disk: Disk,
     /// `None` while the member is down.
@@ -376,7 +377,7 @@ impl Cluster {
 
     fn start(&mut self, id: ServerId, in_memory: usize, run: &mut Run) {
         let now = self.now;
-        let Member { options, commits_early, checks_trunc, disk, peer, .. } = self.member(id);
+        let Member { options, commits_early, disk, peer, .. } = self.member(id);
 
         let mut history = CommittedLog::keeping(4, BYTES_MAX);
         for (zxid, record) in &disk.log[disk.log.len().saturating_sub(in_memory)..] {
@@ -391,9 +392,6 @@ impl Cluster {
         let peer = peer.insert(ZabPeer::new(*options, disk.membership.clone(), epochs, history, now, &mut out));
         if let Some(stored) = &disk.credentials {
             peer.identify(stored.clone());
-        }
-        if *checks_trunc {
-            peer.enable_checked_trunc();
         }
         if *commits_early {
             peer.enable_early_commit();
@@ -572,6 +570,9 @@ impl Cluster {
                 member.listens = port;
                 self.close_all(id, End::Master);
             }
+            Action::Send(link, message) if !member.checks_trunc && message.field(CHECKS_TRUNC).is_some() => {
+                self.send(id, link, without_field(message, CHECKS_TRUNC));
+            }
             Action::Send(link, message) => self.send(id, link, message),
             Action::Drop(link, _) => self.close(id, link),
             Action::Snapshot(link, upto) => {
@@ -666,6 +667,12 @@ impl Cluster {
             take(self, Step::Tick(id));
         }
     }
+}
+
+fn without_field(message: Message, removed: &str) -> Message {
+    let fields = IdList::from_encoded(message.auth.as_deref().expect("it has the field")).unwrap();
+    let kept = fields.iter().filter(|(name, _)| *name != removed);
+    kept.fold(Message { auth: None, ..message.clone() }, |message, (name, value)| message.with_field(name, value))
 }
 
 /// Appends the packets for a range of `log` to `packets`.

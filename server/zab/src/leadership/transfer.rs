@@ -21,8 +21,9 @@ impl Leadership {
         self.committed == self.ordered && acknowledged >= self.ordered
     }
 
-    /// Returns true if the learner on `link` follows a designation, which only Corral does.
-    pub fn takes_transfers(&self, link: LinkId) -> bool {
+    /// Returns true if the learner on `link` is synchronized, and runs Corral 0.4.0 or later. It shows that by offering
+    /// to follow a designation, which ZooKeeper and earlier releases do not.
+    pub fn is_corral_0_4_or_later(&self, link: LinkId) -> bool {
         self.transfer_learners().any(|other| other == link)
     }
 

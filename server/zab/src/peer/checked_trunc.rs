@@ -10,15 +10,9 @@ use crate::lineage::Loss;
 use corral_proto::Zxid;
 
 impl ZabPeer {
-    /// Lets leaders send this peer a checked `TRUNC`, from the next link on. The driver must then call
-    /// [`ZabPeer::check_truncation`] before it carries out an [`Action::Truncate`](crate::Action::Truncate).
-    pub fn enable_checked_trunc(&mut self) {
-        self.checks_trunc = true;
-    }
-
     /// Without a cluster id, only the leader's snapshot can show that the two histories are related.
     pub(super) fn offers_checked_trunc(&self) -> bool {
-        self.checks_trunc && self.credentials.as_ref().is_none_or(|own| own.cluster_id().is_some())
+        self.credentials.as_ref().is_none_or(|own| own.cluster_id().is_some())
     }
 
     /// Checks the leader's order to truncate the log to `upto`. The driver knows that it is `committed` up to that

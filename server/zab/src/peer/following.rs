@@ -132,7 +132,7 @@ impl ZabPeer {
                 if following.ignores_configuration {
                     message = message.with_extension(Extension::StaticMembers, 1);
                 }
-                if self.takes_transfers {
+                if self.options.has_failover() {
                     message = message.with_field(TAKES_TRANSFERS, "1");
                 }
                 out.push(Action::Send(link, stamp(message, now)));

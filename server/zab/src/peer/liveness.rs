@@ -241,7 +241,7 @@ impl ZabPeer {
     }
 
     /// When this member was last in contact with its leader, in the role in which it has last served. `None` if it was
-    /// a leader that had lost its quorum. It is recorded only after [`ZabPeer::enable_transfers`].
+    /// a leader that had lost its quorum. It is recorded only if [`PeerOptions::has_failover`].
     pub fn last_contact(&self) -> Option<Duration> {
         self.last_contact
     }

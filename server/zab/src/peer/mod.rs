@@ -88,6 +88,9 @@ pub struct PeerOptions {
     pub reconfig: Option<ReconfigRules>,
     /// Followers serve observers, and observers connect to followers (`observerMasterPort`).
     pub has_observer_masters: bool,
+    /// The member behaves like a release before 0.4.0: it takes no part in leadership transfers, and records no
+    /// [last contact](ZabPeer::last_contact). Only the simulator and tests set this.
+    pub like_older_release: bool,
 }
 
 impl PeerOptions {
@@ -108,7 +111,13 @@ impl PeerOptions {
             epoch_max: u32::MAX,
             reconfig: None,
             has_observer_masters: false,
+            like_older_release: false,
         }
+    }
+
+    /// Returns true if the member takes part in leadership transfers, and may hold its clients during a failover.
+    pub fn has_failover(&self) -> bool {
+        !self.is_standalone && !self.like_older_release
     }
 }
 
@@ -182,8 +191,6 @@ pub struct ZabPeer {
     fuzzy: FuzzySnapshot,
     log_state: LogState,
     commits_early: bool,
-    checks_trunc: bool,
-    takes_transfers: bool,
     /// Its next leader was named by a transfer, and has not been established yet.
     is_transferred: bool,
     is_stopping: bool,
@@ -238,8 +245,6 @@ impl ZabPeer {
             fuzzy: FuzzySnapshot::default(),
             log_state: LogState::default(),
             commits_early: false,
-            checks_trunc: false,
-            takes_transfers: false,
             is_transferred: false,
             is_stopping: false,
             last_contact: None,
@@ -375,7 +380,8 @@ impl ZabPeer {
         self.serving
     }
 
-    /// Returns true if this peer leads an established epoch, and is not about to hand over to another leader.
+    /// Returns true if this peer leads an established epoch, and is not about to hand over to another leader. A
+    /// transfer may fail, so the driver queues its writes while a leader accepts no proposals.
     pub fn accepts_proposals(&self) -> bool {
         self.leadership().is_some_and(Leadership::accepts_proposals)
     }

@@ -113,12 +113,6 @@ fn designation(successor: ServerId) -> Message {
 }
 
 impl ZabPeer {
-    /// Lets this member take part in transfers, and hand over before its epoch runs out of zxids. The driver must then
-    /// keep its writes while a leader accepts no proposals. Call it before the first link is opened.
-    pub fn enable_transfers(&mut self) {
-        self.takes_transfers = true;
-    }
-
     /// Begins to transfer the leadership to `target`, or else to the follower that has acknowledged the most. Returns
     /// the target. [`ZabPeer::transfer_status`] has the result.
     ///
@@ -179,7 +173,7 @@ impl ZabPeer {
         }
 
         let me = self.options.me;
-        if !self.takes_transfers {
+        if !self.options.has_failover() {
             return Err(TransferError::Unsupported(me));
         }
 
@@ -208,7 +202,7 @@ impl ZabPeer {
         let Role::Leading(leading) = &mut self.role else { return };
         let epoch_max = self.options.epoch_max;
         let is_due = leading.leadership.proposed().counter() >= epoch_max - ZXID_RESERVE.min(epoch_max / 3);
-        if !is_due || !self.takes_transfers || !self.serving || now < leading.transfers.retry_at {
+        if !is_due || !self.options.has_failover() || !self.serving || now < leading.transfers.retry_at {
             return;
         }
 
@@ -312,6 +306,6 @@ impl ZabPeer {
 
     /// This member is about to stop. It declines a transfer from now on, and leaves elections to other candidates.
     pub fn begin_shutdown(&mut self) {
-        self.is_stopping = self.takes_transfers;
+        self.is_stopping = self.options.has_failover();
     }
 }

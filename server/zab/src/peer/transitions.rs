@@ -67,7 +67,7 @@ impl ZabPeer {
 
     /// Ends the current role. The next one begins with the `designated` leader, or else with an election.
     pub(super) fn leave(&mut self, now: Duration, designated: Option<ServerId>, why: &str, out: &mut Vec<Action>) {
-        if self.serving && self.takes_transfers {
+        if self.serving && self.options.has_failover() {
             self.last_contact = if designated.is_some() { Some(now) } else { self.contact(now) };
         }
 
