@@ -375,6 +375,12 @@ impl Zab {
                 self.peer.logged(zxid, record.into(), more);
             }
             Action::Truncate(to) => {
+                let committed = self.log[..self.committed].last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+                let read = || self.log.iter().find(|(zxid, _)| *zxid == to).map(|txn| encode(to, txn.1).to_vec());
+                if let Err(why) = self.peer.check_truncation(to, committed, read) {
+                    return self.peer.request_snapshot(self.now, &why, more);
+                }
+
                 self.log.truncate(upto(&self.log, to));
                 self.append_first(Record::Truncated(to), out);
                 self.peer.truncated(to);
