@@ -115,7 +115,7 @@ impl Replica {
         session: SessionId,
     ) {
         let Role::Leading(leading) = &self.role else { return };
-        let is_corral = self.zab.leadership().is_some_and(|leadership| leadership.takes_transfers(link));
+        let is_corral = self.zab.leadership().is_some_and(|leadership| leadership.is_corral_0_4_or_later(link));
         if (!is_corral || self.options.peer.has_observer_masters)
             && let Some(index) = leading.closings.queue.iter().rposition(|source| source.session == session)
         {

@@ -75,7 +75,6 @@ impl Replica {
     pub fn enable_failover(&mut self, options: HoldOptions) {
         if !self.options.peer.is_standalone {
             self.hold_options = Some(options);
-            self.zab.enable_transfers();
         }
     }
 

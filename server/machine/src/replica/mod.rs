@@ -280,7 +280,6 @@ impl Replica {
         let mut actions = ActionQueue::default();
         let mut zab =
             ZabPeer::new(options.peer, options.membership.clone(), epochs, history, now, actions.step_output());
-        zab.enable_checked_trunc();
         if options.early_commit {
             zab.enable_early_commit();
         }

@@ -535,6 +535,7 @@ impl SimulatedMember {
             epoch_max: self.settings.epoch_max,
             reconfig,
             has_observer_masters: self.settings.has_observer_masters,
+            like_older_release: self.hold_options().is_none(),
             ..PeerOptions::new(self.id, self.settings.tick())
         };
 
