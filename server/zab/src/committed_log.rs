@@ -20,7 +20,7 @@ pub const BYTES_MAX: usize = 64 << 20;
 /// Records are copied into buffers of this many bytes. The buffers are smaller while the history is small.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The transactions, oldest first. Two histories are equal if they hold the same transactions.
+/// The transactions, oldest first. Two histories are equal if they have the same transactions.
 #[derive(Clone, Debug)]
 pub struct CommittedLog {
     keep: usize,

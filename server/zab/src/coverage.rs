@@ -39,8 +39,8 @@ corral_engine::probes! {
     LeaseExpired,
     /// A learner with a slow link has stopped serving until it has caught up.
     StaleLearnerKeepsItsLink,
-    /// A leader has sent the proposals that it had held back behind a reconfiguration.
-    HeldBackProposalsSent,
+    /// A leader has sent the proposals that it had queued behind a reconfiguration.
+    QueuedProposalsSent,
     /// A leader has committed a reconfiguration that ends its leadership.
     LeaderHandsOver,
     /// A member has gone to the designated leader without an election.
@@ -64,9 +64,9 @@ corral_engine::probes! {
     /// An observer master has relayed a reconfiguration.
     ChangeRelayed,
     /// A leader has given a server id to another incarnation.
-    IdTransferred,
+    IdReassigned,
     /// A server has waited for its id, because too few voters were connected to fence the holder.
-    IdTransferWaits,
+    IdReassignmentWaits,
     /// Two live processes have used one id.
     DuplicateReported,
     /// A server has renewed its incarnation, because a clone was seen.

@@ -186,7 +186,7 @@ pub struct Election {
     /// The voters whose votes have no credentials, as ZooKeeper's. Recorded only while this member is founding.
     unidentified: BTreeSet<ServerId>,
     /// The first election has a quorum, and waits for the other voters.
-    is_held_back: bool,
+    awaits_other_voters: bool,
     /// The voters whose latest vote says that they would lead only with all voters, because of an edit.
     need_all: BTreeSet<ServerId>,
     /// For a newcomer: the voters that had no more than this vote in this round, and have followed it since.
@@ -224,7 +224,7 @@ impl Election {
             needs_all_before: i64::MIN,
             history: (0, Zxid::ZERO),
             unidentified: BTreeSet::new(),
-            is_held_back: false,
+            awaits_other_voters: false,
             need_all: BTreeSet::new(),
             supporters: BTreeMap::new(),
             may_count: true,
@@ -342,7 +342,7 @@ impl Election {
 
     /// The voters that a first election waits for. Empty in any other case.
     pub fn missing_voters(&self) -> Vec<ServerId> {
-        if !self.is_held_back {
+        if !self.awaits_other_voters {
             return Vec::new();
         }
         self.membership.ensemble().voters().filter(|voter| self.may_have_more(*voter)).collect()
@@ -572,7 +572,7 @@ impl Election {
             if self.may_end() {
                 return Some(self.end(self.vote, self.round, out));
             }
-            self.is_held_back = true;
+            self.awaits_other_voters = true;
             self.reset_retransmission(now);
         }
 
@@ -625,7 +625,7 @@ impl Election {
         self.finish_at = match self.finish_at {
             // A notification that does not change the vote does not prolong the wait.
             Some(at) if is_decided && !has_changed => Some(at.min(now + self.wait())),
-            None if self.is_held_back && is_repeated => None,
+            None if self.awaits_other_voters && is_repeated => None,
             _ => is_decided.then(|| now + self.wait()),
         };
     }
@@ -726,7 +726,7 @@ impl Election {
         self.supporters.clear();
         self.ballots.clear();
         self.finish_at = None;
-        self.is_held_back = false;
+        self.awaits_other_voters = false;
 
         let abstains = !self.is_candidate && !self.is_lost() && self.membership.ensemble().is_voter(self.me);
         let vote = if abstains { Vote { zxid: Zxid::ZERO, epoch: NO_CANDIDATE, ..self.own } } else { self.own };
@@ -757,7 +757,7 @@ impl Election {
         self.round = round.max(self.round);
 
         self.finish_at = None;
-        self.is_held_back = false;
+        self.awaits_other_voters = false;
         self.ballots.clear();
         self.supporters.clear();
         self.settled.clear();

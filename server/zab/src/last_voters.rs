@@ -2,8 +2,8 @@
 //! established.
 //!
 //! An edited configuration file changes the voters without a joint quorum. A quorum of the new voters may then lack a
-//! committed write or a transfer of an id, and the old voters may elect a second leader. This record travels with the
-//! [roster](crate::roster), and tells a leader which other quorums it needs.
+//! committed write or a reassignment of an id, and the old voters may elect a second leader. This record travels with
+//! the [roster](crate::roster), and tells a leader which other quorums it needs.
 //!
 //! **Invariant**: of two records, the greater one wins on every member.
 //!

@@ -612,7 +612,7 @@ impl Leadership {
         // The learner has a newer history. The members that elected this leader did not know of it.
         let is_ahead = (current, last) > (self.epochs.current, self.epochs.last);
         // What a joining voter has beyond the old quorum's history is not committed: it would have activated the
-        // change before. The same holds for a voter that has had no weight until now.
+        // change before. The same is true of a voter that has had no weight until now.
         let is_joining = votes && !self.membership.ensemble().may_lead(sid);
         if is_ahead && !is_joining && !mutation::is_on(Mutation::HistoriesAreIgnored) {
             Probe::LearnerAhead.hit();

@@ -685,7 +685,7 @@ impl Learner {
             });
         }
 
-        // Acknowledgements are held back until `UPTODATE`.
+        // Acknowledgements are deferred until `UPTODATE`.
         if self.phase != Phase::Waiting {
             self.forget(upto);
         }

@@ -8,7 +8,7 @@
 //! clone or a restored ensemble reuses them. No server is refused because of them.
 //!
 //! **Invariants**: a learner takes its leader's lineage only with its history, and only then can its cluster id change.
-//! Only established epochs are recorded, so what a record says holds for every later history of the ensemble.
+//! Only established epochs are recorded, so what a record says is true of every later history of the ensemble.
 //!
 //! **Not here**: refusing a server (`fencing::foreign`), and keeping the copy (the server).
 

@@ -6,7 +6,7 @@
 //!
 //! **Invariants**: the last transaction sent from the log is the one after which the transactions in memory
 //! continue ([`LogRange::upto`]). This transaction must itself be in the log. If the log ends before it or
-//! skips it, there is a gap and the transfer fails. The learner then discards what it was sent so far,
+//! skips it, there is a gap and the stream fails. The learner then discards what it was sent so far,
 //! because no `NEWLEADER` follows.
 //!
 //! **Not here**: reading the log ([`corral_engine::txnlog::LiveLogReader`]), sending, and the transactions in
@@ -155,7 +155,7 @@ impl LogRangeWalk {
         assert_eq!(self.sent, 0, "no transaction precedes DIFF or TRUNC");
 
         let LogRange { have, newest, continues, .. } = self.log_range;
-        // No log holds an epoch start.
+        // No log contains an epoch start.
         if self.at == have || have.counter() == 0 {
             self.sync_mode = Some(Sync::Diff { have });
             return Ok((!continues).then(|| Message::about(PacketKind::Diff, newest)));
@@ -227,7 +227,7 @@ mod tests {
         walk(z(1, 8), z(3, 1), z(1, 4), &log).expect_err("the tail cannot be cut across epochs");
         walk(z(2, 1), z(3, 1), z(1, 4), &log).expect_err("the log has no transaction of this epoch");
         walk(z(1, 6), z(3, 1), z(1, 5), &log[1..]).expect_err("transaction 5 was not read");
-        walk(z(3, 1), z(3, 3), z(3, 0), &[z(3, 2), z(3, 3)]).expect_err("no log holds an epoch start");
+        walk(z(3, 1), z(3, 3), z(3, 0), &[z(3, 2), z(3, 3)]).expect_err("no log contains an epoch start");
     }
 
     /// A learner that has taken a snapshot cannot be told to truncate its log any more.

@@ -18,7 +18,7 @@
 //!    that no member skips a joint quorum.
 //!
 //! A member whose disk was replaced may have acknowledged transactions that only one other member still has, so it
-//! counts for the first quorum of an epoch only if all voters take part ([`crate::election`]). That also holds while
+//! counts for the first quorum of an epoch only if all voters take part ([`crate::election`]). That also applies while
 //! voters change. The other member is a voter of the configuration in which the transaction was committed. If the
 //! leader has this configuration as its committed one, that member takes part, and no older history wins. If it has it
 //! as its pending one, it waits for the pending voters, too, and rule 4 applies. If it has an even older one, a quorum

@@ -4,9 +4,9 @@
 //! store their roster with their epochs, and merge the rosters that arrive with votes and over links. A leader counts
 //! only confirmed holders.
 //!
-//! A leader transfers an id in two phases. First it *appoints* the new incarnation, which fences the old one on every
+//! A leader reassigns an id in two phases. First it *appoints* the new incarnation, which fences the old one on every
 //! member that stores this. It *confirms* the appointment when the other voters that have stored it intersect every
-//! quorum. So any quorum with the old server has a member that tells its leader of the transfer.
+//! quorum. So any quorum with the old server has a member that tells its leader of the reassignment.
 //!
 //! A clone has the incarnation of its original. When both are seen, the one that is connected *renews* its incarnation.
 //! That needs no confirmation, because the id stays with the same server.
@@ -60,7 +60,7 @@ impl fmt::Display for Incarnation {
 /// A `currentEpoch` and the last transaction, which is the order of histories in an election.
 pub(crate) type History = (u32, Zxid);
 
-/// Why a server renews its incarnation. No renewal outranks a transfer, because it has no witnesses.
+/// Why a server renews its incarnation. No renewal outranks a reassignment, because it has no witnesses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Renewal {
     /// A clone has appeared beside it.
@@ -323,7 +323,7 @@ impl Credentials {
         self.lineage.conflict_with(&other.lineage).is_some()
     }
 
-    /// Returns true if the two rosters disagree on several holders, and agree on none. Ids are transferred one at a
+    /// Returns true if the two rosters disagree on several holders, and agree on none. Ids are reassigned one at a
     /// time, so merging them would displace the members instead.
     pub(crate) fn contradicts(&self, other: &Credentials) -> bool {
         let holder = |of: &Credentials, id| {

@@ -51,8 +51,8 @@ impl Command<'_> {
         self.run(cluster, output, |cluster, run| cluster.take(step, run));
     }
 
-    /// Returns true if `step` must wait, because of a slow disk or a packet that is held back.
-    fn holds(&self, cluster: &Cluster, step: Step) -> bool {
+    /// Returns true if `step` must wait, because of a slow disk or a packet that is delayed.
+    fn delays(&self, cluster: &Cluster, step: Step) -> bool {
         match step {
             Step::Flush(id, _) => self.list("slow-disks=").contains(&id.0),
             Step::Deliver(..) if self.list("not-reading=").contains(&cluster.parties(step).0.0) => true,
@@ -104,7 +104,7 @@ impl Command<'_> {
                     let (id, other) = cluster.parties(step);
                     let takes_part =
                         |id: ServerId| servers.is_empty() || servers.contains(&id.0) || cluster.peer(id).is_none();
-                    takes_part(id) && takes_part(other) && !self.holds(cluster, step)
+                    takes_part(id) && takes_part(other) && !self.delays(cluster, step)
                 };
                 let duration = Duration::from_millis(self.number("ms=").unwrap_or(0) as u64);
                 cluster.stabilize(duration, may, |cluster, step| self.take(cluster, &mut output, step));

@@ -18,7 +18,7 @@
 //! before the tail. Between Corral members the learner can tell: a *checked* `TRUNC` carries that record's checksum.
 //! Two logs with the same record are equal up to it. A learner without it changes nothing, and requests a snapshot.
 //!
-//! `TRUNC` never names the beginning of an epoch. No log holds such a transaction, and Apache's learner keeps
+//! `TRUNC` never names the beginning of an epoch. No log contains such a transaction, and Apache's learner keeps
 //! everything behind one that it does not find. Nor does it remove transactions of epoch 0: a standalone server has
 //! acknowledged them, and Apache's learner keeps its log files only after a snapshot.
 //!
@@ -55,7 +55,7 @@ pub enum Sync {
 /// the newest. `last` is the leader's commit point: its newest committed transaction, or the start of its
 /// epoch.
 pub fn decide(have: Zxid, available: impl DoubleEndedIterator<Item = Zxid> + Clone, last: Zxid) -> Sync {
-    // An epoch start has counter 0. It is not a transaction, so no log holds it.
+    // An epoch start has counter 0. It is not a transaction, so no log contains it.
     let is_beginning = have.counter() == 0;
     let oldest = available.clone().next().unwrap_or(last);
     let newest = available.clone().next_back().unwrap_or(last);
@@ -65,7 +65,7 @@ pub fn decide(have: Zxid, available: impl DoubleEndedIterator<Item = Zxid> + Clo
         return Sync::Diff { have };
     }
     if have > newest && !is_beginning {
-        // No log holds an epoch start, so a learner cannot truncate to it. Apache's learners keep
+        // No log contains an epoch start, so a learner cannot truncate to it. Apache's learners keep
         // transactions that follow a zxid which they do not find.
         return if newest.counter() == 0 || have.epoch() == 0 { Sync::Snap } else { Sync::Trunc { to: newest } };
     }

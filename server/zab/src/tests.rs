@@ -476,8 +476,7 @@ fn a_learner_gets_time_to_store_a_snapshot_when_its_stream_ends() {
     cluster.stabilize(TICK, |_, _| true, take);
 
     take(cluster, Step::Start(joiner, 9));
-    let stalls =
-        |_: &Cluster, step| !matches!(step, Step::Transferred(_) | Step::Close(..)) && step != Step::Tick(joiner);
+    let stalls = |_: &Cluster, step| !matches!(step, Step::Streamed(_) | Step::Close(..)) && step != Step::Tick(joiner);
     cluster.stabilize(TICK, stalls, take);
     let (link, _) = cluster.peer(joiner).unwrap().learner().unwrap();
     let is_kept = |cluster: &Cluster| cluster.peer(leader).unwrap().leadership().unwrap().synchronizing(link).is_some();

@@ -222,7 +222,7 @@ impl Scope {
         }
 
         cluster.pending().into_iter().find(|step| match *step {
-            Step::Transferred(_) => true,
+            Step::Streamed(_) => true,
             Step::Connect(_, succeeds) => succeeds && self.elections == Forged,
             Step::Deliver(link, end) => {
                 let socket = &cluster.links[&link].ends[end as usize];
@@ -356,8 +356,8 @@ fn elects_without(mut cluster: Cluster, lost: ServerId, is_down: bool) -> bool {
     reaches(cluster, allowed, |cluster| cluster.peers().any(|(_, peer)| peer.accepts_proposals()))
 }
 
-/// Returns true if `goal` holds within five `initLimit`s, in which the members that `allowed` lets start run without a
-/// fault.
+/// Returns true if `goal` is reached within five `initLimit`s, in which the members that `allowed` lets start run
+/// without a fault.
 fn reaches(mut cluster: Cluster, allowed: impl Fn(Step) -> bool, goal: impl Fn(&Cluster) -> bool) -> bool {
     let run = &mut Run::default();
     for _ in 0..100 {
@@ -381,7 +381,7 @@ fn reaches(mut cluster: Cluster, allowed: impl Fn(Step) -> bool, goal: impl Fn(&
     false
 }
 
-const SAFE: &str = "the assertions of the harness and the peers hold";
+const SAFE: &str = "the assertions of the harness and the peers pass";
 const COMMITTED: &str = "all proposals are committed";
 const ESTABLISHED: &str = "the last leadership is established";
 /// With one proposal, no other can take its place.

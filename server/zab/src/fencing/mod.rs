@@ -1,17 +1,17 @@
-//! Identity fencing: decides which of the servers that connect to a leader may use their ids. It holds back a learner's
+//! Identity fencing: decides which of the servers that connect to a leader may use their ids. It defers a learner's
 //! first packet until then, so [`Leadership`] never sees two servers with one id. [`crate::roster`] explains why the
-//! transfer of an id is safe.
+//! reassignment of an id is safe.
 //!
 //! Of several links with one id, the *incumbent* is the appointed one, or else the oldest. The others wait until its
 //! link ends. So a duplicate cannot evict a working member, and a restarted member takes over as soon as its dead link
 //! is noticed.
 //!
-//! A voter's id is transferred at once if its holder is unknown, as in a new or just upgraded ensemble, or if the
+//! A voter's id is reassigned at once if its holder is unknown, as in a new or just upgraded ensemble, or if the
 //! operator has declared the server new. An observer master keeps the links stable, and reports its observers to the
 //! leader, because they may be promoted.
 //!
 //! **Invariant**: no voter is admitted while the leader, or a voter that it counts, is not the confirmed holder of its
-//! id. So a member that knows of a transfer never completes a quorum with the old server.
+//! id. So a member that knows of a reassignment never completes a quorum with the old server.
 //!
 //! **Not here**: the packets (`packets`), edited voters (`edits`), servers with foreign data (`foreign`), and the
 //! learner's side (`crate::peer`).
@@ -117,7 +117,7 @@ impl Context<'_> {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum State {
-    /// Its first packet is held back. A warning is due at this time.
+    /// Its first packet is deferred. A warning is due at this time.
     Waiting(Message, Option<Duration>),
     Admitted,
     /// It has foreign data, or that of a replaced server. The link times out, which slows its retries.
@@ -334,17 +334,17 @@ impl Fencing {
         all.into_iter().map(|(link, applicant)| (applicant.id, *link)).collect()
     }
 
-    /// Returns true if `id` is this server or is connected, and has no claim or one for which `holds` is true.
+    /// Returns true if `id` is this server or is connected, and has no claim or one for which `accepts` is true.
     fn is_connected_with(
         &self,
         context: &Context<'_>,
         incumbents: &BTreeMap<ServerId, LinkId>,
         id: ServerId,
-        holds: impl Fn(&Claim) -> bool,
+        accepts: impl Fn(&Claim) -> bool,
     ) -> bool {
         match incumbents.get(&id) {
-            Some(link) => self.applicants[link].claim.as_ref().is_none_or(holds),
-            None => id == context.me && holds(context.own),
+            Some(link) => self.applicants[link].claim.as_ref().is_none_or(accepts),
+            None => id == context.me && accepts(context.own),
         }
     }
 
@@ -402,7 +402,7 @@ impl Fencing {
             self.yield_to_former_voters(context, &incumbents);
             if self.awaited_voters(context, &incumbents).is_none() {
                 self.record_servers_without_credentials(context);
-                self.transfer_all(context, &incumbents);
+                self.reassign_all(context, &incumbents);
             }
         }
 
@@ -433,17 +433,17 @@ impl Fencing {
         }
     }
 
-    /// Advances the id transfers of this leader, the incumbents and the reported observers.
-    fn transfer_all(&self, context: &mut Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) {
-        self.transfer(context, incumbents, context.me, &context.own.clone());
+    /// Advances the reassignments of the ids of this leader, the incumbents and the reported observers.
+    fn reassign_all(&self, context: &mut Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) {
+        self.reassign(context, incumbents, context.me, &context.own.clone());
         for link in incumbents.values() {
             let applicant = &self.applicants[link];
             if let Some(claim) = &applicant.claim {
-                self.transfer(context, incumbents, applicant.id, claim);
+                self.reassign(context, incumbents, applicant.id, claim);
             }
         }
         for (id, claim) in &self.reported {
-            self.transfer(context, incumbents, *id, claim);
+            self.reassign(context, incumbents, *id, claim);
         }
     }
 
@@ -493,7 +493,7 @@ impl Fencing {
     }
 
     /// Takes the steps that are possible to make the server with this `claim` the holder of `id`.
-    fn transfer(
+    fn reassign(
         &self,
         context: &mut Context<'_>,
         incumbents: &BTreeMap<ServerId, LinkId>,
@@ -515,11 +515,11 @@ impl Fencing {
 
         if roster.appointed(id) != Some(incarnation) {
             if !is_immediate && !self.can_fence(context, incumbents, id) {
-                Probe::IdTransferWaits.hit();
+                Probe::IdReassignmentWaits.hit();
                 return;
             }
             if !is_vacant {
-                Probe::IdTransferred.hit();
+                Probe::IdReassigned.hit();
                 tracing::info!("server {id} has the new incarnation {incarnation}; its predecessor no longer counts");
             }
             context.own.credentials.roster.appoint(id, incarnation, context.own.history.0);
@@ -539,9 +539,9 @@ impl Fencing {
         }
     }
 
-    /// Returns true if `voter` is connected and may witness a transfer. A server that was replaced itself may not. Nor
-    /// may one that is ahead of a new leader: it and the old holder may be the only ones that have a committed write.
-    /// Nor may one that has lost writes itself, because it proves nothing about that leader's history.
+    /// Returns true if `voter` is connected and may witness a reassignment. A server that was replaced itself may not.
+    /// Nor may one that is ahead of a new leader: it and the old holder may be the only ones that have a committed
+    /// write. Nor may one that has lost writes itself, because it proves nothing about that leader's history.
     fn may_witness(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>, voter: ServerId) -> bool {
         let roster = context.roster();
         let is_established = context.leadership.is_established();
@@ -573,7 +573,7 @@ impl Fencing {
     fn has_newest_of_all(&self, context: &Context<'_>, incumbents: &BTreeMap<ServerId, LinkId>) -> bool {
         context.membership.ensemble().voters().all(|id| {
             let is_present = |claim: &Claim| {
-                // Once it has the id back, its successor has acknowledged nothing beyond that transfer.
+                // Once it has the id back, its successor has acknowledged nothing beyond that reassignment.
                 let is_covered = context.roster().is_holder(id, claim.credentials.incarnation)
                     && context.roster().covers_predecessors(id, context.own.history);
                 let was_replaced = claim.credentials.was_holder

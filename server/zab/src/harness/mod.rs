@@ -97,9 +97,9 @@ pub(crate) enum End {
     Learner,
 }
 
-/// How the transfer of a snapshot or of a range of the log ends.
+/// How the stream of a snapshot or of a range of the log ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Transfer {
+enum Stream {
     Complete,
     FailedAtOnce,
     FailedMidway,
@@ -119,7 +119,7 @@ pub(crate) struct Link {
     pub(crate) ends: [Socket; 2],
     /// The snapshot in flight, with its `/zookeeper/config`.
     snapshot: Option<(Vec<Entry>, Arc<Configuration>)>,
-    transfer: Option<Transfer>,
+    stream: Option<Stream>,
 }
 
 impl Link {
@@ -161,8 +161,8 @@ pub(crate) enum Step {
     Deliver(LinkId, End),
     /// This end closes a link, or notices that the other end has closed it.
     Close(LinkId, End),
-    /// The master has finished the transfer on a link.
-    Transferred(LinkId),
+    /// The master has finished the stream on a link.
+    Streamed(LinkId),
 }
 
 /// The circumstances of a step, and the record of what was done in it.
@@ -283,8 +283,8 @@ impl Cluster {
     pub(crate) fn pending(&self) -> Vec<Step> {
         let mut steps: Vec<Step> = (0..self.votes.len()).map(Step::Vote).collect();
         for (id, link) in &self.links {
-            if link.transfer.is_some() {
-                steps.push(Step::Transferred(*id));
+            if link.stream.is_some() {
+                steps.push(Step::Streamed(*id));
             }
             for (socket, end) in link.ends.iter().zip([End::Master, End::Learner]) {
                 if !socket.inbox.is_empty() {
@@ -322,7 +322,7 @@ impl Cluster {
             Step::Deliver(link, end) | Step::Close(link, end) => {
                 (owner(link, end as usize), owner(link, 1 - end as usize))
             }
-            Step::Transferred(link) => (owner(link, 0), owner(link, 1)),
+            Step::Streamed(link) => (owner(link, 0), owner(link, 1)),
         }
     }
 
@@ -364,10 +364,10 @@ impl Cluster {
                 self.close(id, link);
                 self.call(id, run, |peer, out| peer.lost(now, link, "by the other end", out));
             }
-            Step::Transferred(link) => match self.link(link).transfer.take().expect("a transfer is under way") {
-                Transfer::Complete => self.call(id, run, |peer, out| peer.streamed(now, link, out)),
-                Transfer::FailedAtOnce => self.call(id, run, |peer, out| peer.log_lacks(now, link, out)),
-                Transfer::FailedMidway => {
+            Step::Streamed(link) => match self.link(link).stream.take().expect("a stream is under way") {
+                Stream::Complete => self.call(id, run, |peer, out| peer.streamed(now, link, out)),
+                Stream::FailedAtOnce => self.call(id, run, |peer, out| peer.log_lacks(now, link, out)),
+                Stream::FailedMidway => {
                     self.close(id, link);
                     self.call(id, run, |peer, out| peer.log_failed(now, link, "the log was purged", out));
                 }
@@ -475,7 +475,7 @@ impl Cluster {
         let first = (master.0 * 10 + learner.0) as u64 * 100;
         let link = (first..).map(LinkId).find(|link| !self.links.contains_key(link)).expect("an id is free");
         let ends = [master, learner].map(|owner| Socket { owner, is_open: true, inbox: VecDeque::new() });
-        self.links.insert(link, Arc::new(Link { ends, snapshot: None, transfer: None }));
+        self.links.insert(link, Arc::new(Link { ends, snapshot: None, stream: None }));
 
         let now = self.now;
         self.call(master, run, |peer, out| peer.accepted(now, link, out));
@@ -488,7 +488,7 @@ impl Cluster {
         let end = usize::from(open.ends[0].owner != id);
         open.ends[end] = Socket { owner: id, is_open: false, inbox: VecDeque::new() };
         if end == End::Master as usize {
-            open.transfer = None
+            open.stream = None
         } else {
             open.snapshot = None
         }
@@ -584,21 +584,21 @@ impl Cluster {
                 self.send(id, link, Message::about(PacketKind::Snap, upto));
                 let link = self.link(link);
                 link.snapshot = link.carries().then_some((entries, configuration));
-                link.transfer = Some(Transfer::Complete);
+                link.stream = Some(Stream::Complete);
             }
             Action::SendLogRange(link, range) => {
                 let mut packets = vec![];
                 let checks_trunc = peer.learner_master().is_some_and(|leadership| leadership.checks_trunc(link));
-                let transfer = match read_log(&disk.log[..disk.durable], range, checks_trunc, run, &mut packets) {
-                    Ok(()) => Transfer::Complete,
-                    Err(_) if packets.is_empty() => Transfer::FailedAtOnce,
-                    Err(_) => Transfer::FailedMidway,
+                let stream = match read_log(&disk.log[..disk.durable], range, checks_trunc, run, &mut packets) {
+                    Ok(()) => Stream::Complete,
+                    Err(_) if packets.is_empty() => Stream::FailedAtOnce,
+                    Err(_) => Stream::FailedMidway,
                 };
 
                 for packet in packets {
                     self.send(id, link, packet);
                 }
-                self.link(link).transfer = Some(transfer);
+                self.link(link).stream = Some(stream);
             }
             Action::Promise(epoch) => disk.accepted = epoch,
             Action::AdoptEpoch(epoch) => disk.current = epoch,
@@ -636,7 +636,7 @@ impl Cluster {
     }
 
     fn send(&mut self, from: ServerId, link: LinkId, message: Message) {
-        let works = |link: &&mut Arc<Link>| link.carries() && matches!(link.transfer, None | Some(Transfer::Complete));
+        let works = |link: &&mut Arc<Link>| link.carries() && matches!(link.stream, None | Some(Stream::Complete));
         if let Some(link) = self.links.get_mut(&link).filter(works).map(Arc::make_mut) {
             link.ends[usize::from(link.ends[0].owner == from)].inbox.push_back(message);
         }

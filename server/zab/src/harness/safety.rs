@@ -73,7 +73,7 @@ impl Cluster {
         self.committed.extend_from_slice(&known[common..]);
     }
 
-    /// Checks what must hold after every step.
+    /// Checks what must be true after every step.
     pub(crate) fn check(&self) {
         // The last entry stands for all, because a member's log is compared when it commits.
         let disks = |voter| self.members.values().filter(move |host| host.options.me == voter).map(|host| &host.disk);

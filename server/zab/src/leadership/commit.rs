@@ -67,9 +67,9 @@ impl Leadership {
 
     /// The newest proposal that the followers were sent.
     pub fn proposed(&self) -> Zxid {
-        let holds_back = self.phase == Phase::Broadcast && !mutation::is_on(Mutation::ProposalsOvertakeAChange);
+        let queues = self.phase == Phase::Broadcast && !mutation::is_on(Mutation::ProposalsOvertakeAChange);
         match self.membership.pending() {
-            Some(change) if holds_back => change.version().min(self.proposed),
+            Some(change) if queues => change.version().min(self.proposed),
             _ => self.proposed,
         }
     }
@@ -136,7 +136,7 @@ impl Leadership {
         voters.is_quorum(has) || mutation::is_on(Mutation::ChangesNeedOnlyTheOldQuorum)
     }
 
-    /// Commits a reconfiguration. Then this leader hands over, or sends the proposals that it has held back.
+    /// Commits a reconfiguration. Then this leader hands over, or sends the proposals that it has queued.
     fn activate(&mut self, next: &Arc<Configuration>, out: &mut Vec<LeaderAction>) {
         let zxid = next.version();
         let designated = if self.is_resigning { self.successor(next) } else { self.me };
@@ -152,7 +152,7 @@ impl Leadership {
             return;
         }
 
-        Probe::HeldBackProposalsSent.hit_if(!self.outstanding.is_empty());
+        Probe::QueuedProposalsSent.hit_if(!self.outstanding.is_empty());
         for (zxid, record) in &self.outstanding {
             self.broadcast(*zxid, record, &mut |link, message| out.push(LeaderAction::Send(link, message)));
         }

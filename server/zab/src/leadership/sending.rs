@@ -75,7 +75,7 @@ impl Leadership {
         }
     }
 
-    /// The transfer from the log failed on `link` after something was sent, so the link is closed. Next time
+    /// The stream from the log failed on `link` after something was sent, so the link is closed. Next time
     /// this server gets a snapshot.
     pub(crate) fn log_failed(&mut self, link: LinkId) {
         if let Some(learner) = self.learners.get(&link) {

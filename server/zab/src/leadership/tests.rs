@@ -334,7 +334,7 @@ fn the_log_is_read_only_for_learners_that_need_it_and_that_it_reaches() {
 }
 
 #[test]
-fn after_a_failed_log_transfer_a_learner_gets_a_snapshot_and_later_the_log_again() {
+fn after_a_failed_log_stream_a_learner_gets_a_snapshot_and_later_the_log_again() {
     let mut rig = Rig::established();
     let have = Zxid::new(1, 5);
     assert!(matches!(sync_with_log(&mut rig, have, Some(have))[0], SendLogRange(B, _)));

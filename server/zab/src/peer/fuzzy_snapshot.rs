@@ -1,6 +1,6 @@
 //! A member whose log has not reached the end of the fuzzy range of a leader's snapshot.
 //!
-//! Its tree may hold parts of the transactions up to that end. A quorum has committed them without this member, so
+//! Its tree may contain parts of the transactions up to that end. A quorum has committed them without this member, so
 //! every later leader has them, unless a member of that quorum has lost data, as in a power cut with `forceSync=no`.
 //! This member finds that out when it is elected, or when its leader's history skips the end. Its tree then counts as
 //! diverged. So it votes for no older history than its own, which another member may still complete, and that quorum
@@ -11,9 +11,9 @@
 //!
 //! | Its history ends with | In an election it |
 //! |---|---|
-//! | no transaction of that leader | ranks below all members in that leader's epoch. If a quorum has none of them, nothing was committed in it |
-//! | one that was committed without this member | is no candidate |
-//! | a proposal that is not known to be committed | takes part as usual, because no other member may be able to lead |
+//! | no transaction of that leader | ranks below all members in that leader's epoch. If a quorum has none of them,
+//! nothing was committed in it | | one that was committed without this member | is no candidate | | a proposal that is
+//! not known to be committed | takes part as usual, because no other member may be able to lead |
 //!
 //! Where a refusal could stop an ensemble that has lost nothing, it serves as a ZooKeeper server would.
 //!
@@ -36,7 +36,7 @@ pub(super) struct FuzzySnapshot {
     newest_write: Zxid,
     has_uncommitted_tail: bool,
     /// A replacement was requested since this member last served. It asks only once, because a leader that needs it for
-    /// its quorum may time out during every transfer.
+    /// its quorum may time out whenever a snapshot is sent.
     pub(super) has_requested_replacement: bool,
 }
 

@@ -173,7 +173,7 @@ impl ZabPeer {
     }
 
     /// Returns true, and reports it, if a vote has another cluster id. Servers with contradictory rosters cannot count
-    /// each other, so they hold no election together either, but one may join the other's leader.
+    /// each other, so they share no election either, but one may join the other's leader.
     pub(super) fn rejects_as_foreign(
         &mut self,
         now: Duration,

@@ -1,4 +1,4 @@
-//! What happens on a peer's links: packets, progress, transfers and closed connections. Each event goes to the role
+//! What happens on a peer's links: packets, progress, streams and closed connections. Each event goes to the role
 //! that owns the link.
 //!
 //! **Not here**: the roles ([`super::leading`], [`super::following`]).
@@ -161,7 +161,7 @@ impl ZabPeer {
         });
     }
 
-    /// The transfer from the log failed after something was sent, and the link is closed.
+    /// The stream from the log failed after something was sent, and the link is closed.
     pub fn log_failed(&mut self, now: Duration, link: LinkId, why: &str, out: &mut Vec<Action>) {
         if let Some(leading) = self.leading() {
             leading.leadership.log_failed(link);

@@ -253,7 +253,7 @@ impl ZabPeer {
         Ok(())
     }
 
-    /// The snapshot of [`Action::Load`] has arrived, with this text in `/zookeeper/config`. It may hold changes that
+    /// The snapshot of [`Action::Load`] has arrived, with this text in `/zookeeper/config`. It may contain changes that
     /// this peer will never be proposed.
     pub fn snapshot_arrived(&mut self, config: &[u8], out: &mut Vec<Action>) {
         if let Ok(configuration) = parse(config) {

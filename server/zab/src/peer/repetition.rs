@@ -1,8 +1,8 @@
 //! Repeats an election after which all voters are connected to the leader, but too few of them count for a quorum.
 //!
 //! A member without data counts only if it has itself heard from all voters in the election
-//! ([`crate::election::Election::may_count`]). The leader cannot know whom its followers hear by now, so it holds a new
-//! election: the first one at once, and further ones with a backoff.
+//! ([`crate::election::Election::may_count`]). The leader cannot know whom its followers hear by now, so it starts a
+//! new election: the first one at once, and further ones with a backoff.
 //!
 //! **Invariant**: neither the leader nor a member without data passes over a candidate for this reason
 //! ([`crate::candidates`]), because that candidate may be the only one with data.

@@ -1,5 +1,5 @@
-//! Whom a leader counts for its quorum, after transfers of an id and edits of the voters. In most tests the only server
-//! with a committed write is down, and the harness fails if an epoch begins without that write.
+//! Whom a leader counts for its quorum, after reassignments of an id and edits of the voters. In most tests the only
+//! server with a committed write is down, and the harness fails if an epoch begins without that write.
 
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
@@ -89,7 +89,7 @@ fn a_new_holder_gives_no_quorum_before_it_is_synchronized() {
 }
 
 #[test]
-fn a_server_that_has_lost_writes_does_not_witness_a_transfer() {
+fn a_server_that_has_lost_writes_does_not_witness_a_reassignment() {
     let cluster = &mut after_a_write(&[1, 4, 5], &[2, 3]);
     cluster.duplicate(ServerId(2), ServerId(8));
     cluster.member(ServerId(8)).options.me = ServerId(4);
@@ -151,7 +151,7 @@ fn a_replaced_host_that_has_its_id_back_does_not_stand_for_writes_that_it_never_
 
 /// Stopped voters. `restored` hosts have taken the history of the ids in `originals` and were appointed, but only the
 /// highest id has stored that. The `originals` have then committed a write with `others`.
-fn after_an_interrupted_transfer(voters: i64, originals: &[i64], restored: &[i64], others: &[i64]) -> Cluster {
+fn after_an_interrupted_reassignment(voters: i64, originals: &[i64], restored: &[i64], others: &[i64]) -> Cluster {
     let mut cluster = after_a_write(&Vec::from_iter(1..=voters), &[]);
     for (original, host) in originals.iter().zip(restored) {
         cluster.duplicate(ServerId(*original), ServerId(*host));
@@ -175,7 +175,7 @@ fn after_an_interrupted_transfer(voters: i64, originals: &[i64], restored: &[i64
 
 #[test]
 fn a_new_holder_needs_the_writes_up_to_its_confirmation() {
-    let cluster = &mut after_an_interrupted_transfer(3, &[1], &[RESTORED], &[2]);
+    let cluster = &mut after_an_interrupted_reassignment(3, &[1], &[RESTORED], &[2]);
     start(cluster, &[2, 3, RESTORED]);
     cluster.stabilize(TICK * 5, |cluster, step| !is_history(cluster, step), take);
     crash(cluster, &[2, 3, RESTORED]);
@@ -188,7 +188,7 @@ fn a_new_holder_needs_the_writes_up_to_its_confirmation() {
 
 #[test]
 fn appointed_servers_do_not_witness_for_each_other() {
-    let cluster = &mut after_an_interrupted_transfer(5, &[1, 2], &[RESTORED, 8], &[3]);
+    let cluster = &mut after_an_interrupted_reassignment(5, &[1, 2], &[RESTORED, 8], &[3]);
     start(cluster, &[4, 5, 8, RESTORED]);
     assert_eq!(serving(cluster), 0);
     start(cluster, &[3]);
@@ -227,7 +227,7 @@ fn an_empty_holder_does_not_trust_the_vote_of_a_replaced_host() {
     crash(cluster, &[3, RESTORED]);
     add_empty(cluster, 3, 3);
     start(cluster, &[RESTORED, 2, EMPTY]);
-    // Server 2 connects last, so that it stores the transfer before its synchronization begins.
+    // Server 2 connects last, so that it stores the reassignment before its synchronization begins.
     cluster.stabilize(TICK, |_, step| !matches!(step, Step::Connect(ServerId(2), _)), take);
     cluster.stabilize(TICK * 5, |cluster, step| !is_history(cluster, step), take);
     crash(cluster, &[RESTORED, 2, EMPTY]);
@@ -362,7 +362,7 @@ fn a_clone_does_not_become_the_only_voter() {
 }
 
 #[test]
-fn an_id_is_not_transferred_while_its_holder_may_have_become_the_only_voter() {
+fn an_id_is_not_reassigned_while_its_holder_may_have_become_the_only_voter() {
     let cluster = &mut shrinking_to(3, false);
     let is_pending = |cluster: &Cluster, _| cluster.configurations.last().unwrap().ensemble().voters().len() == 3;
     cluster.stabilize(TICK, is_pending, take);
@@ -577,7 +577,7 @@ fn all_voters_learn_the_holder_of_an_id_behind_an_observer_master() {
     assert!(is_known(cluster, RESTORED));
 }
 
-/// The ids of a minority have several hosts each. Starts, crashes and partitions interrupt elections, transfers and
+/// The ids of a minority have several hosts each. Starts, crashes and partitions interrupt elections, reassignments and
 /// synchronizations.
 #[test]
 fn writes_are_never_lost_while_hosts_take_turns() {
