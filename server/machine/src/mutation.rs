@@ -59,7 +59,7 @@ mutations! {
         LeadersWithoutADiskStay,
         DivergedMembersLead,
         StaleLearnersServe,
-        JoiningLearnersHoldProposals,
+        JoiningLearnersQueueProposals,
         ChangesNeedOnlyTheOldQuorum,
         ChangesNeedOnlyTheNewQuorum,
         LeadersCountWhereTheyDoNotVote,

@@ -586,7 +586,7 @@ impl Learner {
             }
             self.append(self.committed, out);
             self.acked_count = self.appended;
-        } else if !mutation::is_on(Mutation::JoiningLearnersHoldProposals) {
+        } else if !mutation::is_on(Mutation::JoiningLearnersQueueProposals) {
             self.append(self.committed, out);
         }
     }

@@ -27,7 +27,7 @@ pub enum Mutation {
     LeadersWithoutADiskStay,
     DivergedMembersLead,
     StaleLearnersServe,
-    JoiningLearnersHoldProposals,
+    JoiningLearnersQueueProposals,
     ChangesNeedOnlyTheOldQuorum,
     ChangesNeedOnlyTheNewQuorum,
     LeadersCountWhereTheyDoNotVote,

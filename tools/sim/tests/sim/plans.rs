@@ -279,7 +279,7 @@ fn plan_without_failover(mutation: Mutation, seed: u64) -> Plan {
             let round = |_| vec![(Kind::FullDisk(0), 3000), (Kind::Burst(16), 0)];
             Plan { settings, ..in_rounds(seed, Size { servers: 1, observers: 0, ..observed }, 40, round) }
         }
-        Mutation::JoiningLearnersHoldProposals => {
+        Mutation::JoiningLearnersQueueProposals => {
             let round = |count| match count % 12 {
                 2 => vec![(Kind::Death(3), 5), (Kind::SlowDisk(3), 300)],
                 _ => vec![(Kind::Burst(16), 0)],
