@@ -1,6 +1,9 @@
-//! Pipelined reads whose replies grow between their arrival and their execution.
+//! Reads that travel with a write: their admission, and replies that grow between their arrival and their execution.
 
 use super::*;
+use crate::clients::worker::conn::RequestKind;
+use crate::clients::worker::incoming::Incoming;
+use crate::options::Scheme;
 
 const READS: i32 = 64;
 
@@ -87,5 +90,44 @@ fn the_replies_to_piggybacked_reads_are_bounded() {
     rig.apply();
     rig.elsewhere(set_to(&vec![b'x'; 2 << 20]));
     rig.settle();
+    assert!(rig.is_closing(slot));
+}
+
+/// A connection with a write in flight, and two reads behind it.
+fn with_queued_reads(rig: &mut Rig, slot: u32) {
+    rig.elsewhere(create("/a"));
+    for (xid, request) in (1..).zip([set("/a"), get("/a"), get("/a")]) {
+        rig.request(slot, xid, request);
+    }
+    assert_eq!(rig.sent(), [1]);
+}
+
+#[test]
+fn a_write_takes_reads_along_only_if_each_of_them_is_admitted() {
+    let mut rig = Rig::new();
+    let slot = rig.connect();
+    with_queued_reads(&mut rig, slot);
+
+    for (rejected, may_pass) in [(0, true), (2, false), (3, false)] {
+        let is_admitted = |read: Incoming<'_>| read.xid != Xid(rejected);
+        assert_eq!(rig.worker.conns[slot].may_pass(Some(&rig.tree), 3, RequestKind::Write, is_admitted), may_pass);
+    }
+}
+
+#[test]
+fn reads_of_a_client_that_is_not_authenticated_are_not_piggybacked() {
+    let mut rig = Rig::with(1000, AccessOptions { enforced: vec![Scheme::Digest], ..AccessOptions::default() });
+    let slot = rig.connect();
+    rig.request(slot, -4, Request::Auth { scheme: Some("digest"), auth: Some(b"u:p") });
+    assert_eq!(rig.received(slot), ["-4: ok @0"]);
+    with_queued_reads(&mut rig, slot);
+
+    // No request takes an identity away today.
+    rig.worker.conns[slot].identities = Identities::from_address(REMOTE);
+    rig.request(slot, 4, set("/a"));
+    assert_eq!(rig.sent(), [1]);
+
+    rig.settle();
+    assert_eq!(rig.received(slot), ["1: ok v1 @2", "2: SessionClosedRequireSaslAuth @0"]);
     assert!(rig.is_closing(slot));
 }
