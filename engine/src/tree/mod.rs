@@ -75,6 +75,13 @@ pub enum Applied {
     Nothing,
 }
 
+/// Differs between two trees, and after a change that would fire a watch but is not a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Generation {
+    tree: TreeId,
+    config_versions: u64,
+}
+
 /// A tree, and the sessions that its transactions opened.
 #[derive(Debug)]
 pub struct Tree {
@@ -102,6 +109,8 @@ pub struct Tree {
     digests: DigestHistory,
     quotas: Quotas,
     acl_changes: u64,
+    /// How often [`Tree::set_config_at`] has set another version.
+    config_versions: u64,
 }
 
 impl Tree {
@@ -127,6 +136,7 @@ impl Tree {
             digests: DigestHistory::default(),
             quotas: Quotas::default(),
             acl_changes: 0,
+            config_versions: 0,
         };
 
         let data = Some(&b""[..]);
@@ -160,6 +170,11 @@ impl Tree {
         self.last_txn
     }
 
+    /// As long as this stays the same, the changes that transactions report describe all that has happened to the tree.
+    pub fn generation(&self) -> Generation {
+        Generation { tree: self.id, config_versions: self.config_versions }
+    }
+
     /// Begins an epoch. `beginning` is the epoch with counter 0. That is not a transaction, so it only raises
     /// the last applied zxid.
     pub fn begin_epoch(&mut self, beginning: Zxid) {
@@ -177,7 +192,8 @@ impl Tree {
     /// The same for a configuration with a version, which becomes the node's `mzxid`.
     pub fn set_config_at(&mut self, members: &str, version: Zxid) {
         let id = self.find(CONFIG).expect("a tree has its built-in nodes");
-        let mtime = self.nodes.persisted(id).mtime;
+        let StatPersisted { mtime, mzxid, .. } = self.nodes.persisted(id);
+        self.config_versions += u64::from(mzxid != version);
         self.nodes.set(id, CONFIG, Some(members.as_bytes()), -1, version, mtime);
     }
 

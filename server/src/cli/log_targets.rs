@@ -44,6 +44,8 @@ const MOVES: &[(&str, &str)] = &[
     ("corral_server::process::clients", "corral_server::process::client_ports"),
     ("corral_server::process::peers::transfers", "corral_server::process::peers::streams"),
     ("corral_machine::machine", "corral_machine::event_loop"),
+    ("corral_machine::replica::hold", "corral_machine::replica::failover"),
+    ("corral_machine::replica::hold", "corral_machine::replica::service"),
 ];
 
 /// The targets of the messages of `module`. The first one is shown, and all of them can be selected.

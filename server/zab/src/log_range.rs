@@ -205,7 +205,7 @@ mod tests {
     }
 
     const DIFF: Message =
-        Message { kind: PacketKind::Diff, zxid: Zxid((9 << 32) + 9), data: None, auth: None, held: 0 };
+        Message { kind: PacketKind::Diff, zxid: Zxid((9 << 32) + 9), data: None, auth: None, charge: 0 };
 
     #[test]
     fn a_learner_is_sent_the_log_from_its_last_transaction_up_to_the_oldest_in_memory() {

@@ -107,7 +107,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// Returns true if everything up to `barrier` is durable here, and committed unless there is no quorum.
     fn has_completed(&self, barrier: Zxid) -> bool {
-        let is_decided = self.replica.state().is_none() || self.replica.committed() >= barrier;
+        let is_decided = !self.replica.is_serving() || self.replica.committed() >= barrier;
         // After a truncation the log may never reach the barrier.
         self.is_idle() || is_decided && self.replica.durable_upto() >= barrier
     }

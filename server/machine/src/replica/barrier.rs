@@ -50,7 +50,7 @@ impl Replica {
     /// Advances the confirmation with the number `request`, which replaces any other. The caller repeats the call until
     /// it is confirmed, and a barrier that was lost with a leader is then sent again.
     pub fn confirm_commit_point(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: u64) -> Confirmation {
-        let can_send = if self.follows() { self.serving && !self.zab.is_stale() } else { self.can_propose() };
+        let can_send = if self.follows() { self.is_serving() && !self.zab.is_stale() } else { self.can_propose() };
         if !can_send {
             return Confirmation::NotServing;
         }

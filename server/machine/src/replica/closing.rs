@@ -47,7 +47,7 @@ impl Replica {
     /// Orders the end of a session, or its first step.
     pub(super) fn close_session(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, source: TxnSource) {
         let session = source.session;
-        let Role::Leading(leading) = &self.role else { return self.drop_source(&source) };
+        let Role::Leading(leading) = &self.role else { return self.drop_write(source.from) };
         if leading.sequencer.closes_at_once(tree, session) {
             return self.append_close(tree, log, now, source);
         }
@@ -60,7 +60,7 @@ impl Replica {
         });
         match &mut self.role {
             Role::Leading(leading) if log.last() > before => leading.closings.push(source),
-            _ => self.drop_source(&source),
+            _ => self.drop_write(source.from),
         }
     }
 
@@ -74,7 +74,7 @@ impl Replica {
 
     /// Disconnects the client of a session that is about to lose its nodes, unless it waits for the reply to its close.
     pub(super) fn on_marked_as_closing(&mut self, session: SessionId) {
-        let Some(conn) = self.attachments.connection(session) else { return };
+        let Some(conn) = self.clients.attachments.connection(session) else { return };
         let is_own_close = |client: PendingClient| client.conn == conn && client.op == OpCode::CloseSession;
 
         let is_unordered = match &self.role {
@@ -85,7 +85,7 @@ impl Replica {
         let is_ordered =
             || self.proposals.iter().any(|it| matches!(it.from, TxnOrigin::Client(client) if is_own_close(client)));
         if !is_unordered && !is_ordered() {
-            self.close_attached(session);
+            self.clients.close_attached(session);
         }
     }
 

@@ -17,8 +17,9 @@
 //! **Not here**: the protocol on the link ([`corral_zab::learner`]), and when transactions are applied.
 
 use super::actions::ActionQueue;
-use super::attachments::{Attachments, SessionClient};
+use super::attachments::SessionClient;
 use super::outbox::Outbox;
+use super::service::LocalClients;
 use super::unanswered::{Forwarded, ForwardedWrites, Unanswered};
 use super::{PendingClient, WaitingSync, charge};
 use crate::requests::identity::Identities;
@@ -28,7 +29,7 @@ use corral_proto::keeper::Features;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest, Revalidated};
 use corral_proto::request::PathVersion;
-use corral_proto::{ErrorCode, Jute, OpCode, Request, ServerId, SessionId, Xid, Zxid};
+use corral_proto::{ErrorCode, Jute, OpCode, Request, ServerId, SessionId, Txn, Xid, Zxid};
 use corral_zab::message::{Extension, Message};
 use corral_zab::{LinkId, PeerOptions};
 use std::collections::{BTreeMap, VecDeque};
@@ -282,9 +283,8 @@ impl FollowerState {
         tree: &Tree,
         link: LinkId,
         message: Message,
-        attachments: &mut Attachments,
+        clients: &mut LocalClients,
         actions: &mut ActionQueue,
-        outbox: &mut Outbox,
     ) -> Result<(), &'static str> {
         match message.kind {
             PacketKind::Ping => {
@@ -296,13 +296,10 @@ impl FollowerState {
                     return Err("a REVALIDATE that cannot be decoded");
                 };
                 self.session_links.insert(session, link);
-                let former_owner = attachments.detach(session);
                 self.renewals.entry(session).or_default().push_back(Requester::Observer(link));
 
                 actions.send(self.link, message);
-                if let Some(former_owner) = former_owner {
-                    outbox.close(former_owner);
-                }
+                clients.close_attached(session);
             }
             _ => self.relay_request(tree, link, message, actions)?,
         }
@@ -359,8 +356,12 @@ pub fn failing_substitute(request: ForwardedRequest<'_>) -> Vec<u8> {
 }
 
 pub(super) const FAILING_DELETE: Request<'static> = Request::Delete(PathVersion { path: "", version: -1 });
-/// The error with which it fails.
-pub(super) const SUBSTITUTE_ERROR: ErrorCode = ErrorCode::BadArguments;
+
+/// Returns true if an observer master may have replaced the request of this transaction, because its session had
+/// moved. The master says so in another packet, which is lost with the link.
+pub(super) fn may_be_substituted(options: &PeerOptions, txn: &Txn<'_>) -> bool {
+    options.has_observer_masters && matches!(txn, Txn::Error(code) if *code == ErrorCode::BadArguments.code())
+}
 
 /// Numbers the requests that this member forwards, from the range for its id modulo 128. Each process starts at a
 /// random offset, which makes a collision with an earlier process, or with a member that shares the range, unlikely.

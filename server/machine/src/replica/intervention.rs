@@ -5,8 +5,7 @@
 //! **Not here**: how the order reaches the member that can carry it out ([`crate::event_loop`]).
 
 use super::following::request_packet;
-use super::{Now, Replica, Role};
-use crate::requests::session::{ConnId, Owner};
+use super::{LeaderState, Now, Replica, Role};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::peer::learner::ForwardedRequest;
@@ -28,13 +27,13 @@ impl Replica {
     /// Ends a session if this member can. Returns true if it was a local one. The end of a global session shows in the
     /// tree instead.
     pub fn end_session(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, session: SessionId) -> bool {
-        if let Some(Owner::Client(conn)) = self.local_sessions.close(session) {
-            self.outbox.close(conn);
+        if self.clients.end_local(session) {
             return true;
         }
 
-        let is_open = matches!(&self.role, Role::Leading(leading) if leading.sessions.timeout(session).is_some());
-        if is_open && !self.is_closing(session) && self.can_propose() {
+        let is_open =
+            |leading: &LeaderState| leading.sessions.timeout(session).is_some() && !leading.is_closing(session);
+        if self.leading().is_some_and(is_open) && self.can_propose() {
             self.order_expiry(tree, log, now, session);
         }
         false
@@ -49,16 +48,6 @@ impl Replica {
     /// Returns true until that transaction is applied.
     pub fn awaits_end(&self) -> bool {
         self.awaited_end.is_some()
-    }
-
-    /// The connection that has last owned a session here. Only its worker knows whether it is still open.
-    pub fn last_connection(&self, session: SessionId) -> Option<ConnId> {
-        self.attachments.connection(session).or_else(|| self.local_sessions.connection(session))
-    }
-
-    /// Returns true if this session is open, and known only to this member.
-    pub fn has_local_session(&self, session: SessionId) -> bool {
-        self.local_sessions.timeout(session).is_some()
     }
 
     /// See [`ZabPeer::transfer_leadership`](corral_zab::ZabPeer::transfer_leadership).
@@ -79,7 +68,7 @@ impl Replica {
     /// 0.2.0 for the one to which the client is connected.
     pub fn forward_end_of_session(&mut self, session: SessionId) {
         if let Role::Following(following) = &self.role
-            && self.serving
+            && self.is_serving()
         {
             let request = ForwardedRequest { session, xid: Xid(0), op: OpCode::CloseSession.code(), body: &[] };
             self.actions.send(following.link(), request_packet(request, None));

@@ -10,7 +10,7 @@
 //! **Not here**: the extensions themselves ([`crate::requests::keeper`], [`crate::clients::worker`]).
 
 use super::Role;
-use super::read_only::ReadOnlyMode;
+use super::service::LocalClients;
 use crate::requests::keeper::{READ_FEATURES, WRITE_FEATURES};
 use corral_proto::keeper::Features;
 use corral_zab::message::{Extension, Message};
@@ -21,8 +21,8 @@ pub(super) fn leaders_features(new_leader: &Message) -> Features {
 }
 
 /// The write extensions that work in the current role.
-fn write_features(role: &Role, read_only: &ReadOnlyMode) -> Features {
-    if read_only.is_on() {
+fn write_features(role: &Role, clients: &LocalClients) -> Features {
+    if clients.is_read_only() {
         return Features::NONE;
     }
 
@@ -34,11 +34,11 @@ fn write_features(role: &Role, read_only: &ReadOnlyMode) -> Features {
 }
 
 /// Adds this member's write extensions to the `NEWLEADER` that it sends.
-pub(super) fn with_features(new_leader: Message, role: &Role, read_only: &ReadOnlyMode) -> Message {
-    new_leader.with_extension(Extension::KeeperFeatures, write_features(role, read_only).0)
+pub(super) fn with_features(new_leader: Message, role: &Role, clients: &LocalClients) -> Message {
+    new_leader.with_extension(Extension::KeeperFeatures, write_features(role, clients).0)
 }
 
 /// The flags that clients are offered in the current role.
-pub(super) fn offered_features(role: &Role, read_only: &ReadOnlyMode) -> Features {
-    READ_FEATURES.union(write_features(role, read_only))
+pub(super) fn offered_features(role: &Role, clients: &LocalClients) -> Features {
+    READ_FEATURES.union(write_features(role, clients))
 }

@@ -9,12 +9,15 @@ use super::actions::ActionQueue;
 use super::closing::{CLOSING_TIMEOUT_MS, Closings};
 use super::lost_writes::LostWrites;
 use super::outbox::Outbox;
+use super::service::LocalClients;
+use super::unanswered::Unanswered;
 use super::{ReplicaOptions, TxnOrigin, TxnSource, WaitingSync, millis};
+use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
 use crate::requests::reaper::Reaper;
 use crate::requests::sequencer::Sequencer;
-use crate::requests::session::{ConnId, Sessions};
-use crate::traffic::namespaces::Names;
+use crate::requests::session::{ConnId, Owner, Sessions};
+use crate::traffic::namespaces::{Names, Namespaces};
 use corral_engine::Tree;
 use corral_proto::{SessionId, Zxid};
 use corral_zab::message::Message;
@@ -33,7 +36,8 @@ struct WaitingRenewal {
     reply: Message,
 }
 
-pub(super) struct LeaderState {
+/// The state of a leader.
+pub struct LeaderState {
     pub(super) sessions: Sessions,
     /// Only with local sessions.
     pub(super) closed_sessions: ClosedSessions,
@@ -42,7 +46,7 @@ pub(super) struct LeaderState {
     pub(super) sequencer: Sequencer,
     pub(super) reaper: Reaper,
     /// The size in bytes of the newest, the smallest and the largest proposal.
-    pub(super) proposal_bytes: Option<[usize; 3]>,
+    pub proposal_bytes: Option<[usize; 3]>,
     /// `sync` requests of this leader's own clients. Each waits until everything up to the zxid is applied.
     pub(super) syncs: VecDeque<WaitingSync>,
     /// Answers to learners whose clients resume a session. Each waits until everything up to the zxid is proposed. If
@@ -122,21 +126,61 @@ impl LeaderState {
         }
     }
 
-    /// Returns the waiting handshakes to their workers, because the leadership ends.
-    pub(super) fn resume_all_handshakes(&mut self, outbox: &mut Outbox) {
-        for (_, conn) in self.handshakes.drain(..) {
-            outbox.resume_handshake(conn);
+    /// Takes the `sync` requests that wait, because the leadership ends.
+    pub(super) fn take_unanswered(&mut self) -> Unanswered {
+        let mut unanswered = Unanswered::default();
+        for sync in self.syncs.drain(..) {
+            unanswered.push_sync(sync.client, sync.path);
         }
+        unanswered
     }
 
-    pub(super) fn deferred_handshakes(&self) -> usize {
-        self.handshakes.len()
+    /// Tells the held `clients` what only this leader knows of their sessions, and returns the waiting handshakes to
+    /// their workers.
+    pub(super) fn leave_to_hold(&self, clients: &mut LocalClients) {
+        for (session, attachment) in clients.attachments.iter_mut() {
+            attachment.has_moved |= matches!(self.sessions.owner(session), Some(Owner::Learner(_)));
+        }
+        for (_, conn) in &self.handshakes {
+            clients.output().resume_handshake(*conn);
+        }
+        for client in self.closings.clients() {
+            clients.release(client.conn, client.session, ReleaseReason::WriteLost);
+        }
     }
 
     /// Records the size of a proposal.
     pub(super) fn record_proposal(&mut self, bytes: usize) {
         let [_, min, max] = self.proposal_bytes.unwrap_or([bytes; 3]);
         self.proposal_bytes = Some([bytes, min.min(bytes), max.max(bytes)]);
+    }
+}
+
+/// What operators can see.
+impl LeaderState {
+    /// Returns true if this leader has proposed to close the session.
+    pub fn is_closing(&self, session: SessionId) -> bool {
+        self.sessions.is_closing(session)
+    }
+
+    /// The sessions by the time at which they expire.
+    pub fn expiries(&self) -> Vec<(Duration, Vec<SessionId>)> {
+        self.sessions.buckets().collect()
+    }
+
+    /// The writes that were refused because of a quota.
+    pub fn quota_refusals(&self) -> Namespaces {
+        self.sequencer.quota_refusals().clone()
+    }
+
+    /// The number of `sync` requests of this member's clients that wait.
+    pub fn pending_syncs(&self) -> usize {
+        self.syncs.len()
+    }
+
+    /// The number of handshakes that wait for a transaction.
+    pub fn deferred_handshakes(&self) -> usize {
+        self.handshakes.len()
     }
 }
 

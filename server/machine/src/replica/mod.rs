@@ -3,18 +3,18 @@
 //! socket and no file, and it reads no clock and no random source.
 //!
 //! The protocol is a [`ZabPeer`]. The replica adds the tree and the sessions. A standalone server always leads, and its
-//! writes take the same path. This file applies committed transactions, and three others handle the events:
+//! writes take the same path. This file applies committed transactions, and others handle the events:
 //!
-//! - `protocol` drives ZAB and follows its changes of role;
+//! - `protocol` drives ZAB and follows its changes of role, and `failover` carries requests from one role to the next;
 //! - `writes` sequences or forwards requests;
 //! - `sessions` opens, resumes and expires sessions, `closing` ends those with many nodes, and `intervention` ends one
 //!   for an operator.
 //!
 //! They coordinate parts that own their state:
 //!
-//! - `leading`, `following`: what a leader or a learner keeps for clients, until its role ends;
-//! - `attachments`, `unanswered`, `hold`: the sessions of its clients, and what it keeps for them between two roles;
-//! - `read_only`: whether reads are served without a quorum;
+//! - `service`: whether clients are served. `hold` and `read_only` decide when that changes;
+//! - `client_sessions`, `attachments`: the sessions of its own clients;
+//! - `leading`, `following`, `unanswered`: what a leader or a learner keeps for clients, until its role ends;
 //! - `proposals`: the transactions that are logged but not applied;
 //! - `verification`: the checks that the tree is what the member claims;
 //! - `outbox`, `actions`: the output for the workers and for the caller;
@@ -45,7 +45,9 @@
 mod actions;
 mod attachments;
 mod barrier;
+mod client_sessions;
 mod closing;
+mod failover;
 mod following;
 mod hold;
 mod intervention;
@@ -57,6 +59,7 @@ mod proposals;
 mod protocol;
 mod read_only;
 mod reconfig;
+mod service;
 mod sessions;
 mod stats;
 mod txn_ages;
@@ -67,9 +70,13 @@ mod writes;
 pub use crate::options::LocalSessions;
 pub use barrier::Confirmation;
 pub use following::failing_substitute;
+pub use hold::Hold;
 pub use intervention::Intervention;
+pub use leading::LeaderState;
+pub use outbox::Outbox;
 pub use reconfig::with_logged_change;
-pub use stats::{ElectionCounters, ReplicaCounters};
+pub use service::LocalClients;
+pub use stats::{ElectionCounters, ReplicaCounters, StatsRecorder};
 pub use txn_ages::TxnTimes;
 
 use crate::clients::changes::Changes;
@@ -80,32 +87,27 @@ use crate::options::{AccessOptions, HoldOptions, ReaperOptions, SequencerOptions
 use crate::requests::answer::build_reply;
 use crate::requests::authorizer::Authorizer;
 use crate::requests::outstanding::Outstanding;
-use crate::requests::session::{ConnId, Sessions};
+use crate::requests::session::ConnId;
 use crate::requests::throttle::{Throttle, ThrottleOptions};
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use actions::ActionQueue;
-use attachments::{Attachments, ends_connection};
+use attachments::ends_connection;
 use barrier::Barrier;
 use bytes::BytesMut;
 use closing::{CLOSING_TIMEOUT_MS, audit_deletions};
 use corral_engine::Tree;
-use corral_engine::tree::{Applied, OnChange, quota};
+use corral_engine::tree::{Applied, OnChange};
 use corral_engine::txnlog::GroupCommit;
 use corral_engine::txnlog::group::RecordSlice;
 use corral_proto::response::Response;
-use corral_proto::{ErrorCode, OpCode, ServerId, SessionId, Txn, TxnEntry, Xid, Zxid};
+use corral_proto::{ErrorCode, OpCode, SessionId, Txn, TxnEntry, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::{MemberEpochs, Record};
 use corral_zab::roster::Credentials;
 use corral_zab::{Action, Membership, PeerOptions, ZabPeer};
-use following::{FollowerState, RequestNumbers, SUBSTITUTE_ERROR};
-use hold::Hold;
-use leading::LeaderState;
-use outbox::Outbox;
+use following::{FollowerState, RequestNumbers, may_be_substituted};
 use proposals::{Proposal, Proposals};
-use read_only::ReadOnlyMode;
 use sessions::SessionGate;
-use stats::StatsRecorder;
 use std::sync::Arc;
 use std::time::Duration;
 use verification::Verifier;
@@ -136,6 +138,8 @@ pub struct ReplicaOptions {
     pub early_commit: bool,
     /// How long this member must be without a quorum until it serves read-only clients. `None`: it never does.
     pub read_only_after: Option<Duration>,
+    /// How clients are held through a change of leader.
+    pub hold: HoldOptions,
     /// Whether new sessions are local.
     pub local_sessions: LocalSessions,
     /// The first session id to assign ([`crate::requests::session::first_id`]).
@@ -178,17 +182,8 @@ pub struct Replica {
     access: Authorizer,
     zab: ZabPeer,
     role: Role,
-    /// True while clients are served. Read-only clients do not count.
-    serving: bool,
-    read_only: ReadOnlyMode,
+    clients: LocalClients,
     session_gate: SessionGate,
-    local_sessions: Sessions,
-    attachments: Attachments,
-    /// See [`Replica::enable_failover`].
-    hold_options: Option<HoldOptions>,
-    hold: Option<Box<Hold>>,
-    /// The changes of a hold that has just ended. They go with the next delivery.
-    resumed_changes: Changes,
     /// The number of requests that its clients have sent.
     requests: u64,
     /// See [`Replica::await_end`].
@@ -201,8 +196,6 @@ pub struct Replica {
     reads_buffer: BytesMut,
     proposals: Proposals,
     verifier: Verifier,
-    /// The output for clients.
-    outbox: Outbox,
     /// The output for other members and for the disk.
     actions: ActionQueue,
     stats: StatsRecorder,
@@ -287,16 +280,10 @@ impl Replica {
         let throttle = options.throttle.map(|throttle| Throttle::new(throttle, options.seed, now));
         let mut replica = Replica {
             access: Authorizer::new(options.access.clone()),
+            clients: LocalClients::new(&options, &zab, now),
             zab,
             role: Role::Idle,
-            serving: false,
-            read_only: ReadOnlyMode::new(options.read_only_after),
             session_gate: SessionGate::new(options.first_session, throttle),
-            local_sessions: Sessions::new(options.peer.tick),
-            attachments: Attachments::default(),
-            hold_options: None,
-            hold: None,
-            resumed_changes: Changes::default(),
             requests: 0,
             awaited_end: None,
             barrier: None,
@@ -305,19 +292,17 @@ impl Replica {
             reads_buffer: BytesMut::new(),
             proposals: Proposals::default(),
             verifier: Verifier::new(tree),
-            outbox: Outbox::new(options.cores),
             actions,
             stats: StatsRecorder::default(),
             options,
         };
 
         if replica.options.peer.is_standalone {
-            replica.role = Role::Leading(Box::new(LeaderState::new(&replica.options, replica.namespaces(), now)));
-            replica.serve(tree, now);
+            replica.role = Role::Leading(Box::new(LeaderState::new(&replica.options, replica.stats.namespaces(), now)));
+            assert!(replica.serve(tree, now).is_none(), "a new member holds no clients");
         } else {
             reconfig::publish_members(&replica.zab, tree);
             replica.stats.on_unavailable(now);
-            replica.read_only.schedule(&replica.zab, now);
             replica.step(now, |_, _| ());
         }
         replica
@@ -353,12 +338,12 @@ impl Replica {
 
     /// Returns true while clients are served. Read-only clients do not count.
     pub fn is_serving(&self) -> bool {
-        self.serving
+        self.clients.is_serving()
     }
 
     /// Returns true if a committed transaction waits to be applied.
     pub fn has_committed(&self) -> bool {
-        self.serving && self.proposals.can_apply(&self.zab)
+        self.is_serving() && self.proposals.can_apply(&self.zab)
     }
 
     /// Sets whether a leader, too, applies only what is in its own log.
@@ -375,7 +360,7 @@ impl Replica {
         now: Duration,
         mut on_change: Option<&mut OnChange<'_>>,
     ) {
-        let resumed_changes = std::mem::take(&mut self.resumed_changes);
+        let resumed_changes = std::mem::take(&mut self.clients.resumed_changes);
         if let Some(on_change) = &mut on_change {
             resumed_changes.iter().for_each(on_change);
         }
@@ -400,7 +385,7 @@ impl Replica {
 
         self.answer_syncs(tree);
         if let Role::Leading(leading) = &mut self.role {
-            leading.resume_handshakes(tree, &mut self.outbox);
+            leading.resume_handshakes(tree, self.clients.output());
         }
     }
 
@@ -411,14 +396,16 @@ impl Replica {
         PendingClient { conn, session, xid, op, reply, order: self.requests }
     }
 
-    /// Applies what is committed and starts to serve clients.
-    pub fn serve(&mut self, tree: &mut Tree, now: Duration) {
+    /// Applies what is committed and starts to serve clients. If that ends a hold, the caller must pass it to
+    /// [`Replica::resume_clients`] before any other event.
+    #[must_use]
+    pub fn serve(&mut self, tree: &mut Tree, now: Duration) -> Option<Hold> {
         if self.zab.serves() {
             self.catch_up(tree, self.committed(), now);
         }
         // The role may have ended since the peer requested this.
         if !self.zab.serves() {
-            return;
+            return None;
         }
 
         if !self.options.peer.is_standalone {
@@ -433,11 +420,10 @@ impl Replica {
         if !self.options.rules.digests {
             tree.stop_digests();
         }
-        let (_, config_version) = tree.config();
+        let generation = tree.generation();
         reconfig::publish_members(&self.zab, tree);
-        if tree.config().1 != config_version {
-            // No transaction would fire the watches on that node.
-            self.release_clients(ReleaseReason::TreeReplaced);
+        if tree.generation() != generation {
+            self.clients.check_hold(hold::Event::TreeReplaced, &mut self.proposals);
         }
         self.check_position(tree);
 
@@ -447,17 +433,20 @@ impl Replica {
             _ => panic!("only a leader or a learner serves"),
         }
 
-        assert!(!self.is_read_only(), "read-only service ends before full service begins");
-        self.serving = true;
+        let hold = self.clients.serve(tree);
         self.publish_features();
         self.stats.on_serving(&mut self.role, now);
+
+        // A tree that differs ends the role at once, which closes the held connections, too.
         self.compare(tree, now);
+        assert!(!self.clients.is_holding(), "a hold is resumed before the next one begins");
+        if self.is_serving() { hold } else { None }
     }
 
     /// While this member is being synchronized: the newest transaction that it can apply already. `None` if there is
     /// none.
     pub fn lags(&self) -> Option<Zxid> {
-        if self.serving || self.is_read_only() || !self.follows() {
+        if self.is_serving() || self.clients.is_read_only() || !self.follows() {
             return None;
         }
 
@@ -474,7 +463,7 @@ impl Replica {
     /// Applies what is logged up to `upto` while no clients are served. If the leader's epoch is
     /// not established, these transactions may be undone later, like those that a restart finds in the log.
     pub fn catch_up(&mut self, tree: &mut Tree, upto: Zxid, now: Duration) {
-        assert!(!self.serving, "no clients are served, because they would miss changes");
+        assert!(!self.is_serving(), "no clients are served, because they would miss changes");
 
         let mut prefetched = 0;
         while self.proposals.front().is_some_and(|proposal| proposal.zxid <= upto) {
@@ -490,7 +479,7 @@ impl Replica {
     /// What the sequencer knows about the proposals, if this member has sequenced them.
     fn outstanding_txns(&self) -> Option<&Outstanding> {
         match &self.role {
-            Role::Leading(leading) if self.serving => Some(leading.sequencer.outstanding()),
+            Role::Leading(leading) if self.is_serving() => Some(leading.sequencer.outstanding()),
             _ => None,
         }
     }
@@ -503,7 +492,7 @@ impl Replica {
         // transaction as committed only when it is durable.
         let leads = matches!(self.role, Role::Leading(_));
         assert!(leads || zxid <= self.durable_upto(), "committed transactions are in the log");
-        debug_assert!(!self.serving || zxid <= self.committed(), "clients see only committed transactions");
+        debug_assert!(!self.is_serving() || zxid <= self.committed(), "clients see only committed transactions");
 
         let (entry, parts) =
             TxnEntry::decode_with_parts(&record).expect("it was checked when received, or encoded here");
@@ -511,21 +500,21 @@ impl Replica {
         if matches!(from, TxnOrigin::Nobody) {
             self.stats.count_remote_txn();
             // A leader knows where the sessions of its own epoch are.
-            if !(leads && self.serving || mutation::is_on(Mutation::HeldWritesAreSentTwice)) {
-                self.attachments.on_remote_txn(&entry);
+            if !(leads && self.is_serving() || mutation::is_on(Mutation::HeldWritesAreSentTwice)) {
+                self.clients.attachments.on_remote_txn(&entry);
             }
         }
 
         if !mutation::is_on(Mutation::ReadsSeeTheWriteBehindThem)
             && let Some(reads) = reads.take()
         {
-            self.outbox.answer_reads(tree, &self.access, reads, self.stats.refusals());
+            self.clients.output().answer_reads(tree, &self.access, reads, self.stats.refusals());
         }
         if let Some(user) = &self.options.access.audited_by {
             audit_deletions(user, tree, &entry, &parts);
         }
 
-        let is_own = leads && self.serving;
+        let is_own = leads && self.is_serving();
         let applied = match self.outstanding_txns() {
             Some(outstanding) => tree.apply_observed(&entry, &parts, outstanding.plan(zxid), on_change),
             None => tree.apply_observed(&entry, &parts, std::iter::empty(), on_change),
@@ -537,13 +526,13 @@ impl Replica {
         self.verifier.on_applied(tree);
         if !matches!(applied, Applied::Nothing) {
             for txn in parts.iter().chain([&entry.txn]) {
-                self.on_node_written(txn);
+                self.stats.on_node_written(txn, self.options.rules.enforces_quotas);
             }
         }
 
         // Only the mutation leaves reads unanswered until now.
         if let Some(reads) = reads {
-            self.outbox.answer_reads(tree, &self.access, reads, self.stats.refusals());
+            self.clients.output().answer_reads(tree, &self.access, reads, self.stats.refusals());
         }
         debug_assert!(tree.last_applied() >= zxid, "a transaction is in the tree before it is answered");
         self.complete_request(&entry, &parts, &applied, from, now);
@@ -553,31 +542,6 @@ impl Replica {
         }
         self.step(now, |zab, out| zab.applied(now, zxid, out));
         record.len()
-    }
-
-    /// Counts an applied transaction, or a part of a multi, and warns if it sets a quota that has no effect.
-    fn on_node_written(&mut self, txn: &Txn<'_>) {
-        let (path, data) = match *txn {
-            Txn::Create(node) | Txn::Create2(node) | Txn::CreateContainer(node) | Txn::CreateTtl(node, _) => {
-                (node.path, node.data.unwrap_or_default())
-            }
-            Txn::SetData { path, data, .. } => (path, data.unwrap_or_default()),
-            Txn::Delete { path } | Txn::DeleteContainer { path } => (path, &[][..]),
-            _ => return,
-        };
-        self.stats.count_write(path, data.len());
-        if matches!(txn, Txn::Delete { .. } | Txn::DeleteContainer { .. }) {
-            self.namespaces().on_deleted(path);
-        }
-
-        if !self.options.rules.enforces_quotas
-            && let Some(subtree) = quota::hard_limited_by(path, data)
-        {
-            tracing::warn!(
-                "the hard quota of {subtree:?} is not enforced while this server leads; set enforceQuota=true on all \
-                 servers"
-            );
-        }
     }
 
     /// Updates the sessions after a transaction was applied, and replies to the local client that requested it.
@@ -601,7 +565,7 @@ impl Replica {
             }
             self.session_opened(session, timeout_ms, from, now);
             if let TxnOrigin::Client(client) = from {
-                self.outbox.accept_session(client.conn, session, timeout_ms);
+                self.clients.output().accept_session(client.conn, session, timeout_ms);
             }
             return;
         }
@@ -610,8 +574,10 @@ impl Replica {
         let former_owner = if closes_session { self.session_closed(session, now) } else { None };
         let TxnOrigin::Client(client) = from else {
             match former_owner {
-                Some(conn) if self.hold.is_some() => self.outbox.release(conn, ReleaseReason::SessionEnded),
-                Some(conn) => self.outbox.close(conn),
+                Some(conn) if self.clients.is_holding() => {
+                    self.clients.output().release(conn, ReleaseReason::SessionEnded)
+                }
+                Some(conn) => self.clients.output().close(conn),
                 None => {}
             }
             return;
@@ -619,24 +585,18 @@ impl Replica {
 
         if client.reply == Reply::Refusal {
             let error = ErrorCode::EphemeralOnLocalSession.code();
-            self.outbox.reply(client, zxid, error, &Response::Empty, false);
+            self.clients.output().reply(client, zxid, error, &Response::Empty, false);
         } else if matches!(entry.txn, Txn::Error(code) if ends_connection(code)) {
-            if self.attachments.connection(session) == Some(client.conn) {
-                self.attachments.detach(session);
+            if self.clients.attachments.connection(session) == Some(client.conn) {
+                self.clients.attachments.detach(session);
             }
-            self.outbox.close(client.conn);
-        } else if self.hold.is_some() && self.may_be_substituted(&entry.txn) {
-            self.release(client.conn, session, ReleaseReason::SessionMoved);
+            self.clients.output().close(client.conn);
+        } else if self.clients.is_holding() && may_be_substituted(&self.options.peer, &entry.txn) {
+            self.clients.release(client.conn, session, ReleaseReason::SessionMoved);
         } else if client.reply == Reply::Result {
             let (error, body) = build_reply(&entry.txn, parts, applied);
-            self.outbox.reply(client, zxid, error, &body, closes_session);
+            self.clients.output().reply(client, zxid, error, &body, closes_session);
         }
-    }
-
-    /// Returns true if an observer master may have replaced the request of this transaction, because its session had
-    /// moved. The master says so in another packet, which is lost with the link.
-    fn may_be_substituted(&self, txn: &Txn<'_>) -> bool {
-        self.options.peer.has_observer_masters && matches!(txn, Txn::Error(code) if *code == SUBSTITUTE_ERROR.code())
     }
 
     /// Records that a transaction was appended to `log`. Its leader has created it at `created_ms`. `reads` are
@@ -698,22 +658,17 @@ impl Replica {
     /// Takes what must be delivered to worker `core` since the last call, including `changes`. `applied` is
     /// the time at which they were in the tree.
     pub fn take_delivery(&mut self, core: usize, changes: Option<&Arc<Changes>>, applied: Duration) -> Delivery {
-        Delivery { changes: changes.cloned(), applied, ..self.outbox.take(core) }
+        Delivery { changes: changes.cloned(), applied, ..self.clients.take_delivery(core) }
     }
 
-    /// Returns true if there is a delivery for any worker.
-    pub fn has_deliveries(&self) -> bool {
-        !self.outbox.is_empty()
+    /// The clients of this member.
+    pub fn clients(&self) -> &LocalClients {
+        &self.clients
     }
 
-    /// Returns true if there is a delivery for worker `core`.
-    pub fn has_delivery(&self, core: usize) -> bool {
-        !self.outbox.items(core).is_empty()
-    }
-
-    /// This member's server id.
-    pub fn id(&self) -> ServerId {
-        self.options.peer.me
+    /// What this member keeps as a leader, if it is one.
+    pub fn leading(&self) -> Option<&LeaderState> {
+        if let Role::Leading(leading) = &self.role { Some(leading) } else { None }
     }
 
     /// The state machine of the protocol.
@@ -728,11 +683,7 @@ impl Replica {
 
     /// When this member must stop serving unless its lease is renewed ([`ZabPeer::lease_end`]).
     pub fn lease_end(&self) -> Option<Duration> {
-        if self.serving { self.zab.lease_end() } else { None }
-    }
-
-    fn tick_time(&self) -> Duration {
-        self.options.peer.tick
+        if self.is_serving() { self.zab.lease_end() } else { None }
     }
 }
 

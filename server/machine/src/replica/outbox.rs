@@ -1,8 +1,7 @@
 //! Collects what the replica has to deliver to the workers, in one [`Delivery`] for each core.
 //!
 //! **Invariants**: an item goes to the core that owns its connection; each core gets its items in the order in which
-//! they were added; the byte ranges of an item refer to the delivery that contains it; during a hold, the items for
-//! single connections are withheld.
+//! they were added; the byte ranges of an item refer to the delivery that contains it.
 //!
 //! **Not here**: when deliveries are handed over ([`crate::event_loop`]), and their effect
 //! ([`crate::clients::worker`]).
@@ -22,15 +21,15 @@ use corral_proto::response::Response;
 use corral_proto::{Jute, ReplyHeader, SessionId, Zxid};
 
 /// The pending deliveries, indexed by core.
-pub(super) struct Outbox {
+pub struct Outbox {
     deliveries: Vec<Delivery>,
-    /// What is delivered if the current hold ends well.
-    withheld: Option<Vec<Delivery>>,
+    /// See [`Outbox::stops_readers`].
+    stops_readers: bool,
 }
 
 impl Outbox {
     pub(super) fn new(cores: usize) -> Outbox {
-        Outbox { deliveries: (0..cores).map(|_| Delivery::default()).collect(), withheld: None }
+        Outbox { deliveries: (0..cores).map(|_| Delivery::default()).collect(), stops_readers: false }
     }
 
     /// Encodes the reply to a request. If it is the `last` one, the connection is closed after it.
@@ -92,23 +91,34 @@ impl Outbox {
         self.broadcast(|| Item::CloseAll { read_only });
     }
 
-    /// Silences the workers, and withholds all further items for their connections.
-    pub(super) fn begin_hold(&mut self, limits: HoldLimits) {
-        self.broadcast(|| Item::Hold(limits));
-        self.withheld = Some(self.deliveries.iter().map(|_| Delivery::default()).collect());
+    /// Closes the connections of read-only clients.
+    pub(super) fn end_read_only(&mut self) {
+        self.stops_readers = true;
+        self.close_all(false);
     }
 
-    /// Ends a hold, and delivers what was withheld.
-    pub(super) fn resume(&mut self) {
-        for (delivery, withheld) in self.deliveries.iter_mut().zip(self.withheld.take().unwrap_or_default()) {
+    /// Silences the workers. Returns an empty outbox for what is withheld from them.
+    pub(super) fn begin_hold(&mut self, limits: HoldLimits) -> Outbox {
+        self.stops_readers = true;
+        self.broadcast(|| Item::Hold(limits));
+        Outbox::new(self.deliveries.len())
+    }
+
+    /// Appends what a hold has withheld.
+    pub(super) fn append(&mut self, withheld: Outbox) {
+        for (delivery, withheld) in self.deliveries.iter_mut().zip(withheld.deliveries) {
             delivery.append(withheld);
         }
+    }
+
+    /// Ends a hold. The connections continue.
+    pub(super) fn resume(&mut self) {
         self.broadcast(|| Item::Resume);
     }
 
-    /// Closes all connections at a change of leader, and drops what was withheld.
+    /// Closes all connections at a change of leader.
     pub(super) fn release_all(&mut self, reason: ReleaseReason) {
-        self.withheld = None;
+        self.stops_readers = true;
         self.broadcast(|| Item::Release { conn: None, reason });
     }
 
@@ -123,40 +133,30 @@ impl Outbox {
         }
     }
 
-    /// Returns true if a worker has yet to be told of an [`Outbox::close_all`].
-    pub(super) fn has_close_all(&self) -> bool {
-        self.has(|item| matches!(item, Item::CloseAll { .. }))
+    /// Returns true if a worker has yet to be told that read-only service has ended, or that a hold has begun or has
+    /// failed. It may still read the tree, which must not change until then.
+    pub fn stops_readers(&self) -> bool {
+        self.stops_readers
     }
 
-    /// The same for [`Outbox::begin_hold`].
-    pub(super) fn has_hold(&self) -> bool {
-        self.has(|item| matches!(item, Item::Hold(_)))
-    }
-
-    /// The same for [`Outbox::release_all`].
-    pub(super) fn has_release_all(&self) -> bool {
-        self.has(|item| matches!(item, Item::Release { conn: None, .. }))
-    }
-
-    fn has(&self, is_wanted: impl Fn(&Item) -> bool) -> bool {
-        self.deliveries.iter().flat_map(|delivery| &delivery.items).any(is_wanted)
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
+    /// Returns true if there is no delivery for any worker.
+    pub fn is_empty(&self) -> bool {
         self.deliveries.iter().all(|delivery| delivery.items.is_empty())
     }
 
-    /// The pending items of a core.
-    pub(super) fn items(&self, core: usize) -> &[Item] {
-        &self.deliveries[core].items
+    /// Returns true if there is a delivery for worker `core`.
+    pub fn has_delivery(&self, core: usize) -> bool {
+        !self.deliveries[core].items.is_empty()
     }
 
     /// Takes the pending delivery of a core.
     pub(super) fn take(&mut self, core: usize) -> Delivery {
-        self.deliveries[core].take()
+        let delivery = self.deliveries[core].take();
+        self.stops_readers = self.stops_readers && !self.is_empty();
+        delivery
     }
 
     fn delivery_for(&mut self, conn: ConnId) -> &mut Delivery {
-        &mut self.withheld.as_mut().unwrap_or(&mut self.deliveries)[usize::from(conn.core)]
+        &mut self.deliveries[usize::from(conn.core)]
     }
 }

@@ -2,22 +2,23 @@
 //! and the clients. All other actions are left for the caller ([`Replica::take_actions`]).
 //!
 //! **Invariant**: a replica serves no clients while its peer does not, except for reads ([`super::read_only`]). Clients
-//! that were connected are held ([`super::hold`]), or disconnected.
+//! that were connected are held or disconnected ([`super::service`]).
 //!
 //! **Not here**: the protocol, its roles and its timeouts ([`corral_zab`]); requests of clients ([`super::writes`]).
 
 use super::following::FollowerState;
+use super::hold::Event;
 use super::keeper::{self, leaders_features};
 use super::leading::LeaderState;
 use super::reconfig::reconfigured;
 use super::{Now, Replica, Reply, Role, TxnOrigin};
 use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
-use crate::requests::session::Sessions;
 use corral_engine::Tree;
 use corral_engine::snapshot::fuzzy_range::FuzzyRange;
 use corral_engine::txnlog::{Durable, GroupCommit};
-use corral_proto::peer::{Notification, PacketKind, PeerState};
+use corral_proto::keeper::Features;
+use corral_proto::peer::{PacketKind, PeerState};
 use corral_proto::{OpCode, ServerId, SessionId, TxnHeader, Zxid};
 use corral_zab::message::{Extension, Message};
 use corral_zab::{Action, LinkId, LogState, Transition, ZabPeer};
@@ -58,10 +59,7 @@ impl Replica {
         let link = if let Role::Following(following) = &self.role { Some(following.link()) } else { None };
         assert_eq!(link, self.zab.learner().map(|(link, _)| link), "requests are forwarded on the link to the leader");
 
-        if self.serving {
-            assert!(self.zab.serves(), "the replica serves only while its peer does");
-            assert!(!self.is_read_only(), "a member with a quorum is not read-only");
-        }
+        assert!(!self.is_serving() || self.zab.serves(), "the replica serves only while its peer does");
     }
 
     fn act(&mut self, log: Option<&mut GroupCommit>, now: Duration, action: Action) {
@@ -77,7 +75,7 @@ impl Replica {
             Action::Send(link, message) => self.send(link, message),
             Action::Serve => {
                 // A leader that is a quorum by itself gets here without any packet.
-                self.end_read_only();
+                self.clients.suspend_read_only();
                 self.actions.push(Action::Serve);
             }
             _ => self.actions.push(action),
@@ -90,7 +88,7 @@ impl Replica {
         let header = TxnHeader::peek(record).expect("the peer has checked the transaction");
         debug_assert_eq!(header.zxid, zxid, "the peer has checked the zxid of the transaction");
 
-        let request = match (&mut self.hold, &mut self.role) {
+        let request = match (self.clients.hold_mut(), &mut self.role) {
             (Some(_), _) if mutation::is_on(Mutation::HeldWritesAreSentTwice) => None,
             (Some(hold), _) => hold.unanswered.writes.take_requesting_client(&header),
             (None, Role::Following(following)) => following.writes.take_requesting_client(&header),
@@ -128,7 +126,7 @@ impl Replica {
                 message = self.verifier.with_digest(message, &self.zab, &self.proposals);
             }
             if self.options.rules.keeper_extensions {
-                message = keeper::with_features(message, &self.role, &self.read_only);
+                message = keeper::with_features(message, &self.role, &self.clients);
             }
             if self.fences_sessions() {
                 message = message.with_extension(Extension::FencesSessions, 1);
@@ -143,9 +141,7 @@ impl Replica {
             Transition::Abandons => self.stats.count_abandoned_leadership(),
             Transition::Looking => {
                 self.stats.on_looking(now);
-                if let Some(hold) = &mut self.hold {
-                    hold.on_looking(now);
-                }
+                self.clients.check_hold(Event::Looking(now), &mut self.proposals);
             }
             Transition::Elected(leader, state) => self.elected(now, leader, state),
             Transition::Connected(link) => {
@@ -155,7 +151,7 @@ impl Replica {
                 self.role = Role::Following(Box::new(FollowerState::new(link, leader)));
             }
             Transition::Stale => {
-                self.outbox.close_all(false);
+                self.clients.close_stale();
                 if let Role::Leading(leading) = &mut self.role {
                     leading.was_stale = true;
                 }
@@ -164,23 +160,22 @@ impl Replica {
     }
 
     fn leave_role(&mut self, now: Duration) {
-        let role = std::mem::replace(&mut self.role, Role::Idle);
         self.barrier = None;
-
-        if self.serving {
-            self.serving = false;
-            self.stop_serving(role, now);
+        if self.is_serving() {
+            self.stop_serving(now);
             self.stats.on_unavailable(now);
-            self.read_only.schedule(&self.zab, now);
         } else {
-            self.read_only.resume(now);
+            self.role = Role::Idle;
+            self.clients.allow_read_only(now);
         }
     }
 
     fn elected(&mut self, now: Duration, leader: ServerId, state: PeerState) {
-        debug_assert!(!self.serving, "a role ends before the next one begins");
+        debug_assert!(!self.is_serving(), "a role ends before the next one begins");
         let duration = self.stats.on_elected(now, state);
-        self.release_if_same_leader(leader, state);
+        if state == PeerState::Following {
+            self.clients.check_hold(Event::Follows(leader, self.zab.election().round()), &mut self.proposals);
+        }
 
         // Alerts look for these words in the logs of Apache's servers.
         let how = match duration {
@@ -190,17 +185,11 @@ impl Replica {
         match state {
             PeerState::Leading => {
                 tracing::info!("LEADING - {how}, in round {}", self.zab.election().round());
-                self.role = Role::Leading(Box::new(LeaderState::new(&self.options, self.namespaces(), now)));
+                self.role = Role::Leading(Box::new(LeaderState::new(&self.options, self.stats.namespaces(), now)));
             }
             PeerState::Following => tracing::info!("FOLLOWING - {how}: server {leader} was elected"),
             _ => tracing::info!("OBSERVING - {how}: server {leader} was elected"),
         }
-    }
-
-    /// The tree may hold parts of transactions that are yet to come. Clients see it when this member has served it.
-    pub fn withhold_tree(&mut self) {
-        self.read_only.disable();
-        self.release_clients(ReleaseReason::TreeReplaced);
     }
 
     /// See [`ZabPeer::set_fuzzy_range`].
@@ -219,7 +208,7 @@ impl Replica {
         let mut ranges = ranges.to_vec();
         ranges.retain(|range| range.named_end().is_some() || tree.is_unconfirmed());
         self.set_fuzzy_range(&ranges, tree);
-        self.withhold_tree();
+        self.clients.withhold_tree(&mut self.proposals);
 
         // Only a digest that differs shows that the transactions after the snapshot are inside its fuzzy range.
         if tree.difference().is_none() && ranges.iter().all(|range| range.start < tree.last_txn()) {
@@ -235,9 +224,9 @@ impl Replica {
     /// ends a hold.
     pub fn prepare_for_packet(&mut self, link: LinkId, kind: PacketKind, data: &[u8]) {
         if self.zab.begins_synchronization(link, kind, data) {
-            self.end_read_only();
+            self.clients.suspend_read_only();
             if kind == PacketKind::Snap {
-                self.release_clients(ReleaseReason::TreeReplaced);
+                self.before_tree_is_replaced();
             }
         }
     }
@@ -249,7 +238,7 @@ impl Replica {
     /// history, so both would wait until `initLimit`.
     pub fn apply_durable_log(&mut self, tree: &mut Tree, now: Duration) {
         let durable = self.durable_upto();
-        if self.serving || self.proposals.front().is_none_or(|oldest| oldest.zxid > durable) {
+        if self.is_serving() || self.proposals.front().is_none_or(|oldest| oldest.zxid > durable) {
             return;
         }
 
@@ -261,41 +250,26 @@ impl Replica {
             return;
         }
 
-        self.end_read_only();
-        if !self.has_readers_to_stop() {
+        self.clients.suspend_read_only();
+        if !self.clients.outbox().stops_readers() {
             self.catch_up(tree, durable, now);
-            self.read_only.resume(now);
+            self.clients.allow_read_only(now);
         }
     }
 
-    /// Ends read-only mode and its sessions, because the tree is about to change.
-    fn end_read_only(&mut self) {
-        if self.read_only.suspend() {
-            self.local_sessions = Sessions::new(self.tick_time());
-            if !mutation::is_on(Mutation::ReadOnlySessionsStay) {
-                self.outbox.close_all(false);
-            }
+    /// The feature flags of ClickHouse Keeper that clients are offered in the current role.
+    pub(super) fn offered_features(&self) -> Features {
+        if self.options.rules.keeper_extensions {
+            keeper::offered_features(&self.role, &self.clients)
+        } else {
+            Features::NONE
         }
     }
 
-    /// Returns true if the workers have yet to be told that read-only mode has ended, or that a hold has begun or has
-    /// failed.
-    pub fn has_readers_to_stop(&self) -> bool {
-        self.read_only.has_ended() && self.outbox.has_close_all()
-            || self.outbox.has_hold()
-            || self.outbox.has_release_all()
-    }
-
-    /// Returns true if this member serves read-only clients.
-    pub fn is_read_only(&self) -> bool {
-        self.read_only.is_on()
-    }
-
-    /// Tells the workers which feature flags of ClickHouse Keeper to offer in the current role.
+    /// Tells the workers of these flags.
     pub(super) fn publish_features(&mut self) {
         if self.options.rules.keeper_extensions {
-            let features = keeper::offered_features(&self.role, &self.read_only);
-            self.outbox.publish_features(features);
+            self.clients.publish_features(self.offered_features());
         }
     }
 
@@ -307,7 +281,9 @@ impl Replica {
             (PacketKind::LeaderInfo, Role::Following(following)) if following.link() == link => {
                 following.synchronizes_since = Some(now.uptime);
             }
-            (PacketKind::NewLeader, Role::Following(following)) if following.link() == link && !self.serving => {
+            (PacketKind::NewLeader, Role::Following(following))
+                if following.link() == link && !self.clients.is_serving() =>
+            {
                 self.verifier.on_new_leader(&message);
                 following.leaders_features = leaders_features(&message);
                 following.is_fenced = message.extension(Extension::FencesSessions).is_some();
@@ -331,13 +307,13 @@ impl Replica {
             Role::Leading(_) => self.on_learner_request(tree, log, now, link, &message),
             Role::Following(following) if following.link() == link => {
                 match message.extension(Extension::SessionMoved) {
-                    Some(session) => self.on_session_moved(SessionId(session as i64)),
+                    Some(session) => self.clients.on_session_moved(SessionId(session as i64)),
                     None => self.on_leader_reply(now.uptime, &message),
                 }
             }
             Role::Following(following) => {
-                let Replica { attachments, actions, outbox, .. } = self;
-                if let Err(packet) = following.on_observer_request(tree, link, message, attachments, actions, outbox) {
+                let Replica { clients, actions, .. } = self;
+                if let Err(packet) = following.on_observer_request(tree, link, message, clients, actions) {
                     self.refuse(now.uptime, link, packet);
                 }
             }
@@ -347,21 +323,26 @@ impl Replica {
 
     /// Handles expired timers.
     pub fn tick(&mut self, now: Duration) {
-        if self.read_only.begin_if_due(&self.zab, now) {
-            assert!(!self.serving, "read-only service begins only without a quorum");
-            self.release_clients(ReleaseReason::NoQuorum);
-            self.outbox.close_all(true);
+        if self.clients.begin_read_only_if_due(&self.zab, &mut self.proposals, now) {
             self.publish_features();
         }
-
         self.step(now, |zab, out| zab.tick(now, out));
-        self.check_hold(now);
+
+        if self.clients.is_holding() {
+            let learner = self.zab.learner().filter(|(_, learner)| !learner.is_in_discovery());
+            let event = Event::Tick {
+                now,
+                is_quorum_down: self.zab.is_quorum_down(),
+                is_quorum_silent: self.zab.is_quorum_silent(),
+                joins: learner.map(|(_, learner)| learner.epoch()),
+            };
+            self.clients.check_hold(event, &mut self.proposals);
+        }
     }
 
     /// The earliest time at which [`Replica::tick`] has something to do. `None` if no timer is running.
     pub fn deadline(&self) -> Option<Duration> {
-        let hold = self.hold.as_ref().map(|hold| hold.deadline());
-        [self.zab.deadline(), self.read_only.deadline(&self.zab), hold].into_iter().flatten().min()
+        self.zab.deadline().into_iter().chain(self.clients.deadline(&self.zab)).min()
     }
 
     /// Passes an event to the peer that concerns neither the log nor the tree, such as [`ZabPeer::accepted`].
@@ -379,19 +360,9 @@ impl Replica {
         self.step(now, |zab, out| zab.on_log_state(now, state, out));
     }
 
-    /// See [`ZabPeer::notified`].
-    pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>) {
-        self.step(now, |zab, out| zab.notified(now, from, notification, out));
-    }
-
     /// See [`ZabPeer::dialed`].
     pub fn dialed(&mut self, now: Duration, to: ServerId, link: Option<LinkId>) {
         self.step(now, |zab, out| zab.dialed(now, to, link, out));
-    }
-
-    /// See [`ZabPeer::accepted`].
-    pub fn accepted(&mut self, now: Duration, link: LinkId) {
-        self.step(now, |zab, out| zab.accepted(now, link, out));
     }
 
     /// See [`ZabPeer::lost`].
@@ -417,13 +388,17 @@ impl Replica {
         self.proposals.clear();
         // A fuzzy snapshot may contain parts of later transactions, so the tree must not be served in read-only mode
         // yet.
-        self.withhold_tree();
+        self.clients.withhold_tree(&mut self.proposals);
     }
 
-    /// See [`ZabPeer::truncated`].
+    /// See [`ZabPeer::truncated`]. Closes the connections that wait for the proposals which were dropped.
     pub fn truncated(&mut self, end: Zxid) {
         self.zab.truncated(end);
-        self.release_truncated();
+        for proposal in self.proposals.iter() {
+            if let TxnOrigin::Client(client) = proposal.from {
+                self.clients.release(client.conn, client.session, ReleaseReason::WriteLost);
+            }
+        }
         self.proposals.clear();
     }
 

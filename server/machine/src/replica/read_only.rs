@@ -12,36 +12,38 @@
 //! A tree that is known to be wrong or incomplete is not served. But a restart forgets whether the end of the log was
 //! committed.
 //!
-//! **Not here**: closing connections ([`super::protocol`]), handshakes and reads ([`crate::clients::worker`]).
+//! **Not here**: the transitions ([`super::service`]), handshakes and reads ([`crate::clients::worker`]).
 
 use corral_proto::Zxid;
 use corral_zab::ZabPeer;
 use std::time::Duration;
 
-/// The state of the read-only service.
 enum State {
-    /// It does not begin: it is not enabled, or clients must not see this tree.
+    /// The service does not begin: it is not enabled, clients must not see this tree, or it has begun already.
     Off,
     /// It begins at this time, unless a synchronization begins before.
     From(Duration),
-    /// It has begun. Its clients have local sessions.
-    On,
     /// A synchronization has ended it. It begins again if that fails.
     Ended,
     /// A synchronization has begun first. If that fails, it begins at this time.
     Postponed(Duration),
 }
 
-/// Decides when the read-only service begins and ends.
-pub(super) struct ReadOnlyMode {
+/// Decides when the read-only service begins.
+pub(super) struct ReadOnlyTimer {
     /// How long the member must be without a quorum. `None` if the service is not enabled.
     delay: Option<Duration>,
     state: State,
 }
 
-impl ReadOnlyMode {
-    pub(super) fn new(delay: Option<Duration>) -> ReadOnlyMode {
-        ReadOnlyMode { delay, state: State::Off }
+impl ReadOnlyTimer {
+    /// The timer of a member that has just started. A standalone server never lacks a quorum.
+    pub(super) fn new(delay: Option<Duration>, zab: &ZabPeer, now: Duration) -> ReadOnlyTimer {
+        let mut timer = ReadOnlyTimer { delay, state: State::Off };
+        if !zab.options().is_standalone {
+            timer.schedule(zab, now);
+        }
+        timer
     }
 
     /// This member has no quorum from now on. Its tree is the one that it has served or restored.
@@ -67,27 +69,24 @@ impl ReadOnlyMode {
         }
     }
 
-    /// Begins the service if its deadline has passed. Returns true if it did: the caller must close all connections.
+    /// Returns true once, when the deadline has passed and the service must begin.
     #[must_use]
-    pub(super) fn begin_if_due(&mut self, zab: &ZabPeer, now: Duration) -> bool {
+    pub(super) fn fires(&mut self, zab: &ZabPeer, now: Duration) -> bool {
         let is_due = self.deadline(zab).is_some_and(|at| at <= now);
         if is_due {
             tracing::warn!("there is no quorum: only clients that accept a read-only server are served");
-            self.state = State::On;
+            self.state = State::Off;
         }
         is_due
     }
 
-    /// Ends or postpones the service. Returns true if it was on: the caller must close its sessions and connections.
-    #[must_use]
-    pub(super) fn suspend(&mut self) -> bool {
-        let was_on = self.is_on();
-        match self.state {
-            State::From(at) => self.state = State::Postponed(at),
-            State::On => self.state = State::Ended,
-            State::Off | State::Ended | State::Postponed(_) => {}
+    /// A synchronization begins. It ends the service if that `has_begun`, and postpones it otherwise.
+    pub(super) fn suspend(&mut self, has_begun: bool) {
+        if has_begun {
+            self.state = State::Ended;
+        } else if let State::From(at) = self.state {
+            self.state = State::Postponed(at);
         }
-        was_on
     }
 
     /// This member has left its role before it has served.
@@ -95,16 +94,7 @@ impl ReadOnlyMode {
         match self.state {
             State::Ended => self.state = State::From(now),
             State::Postponed(at) => self.state = State::From(at),
-            State::Off | State::From(_) | State::On => {}
+            State::Off | State::From(_) => {}
         }
-    }
-
-    pub(super) fn is_on(&self) -> bool {
-        matches!(self.state, State::On)
-    }
-
-    /// Returns true if the service was on when it was suspended.
-    pub(super) fn has_ended(&self) -> bool {
-        matches!(self.state, State::Ended)
     }
 }

@@ -81,12 +81,12 @@ impl Replica {
     /// Opens a new session for a client.
     pub fn open_session(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, conn: ConnId, timeout_ms: i32) {
         if !self.admits(false, now.uptime) {
-            return self.outbox.close(conn);
+            return self.clients.output().close(conn);
         }
 
         let session = self.session_gate.next_id(tree);
-        if self.options.local_sessions != LocalSessions::Off || self.is_read_only() {
-            return self.open_local(now.uptime, conn, session, timeout_ms);
+        if self.options.local_sessions != LocalSessions::Off || self.clients.is_read_only() {
+            return self.clients.open_local(now.uptime, conn, session, timeout_ms);
         }
 
         let op = OpCode::CreateSession;
@@ -102,7 +102,7 @@ impl Replica {
                 let request = Forwarded { number: client.xid, client, packet, reads: None, charge: charge(0, None) };
                 following.forward(request, &mut self.actions);
             }
-            Role::Idle => self.open_local(now.uptime, conn, session, timeout_ms),
+            Role::Idle => self.clients.open_local(now.uptime, conn, session, timeout_ms),
         }
     }
 
@@ -130,22 +130,22 @@ impl Replica {
     /// that its password is wrong, because the client then gives up its session.
     pub fn renew_session(&mut self, now: Now, renewal: Renewal) {
         let Renewal { conn, session: id, timeout_ms, seen } = renewal;
-        if let Some(hold) = &mut self.hold {
+        if let Some(hold) = self.clients.hold_mut() {
             return hold.unanswered.renewals.push(renewal);
         }
         if !self.admits(true, now.uptime) {
-            return self.outbox.close(conn);
+            return self.clients.output().close(conn);
         }
 
         self.stats.count_resumption();
-        let Some(id) = id else { return self.outbox.reject_session(conn) };
+        let Some(id) = id else { return self.clients.output().reject_session(conn) };
 
-        let is_global = self.local_sessions.timeout(id).is_none() && !self.is_read_only();
+        let is_global = self.clients.local_sessions.timeout(id).is_none() && !self.clients.is_read_only();
         if is_global
             && let Role::Leading(leading) = &mut self.role
             && leading.lost_writes.expires(&self.zab, &mut leading.sessions, now.uptime, id, seen)
         {
-            return self.outbox.reject_session(conn);
+            return self.clients.output().reject_session(conn);
         }
 
         let sessions = match &mut self.role {
@@ -153,52 +153,28 @@ impl Replica {
                 following.request_revalidation(id, renewal, &self.options.peer, &mut self.actions);
                 // Requests that still arrive on the client's earlier connection must not be forwarded after this
                 // packet. The leader would order them after those that it has sent through other servers meanwhile.
-                return self.close_attached(id);
+                return self.clients.close_attached(id);
             }
             Role::Leading(leading) if is_global => &mut leading.sessions,
-            _ => &mut self.local_sessions,
+            _ => &mut self.clients.local_sessions,
         };
 
         let Some(former_owner) = sessions.move_to(id, millis(timeout_ms), Owner::Client(conn), now.uptime) else {
-            return self.outbox.reject_session(conn);
+            return self.clients.output().reject_session(conn);
         };
         if is_global {
-            return self.attach_resumed(id, SessionClient { conn, timeout_ms });
+            return self.clients.attach_resumed(id, SessionClient { conn, timeout_ms }, self.zab.epochs().last);
         }
         if let Some(Owner::Client(former_conn)) = former_owner {
-            self.outbox.close(former_conn);
+            self.clients.output().close(former_conn);
         }
-        self.outbox.accept_session(conn, id, timeout_ms);
+        self.clients.output().accept_session(conn, id, timeout_ms);
     }
 
     /// Tells a server that has just begun to serve that its history was restored from a backup.
     pub fn declare_restored(&mut self, tree: &Tree) {
         if let Role::Leading(leading) = &mut self.role {
             leading.lost_writes = LostWrites::after_restore(tree, self.zab.epochs().last);
-        }
-    }
-
-    /// Completes the handshake of a client that has resumed its global session.
-    pub(super) fn attach_resumed(&mut self, session: SessionId, client: SessionClient) {
-        if let Some(former_conn) = self.attachments.resume(session, client, self.zab.epochs().last) {
-            self.outbox.close(former_conn);
-        }
-        self.outbox.accept_session(client.conn, session, client.timeout_ms);
-    }
-
-    /// Closes the connection that has a global session here, if there is one.
-    pub(super) fn close_attached(&mut self, session: SessionId) {
-        if let Some(conn) = self.attachments.detach(session) {
-            self.outbox.close(conn);
-        }
-    }
-
-    /// Takes its session from a connection, if it still has it. A local session ends with that.
-    pub(super) fn detach(&mut self, conn: ConnId, session: SessionId) {
-        if self.attachments.connection(session) == Some(conn) {
-            self.attachments.detach(session);
-        } else if self.local_sessions.connection(session) == Some(conn) {
-            self.local_sessions.close(session);
         }
     }
 
@@ -219,17 +195,7 @@ impl Replica {
         leading.answer_renewals(&self.zab, &mut self.actions);
 
         if valid {
-            self.close_attached(session);
-        }
-    }
-
-    /// The master of this observer has refused a request, because its session has moved.
-    pub(super) fn on_session_moved(&mut self, session: SessionId) {
-        // A local session cannot move, but the master refuses it, too, while its client's attempt to resume it there is
-        // undecided.
-        let global = self.attachments.detach(session);
-        if let Some(conn) = global.or_else(|| self.local_sessions.connection(session)) {
-            self.outbox.close(conn);
+            self.clients.close_attached(session);
         }
     }
 
@@ -247,29 +213,16 @@ impl Replica {
     /// closes the connection instead, because another member has it.
     pub fn await_txn(&mut self, tree: &Tree, conn: ConnId, seen: Zxid) {
         // A worker that holds its clients checks the handshake again afterwards.
-        if seen <= tree.last_applied() || self.hold.is_some() {
-            return self.outbox.resume_handshake(conn);
+        if seen <= tree.last_applied() || self.clients.is_holding() {
+            return self.clients.output().resume_handshake(conn);
         }
 
-        let may_wait = self.serving && self.takes_clients() && seen <= self.durable_upto();
+        let may_wait = self.is_serving() && self.takes_clients() && seen <= self.durable_upto();
         if may_wait && let Role::Leading(leading) = &mut self.role {
-            leading.defer_handshake(conn, seen, &mut self.outbox);
+            leading.defer_handshake(conn, seen, self.clients.output());
         } else {
-            self.outbox.close(conn);
+            self.clients.output().close(conn);
         }
-    }
-
-    /// The number of handshakes that wait.
-    pub fn handshakes_awaiting_commit(&self) -> usize {
-        match &self.role {
-            Role::Leading(leading) => leading.deferred_handshakes(),
-            _ => 0,
-        }
-    }
-
-    /// Returns true if this member leads, and has proposed to close the session.
-    pub fn is_closing(&self, session: SessionId) -> bool {
-        matches!(&self.role, Role::Leading(leading) if leading.sessions.is_closing(session))
     }
 
     /// These sessions were active.
@@ -277,7 +230,7 @@ impl Replica {
         match &mut self.role {
             Role::Following(following) => {
                 for session in sessions {
-                    if let Some(client) = self.attachments.client(*session) {
+                    if let Some(client) = self.clients.attachments.client(*session) {
                         following.touched_sessions.insert(*session, client.timeout_ms);
                     }
                 }
@@ -291,13 +244,17 @@ impl Replica {
         }
 
         for session in sessions {
-            self.local_sessions.touch(*session, now);
+            self.clients.local_sessions.touch(*session, now);
         }
     }
 
     /// Closes expired sessions, a limited number at a time, and returns them. A learner closes only its local sessions.
     pub fn expire(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now) -> Vec<SessionId> {
-        let local = self.expire_local(now.uptime, EXPIRE_STEP);
+        let local = self.clients.local_sessions.expired(now.uptime, EXPIRE_STEP);
+        for session in &local {
+            self.clients.end_local(*session);
+        }
+
         if !self.can_propose() {
             return local;
         }
@@ -340,7 +297,7 @@ impl Replica {
             }
             _ => None,
         };
-        global.into_iter().chain(self.local_sessions.deadline()).min()
+        global.into_iter().chain(self.clients.local_sessions.deadline()).min()
     }
 
     /// The transaction that creates a session was applied.
@@ -350,7 +307,7 @@ impl Replica {
             leading.sessions.touch(session, now);
         }
         if let TxnOrigin::Client(client) = from {
-            self.attachments.open(session, SessionClient { conn: client.conn, timeout_ms });
+            self.clients.attachments.open(session, SessionClient { conn: client.conn, timeout_ms });
         }
     }
 
@@ -358,7 +315,7 @@ impl Replica {
     /// session.
     pub(super) fn session_closed(&mut self, session: SessionId, now: Duration) -> Option<ConnId> {
         self.awaited_end.take_if(|awaited| *awaited == session);
-        self.local_sessions.close(session);
+        self.clients.local_sessions.close(session);
         match &mut self.role {
             Role::Leading(leading) => {
                 if self.options.local_sessions != LocalSessions::Off {
@@ -370,18 +327,12 @@ impl Replica {
             Role::Following(following) => following.session_closed(session),
             Role::Idle => {}
         }
-        self.attachments.detach(session)
+        self.clients.attachments.detach(session)
     }
 }
 
 /// Local sessions.
 impl Replica {
-    /// Opens a local session.
-    pub(super) fn open_local(&mut self, now: Duration, conn: ConnId, session: SessionId, timeout_ms: i32) {
-        self.local_sessions.open(session, millis(timeout_ms), Some(Owner::Client(conn)), now);
-        self.outbox.accept_session(conn, session, timeout_ms);
-    }
-
     /// Does what a request needs if its session is local. Returns `None` if nothing is left to do.
     pub(super) fn scope_of(
         &mut self,
@@ -391,16 +342,16 @@ impl Replica {
         request: &WriteRequest<'_>,
     ) -> Option<Scope> {
         let WriteRequest { conn, session, op, body, .. } = *request;
-        let Some(timeout) = self.local_sessions.timeout(session) else { return Some(Scope::Global) };
-        if !self.local_sessions.is_owned_by(conn, session) {
+        let Some(timeout) = self.clients.local_sessions.timeout(session) else { return Some(Scope::Global) };
+        if !self.clients.local_sessions.is_owned_by(conn, session) {
             return None;
         }
-        self.local_sessions.touch(session, now.uptime);
+        self.clients.local_sessions.touch(session, now.uptime);
 
         if op == OpCode::CloseSession {
             // The reply must not overtake those to earlier requests. Then it takes their way.
             if self.has_unanswered(conn, session) {
-                self.local_sessions.start_closing(session);
+                self.clients.local_sessions.start_closing(session);
                 return Some(Scope::Local);
             }
             self.answer_locally(tree, request, 0);
@@ -434,14 +385,14 @@ impl Replica {
     pub(super) fn answer_locally(&mut self, tree: &Tree, request: &WriteRequest<'_>, error: i32) {
         let closes_session = request.op == OpCode::CloseSession;
         if closes_session {
-            self.local_sessions.close(request.session);
+            self.clients.local_sessions.close(request.session);
         }
 
         if let Some(reads) = ReadsWithWrite::of(request, &mut self.reads_buffer) {
-            self.outbox.answer_reads(tree, &self.access, reads, self.stats.refusals());
+            self.clients.output().answer_reads(tree, &self.access, reads, self.stats.refusals());
         }
         let client = self.pending_client(request, Reply::Result);
-        self.outbox.reply(client, tree.last_applied(), error, &Response::Empty, closes_session);
+        self.clients.output().reply(client, tree.last_applied(), error, &Response::Empty, closes_session);
     }
 
     /// Makes a local session global. The transaction is ordered right before the client's request, and has no reply.
@@ -454,8 +405,8 @@ impl Replica {
         session: SessionId,
         timeout_ms: i32,
     ) {
-        self.local_sessions.close(session);
-        self.attachments.open(session, SessionClient { conn, timeout_ms });
+        self.clients.local_sessions.close(session);
+        self.clients.attachments.open(session, SessionClient { conn, timeout_ms });
 
         if let Role::Following(following) = &self.role {
             self.actions.send(following.link(), create_session_packet(session, timeout_ms));
@@ -464,30 +415,10 @@ impl Replica {
             self.create_session(tree, log, now, source, timeout_ms, Owner::Client(conn));
         }
     }
-
-    /// Returns true if a leader may carry out a learner's request for a session that it does not know.
-    pub(super) fn is_learners_local_request(&self, session: SessionId, op: OpCode, body: &[u8]) -> bool {
-        let Role::Leading(leading) = &self.role else { return false };
-        self.options.local_sessions != LocalSessions::Off
-            && leading.sessions.timeout(session).is_none()
-            && !leading.closed_sessions.contains(session)
-            && !creates_ephemeral(op, body)
-    }
-
-    /// Ends at most `limit` local sessions whose timeout is over, and returns them.
-    fn expire_local(&mut self, now: Duration, limit: usize) -> Vec<SessionId> {
-        let expired = self.local_sessions.expired(now, limit);
-        for session in &expired {
-            if let Some(Owner::Client(conn)) = self.local_sessions.close(*session) {
-                self.outbox.close(conn);
-            }
-        }
-        expired
-    }
 }
 
 /// Returns true if a request creates an ephemeral node.
-fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
+pub(super) fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
     let is_ephemeral = |create: CreateRequest<'_>| {
         CreateMode::from_flags(create.flags).is_some_and(|mode| mode.lifetime == Lifetime::Ephemeral)
     };

@@ -13,8 +13,9 @@ use crate::stages::distribution::Tally;
 use crate::traffic::namespaces::{Names, Namespaces};
 use corral_engine::Tree;
 use corral_engine::histogram::Histogram;
+use corral_engine::tree::quota;
 use corral_proto::peer::PeerState;
-use corral_proto::{SessionId, Zxid};
+use corral_proto::{Txn, Zxid};
 use corral_zab::{LinkId, Phase, ZabPeer};
 use std::time::Duration;
 
@@ -60,12 +61,14 @@ pub struct ElectionCounters {
 
 /// Turns the events of a replica into its metrics.
 #[derive(Default)]
-pub(super) struct StatsRecorder {
-    counters: ReplicaCounters,
-    elections: ElectionCounters,
+pub struct StatsRecorder {
+    /// The counters since the start.
+    pub counters: ReplicaCounters,
+    /// The elections since the start.
+    pub elections: ElectionCounters,
     ages: TxnAges,
-    /// The number of proposals made since the start.
-    proposed: u64,
+    /// The number of proposals that this member has made as a leader.
+    pub proposed: u64,
     /// Since when this member has not served. `None` if it serves.
     unavailable_since: Option<Duration>,
 }
@@ -73,6 +76,10 @@ pub(super) struct StatsRecorder {
 impl StatsRecorder {
     pub(super) fn refusals(&mut self) -> &mut Refusals {
         &mut self.counters.refusals
+    }
+
+    pub(super) fn namespaces(&self) -> &Names {
+        self.counters.namespace_writes.names()
     }
 
     /// Records that an election begins.
@@ -132,9 +139,28 @@ impl StatsRecorder {
         }
     }
 
+    /// Counts an applied transaction, or a part of a multi, and warns if it sets a quota that has no effect.
     #[inline]
-    pub(super) fn count_write(&mut self, path: &str, data_bytes: usize) {
-        self.counters.namespace_writes.record(path.as_bytes(), (path.len() + data_bytes) as u64);
+    pub(super) fn on_node_written(&mut self, txn: &Txn<'_>, enforces_quotas: bool) {
+        let (path, data) = match *txn {
+            Txn::Create(node) | Txn::Create2(node) | Txn::CreateContainer(node) | Txn::CreateTtl(node, _) => {
+                (node.path, node.data.unwrap_or_default())
+            }
+            Txn::SetData { path, data, .. } => (path, data.unwrap_or_default()),
+            Txn::Delete { path } | Txn::DeleteContainer { path } => (path, &[][..]),
+            _ => return,
+        };
+        self.counters.namespace_writes.record(path.as_bytes(), (path.len() + data.len()) as u64);
+        if matches!(txn, Txn::Delete { .. } | Txn::DeleteContainer { .. }) {
+            self.namespaces().on_deleted(path);
+        }
+
+        if !enforces_quotas && let Some(subtree) = quota::hard_limited_by(path, data) {
+            tracing::warn!(
+                "the hard quota of {subtree:?} is not enforced while this server leads; set enforceQuota=true on all \
+                 servers"
+            );
+        }
     }
 
     /// Records the ages of the transactions that were logged, became durable or were committed since the last call.
@@ -181,9 +207,9 @@ impl StatsRecorder {
 }
 
 impl Replica {
-    /// The counters since the start.
-    pub fn counters(&self) -> &ReplicaCounters {
-        &self.stats.counters
+    /// The metrics since the start.
+    pub fn stats(&self) -> &StatsRecorder {
+        &self.stats
     }
 
     /// Counts writes under the same names as the workers count reads. Call it before the first request.
@@ -194,20 +220,16 @@ impl Replica {
         self.stats.counters.namespace_writes = Namespaces::sharing(names);
     }
 
-    pub(super) fn namespaces(&self) -> &Names {
-        self.stats.counters.namespace_writes.names()
-    }
-
     /// Releases the series of the namespaces that `tree` lacks. The tree may be incomplete unless this member serves.
     pub fn release_deleted_namespaces(&self, tree: &Tree) {
-        if self.serving {
-            self.namespaces().retain_existing(tree);
+        if self.is_serving() {
+            self.stats.namespaces().retain_existing(tree);
         }
     }
 
     /// Records how far the transactions are. Called in every turn, after the disk has reported.
     pub fn record_steps(&mut self, now: Now) {
-        if !self.serving {
+        if !self.is_serving() {
             return self.stats.ages.forget();
         }
         if self.has_committed() {
@@ -225,61 +247,21 @@ impl Replica {
         }
     }
 
-    /// The number of sessions that only this member knows.
-    pub fn local_sessions(&self) -> usize {
-        self.local_sessions.len()
-    }
-
     /// The number of sessions that this member tracks: on a leader all, on a learner those of its own
     /// clients.
     pub fn sessions(&self) -> usize {
         match &self.role {
             Role::Leading(leading) => leading.sessions.len(),
-            Role::Following(_) => self.attachments.len(),
+            Role::Following(_) => self.clients.attachments.len(),
             _ => 0,
         }
     }
 
-    /// The sessions by the time at which they expire. Empty unless this member leads.
-    pub fn expiries(&self) -> Vec<(Duration, Vec<SessionId>)> {
-        match &self.role {
-            Role::Leading(leading) => leading.sessions.buckets().collect(),
-            _ => Vec::new(),
-        }
-    }
-
-    /// The writes that this leader has refused because of a quota.
-    pub fn quota_refusals(&self) -> Namespaces {
-        match &self.role {
-            Role::Leading(leading) => leading.sequencer.quota_refusals().clone(),
-            _ => Namespaces::default(),
-        }
-    }
-
-    /// The size in bytes of the newest, the smallest and the largest proposal. `None` if this member does not
-    /// lead or has not proposed anything.
-    pub fn proposal_bytes(&self) -> Option<[usize; 3]> {
-        match &self.role {
-            Role::Leading(leading) => leading.proposal_bytes,
-            _ => None,
-        }
-    }
-
-    /// Resets these sizes.
+    /// Resets [`LeaderState::proposal_bytes`](super::LeaderState::proposal_bytes).
     pub fn reset_proposal_bytes(&mut self) {
         if let Role::Leading(leading) = &mut self.role {
             leading.proposal_bytes = None;
         }
-    }
-
-    /// The number of proposals that this member has made as a leader.
-    pub fn proposed(&self) -> u64 {
-        self.stats.proposed
-    }
-
-    /// From a leader: the number of `sync` requests of its own clients that wait.
-    pub fn pending_syncs(&self) -> usize {
-        if let Role::Leading(leading) = &self.role { leading.syncs.len() } else { 0 }
     }
 
     /// The state of the limit on new and resumed sessions.
@@ -295,7 +277,7 @@ impl Replica {
     /// The role of this member. For a leader also the number of synchronized learners that vote, and of those
     /// that do not. `None` while no clients are served, or only read-only ones.
     pub fn state(&self) -> Option<(PeerState, (usize, usize))> {
-        if !self.serving {
+        if !self.is_serving() {
             return None;
         }
 
@@ -312,13 +294,8 @@ impl Replica {
         match self.zab.phase() {
             Phase::Election => "election",
             Phase::Discovery => "discovery",
-            Phase::Broadcast if self.serving => "broadcast",
+            Phase::Broadcast if self.is_serving() => "broadcast",
             Phase::Synchronization | Phase::Broadcast => "synchronization",
         }
-    }
-
-    /// The elections since the start.
-    pub fn elections(&self) -> &ElectionCounters {
-        &self.stats.elections
     }
 }

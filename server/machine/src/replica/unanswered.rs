@@ -2,9 +2,10 @@
 //!
 //! **Invariant**: the charge of the forwarded writes is the sum of their own charges.
 //!
-//! **Not here**: forwarding them ([`super::following`]), and sending them again ([`super::hold`]).
+//! **Not here**: forwarding them ([`super::following`]), and sending them again ([`super::failover`]).
 
 use super::PendingClient;
+use crate::mutation::{self, Mutation};
 use crate::requests::ReadsWithWrite;
 use crate::requests::session::{ConnId, Renewal};
 use corral_proto::{SessionId, TxnHeader, Xid};
@@ -72,16 +73,27 @@ impl ForwardedWrites {
         let requests = self.by_session.remove(&session).unwrap_or_default();
         self.charge -= requests.iter().map(|request| request.charge).sum::<usize>();
     }
-
-    pub(super) fn into_requests(self) -> impl Iterator<Item = Forwarded> {
-        self.by_session.into_values().flatten()
-    }
 }
 
 /// A `sync` without a reply.
 pub(super) struct UnansweredSync {
     pub(super) client: PendingClient,
     pub(super) path: Option<Box<str>>,
+}
+
+/// A request that is sent again.
+pub(super) enum Resend {
+    Write(Forwarded),
+    Sync(UnansweredSync),
+}
+
+impl Resend {
+    pub(super) fn client(&self) -> PendingClient {
+        match self {
+            Resend::Write(write) => write.client,
+            Resend::Sync(sync) => sync.client,
+        }
+    }
 }
 
 /// The requests that a role leaves unanswered, except for the writes that have their proposal.
@@ -96,5 +108,16 @@ pub(super) struct Unanswered {
 impl Unanswered {
     pub(super) fn push_sync(&mut self, client: PendingClient, path: Option<Box<str>>) {
         self.syncs.entry(client.conn).or_default().push_back(UnansweredSync { client, path });
+    }
+
+    /// The writes and `sync` requests in the order in which they were taken, and the handshakes.
+    pub(super) fn into_requests(self) -> (Vec<Resend>, Vec<Renewal>) {
+        let writes = self.writes.by_session.into_values().flatten().map(Resend::Write);
+        let mut requests: Vec<Resend> = writes.chain(self.syncs.into_values().flatten().map(Resend::Sync)).collect();
+        requests.sort_unstable_by_key(|request| request.client().order);
+        if mutation::is_on(Mutation::HeldWritesAreReordered) {
+            requests.reverse();
+        }
+        (requests, self.renewals)
     }
 }

@@ -210,7 +210,7 @@ impl Replica {
             "the tree differs from the leader's: {difference}. This server will not lead, and asks its next leader \
              for a snapshot. If all members report this, start the one whose data you trust with digest.enabled=false"
         );
-        self.withhold_tree();
+        self.clients.withhold_tree(&mut self.proposals);
         self.step(now, |zab, out| zab.diverged(now, out));
     }
 }

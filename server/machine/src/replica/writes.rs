@@ -11,10 +11,12 @@
 use super::following::{FAILING_DELETE, request_packet};
 use super::leading::LeaderState;
 use super::reconfig::check_reconfig;
+use super::sessions::creates_ephemeral;
 use super::unanswered::Forwarded;
 use super::{Now, PendingClient, Replica, Reply, Role, TxnOrigin, TxnSource, WaitingSync, charge};
 use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
+use crate::options::LocalSessions;
 use crate::requests::identity::Identities;
 use crate::requests::prepared::PreparedWrite;
 use crate::requests::refusal::Refusal;
@@ -57,12 +59,14 @@ impl Replica {
     /// Handles a write or a `sync` ([`OpCode::Sync`]) of a client. Drops the request if its session is gone,
     /// closing, or owned by another connection. The connection is then being closed anyway.
     pub fn request(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: &WriteRequest<'_>) {
-        if !self.serving {
+        if !self.is_serving() {
+            assert!(!self.clients.is_holding(), "writes wait for admission during a hold");
             return self.answer_read_only(tree, request);
         }
         let WriteRequest { conn, session, op, .. } = *request;
         if self.is_handing_over() {
-            return self.drop_write(conn, session);
+            let client = self.pending_client(request, Reply::Result);
+            return self.drop_write(TxnOrigin::Client(client));
         }
 
         let Some(scope) = self.scope_of(tree, log, now, request) else { return };
@@ -72,7 +76,10 @@ impl Replica {
 
         // A client relies on a `sync` to learn the fate of its old writes. The member that may still have them must
         // find in the history that the session has moved.
-        if op == OpCode::Sync && self.hold_options.is_some() && self.attachments.take_unlogged_move(session) {
+        if op == OpCode::Sync
+            && self.options.peer.has_failover()
+            && self.clients.attachments.take_unlogged_move(session)
+        {
             let body = FAILING_DELETE.to_vec();
             let write = WriteRequest { op: OpCode::Delete, body: &body, prepared: None, reads: &[], ..*request };
             self.submit(tree, log, now, &write, Reply::Nothing);
@@ -86,7 +93,9 @@ impl Replica {
         if matches!(&self.role, Role::Leading(leading) if leading.sessions.is_owned_by(conn, session)) {
             return true;
         }
-        let Some(client) = self.attachments.client(session).filter(|client| client.conn == conn) else { return false };
+        let Some(client) = self.clients.attachments.client(session).filter(|client| client.conn == conn) else {
+            return false;
+        };
 
         let has_moved = match &mut self.role {
             Role::Leading(leading) => match leading.sessions.claim(Owner::Client(conn), session) {
@@ -101,7 +110,7 @@ impl Replica {
             Role::Idle => false,
         };
         if has_moved {
-            self.release(conn, session, ReleaseReason::SessionMoved);
+            self.clients.release(conn, session, ReleaseReason::SessionMoved);
         }
         !has_moved
     }
@@ -112,26 +121,22 @@ impl Replica {
         match self.role {
             Role::Leading(_) => self.request_as_leader(tree, log, now, request, client),
             Role::Following(_) => self.request_as_learner(request, client),
-            Role::Idle => self.drop_write(client.conn, client.session),
+            Role::Idle => self.drop_write(TxnOrigin::Client(client)),
         }
     }
 
     /// Drops a write because the leadership has ended or is about to. Its connection must not continue without it.
-    fn drop_write(&mut self, conn: ConnId, session: SessionId) {
-        if self.hold_options.is_some() {
-            self.release(conn, session, ReleaseReason::WriteLost);
-        }
-    }
-
-    pub(super) fn drop_source(&mut self, source: &TxnSource) {
-        if let TxnOrigin::Client(client) = source.from {
-            self.drop_write(client.conn, client.session);
+    pub(super) fn drop_write(&mut self, from: TxnOrigin) {
+        if let TxnOrigin::Client(client) = from
+            && self.options.peer.has_failover()
+        {
+            self.clients.release(client.conn, client.session, ReleaseReason::WriteLost);
         }
     }
 
     /// Refuses a write or a `sync` of a read-only client, or closes its session.
     fn answer_read_only(&mut self, tree: &Tree, request: &WriteRequest<'_>) {
-        if self.is_read_only() && self.local_sessions.is_owned_by(request.conn, request.session) {
+        if self.clients.is_read_only() && self.clients.local_sessions.is_owned_by(request.conn, request.session) {
             let error = if request.op == OpCode::CloseSession { 0 } else { ErrorCode::NotReadOnly.code() };
             self.answer_locally(tree, request, error);
         }
@@ -155,11 +160,7 @@ impl Replica {
 
         let reads = ReadsWithWrite::of(request, &mut self.reads_buffer);
         let source = TxnSource { session, cxid: xid, from: TxnOrigin::Client(client), reads };
-        if client.reply == Reply::Refusal {
-            self.append_error(log, now, source, ErrorCode::SessionExpired);
-        } else {
-            self.sequence(tree, log, now, Unsequenced { source, identities, op, body, prepared });
-        }
+        self.sequence(tree, log, now, Unsequenced { source, identities, op, body, prepared });
     }
 
     /// Sequences a write that this member had forwarded to its predecessor.
@@ -172,9 +173,7 @@ impl Replica {
         if op == OpCode::CreateSession {
             let timeout_ms = Decoder::new(body).int().expect("it was encoded here");
             self.create_session(tree, log, now, source, timeout_ms, Owner::Client(conn));
-        } else if client.reply == Reply::Refusal {
-            self.append_error(log, now, source, ErrorCode::SessionExpired);
-        } else if self.local_sessions.timeout(session).is_some() || self.claim(tree, conn, session) {
+        } else if self.clients.local_sessions.timeout(session).is_some() || self.claim(tree, conn, session) {
             let identities = Identities::from_encoded(packet.auth.clone());
             self.sequence(tree, log, now, Unsequenced { source, identities: &identities, op, body, prepared: None });
         }
@@ -214,7 +213,7 @@ impl Replica {
             // It is answered when that transaction is applied.
             leading.syncs.push_back(WaitingSync { zxid, client, path: path.map(Box::from) });
         } else {
-            self.outbox.reply(client, tree.last_applied(), 0, &Response::Sync(path), false);
+            self.clients.output().reply(client, tree.last_applied(), 0, &Response::Sync(path), false);
         }
     }
 
@@ -228,12 +227,15 @@ impl Replica {
 
         let applied = tree.last_applied();
         while let Some(sync) = waiting.pop_front_if(|sync| sync.zxid <= applied) {
-            self.outbox.reply(sync.client, applied, 0, &Response::Sync(sync.path.as_deref()), false);
+            self.clients.output().reply(sync.client, applied, 0, &Response::Sync(sync.path.as_deref()), false);
         }
     }
 
     /// Turns a write into the next transaction, and appends that to the open batch of the log.
     pub(super) fn sequence(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, request: Unsequenced<'_>) {
+        if matches!(request.source.from, TxnOrigin::Client(client) if client.reply == Reply::Refusal) {
+            return self.append_error(log, now, request.source, ErrorCode::SessionExpired);
+        }
         if request.op == OpCode::Reconfig {
             return self.reconfigure(tree, log, now, request);
         }
@@ -297,7 +299,7 @@ impl Replica {
         decide: impl FnOnce(&mut LeaderState, Zxid, &mut dyn FnMut(Txn<'_>, Option<TreeDigest>)),
     ) {
         let Some(zxid) = self.step(now.uptime, |zab, out| zab.assign_zxid(now.uptime, out)) else {
-            return self.drop_source(&source);
+            return self.drop_write(source.from);
         };
         let Role::Leading(leading) = &mut self.role else { unreachable!("only a leader assigns zxids") };
 
@@ -322,8 +324,9 @@ impl Replica {
         let Role::Following(following) = &mut self.role else { return };
         let Some((_, learner)) = self.zab.learner() else { return };
         if message.kind != PacketKind::Sync {
-            if let Some((session, client)) = following.on_revalidated(message, &mut self.actions, &mut self.outbox) {
-                self.attach_resumed(session, client);
+            if let Some((session, client)) = following.on_revalidated(message, &mut self.actions, self.clients.output())
+            {
+                self.clients.attach_resumed(session, client, self.zab.epochs().last);
             }
             return;
         }
@@ -335,18 +338,18 @@ impl Replica {
 
     /// Returns true if clients may have sessions here. A leader may serve only its learners (`leaderServes`).
     pub fn takes_clients(&self) -> bool {
-        if self.is_read_only() {
+        if self.clients.is_read_only() {
             return true;
         }
 
         let is_leader = matches!(self.role, Role::Leading(_));
         let serves_clients = !is_leader || self.options.leader_serves || self.options.peer.is_standalone;
-        self.serving && !self.zab.is_stale() && serves_clients && !self.is_handing_over()
+        self.is_serving() && !self.zab.is_stale() && serves_clients && !self.is_handing_over()
     }
 
     /// Returns true if this member may append transactions of its own.
     pub(super) fn can_propose(&self) -> bool {
-        self.serving && self.zab.accepts_proposals() && !self.zab.is_stale()
+        self.is_serving() && self.zab.accepts_proposals() && !self.zab.is_stale()
     }
 
     /// Deletes an empty container or an expired TTL node, one at a time. Does nothing unless this member
@@ -427,7 +430,12 @@ impl Replica {
                     if op != OpCode::CloseSession && leading.closed_sessions.contains(session) {
                         self.stats.refusals().record(Refusal::ExpiredSession, session, &identities);
                     }
-                    if !self.is_learners_local_request(session, op, body) {
+
+                    // A session that this leader neither knows nor has closed may be a local one of the learner.
+                    let is_local = self.options.local_sessions != LocalSessions::Off
+                        && leading.sessions.timeout(session).is_none()
+                        && !leading.closed_sessions.contains(session);
+                    if !is_local || creates_ephemeral(op, body) {
                         return self.append_error(log, now, source, error);
                     }
                 }

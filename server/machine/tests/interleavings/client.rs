@@ -161,6 +161,7 @@ impl Client {
     }
 
     fn sees(&mut self, path: &'static str, version: i32) {
+        assert!(version <= 1, "{path} was set twice");
         let newest = self.versions.entry(path).or_default();
         assert!(version >= *newest, "R1: version {version} of {path} after {newest}");
         *newest = version;

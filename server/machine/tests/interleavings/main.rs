@@ -30,7 +30,7 @@ use corral_machine::{budget, clients, coverage, mutation, replica, requests, sta
 use libtest_mimic::{Arguments, Failed, Trial};
 use loom::sync::atomic::AtomicBool;
 use loom::thread;
-use server::{serve, serve_contended, serve_with_backpressure};
+use server::{serve, serve_contended, serve_through_a_hold, serve_with_backpressure};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ const fn finds(finds: &'static str, name: &'static str, scenario: fn(), bug: fn(
     Case { name, scenario, bug, finds: Some(finds) }
 }
 
-static CASES: [Case; 23] = [
+static CASES: [Case; 26] = [
     passes("a_thread_with_a_message_does_not_sleep", messages::<false>),
     passes("a_polling_thread_with_a_message_does_not_sleep", messages::<true>),
     passes("events_come_first_and_multis_are_whole", one_multi),
@@ -70,6 +70,9 @@ static CASES: [Case; 23] = [
     passes("events_come_first_when_readers_yield", yielding_reads),
     passes("the_watch_filter_loses_no_event", filtered_watch),
     passes("a_multi_read_in_slices_is_atomic", || sliced_multi_read(1)),
+    passes("a_hold_loses_no_request_and_no_event", hold),
+    finds("R3: ", "changes_that_a_hold_drops", hold, || turn_on(HeldWatchesMissChanges)),
+    finds("R3: ", "reads_before_the_news_of_a_hold", hold, || turn_on(CoresReadBeforeTheyAreTold)),
     finds("R4: ", "slices_that_ignore_changes", || sliced_multi_read(2), || turn_on(SlicedReadsIgnoreChanges)),
     finds("deadlock", "wake_ups_without_fences", messages::<false>, || FENCES_ARE_MISSING.set(true)),
     finds("R1: ", "reads_that_overtake_writes", many_requests, || turn_on(ReadsOvertakeWrites)),
@@ -213,6 +216,11 @@ fn ping() {
 /// A watch arrives in a delivery, while its node changes.
 fn piggybacked_watch() {
     explore(Some(1), || serve(&[&[&[Sync, Set("/left")]], &[&[Set("/right"), Watch("/left"), Set("/right")]]]));
+}
+
+/// A write is applied tentatively during a hold, while the client of another core watches its node, writes and reads.
+fn hold() {
+    explore(Some(1), || serve_through_a_hold(&[&[&[Set("/left")]], &[&[Watch("/left"), Set("/right"), Get("/left")]]]));
 }
 
 /// Two readers meet a writer that takes the lock twice.

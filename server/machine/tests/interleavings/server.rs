@@ -1,7 +1,7 @@
-//! A standalone server, with one thread of the model checker for each core. Its log is on the real disk.
+//! A standalone server or a sole voter, with one thread of the model checker for each core. Its log is in real files.
 //!
-//! Time stands still, so no timer wakes a core: if a wake-up is lost, the threads never end, and the checker reports a
-//! deadlock.
+//! Time stands still, except to end an election, so no timer wakes a core: if a wake-up is lost, the threads never end,
+//! and the checker reports a deadlock.
 
 use crate::client::{Client, NODES, Operation};
 use crate::event_loop::{
@@ -24,6 +24,7 @@ use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{Log, LogOptions, Recovered, recover};
 use corral_machine::budget::{Bounds, LargeRequests};
 use corral_machine::clients::worker::{SliceLimits, Worker, WorkerOptions};
+use corral_machine::options::HoldOptions;
 use corral_machine::replica::{LocalSessions, Now, Replica, ReplicaOptions};
 use corral_machine::requests::acl::AccessOptions;
 use corral_machine::requests::reaper::ReaperOptions;
@@ -32,6 +33,7 @@ use corral_net::split_frames;
 use corral_proto::peer::Notification;
 use corral_proto::{ServerId, SessionId, Zxid};
 use corral_zab::committed_log::CommittedLog;
+use corral_zab::election::{BootstrapPolicy, ElectionTimeouts};
 use corral_zab::message::MemberEpochs;
 use corral_zab::{Ensemble, LinkId, Membership, PeerOptions, PeerPort};
 use crossbeam::channel::Sender;
@@ -82,29 +84,48 @@ struct Core {
     index: usize,
     shared: Arc<Shared>,
     machine: CoreMachine<Pwrite, Empty>,
-    clients: Clients,
+    around: Surroundings,
 }
 
-/// What a machine has around it: clients, in the order of their connections.
-struct Clients(Vec<Client>);
+/// What a machine has around it: clients, in the order of their connections, and a clock.
+struct Surroundings {
+    clients: Vec<Client>,
+    now: Now,
+}
+
+/// How a scenario differs from the usual one.
+#[derive(Clone, Copy)]
+struct Setup {
+    is_contended: bool,
+    bounds: Bounds,
+    has_election: bool,
+}
+
+const USUAL: Setup = Setup { is_contended: false, bounds: Bounds::PRODUCTION, has_election: false };
 
 /// Runs a server until all clients have what they wait for.
 pub(crate) fn serve(plan: Plan) {
-    run(plan, false, Bounds::PRODUCTION);
+    run(plan, USUAL);
 }
 
 /// The same with readers that release the tree's lock after every node.
 pub(crate) fn serve_contended(plan: Plan) {
-    run(plan, true, Bounds::PRODUCTION);
+    run(plan, Setup { is_contended: true, ..USUAL });
 }
 
 /// The same with mailboxes for one request.
 pub(crate) fn serve_with_backpressure(plan: Plan) {
-    run(plan, false, Bounds { request_batch: 1, ..Bounds::PRODUCTION });
+    run(plan, Setup { bounds: Bounds { request_batch: 1, ..Bounds::PRODUCTION }, ..USUAL });
 }
 
-fn run(plan: Plan, is_contended: bool, bounds: Bounds) {
-    let dir = corral_testkit::temp_dir();
+/// The same with a sole voter that loses its leadership right after it has sequenced the first request of `core-0`. It
+/// holds its clients until it is elected again.
+pub(crate) fn serve_through_a_hold(plan: Plan) {
+    run(plan, Setup { has_election: true, ..USUAL });
+}
+
+fn run(plan: Plan, Setup { is_contended, bounds, has_election }: Setup) {
+    let dir = tempfile::tempdir_in(".").expect("each case has its own directory");
     let sleeper = |_| {
         let poll = Poll::default();
         let wake_up = WakeUp::new(&poll, Token).expect("it cannot fail");
@@ -115,7 +136,7 @@ fn run(plan: Plan, is_contended: bool, bounds: Bounds) {
     let shared = Arc::new(shared);
     let exchange = Arc::new(CoreExchange::new(Box::new(shared.clone()), Tree::new(1), plan.len()));
 
-    let mut member = Some(member(&exchange, dir.path()));
+    let mut member = Some(member(&exchange, dir.path(), !has_election));
     let core = |index: usize| {
         let mut machine =
             CoreMachine::new(exchange.clone(), WorkerOptions { bounds, ..worker_options(index) }, member.take(), TICK);
@@ -126,14 +147,17 @@ fn run(plan: Plan, is_contended: bool, bounds: Bounds) {
             machine.clients.worker.open(IpAddr::V4(Ipv4Addr::LOCALHOST));
             Client::new()
         });
-        let clients = Clients(clients.collect());
-        Core { index, shared: shared.clone(), machine, clients }
+        let around = Surroundings { clients: clients.collect(), now: NOW };
+        Core { index, shared: shared.clone(), machine, around }
     };
     let mut cores: Vec<Core> = (0..plan.len()).map(core).collect();
 
-    cores[0].clients.0[0].to_send.extend(NODES.map(Operation::Create));
+    while cores[0].awaits_election() {
+        cores[0].step();
+    }
+    cores[0].around.clients[0].to_send.extend(NODES.map(Operation::Create));
     // The other threads do not run yet, so the checker has nothing to decide here.
-    while !cores.iter().all(|core| core.clients.are_done()) {
+    while !cores.iter().all(|core| core.around.are_done()) {
         for index in 0..cores.len() {
             cores[index].turn();
             cores[0].turn();
@@ -141,13 +165,20 @@ fn run(plan: Plan, is_contended: bool, bounds: Bounds) {
     }
 
     for (core, plan) in cores.iter_mut().zip(plan) {
-        for (client, operations) in core.clients.0.iter_mut().zip(*plan) {
+        for (client, operations) in core.around.clients.iter_mut().zip(*plan) {
             client.to_send.extend(*operations);
         }
     }
 
     for mut core in cores.drain(1..) {
         thread::Builder::new().stack_size(STACK).spawn(move || core.run()).expect("it cannot fail");
+    }
+    if has_election {
+        cores[0].read();
+        let now = cores[0].around.now.uptime;
+        let replica = &mut cores[0].machine.driver.as_mut().expect("it is core-0").replica;
+        replica.on_zab_event(now, |zab, out| zab.start_election(now, "the test wants one", out));
+        assert!(replica.defers_writes(), "it holds its clients");
     }
     cores[0].run();
 }
@@ -160,7 +191,7 @@ impl Core {
         let mut is_busy = true;
         loop {
             self.turn();
-            if is_busy && self.clients.are_done() {
+            if is_busy && self.around.are_done() {
                 is_busy = false;
                 if shared.busy.fetch_sub(1, Ordering::SeqCst) == 1 {
                     for (_, wake_up) in &shared.sleepers {
@@ -172,36 +203,55 @@ impl Core {
             if shared.busy.load(Ordering::SeqCst) == 0 {
                 return;
             }
-            let is_due = self.machine.deadline() <= NOW.uptime;
-            if !is_due && !self.machine.has_work(&self.clients) && !self.has_unread() {
+            let is_due = self.machine.deadline() <= self.around.now.uptime || self.awaits_election();
+            if !is_due && !self.machine.has_work(&self.around) && !self.has_unread() {
                 poll.sleep();
             }
             wake_up.awake();
         }
     }
 
-    /// Reads one request from each connection, and runs a turn.
     fn turn(&mut self) {
-        for (slot, client) in (0..).zip(&mut self.clients.0) {
+        self.read();
+        self.step();
+    }
+
+    /// Reads one request from each connection.
+    fn read(&mut self) {
+        for (slot, client) in (0..).zip(&mut self.around.clients) {
             if self.machine.clients.worker.wants_more(slot)
                 && let Some(frame) = client.next_frame()
             {
-                let _ = self.machine.run(NOW, |run| run.frame(slot, &frame, |_, _| ()));
+                let _ = self.machine.run(self.around.now, |run| run.frame(slot, &frame, |_, _| ()));
             }
         }
-        self.machine.run_turn(NOW, &mut self.clients).expect("the disk works");
+    }
+
+    /// Runs the rest of a turn.
+    fn step(&mut self) {
+        if self.awaits_election() {
+            self.around.now.uptime += ElectionTimeouts::default().finish;
+        }
+        self.machine.run_turn(self.around.now, &mut self.around).expect("the disk works");
+    }
+
+    /// True if only time is missing for this member to serve. An election that ended before all cores knew of the hold
+    /// would close the connections.
+    fn awaits_election(&self) -> bool {
+        let Some(driver) = &self.machine.driver else { return false };
+        !driver.replica.is_serving() && driver.replica.clients().outbox().is_empty()
     }
 
     /// True if a request waits that the worker wants.
     fn has_unread(&self) -> bool {
         let worker = &self.machine.clients.worker;
-        (0..).zip(&self.clients.0).any(|(slot, client)| !client.to_send.is_empty() && worker.wants_more(slot))
+        (0..).zip(&self.around.clients).any(|(slot, client)| !client.to_send.is_empty() && worker.wants_more(slot))
     }
 }
 
-impl Clients {
+impl Surroundings {
     fn are_done(&self) -> bool {
-        self.0.iter().all(Client::is_done)
+        self.clients.iter().all(Client::is_done)
     }
 }
 
@@ -220,14 +270,15 @@ fn worker_options(core: usize) -> WorkerOptions {
     }
 }
 
-fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> ReplicaDriver<Pwrite, Empty> {
+fn member(exchange: &Arc<CoreExchange>, dir: &Path, is_standalone: bool) -> ReplicaDriver<Pwrite, Empty> {
     let me = ServerId(1);
     let replica = ReplicaOptions {
         read_only_after: None,
-        peer: PeerOptions { is_standalone: true, ..PeerOptions::new(me, TICK) },
+        peer: PeerOptions { is_standalone, newcomer: BootstrapPolicy::IsNew, ..PeerOptions::new(me, TICK) },
         membership: Membership::of(&Ensemble::of_equals([me])),
         leader_serves: true,
         early_commit: true,
+        hold: HoldOptions::new(Duration::from_secs(1)),
         local_sessions: LocalSessions::Off,
         first_session: SessionId(0x100),
         seed: 1,
@@ -239,7 +290,8 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> ReplicaDriver<Pwrite, Emp
     };
 
     let [data_dir, log_home] = [dir; 2].map(Path::to_owned);
-    let layout = DataLayout { data_dir, log_home, member: None, has_others: false, accept_loss: None };
+    let layout =
+        DataLayout { data_dir, log_home, member: (!is_standalone).then_some(me), has_others: false, accept_loss: None };
     let log = LogOptions {
         files: real(),
         dir: layout.log_dir(),
@@ -274,14 +326,15 @@ fn member(exchange: &Arc<CoreExchange>, dir: &Path) -> ReplicaDriver<Pwrite, Emp
 
     let member_epochs = MemberEpochs { accepted: 0, current: 0, last: Zxid::ZERO };
     let replica = Replica::new(replica, member_epochs, CommittedLog::new(), &mut exchange.tree.write(), NOW.uptime);
-    ReplicaDriver::new(exchange.clone(), options, replica, log, history, None).expect("the directory is readable")
+    let epochs = (!is_standalone).then(|| history.epochs(Zxid::ZERO).expect("the directory is new"));
+    ReplicaDriver::new(exchange.clone(), options, replica, log, history, epochs).expect("the directory is readable")
 }
 
-const ALONE: &str = "a standalone server has no other members";
+const ALONE: &str = "there are no other members";
 
-impl CoreEnvironment<Pwrite, Empty> for Clients {
+impl CoreEnvironment<Pwrite, Empty> for Surroundings {
     fn now(&self) -> Now {
-        NOW
+        self.now
     }
 
     fn flush(&mut self, worker: &mut Worker, _: Now) {
@@ -291,7 +344,7 @@ impl CoreEnvironment<Pwrite, Empty> for Clients {
             let (out, is_closing) = worker.output(slot).expect("connections stay open");
             assert!(!is_closing, "a connection is closed");
             for frame in split_frames(out.rest()) {
-                self.0[slot as usize].on_frame(frame);
+                self.clients[slot as usize].on_frame(frame);
             }
             out.advance(out.rest().len());
             worker.sent(slot);
@@ -299,7 +352,7 @@ impl CoreEnvironment<Pwrite, Empty> for Clients {
     }
 
     fn next_peer_event(&mut self) -> Option<PeerEvent<Empty>> {
-        unreachable!("{ALONE}")
+        None
     }
 
     fn has_peer_events(&self) -> bool {
@@ -319,7 +372,7 @@ impl CoreEnvironment<Pwrite, Empty> for Clients {
     }
 
     fn listen(&mut self, _: Option<PeerPort>) -> Result<(), String> {
-        unreachable!("{ALONE}")
+        Ok(())
     }
 
     fn accept(&mut self) -> Option<(Empty, SocketAddr)> {
@@ -339,7 +392,7 @@ impl CoreEnvironment<Pwrite, Empty> for Clients {
     }
 }
 
-impl Jobs for Clients {
+impl Jobs for Surroundings {
     fn begin(&mut self, job: Job) -> bool {
         assert!(matches!(job, Job::RecordHighWaterMark(_)), "no other job is due");
         true

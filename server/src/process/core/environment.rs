@@ -40,6 +40,7 @@ use corral_machine::event_loop::{
     CoreEnvironment, DriverOptions, Job, JobEvent, Jobs, PeerEvent, ReplicaDriver, RestoreObserver, ScrubOptions,
     StreamChunk, StreamRequest,
 };
+use corral_machine::options::HoldOptions;
 use corral_machine::replica::{Now, Replica, ReplicaOptions, with_logged_change};
 use corral_machine::requests::session;
 use corral_machine::stages::background_work::BackgroundWork;
@@ -270,6 +271,7 @@ pub fn replica_options(config: &Config, is_lost: bool, now: Now, seed: u64, core
         leader_serves: config.leader_serves,
         early_commit: config.early_commit(),
         read_only_after: config.read_only_after_ms.map(|ms| Duration::from_millis(ms.into())),
+        hold: HoldOptions::new(config.hold_timeout()),
         local_sessions: config.local_sessions,
         first_session: first_session(config, now.wall_ms),
         seed,

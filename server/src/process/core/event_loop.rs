@@ -24,7 +24,6 @@ use corral_engine::yielding::Yielder;
 use corral_machine::budget::Bounds;
 use corral_machine::clients::worker::WorkerOptions;
 use corral_machine::event_loop::{CoreMachine, ReplicaDriver, half_tick};
-use corral_machine::options::HoldOptions;
 use corral_machine::replica::Now;
 use corral_machine::stages::background_work::BackgroundWork;
 use corral_net::listener::Listener;
@@ -101,7 +100,6 @@ impl Core {
             Some(startup) => {
                 let (mut driver, core_zero_io) = CoreZeroIo::new(&shared, registry()?, startup, seed)?;
                 driver.replica.share_namespaces(shared.namespaces.clone());
-                driver.replica.enable_failover(HoldOptions::new(config.hold_timeout()));
                 (Some(driver), Some(core_zero_io))
             }
             None => (None, None),

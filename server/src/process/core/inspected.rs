@@ -55,7 +55,11 @@ impl CalledCore for Inspected<'_> {
     }
 
     fn has_ended(&self, session: SessionId) -> bool {
-        let is_local = self.machine.driver.as_ref().is_some_and(|driver| driver.replica.has_local_session(session));
+        let is_local = self
+            .machine
+            .driver
+            .as_ref()
+            .is_some_and(|driver| driver.replica.clients().local_sessions().timeout(session).is_some());
         self.has_global_session(session) == Some(false) && !is_local
     }
 

@@ -379,10 +379,7 @@ impl SimulatedMember {
         }
         let replica = self.replica_options(members.membership.clone(), rules, is_lost, cores);
         let access = replica.access.clone();
-        let mut replica = Replica::new(replica, member_epochs, newest_txns, &mut tree, Duration::ZERO);
-        if let Some(options) = self.hold_options() {
-            replica.enable_failover(options);
-        }
+        let replica = Replica::new(replica, member_epochs, newest_txns, &mut tree, Duration::ZERO);
 
         let wake_ups = Arc::new(WakeUps::new(is_contended));
         let exchange = CoreExchange::new(Box::new(Shared(wake_ups.clone())), tree, cores);
@@ -546,6 +543,7 @@ impl SimulatedMember {
             // Now and then a member restarts without it, as in a rolling downgrade.
             early_commit: !(self.lives + self.id.0 as u64).is_multiple_of(7),
             read_only_after: self.read_only_after,
+            hold: self.hold_options().unwrap_or(HoldOptions::new(Duration::ZERO)),
             local_sessions: if self.settings.has_local_sessions {
                 LocalSessions::WithUpgrade
             } else {

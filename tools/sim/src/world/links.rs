@@ -156,7 +156,7 @@ impl World {
                 self.votes_turn(life);
             }
             Purpose::Link(link) => self.on_core(life.member, 0, Cause::Event, |world, machine, _| {
-                let serves = machine.driver.as_ref().is_some_and(|member| member.replica.state().is_some());
+                let serves = machine.driver.as_ref().is_some_and(|member| member.replica.is_serving());
                 if is_readable && side == Side::Dialer && !serves {
                     world.crashes.steps.push(Step::Received);
                 }

@@ -680,7 +680,7 @@ impl World {
 
     fn trace_role(&mut self, life: &mut Life) {
         let role = match life.replica().state() {
-            None if life.replica().is_read_only() => "serves read-only clients",
+            None if life.replica().clients().is_read_only() => "serves read-only clients",
             None => "does not serve",
             Some((PeerState::Leading, _)) => "leads",
             Some((PeerState::Observing, _)) => "observes",

@@ -13,7 +13,6 @@ use corral_engine::history::retention::{SnapshotOutcome, conclude};
 use corral_engine::snapshot::format::Footer;
 use corral_engine::snapshot::writer::{Beginning, LogDependency, write_from};
 use corral_machine::event_loop::{CoreMachine, Job, JobEvent, ReplicaDriver, TurnError};
-use corral_proto::peer::PeerState;
 use std::sync::atomic::AtomicBool;
 
 /// The time of one operation on a file or its name.
@@ -131,8 +130,10 @@ impl World {
 
         if let Some(voter) = &machine.driver {
             process.waits_for_disk = calls > 0 && self.members[index].hung_until > began;
-            if matches!(voter.replica.state(), Some((PeerState::Leading, _))) {
-                self.live_sessions.record_closing(began, |session| voter.replica.is_closing(session));
+            if let Some(leading) = voter.replica.leading()
+                && voter.replica.is_serving()
+            {
+                self.live_sessions.record_closing(began, |session| leading.is_closing(session));
             }
             if voter.replica.zab().leader().is_some_and(|leader| Some(leader) != leader_before) {
                 self.crashes.steps.push(Step::Elected);

@@ -66,7 +66,7 @@ impl Admission {
 
         let has_capacity = replica.in_flight_bytes() < self.window && log.bytes() < self.bounds.backlog;
         has_capacity
-            || replica.state().is_none()
+            || !replica.is_serving()
             || mutation::is_on(Mutation::RetriedWritesPileUp)
             || mutation::is_on(Mutation::BurstsCloseLinks)
     }

@@ -406,7 +406,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         zxid: Zxid,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
-        if self.replica.state().is_none() {
+        if !self.replica.is_serving() {
             // No client is served yet, so no worker needs to hear of these changes.
             let mut tree = self.exchange.tree.write();
             self.replica.catch_up(&mut tree, zxid, now.uptime);
@@ -433,10 +433,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     fn serve(&mut self, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         // The epoch was stored before, which may have taken long. Sessions get their full timeout from here on.
         let now = environment.now().uptime;
-        self.replica.serve(&mut self.exchange.tree.write(), now);
+        let hold = self.replica.serve(&mut self.exchange.tree.write(), now);
         self.history.served = self.exchange.tree.read().last_applied();
         self.timeline.clear();
-        if self.replica.state().is_none() {
+        if !self.replica.is_serving() {
             // Its tree has turned out to be wrong, or its role has ended.
             return Ok(());
         }
@@ -462,7 +462,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
         tracing::info!("serving in epoch {}, from {}", epochs.current, epochs.last);
         environment.observe(TurnEvent::Serves(&self.replica, &self.exchange.tree.read()));
-        self.replica.resume_clients(&self.exchange.tree.read(), &mut self.history.log_mut().group, environment.now());
+        if let Some(hold) = hold {
+            let log = &mut self.history.log_mut().group;
+            self.replica.resume_clients(hold, &self.exchange.tree.read(), log, environment.now());
+        }
         Ok(())
     }
 }

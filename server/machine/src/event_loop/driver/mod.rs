@@ -160,7 +160,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// ended stays published until they have been told to close their connections.
     pub(super) fn publish_role(&self) {
         self.exchange.set_leads(self.replica.zab().leadership().is_some());
-        if !self.replica.has_deliveries() {
+        if self.replica.clients().outbox().is_empty() {
             self.exchange.set_lease_end(self.replica.lease_end());
         }
     }
@@ -203,7 +203,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Example: the reply to a queued read releases the `sync` behind it, and the reply to that `sync` is ready
     /// at once.
     pub(super) fn has_work(&self, environment: &dyn CoreEnvironment<D, S>) -> bool {
-        let applies = self.replica.has_committed() || self.replica.has_deliveries();
+        let applies = self.replica.has_committed() || !self.replica.clients().outbox().is_empty();
         if mutation::is_on(Mutation::PendingWorkWaitsForATimer) {
             return false;
         }
@@ -234,7 +234,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Returns true when no write is in flight.
     pub fn is_idle(&self) -> bool {
         // Without a quorum, outstanding transactions never commit. Do not wait for them.
-        let waits = self.replica.state().is_some() && self.replica.outstanding() > 0;
+        let waits = self.replica.is_serving() && self.replica.outstanding() > 0;
         self.log().is_idle() && !waits
     }
 

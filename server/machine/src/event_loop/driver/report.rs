@@ -6,7 +6,7 @@ use super::ReplicaDriver;
 use crate::event_loop::cores::intake::Intake;
 use crate::event_loop::history::LocalHistory;
 use crate::event_loop::peers::notices::{self, Notices, OwnState};
-use crate::replica::{Confirmation, Intervention, Now, Replica};
+use crate::replica::{Confirmation, Intervention, LeaderState, Now, Replica};
 use crate::requests::session::ConnId;
 use crate::status::{LearnerReport, ReplicaReport, ScrubStats, SessionLists};
 use corral_engine::disk::{Disk, LogIo};
@@ -56,7 +56,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let tree = self.exchange.tree.read();
         SessionLists {
             sessions: tree.sessions().iter().map(|(id, timeout_ms)| (*id, *timeout_ms)).collect(),
-            expiries: self.replica.expiries(),
+            expiries: self.replica.leading().map(LeaderState::expiries).unwrap_or_default(),
         }
     }
 
@@ -64,13 +64,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     pub fn report(&self) -> ReplicaReport {
         let digests = self.exchange.tree.read().past_digests().collect();
         ReplicaReport {
-            elections: self.replica.elections().clone(),
-            counters: self.replica.counters().clone(),
+            elections: self.replica.stats().elections.clone(),
+            counters: self.replica.stats().counters.clone(),
             digests,
             members: self
                 .notices
                 .member_status(&own_state(&self.replica, &self.history, self.is_behind()), self.exchange.host.uptime()),
-            quota_refusals: self.replica.quota_refusals(),
+            quota_refusals: self.replica.leading().map(LeaderState::quota_refusals).unwrap_or_default(),
             histograms: self.log().histograms().clone(),
             waited: self.timeline.waited().clone(),
             syncs: self.history.syncs.clone(),
@@ -84,6 +84,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let tree = self.exchange.tree.read();
         let log = self.log();
         let peers = self.peers.as_ref();
+        let leading = self.replica.leading();
         let now = self.exchange.host.uptime();
 
         ReplicaReport {
@@ -92,7 +93,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             phase: self.replica.phase(),
             learners: self.learners(),
             is_standalone: self.peers.is_none(),
-            is_read_only: self.replica.is_read_only(),
+            is_read_only: self.replica.clients().is_read_only(),
             takes_clients: self.replica.takes_clients(),
             zxid: tree.last_applied(),
             // Apache's servers count the root twice, because it has two names there.
@@ -101,19 +102,19 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             bytes: tree.bytes(),
             sessions: self.replica.sessions(),
             all_sessions: tree.sessions().len(),
-            local_sessions: self.replica.local_sessions(),
+            local_sessions: self.replica.clients().local_sessions().len(),
             expired: self.expired,
             throttle: self.replica.throttle(),
             proposals: self.replica.outstanding(),
-            proposal_bytes: self.replica.proposal_bytes(),
-            proposed: self.replica.proposed(),
+            proposal_bytes: leading.and_then(|leading| leading.proposal_bytes),
+            proposed: self.replica.stats().proposed,
             diff_syncs: peers.map_or(0, |peers| peers.diff_syncs),
             snapshot_syncs: peers.map_or(0, |peers| peers.snapshot_syncs),
-            pending_syncs: self.replica.pending_syncs(),
+            pending_syncs: leading.map_or(0, LeaderState::pending_syncs),
             duplicate_ids: self.replica.zab().duplicates(),
             foreign_servers: self.replica.zab().foreign_servers(),
             name_cache_bytes: tree.name_cache_bytes(),
-            handshakes_awaiting_commit: self.replica.handshakes_awaiting_commit(),
+            handshakes_awaiting_commit: leading.map_or(0, LeaderState::deferred_handshakes),
             digest_mismatches: tree.differences(),
             log: log.counters(),
             log_uses_io_uring: self.options.log.mode.io != LogIo::Pwrite,

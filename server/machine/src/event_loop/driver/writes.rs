@@ -145,7 +145,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
 
         // One core with a full queue holds up all cores: queues are bounded, and a delivery must not be lost.
-        while (self.replica.has_committed() || self.replica.has_deliveries()) && self.exchange.has_delivery_capacity() {
+        while (self.replica.has_committed() || !self.replica.clients().outbox().is_empty())
+            && self.exchange.has_delivery_capacity()
+        {
             let exchange = self.exchange.clone();
             let mut tree = exchange.tree.write();
             let mut collector = ChangeCollector::new(&exchange, interest);
@@ -189,7 +191,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         for core in 0..self.exchange.cores() {
             let slowest = self.timeline.take_slowest(core);
             let changes = changes.and_then(|(changes, recipients)| recipients.contains(core).then_some(changes));
-            if changes.is_none() && !self.replica.has_delivery(core) {
+            if changes.is_none() && !self.replica.clients().outbox().has_delivery(core) {
                 continue;
             }
 

@@ -194,7 +194,7 @@ impl Maintenance {
         member.replica.set_waits_for_log(lacks_space && jobs.retained_snapshots().is_some());
         if member.is_ahead_of_blocked_log() {
             self.reserve(member, Reservation::default(), false);
-            if is_due && self.disk_space.takes_snapshot && member.replica.state().is_none() {
+            if is_due && self.disk_space.takes_snapshot && !member.replica.is_serving() {
                 jobs.cancel_snapshot();
                 self.snapshot_ended(member, SnapshotOutcome::BrokenOff, now);
             }
@@ -265,7 +265,7 @@ impl Maintenance {
         let is_stuck = member.history.log().is_full()
             && freed == 0
             && member.history.epochs.is_some()
-            && member.replica.state().is_none()
+            && !member.replica.is_serving()
             && !member.is_ahead_of_blocked_log();
         if is_stuck && can_cover_uncommitted(purged) && self.coverable_bytes(member) == 0 && unapplied_bytes(member) > 0
         {
@@ -312,7 +312,7 @@ impl Maintenance {
         Probe::LargeWriteWaitsForSpace.hit_if(log.shortage().is_some_and(|missing| missing.bytes > 3 * segment_bytes));
 
         // While a member serves, the rest of its log is about to be committed, and a snapshot can then cover that, too.
-        let soon_coverable = if member.replica.state().is_some() || can_cover_uncommitted(purged) {
+        let soon_coverable = if member.replica.is_serving() || can_cover_uncommitted(purged) {
             log_bytes_after(member, self.newest.unwrap_or_default())
         } else {
             self.coverable_bytes(member)

@@ -147,7 +147,7 @@ impl<S: Read + Write> Peers<S> {
 
         let Some(packet) = self.links.peek(link) else { return false };
         replica.prepare_for_packet(link, packet.kind, packet.data.unwrap_or_default());
-        replica.has_readers_to_stop()
+        replica.clients().outbox().stops_readers()
     }
 
     pub(super) fn send(&mut self, replica: &Replica, link: LinkId, message: Message) {

@@ -123,7 +123,7 @@ impl Notices {
         is_open: impl Fn(LinkId) -> bool,
     ) {
         self.clients = Some(clients);
-        self.latency.advance(now, own.syncs, &own.replica.counters().times);
+        self.latency.advance(now, own.syncs, &own.replica.stats().counters.times);
         if !own.is_member {
             return;
         }
@@ -202,7 +202,7 @@ impl Notices {
     ) {
         self.broadcast(intake.replica, &Notice::Order(what, session.0), from);
         if what == Intervention::CloseConnection {
-            self.disconnection = intake.replica.last_connection(session).map(|conn| (session, conn));
+            self.disconnection = intake.replica.clients().last_connection(session).map(|conn| (session, conn));
             return;
         }
 
@@ -246,7 +246,7 @@ impl Notices {
             // The link of an observer may go to a follower.
             let silent_us = self.silence_us(own, link, now);
             if silent_us.is_some() && own.replica.zab().state() == PeerState::Observing {
-                all.entry(own.replica.id().0).and_modify(|member| member.upstream_silent_us = silent_us);
+                all.entry(own.replica.zab().options().me.0).and_modify(|member| member.upstream_silent_us = silent_us);
             } else if let Some(leader) = own.replica.zab().leader() {
                 all.entry(leader.0).or_insert(absent(leader, Role::Leader)).silent_us = silent_us;
             }
@@ -273,14 +273,14 @@ impl Notices {
                 id: Some(id.0),
                 role: if is_synchronized { serving } else { Role::Synchronizing },
                 lag: lag(own.replica, link),
-                ack_latency_us: self.latency.ack_us(id, &own.replica.counters().times),
+                ack_latency_us: self.latency.ack_us(id, &own.replica.stats().counters.times),
                 silent_us: self.silence_us(own, link, now),
                 ..all.remove(&id.0).unwrap_or_default()
             };
             all.insert(id.0, status);
         }
 
-        all.insert(own.replica.id().0, self.own_status(own, now));
+        all.insert(own.replica.zab().options().me.0, self.own_status(own, now));
         all
     }
 
@@ -296,7 +296,7 @@ impl Notices {
         let stall = own.log.waits_since.map(|since| now.saturating_sub(since)).filter(|stall| *stall > STALL_MIN);
 
         MemberStatus {
-            id: own.is_member.then_some(own.replica.id().0),
+            id: own.is_member.then_some(own.replica.zab().options().me.0),
             role,
             log_latency_us: self.latency.log_us(own.syncs).max(stall.map(|stall| stall.as_micros() as u64)),
             is_log_full: own.log.is_full,

@@ -23,7 +23,6 @@ use super::maintenance::Maintenance;
 use super::member::{DriverOptions, MemberState};
 use super::peers::Arrival;
 use super::{CoreEnvironment, TurnError, TurnEvent};
-use crate::clients::hold::ReleaseReason;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica};
@@ -96,7 +95,7 @@ impl<D: Disk, S> Resync<'_, D, S> {
 
     /// Leaves an empty tree in the place of this member's. No client is served, and no job may run.
     fn free_tree(&mut self) -> Result<(), TurnError> {
-        self.replica.release_clients(ReleaseReason::TreeReplaced);
+        self.replica.before_tree_is_replaced();
         if mutation::is_on(Mutation::RecoveryKeepsTheOldTree) {
             return Ok(());
         }

@@ -25,9 +25,6 @@ fn join(member: &mut TestMember, epoch: u32, history: &[Vec<u8>], new_leader: Me
     }
     member.on_message(link, new_leader);
     member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
-
-    let now = Now { uptime: member.now, wall_ms: 0 };
-    member.replica.resume_clients(&member.tree, &mut member.log, now);
     member.pass(Duration::ZERO);
     link
 }
@@ -49,7 +46,6 @@ fn forwarded(member: &mut TestMember) -> Vec<Xid> {
 /// A follower in epoch 2 whose client has resumed its session.
 fn with_client() -> (TestMember, LinkId) {
     let mut member = TestMember::new();
-    member.replica.enable_failover(HoldOptions::new(Duration::from_secs(1)));
     let link = join(&mut member, 2, &[], new_leader(2));
 
     let now = Now { uptime: member.now, wall_ms: 0 };
@@ -125,6 +121,15 @@ fn a_leader_of_an_earlier_release_is_sent_nothing_again() {
     join(&mut member, 3, &[], Message::about(PacketKind::NewLeader, Zxid::new(3, 0)));
     assert_eq!(forwarded(&mut member), []);
     assert_eq!(delivered(&mut member), ["release: Incompatible"]);
+}
+
+/// Whoever replaces the tree must end the hold first. If that were forgotten, watches would silently miss changes.
+#[test]
+#[should_panic(expected = "watches would miss changes")]
+fn clients_do_not_continue_on_another_tree() {
+    let (mut member, _) = holding(Duration::ZERO);
+    member.tree = TestMember::new().tree;
+    join(&mut member, 3, &[], new_leader(3));
 }
 
 /// Regression: a member that had been frozen sent the write again, long after its client had given it up.

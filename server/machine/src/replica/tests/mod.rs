@@ -194,9 +194,10 @@ impl Rig {
 
     /// What the worker of this core is told.
     fn delivered(&mut self, core: usize) -> Vec<String> {
-        assert_eq!(self.replica.has_delivery(core), !self.replica.outbox.items(core).is_empty());
+        let has_delivery = self.replica.clients().outbox().has_delivery(core);
         let delivery = self.replica.take_delivery(core, None, Duration::ZERO);
-        assert!(!self.replica.has_delivery(core));
+        assert_eq!(has_delivery, !delivery.items.is_empty());
+        assert!(!self.replica.clients().outbox().has_delivery(core));
 
         let mut last_zxid = Zxid::ZERO;
         for item in &delivery.items {
@@ -316,7 +317,7 @@ fn a_write_is_answered_when_it_is_durable_and_applied() {
     assert_eq!((rig.apply(), rig.tree.sessions().len()), (vec![], 0), "it is being written");
     rig.finish();
     assert!(rig.replica.has_committed());
-    assert!(!rig.replica.has_delivery(0), "it is committed, but not applied");
+    assert!(!rig.replica.clients().outbox().has_delivery(0), "it is committed, but not applied");
     assert_eq!(rig.apply(), ["1: session 0x100 9000ms"]);
     rig.request(1, FIRST, 1, create("/a", 0));
     rig.request(1, FIRST, 2, set("/missing"));

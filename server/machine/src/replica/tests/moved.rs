@@ -84,8 +84,9 @@ fn a_local_session_that_an_observer_master_refuses_loses_its_connection() {
     let (mut member, _) = hostile::follows(4);
     let conn = ConnId { core: 0, slot: 1, generation: 1 };
     let session = SessionId(9);
-    member.replica.open_local(member.now, conn, session, 4000);
-    member.replica.on_session_moved(session);
-    assert!(matches!(member.replica.outbox.items(0).last(), Some(Item::Close { conn: closed }) if *closed == conn));
-    assert!(member.replica.local_sessions.timeout(session).is_some(), "its client can resume it");
+    member.replica.clients.open_local(member.now, conn, session, 4000);
+    member.replica.clients.on_session_moved(session);
+    let delivery = member.replica.take_delivery(0, None, member.now);
+    assert!(matches!(delivery.items.last(), Some(Item::Close { conn: closed }) if *closed == conn));
+    assert!(member.replica.clients.local_sessions.timeout(session).is_some(), "its client can resume it");
 }

@@ -32,6 +32,7 @@ pub(super) fn of_the_first_of(members: i64) -> ReplicaOptions {
         leader_serves: true,
         early_commit: true,
         read_only_after: Some(READ_ONLY_AFTER),
+        hold: HoldOptions::new(Duration::from_secs(1)),
         local_sessions: LocalSessions::Off,
         first_session: FIRST,
         seed: 1,
@@ -78,7 +79,7 @@ impl TestMember {
         let vote = Vote { leader, zxid, epoch: epoch.into() };
         for other in [2, 3] {
             let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
-            self.replica.notified(self.now, ServerId(other), &notification);
+            self.replica.on_zab_event(self.now, |zab, out| zab.notified(self.now, ServerId(other), &notification, out));
         }
 
         self.now += Duration::from_millis(200);
@@ -118,7 +119,7 @@ impl TestMember {
     /// Another member connects to this one, as to a leader.
     pub(super) fn connected(&mut self) -> LinkId {
         let link = self.link();
-        self.replica.accepted(self.now, link);
+        self.replica.on_zab_event(self.now, |zab, out| zab.accepted(self.now, link, out));
         link
     }
 
@@ -180,7 +181,12 @@ impl TestMember {
     fn carry_out(&mut self) {
         for command in self.replica.take_actions() {
             match command {
-                Action::Serve => self.replica.serve(&mut self.tree, self.now),
+                Action::Serve => {
+                    if let Some(hold) = self.replica.serve(&mut self.tree, self.now) {
+                        let now = Now { uptime: self.now, wall_ms: 0 };
+                        self.replica.resume_clients(hold, &self.tree, &mut self.log, now);
+                    }
+                }
                 Action::Truncate(upto) => {
                     self.log = GroupCommit::new(upto, BlockSize::MAX, Duration::ZERO);
                     self.replica.truncated(upto);
@@ -355,7 +361,7 @@ fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
     let link = member.follow(2, Message::about(PacketKind::Diff, START));
     serve_a_difference(&mut member, link, Zxid::new(2, 1));
     assert!(member.replica.zab().has_diverged(), "it does not serve clients from this tree");
-    assert!(member.replica.state().is_none(), "it does not serve clients from this tree");
+    assert!(!member.replica.is_serving(), "it does not serve clients from this tree");
     member.carry_out();
     assert!(!member.is_connected(link));
     let had = member.replica.epochs().last;
@@ -369,7 +375,7 @@ fn a_member_whose_tree_differs_takes_the_leaders_snapshot_once_per_epoch() {
     assert!(!member.replica.zab().has_diverged());
     serve_a_difference(&mut member, link, Zxid::new(2, 2));
     assert!(member.is_connected(link), "it stays connected and logs an error");
-    assert!(member.replica.state().is_some(), "it stays connected and logs an error");
+    assert!(member.replica.is_serving(), "it stays connected and logs an error");
     assert_eq!(member.tree.difference().map(|difference| difference.zxid), Some(Zxid::new(2, 2)));
 }
 
@@ -412,7 +418,7 @@ fn a_tree_from_zookeepers_snapshot_may_begin_with_a_skew_unlike_one_from_corral(
             member.on_message(link, new_leader);
         }
         member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
-        assert!(member.replica.state().is_some());
+        assert!(member.replica.is_serving());
         assert_eq!(member.tree.skew().is_none(), is_corral);
     }
 }
@@ -522,7 +528,7 @@ fn a_member_whose_log_is_full_does_not_vote() {
     member.replica.on_log_state(member.now, full);
     let vote = Vote { leader: ServerId(1), zxid: START, epoch: 1 };
     let notification = Notification { state: PeerState::Looking, vote, round: 1, version: VERSION, config: None };
-    member.replica.notified(member.now, ServerId(2), &notification);
+    member.replica.on_zab_event(member.now, |zab, out| zab.notified(member.now, ServerId(2), &notification, out));
     member.replica.tick(member.now + Duration::from_secs(60));
     assert_eq!(member.replica.take_actions(), []);
     member.replica.on_log_state(member.now, LogState::default());
@@ -603,7 +609,7 @@ fn a_leader_that_is_a_quorum_by_itself_needs_no_lease() {
         Ensemble::new([(ME, corral_zab::ensemble::Voter { weight: 1, group: None })], [ServerId(9)]).unwrap();
     let mut leader = TestMember::with(ReplicaOptions { membership: Membership::of(&ensemble), ..of_the_first_of(3) });
     leader.pass(Duration::from_secs(1));
-    assert!(leader.replica.state().is_some());
+    assert!(leader.replica.is_serving());
     assert_eq!(leader.replica.lease_end(), None);
 }
 
@@ -715,7 +721,9 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
         member.now += Duration::from_millis(ms);
         let vote = Vote { leader: ServerId(from), zxid: START, epoch: 1 };
         let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
-        member.replica.notified(member.now, ServerId(from), &notification);
+        member
+            .replica
+            .on_zab_event(member.now, |zab, out| zab.notified(member.now, ServerId(from), &notification, out));
         matches!(member.replica.role, Role::Leading(_))
     };
     assert!(leads_after(900, 2, round + 1));
@@ -729,7 +737,7 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
     let round = member.replica.zab().election().round() + 1;
     let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
     for leads in [true, false] {
-        member.replica.notified(member.now, ServerId(2), &notification);
+        member.replica.on_zab_event(member.now, |zab, out| zab.notified(member.now, ServerId(2), &notification, out));
         assert_eq!(matches!(member.replica.role, Role::Leading(_)), leads, "by default it waits for half a tick");
         member.now += Duration::from_millis(TICK_MS / 2);
     }

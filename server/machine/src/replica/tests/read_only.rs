@@ -44,10 +44,10 @@ fn the_service_lasts_from_some_time_without_a_quorum_until_a_synchronization_beg
     member.pass(READ_ONLY_AFTER - MS);
     assert_eq!(open(&mut member, 1), ["1: close"], "a quorum may be found at any moment");
     assert!(member.replica.deadline().unwrap() <= READ_ONLY_AFTER);
-    assert!(!member.replica.is_read_only());
+    assert!(!member.replica.clients().is_read_only());
     member.pass(MS);
-    assert!(member.replica.is_read_only());
-    assert!(member.replica.state().is_none());
+    assert!(member.replica.clients().is_read_only());
+    assert!(!member.replica.is_serving());
     delivered(&mut member);
     assert_eq!(open(&mut member, 11), ["11: session 0x100 9000ms"]);
     member.follow(2, Message::about(PacketKind::Diff, START));
@@ -108,11 +108,11 @@ fn a_tree_that_clients_must_not_see_is_not_served() {
         ..of_the_first_of(3)
     });
     lost.pass(long);
-    assert!(!lost.replica.is_read_only(), "it has lost its history");
+    assert!(!lost.replica.clients().is_read_only(), "it has lost its history");
     let epochs = MemberEpochs { accepted: 0, current: 0, last: Zxid::ZERO };
     let mut new = Replica::new(of_the_first_of(3), epochs, CommittedLog::new(), &mut Tree::new(1), Duration::ZERO);
     new.tick(long);
-    assert!(!new.is_read_only(), "it has never had a history");
+    assert!(!new.clients().is_read_only(), "it has never had a history");
 
     // The link breaks behind a snapshot, so the rest of the transactions in it is missing.
     let mut member = TestMember::new();
@@ -120,20 +120,20 @@ fn a_tree_that_clients_must_not_see_is_not_served() {
     member.replica.loaded();
     member.replica.lost(member.now, link, "the link broke");
     member.pass(long);
-    assert!(!member.replica.is_read_only(), "it has only a part of a leader's history");
+    assert!(!member.replica.clients().is_read_only(), "it has only a part of a leader's history");
     // After a restart too, which the disk remembers.
     let mut restarted = TestMember::new();
-    restarted.replica.withhold_tree();
+    restarted.replica.resume_incomplete(&[], &restarted.tree, restarted.now);
     restarted.pass(long);
-    assert!(!restarted.replica.is_read_only());
+    assert!(!restarted.replica.clients().is_read_only());
     // A leader completes the tree.
     let link = member.follow(3, Message::about(PacketKind::Diff, Zxid::new(1, 9)));
     member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(3, 0)));
     member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
-    assert!(member.replica.state().is_some());
+    assert!(member.replica.is_serving());
     member.replica.lost(member.now, link, "the link broke");
     member.pass(READ_ONLY_AFTER - MS);
-    assert!(!member.replica.is_read_only());
+    assert!(!member.replica.clients().is_read_only());
     member.pass(MS);
-    assert!(member.replica.is_read_only());
+    assert!(member.replica.clients().is_read_only());
 }

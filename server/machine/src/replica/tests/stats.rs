@@ -22,7 +22,7 @@ fn a_follower_counts_its_pauses_and_the_steps_of_transactions() {
     member.now += Duration::from_millis(300);
     member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
     member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
-    let counters = member.replica.counters();
+    let counters = &member.replica.stats().counters;
     let micros = |time: Duration| time.as_micros() as u64;
     assert_eq!((counters.unavailable.count, counters.unavailable.sum), (1, micros(member.now)));
     assert_eq!((counters.synchronized.sum, counters.unavailable_as_leader.count), (micros(member.now - begun), 0));
@@ -38,7 +38,7 @@ fn a_follower_counts_its_pauses_and_the_steps_of_transactions() {
     member.replica.record_steps(at(member.now, 9));
     member.apply();
     member.replica.record_applied(zxids[0], at(member.now + Duration::from_micros(40), 12));
-    let times = &member.replica.counters().times;
+    let times = &member.replica.stats().counters.times;
     assert_eq!([&times.proposal, &times.durable].map(seen), [(2, 7000); 2]);
     assert_eq!([&times.commit, &times.applied, &times.others].map(seen), [(1, 9000), (1, 12_000), (1, 40)]);
     assert_eq!((times.proposals_received, times.commits_received, seen(&times.quorum)), (2, 1, (0, 0)));
@@ -46,14 +46,18 @@ fn a_follower_counts_its_pauses_and_the_steps_of_transactions() {
     member.replica.lost(member.now, link, "the link broke");
     assert!(!member.replica.takes_clients());
     member.replica.renew_session(at(member.now, 0), renewal(id(1), Some(FIRST), TIMEOUT_MS));
-    let counters = member.replica.counters();
+    assert_eq!(member.replica.stats().counters.sent_away, 0, "the handshake is held");
+
+    member.pass(Duration::from_secs(1));
+    member.replica.renew_session(at(member.now, 0), renewal(id(1), Some(FIRST), TIMEOUT_MS));
+    let counters = &member.replica.stats().counters;
     assert_eq!((counters.sent_away, counters.resumed, counters.unavailable.count), (1, 0, 1));
 }
 
 #[test]
 fn a_leader_counts_how_long_each_voter_takes() {
     let (mut member, link) = hostile::leads(4);
-    assert_eq!(member.replica.counters().unavailable_as_leader.count, 1);
+    assert_eq!(member.replica.stats().counters.unavailable_as_leader.count, 1);
     let first = member.replica.epochs().last;
     let now = at(member.now, -20);
     member.replica.open_session(&member.tree, &mut member.log, now, id(1), TIMEOUT_MS);
@@ -62,7 +66,7 @@ fn a_leader_counts_how_long_each_voter_takes() {
     member.on_message(link, Message::about(PacketKind::Ping, Zxid(0)));
     member.on_message(link, Message::about(PacketKind::Ack, zxid));
     member.replica.record_steps(at(member.now, 5));
-    let times = &member.replica.counters().times;
+    let times = &member.replica.stats().counters.times;
     assert_eq!(times.acknowledged.values().map(seen).collect::<Vec<_>>(), [(1, 20_000)], "its clock says 0");
     assert_eq!((seen(&times.quorum), seen(&times.commit)), ((1, 25_000), (0, 0)));
 }
@@ -74,5 +78,5 @@ fn a_leader_may_serve_only_its_learners() {
     assert!(member.replica.takes_clients());
     member.replica.options.leader_serves = false;
     assert!(!member.replica.takes_clients());
-    assert!(member.replica.state().is_some());
+    assert!(member.replica.is_serving());
 }
