@@ -6,7 +6,7 @@
 #![expect(clippy::disallowed_methods, reason = "the environment asks for the files to be rewritten")]
 
 use crate::election::ElectionTimeouts;
-use crate::harness::{Cluster, End, RECONFIG, Run, Step, TICK, configuration, text};
+use crate::harness::{Cluster, End, RECONFIG, Run, Step, TICK, configuration, designated, text};
 use crate::{Action, PeerOptions, ZabPeer};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -38,7 +38,7 @@ impl Command<'_> {
 
         let is_shown = |(_, action): &&(ServerId, Action)| match action {
             Action::Notify(..) => self.has("votes"),
-            Action::Send(_, message) if message.kind == PacketKind::Ping => false,
+            Action::Send(_, message) if message.kind == PacketKind::Ping => designated(message).is_some(),
             _ => true,
         };
         output.extend(run.actions.iter().filter(is_shown).filter_map(|(id, action)| text::action(*id, action)));
@@ -72,6 +72,8 @@ impl Command<'_> {
             "crash" => Step::Crash(id, disk.durable),
             "flush" => Step::Flush(id, disk.log.len()),
             "propose" => Step::Propose(id),
+            "transfer" => Step::Transfer(id, ServerId(self.list("to=")[0])),
+            "request-leadership" => Step::RequestLeadership(id),
             "disconnect" => {
                 Step::Close(cluster.peer(id).and_then(ZabPeer::learner).expect("it follows").0, End::Master)
             }

@@ -1,6 +1,6 @@
-//! Runs whole ensembles from a seed, with lost votes, broken links, partitions, crashes between any two actions, and
-//! reconfigurations. The harness checks safety after every step. When the faults have ended, all members of the last
-//! configuration must serve again and commit another write.
+//! Runs whole ensembles from a seed, with lost votes, broken links, partitions, crashes between any two actions,
+//! reconfigurations and leadership transfers. The harness checks safety after every step. When the faults have ended,
+//! all members of the last configuration must serve again and commit another write.
 //!
 //! `CORRAL_ZAB_SEEDS` sets the number of seeds, and `CORRAL_ZAB_SEED` the first one. A single seed prints every action.
 //!
@@ -9,7 +9,7 @@
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
 use crate::election::{BootstrapPolicy, ElectionTimeouts};
-use crate::harness::{Cluster, End, Member, RECONFIG, Run, Step, TICK, configuration, text};
+use crate::harness::{Cluster, End, Member, RECONFIG, Run, Step, TICK, configuration, designated, text};
 use crate::{Action, PeerOptions, PeerPort, Transition};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -134,6 +134,7 @@ impl Simulation {
                 self.take(Step::Propose(id))
             }
             (14, _) => self.pass_time(TICK / 10),
+            (15, Some(peer)) if peer.serves() && self.fault_interval.is_some() => self.transfer(id),
             _ => self.advance(),
         }
     }
@@ -219,6 +220,13 @@ impl Simulation {
         }
     }
 
+    /// Asks a leader to transfer its leadership to any server, or makes a learner ask for it.
+    fn transfer(&mut self, id: ServerId) {
+        let target = self.cluster.members.keys().copied().choose(&mut self.random).expect("there are members");
+        let leads = self.cluster.peer(id).is_some_and(|peer| peer.leadership().is_some());
+        self.take(if leads { Step::Transfer(id, target) } else { Step::RequestLeadership(id) });
+    }
+
     /// Requests another role for one server, or for all.
     fn reconfigure(&mut self, leader: ServerId) {
         let before = self.cluster.members[&leader].disk.membership.committed().ensemble().clone();
@@ -292,7 +300,7 @@ impl Simulation {
 
 /// The number of different things that [`landmark`] and [`Simulation`] report. The seeds together must reach all of
 /// them.
-const LANDMARKS: usize = 13;
+const LANDMARKS: usize = 14;
 
 fn landmark(id: ServerId, action: &Action) -> Option<&'static str> {
     Some(match action {
@@ -302,6 +310,7 @@ fn landmark(id: ServerId, action: &Action) -> Option<&'static str> {
         Action::SendLogRange(..) => "a range of the log",
         Action::Dial(_, PeerPort::Observer) => "an observer that dials a follower",
         Action::Transition(Transition::Abandons) => "an abandoned leadership",
+        Action::Send(_, message) if designated(message).is_some_and(|next| next != id) => "a designated leader",
         Action::Send(_, message) => match message.kind {
             PacketKind::CommitAndActivate if message.bytes() == id.0.to_be_bytes() => "a leader that stays",
             PacketKind::CommitAndActivate => "a leader that leaves",

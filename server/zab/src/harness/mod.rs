@@ -18,10 +18,12 @@ use crate::committed_log::{BYTES_MAX, CommittedLog};
 use crate::ensemble::Voter;
 use crate::fencing::UNKNOWN_ADDRESS;
 use crate::log_range::{LogRange, LogRangeWalk};
-use crate::message::{CHECKS_TRUNC, MemberEpochs, Message};
+use crate::message::{CHECKS_TRUNC, Extension, MemberEpochs, Message};
 use crate::reconfig::{ReconfigRules, Refusal};
 use crate::roster::Credentials;
-use crate::{Action, Configuration, Ensemble, LinkId, Membership, PeerOptions, PeerPort, Transition, ZabPeer};
+use crate::{
+    Action, Configuration, Ensemble, LinkId, Membership, PeerOptions, PeerPort, TransferStatus, Transition, ZabPeer,
+};
 use bytes::Bytes;
 use corral_engine::txnlog::Durable;
 use corral_proto::peer::vote::VERSION;
@@ -153,6 +155,10 @@ pub(crate) enum Step {
     TimeOut(ServerId),
     /// A leader proposes a write.
     Propose(ServerId),
+    /// A leader is asked to transfer its leadership to the second server, which it may refuse.
+    Transfer(ServerId, ServerId),
+    /// A follower asks its leader for the leadership.
+    RequestLeadership(ServerId),
     /// The vote at this position arrives.
     Vote(usize),
     /// A member's attempt to connect succeeds, or fails.
@@ -208,6 +214,11 @@ pub(crate) fn configuration(voters: &[i64], observers: &[i64]) -> Configuration 
 pub(crate) fn proposed_configuration(record: &[u8]) -> Option<Configuration> {
     let Txn::Reconfig { data, .. } = TxnEntry::decode(record).unwrap().txn else { return None };
     Some(Configuration::parse(str::from_utf8(data?).unwrap()).unwrap())
+}
+
+/// The next leader that a packet of a transfer names. `None` for any other packet.
+pub(crate) fn designated(message: &Message) -> Option<ServerId> {
+    message.extension(Extension::Successor).map(|id| ServerId(id as i64))
 }
 
 impl Cluster {
@@ -302,8 +313,20 @@ impl Cluster {
                 let succeeds = self.members[&to].listens == Some(port) && self.firewalled != Some(to);
                 steps.push(Step::Connect(*id, succeeds));
             }
+            if member.peer.as_ref().is_some_and(|peer| self.transfer_needs_tick(peer)) {
+                steps.push(Step::Tick(*id));
+            }
         }
         steps
+    }
+
+    /// A transfer takes its next step in [`ZabPeer::tick`], which a server calls in every turn of its event loop.
+    fn transfer_needs_tick(&self, peer: &ZabPeer) -> bool {
+        is_transferring(peer) && {
+            let mut ticked = peer.clone();
+            ticked.tick(self.now, &mut vec![]);
+            ticked != *peer
+        }
     }
 
     /// Returns true if `step` closes a link on which packets have yet to arrive.
@@ -317,6 +340,7 @@ impl Cluster {
         match step {
             Step::Start(id, _) | Step::Crash(id, _) | Step::Flush(id, _) => (id, id),
             Step::Tick(id) | Step::TimeOut(id) | Step::Propose(id) | Step::Connect(id, false) => (id, id),
+            Step::Transfer(id, _) | Step::RequestLeadership(id) => (id, id),
             Step::Connect(id, true) => (id, self.members[&id].dials.expect("it dials").0),
             Step::Vote(at) => (self.votes[at].to, self.votes[at].from),
             Step::Deliver(link, end) | Step::Close(link, end) => {
@@ -342,6 +366,10 @@ impl Cluster {
             Step::Tick(_) => self.call(id, run, |peer, out| peer.tick(now, out)),
             Step::TimeOut(_) => self.call(id, run, |peer, out| peer.start_election(now, "a timeout has expired", out)),
             Step::Propose(_) => self.order(id, None, run),
+            Step::Transfer(_, target) => {
+                self.call(id, run, |peer, out| _ = peer.transfer_leadership(now, Some(target), out));
+            }
+            Step::RequestLeadership(_) => self.call(id, run, |peer, out| _ = peer.request_leadership(out)),
             Step::Vote(at) => {
                 let ballot = self.votes.remove(at);
                 self.notify(&ballot, run);
@@ -522,7 +550,14 @@ impl Cluster {
 
     fn call(&mut self, id: ServerId, run: &mut Run, call: impl FnOnce(&mut ZabPeer, &mut Vec<Action>)) {
         let mut out = vec![];
-        call(self.member(id).peer.as_mut().expect("the member is up"), &mut out);
+        let peer = self.member(id).peer.as_mut().expect("the member is up");
+        let was_transferring = is_transferring(peer);
+        call(peer, &mut out);
+
+        // The target must answer later than the transfer has begun, and packets take no time here.
+        if is_transferring(peer) && !was_transferring {
+            self.now += Duration::from_micros(1);
+        }
         self.carry_out(id, out, run);
     }
 
@@ -660,13 +695,17 @@ impl Cluster {
             let timers = self.peers().filter(|(id, _)| may(self, Step::Tick(*id)));
             let next = timers.filter_map(|(id, peer)| Some((peer.deadline()?, id))).min();
             let Some((at, id)) = next.filter(|(at, _)| *at <= end) else {
-                self.now = end;
+                self.now = self.now.max(end);
                 return;
             };
             self.now = self.now.max(at);
             take(self, Step::Tick(id));
         }
     }
+}
+
+pub(crate) fn is_transferring(peer: &ZabPeer) -> bool {
+    peer.transfer_status() == TransferStatus::Running
 }
 
 fn without_field(message: Message, removed: &str) -> Message {

@@ -5,7 +5,7 @@
 //!
 //! **Not here**: how a cluster reaches a state ([`super`]).
 
-use super::{Cluster, Disk, proposed_configuration};
+use super::{Cluster, Disk, designated, proposed_configuration};
 use crate::{Action, Configuration, PeerPort};
 use corral_proto::{ServerId, Zxid};
 
@@ -46,11 +46,26 @@ impl Cluster {
                 }
             }
             Action::Append(zxid, _) => assert!(*zxid > disk.last(), "{id} appends {zxid} after {}", disk.last()),
+            Action::Send(_, message) if leads => {
+                if let Some(target) = designated(message) {
+                    self.check_designation(id, target);
+                }
+            }
             Action::Serve if leads => self.commit(id, disk.last()),
             Action::Serve => self.commit(id, member.peer.as_ref().expect("it is up").committed()),
             Action::Commit(upto) => self.commit(id, *upto),
             _ => {}
         }
+    }
+
+    /// A leader names the target of its transfer as the next leader.
+    fn check_designation(&self, id: ServerId, target: ServerId) {
+        let log = &self.members[&id].disk.log;
+        assert!(self.committed.starts_with(log), "{id} designates {target} before all proposals are committed");
+
+        let mut hosts = self.members.values().filter(|host| host.options.me == target);
+        let has_all = hosts.any(|host| host.disk.log[..host.disk.durable].starts_with(log));
+        assert!(has_all, "{id} designates {target}, which lacks a proposal");
     }
 
     /// A member was told that its log is committed up to here.

@@ -3,7 +3,7 @@
 //! A zxid is printed as `epoch.counter`, and a configuration as its voters, its observers after a `+`, and its version:
 //! `{1 2 3 +4}@1.0`.
 
-use super::{Cluster, proposed_configuration};
+use super::{Cluster, designated, proposed_configuration};
 use crate::message::Message;
 use crate::{Action, Configuration, LinkId, Membership, PeerPort, Transition};
 use corral_proto::peer::{PacketKind, PeerState, Vote};
@@ -24,6 +24,10 @@ fn membership(membership: &Membership) -> String {
 }
 
 fn packet(message: &Message) -> String {
+    if let Some(leader) = designated(message) {
+        return format!("PING (next leader {leader})");
+    }
+
     let detail = match (message.kind, message.bytes()) {
         (PacketKind::UpToDate, _) => return "UPTODATE".to_owned(),
         (PacketKind::Proposal, record) => proposed_configuration(record).as_ref().map(configuration),

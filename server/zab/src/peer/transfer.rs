@@ -309,3 +309,106 @@ impl ZabPeer {
         self.is_stopping = self.options.has_failover();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::PeerOptions;
+    use crate::harness::{Cluster, Run, Step, TICK};
+
+    const TARGET: ServerId = ServerId(1);
+    const OTHER: ServerId = ServerId(2);
+    const LEADER: ServerId = ServerId(3);
+    const OBSERVER: ServerId = ServerId(4);
+
+    /// An established ensemble, in which the `older` servers behave like a release before 0.4.0.
+    fn ensemble(older: &[ServerId]) -> Cluster {
+        let mut cluster = Cluster::new(&[1, 2, 3], &[4], &[], PeerOptions::new(ServerId(0), TICK));
+        for id in older {
+            cluster.member(*id).options.like_older_release = true;
+        }
+        play(&mut cluster, &[TARGET, OTHER, LEADER, OBSERVER].map(|id| Step::Start(id, 9)), TICK * 4);
+        assert!(cluster.has_converged());
+        cluster
+    }
+
+    fn play(cluster: &mut Cluster, steps: &[Step], duration: Duration) {
+        let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
+        for step in steps {
+            take(cluster, *step);
+        }
+        cluster.stabilize(duration, |_, _| true, take);
+    }
+
+    fn peer(cluster: &mut Cluster, id: ServerId) -> &mut ZabPeer {
+        cluster.member(id).peer.as_mut().expect("the member is up")
+    }
+
+    fn try_transfer(cluster: &mut Cluster, id: ServerId, target: Option<ServerId>) -> Result<ServerId, TransferError> {
+        let now = cluster.now;
+        peer(cluster, id).transfer_leadership(now, target, &mut vec![])
+    }
+
+    #[test]
+    fn all_members_follow_the_target_without_an_election_and_keep_their_contact() {
+        for step in [Step::Transfer(LEADER, TARGET), Step::RequestLeadership(TARGET)] {
+            let cluster = &mut ensemble(&[]);
+            let round = peer(cluster, LEADER).election().round();
+            play(cluster, &[Step::Propose(LEADER), step], Duration::ZERO);
+
+            assert!(cluster.has_converged());
+            assert_eq!(cluster.committed.len(), 1);
+            for (_, peer) in cluster.peers() {
+                assert_eq!(peer.leader(), Some(TARGET));
+                assert_eq!(peer.election().round(), round);
+                assert_eq!(peer.last_contact(), Some(cluster.now));
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_follower_requests_the_leadership() {
+        let cluster = &mut ensemble(&[]);
+        let requests = [TARGET, LEADER, OBSERVER].map(|id| peer(cluster, id).request_leadership(&mut vec![]));
+        assert_eq!(requests, [true, false, false]);
+    }
+
+    #[test]
+    fn a_transfer_that_cannot_begin_says_why() {
+        let cluster = &mut ensemble(&[]);
+        play(cluster, &[Step::Crash(TARGET, 0)], Duration::ZERO);
+
+        assert_eq!(try_transfer(cluster, OTHER, None), Err(TransferError::NotLeader));
+        assert_eq!(try_transfer(cluster, LEADER, Some(LEADER)), Err(TransferError::Ineligible(LEADER)));
+        assert_eq!(try_transfer(cluster, LEADER, Some(OBSERVER)), Err(TransferError::Ineligible(OBSERVER)));
+        assert_eq!(try_transfer(cluster, LEADER, Some(TARGET)), Err(TransferError::NotFollowing(TARGET)));
+        assert_eq!(try_transfer(cluster, LEADER, None), Ok(OTHER));
+        assert_eq!(try_transfer(cluster, LEADER, None), Err(TransferError::Busy));
+    }
+
+    #[test]
+    fn a_member_that_is_stopping_declines_the_leadership() {
+        let cluster = &mut ensemble(&[]);
+        peer(cluster, TARGET).begin_shutdown();
+        play(cluster, &[Step::Transfer(LEADER, TARGET)], Duration::ZERO);
+
+        let leader = peer(cluster, LEADER);
+        assert_eq!(leader.transfer_status(), TransferStatus::Failed(TransferError::NotFollowing(TARGET)));
+        assert!(leader.accepts_proposals());
+    }
+
+    #[test]
+    fn an_older_release_takes_no_part_in_a_transfer() {
+        assert_eq!(try_transfer(&mut ensemble(&[LEADER]), LEADER, None), Err(TransferError::Unsupported(LEADER)));
+        assert_eq!(try_transfer(&mut ensemble(&[TARGET, OTHER]), LEADER, None), Err(TransferError::NoTarget));
+
+        let cluster = &mut ensemble(&[OTHER]);
+        assert_eq!(try_transfer(cluster, LEADER, Some(OTHER)), Err(TransferError::Unsupported(OTHER)));
+
+        // It finds the new leader through an election.
+        play(cluster, &[Step::Transfer(LEADER, TARGET)], TICK * 4);
+        assert!(cluster.has_converged());
+        assert_eq!(peer(cluster, OTHER).leader(), Some(TARGET));
+        assert_eq!(peer(cluster, OTHER).last_contact(), None);
+    }
+}
