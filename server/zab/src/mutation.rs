@@ -2,7 +2,8 @@
 //!
 //! Without the feature `mutations`, which no released program has, [`is_on`] is the constant `false`.
 //!
-//! **Not here**: the list of all mutations. The server has it, and switches these on by the same names.
+//! **Not here**: the list of the simulator's mutations. The server has it, and switches these on by the same names.
+//! It lacks [`Mutation::TransfersIgnoreTheTargetsLog`], which loses no write, and which only the model checker finds.
 
 /// A deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +54,7 @@ pub enum Mutation {
     EarlyCommitsAreTruncated,
     ClusterIdsAreIgnored,
     LeadersResignForForeignHistories,
+    TransfersIgnoreTheTargetsLog,
 }
 
 /// Returns true if `mutation` is on in this thread.

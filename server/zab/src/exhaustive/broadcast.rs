@@ -1,5 +1,6 @@
 //! Checks whole peers in every order of events. Messages and disks may be arbitrarily slow, members may crash, links
-//! may break, and a leader may propose a reconfiguration. The properties are those of the harness.
+//! may break, and a leader may propose a reconfiguration or [`transfer`] its leadership. The properties are those of
+//! the harness.
 //!
 //! There are two kinds of scopes:
 //!
@@ -10,10 +11,13 @@
 //!   whatever an election returns. A member without a role equals one that is down, so it starts only when it gets a
 //!   role.
 //!
-//! Time stands still. The election's timeouts are zero, and [`Step::TimeOut`] stands for all others. A link breaks when
-//! one of its ends closes it without a reason. Of members that are still interchangeable, only the first one is tried.
+//! Time stands still, except in a transfer. The election's timeouts are zero, and [`Step::TimeOut`] stands for all
+//! others. A link breaks when one of its ends closes it without a reason. Of members that are still interchangeable,
+//! only the first one is tried.
 //!
 //! **Not here**: faults of the election port in detail ([`crate::election`]).
+
+mod transfer;
 
 use self::Elections::{Forged, Real};
 use super::Search::{self, Bounded, BreadthFirst, DepthFirst};
@@ -46,6 +50,8 @@ enum Twist {
     Outage,
     /// The change is no request, but an edit of the files. Each server reads it when it restarts.
     Edit,
+    /// This step begins a leadership transfer.
+    Transfer(Step),
 }
 
 const TWIN: ServerId = ServerId(9);
@@ -80,6 +86,7 @@ struct State {
     cluster: Cluster,
     left: Budget,
     may_reconfigure: bool,
+    transfer: transfer::Progress,
     /// The members to which nothing has happened alone, in the order in which they may begin.
     interchangeable: Vec<ServerId>,
     /// The message of the assertion that has failed.
@@ -91,6 +98,8 @@ enum Event {
     Step(Step),
     Reconfigure(ServerId),
     Edit(ServerId),
+    /// The current step of this leader's transfer reaches its timeout.
+    TransferTimeout(ServerId),
     /// A member starts with this many transactions in memory, and is told that `leader` was elected.
     Elect {
         member: ServerId,
@@ -156,7 +165,14 @@ impl Scope {
         let is_symmetric = self.elections == Forged && self.change.is_empty() && self.twist.is_none();
         let interchangeable =
             all.into_iter().filter(|id| is_symmetric && !(self.is_established && *id == leader)).collect();
-        State { cluster, left: self.budget, may_reconfigure: self.has_request(), interchangeable, broken: None }
+        State {
+            cluster,
+            left: self.budget,
+            may_reconfigure: self.has_request(),
+            transfer: transfer::Progress::default(),
+            interchangeable,
+            broken: None,
+        }
     }
 
     /// Returns false if this exceeds the budget.
@@ -184,6 +200,7 @@ impl Scope {
                 cluster.member(member).disk.membership =
                     Membership::new(configuration(self.change, &[]).into(), None).edited()
             }
+            Event::TransferTimeout(leader) => transfer::time_out(cluster, leader, run),
             Event::Elect { member, leader, in_memory } => cluster.elect(member, leader, in_memory, run),
             Event::Notify { member, from } => {
                 cluster.take(Step::Start(member, 0), run);
@@ -203,6 +220,8 @@ impl Scope {
         cluster.votes.sort_by_key(|ballot| (ballot.from, ballot.to));
         cluster.votes.dedup_by_key(|ballot| (ballot.from, ballot.to));
         cluster.check();
+        cluster.now = cluster.now.min(transfer::CLOCK_MAX);
+        state.transfer.record(event, run);
 
         let leads = |action: &Action| matches!(action, Action::Transition(Transition::Elected(_, PeerState::Leading)));
         let leaderships = run.actions.iter().filter(|(_, action)| leads(action)).count() as u8;
@@ -328,6 +347,7 @@ fn concerned(cluster: &Cluster, event: Event) -> ServerId {
         Event::Step(step) => cluster.parties(step).0,
         Event::Reconfigure(member)
         | Event::Edit(member)
+        | Event::TransferTimeout(member)
         | Event::Elect { member, .. }
         | Event::Notify { member, .. } => member,
     }
@@ -416,6 +436,9 @@ impl Model for Scope {
         for id in cluster.members.keys() {
             self.events_of(state, *id, events);
         }
+        if let Some(Twist::Transfer(first)) = self.twist {
+            transfer::adjust_events(state, first, events);
+        }
 
         events.retain(|event| !state.interchangeable.iter().skip(1).any(|id| *id == concerned(cluster, *event)));
     }
@@ -483,6 +506,7 @@ impl Model for Scope {
             Some(Twist::Edit) => properties.push(Property::sometimes("the edit is active", |_, state: &State| {
                 state.cluster.configurations.len() > 2
             })),
+            Some(Twist::Transfer(_)) => properties.extend(transfer::properties()),
             None => {}
         }
 

@@ -18,7 +18,7 @@
 //! **Invariants**: a check that passes has visited all states of its scope, unless the test's name states a bound. It
 //! has also reached the states that prove that the scope is not trivial.
 //!
-//! **Not here**: time.
+//! **Not here**: time, except for the timeouts of a leadership transfer.
 
 #![expect(clippy::disallowed_methods, reason = "the running time is printed")]
 

@@ -3,6 +3,7 @@
 //! **Not here**: its steps and timeouts (`crate::peer`).
 
 use super::{Leadership, LinkId};
+use crate::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 
 impl Leadership {
@@ -18,7 +19,8 @@ impl Leadership {
 
     /// Returns true if everything that was ordered is committed, and is covered by a follower's acknowledgement.
     pub(crate) fn is_drained_to(&self, acknowledged: Zxid) -> bool {
-        self.committed == self.ordered && acknowledged >= self.ordered
+        self.committed == self.ordered
+            && (acknowledged >= self.ordered || mutation::is_on(Mutation::TransfersIgnoreTheTargetsLog))
     }
 
     /// Returns true if the learner on `link` is synchronized, and runs Corral 0.4.0 or later. It shows that by offering
