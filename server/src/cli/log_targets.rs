@@ -10,7 +10,7 @@ use tracing::{Level, Metadata};
 use tracing_subscriber::filter::Targets;
 
 /// All targets, one per line.
-const PINNED: &str = include_str!("../../../tools/tests/released/log-targets.txt");
+const PINNED: &str = include_str!("log-targets.txt");
 
 /// Where code that logs has moved from and to, the oldest move first. A row covers the submodules too, and may name a
 /// crate. If only some messages have moved, the old target selects both modules.

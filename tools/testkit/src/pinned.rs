@@ -1,4 +1,5 @@
-//! Compares the product's names with the lists in `tools/tests/released`, which have one name per line.
+//! Compares the product's names with the lists in `tools/tests/released`, which have one name per line. The list
+//! of log targets is in `server/src/cli`, because the server includes it.
 //!
 //! A test fails if a pinned name is gone, and also if the product has a name that is not pinned. With
 //! `CORRAL_PIN_NAMES=1`, the tests add new names to the lists instead.
@@ -15,7 +16,8 @@ use std::path::PathBuf;
 pub type Names = BTreeSet<String>;
 
 fn path_of(list: &str) -> PathBuf {
-    workspace().join(format!("tools/tests/released/{list}.txt"))
+    let dir = if list == "log-targets" { "server/src/cli" } else { "tools/tests/released" };
+    workspace().join(format!("{dir}/{list}.txt"))
 }
 
 pub fn pinned_names(list: &str) -> Names {
@@ -33,21 +35,23 @@ pub fn assert_pinned(list: &str, current: &Names) {
 /// Asserts that `list` has all `current` names, and that each of its names `works`, if only as an alias.
 #[track_caller]
 pub fn assert_pinned_with(list: &str, current: &Names, works: impl Fn(&str) -> bool) {
+    let path = path_of(list);
     let mut pinned = pinned_names(list);
     if std::env::var_os("CORRAL_PIN_NAMES").is_some_and(|value| value == "1") {
         pinned.extend(current.iter().cloned());
         let text: String = pinned.iter().map(|name| format!("{name}\n")).collect();
-        fs::write(path_of(list), text).unwrap();
+        fs::write(&path, text).unwrap();
     }
 
     let gone: Vec<&String> = pinned.iter().filter(|name| !works(name)).collect();
-    assert!(gone.is_empty(), "these names of tools/tests/released/{list}.txt must keep working: {gone:#?}");
+    assert!(gone.is_empty(), "these names of {} must keep working: {gone:#?}", path.display());
 
     let new: Vec<&String> = current.difference(&pinned).collect();
     assert!(
         new.is_empty(),
-        "these names are not in tools/tests/released/{list}.txt: {new:#?}\n\
-         Pin them with: CORRAL_PIN_NAMES=1 cargo test --workspace released::"
+        "these names are not in {}: {new:#?}\n\
+         Pin them with: CORRAL_PIN_NAMES=1 cargo test --workspace released::",
+        path.display()
     );
 }
 
