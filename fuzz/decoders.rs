@@ -2,7 +2,7 @@
 //! members, txns, and records of snapshots. No input may make a decoder panic or run forever, and a decoded value can
 //! be encoded and decoded again without a change.
 //!
-//! The fuzzer (`decode.rs`) searches for new inputs. `tools/tests/integration/corpus.rs` tries those in `corpus`.
+//! The fuzzer (`decode.rs`) searches for new inputs. `tools/tests/integration/corpus.rs` replays `corpus.txt`.
 //!
 //! **Not here**: how much memory the decoders allocate (`net/proto/tests/properties` counts that), complete
 //! files (`engine/tests/integration/log_corruption.rs`).
