@@ -3,6 +3,7 @@
 
 use crate::common;
 use corral_engine::snapshot;
+use corral_engine::txnlog::segment;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::AclList;
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
@@ -90,13 +91,24 @@ fn log_commands_find_no_damage_in_the_log_of_a_running_server() {
     });
 }
 
+/// The number of the log's oldest segment, which grows when the server purges the log.
+fn oldest_segment(dir: &Path) -> u32 {
+    let segments = segment::list(&dir.join("corral-log")).unwrap();
+    segments.iter().map(|(number, _)| *number).min().expect("a log has a segment")
+}
+
+/// Every run must succeed, but only those during which the server has deleted a segment count.
 #[test]
 fn a_segment_that_the_server_deletes_meanwhile_is_no_failure() {
     with_running_server(2, |dir| {
-        for _ in 0..RUNS {
-            for what in ["ls", "verify"] {
-                let out = tool(&["log", what, dir.to_str().unwrap()]).expect_success();
-                assert!(!out.contains("corrupt"), "{out}");
+        for what in ["ls", "verify"] {
+            for _ in 0..RUNS {
+                wait_until(&format!("the server deletes a segment during `log {what}`"), || {
+                    let oldest = oldest_segment(dir);
+                    let out = tool(&["log", what, dir.to_str().unwrap()]).expect_success();
+                    assert!(!out.contains("corrupt"), "{out}");
+                    oldest_segment(dir) > oldest
+                });
             }
         }
     });
