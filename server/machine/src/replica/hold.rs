@@ -156,7 +156,7 @@ mod tests {
     }
 
     /// A follower of server 3 has left epoch 2, and holds its clients for a second.
-    fn hold() -> Hold {
+    fn of_a_follower() -> Hold {
         let limits = HoldLimits { until: ms(1000), last_contact: ms(0) };
         let former = FormerRole { epoch: 2, leader: Some((ServerId(3), 7)), features: Features::NONE };
         let generation = Tree::new(1).generation();
@@ -183,13 +183,13 @@ mod tests {
             (serves(3, false, false, Features::NONE), Release(ReleaseReason::Incompatible)),
             (serves(3, false, true, Features(1)), Release(ReleaseReason::Incompatible)),
         ] {
-            assert_eq!(hold().decide(event), expected, "{event:?}");
+            assert_eq!(of_a_follower().decide(event), expected, "{event:?}");
         }
     }
 
     #[test]
     fn a_quorum_must_answer_within_a_quarter_of_the_hold() {
-        let mut hold = hold();
+        let mut hold = of_a_follower();
         hold.record(Event::Looking(ms(100)));
         assert_eq!(hold.deadline(), ms(350));
         assert_eq!(hold.decide(tick(349, true, None)), Wait);

@@ -9,7 +9,7 @@ fn deliver(rig: &mut Rig, item: Item) {
 }
 
 /// Begins a hold of one second, on a member that has not heard from its leader for `silence`.
-fn hold(rig: &mut Rig, silence: Duration) {
+fn begin_hold(rig: &mut Rig, silence: Duration) {
     rig.now += silence;
     let limits = HoldLimits { until: rig.now + Duration::from_secs(1), last_contact: rig.now - silence };
     deliver(rig, Item::Hold(limits));
@@ -21,7 +21,7 @@ fn a_request_that_is_read_as_the_hold_begins_is_answered_after_it() {
     for (request, reply) in [(Request::Ping, "-2: ok @1"), (exists("/a"), "1: ok v0 @1")] {
         let mut rig = Rig::new();
         let slot = rig.connect();
-        hold(&mut rig, Duration::ZERO);
+        begin_hold(&mut rig, Duration::ZERO);
         assert!(!rig.worker.wants_more(slot));
 
         // The core has the frame in hand when it takes the delivery.
@@ -38,7 +38,7 @@ fn a_request_that_is_read_as_the_hold_begins_is_answered_after_it() {
 #[test]
 fn a_handshake_waits_for_the_end_of_the_hold() {
     let mut rig = Rig::new();
-    hold(&mut rig, Duration::ZERO);
+    begin_hold(&mut rig, Duration::ZERO);
     let slot = rig.accept();
     rig.raw(slot, &hello(SessionId::NONE).to_vec());
     rig.settle();
@@ -55,7 +55,7 @@ fn a_hold_ends_at_its_timeout_or_a_third_of_the_session_timeout_after_the_last_c
     for (silence, lasts) in [(ms(0), ms(1000)), (ms(2700), ms(300))] {
         let mut rig = Rig::new();
         let slot = rig.connect();
-        hold(&mut rig, silence);
+        begin_hold(&mut rig, silence);
         assert_eq!(rig.worker.deadline(), Some(rig.now + lasts));
 
         rig.worker.check_hold(rig.now + lasts - ms(1));
@@ -71,7 +71,7 @@ fn a_hold_ends_at_its_timeout_or_a_third_of_the_session_timeout_after_the_last_c
 fn a_member_that_was_cut_off_for_long_holds_nobody() {
     let mut rig = Rig::new();
     let slot = rig.connect();
-    hold(&mut rig, Duration::from_secs(10));
+    begin_hold(&mut rig, Duration::from_secs(10));
     assert!(rig.is_closing(slot));
 
     let late = rig.accept();
