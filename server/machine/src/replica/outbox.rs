@@ -88,13 +88,8 @@ impl Outbox {
 
     /// Closes all connections. Afterwards this member serves read-only clients, or not.
     pub(super) fn close_all(&mut self, read_only: bool) {
-        self.broadcast(|| Item::CloseAll { read_only });
-    }
-
-    /// Closes the connections of read-only clients.
-    pub(super) fn end_read_only(&mut self) {
         self.stops_readers = true;
-        self.close_all(false);
+        self.broadcast(|| Item::CloseAll { read_only });
     }
 
     /// Silences the workers. Returns an empty outbox for what is withheld from them.
@@ -133,8 +128,8 @@ impl Outbox {
         }
     }
 
-    /// Returns true if a worker has yet to be told that read-only service has ended, or that a hold has begun or has
-    /// failed. It may still read the tree, which must not change until then.
+    /// Returns true if a worker has yet to be told to hold or to close all of its connections. It may still read the
+    /// tree, so no synchronization may change that until then.
     pub fn stops_readers(&self) -> bool {
         self.stops_readers
     }

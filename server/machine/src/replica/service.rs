@@ -271,7 +271,7 @@ impl LocalClients {
             self.service = Service::Down;
             self.local_sessions = Sessions::new(self.tick);
             if !mutation::is_on(Mutation::ReadOnlySessionsStay) {
-                self.outbox.end_read_only();
+                self.outbox.close_all(false);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! A follower that holds a client through a change of leader, while a write of that client is unanswered.
 
-use super::one_of_three::{START, TestMember};
+use super::one_of_three::{START, TestMember, of_the_first_of};
 use super::*;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ForwardedRequest, Revalidated};
@@ -139,6 +139,22 @@ fn a_write_is_dropped_if_the_hold_of_its_session_is_over() {
     join(&mut member, 3, &[], new_leader(3));
     assert_eq!(forwarded(&mut member), []);
     assert_eq!(delivered(&mut member), ["release: Timeout", "resume"]);
+}
+
+/// Regression: without a hold, a core with a full queue could go on reading while the next leader changed the tree.
+#[test]
+fn the_synchronization_waits_until_all_workers_know_that_the_role_has_ended() {
+    for (timeout_ms, told) in [(1000, "hold"), (0, "all: close")] {
+        let hold = HoldOptions::new(Duration::from_millis(timeout_ms));
+        let mut member = TestMember::with(ReplicaOptions { hold, ..of_the_first_of(3) });
+        let link = join(&mut member, 2, &[], new_leader(2));
+        member.replica.lost(member.now, link, "the link broke");
+
+        member.replica.take_delivery(1, None, member.now);
+        assert!(member.replica.clients().outbox().stops_readers(), "{told}");
+        assert_eq!(delivered(&mut member), [told]);
+        assert!(!member.replica.clients().outbox().stops_readers());
+    }
 }
 
 #[test]
