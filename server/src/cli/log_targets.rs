@@ -46,6 +46,7 @@ const MOVES: &[(&str, &str)] = &[
     ("corral_machine::machine", "corral_machine::event_loop"),
     ("corral_machine::replica::hold", "corral_machine::replica::failover"),
     ("corral_machine::replica::hold", "corral_machine::replica::service"),
+    ("corral_machine::replica", "corral_machine::replica::stats"),
 ];
 
 /// The targets of the messages of `module`. The first one is shown, and all of them can be selected.

@@ -29,15 +29,13 @@ use crate::options::LocalSessions;
 use crate::requests::sequencer::CLOSE_STEP_NODES;
 use crate::requests::session::{ConnId, Owner, Renewal, SessionIds};
 use crate::requests::throttle::{Throttle, ThrottleState};
-use crate::requests::{ReadsWithWrite, WriteRequest};
+use crate::requests::{ReadsWithWrite, WriteRequest, creates_ephemeral};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
-use corral_proto::keeper::{Batch, Write};
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, Revalidated};
-use corral_proto::request::{CreateRequest, Lifetime};
 use corral_proto::response::Response;
-use corral_proto::{CreateMode, Jute, MultiOp, OpCode, Request, SessionId, Txn, Xid, Zxid};
+use corral_proto::{Jute, OpCode, SessionId, Txn, Xid, Zxid};
 use corral_zab::LinkId;
 use corral_zab::message::Message;
 use std::time::Duration;
@@ -414,26 +412,5 @@ impl Replica {
             let source = TxnSource::of_session(session, TxnOrigin::Nobody);
             self.create_session(tree, log, now, source, timeout_ms, Owner::Client(conn));
         }
-    }
-}
-
-/// Returns true if a request creates an ephemeral node.
-pub(super) fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
-    let is_ephemeral = |create: CreateRequest<'_>| {
-        CreateMode::from_flags(create.flags).is_some_and(|mode| mode.lifetime == Lifetime::Ephemeral)
-    };
-    let is_ephemeral_write = |write: Write<'_>| match write {
-        Write::Standard(MultiOp::Create(create) | MultiOp::Create2(create)) | Write::CreateIfNotExists(create) => {
-            is_ephemeral(create)
-        }
-        _ => false,
-    };
-
-    if op == OpCode::Multi {
-        return Batch::decode(body).is_ok_and(|writes| writes.iter().any(is_ephemeral_write));
-    }
-    match Request::decode(op, body) {
-        Ok(Request::Create(create) | Request::Create2(create)) => is_ephemeral(create),
-        _ => false,
     }
 }

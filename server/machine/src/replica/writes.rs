@@ -11,7 +11,6 @@
 use super::following::{FAILING_DELETE, request_packet};
 use super::leading::LeaderState;
 use super::reconfig::check_reconfig;
-use super::sessions::creates_ephemeral;
 use super::unanswered::Forwarded;
 use super::{Now, PendingClient, Replica, Reply, Role, TxnOrigin, TxnSource, WaitingSync, charge};
 use crate::clients::hold::ReleaseReason;
@@ -22,7 +21,7 @@ use crate::requests::prepared::PreparedWrite;
 use crate::requests::refusal::Refusal;
 use crate::requests::sequencer::TxnContext;
 use crate::requests::session::{ConnId, Owner};
-use crate::requests::{ReadsWithWrite, WriteRequest, is_write};
+use crate::requests::{ReadsWithWrite, WriteRequest, creates_ephemeral, is_write};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::jute::Decoder;

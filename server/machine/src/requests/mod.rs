@@ -36,7 +36,9 @@ use crate::requests::identity::Identities;
 use crate::requests::prepared::PreparedWrite;
 use crate::requests::session::ConnId;
 use bytes::{Bytes, BytesMut};
-use corral_proto::{SessionId, Xid};
+use corral_proto::keeper::{Batch, Write};
+use corral_proto::request::{CreateRequest, Lifetime};
+use corral_proto::{CreateMode, MultiOp, OpCode, Request, SessionId, Xid};
 use std::time::Duration;
 
 /// A client request that a worker hands to the replica: a write, a `closeSession` or a `sync`.
@@ -51,7 +53,7 @@ pub struct WriteRequest<'a> {
     /// The client's number for the request. The reply repeats it.
     pub xid: Xid,
     /// The operation. [`goes_to_replica`] returns true for it.
-    pub op: corral_proto::OpCode,
+    pub op: OpCode,
     /// The encoded request body.
     pub body: &'a [u8],
     /// The decoded body. It is left out if it is very large, or if this member is a learner.
@@ -104,7 +106,7 @@ const READS_BLOCK_BYTES: usize = 4 << 10;
 pub const READS_WITH_WRITE_BYTES_MAX: usize = 64 << 20;
 
 /// Returns true if the operation goes through the log.
-pub const fn is_write(op: corral_proto::OpCode) -> bool {
+pub const fn is_write(op: OpCode) -> bool {
     use corral_proto::OpCode::*;
     matches!(
         op,
@@ -113,6 +115,27 @@ pub const fn is_write(op: corral_proto::OpCode) -> bool {
 }
 
 /// Returns true if the replica answers the operation: every write, and `sync`, which waits for writes.
-pub const fn goes_to_replica(op: corral_proto::OpCode) -> bool {
-    is_write(op) || matches!(op, corral_proto::OpCode::Sync)
+pub const fn goes_to_replica(op: OpCode) -> bool {
+    is_write(op) || matches!(op, OpCode::Sync)
+}
+
+/// Returns true if a request creates an ephemeral node.
+pub(crate) fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
+    let is_ephemeral = |create: CreateRequest<'_>| {
+        CreateMode::from_flags(create.flags).is_some_and(|mode| mode.lifetime == Lifetime::Ephemeral)
+    };
+    let is_ephemeral_write = |write: Write<'_>| match write {
+        Write::Standard(MultiOp::Create(create) | MultiOp::Create2(create)) | Write::CreateIfNotExists(create) => {
+            is_ephemeral(create)
+        }
+        _ => false,
+    };
+
+    if op == OpCode::Multi {
+        return Batch::decode(body).is_ok_and(|writes| writes.iter().any(is_ephemeral_write));
+    }
+    match Request::decode(op, body) {
+        Ok(Request::Create(create) | Request::Create2(create)) => is_ephemeral(create),
+        _ => false,
+    }
 }

@@ -119,7 +119,7 @@ impl Case {
             // The search ends at the bug, so the larger scope costs little.
             alone.env("CORRAL_PREEMPTIONS", "1");
         }
-        let output = alone.args([ALONE, self.name]).current_dir(scratch.path()).output()?;
+        let output = alone.args([ALONE, self.name]).env("TMPDIR", scratch.path()).output()?;
         let stderr = String::from_utf8_lossy(&output.stderr);
         match self.finds {
             None if !output.status.success() => Err(format!("{}: {stderr}", output.status).into()),

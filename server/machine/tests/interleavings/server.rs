@@ -125,7 +125,7 @@ pub(crate) fn serve_through_a_hold(plan: Plan) {
 }
 
 fn run(plan: Plan, Setup { is_contended, bounds, has_election }: Setup) {
-    let dir = tempfile::tempdir_in(".").expect("each case has its own directory");
+    let dir = tempfile::tempdir().expect("each case has its own TMPDIR");
     let sleeper = |_| {
         let poll = Poll::default();
         let wake_up = WakeUp::new(&poll, Token).expect("it cannot fail");

@@ -28,10 +28,21 @@ pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 13] = [
     ("server/zab", &["corral-proto", "corral-engine"]),
     ("server/machine", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-zab"]),
     ("server", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-machine"]),
-    ("bench/measure", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
+    (
+        "bench/measure",
+        &[
+            "corral-table",
+            "corral-proto",
+            "corral-engine",
+            "corral-net",
+            "corral-zab",
+            "corral-machine",
+            "corral-server",
+        ],
+    ),
     ("bench", &["corral-table", "corral-proto", "corral-engine", "corral-net", "corral-server", "corral-measure"]),
     ("tools/lab", &["corral-table", "corral-proto", "corral-engine", "corral-zab"]),
-    ("tools/sim", &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-server"]),
+    ("tools/sim", &["corral-proto", "corral-engine", "corral-net", "corral-zab", "corral-machine", "corral-server"]),
     (
         "tools",
         &[
@@ -40,6 +51,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 13] = [
             "corral-engine",
             "corral-net",
             "corral-zab",
+            "corral-machine",
             "corral-server",
             "corral-lab",
             "corral-sim",
