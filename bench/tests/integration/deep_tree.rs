@@ -1,7 +1,7 @@
 //! Loads on the deep tree of a real server: its shape, all workloads, and reuse by later runs.
 
-use crate::{BURST, page};
-use corral_testkit::bench::{children, interrupt, load_at, server, text};
+use crate::page;
+use corral_testkit::bench::{BURST, children, interrupt, load_at, server, text};
 use corral_testkit::{Process, Server, eventually, wait_until};
 use serde_json::Value;
 

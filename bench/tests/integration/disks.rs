@@ -1,93 +1,19 @@
 //! Runs `corral-bench disks` as users do: with real server processes on real directories, also when it is
 //! interrupted or killed.
 
-use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::disk::{LogIo, WriteMode};
 use corral_testkit::bench::{finish, servers_below};
+use corral_testkit::disks::{TINY, compare, disks, is_durable, left_in, list, text};
 use corral_testkit::{Process, WAIT_MAX, eventually_within, signal, temp_dir, wait_until};
 use serde_json::Value;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
-
-/// A load with too few writes is extended to ten times this duration, so a pause of the machine leaves no cell empty.
-const TINY: [&str; 7] = ["--duration", "200ms", "--warmup", "10ms", "--load", "4x8", "--no-html"];
-
-fn disks(dir: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
-    command.current_dir(dir).arg("disks").args(arguments).stderr(Stdio::piped()).stdout(Stdio::piped());
-    command
-}
-
-fn left_in(dir: &Path) -> Vec<String> {
-    fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
-}
-
-fn text(output: &Output) -> (String, String) {
-    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-    (text(&output.stdout), text(&output.stderr))
-}
+use std::process::{Command, Stdio};
 
 /// How the command lines of servers differ from those of other programs.
 const CORRAL: &str = "\0serve\0";
-
-/// Runs a comparison that measures something. Returns its full text and its JSON.
-fn compare(dir: &Path, arguments: &[&str]) -> (String, Value) {
-    let json = dir.join("report.json");
-    let output = disks(dir, &[&TINY[..], arguments, &["--verbose", "--json", json.to_str().unwrap()]].concat())
-        .output()
-        .unwrap();
-    let (table, stderr) = text(&output);
-    assert!(output.status.success(), "{table}{stderr}");
-    let report = serde_json::from_str(&fs::read_to_string(&json).unwrap()).unwrap();
-    fs::remove_file(json).unwrap();
-    (table, report)
-}
-
-/// The build directory, too, may be in memory, and then nothing in it can win.
-fn is_durable(dir: &Path) -> bool {
-    Durability::of(dir).volatile.is_none()
-}
-
-fn list<'a>(report: &'a Value, name: &str) -> &'a [Value] {
-    report[name].as_array().unwrap()
-}
-
-#[test]
-fn every_combination_is_measured_or_reported_as_failed_and_nothing_is_left() {
-    let logs = temp_dir();
-    let data = temp_dir();
-    // The second port is in use, so the cells with it fail and the others do not.
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let ports = format!("clientPort=0,{}", taken.local_addr().unwrap().port());
-    let log_dir = logs.path().to_str().unwrap();
-    let data_dir = data.path().to_str().unwrap();
-    let axes = ["--log-dir", log_dir, "--data-dir", data_dir, "--log-io", "pwrite", "--log-sync", "fdatasync,none"];
-    let (table, report) =
-        compare(data.path(), &[&axes[..], &["--load", "1x1", "--rounds", "2", "-o", &ports]].concat());
-    assert_eq!((list(&report, "cells").len(), list(&report, "tables").len()), (4, 2));
-    let failures = list(&report, "failures");
-    assert_eq!(failures.len(), 2, "{failures:?}");
-    assert!(failures.iter().all(|failure| failure["why"].as_str().unwrap().contains("in use")), "{failures:?}");
-    let single = list(&report, "tables").iter().find(|table| table["load"] == "1x1").unwrap();
-    let cell = |row: &Value| &report["cells"][row["cell"].as_u64().unwrap() as usize];
-    let row = list(single, "rows").iter().find(|row| cell(row)["settings"][1] == "log.sync=fdatasync").unwrap();
-    assert_eq!(list(&row["rounds"], "p50_us").len(), 2);
-    assert!(row["to_floor"].as_f64().unwrap() > 0.0);
-
-    let durable = is_durable(logs.path());
-    assert_eq!(cell(row)["why_not_durable"].is_null(), durable, "{table}");
-    let winner = if durable { row["cell"].as_u64() } else { None };
-    assert_eq!(single["winner"].as_u64(), winner, "{table}");
-    for (part, expected) in
-        [("\nzoo.cfg    clientPort=0", durable), ("  not durable\n", true), ("could not measure ", true)]
-    {
-        assert_eq!(table.contains(part), expected, "{part} in\n{table}");
-    }
-    assert_eq!((left_in(logs.path()).len(), left_in(data.path()).len()), (0, 0));
-}
 
 #[test]
 fn a_matrix_file_defines_scenes_and_cells() {

@@ -28,9 +28,6 @@ use corral_testkit::{Server, succeed, temp_dir};
 use serde_json::Value;
 use std::fs;
 
-/// Exactly 200 requests, due so closely together that they fill the pipelines.
-const BURST: &str = "--rate 100000 --duration 2ms";
-
 /// Deletes the lock of a killed run, as the expiry of its session would. Sessions can then have a long timeout.
 fn expire(server: &Server, run: &str) {
     let mut client = server.client();

@@ -1,12 +1,11 @@
-//! Loads on real servers: all workloads, the nodes of a run, and what the servers tell.
+//! Loads on real servers: the nodes of a run, and what the servers tell.
 
-use crate::{BURST, expire, page};
+use crate::{expire, page};
 use corral_engine::disk::filesystem::FileSystem;
-use corral_testkit::bench::{children, finish, interrupt, load_at, measure, outcome, relative, server, text};
+use corral_testkit::bench::{children, finish, interrupt, load_at, measure, outcome, server, text};
 use corral_testkit::ensemble::{Ensemble, Implementation};
-use corral_testkit::own_certificate::certify;
 use corral_testkit::stub::Stub;
-use corral_testkit::{Process, eventually, temp_dir, temp_root, wait_until};
+use corral_testkit::{Process, eventually, temp_root, wait_until};
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 
@@ -73,53 +72,6 @@ fn the_requests_of_the_warm_up_are_sent_but_not_counted() {
     let stub = Stub::start(&[]);
     let (_, report, table) = measure(&[&stub], "--warmup 200ms --duration 100ms --rate 500 --connections 2");
     assert_eq!((stub.writes(), &report["requests"]["due"]), (150, &50.into()), "{table}");
-}
-
-#[test]
-fn every_workload_runs_without_errors() {
-    let (server, _dir) = server(&[]);
-    for (workload, operations) in [
-        ("get", "get"),
-        ("mixed --distribution zipf", "get set"),
-        ("multi --multi-size 3 --value-size 10:9,500-900:1", "multi"),
-        ("list", "list"),
-        ("create", "create"),
-        ("sequential", "create"),
-        ("ephemeral --outstanding 3", "create delete"),
-        ("watch --auth user:secret", "create event"),
-    ] {
-        let arguments = format!("{BURST} --connections 4 --json - --workload {workload}");
-        let output = load_at(&[server.address], &arguments).output().unwrap();
-        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-        assert_eq!(
-            (&report["errors"]["total"], &report["connection_errors"]["total"]),
-            (&0.into(), &0.into()),
-            "{report:#}"
-        );
-        assert!(report["requests"]["answered"].as_u64() > Some(0), "{report:#}");
-        let latencies = report["latency_by_operation_us"].as_object().unwrap();
-        assert_eq!(latencies.keys().cloned().collect::<Vec<_>>().join(" "), operations);
-        if operations == "create event" {
-            let [created, events] = ["create", "event"].map(|name| latencies[name]["count"].as_u64().unwrap());
-            assert_eq!((events, created > 0), (3 * created, true), "each of three connections gets every event");
-        }
-    }
-    assert_eq!(children(&server, "/"), ["zookeeper"]);
-}
-
-#[test]
-fn a_load_may_use_tls() {
-    let dir = temp_dir();
-    let (settings, file) = certify(dir.path());
-    let (server, _dir) = server(&settings.iter().map(String::as_str).collect::<Vec<_>>());
-    let arguments =
-        format!("--workload mixed {BURST} --connections 4 --json - --client-configuration {}", relative(&file));
-    let output = load_at(&[server.secure.unwrap()], &arguments).output().unwrap();
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", text(&output.stderr)));
-    assert_eq!(report["requests"]["answered"], 200, "{report:#}");
-    // Without the file, the client is told what is missing.
-    let output = load_at(&[server.secure.unwrap()], "--duration 300ms").output().unwrap();
-    assert!(text(&output.stderr).contains("the server requires TLS on this port"), "{}", text(&output.stderr));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Workload files, session churn and lock contention.
 
-use corral_testkit::bench::{bench, children, finish, load_at, outcome, relative, server, text, worker};
+use corral_testkit::bench::{BURST, bench, children, finish, load_at, outcome, relative, server, text, worker};
 use corral_testkit::{editors, metric, temp_dir};
 use std::fs;
 
@@ -36,7 +36,7 @@ fn all_operations_run_together_on_both_trees() {
     let (server, dir) = server(&[]);
     fs::write(dir.path().join("mix.toml"), ALL_OPERATIONS).unwrap();
     for tree in ["flat", "deep"] {
-        let arguments = format!("--workload mix.toml --tree {tree} --connections 8 {} --json -", crate::BURST);
+        let arguments = format!("--workload mix.toml --tree {tree} --connections 8 {BURST} --json -");
         let output = load_at(&[server.address], &arguments).current_dir(dir.path()).output().unwrap();
         let (_, report, table) = outcome(&output);
 
@@ -55,7 +55,7 @@ const ALL_REQUESTS: &str = include_str!("../../../docs/workloads/all-requests.to
 fn every_type_of_request_is_answered_and_has_its_row() {
     let (server, dir) = server(&["extendedTypesEnabled=true"]);
     fs::write(dir.path().join("mix.toml"), ALL_REQUESTS).unwrap();
-    let arguments = format!("--workload mix.toml --connections 2 --seed 1 {} --json -", crate::BURST);
+    let arguments = format!("--workload mix.toml --connections 2 --seed 1 {BURST} --json -");
     let (_, report, table) = outcome(&load_at(&[server.address], &arguments).current_dir(dir.path()).output().unwrap());
 
     assert_eq!((&report["requests"]["answered"], &report["errors"]["total"]), (&200.into(), &0.into()), "{table}");
@@ -71,7 +71,7 @@ fn a_linearizable_read_is_two_requests_that_count_as_one() {
     let received = |sync: bool| {
         fs::write(dir.path().join("mix.toml"), format!("[[operation]]\ntype = 'get'\nsync = {sync}")).unwrap();
         let before = metric(server.address, "zk_packets_received");
-        let arguments = format!("--workload mix.toml --connections 2 --keys 1 {} --json -", crate::BURST);
+        let arguments = format!("--workload mix.toml --connections 2 --keys 1 {BURST} --json -");
         let output = load_at(&[server.address], &arguments).current_dir(dir.path()).output().unwrap();
         let (_, report, table) = outcome(&output);
         assert_eq!(report["requests"]["answered"], 200, "{table}");
@@ -155,7 +155,7 @@ fn each_operation_has_a_row_and_a_failure_is_no_latency_sample() {
         {type='multi', parts=['create', 'set', 'delete'], size=6}, {type='set', name='big', value_size=SIZE}]";
     let run = |size: &str, condition: &str| {
         fs::write(dir.path().join("mix.toml"), mix.replace("SIZE", size)).unwrap();
-        let arguments = format!("--workload mix.toml --outstanding 1 {} {condition} --json -", crate::BURST);
+        let arguments = format!("--workload mix.toml --outstanding 1 {BURST} {condition} --json -");
         load_at(&[server.address], &arguments).current_dir(dir.path()).output().unwrap()
     };
 

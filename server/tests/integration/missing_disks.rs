@@ -1,7 +1,6 @@
 //! Directories that are missing or wrong: a disk that is not mounted, swapped disks, a disk that is mounted too
 //! late. The server must never lose acknowledged writes silently.
 
-use crate::refused_starts::without_data_report;
 use corral_engine::disk::files::real;
 use corral_engine::history::high_water_mark::{self, HighWaterMark};
 use corral_engine::history::identity::Identity;
@@ -10,6 +9,7 @@ use corral_engine::snapshot;
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_testkit::ensemble::three_members;
+use corral_testkit::output::without_data_report;
 use corral_testkit::{Server, connect, create, eventually, get, run_to_end, temp_dir};
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -3,9 +3,9 @@
 //! **Not here**: installing them. That needs systemd, a container runtime or a cluster. The image's entry point and the
 //! Helm chart are tested in `interop`.
 
-use crate::refused_starts::without_data_report;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::identity::Identity;
+use corral_testkit::output::without_data_report;
 use corral_testkit::{Server, assert_refused, command, free_address, http, temp_dir};
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -7,7 +7,7 @@
 //!
 //! `CORRAL_REALTIME_OPS` sets the number of operations per client.
 //!
-//! **Not here**: crashes (`durability.rs`, `storm.rs`), and ensembles (`ensemble.rs`, and the simulator, which
+//! **Not here**: crashes (`durability.rs`, `smoke/storm.rs`), and ensembles (`ensemble.rs`, and the simulator, which
 //! knows the exact times).
 
 #![expect(clippy::disallowed_methods, reason = "the test compares the times of replies")]

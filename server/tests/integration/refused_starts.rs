@@ -39,13 +39,6 @@ fn assert_predicted(dir: &Path, settings: &[&str], expected: &str) {
     assert!(stdout.contains(expected), "{stdout}");
 }
 
-/// The server's output without the lines that depend on the data, its location, the disks and io_uring.
-pub(crate) fn without_data_report(output: &[u8]) -> String {
-    let host_warnings = ["/corral-log: ", "is temporary, so a reboot", "the log is written with pwrite"];
-    let is_about_data = |line: &str| line.starts_with("data: ") || host_warnings.iter().any(|text| line.contains(text));
-    String::from_utf8_lossy(output).split_inclusive('\n').filter(|line| !is_about_data(line)).collect()
-}
-
 /// The directories of a ZooKeeper member, with a member list that Corral has left there before a revert.
 fn zookeeper_member() -> Volumes {
     let volumes = Volumes::of_zookeeper(true);

@@ -1,10 +1,10 @@
 //! Logins with SASL at a real server: what they give, where the users come from, and that bad input harms nobody.
 
-use crate::refused_starts::without_data_report;
 use corral_proto::acl::{AclList, encode_acls, perms};
 use corral_proto::request::{CreateRequest, PathWatch, Request};
 use corral_proto::response::Response;
 use corral_proto::{Acl, ErrorCode};
+use corral_testkit::output::without_data_report;
 use corral_testkit::sasl::{bobs_sections, log_in, write_jaas};
 use corral_testkit::tls::who_am_i;
 use corral_testkit::{Server, create, eventually, get, high_water_mib, plain_temp_dir, run_to_end, temp_dir};

@@ -1,10 +1,10 @@
 //! A bit flips on the disk of a running server. The server finds it, replaces the corrupt file, and goes on serving.
 //! Afterwards a restart works as if nothing had happened.
 
-use crate::refused_starts::without_data_report;
 use corral_engine::snapshot;
 use corral_net::client::four_letter_word;
 use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::output::without_data_report;
 use corral_testkit::writers::Writers;
 use corral_testkit::{Server, WAIT_MAX, dump, eventually, overwrite, segments, temp_dir};
 use std::fs;

@@ -1,11 +1,11 @@
 //! The server as a service: under systemd, and with signals of all kinds.
 //!
-//! **Not here**: invalid settings and directories (`start.rs`), the packages (`packaging.rs`), hosts that refuse
+//! **Not here**: invalid settings and directories (`smoke/start.rs`), the packages (`packaging.rs`), hosts that refuse
 //! system calls (`system/service.rs`).
 
-use crate::refused_starts::without_data_report;
 use corral_net::client::four_letter_word;
 use corral_testkit::ensemble::three_members;
+use corral_testkit::output::without_data_report;
 use corral_testkit::{Server, WAIT_MAX, command, create, eventually, plain_temp_dir, signal, temp_dir, wait};
 use std::fs;
 use std::os::unix::net::UnixDatagram;

@@ -1,6 +1,6 @@
 //! A graceful shutdown while clients are connected and other members are busy.
 //!
-//! **Not here**: exit codes, and signals during a start (`start.rs`).
+//! **Not here**: exit codes, and signals during a start (`smoke/start.rs`).
 
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{PathWatch, Request};

@@ -1,12 +1,12 @@
 //! TLS for clients, with a real server: who is served, who is not and why, and that nobody suffers from others.
 
-use crate::refused_starts::without_data_report;
 use corral_net::Endpoint;
 use corral_net::client::{BlockingClient, Session, four_letter_word};
 use corral_net::tls::{ClientConfig, ServerName, Stream};
 use corral_proto::acl::{AclList, encode_acls, perms};
 use corral_proto::request::{CreateRequest, PathWatch, Request, SetAclRequest};
 use corral_proto::{Acl, ErrorCode};
+use corral_testkit::output::without_data_report;
 use corral_testkit::tls::{Ca, config, connect, options, peer_stores, settings, who_am_i};
 use corral_testkit::{
     self, Server, WAIT_MAX, command, create, eventually, get, high_water_mib, http, run_to_end, set, temp_dir,
@@ -15,7 +15,6 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 /// A server with these settings besides those for TLS, and the CA that it trusts.
@@ -84,49 +83,6 @@ fn large_nodes_words_and_both_versions_work_with_tls() {
     }
     assert_eq!(server.metric("zk_unsuccessful_handshake"), 0.0);
     assert!(server.metric("zk_tls_certificate_days_left") > 365.0);
-}
-
-#[test]
-fn one_port_may_serve_clients_with_tls_and_without() {
-    let dir = temp_dir();
-    let ca = Ca::new(dir.path(), "ca");
-    let own = ca.issue("server");
-    let trusted = ca.path.display();
-    let own = [
-        "client.portUnification=true".to_owned(),
-        format!("ssl.keyStore.location={}", own.display()),
-        format!("ssl.trustStore.location={trusted}"),
-        "ssl.clientAuth=want".to_owned(),
-    ];
-    let server = Server::start(&dir.path().join("data"), &own.each_ref().map(String::as_str));
-    assert_eq!(server.secure, Some(server.address));
-    create(&mut server.client(), "/plain", b"").unwrap();
-    // `want` lets clients without a certificate in.
-    let config = config(&options(None, &ca.path));
-    let mut secure = connect(server.address, &config).unwrap();
-    assert_eq!(get(&mut secure, "/plain"), Some(vec![]));
-    assert_eq!(who_am_i(&mut secure).len(), 1);
-    let endpoint = Endpoint::with_tls(server.address, "localhost", &config).unwrap();
-    for answer in [four_letter_word(server.address, "ruok", WAIT_MAX), four_letter_word(endpoint, "ruok", WAIT_MAX)] {
-        assert_eq!(answer.unwrap(), "imok");
-    }
-}
-
-#[test]
-fn a_server_may_have_no_port_without_tls() {
-    let dir = temp_dir();
-    let ca = Ca::new(dir.path(), "ca");
-    let path = dir.path().join("zoo.cfg");
-    let data = dir.path().join("data");
-    let settings = settings(&ca.issue("server"), &ca.path).join("\n");
-    let text = format!("dataDir={}\nadmin.enableServer=false\n{settings}\n", data.display());
-    std::fs::write(&path, text).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-server"));
-    command.arg("--config").arg(&path).stdin(Stdio::null()).stdout(Stdio::piped());
-    let server = Server::run(command);
-    assert_eq!(server.secure, Some(server.address));
-    let mut client = connect(server.address, &config(&options(Some(&ca.issue("bob")), &ca.path))).unwrap();
-    create(&mut client, "/a", b"").unwrap();
 }
 
 #[test]

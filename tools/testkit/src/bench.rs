@@ -18,6 +18,9 @@ use std::thread;
 use std::time::Duration;
 use tempfile::TempDir;
 
+/// Exactly 200 requests, due so closely together that they fill the pipelines.
+pub const BURST: &str = "--rate 100000 --duration 2ms";
+
 /// The program with its output piped. `arguments` are separated by spaces, so a path among them must be [`relative`].
 pub fn bench(arguments: &str) -> Command {
     let mut command = Command::new(built("corral-bench"));

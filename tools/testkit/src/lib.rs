@@ -10,7 +10,7 @@
 //! | measure outages | [`availability`] |
 //! | inject faults, as root | [`network`], [`image`], [`slow_disk`] |
 //! | configure security | [`tls`], [`own_certificate`], [`sasl`], [`kdc`] |
-//! | run the tools and the benchmark | [`output`], [`backups`], [`local_ensemble`], [`shell`], [`mod@bench`], [`stub`] |
+//! | run the tools and the benchmark | [`output`], [`backups`], [`local_ensemble`], [`shell`], [`mod@bench`], [`disks`], [`stub`] |
 //! | run other programs, and wait | [`external`], [`Process`], [`eventually`] |
 //!
 //! **Invariants**: no process, mount or namespace outlives its test, even after a panic. Tests share no address or
@@ -49,6 +49,7 @@ pub mod backups;
 pub mod bench;
 pub mod browser;
 pub mod crowd;
+pub mod disks;
 pub mod editors;
 pub mod ensemble;
 pub mod http;

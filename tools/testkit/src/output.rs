@@ -35,3 +35,10 @@ pub fn run(command: &mut Command) -> Run {
     let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
     Run { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
 }
+
+/// The server's output without the lines that depend on the data, its location, the disks and io_uring.
+pub fn without_data_report(output: &[u8]) -> String {
+    let host_warnings = ["/corral-log: ", "is temporary, so a reboot", "the log is written with pwrite"];
+    let is_about_data = |line: &str| line.starts_with("data: ") || host_warnings.iter().any(|text| line.contains(text));
+    String::from_utf8_lossy(output).split_inclusive('\n').filter(|line| !is_about_data(line)).collect()
+}

@@ -2,4 +2,3 @@
 
 mod login;
 mod one_shot;
-mod reconnect;

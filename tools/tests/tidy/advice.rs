@@ -1,7 +1,7 @@
 //! Every configuration key that a message of any program names exists. The messages are the string literals of the
 //! sources.
 
-use crate::tidy::rules::rust_files;
+use crate::rules::rust_files;
 use corral_server::config::keys::{self, KEYS};
 use std::fs;
 use std::path::Path;

@@ -3,7 +3,7 @@
 //!
 //! **Not here**: the commands on its pages (`system`).
 
-use crate::tidy::rules::rust_files;
+use crate::rules::rust_files;
 use corral_testkit::pages::{anchor, assert_links, links, manual, parse};
 use corral_testkit::workspace;
 use std::fs;

@@ -1,10 +1,10 @@
 //! Start and stop, as an operator sees them, also when something is wrong. Every refusal to start is one line
 //! and has its own exit code.
 
-use crate::refused_starts::without_data_report;
 use corral_engine::disk::{LogSync, WriteMode, trial};
 use corral_net::client::four_letter_word;
 use corral_proto::request::{PathWatch, Request};
+use corral_testkit::output::without_data_report;
 use corral_testkit::{Server, WAIT_MAX, assert_refused, command, create, eventually, segments, temp_dir, wait};
 use std::fs;
 

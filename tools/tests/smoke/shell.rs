@@ -1,19 +1,17 @@
 //! Restarts the server of a running shell.
 
-use crate::common;
-use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::shell::Shell;
-use corral_testkit::{free_address, temp_dir};
+use corral_testkit::{Server, free_address, temp_dir};
+use rustix::process::Signal;
 use std::process::Command;
 
 #[test]
 fn a_session_survives_a_restart_of_its_server() {
     let dir = temp_dir();
     let address = free_address();
-    let start = || {
-        let settings = vec![format!("clientPort={}", address.port()), format!("clientPortAddress={}", address.ip())];
-        common::embedded(EmbeddedOptions { dir: dir.path().to_owned(), settings })
-    };
+    let settings = [format!("clientPort={}", address.port()), format!("clientPortAddress={}", address.ip())];
+    let start = || Server::start(dir.path(), &settings.each_ref().map(String::as_str));
+    let stop = |mut server: Server| assert!(server.terminate(Signal::TERM.as_raw()).success());
     let server = start();
     let shell = |servers: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_corral-cli"));
@@ -25,7 +23,7 @@ fn a_session_survives_a_restart_of_its_server() {
     assert_eq!(shell_with_session.run("create -e /mine x", 0), ["Created /mine"]);
     assert_eq!(shell_with_session.run("addWatch /", 0), [""; 0]);
     assert_eq!(shell_with_session.run("addauth digest me:secret", 0), [""; 0]);
-    server.stop().unwrap();
+    stop(server);
     let server = start();
     let events = shell_with_session.run("getEphemerals", 2);
     let state = |state| format!("WatchedEvent state:{state} type:None path:null zxid: -1");
@@ -35,5 +33,5 @@ fn a_session_survives_a_restart_of_its_server() {
     shell(&address.to_string()).run("create /theirs", 0);
     let events = shell_with_session.run("ls /", 1);
     assert!(events[1].contains("type:NodeCreated path:/theirs"), "{events:?}");
-    server.stop().unwrap();
+    stop(server);
 }

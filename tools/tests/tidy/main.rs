@@ -1,6 +1,12 @@
-//! Checks that the source tree follows its rules, which are in [`rules`].
+//! Checks that the source tree follows its rules, which are in [`rules`], and that the manual, the messages and the
+//! released log targets agree with it.
+//!
+//! **Invariant**: these tests only read files, and start no program.
 
-pub(crate) mod rules;
+mod advice;
+mod docs;
+mod released;
+mod rules;
 
 use std::fs;
 use std::path::Path;
