@@ -1,8 +1,16 @@
 # shellcheck shell=bash
-# Shared by the scripts of this directory, which source it: the working directory, the search path, and timed steps.
+# Shared by the scripts of this directory, which source it: the working directory, the search path, the selection and
+# the optimization of the long tests, and timed steps.
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 tools=$PWD/target/tools
 PATH=$PATH:/usr/sbin:/sbin:$tools/bin:$tools/python/bin
+
+# The test programs that need only Rust, but that `cargo test --workspace` leaves out for their length.
+# shellcheck disable=SC2034 # The scripts use it.
+long_tests=('--test=*_integration' --test=sim --test=interleavings)
+
+# These and the deep searches need optimized core crates. All tests share that build; Cargo.toml says what it covers.
+export CARGO_PROFILE_TEST_OPT_LEVEL=s
 
 fail() {
   echo "$0: $1" >&2

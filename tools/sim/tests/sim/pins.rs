@@ -37,6 +37,7 @@ pub(crate) fn assert_none_stale(kind: &str, stale: &[impl std::fmt::Debug]) {
     assert!(
         stale.is_empty(),
         "the pinned seeds of these {kind} are stale or missing: {stale:?}\n\
-         To find and pin new ones, run: cargo test --workspace --test sim repin_{kind} -- --ignored --nocapture"
+         To find and pin new ones, run: CARGO_PROFILE_TEST_OPT_LEVEL=s \
+         cargo test --workspace --test sim repin_{kind} -- --ignored --nocapture"
     );
 }
