@@ -464,7 +464,8 @@ mod tests {
         /// The property that all rules above serve: any interleaving of a walk and transactions, restored and
         /// replayed, gives the original tree.
         #[test]
-        fn a_fuzzy_image_and_a_replay_give_the_exact_tree(wishes in wishes(), begin in 0..40usize, by_siblings: bool, batch_len in 0..40usize) {
+        #[ignore = "slow; part of `.ci/run`"]
+        fn in_depth_a_fuzzy_image_and_a_replay_give_the_exact_tree(wishes in wishes(), begin in 0..40usize, by_siblings: bool, batch_len in 0..40usize) {
             let mut tree = Tree::new(1);
             let mut log: Vec<Vec<u8>> = Vec::new();
             let mut walk: Option<Walk> = None;

@@ -322,7 +322,8 @@ fn landmark(id: ServerId, action: &Action) -> Option<&'static str> {
 }
 
 #[test]
-fn committed_transactions_are_never_lost_and_the_ensemble_recovers() {
+#[ignore = "slow; part of `.ci/run`"]
+fn in_depth_committed_transactions_are_never_lost_and_the_ensemble_recovers() {
     let number = |name: &str, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
     let first = number("CORRAL_ZAB_SEED", 0);
     let seeds = number("CORRAL_ZAB_SEEDS", 1000);

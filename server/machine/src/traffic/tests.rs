@@ -69,7 +69,8 @@ fn worst_error(rate: impl Fn(u64) -> usize, draw: impl Fn(u64, &mut SmallRng) ->
 }
 
 #[test]
-fn a_share_of_two_percent_is_right_to_within_a_fifth() {
+#[ignore = "slow; part of `.ci/run`"]
+fn in_depth_a_share_of_two_percent_is_right_to_within_a_fifth() {
     let zipf = |random: &mut SmallRng| 1e4_f64.powf(random.random()) as u64;
     let after_a_burst = |second| if second == WINDOW_FROM - 1 { 500_000 } else { 1000 };
     let errors = [

@@ -560,7 +560,8 @@ fn check(search: Search, scope: Scope, never: &[&str]) {
 }
 
 #[test]
-fn two_servers_never_lose_committed_transactions() {
+#[ignore = "slow; part of `.ci/run`"]
+fn in_depth_two_servers_never_lose_committed_transactions() {
     let budget = Budget { leaderships: 2, proposals: 2, crashes: 1, breaks: 1 };
     check(BreadthFirst, empty(Forged, 2, budget), &[TWO]);
 }
