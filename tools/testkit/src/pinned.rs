@@ -50,7 +50,8 @@ pub fn assert_pinned_with(list: &str, current: &Names, works: impl Fn(&str) -> b
     assert!(
         new.is_empty(),
         "these names are not in {}: {new:#?}\n\
-         Pin them with: CORRAL_PIN_NAMES=1 cargo test --workspace --tests --test tools_integration released::",
+         Pin them with: CORRAL_PIN_NAMES=1 cargo test --workspace --lib --bins \
+         --test tidy --test tools_integration released::",
         path.display()
     );
 }
