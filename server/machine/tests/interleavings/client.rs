@@ -9,7 +9,7 @@ use corral_proto::{
 };
 use std::collections::{BTreeMap, VecDeque};
 
-/// The nodes. The requests set each of them at most once.
+/// The nodes. At most one client sets each of them, and only that client sees a node that it sets twice.
 pub(crate) const NODES: [&str; 2] = ["/left", "/right"];
 
 const CONNECT: ConnectRequest<'_> = ConnectRequest {
@@ -44,6 +44,8 @@ pub(crate) struct Client {
     sent: VecDeque<(Xid, OpCode, Operation)>,
     last_xid: i32,
     last_zxid: Zxid,
+    /// How often it has asked to set each node.
+    sets: BTreeMap<&'static str, i32>,
     /// The newest version of each node that it has seen.
     versions: BTreeMap<&'static str, i32>,
     /// The watched nodes, each with the version that was read.
@@ -58,6 +60,7 @@ impl Client {
             sent: VecDeque::new(),
             last_xid: 0,
             last_zxid: Zxid::ZERO,
+            sets: BTreeMap::new(),
             versions: BTreeMap::new(),
             watches: BTreeMap::new(),
         }
@@ -81,7 +84,10 @@ impl Client {
             Operation::Create(path) => {
                 Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags: 0 })
             }
-            Operation::Set(path) => Request::SetData(set(path)),
+            Operation::Set(path) => {
+                *self.sets.entry(path).or_default() += 1;
+                Request::SetData(set(path))
+            }
             Operation::SetAll => {
                 for path in NODES.iter() {
                     MultiOp::SetData(set(path)).encode_into(&mut parts);
@@ -161,7 +167,8 @@ impl Client {
     }
 
     fn sees(&mut self, path: &'static str, version: i32) {
-        assert!(version <= 1, "{path} was set twice");
+        let sets = self.sets.get(path).copied().unwrap_or(1);
+        assert!(version <= sets, "a write to {path} has run twice");
         let newest = self.versions.entry(path).or_default();
         assert!(version >= *newest, "R1: version {version} of {path} after {newest}");
         *newest = version;
