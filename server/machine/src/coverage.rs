@@ -77,6 +77,12 @@ corral_engine::probes! {
     ForwardedRequestSequenced,
     /// A handshake was repeated after a hold.
     HandshakeRepeated,
+    /// Output for a client has waited, because the lease of its session had ended.
+    OutputWaitsForLease,
+    /// A connection was closed, because no report of its session was confirmed.
+    ReleasedWithoutContact,
+    /// A new leader has delayed an expiry, because a member without session leases could still be serving.
+    ExpiryWaitsForOlderMembers,
     /// A hold has timed out for a connection.
     ReleasedAfterTimeout,
     /// A connection was closed because its member reached no quorum.

@@ -83,6 +83,7 @@ mutations! {
         EarlyCommitsIgnoreChanges,
         EarlyCommitsOvertakeSyncs,
         EarlyCommitsAreTruncated,
+        RoundsNeedNoQuorum,
         ClusterIdsAreIgnored,
         LeadersResignForForeignHistories,
     ]
@@ -148,6 +149,14 @@ mutations! {
         HeldPingsAreAnswered,
         HeldWatchesMissChanges,
         MovedSessionsAreResumed,
+        MovesAreNotLogged,
+        SyncsAskNoQuorum,
+        ExpiriesAreToldEarly,
+        SessionsExpireWithoutAQuorum,
+        OlderMembersAreIgnored,
+        ReportsAreConfirmedAtOnce,
+        ExpiredSessionsAreConfirmed,
+        SessionLeasesNeverEnd,
     ]
 }
 

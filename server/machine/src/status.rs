@@ -160,6 +160,8 @@ pub struct ReplicaReport {
     pub name_cache_bytes: usize,
     /// The handshakes of clients that are ahead of this leader.
     pub handshakes_awaiting_commit: usize,
+    /// The resumptions of sessions that this leader has yet to log.
+    pub resumptions_waiting: usize,
     /// The tree's digests after some of the newest txns, oldest first.
     pub digests: Vec<(Zxid, TreeDigest)>,
     /// Counters of the log.

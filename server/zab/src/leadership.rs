@@ -9,6 +9,7 @@
 //! 3. **Broadcast**: when a quorum has acknowledged `NEWLEADER`, the leader adopts the epoch. So the epoch is
 //!    established and the leader's history is committed. The leader sends proposals to all learners. A quorum of
 //!    acknowledgements commits them, strictly in order (`commit`). A follower may find that out first (`early_commit`).
+//!    Its pings prove that it still leads (`rounds`).
 //!
 //! If a reconfiguration is pending, the first two steps need a joint quorum, and the third begins with its activation.
 //!
@@ -22,9 +23,11 @@
 mod commit;
 mod early_commit;
 mod invariants;
+mod rounds;
 mod sending;
 mod transfer;
 
+pub use rounds::Round;
 pub use sending::SyncLimits;
 
 use super::committed_log::CommittedLog;
@@ -41,6 +44,7 @@ use corral_engine::txnlog::Durable;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{LearnerInfo, PROTOCOL};
 use corral_proto::{ServerId, Zxid};
+use rounds::{Rounds, WaitingSync};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -133,6 +137,8 @@ struct LearnerHandler {
     gets_snapshot: bool,
     /// The commit point when it was sent `NEWLEADER`. Its acknowledgement of that packet covers everything up to here.
     history_end: Zxid,
+    /// The newest round of pings that it has answered.
+    answered: Round,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -185,8 +191,9 @@ pub struct Leadership {
     /// Servers that could not be synchronized from the log. They may be outside the configuration. The number
     /// is limited ([`sending::LOG_LACKS_MAX`]).
     log_sync_failed: BTreeSet<ServerId>,
-    /// `sync` requests of learners, in order. Each waits until everything up to its zxid is committed.
-    syncs: VecDeque<(Zxid, LinkId)>,
+    /// `sync` requests of learners, in order.
+    syncs: VecDeque<WaitingSync>,
+    rounds: Rounds,
     sync_limits: SyncLimits,
     offers_early_commit: bool,
     /// The last acknowledgement that each voter was sent, until that proposal is committed. It outlives the link.
@@ -258,6 +265,7 @@ impl Leadership {
             reach: None,
             log_sync_failed: BTreeSet::new(),
             syncs: VecDeque::new(),
+            rounds: Rounds::default(),
             sync_limits: SyncLimits::default(),
             offers_early_commit: false,
             acknowledged_to: BTreeMap::new(),
@@ -367,6 +375,11 @@ impl Leadership {
         self.learners.iter().filter(|(_, learner)| learner.stage >= Stage::Sent).map(|(link, _)| *link)
     }
 
+    /// The same without the observers.
+    pub(crate) fn served_followers(&self) -> impl Iterator<Item = LinkId> + '_ {
+        self.served().filter(|link| !self.learners[link].is_observer)
+    }
+
     /// The links to learners that have told their server id: the id, whether it is an observer, and whether it
     /// is synchronized.
     pub fn learners(&self) -> impl Iterator<Item = (LinkId, ServerId, bool, bool)> + '_ {
@@ -420,17 +433,6 @@ impl Leadership {
         Some(self.ordered)
     }
 
-    /// Handles a learner's `sync` request. The reply is sent when everything that was ordered before is committed. An
-    /// observer master has ordered nothing, and passes what its own leader has committed as `known`.
-    pub(crate) fn sync(&mut self, link: LinkId, known: Option<Zxid>, out: &mut Vec<LeaderAction>) {
-        let upto = known.unwrap_or(self.ordered);
-        if upto > self.committed {
-            self.syncs.push_back((upto, link));
-        } else {
-            out.push(LeaderAction::Send(link, SYNCED));
-        }
-    }
-
     /// Records that the leader's own log is durable up to `durable`. This is the leader's acknowledgement.
     pub(crate) fn durable(&mut self, durable: Durable, out: &mut Vec<LeaderAction>) {
         assert!(durable.upto() <= self.proposed, "only what was proposed is logged");
@@ -460,6 +462,7 @@ impl Leadership {
             has_begun: false,
             gets_snapshot: false,
             history_end: Zxid::ZERO,
+            answered: Round::default(),
         };
         let before = self.learners.insert(link, learner);
         assert!(before.is_none(), "link ids are unique");
@@ -518,6 +521,9 @@ impl Leadership {
             (Stage::Synchronized, PacketKind::Ping | PacketKind::Request | PacketKind::Revalidate)
                 if self.is_established() =>
             {
+                if message.kind == PacketKind::Ping {
+                    self.on_ping(link, message.zxid, out);
+                }
                 out.push(LeaderAction::Pass(link, message));
             }
             (stage, kind) => return Err(format!("unexpected packet {kind:?} from a learner in stage {stage:?}")),

@@ -88,7 +88,7 @@ pub use action::{Action, PeerPort, Transition};
 pub use annex::VoteAnnex;
 pub use configuration::Configuration;
 pub use ensemble::Ensemble;
-pub use leadership::LinkId;
+pub use leadership::{LinkId, Round};
 pub use lineage::Loss;
 pub use membership::Membership;
 pub use peer::{LogState, PeerOptions, Phase, TransferError, TransferStatus, ZabPeer, half_tick, precedes_recovery};

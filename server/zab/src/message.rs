@@ -46,6 +46,17 @@ pub enum Extension {
     FencesSessions,
     /// In a `PING` that is no heartbeat: the id of the member that shall lead next.
     Successor,
+    /// In `NEWLEADER`: the sender confirms reports of active sessions. In a learner's `ACK` of an epoch: it answers
+    /// clients only while such a confirmation lasts. The value is the sender's tick in milliseconds.
+    SessionLeases,
+    /// In a learner's `PING` that is no heartbeat: the report of active sessions ends here, and needs a confirmation.
+    Report,
+    /// In the `PING` that confirms the oldest report, and is no heartbeat: the zxid that must be applied first.
+    Confirmation,
+    /// In a leader's heartbeat: all members that may be serving have [`Extension::SessionLeases`].
+    OnlySessionLeases,
+    /// In an observer master's `PING` that is no heartbeat: one of its observers lacks [`Extension::SessionLeases`].
+    OlderObserver,
 }
 
 /// The field in the `ACK` of an epoch from a learner that understands [`Extension::Successor`].
@@ -87,6 +98,11 @@ impl Extension {
             Extension::KeeperFeatures => "corral-keeper-features",
             Extension::FencesSessions => "corral-fences-sessions",
             Extension::Successor => "corral-successor",
+            Extension::SessionLeases => "corral-session-leases",
+            Extension::Report => "corral-report",
+            Extension::Confirmation => "corral-confirmation",
+            Extension::OnlySessionLeases => "corral-only-session-leases",
+            Extension::OlderObserver => "corral-older-observer",
         }
     }
 }
@@ -114,6 +130,16 @@ impl Message {
     /// A packet with a transaction.
     pub fn carrying(kind: PacketKind, zxid: Zxid, record: Record) -> Message {
         Message { kind, zxid, data: Some(record.bytes), auth: None, charge: record.charge }
+    }
+
+    /// A `PING` that is no heartbeat, and only carries this extension.
+    pub fn notice(extension: Extension, value: u64) -> Message {
+        Message::about(PacketKind::Ping, Message::NO_HEARTBEAT).with_extension(extension, value)
+    }
+
+    /// Returns true for a `PING` that does more than carry something.
+    pub fn is_heartbeat(&self) -> bool {
+        self.kind == PacketKind::Ping && self.zxid != Message::NO_HEARTBEAT
     }
 
     /// The same packet with one more extension.

@@ -55,6 +55,7 @@ pub enum Mutation {
     ClusterIdsAreIgnored,
     LeadersResignForForeignHistories,
     TransfersIgnoreTheTargetsLog,
+    RoundsNeedNoQuorum,
 }
 
 /// Returns true if `mutation` is on in this thread.

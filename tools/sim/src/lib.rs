@@ -3,10 +3,10 @@
 //!
 //! Every core of every member runs the production state machine (`corral_machine::event_loop`), with the engine's
 //! log, snapshots and recovery, the codecs of packets, records and frames, and the workers that serve
-//! clients. Network, disk and clock are simulated. After every step the simulator checks the guarantees R1 to R6
-//! (listed in `client` and `history`) and the properties of ZAB. It also checks that a ready reply is never delayed
-//! until a timer fires, that no core spins, that no member serves stale data, and that overload without an injected
-//! fault never closes a connection between a leader and a learner.
+//! clients. Network, disk and clock are simulated. After every step the simulator checks the guarantees R1 to R8
+//! (listed in `client`, `history` and `world`) and the properties of ZAB. It also checks that a ready reply is never
+//! delayed until a timer fires, that no core spins, that no member serves stale data, and that overload without an
+//! injected fault never closes a connection between a leader and a learner.
 //!
 //! - [`plan`]: the faults of a run, drawn before the run begins. [`settings`]: its limits and sizes.
 //! - [`aim`]: targeted (*aimed*) crashes, which a protocol state transition triggers.

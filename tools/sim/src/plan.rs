@@ -366,6 +366,10 @@ impl Plan {
 
         plan.settings.failover = Some(Failover::draw(random));
         plan.settings.has_fallbacks = true;
+        // Only a session that is shorter than `syncLimit` can expire while a member without contact still serves.
+        if seed % 3 == 2 {
+            plan.settings.session_ticks = 3;
+        }
         let share = pick(random, &[0, 1, 1, 4]);
         for fault in &mut plan.faults {
             if !matches!(fault.kind, Kind::Reconfigure(..)) && random.random_ratio(share, 8) {

@@ -46,6 +46,10 @@ pub struct Settings {
     pub bandwidth: Option<u64>,
     /// How many nodes of a real tree each node stands for: all work on whole histories takes so much longer.
     pub weight: u64,
+    /// The timeout of the sessions, in ticks.
+    pub session_ticks: u32,
+    /// How many requests a client sends on each connection before it writes. A write would reveal a stale member.
+    pub reads_first: u32,
     /// How long a client waits for a reply before it reconnects.
     pub client_timeout: Duration,
     /// A client moves to another server without a reason once in so many of its steps.
@@ -173,6 +177,8 @@ impl Settings {
         value_max: 0,
         bandwidth: None,
         weight: 1,
+        session_ticks: 12,
+        reads_first: 0,
         client_timeout: Duration::from_millis(60),
         client_moves: 200,
         client_retries: false,
@@ -198,6 +204,16 @@ impl Settings {
     /// `tickTime`.
     pub(super) fn tick(&self) -> Duration {
         self.scaled(Duration::from_millis(50))
+    }
+
+    pub(super) fn session_timeout(&self) -> Duration {
+        self.tick() * self.session_ticks
+    }
+
+    /// Returns true if R7, R8 and the rules of resumption hold: all members have the newest release, and no committed
+    /// transaction is lost.
+    pub(super) fn has_session_guarantees(&self) -> bool {
+        self.failover.is_some_and(|failover| !failover.has_mixed_releases) && self.drill != Some(Drill::PowerCuts)
     }
 
     /// `initLimit`, in ticks.

@@ -334,11 +334,11 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for Outside {
         now(&self.clock)
     }
 
-    fn flush(&mut self, worker: &mut Worker, _: Now) {
+    fn flush(&mut self, worker: &mut Worker, now: Now) {
         let mut dirty = Vec::new();
         worker.take_dirty(&mut dirty);
         for slot in dirty {
-            let Some((out, _)) = worker.output(slot) else { continue };
+            let Some((out, _)) = worker.output(slot, now.uptime) else { continue };
             let bytes = out.rest().to_vec();
             out.advance(bytes.len());
             if !bytes.is_empty() {

@@ -18,6 +18,16 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The number of a worker's report of active sessions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReportNumber(u64);
+
+impl ReportNumber {
+    pub(super) fn next(self) -> ReportNumber {
+        ReportNumber(self.0 + 1)
+    }
+}
+
 /// The results of one step for one worker.
 #[derive(Debug, Default)]
 pub struct Delivery {
@@ -72,6 +82,18 @@ pub enum Item {
         /// The session and its timeout in ms.
         opened: Option<(SessionId, i32)>,
     },
+    /// The session of a connection is global, so it needs a lease from now on. This follows the result of its
+    /// handshake, or the upgrade of a local session.
+    Lease {
+        /// The connection.
+        conn: ConnId,
+        /// By how much a lease outlasts a third of the session's timeout.
+        slack: Duration,
+        /// The time of the upgrade. Otherwise the lease begins with the handshake.
+        upgraded_at: Option<Duration>,
+    },
+    /// This worker's reports of active sessions are confirmed up to this one.
+    Confirmed(ReportNumber),
     /// The connection has lost its session and must be closed without another message.
     Close {
         /// The connection to close.

@@ -23,7 +23,7 @@ impl HoldLimits {
     }
 }
 
-/// Why a connection is closed at a change of leader.
+/// Why a connection is closed at a change of leader, or without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReleaseReason {
     /// The member has not served again in time.
@@ -44,6 +44,8 @@ pub enum ReleaseReason {
     SessionMoved,
     /// A write is neither in the history, nor can it be sent again.
     WriteLost,
+    /// The member has kept its role, but no report of the session was confirmed in time.
+    NoContact,
 }
 
 impl fmt::Display for ReleaseReason {
@@ -58,13 +60,14 @@ impl fmt::Display for ReleaseReason {
             Self::SessionEnded => "the session has ended",
             Self::SessionMoved => "the session has moved to another server",
             Self::WriteLost => "a write cannot be sent again",
+            Self::NoContact => "this server has had no contact with a leader and a quorum",
         })
     }
 }
 
 impl ReleaseReason {
     /// All reasons, in the order of their discriminants.
-    pub const ALL: [ReleaseReason; 9] = [
+    pub const ALL: [ReleaseReason; 10] = [
         Self::Timeout,
         Self::NoQuorum,
         Self::SameLeader,
@@ -74,6 +77,7 @@ impl ReleaseReason {
         Self::SessionEnded,
         Self::SessionMoved,
         Self::WriteLost,
+        Self::NoContact,
     ];
 
     pub(super) fn probe(self) -> Probe {
@@ -87,6 +91,7 @@ impl ReleaseReason {
             Self::SessionEnded => Probe::ReleasedForEndedSession,
             Self::SessionMoved => Probe::ReleasedForMovedSession,
             Self::WriteLost => Probe::ReleasedForLostWrite,
+            Self::NoContact => Probe::ReleasedWithoutContact,
         }
     }
 }

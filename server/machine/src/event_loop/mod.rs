@@ -186,9 +186,6 @@ pub struct CoreMachine<D: Disk, S> {
     pub clients: Clients,
     /// The member of the ensemble; only on `core-0`.
     pub driver: Option<ReplicaDriver<D, S>>,
-    /// How often the replica is told which sessions were active, and when it is told next.
-    activity_interval: Duration,
-    next_activity_report: Duration,
     shutdown: Option<shutdown::Shutdown>,
 }
 
@@ -200,14 +197,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         driver: Option<ReplicaDriver<D, S>>,
         tick: Duration,
     ) -> CoreMachine<D, S> {
-        let clients = Clients::new(exchange, options);
-        CoreMachine {
-            clients,
-            driver,
-            activity_interval: half_tick(tick),
-            next_activity_report: Duration::ZERO,
-            shutdown: None,
-        }
+        CoreMachine { clients: Clients::new(exchange, options, tick), driver, shutdown: None }
     }
 
     /// Runs `work` with the worker, the tree and a [`ReplicaPort`], which is a handle for submitting requests to the
@@ -243,16 +233,11 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
     /// # Errors
     /// Every error is fatal, and nothing is acknowledged after it.
     pub fn run_turn(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
-        let is_activity_due = now.uptime >= self.next_activity_report;
-        if is_activity_due {
-            self.next_activity_report = now.uptime + self.activity_interval;
-        }
-
         match &mut self.driver {
-            Some(driver) => Self::drive_replica(driver, &mut self.clients, is_activity_due, now, environment)?,
+            Some(driver) => Self::drive_replica(driver, &mut self.clients, now, environment)?,
             None => {
                 self.clients.pass_wake_ups_on();
-                self.clients.report_activity(is_activity_due);
+                self.clients.report_activity(now.uptime);
             }
         }
         self.serve_clients(now, environment);
@@ -264,15 +249,13 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
     fn drive_replica(
         driver: &mut ReplicaDriver<D, S>,
         clients: &mut Clients,
-        is_activity_due: bool,
         now: Now,
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         // A session that was active during this turn must not expire in it, however long the previous turn took.
-        let is_due = is_activity_due || driver.replica.next_expiry().is_some_and(|at| at <= now.uptime);
-        let active = clients.take_active_sessions(is_due);
-        if !active.is_empty() {
-            driver.replica.touch(&active, now.uptime);
+        let may_expire = driver.replica.next_expiry().is_some_and(|at| at <= now.uptime);
+        if let Some(report) = clients.take_active_sessions(now.uptime, may_expire) {
+            driver.replica.on_active_sessions(&report, now.uptime);
         }
 
         driver.admit(now);
@@ -280,6 +263,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         driver.continue_closing(now);
         driver.reap_expired_nodes(now);
         driver.receive_from_peers(now, environment)?;
+        driver.order_resumptions(now);
         // If a link has been congested for a tick, mark some of its queued writes to fail with `ThrottledOp`.
         driver.shed_forwarded_writes(now);
 
@@ -362,6 +346,6 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
     /// The time of the next turn if no event comes first, measured from the server's start.
     pub fn deadline(&self) -> Duration {
         let deadline = self.driver.as_ref().and_then(ReplicaDriver::deadline);
-        deadline.into_iter().chain(self.clients.worker.deadline()).fold(self.next_activity_report, Duration::min)
+        deadline.into_iter().chain(self.clients.worker.deadline()).fold(self.clients.next_report_at, Duration::min)
     }
 }

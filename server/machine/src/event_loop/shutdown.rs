@@ -47,7 +47,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         self.shutdown = Some(Shutdown { deadline: now.uptime + TIMEOUT, barrier: None, transfer_until });
         self.clients.worker.begin_shutdown();
         // The next turn reports the last activity of this core's clients, which a follower passes on to its leader.
-        self.next_activity_report = now.uptime;
+        self.clients.next_report_at = now.uptime;
         if let Some(driver) = &mut self.driver
             && !mutation::is_on(Mutation::SessionsExpireDuringShutdown)
         {

@@ -25,7 +25,7 @@ pub(super) struct Attachment {
     since: Zxid,
     /// The session has been used elsewhere since.
     pub(super) has_moved: bool,
-    /// It was resumed here, and the history may not show that yet.
+    /// It was resumed here under an older leader, and the history may not show that yet.
     is_move_unlogged: bool,
 }
 
@@ -40,8 +40,14 @@ impl Attachments {
     }
 
     /// Attaches a session that was resumed when the log ended with `since`. Returns its former connection.
-    pub(super) fn resume(&mut self, session: SessionId, client: SessionClient, since: Zxid) -> Option<ConnId> {
-        let attachment = Attachment { client, since, has_moved: false, is_move_unlogged: true };
+    pub(super) fn resume(
+        &mut self,
+        session: SessionId,
+        client: SessionClient,
+        since: Zxid,
+        is_logged: bool,
+    ) -> Option<ConnId> {
+        let attachment = Attachment { client, since, has_moved: false, is_move_unlogged: !is_logged };
         self.0.insert(session, attachment).map(|former| former.client.conn).filter(|former| *former != client.conn)
     }
 
@@ -66,7 +72,7 @@ impl Attachments {
         self.0.iter_mut().map(|(session, attachment)| (*session, attachment))
     }
 
-    /// Returns true once for each resumption of a session. The caller then puts the move into the history.
+    /// Returns true once for each such resumption. The caller then puts the move into the history.
     pub(super) fn take_unlogged_move(&mut self, session: SessionId) -> bool {
         self.0.get_mut(&session).is_some_and(|attachment| std::mem::take(&mut attachment.is_move_unlogged))
     }
@@ -75,7 +81,7 @@ impl Attachments {
     pub(super) fn on_remote_txn(&mut self, entry: &TxnEntry<'_>) {
         let Some(attachment) = self.0.get_mut(&entry.header.session) else { return };
         let is_from_owner = match entry.txn {
-            // The upgrade of a local session has no reply.
+            // The upgrade of a local session has no reply, and a new timeout is followed by its move.
             Txn::CreateSession { .. } => false,
             Txn::Error(code) => !ends_connection(code),
             _ => true,

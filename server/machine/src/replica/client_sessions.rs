@@ -5,10 +5,11 @@
 //! **Not here**: the handshakes, and the sessions of the whole ensemble ([`super::sessions`]).
 
 use super::attachments::SessionClient;
-use super::millis;
 use super::service::LocalClients;
+use super::{CLOSING_TIMEOUT_MS, millis};
 use crate::clients::hold::ReleaseReason;
-use crate::requests::session::{ConnId, Owner, Sessions};
+use crate::requests::session::{ConnId, Owner, Renewal, Sessions};
+use corral_engine::Tree;
 use corral_proto::{SessionId, Zxid};
 use std::time::Duration;
 
@@ -23,12 +24,47 @@ impl LocalClients {
         &self.local_sessions
     }
 
-    /// Completes the handshake of a client that has resumed its global session, when the log ended with `since`.
-    pub(super) fn attach_resumed(&mut self, session: SessionId, client: SessionClient, since: Zxid) {
-        if let Some(former_conn) = self.attachments.resume(session, client, since) {
+    /// Completes the handshake of a client with a global session.
+    pub(super) fn accept_global(&mut self, conn: ConnId, session: SessionId, timeout_ms: i32) {
+        self.output().accept_session(conn, session, timeout_ms);
+        self.require_lease(conn, None);
+    }
+
+    pub(super) fn require_lease(&mut self, conn: ConnId, upgraded_at: Option<Duration>) {
+        if let Some(slack) = self.lease_slack {
+            self.output().require_lease(conn, slack, upgraded_at);
+        }
+    }
+
+    /// Gives a global session to the client that has resumed it, and closes its former connection. Transactions after
+    /// `since` are from this connection or a later one.
+    pub(super) fn attach_resumed(&mut self, session: SessionId, client: SessionClient, since: Zxid, is_logged: bool) {
+        if let Some(former_conn) = self.attachments.resume(session, client, since, is_logged) {
             self.output().close(former_conn);
         }
-        self.output().accept_session(client.conn, session, client.timeout_ms);
+    }
+
+    /// Answers a handshake when `zxid` is applied, so that its client sees every write of its earlier connections.
+    pub(super) fn answer_when_applied(&mut self, zxid: Zxid, renewal: Renewal, is_valid: bool) {
+        self.resuming.push_back((zxid, renewal, is_valid));
+    }
+
+    /// Answers the handshakes whose transactions are in the `tree`.
+    pub(super) fn answer_resumed(&mut self, tree: &Tree) {
+        while let Some((zxid, renewal, is_valid)) = self.resuming.pop_front_if(|it| it.0 <= tree.last_applied()) {
+            // The end of the session may have been applied before the leader's reply came.
+            let has_ended = |id: &_| tree.sessions().get(id).is_none_or(|timeout| *timeout == CLOSING_TIMEOUT_MS);
+            match renewal.session {
+                Some(session) if is_valid && !(zxid > Zxid::ZERO && has_ended(&session)) => {
+                    self.accept_global(renewal.conn, session, renewal.timeout_ms);
+                }
+                Some(session) if is_valid => {
+                    self.attachments.detach(session);
+                    self.output().reject_session(renewal.conn);
+                }
+                _ => self.output().reject_session(renewal.conn),
+            }
+        }
     }
 
     /// Closes the connection that has a global session here, if there is one.
@@ -62,6 +98,18 @@ impl LocalClients {
     /// Opens a local session.
     pub(super) fn open_local(&mut self, now: Duration, conn: ConnId, session: SessionId, timeout_ms: i32) {
         self.local_sessions.open(session, millis(timeout_ms), Some(Owner::Client(conn)), now);
+        self.output().accept_session(conn, session, timeout_ms);
+    }
+
+    /// Moves a local session to another connection.
+    pub(super) fn resume_local(&mut self, now: Duration, conn: ConnId, session: SessionId, timeout_ms: i32) {
+        let Some(former_owner) = self.local_sessions.move_to(session, millis(timeout_ms), Owner::Client(conn), now)
+        else {
+            return self.output().reject_session(conn);
+        };
+        if let Some(Owner::Client(former_conn)) = former_owner {
+            self.output().close(former_conn);
+        }
         self.output().accept_session(conn, session, timeout_ms);
     }
 

@@ -17,7 +17,6 @@
 //! **Not here**: the protocol on the link ([`corral_zab::learner`]), and when transactions are applied.
 
 use super::actions::ActionQueue;
-use super::attachments::SessionClient;
 use super::outbox::Outbox;
 use super::service::LocalClients;
 use super::unanswered::{Forwarded, ForwardedWrites, Unanswered};
@@ -31,8 +30,9 @@ use corral_proto::peer::learner::{ActiveSession, ForwardedRequest, Revalidated};
 use corral_proto::request::PathVersion;
 use corral_proto::{ErrorCode, Jute, OpCode, Request, ServerId, SessionId, Txn, Xid, Zxid};
 use corral_zab::message::{Extension, Message};
-use corral_zab::{LinkId, PeerOptions};
+use corral_zab::{LinkId, PeerOptions, Round};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Upper bound for the active sessions in one reply to a ping, in bytes. Each takes 12. Apache's leaders close the link
@@ -50,7 +50,7 @@ enum Requester<T> {
 /// A client's `sync` that the leader has not answered yet.
 struct PendingSync {
     client: PendingClient,
-    path: Option<Box<str>>,
+    path: Option<Arc<str>>,
     charge: usize,
 }
 
@@ -60,6 +60,8 @@ pub(super) struct FollowerState {
     pub(super) leader: Option<(ServerId, i64)>,
     /// The other end of the link has sent [`Extension::FencesSessions`].
     pub(super) is_fenced: bool,
+    /// It has sent [`Extension::SessionLeases`].
+    pub(super) has_session_leases: bool,
     pub(super) writes: ForwardedWrites,
     /// The sum of the charges for `syncs`.
     syncs_charge: usize,
@@ -87,6 +89,7 @@ impl FollowerState {
             link,
             leader,
             is_fenced: false,
+            has_session_leases: false,
             writes: ForwardedWrites::default(),
             syncs_charge: 0,
             renewals: BTreeMap::new(),
@@ -145,6 +148,15 @@ impl FollowerState {
         data.chunks(ACTIVE_SESSIONS_BYTES_MAX).map(ping_with).collect()
     }
 
+    /// Reports these sessions now, and asks for a confirmation.
+    pub(super) fn send_report(&mut self, actions: &mut ActionQueue) {
+        let mut pings = self.with_active_sessions(&Message::about(PacketKind::Ping, Message::NO_HEARTBEAT));
+        let last = pings.pop().expect("there is at least one").with_extension(Extension::Report, 1);
+        for ping in pings.into_iter().chain([last]) {
+            actions.send(self.link, ping);
+        }
+    }
+
     /// Returns true if a request of this connection waits for the leader, or a `sync` for the tree.
     pub(super) fn has_unanswered(&self, conn: ConnId, session: SessionId) -> bool {
         self.writes.has_session(session)
@@ -165,7 +177,7 @@ impl FollowerState {
     pub(super) fn forward_sync(
         &mut self,
         client: PendingClient,
-        path: Option<Box<str>>,
+        path: Option<Arc<str>>,
         number: Xid,
         who: Option<&Identities>,
         actions: &mut ActionQueue,
@@ -187,7 +199,7 @@ impl FollowerState {
             Requester::Client(PendingSync { client, path, charge }) => {
                 self.syncs_charge -= charge;
                 debug_assert!(self.synced.back().is_none_or(|last| last.zxid <= committed), "syncs wait in order");
-                self.synced.push_back(WaitingSync { zxid: committed, client, path });
+                self.synced.push_back(WaitingSync { zxid: committed, round: Round::default(), client, path });
                 None
             }
         }
@@ -218,7 +230,7 @@ impl FollowerState {
         message: &Message,
         actions: &mut ActionQueue,
         outbox: &mut Outbox,
-    ) -> Option<(SessionId, SessionClient)> {
+    ) -> Option<(SessionId, Renewal)> {
         let Revalidated { session, valid } = Revalidated::decode(message.bytes()).ok()?;
         let waiting = self.renewals.get_mut(&session)?;
         let requester = waiting.pop_front().expect("a session is listed only while a revalidation is pending");
@@ -236,9 +248,7 @@ impl FollowerState {
             Requester::Client(client) if !valid => outbox.reject_session(client.conn),
             // The session has been resumed again meanwhile, here or on an observer. The leader cannot tell these apart.
             Requester::Client(client) if !is_latest => outbox.close(client.conn),
-            Requester::Client(Renewal { conn, timeout_ms, .. }) => {
-                return Some((session, SessionClient { conn, timeout_ms }));
-            }
+            Requester::Client(renewal) => return Some((session, renewal)),
         }
         None
     }
@@ -336,9 +346,7 @@ impl FollowerState {
         if request.op == OpCode::Sync.code() {
             self.syncs.push_back(Requester::Observer(link));
         } else if !self.claim(tree, request.session, link) {
-            let notice = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
-            let notice = notice.with_extension(Extension::SessionMoved, request.session.0 as u64);
-            actions.send(link, notice);
+            actions.send(link, Message::notice(Extension::SessionMoved, request.session.0 as u64));
 
             let failing = failing_substitute(request);
             message = Message { auth: message.auth, ..Message::with(PacketKind::Request, message.zxid, failing) };

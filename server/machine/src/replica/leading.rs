@@ -1,17 +1,19 @@
 //! The state that a leader keeps for clients: the sessions of the whole ensemble, and the outstanding transactions.
 //!
-//! **Invariants**: the reply to a revalidation never overtakes the proposal of an earlier request; at most
+//! **Invariants**: the reply to a revalidation never overtakes the commit of an earlier request; at most
 //! [`WAITING_MAX`] handshakes wait for a transaction.
 //!
 //! **Not here**: when transactions are committed ([`corral_zab`]), requests of clients ([`super::writes`]).
 
 use super::actions::ActionQueue;
 use super::closing::{CLOSING_TIMEOUT_MS, Closings};
+use super::expiry::ExpiryGuard;
 use super::lost_writes::LostWrites;
 use super::outbox::Outbox;
+use super::resumption::{Resumer, Resumption};
 use super::service::LocalClients;
 use super::unanswered::Unanswered;
-use super::{ReplicaOptions, TxnOrigin, TxnSource, WaitingSync, millis};
+use super::{ReplicaOptions, TxnOrigin, TxnSource, WaitingSync, grace_period, millis};
 use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
 use crate::requests::reaper::Reaper;
@@ -21,7 +23,7 @@ use crate::traffic::namespaces::{Names, Namespaces};
 use corral_engine::Tree;
 use corral_proto::{SessionId, Zxid};
 use corral_zab::message::Message;
-use corral_zab::{LinkId, PeerOptions, ZabPeer};
+use corral_zab::{LinkId, PeerOptions};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -29,7 +31,7 @@ use std::time::Duration;
 /// Further clients are refused, and try another server. Each waiting one takes 24 bytes.
 const WAITING_MAX: usize = 4096;
 
-/// The reply to a learner's revalidation, which waits until everything up to `zxid` is proposed.
+/// The reply to a learner's revalidation, which waits until everything up to `zxid` is applied.
 struct WaitingRenewal {
     zxid: Zxid,
     link: LinkId,
@@ -42,14 +44,17 @@ pub struct LeaderState {
     /// Only with local sessions.
     pub(super) closed_sessions: ClosedSessions,
     pub(super) closings: Closings,
+    pub(super) expiry: ExpiryGuard,
+    pub(super) resumptions: VecDeque<Resumption>,
     pub(super) lost_writes: LostWrites,
     pub(super) sequencer: Sequencer,
     pub(super) reaper: Reaper,
     /// The size in bytes of the newest, the smallest and the largest proposal.
     pub proposal_bytes: Option<[usize; 3]>,
-    /// `sync` requests of this leader's own clients. Each waits until everything up to the zxid is applied.
+    /// `sync` requests of this leader's own clients.
     pub(super) syncs: VecDeque<WaitingSync>,
-    /// Answers to learners whose clients resume a session. Each waits until everything up to the zxid is proposed. If
+    pub(super) syncs_charge: usize,
+    /// Answers to learners whose clients resume a session. Each waits until everything up to the zxid is applied. If
     /// it overtook an earlier request of the session, Apache's learners would take that for a request of the new
     /// connection.
     renewals: VecDeque<WaitingRenewal>,
@@ -64,10 +69,13 @@ impl LeaderState {
         let mut sequencer = Sequencer::new(options.access.clone(), options.rules);
         sequencer.share_namespaces(namespaces.clone());
 
+        let grace = if options.peer.like_older_release { Duration::ZERO } else { grace_period(options.peer.tick) };
         LeaderState {
-            sessions: Sessions::new(options.peer.tick),
+            sessions: Sessions::new(options.peer.tick).with_grace(grace),
             closed_sessions: ClosedSessions::new(&options.peer),
             closings: Closings::default(),
+            expiry: ExpiryGuard::default(),
+            resumptions: VecDeque::new(),
             lost_writes: LostWrites::default(),
             sequencer,
             reaper: Reaper::new(options.reaping, now),
@@ -75,6 +83,7 @@ impl LeaderState {
             handshakes: Vec::new(),
             proposal_bytes: None,
             syncs: VecDeque::new(),
+            syncs_charge: 0,
             renewals: VecDeque::new(),
         }
     }
@@ -90,23 +99,29 @@ impl LeaderState {
         }
     }
 
-    /// Queues the reply to a learner's revalidation until everything up to `zxid` is proposed.
+    /// Queues the reply to a learner's revalidation until everything up to `zxid` is applied.
     pub(super) fn defer_renewal(&mut self, zxid: Zxid, link: LinkId, reply: Message) {
-        debug_assert!(self.renewals.back().is_none_or(|last| last.zxid <= zxid), "revalidations wait in order");
         self.renewals.push_back(WaitingRenewal { zxid, link, reply });
     }
 
-    /// Sends the replies to the revalidations that wait for no proposal any more.
-    pub(super) fn answer_renewals(&mut self, zab: &ZabPeer, actions: &mut ActionQueue) {
+    /// Sends the replies to the revalidations whose transactions are in the `tree`.
+    pub(super) fn answer_renewals(&mut self, tree: &Tree, actions: &mut ActionQueue) {
         // The mutation stands for the whole bug: a request of an earlier connection takes the place of a later one.
-        let proposed = if mutation::is_on(Mutation::RequestsKeepTheirClientsNumbers) {
-            Zxid(i64::MAX)
-        } else {
-            zab.leadership().map_or(Zxid::ZERO, |leadership| leadership.proposed())
-        };
-
-        while let Some(renewal) = self.renewals.pop_front_if(|renewal| renewal.zxid <= proposed) {
+        let is_early = mutation::is_on(Mutation::RequestsKeepTheirClientsNumbers);
+        while let Some(renewal) = self.renewals.pop_front_if(|it| it.zxid <= tree.last_applied() || is_early) {
             actions.send(renewal.link, renewal.reply);
+        }
+    }
+
+    pub(super) fn deferred_renewals(&self) -> usize {
+        self.renewals.len()
+    }
+
+    /// A member has reported this global session as active.
+    pub(super) fn on_active_session(&mut self, session: SessionId, now: Duration) {
+        self.lost_writes.forget(session);
+        if !self.sessions.touch(session, now) {
+            self.expiry.on_dead_session();
         }
     }
 
@@ -126,11 +141,16 @@ impl LeaderState {
         }
     }
 
-    /// Takes the `sync` requests that wait, because the leadership ends.
+    /// Takes the `sync` requests and the resumptions that wait, because the leadership ends.
     pub(super) fn take_unanswered(&mut self) -> Unanswered {
         let mut unanswered = Unanswered::default();
         for sync in self.syncs.drain(..) {
             unanswered.push_sync(sync.client, sync.path);
+        }
+        for resumption in self.resumptions.drain(..) {
+            if let Resumer::Client(renewal) = resumption.by {
+                unanswered.renewals.push(renewal);
+            }
         }
         unanswered
     }
@@ -181,6 +201,11 @@ impl LeaderState {
     /// The number of handshakes that wait for a transaction.
     pub fn deferred_handshakes(&self) -> usize {
         self.handshakes.len()
+    }
+
+    /// The number of resumptions that wait to be logged.
+    pub fn waiting_resumptions(&self) -> usize {
+        self.resumptions.len()
     }
 }
 

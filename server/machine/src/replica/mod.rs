@@ -7,14 +7,15 @@
 //!
 //! - `protocol` drives ZAB and follows its changes of role, and `failover` carries requests from one role to the next;
 //! - `writes` sequences or forwards requests;
-//! - `sessions` opens, resumes and expires sessions, `closing` ends those with many nodes, and `intervention` ends one
-//!   for an operator.
+//! - `sessions` opens and expires sessions, `resumption` moves them, `activity` keeps them alive, `closing` ends those
+//!   with many nodes, and `intervention` ends one for an operator.
 //!
 //! They coordinate parts that own their state:
 //!
 //! - `service`: whether clients are served. `hold` and `read_only` decide when that changes;
 //! - `client_sessions`, `attachments`: the sessions of its own clients;
 //! - `leading`, `following`, `unanswered`: what a leader or a learner keeps for clients, until its role ends;
+//! - `expiry`: when a leader may expire sessions;
 //! - `proposals`: the transactions that are logged but not applied;
 //! - `verification`: the checks that the tree is what the member claims;
 //! - `outbox`, `actions`: the output for the workers and for the caller;
@@ -43,10 +44,12 @@
 //! ([`crate::clients::worker`]) and of members (`corral_server::process`).
 
 mod actions;
+mod activity;
 mod attachments;
 mod barrier;
 mod client_sessions;
 mod closing;
+mod expiry;
 mod failover;
 mod following;
 mod hold;
@@ -59,6 +62,7 @@ mod proposals;
 mod protocol;
 mod read_only;
 mod reconfig;
+mod resumption;
 mod service;
 mod sessions;
 mod stats;
@@ -91,6 +95,7 @@ use crate::requests::session::ConnId;
 use crate::requests::throttle::{Throttle, ThrottleOptions};
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use actions::ActionQueue;
+use activity::Reports;
 use attachments::ends_connection;
 use barrier::Barrier;
 use bytes::BytesMut;
@@ -104,7 +109,7 @@ use corral_proto::{ErrorCode, OpCode, SessionId, Txn, TxnEntry, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::{MemberEpochs, Record};
 use corral_zab::roster::Credentials;
-use corral_zab::{Action, Membership, PeerOptions, ZabPeer};
+use corral_zab::{Action, Membership, PeerOptions, Round, ZabPeer};
 use following::{FollowerState, RequestNumbers, may_be_substituted};
 use proposals::{Proposal, Proposals};
 use sessions::SessionGate;
@@ -184,6 +189,9 @@ pub struct Replica {
     role: Role,
     clients: LocalClients,
     session_gate: SessionGate,
+    reports: Reports,
+    /// All members that have served in the last epoch are known to have session leases.
+    had_only_leases: bool,
     /// The number of requests that its clients have sent.
     requests: u64,
     /// See [`Replica::await_end`].
@@ -252,11 +260,12 @@ enum Reply {
     Nothing,
 }
 
-/// A `sync` that is answered when everything up to `zxid` is applied.
+/// A `sync` that is answered when everything up to `zxid` is applied, and on a leader when `round` is confirmed.
 struct WaitingSync {
     zxid: Zxid,
+    round: Round,
     client: PendingClient,
-    path: Option<Box<str>>,
+    path: Option<Arc<str>>,
 }
 
 impl Replica {
@@ -284,6 +293,8 @@ impl Replica {
             zab,
             role: Role::Idle,
             session_gate: SessionGate::new(options.first_session, throttle),
+            reports: Reports::default(),
+            had_only_leases: false,
             requests: 0,
             awaited_end: None,
             barrier: None,
@@ -319,10 +330,6 @@ impl Replica {
             }
 
             self.actions.broadcast(&mut self.zab, zxid, Record { bytes, charge });
-        }
-
-        if let Role::Leading(leading) = &mut self.role {
-            leading.answer_renewals(&self.zab, &mut self.actions);
         }
     }
 
@@ -383,10 +390,18 @@ impl Replica {
             self.compare(tree, now);
         }
 
+        self.answer_waiting(tree);
+    }
+
+    /// Answers the `sync` requests, the handshakes and the reports that have waited for the tree or for a quorum.
+    fn answer_waiting(&mut self, tree: &Tree) {
         self.answer_syncs(tree);
         if let Role::Leading(leading) = &mut self.role {
             leading.resume_handshakes(tree, self.clients.output());
+            leading.answer_renewals(tree, &mut self.actions);
         }
+        self.clients.answer_resumed(tree);
+        self.confirm_reports();
     }
 
     /// The client of a request that is taken now.
@@ -428,7 +443,11 @@ impl Replica {
         self.check_position(tree);
 
         match &mut self.role {
-            Role::Leading(leading) => leading.serve(tree, now),
+            Role::Leading(leading) => {
+                leading.serve(tree, now);
+                leading.expiry.begin(&self.options.peer, self.had_only_leases, now);
+                leading.expiry.tick(&self.zab, now);
+            }
             Role::Following(_) => {}
             _ => panic!("only a leader or a learner serves"),
         }
@@ -565,7 +584,7 @@ impl Replica {
             }
             self.session_opened(session, timeout_ms, from, now);
             if let TxnOrigin::Client(client) = from {
-                self.clients.output().accept_session(client.conn, session, timeout_ms);
+                self.clients.accept_global(client.conn, session, timeout_ms);
             }
             return;
         }
@@ -614,7 +633,8 @@ impl Replica {
     pub fn in_flight_bytes(&self) -> usize {
         match &self.role {
             Role::Following(following) => following.forwarded_charge(),
-            _ => self.proposals.total_charge(),
+            Role::Leading(leading) => self.proposals.total_charge() + leading.syncs_charge,
+            Role::Idle => self.proposals.total_charge(),
         }
     }
 
@@ -690,6 +710,17 @@ impl Replica {
 /// The charge for a write of this size, and for the reads that go with it.
 fn charge(bytes: usize, reads: Option<&ReadsWithWrite>) -> usize {
     WRITE_OVERHEAD + bytes + reads.map_or(0, |reads| reads.frames.len())
+}
+
+/// How much longer than its timeout a leader keeps a session. With it, a client that pings in time never waits for a
+/// confirmation.
+fn grace_period(tick: Duration) -> Duration {
+    tick * 3 / 4
+}
+
+/// The part of the grace period that extends a lease. The rest is for the way to the client, and for clock drift.
+fn lease_slack(tick: Duration) -> Duration {
+    tick / 2
 }
 
 fn millis(ms: i32) -> Duration {

@@ -7,7 +7,7 @@
 //! ([`crate::clients::worker`]).
 
 use super::PendingClient;
-use crate::clients::delivery::{Delivery, Item};
+use crate::clients::delivery::{Delivery, Item, ReportNumber};
 use crate::clients::hold::{HoldLimits, ReleaseReason};
 use crate::clients::worker::{View, answer_piggybacked};
 use crate::requests::ReadsWithWrite;
@@ -19,6 +19,7 @@ use corral_net::put_frame;
 use corral_proto::keeper::Features;
 use corral_proto::response::Response;
 use corral_proto::{Jute, ReplyHeader, SessionId, Zxid};
+use std::time::Duration;
 
 /// The pending deliveries, indexed by core.
 pub struct Outbox {
@@ -64,6 +65,15 @@ impl Outbox {
     /// Completes a handshake with the session that was opened or resumed.
     pub(super) fn accept_session(&mut self, conn: ConnId, session: SessionId, timeout_ms: i32) {
         self.delivery_for(conn).items.push(Item::Session { conn, opened: Some((session, timeout_ms)) });
+    }
+
+    /// Makes a connection need a lease for its session.
+    pub(super) fn require_lease(&mut self, conn: ConnId, slack: Duration, upgraded_at: Option<Duration>) {
+        self.delivery_for(conn).items.push(Item::Lease { conn, slack, upgraded_at });
+    }
+
+    pub(super) fn confirm_report(&mut self, core: usize, number: ReportNumber) {
+        self.deliveries[core].items.push(Item::Confirmed(number));
     }
 
     /// Completes a handshake whose session cannot be resumed.

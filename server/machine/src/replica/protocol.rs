@@ -6,6 +6,7 @@
 //!
 //! **Not here**: the protocol, its roles and its timeouts ([`corral_zab`]); requests of clients ([`super::writes`]).
 
+use super::activity::{Reporter, Reports};
 use super::following::FollowerState;
 use super::hold::Event;
 use super::keeper::{self, leaders_features};
@@ -107,11 +108,10 @@ impl Replica {
         }
     }
 
-    /// Queues a packet of the peer. Adds the active sessions to a heartbeat for the leader, and the extensions to
-    /// `NEWLEADER`.
+    /// Queues a packet of the peer. Adds the active sessions to a heartbeat for the leader, and the extensions that
+    /// concern clients.
     fn send(&mut self, link: LinkId, mut message: Message) {
-        let is_heartbeat = message.kind == PacketKind::Ping && message.zxid != Message::NO_HEARTBEAT;
-        if is_heartbeat
+        if message.is_heartbeat()
             && let Role::Following(following) = &mut self.role
             && following.link() == link
         {
@@ -121,7 +121,23 @@ impl Replica {
             return;
         }
 
+        let has_leases = !self.options.peer.like_older_release;
+        let tick_ms = self.options.peer.tick.as_millis() as u64;
+        if message.is_heartbeat()
+            && has_leases
+            && self.is_serving()
+            && self.leading().is_some_and(|it| it.expiry.has_only_leases())
+        {
+            message = message.with_extension(Extension::OnlySessionLeases, 1);
+        }
+        if ends_synchronization(&message) && has_leases && self.follows() {
+            message = message.with_extension(Extension::SessionLeases, tick_ms);
+        }
+
         if message.kind == PacketKind::NewLeader {
+            if has_leases && !matches!(&self.role, Role::Following(following) if !following.has_session_leases) {
+                message = message.with_extension(Extension::SessionLeases, tick_ms);
+            }
             if self.options.rules.digests {
                 message = self.verifier.with_digest(message, &self.zab, &self.proposals);
             }
@@ -145,6 +161,7 @@ impl Replica {
             }
             Transition::Elected(leader, state) => self.elected(now, leader, state),
             Transition::Connected(link) => {
+                self.had_only_leases = false;
                 let election = self.zab.election();
                 let leader =
                     (election.state() == PeerState::Following).then(|| (election.vote().leader, election.round()));
@@ -161,7 +178,9 @@ impl Replica {
 
     fn leave_role(&mut self, now: Duration) {
         self.barrier = None;
+        self.reports = Reports::default();
         if self.is_serving() {
+            self.had_only_leases = self.leading().map_or(self.had_only_leases, |it| it.expiry.has_only_leases());
             self.stop_serving(now);
             self.stats.on_unavailable(now);
         } else {
@@ -276,9 +295,15 @@ impl Replica {
     /// Handles a packet that arrived on a link.
     pub fn on_message(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
         self.prepare_for_packet(link, message.kind, message.bytes());
+        let is_from_leader = matches!(&self.role, Role::Following(following) if following.link() == link);
+        let is_from_older =
+            !is_from_leader && ends_synchronization(&message) && message.extension(Extension::SessionLeases).is_none();
         match (message.kind, &mut self.role) {
+            (PacketKind::Ping, _) if is_from_leader && message.is_heartbeat() => {
+                self.had_only_leases = message.extension(Extension::OnlySessionLeases).is_some();
+            }
             (PacketKind::Ack, _) => self.stats.on_acknowledged(&self.zab, link, message.zxid, now),
-            (PacketKind::LeaderInfo, Role::Following(following)) if following.link() == link => {
+            (PacketKind::LeaderInfo, Role::Following(following)) if is_from_leader => {
                 following.synchronizes_since = Some(now.uptime);
             }
             (PacketKind::NewLeader, Role::Following(following))
@@ -287,6 +312,9 @@ impl Replica {
                 self.verifier.on_new_leader(&message);
                 following.leaders_features = leaders_features(&message);
                 following.is_fenced = message.extension(Extension::FencesSessions).is_some();
+                following.has_session_leases =
+                    message.extension(Extension::SessionLeases).is_some() && !self.options.peer.like_older_release;
+                warn_of_another_tick(&message, self.options.peer.tick);
             }
             _ => {}
         }
@@ -295,21 +323,48 @@ impl Replica {
         if let Some((link, message)) = self.actions.take_delivered() {
             self.on_delivered(tree, log, now, link, message);
         }
+        if is_from_older {
+            self.on_older_learner(now.uptime);
+        }
+        self.answer_waiting(tree);
+    }
 
-        if matches!(&self.role, Role::Following(following) if following.link() == link) {
-            self.answer_syncs(tree);
+    /// A member without session leases is about to serve. The voters must know that before it can get a session.
+    fn on_older_learner(&mut self, now: Duration) {
+        match &mut self.role {
+            Role::Leading(leading) if !leading.expiry.has_older_learner => {
+                leading.expiry.has_older_learner = true;
+                if self.clients.is_serving() {
+                    self.step(now, |zab, out| zab.ping_followers(now, out));
+                }
+            }
+            Role::Following(following) if following.has_session_leases => {
+                self.actions.send(following.link(), Message::notice(Extension::OlderObserver, 1));
+            }
+            _ => {}
         }
     }
 
     /// Handles a packet about sessions or requests, which the peer leaves to the replica.
     fn on_delivered(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
+        let is_notice = message.kind == PacketKind::Ping && !message.is_heartbeat();
+        let notice = |extension| if is_notice { message.extension(extension) } else { None };
+        let is_report = notice(Extension::Report).is_some();
+
         match &mut self.role {
+            Role::Leading(_) if notice(Extension::OlderObserver).is_some() => self.on_older_learner(now.uptime),
             Role::Leading(_) => self.on_learner_request(tree, log, now, link, &message),
             Role::Following(following) if following.link() == link => {
-                match message.extension(Extension::SessionMoved) {
-                    Some(session) => self.clients.on_session_moved(SessionId(session as i64)),
-                    None => self.on_leader_reply(now.uptime, &message),
+                if let Some(session) = notice(Extension::SessionMoved) {
+                    self.clients.on_session_moved(SessionId(session as i64));
+                } else if let Some(barrier) = notice(Extension::Confirmation) {
+                    self.reports.on_confirmation(Zxid(barrier as i64));
+                } else if message.kind == PacketKind::Sync {
+                    self.on_synced(now.uptime);
+                } else if message.kind == PacketKind::Revalidate {
+                    self.on_revalidated(&message);
                 }
+                return;
             }
             Role::Following(following) => {
                 let Replica { clients, actions, .. } = self;
@@ -319,6 +374,10 @@ impl Replica {
             }
             Role::Idle => {}
         }
+
+        if is_report {
+            self.take_report(Reporter::Learner(link), true, now.uptime);
+        }
     }
 
     /// Handles expired timers.
@@ -327,6 +386,9 @@ impl Replica {
             self.publish_features();
         }
         self.step(now, |zab, out| zab.tick(now, out));
+        if let Role::Leading(leading) = &mut self.role {
+            leading.expiry.tick(&self.zab, now);
+        }
 
         if self.clients.is_holding() {
             let learner = self.zab.learner().filter(|(_, learner)| !learner.is_in_discovery());
@@ -412,5 +474,21 @@ impl Replica {
     pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str) {
         self.proposals.clear();
         self.step(now, |zab, out| zab.truncation_refused(now, end, why, out));
+    }
+}
+
+/// Returns true for the `ACK` of an epoch.
+fn ends_synchronization(message: &Message) -> bool {
+    message.kind == PacketKind::Ack && message.zxid.counter() == 0
+}
+
+/// The lease of a session depends on its member's tick, and the time for which it is kept on the leader's.
+fn warn_of_another_tick(new_leader: &Message, tick: Duration) {
+    let own = tick.as_millis() as u64;
+    if let Some(theirs) = new_leader.extension(Extension::SessionLeases).filter(|theirs| *theirs != own) {
+        tracing::warn!(
+            "tickTime is {own} here and {theirs} on the leader or observer master, so a session may expire while its \
+             client is connected; give all members the same tickTime"
+        );
     }
 }

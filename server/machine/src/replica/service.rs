@@ -22,18 +22,19 @@ use super::outbox::Outbox;
 use super::proposals::Proposals;
 use super::read_only::ReadOnlyTimer;
 use super::unanswered::Unanswered;
-use super::{CLOSING_TIMEOUT_MS, ReplicaOptions};
+use super::{CLOSING_TIMEOUT_MS, ReplicaOptions, lease_slack};
 use crate::clients::changes::Changes;
 use crate::clients::delivery::Delivery;
 use crate::clients::hold::{HoldLimits, ReleaseReason};
 use crate::mutation::{self, Mutation};
 use crate::options::HoldOptions;
-use crate::requests::session::{ConnId, Sessions};
+use crate::requests::session::{ConnId, Renewal, Sessions};
 use corral_engine::Tree;
 use corral_engine::tree::Generation;
-use corral_proto::SessionId;
 use corral_proto::keeper::Features;
+use corral_proto::{SessionId, Zxid};
 use corral_zab::ZabPeer;
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// What a member does for its clients.
@@ -58,6 +59,10 @@ pub struct LocalClients {
     pub(super) resumed_changes: Changes,
     pub(super) attachments: Attachments,
     pub(super) local_sessions: Sessions,
+    /// The handshakes that are answered when this transaction is applied, and whether they succeed.
+    pub(super) resuming: VecDeque<(Zxid, Renewal, bool)>,
+    /// `None` for a member that imitates an older release.
+    pub(super) lease_slack: Option<Duration>,
     tick: Duration,
 }
 
@@ -72,6 +77,8 @@ impl LocalClients {
             resumed_changes: Changes::default(),
             attachments: Attachments::default(),
             local_sessions: Sessions::new(options.peer.tick),
+            resuming: VecDeque::new(),
+            lease_slack: (!options.peer.like_older_release).then(|| lease_slack(options.peer.tick)),
             tick: options.peer.tick,
         }
     }
@@ -139,7 +146,7 @@ impl LocalClients {
         &mut self,
         zab: &ZabPeer,
         former: FormerRole,
-        unanswered: Unanswered,
+        mut unanswered: Unanswered,
         proposals: &mut Proposals,
         now: Duration,
     ) {
@@ -147,6 +154,7 @@ impl LocalClients {
             panic!("only a member that serves stops serving");
         };
         self.read_only.schedule(zab, now);
+        unanswered.renewals.splice(..0, self.resuming.drain(..).map(|(_, renewal, _)| renewal));
 
         let options = self.hold_options;
         if !zab.options().has_failover() || options.timeout.is_zero() {
@@ -224,8 +232,8 @@ impl LocalClients {
                 // Its worker has closed the connection, and its client may have given up its writes long ago.
                 Some(_) if limits.end_for(attachment.client.timeout_ms) <= now => ReleaseReason::Timeout,
                 Some(_) if has_moved => ReleaseReason::SessionMoved,
-                // A timeout that was negotiated at a resumption is not logged.
-                Some(timeout_ms) if *timeout_ms != attachment.client.timeout_ms => ReleaseReason::Incompatible,
+                // An older leader does not log a timeout that was negotiated at a resumption.
+                Some(timeout_ms) if *timeout_ms < attachment.client.timeout_ms => ReleaseReason::Incompatible,
                 Some(_) => continue,
             };
             lost.push((attachment.client.conn, session, reason));

@@ -1,4 +1,4 @@
-//! The life cycle of sessions: the handshakes that open or resume them, their activity, and their expiry.
+//! The life cycle of sessions: the handshakes that open them, and their expiry.
 //!
 //! A client can be ahead of its leader. A follower can commit a write first (early commit), so a client that then moves
 //! to the leader has seen a transaction that is only logged here. Its handshake waits for the follower's `ACK` instead
@@ -16,8 +16,8 @@
 //! one, but never one that it has closed, so an expired global session cannot write. (Apache's leaders let it.)
 //!
 //! **Not here**: the handshake on the connection ([`crate::clients::worker`]), the table of sessions
-//! ([`crate::requests::session`]), requests ([`super::writes`]), clients that have seen lost writes
-//! ([`super::lost_writes`]).
+//! ([`crate::requests::session`]), requests ([`super::writes`]), moves ([`super::resumption`]), activity
+//! ([`super::activity`]).
 
 use super::attachments::SessionClient;
 use super::following::create_session_packet;
@@ -27,17 +27,13 @@ use super::writes::Scope;
 use super::{Now, PendingClient, Replica, Reply, Role, TxnOrigin, TxnSource, charge, millis};
 use crate::options::LocalSessions;
 use crate::requests::sequencer::CLOSE_STEP_NODES;
-use crate::requests::session::{ConnId, Owner, Renewal, SessionIds};
+use crate::requests::session::{ConnId, Owner, SessionIds};
 use crate::requests::throttle::{Throttle, ThrottleState};
 use crate::requests::{ReadsWithWrite, WriteRequest, creates_ephemeral};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
-use corral_proto::peer::PacketKind;
-use corral_proto::peer::learner::{ActiveSession, Revalidated};
 use corral_proto::response::Response;
-use corral_proto::{Jute, OpCode, SessionId, Txn, Xid, Zxid};
-use corral_zab::LinkId;
-use corral_zab::message::Message;
+use corral_proto::{OpCode, SessionId, Txn, Xid, Zxid};
 use std::time::Duration;
 
 /// How many expired sessions are closed in one step. Many may expire at once, and other requests must not
@@ -78,12 +74,13 @@ impl SessionGate {
 impl Replica {
     /// Opens a new session for a client.
     pub fn open_session(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, conn: ConnId, timeout_ms: i32) {
-        if !self.admits(false, now.uptime) {
+        let is_local = self.options.local_sessions != LocalSessions::Off || self.clients.is_read_only();
+        if !self.admits(false, (!is_local).then_some(timeout_ms), now.uptime) {
             return self.clients.output().close(conn);
         }
 
         let session = self.session_gate.next_id(tree);
-        if self.options.local_sessions != LocalSessions::Off || self.clients.is_read_only() {
+        if is_local {
             return self.clients.open_local(now.uptime, conn, session, timeout_ms);
         }
 
@@ -124,51 +121,6 @@ impl Replica {
         });
     }
 
-    /// Resumes a session on another connection, and closes its former one. Only a member that serves tells a client
-    /// that its password is wrong, because the client then gives up its session.
-    pub fn renew_session(&mut self, now: Now, renewal: Renewal) {
-        let Renewal { conn, session: id, timeout_ms, seen } = renewal;
-        if let Some(hold) = self.clients.hold_mut() {
-            return hold.unanswered.renewals.push(renewal);
-        }
-        if !self.admits(true, now.uptime) {
-            return self.clients.output().close(conn);
-        }
-
-        self.stats.count_resumption();
-        let Some(id) = id else { return self.clients.output().reject_session(conn) };
-
-        let is_global = self.clients.local_sessions.timeout(id).is_none() && !self.clients.is_read_only();
-        if is_global
-            && let Role::Leading(leading) = &mut self.role
-            && leading.lost_writes.expires(&self.zab, &mut leading.sessions, now.uptime, id, seen)
-        {
-            return self.clients.output().reject_session(conn);
-        }
-
-        let sessions = match &mut self.role {
-            Role::Following(following) if is_global => {
-                following.request_revalidation(id, renewal, &self.options.peer, &mut self.actions);
-                // Requests that still arrive on the client's earlier connection must not be forwarded after this
-                // packet. The leader would order them after those that it has sent through other servers meanwhile.
-                return self.clients.close_attached(id);
-            }
-            Role::Leading(leading) if is_global => &mut leading.sessions,
-            _ => &mut self.clients.local_sessions,
-        };
-
-        let Some(former_owner) = sessions.move_to(id, millis(timeout_ms), Owner::Client(conn), now.uptime) else {
-            return self.clients.output().reject_session(conn);
-        };
-        if is_global {
-            return self.clients.attach_resumed(id, SessionClient { conn, timeout_ms }, self.zab.epochs().last);
-        }
-        if let Some(Owner::Client(former_conn)) = former_owner {
-            self.clients.output().close(former_conn);
-        }
-        self.clients.output().accept_session(conn, id, timeout_ms);
-    }
-
     /// Tells a server that has just begun to serve that its history was restored from a backup.
     pub fn declare_restored(&mut self, tree: &Tree) {
         if let Role::Leading(leading) = &mut self.role {
@@ -176,30 +128,11 @@ impl Replica {
         }
     }
 
-    /// On a leader: moves a session to the learner on `link`, and queues the reply.
-    pub(super) fn revalidate(&mut self, now: Duration, link: LinkId, request: &Message) {
-        let Ok(ActiveSession { session, timeout_ms }) = ActiveSession::decode(request.bytes()) else {
-            return self.refuse(now, link, "a REVALIDATE that cannot be decoded");
-        };
-        let Role::Leading(leading) = &mut self.role else { return };
-        self.stats.count_revalidation();
-
-        let expires = leading.lost_writes.expires(&self.zab, &mut leading.sessions, now, session, request.last_seen());
-        let valid =
-            !expires && leading.sessions.move_to(session, millis(timeout_ms), Owner::Learner(link), now).is_some();
-        let body = Revalidated { session, valid }.to_vec();
-        let reply = Message::with(PacketKind::Revalidate, request.zxid, body);
-        leading.defer_renewal(self.zab.epochs().last, link, reply);
-        leading.answer_renewals(&self.zab, &mut self.actions);
-
-        if valid {
-            self.clients.close_attached(session);
-        }
-    }
-
-    /// Returns true if a client may open a session here now, or resume its session (`is_resumed`).
-    fn admits(&mut self, is_resumed: bool, now: Duration) -> bool {
-        if !self.takes_clients() {
+    /// Returns true if a client may open a session here now, or resume its session (`is_resumed`). A global
+    /// session has a `global_timeout_ms`.
+    pub(super) fn admits(&mut self, is_resumed: bool, global_timeout_ms: Option<i32>, now: Duration) -> bool {
+        let must_move = global_timeout_ms.is_some_and(|ms| self.reports.sends_clients_away(millis(ms), now));
+        if !self.takes_clients() || must_move {
             self.stats.count_refused_client();
             return false;
         }
@@ -223,29 +156,6 @@ impl Replica {
         }
     }
 
-    /// These sessions were active.
-    pub fn touch(&mut self, sessions: &[SessionId], now: Duration) {
-        match &mut self.role {
-            Role::Following(following) => {
-                for session in sessions {
-                    if let Some(client) = self.clients.attachments.client(*session) {
-                        following.touched_sessions.insert(*session, client.timeout_ms);
-                    }
-                }
-            }
-            Role::Leading(leading) => {
-                for session in sessions {
-                    leading.sessions.touch(*session, now);
-                }
-            }
-            Role::Idle => {}
-        }
-
-        for session in sessions {
-            self.clients.local_sessions.touch(*session, now);
-        }
-    }
-
     /// Closes expired sessions, a limited number at a time, and returns them. A learner closes only its local sessions.
     pub fn expire(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now) -> Vec<SessionId> {
         let local = self.clients.local_sessions.expired(now.uptime, EXPIRE_STEP);
@@ -265,8 +175,10 @@ impl Replica {
             }
         }
 
+        let Some(deadline) = leading.sessions.deadline() else { return local };
+        let confirmed_upto = leading.expiry.confirmed_upto(&mut self.zab, deadline, now.uptime);
         let limit = CLOSING_MAX.saturating_sub(leading.sessions.closing()).min(EXPIRE_STEP);
-        let mut expired = leading.sessions.expired(now.uptime, limit);
+        let mut expired = leading.sessions.expired(confirmed_upto, limit);
         let mut nodes = 0;
         expired.retain(|session| {
             let is_within_step = nodes < CLOSE_STEP_NODES;
@@ -284,6 +196,9 @@ impl Replica {
 
     pub(super) fn order_expiry(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, session: SessionId) {
         self.close_session(tree, log, now, TxnSource::of_session(session, TxnOrigin::Nobody));
+        if let Role::Leading(leading) = &mut self.role {
+            leading.expiry.on_expiry(log.last());
+        }
     }
 
     /// The earliest time at which [`Replica::expire`] has something to do. `None` while too many sessions are
@@ -291,7 +206,7 @@ impl Replica {
     pub fn next_expiry(&self) -> Option<Duration> {
         let global = match &self.role {
             Role::Leading(leading) if self.can_propose() && leading.sessions.closing() < CLOSING_MAX => {
-                leading.sessions.deadline()
+                leading.sessions.deadline().and_then(|deadline| leading.expiry.due_at(&self.zab, deadline))
             }
             _ => None,
         };
@@ -405,6 +320,7 @@ impl Replica {
     ) {
         self.clients.local_sessions.close(session);
         self.clients.attachments.open(session, SessionClient { conn, timeout_ms });
+        self.clients.require_lease(conn, Some(now.uptime));
 
         if let Role::Following(following) = &self.role {
             self.actions.send(following.link(), create_session_packet(session, timeout_ms));

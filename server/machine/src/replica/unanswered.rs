@@ -11,6 +11,7 @@ use crate::requests::session::{ConnId, Renewal};
 use corral_proto::{SessionId, TxnHeader, Xid};
 use corral_zab::message::Message;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 /// A request that was forwarded to the leader and has not come back.
 pub(super) struct Forwarded {
@@ -78,7 +79,7 @@ impl ForwardedWrites {
 /// A `sync` without a reply.
 pub(super) struct UnansweredSync {
     pub(super) client: PendingClient,
-    pub(super) path: Option<Box<str>>,
+    pub(super) path: Option<Arc<str>>,
 }
 
 /// A request that is sent again.
@@ -106,7 +107,7 @@ pub(super) struct Unanswered {
 }
 
 impl Unanswered {
-    pub(super) fn push_sync(&mut self, client: PendingClient, path: Option<Box<str>>) {
+    pub(super) fn push_sync(&mut self, client: PendingClient, path: Option<Arc<str>>) {
         self.syncs.entry(client.conn).or_default().push_back(UnansweredSync { client, path });
     }
 

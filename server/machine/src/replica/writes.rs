@@ -29,9 +29,10 @@ use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest};
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, OpCode, Request, SessionId, TreeDigest, Txn, TxnEntry, TxnHeader, Zxid};
-use corral_zab::LinkId;
 use corral_zab::leadership::Leadership;
 use corral_zab::message::Message;
+use corral_zab::{LinkId, Round};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A write that a leader is about to sequence.
@@ -73,8 +74,8 @@ impl Replica {
             return;
         }
 
-        // A client relies on a `sync` to learn the fate of its old writes. The member that may still have them must
-        // find in the history that the session has moved.
+        // An older leader has not logged the move. A client relies on a `sync` to learn the fate of its old writes, so
+        // the member that may still have them must find it in the history by then.
         if op == OpCode::Sync
             && self.options.peer.has_failover()
             && self.clients.attachments.take_unlogged_move(session)
@@ -186,7 +187,7 @@ impl Replica {
         let is_numbered = !mutation::is_on(Mutation::RequestsKeepTheirClientsNumbers);
         let number = if is_numbered { self.request_numbers.next() } else { xid };
         if op == OpCode::Sync {
-            let path = sync_path(body).map(Box::from);
+            let path = sync_path(body).map(Arc::from);
             return following.forward_sync(client, path, number, Some(identities), &mut self.actions);
         }
 
@@ -201,32 +202,45 @@ impl Replica {
         self.zab.leadership().is_some_and(Leadership::is_resigning)
     }
 
-    /// Replies to a `sync` of a leader's own client when everything that was ordered before it is applied.
+    /// Replies to a `sync` of a leader's own client when everything that was ordered before it is applied, and a
+    /// quorum has followed this leader since (R8).
     pub(super) fn sync(&mut self, tree: &Tree, client: PendingClient, path: Option<&str>) {
-        let charge = charge(path.map_or(0, str::len), None);
-        if !mutation::is_on(Mutation::SyncsAreAnsweredAtOnce)
-            && let Role::Leading(leading) = &mut self.role
-            && let Some(zxid) = self.proposals.charge_newest(charge)
-        {
-            debug_assert!(leading.syncs.back().is_none_or(|last| last.zxid <= zxid), "syncs wait in order");
-            // It is answered when that transaction is applied.
-            leading.syncs.push_back(WaitingSync { zxid, client, path: path.map(Box::from) });
-        } else {
-            self.clients.output().reply(client, tree.last_applied(), 0, &Response::Sync(path), false);
-        }
+        let Role::Leading(leading) = &mut self.role else { return };
+        let is_early = mutation::is_on(Mutation::SyncsAreAnsweredAtOnce);
+        let zxid = if is_early { Zxid::ZERO } else { self.zab.epochs().last };
+        let asks_nobody = mutation::is_on(Mutation::SyncsAskNoQuorum);
+        let round = if asks_nobody { Round::default() } else { self.zab.request_round(None) };
+
+        leading.syncs_charge += sync_charge(path);
+        // Most requests that share a round have the same path.
+        let same = leading.syncs.back().and_then(|last| last.path.clone().filter(|last| Some(&**last) == path));
+        leading.syncs.push_back(WaitingSync { zxid, round, client, path: same.or_else(|| path.map(Arc::from)) });
+        self.answer_syncs(tree);
     }
 
-    /// Replies to the `sync` requests whose zxid is in the tree now.
+    /// Replies to the `sync` requests whose zxid is in the tree now, and that need no further proof.
     pub(super) fn answer_syncs(&mut self, tree: &Tree) {
-        let waiting = match &mut self.role {
-            Role::Leading(leading) => &mut leading.syncs,
-            Role::Following(following) => &mut following.synced,
-            Role::Idle => return,
+        let applied = tree.last_applied();
+        let mut reply = |sync: WaitingSync| {
+            self.clients.output().reply(sync.client, applied, 0, &Response::Sync(sync.path.as_deref()), false);
         };
 
-        let applied = tree.last_applied();
-        while let Some(sync) = waiting.pop_front_if(|sync| sync.zxid <= applied) {
-            self.clients.output().reply(sync.client, applied, 0, &Response::Sync(sync.path.as_deref()), false);
+        match &mut self.role {
+            Role::Leading(leading) => {
+                // The commit of a later transaction is as good as the round.
+                let is_proven =
+                    |sync: &WaitingSync| self.zab.committed() > sync.zxid || self.zab.is_confirmed(sync.round);
+                while let Some(sync) = leading.syncs.pop_front_if(|sync| sync.zxid <= applied && is_proven(sync)) {
+                    leading.syncs_charge -= sync_charge(sync.path.as_deref());
+                    reply(sync);
+                }
+            }
+            Role::Following(following) => {
+                while let Some(sync) = following.synced.pop_front_if(|sync| sync.zxid <= applied) {
+                    reply(sync);
+                }
+            }
+            Role::Idle => {}
         }
     }
 
@@ -318,18 +332,10 @@ impl Replica {
         self.append_txn(log, now, source, |_, _, append| append(Txn::Error(error.code()), None));
     }
 
-    /// Handles the leader's reply to a `sync`, or to the revalidation of a session.
-    pub(super) fn on_leader_reply(&mut self, now: Duration, message: &Message) {
+    /// Handles the leader's reply to a `sync`.
+    pub(super) fn on_synced(&mut self, now: Duration) {
         let Role::Following(following) = &mut self.role else { return };
         let Some((_, learner)) = self.zab.learner() else { return };
-        if message.kind != PacketKind::Sync {
-            if let Some((session, client)) = following.on_revalidated(message, &mut self.actions, self.clients.output())
-            {
-                self.clients.attach_resumed(session, client, self.zab.epochs().last);
-            }
-            return;
-        }
-
         if let Some(observer) = following.sync_answered(learner.committed()) {
             self.step(now, |zab, out| zab.sync(now, observer, out));
         }
@@ -393,8 +399,7 @@ impl Replica {
             PacketKind::Ping if mutation::is_on(Mutation::ActivityIsLostOnTheWay) => {}
             PacketKind::Ping => {
                 for active in ActiveSession::list(message.bytes()) {
-                    leading.sessions.touch(active.session, now.uptime);
-                    leading.lost_writes.forget(active.session);
+                    leading.on_active_session(active.session, now.uptime);
                 }
             }
             PacketKind::Revalidate => self.revalidate(now.uptime, link, message),
@@ -463,6 +468,10 @@ impl Replica {
     pub(super) fn refuse(&mut self, now: Duration, link: LinkId, what: &str) {
         self.step(now, |zab, out| zab.drop_learner(now, link, format!("it sent {what}"), out));
     }
+}
+
+fn sync_charge(path: Option<&str>) -> usize {
+    charge(path.map_or(0, str::len), None)
 }
 
 /// The path in a `sync` request.

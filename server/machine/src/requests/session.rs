@@ -85,6 +85,8 @@ pub struct Renewal {
 #[derive(Debug)]
 pub struct Sessions {
     tick: Duration,
+    /// How much longer than its timeout a session is kept.
+    grace: Duration,
     sessions: BTreeMap<SessionId, Session>,
     buckets: BTreeMap<Duration, BTreeSet<SessionId>>,
     closing: usize,
@@ -119,7 +121,12 @@ pub fn first_id_among(me: ServerId, members: impl IntoIterator<Item = ServerId>,
 impl Sessions {
     /// An empty table. `tick` is the width of a bucket.
     pub fn new(tick: Duration) -> Sessions {
-        Sessions { tick, sessions: BTreeMap::new(), buckets: BTreeMap::new(), closing: 0 }
+        Sessions { tick, grace: Duration::ZERO, sessions: BTreeMap::new(), buckets: BTreeMap::new(), closing: 0 }
+    }
+
+    /// The same table, which keeps each session for this much longer.
+    pub(crate) fn with_grace(self, grace: Duration) -> Sessions {
+        Sessions { grace, ..self }
     }
 
     /// The number of sessions, including those that are closing.
@@ -215,20 +222,14 @@ impl Sessions {
         Ok(())
     }
 
-    /// Restarts the timeout of the session, because its client gave a sign of life.
-    pub fn touch(&mut self, id: SessionId, now: Duration) {
-        let Some(session) = self.sessions.get(&id).filter(|session| !session.closing) else { return };
+    /// Restarts the timeout of the session, because its client gave a sign of life. Returns false if the session does
+    /// not exist or is closing.
+    pub fn touch(&mut self, id: SessionId, now: Duration) -> bool {
+        let Some(session) = self.sessions.get(&id).filter(|session| !session.closing) else { return false };
         let timeout = if mutation::is_on(Mutation::SessionsEndEarly) { session.timeout / 8 } else { session.timeout };
-        if now + timeout >= session.bucket {
+        if now + timeout + self.grace >= session.bucket {
             self.put_into_bucket(id, self.bucket(now, timeout));
         }
-    }
-
-    /// Lets a session expire at once, however active it is. Returns false if it does not exist or is closing.
-    pub(crate) fn time_out(&mut self, id: SessionId, now: Duration) -> bool {
-        let Some(session) = self.sessions.get_mut(&id).filter(|session| !session.closing) else { return false };
-        session.timeout = Duration::ZERO;
-        self.put_into_bucket(id, now);
         true
     }
 
@@ -267,7 +268,7 @@ impl Sessions {
     }
 
     fn bucket(&self, now: Duration, timeout: Duration) -> Duration {
-        round_up(now + timeout, self.tick)
+        round_up(now + timeout + self.grace, self.tick)
     }
 
     /// Moves an open session to this bucket.

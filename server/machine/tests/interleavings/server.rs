@@ -341,7 +341,7 @@ impl CoreEnvironment<Pwrite, Empty> for Surroundings {
         let mut dirty = Vec::new();
         worker.take_dirty(&mut dirty);
         for slot in dirty {
-            let (out, is_closing) = worker.output(slot).expect("connections stay open");
+            let (out, is_closing) = worker.output(slot, self.now.uptime).expect("connections stay open");
             assert!(!is_closing, "a connection is closed");
             for frame in split_frames(out.rest()) {
                 self.clients[slot as usize].on_frame(frame);

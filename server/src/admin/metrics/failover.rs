@@ -34,6 +34,9 @@ pub(super) fn all(workers: &WorkerCounters, listing: Listing) -> Vec<Metric> {
             ReleaseReason::WriteLost => {
                 ("failover_closed_write_lost", "Held connections closed because a write could not be sent again.")
             }
+            ReleaseReason::NoContact => {
+                ("failover_closed_no_contact", "Connections closed because no leader confirmed their sessions.")
+            }
         };
         counter(name, help, workers.released[reason as usize])
     };

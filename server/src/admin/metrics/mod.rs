@@ -306,6 +306,11 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
             "Connecting clients that have seen a write that this leader has yet to commit.",
             replica.handshakes_awaiting_commit,
         ),
+        gauge(
+            "resumptions_waiting",
+            "Resumptions of sessions that this leader has yet to log.",
+            replica.resumptions_waiting,
+        ),
         gauge("global_sessions", "All sessions on a leader; otherwise those of its own clients.", replica.sessions),
         counter("connection_rejected", "Connections refused because of a connection limit.", report.refused()),
         gauge("connection_token_deficit", "Token deficit of the connection throttle.", replica.throttle.missing),

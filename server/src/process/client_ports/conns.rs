@@ -230,6 +230,7 @@ impl Conns {
             self.read(machine, slot, now);
             if event.is_writable {
                 self.flush(&mut machine.clients.worker, slot, now);
+                machine.clients.worker.on_writable(slot, now.uptime);
             }
         }
     }
@@ -369,7 +370,7 @@ impl Conns {
 
     fn flush(&mut self, worker: &mut Worker, slot: u32, now: Now) {
         let Some(socket) = self.sockets.get_mut(slot as usize).and_then(Option::as_mut) else { return };
-        let Some((out, closing)) = worker.output(slot) else { return };
+        let Some((out, closing)) = worker.output(slot, self.shared.uptime()) else { return };
         if socket.state != State::Open {
             return;
         }

@@ -6,7 +6,7 @@
 //!
 //! **Not here**: counting acknowledgements (`quorum`), and the rules that make a change safe ([`crate::membership`]).
 
-use super::{LeaderAction, Leadership, LinkId, Phase, SYNCED, Stage};
+use super::{LeaderAction, Leadership, LinkId, Phase, Stage};
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::membership::Membership;
@@ -208,6 +208,7 @@ impl Leadership {
     /// Tells the learners that a transaction is committed, and adds it to the history.
     fn announce(&mut self, zxid: Zxid, record: &Record, designated: Option<ServerId>, out: &mut Vec<LeaderAction>) {
         debug_assert!(zxid <= self.committed, "only a committed transaction is announced");
+        self.answer_syncs_before(zxid, out);
 
         for (link, learner) in self.learners.iter().filter(|(_, learner)| learner.stage >= Stage::Sent) {
             let message = match (learner.is_observer, designated.map(|leader| leader.0.to_be_bytes())) {
@@ -222,9 +223,7 @@ impl Leadership {
         }
 
         // Reply to a `sync` right after the commit that it waits for, before the learner is sent anything else.
-        while let Some((_, link)) = self.syncs.pop_front_if(|(waits_for, _)| *waits_for <= zxid) {
-            out.push(LeaderAction::Send(link, SYNCED));
-        }
+        self.answer_syncs(zxid, out);
         self.history.push(zxid, &record.bytes);
     }
 }

@@ -42,11 +42,9 @@ impl Leadership {
 
         for (link, learner) in self.learners.iter().filter(|(_, learner)| learner.commits_early && learner.votes) {
             // A client's write must not be answered before its earlier `sync`.
-            let pending_sync = self.syncs.iter().find(|(_, requester)| requester == link);
+            let pending_sync = self.syncs.iter().find(|sync| sync.link == *link);
             let upto = match pending_sync {
-                Some((waits_for, _)) if !mutation::is_on(Mutation::EarlyCommitsOvertakeSyncs) => {
-                    durable.min(*waits_for)
-                }
+                Some(sync) if !mutation::is_on(Mutation::EarlyCommitsOvertakeSyncs) => durable.min(sync.upto),
                 _ => durable,
             };
 

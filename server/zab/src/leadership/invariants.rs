@@ -51,8 +51,8 @@ impl Leadership {
         if let Some((oldest, _)) = self.outstanding.front() {
             assert_eq!(Some(*oldest), self.committed.next(), "proposals are committed without a gap");
         }
-        if let Some((waits_for, _)) = self.syncs.front() {
-            assert!(*waits_for > self.committed, "a sync is answered with the commit that it waits for");
+        if let Some(sync) = self.syncs.front() {
+            assert!(sync.upto >= self.committed, "a sync is answered before any later commit");
         }
     }
 

@@ -492,7 +492,7 @@ fn a_sync_is_answered_right_after_the_commit_that_it_waits_for() {
     let mut rig = Rig::established();
     let sync = |rig: &mut Rig| {
         let mut out = vec![];
-        rig.0.sync(A, None, &mut out);
+        rig.0.sync(A, None, Round::default(), &mut out);
         out
     };
     assert_eq!(sync(&mut rig), [Send(A, SYNCED)], "nothing is outstanding");

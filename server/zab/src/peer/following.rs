@@ -177,9 +177,7 @@ impl ZabPeer {
                     self.start_observer_master(now, self.committed, out);
                 }
             }
-            LearnerAction::Pass(ping)
-                if ping.kind == PacketKind::Ping && ping.extension(Extension::SessionMoved).is_none() =>
-            {
+            LearnerAction::Pass(ping) if ping.is_heartbeat() => {
                 following.on_ping(&ping, now, out);
             }
             LearnerAction::Pass(message) => out.push(Action::Deliver(link, message)),

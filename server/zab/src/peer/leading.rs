@@ -11,7 +11,7 @@ use super::transfer::Transfers;
 use super::{PeerOptions, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
 use crate::fencing::Fencing;
-use crate::leadership::{LeaderAction, Leadership, LinkId};
+use crate::leadership::{LeaderAction, Leadership, LinkId, Round};
 use crate::membership::Membership;
 use crate::message::Record;
 use corral_proto::Zxid;
@@ -138,7 +138,7 @@ impl ZabPeer {
         let was_stale = self.is_stale();
 
         self.lead(now, out, |leading, actions| {
-            leading.timeouts.tick(&leading.leadership, &leading.fencing, now, leader, actions)
+            leading.timeouts.tick(&mut leading.leadership, &leading.fencing, now, leader, actions)
         });
 
         if self.is_stale() && !was_stale {
@@ -154,6 +154,31 @@ impl ZabPeer {
         if is_due {
             self.review_applicants(now, out);
         }
+    }
+
+    /// Returns the round of pings that proves that this member leads now, once it is confirmed
+    /// ([`Leadership::confirmed_round`]). The next [`ZabPeer::tick`] begins it. If the proof is for a request that has
+    /// come `through` a link, it is only that this member has led since that request was sent.
+    pub fn request_round(&mut self, through: Option<LinkId>) -> Round {
+        match &mut self.role {
+            Role::Leading(leading) if self.options.has_failover() => leading.leadership.request_round(through),
+            _ => Round::default(),
+        }
+    }
+
+    /// Returns true if this member leads, and a quorum has answered the `round`.
+    pub fn is_confirmed(&self, round: Round) -> bool {
+        self.leadership().is_some_and(|leadership| round <= leadership.confirmed_round())
+    }
+
+    /// Returns true if [`ZabPeer::tick`] would begin a requested round.
+    pub fn is_round_due(&self) -> bool {
+        self.leadership().is_some_and(Leadership::is_round_due)
+    }
+
+    /// Pings the followers at once.
+    pub fn ping_followers(&mut self, now: Duration, out: &mut Vec<Action>) {
+        self.lead(now, out, |leading, actions| leading.timeouts.ping_followers(&mut leading.leadership, actions));
     }
 
     /// Makes a follower that has applied everything up to `applied` an observer master, if that is configured.

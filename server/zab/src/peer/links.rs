@@ -132,11 +132,12 @@ impl ZabPeer {
         });
     }
 
-    /// Answers a learner's `sync` request when everything that was ordered before is committed. An observer master
-    /// calls this when its own leader has answered.
+    /// Answers a learner's `sync` request when everything that was ordered before is committed, and a quorum has
+    /// confirmed this leader. An observer master calls this when its own leader has answered.
     pub fn sync(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
         let known = self.learner().map(|(_, learner)| learner.committed());
-        self.lead(now, out, |leading, actions| leading.leadership.sync(link, known, actions));
+        let round = self.request_round(Some(link));
+        self.lead(now, out, |leading, actions| leading.leadership.sync(link, known, round, actions));
     }
 
     /// Sets how much of the log on disk may be sent to learners: every transaction after `reach`. Call this before an

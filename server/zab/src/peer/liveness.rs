@@ -21,11 +21,15 @@
 //! disks, acknowledgements and the synchronization of learners ([`super::timeouts`]).
 
 use super::{PeerOptions, Role, ZabPeer, half_tick};
+use crate::leadership::Round;
 use crate::message::{CONDITIONAL_STAMP, Extension, Message, SERVE_FROM};
 use crate::mutation::{self, Mutation};
 use corral_proto::Zxid;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
+
+/// A leader remembers when this many unconfirmed rounds of pings began.
+const PENDING_ROUNDS_MAX: usize = 64;
 
 /// The intervals and timeouts of failure detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -118,6 +122,65 @@ impl LeaderLiveness {
             self.next_heartbeat = Some(now + self.timing.heartbeat_interval);
         }
         is_due
+    }
+}
+
+/// What a leader knows about its quorum from its periodic rounds of pings.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct QuorumContact {
+    timing: Timing,
+    /// The rounds that are not known to be confirmed, and when each began.
+    pending: VecDeque<(Round, Duration)>,
+    /// When the newest confirmed round began, and when its confirmation came.
+    began_at: Duration,
+    confirmed_at: Duration,
+    /// See [`ZabPeer::links_recover_by`].
+    recovers_by: Duration,
+    /// When the first of the outages ended that have followed each other before the links had recovered.
+    unstable_since: Option<Duration>,
+}
+
+impl QuorumContact {
+    pub(super) fn new(timing: Timing, now: Duration) -> QuorumContact {
+        QuorumContact {
+            timing,
+            pending: VecDeque::new(),
+            began_at: now,
+            confirmed_at: now,
+            recovers_by: Duration::ZERO,
+            unstable_since: None,
+        }
+    }
+
+    pub(super) fn on_round(&mut self, round: Round, now: Duration) {
+        // A leader may wait for its first quorum, or for a replacement, for any time.
+        if self.pending.len() == PENDING_ROUNDS_MAX {
+            self.pending.pop_back();
+        }
+        self.pending.push_back((round, now));
+    }
+
+    /// Takes the newest `confirmed` round.
+    pub(super) fn update(&mut self, confirmed: Round, now: Duration) {
+        while let Some((_, began_at)) = self.pending.pop_front_if(|(round, _)| *round <= confirmed) {
+            // TCP doubles its retransmission timeout, so a link may need as long again as the outage has lasted.
+            let outage = now.saturating_sub(self.confirmed_at);
+            if outage > self.timing.reply_age_max {
+                let limit = *self.unstable_since.get_or_insert(now) + self.timing.silence_timeout;
+                self.recovers_by = limit.min(now + outage);
+            } else if now > self.recovers_by + self.timing.ping_interval {
+                self.unstable_since = None;
+            }
+
+            self.began_at = began_at;
+            self.confirmed_at = now;
+        }
+    }
+
+    /// The last contact, if this is the newest `confirmed` round.
+    fn last(&self, confirmed: Round) -> Duration {
+        let newest = self.pending.iter().rfind(|(round, _)| *round <= confirmed);
+        newest.map_or(self.began_at, |(_, began_at)| *began_at) + self.timing.reply_age_max
     }
 }
 
@@ -227,17 +290,27 @@ impl ZabPeer {
         }
     }
 
-    /// The latest time at which the leader was known to hear this member. A leader without a quorum has none.
-    pub(super) fn contact(&self, now: Duration) -> Option<Duration> {
+    /// The latest time at which the leader was known to hear this member. A leader without a quorum has none, unless it
+    /// `hands_over`. A packet may have waited in a socket, so only the reply to a stamp or a round counts.
+    pub(super) fn contact(&self, now: Duration, hands_over: bool) -> Option<Duration> {
         match &self.role {
             Role::Following(following) => Some(following.liveness.last_contact()),
+            Role::Leading(_) if self.membership.is_quorum_alone(self.options.me) => Some(now),
             Role::Leading(leading) => {
                 let timeouts = &leading.timeouts;
                 let is_recent = |link| now <= timeouts.last_seen(link) + timeouts.timing.reply_age_max;
-                leading.leadership.has_quorum_on(is_recent).then_some(now)
+                let has_quorum = hands_over || leading.leadership.has_quorum_on(is_recent);
+                has_quorum.then(|| timeouts.contact.last(leading.leadership.confirmed_round()).min(now))
             }
             _ => None,
         }
+    }
+
+    /// After a leader has been without a quorum, the time by which TCP will have retransmitted what its learners sent
+    /// meanwhile. Their silence means nothing before then. Outages in close succession postpone that for at most
+    /// the timeout for silence in all.
+    pub fn links_recover_by(&self) -> Duration {
+        if let Role::Leading(leading) = &self.role { leading.timeouts.contact.recovers_by } else { Duration::ZERO }
     }
 
     /// When this member was last in contact with its leader, in the role in which it has last served. `None` if it was

@@ -13,7 +13,7 @@
 //! **Not here**: when transactions are committed ([`Leadership`]), and the ping interval, the timeout for silence and
 //! the term of a lease ([`super::liveness`]).
 
-use super::liveness::{Stamps, Timing};
+use super::liveness::{QuorumContact, Stamps, Timing};
 use super::{LogState, PeerOptions};
 use crate::coverage::Probe;
 use crate::fencing::Fencing;
@@ -60,6 +60,7 @@ pub(super) struct LearnerTimeouts {
     waits_until: Duration,
     next_ping_at: Duration,
     ping_rounds: u64,
+    pub(super) contact: QuorumContact,
     /// Since when much waits for its disk that a quorum of the others has.
     behind_since: Option<Duration>,
     /// The proposals that a follower may have committed early and the leader has not, each with the first ping at which
@@ -109,6 +110,7 @@ impl LearnerTimeouts {
             waits_until: now + options.epoch_wait.unwrap_or(tick / 2),
             next_ping_at: now + timing.ping_interval,
             ping_rounds: 0,
+            contact: QuorumContact::new(timing, now),
             behind_since: None,
             unconfirmed: VecDeque::new(),
             is_stale: false,
@@ -143,6 +145,7 @@ impl LearnerTimeouts {
 
     /// The epoch is established. From now on the synchronized learners answer pings.
     pub(super) fn established(&mut self, now: Duration) {
+        self.contact = QuorumContact::new(self.timing, now);
         for timeouts in self.links.values_mut() {
             timeouts.last_seen = now;
         }
@@ -216,7 +219,7 @@ impl LearnerTimeouts {
     /// a working disk. An observer master passes `None`.
     pub(super) fn tick(
         &mut self,
-        leadership: &Leadership,
+        leadership: &mut Leadership,
         fencing: &Fencing,
         now: Duration,
         leader: Option<LeaderStatus>,
@@ -228,7 +231,11 @@ impl LearnerTimeouts {
                 "no quorum of followers has connected, or they made no progress for 3 * initLimit".to_owned(),
             ));
         }
+        self.contact.update(leadership.confirmed_round(), now);
         if now < self.next_ping_at {
+            if leadership.is_round_due() {
+                self.ping_followers(leadership, out);
+            }
             return;
         }
 
@@ -253,7 +260,9 @@ impl LearnerTimeouts {
         let proposed = leadership.proposed();
         self.track_early_commits(leadership, now);
         self.drop_late_learners(leadership, proposed, now, out);
-        self.send_pings(leadership, proposed, out);
+        leadership.begin_round(out);
+        out.extend(leadership.served().map(|link| LeaderAction::Send(link, self.ping(leadership, link))));
+        self.contact.on_round(leadership.current_round(), now);
         if self.ping_rounds.is_multiple_of(2) && leader.is_some() && leadership.is_established() {
             self.check_quorum(leadership, fencing, now, out);
         }
@@ -341,15 +350,15 @@ impl LearnerTimeouts {
         }
     }
 
-    fn send_pings(&self, leadership: &Leadership, proposed: Zxid, out: &mut Vec<LeaderAction>) {
-        for link in leadership.served() {
-            out.push(LeaderAction::Send(link, self.ping(link, proposed)));
-        }
+    /// Begins a round between the periodic ones. It spares the observers, whose answers prove nothing.
+    pub(super) fn ping_followers(&self, leadership: &mut Leadership, out: &mut Vec<LeaderAction>) {
+        leadership.begin_round(out);
+        out.extend(leadership.served_followers().map(|link| LeaderAction::Send(link, self.ping(leadership, link))));
     }
 
-    /// A ping with the stamps of the learner on `link`.
-    pub(super) fn ping(&self, link: LinkId, proposed: Zxid) -> Message {
-        let ping = Message::about(PacketKind::Ping, proposed);
+    /// A ping of the current round, with the stamps of the learner on `link`.
+    pub(super) fn ping(&self, leadership: &Leadership, link: LinkId) -> Message {
+        let ping = Message::about(PacketKind::Ping, leadership.current_round().zxid());
         match self.links.get(&link) {
             Some(timeouts) => timeouts.stamps.add_to(ping),
             None => ping,

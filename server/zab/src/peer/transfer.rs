@@ -14,7 +14,6 @@ use crate::action::{Action, PeerPort};
 use crate::coverage::Probe;
 use crate::leadership::LinkId;
 use crate::message::{Extension, Message};
-use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use std::fmt;
 use std::time::Duration;
@@ -109,7 +108,7 @@ impl Transfers {
 /// The packet that names the next leader. A follower names itself to request or accept the leadership, and its leader
 /// to decline it.
 fn designation(successor: ServerId) -> Message {
-    Message::about(PacketKind::Ping, Message::NO_HEARTBEAT).with_extension(Extension::Successor, successor.0 as u64)
+    Message::notice(Extension::Successor, successor.0 as u64)
 }
 
 impl ZabPeer {
@@ -132,7 +131,7 @@ impl ZabPeer {
         let proposed = leading.leadership.proposed();
         leading.transfers.attempt = Some(Attempt { target, link, step: Step::CatchingUp(now, proposed), timeout_at });
         leading.transfers.failure = None;
-        out.push(Action::Send(link, leading.timeouts.ping(link, proposed)));
+        out.push(Action::Send(link, leading.timeouts.ping(&leading.leadership, link)));
         Ok(target)
     }
 

@@ -68,7 +68,7 @@ impl ZabPeer {
     /// Ends the current role. The next one begins with the `designated` leader, or else with an election.
     pub(super) fn leave(&mut self, now: Duration, designated: Option<ServerId>, why: &str, out: &mut Vec<Action>) {
         if self.serving && self.options.has_failover() {
-            self.last_contact = if designated.is_some() { Some(now) } else { self.contact(now) };
+            self.last_contact = self.contact(now, designated.is_some());
         }
 
         let learner_master = match std::mem::replace(&mut self.role, Role::AwaitingLog(designated)) {
@@ -405,6 +405,7 @@ impl ZabPeer {
             Role::Connecting(connecting) => Some(connecting.deadline()),
             Role::Following(following) => following.deadline(self.serving, self.lease_end()),
             Role::Leading(_) if self.options.is_standalone => None,
+            Role::Leading(leading) if leading.leadership.is_round_due() => Some(Duration::ZERO),
             Role::Leading(leading) => Some(leading.deadline().min(self.repetition_deadline().unwrap_or(Duration::MAX))),
         }
     }

@@ -3,8 +3,8 @@
 //!
 //! - R1: replies come in the order of the requests, and each is the reply to its own request: it has the path, the data
 //!   or the length of the data that the request was about. A client reads what it wrote to a node of its own, never
-//!   an older value. A request from an old connection never takes effect after a later write or
-//!   `sync`.
+//!   an older value. A request from an old connection never takes effect after a later write, nor
+//!   after its session was resumed.
 //! - R2: the state that a session sees never goes back, also after a move to another server: neither zxids
 //!   nor nodes.
 //! - R3: an event comes before any reply that shows or follows the change. This includes child, persistent and
@@ -12,8 +12,10 @@
 //! - R4: two nodes that are always written together are read as equal. A multi that fails changes nothing, and
 //!   its results name the operation that failed.
 //! - R5: what was acknowledged is kept. The final check uses [`Client::promises`].
+//! - R8: the reply to a `sync` has a state that is as new as any that a client had seen when it was sent.
 //!
-//! Its ephemeral nodes are there as long as its session ([`super::world`] checks that they are not there longer).
+//! It competes for a lock (`lock`). Its ephemeral nodes are there as long as its session ([`super::world`] checks that
+//! they are not there longer).
 //!
 //! Some clients accept a read-only server. Its tree must not change, and it must refuse writes. Some create one
 //! ephemeral node and then only send pings. In some runs, clients repeat the writes that a lost connection has left
@@ -28,6 +30,7 @@
 //! ([`super::world`]).
 
 mod keeper;
+mod lock;
 mod replies;
 mod requests;
 
@@ -42,6 +45,7 @@ use corral_proto::response::Response;
 use corral_proto::{ConnectRequest, Jute, OpCode, Request, SessionId, Xid, Zxid};
 use corral_zab::Configuration;
 use keeper::Extended;
+use lock::{LockState, LockStep};
 use rand::Rng;
 use rand::rngs::SmallRng;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -61,8 +65,6 @@ pub(super) const NEVER_CREATED: &str = "/never-created";
 const MORTAL_MS: i64 = 40;
 /// The most requests in flight.
 const IN_FLIGHT_MAX: usize = 64;
-/// The time-out of its session. It sends a ping if it has been quiet for a third of that.
-pub(super) const TIMEOUT: Duration = Duration::from_millis(600);
 
 /// The purpose of a request.
 #[derive(Clone, Debug)]
@@ -89,7 +91,9 @@ enum Purpose {
     ChangeChild(&'static str, bool),
     /// Lists the children of [`PARENT`], with a watch if true.
     ListChildren(bool),
-    Sync,
+    /// Some client had seen this transaction when the request was sent.
+    Sync(Zxid),
+    Lock(LockStep),
     /// Sets the watches of the last connection again. These paths have a persistent or recursive watch.
     WatchAgain(Vec<&'static str>),
     /// Sets a persistent watch.
@@ -169,9 +173,7 @@ pub(super) struct Promise {
 struct OldWrites {
     /// The newest number among them.
     newest: u64,
-    /// A `sync` has been answered on the current connection.
-    is_synced: bool,
-    /// The numbers that were missing in a read after such a `sync`, and so must never run.
+    /// The numbers that were missing in a read on a later connection, and so must never run.
     lost: Option<RangeInclusive<u64>>,
 }
 
@@ -220,6 +222,7 @@ pub(super) struct Client {
     wants_all: bool,
     pub(super) promises: Vec<Promise>,
     old_writes: OldWrites,
+    lock: LockState,
     pub(super) answers: u64,
     pub(super) extended_answers: u64,
     /// The ephemeral nodes of its session that were acknowledged, and the number of all that it has requested.
@@ -227,6 +230,8 @@ pub(super) struct Client {
     ephemerals_tried: u64,
     /// It only sends pings once it has an ephemeral node.
     is_quiet: bool,
+    /// What is left of [`Settings::reads_first`] on this connection.
+    reads_left: u32,
     /// When it last sent something.
     sent_at: Duration,
     mortals: u64,
@@ -271,6 +276,8 @@ impl Client {
             wants_all: false,
             promises: Vec::new(),
             old_writes: OldWrites::default(),
+            lock: LockState::Free,
+            reads_left: 0,
             answers: 0,
             extended_answers: 0,
             ephemerals: Vec::new(),
@@ -317,6 +324,22 @@ impl Client {
         lives.then_some(self.session)
     }
 
+    /// True if it has the lock, as long as its session lives.
+    pub(super) fn holds_lock(&self) -> bool {
+        self.lock == LockState::Held && self.live_session().is_some()
+    }
+
+    /// The newest transaction that it has seen, if a member with a quorum has shown it.
+    pub(super) fn seen_committed(&self) -> Zxid {
+        if self.phase == Phase::Open && !self.is_read_only { self.last_zxid } else { Zxid::ZERO }
+    }
+
+    /// The session that it is trying to resume, unless a read-only server may answer.
+    pub(super) fn resuming(&self) -> Option<SessionId> {
+        (self.phase == Phase::ShakingHands && self.session.is_session() && !self.accepts_read_only)
+            .then_some(self.session)
+    }
+
     /// True if it waits for a reply.
     pub(super) fn waits(&self) -> bool {
         self.phase == Phase::ShakingHands || !self.in_flight.is_empty()
@@ -338,7 +361,7 @@ impl Client {
         }
 
         self.old_writes.newest = self.promises.last().map_or(0, |promise| promise.tried);
-        self.old_writes.is_synced = false;
+        self.reads_left = self.settings.reads_first;
 
         self.persistent.clear();
         self.watches_again =
@@ -347,7 +370,7 @@ impl Client {
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid,
-            timeout_ms: self.settings.scaled(TIMEOUT).as_millis() as i32,
+            timeout_ms: self.settings.session_timeout().as_millis() as i32,
             session_id: self.session,
             password: Some(&self.password),
             read_only: Some(self.accepts_read_only),

@@ -122,6 +122,7 @@ impl Client {
             let path = format!("/own-{}-{}", self.number, self.sessions);
             self.promises.push(Promise { path, acknowledged: 0, tried: 0 });
             self.old_writes = OldWrites::default();
+            self.lock = LockState::Free;
             self.watches.clear();
             self.watches_children = false;
             self.ephemerals.clear();
@@ -181,12 +182,18 @@ impl Client {
                 assert!(number.max(1) >= least, "R1: {own} is {number} after {least} was acknowledged");
                 assert!(number <= *tried, "R1: {own} is {number}, but only numbers up to {tried} were written before");
                 promise.acknowledged = number.max(1);
-                self.old_writes.check(&own, number.max(1));
+                if self.settings.has_session_guarantees() {
+                    self.old_writes.check(&own, number.max(1));
+                }
             }
-            (Purpose::Sync, Some(_)) => {
-                // Only the members that can hold clients log the move of a session, and so confirm it with a quorum.
-                self.old_writes.is_synced = self.settings.failover.is_some_and(|failover| !failover.has_mixed_releases);
+            (Purpose::Sync(seen), Some(_)) if self.settings.has_session_guarantees() => {
+                assert!(
+                    self.last_zxid >= *seen,
+                    "R8: a sync is answered as of {}, after {seen} was seen",
+                    self.last_zxid
+                );
             }
+            (Purpose::Lock(step), response) => self.lock = step.outcome(self.session, response),
             (Purpose::GetOwn(_), _) => {
                 assert!(promise.acknowledged == 0, "R1: {own} was created, but cannot be read: {error:?}");
             }
@@ -286,8 +293,8 @@ impl OldWrites {
     /// Checks the number that a read has found in the client's `own` node.
     fn check(&mut self, own: &str, number: u64) {
         let is_lost = self.lost.as_ref().is_some_and(|lost| lost.contains(&number));
-        assert!(!is_lost, "R1: write {number} to {own} has run after a sync on a later connection");
-        if self.is_synced && number < self.newest {
+        assert!(!is_lost, "resumption: write {number} to {own} has run after a read on a later connection");
+        if number < self.newest {
             self.lost = Some(number + 1..=self.newest);
         }
     }

@@ -12,18 +12,18 @@ use corral_proto::request::{AddWatchMode, CreateRequest, PathVersion, PathWatch,
 use corral_proto::{AclList, MultiOp, MultiRequest};
 
 impl Client {
-    /// The next request, if the client sends one now.
-    pub(in super::super) fn next_request(&mut self, now: Duration) -> Option<Vec<u8>> {
+    /// The next request, if the client sends one now. Some client has `seen` this transaction.
+    pub(in super::super) fn next_request(&mut self, now: Duration, seen: Zxid) -> Option<Vec<u8>> {
         if self.phase != Phase::Open || self.in_flight.len() >= IN_FLIGHT_MAX {
             return None;
         }
 
         let only_pings = self.retires || self.is_quiet && !self.ephemerals.is_empty();
-        if only_pings && now < self.sent_at + self.settings.scaled(TIMEOUT) / 3 {
+        if only_pings && now < self.sent_at + self.settings.session_timeout() / 3 {
             return None;
         }
 
-        let purpose = if only_pings { Purpose::Ping } else { self.draw_purpose() };
+        let purpose = if only_pings { Purpose::Ping } else { self.draw_purpose(seen) };
         self.sent_at = now;
         let xid = match purpose {
             Purpose::WatchAgain(_) => Xid::SET_WATCHES,
@@ -125,7 +125,8 @@ impl Client {
             Purpose::ChangeChild(path, true) => Request::Create(create(path, b"", 0)),
             Purpose::ChangeChild(path, false) => Request::Delete(PathVersion { path, version: -1 }),
             Purpose::ListChildren(watch) => Request::GetChildren2(PathWatch { path: PARENT, watch: *watch }),
-            Purpose::Sync => Request::Sync(Some("/")),
+            Purpose::Sync(_) => Request::Sync(Some("/")),
+            Purpose::Lock(step) => step.request(),
             Purpose::WatchAgain(_) => return self.encode_set_watches(xid),
             Purpose::Persist(path) => Request::AddWatch(path, AddWatchMode::Persistent),
             Purpose::WatchAll => Request::AddWatch("/", AddWatchMode::Recursive),
@@ -184,7 +185,7 @@ impl Client {
         format!("/mortal-{}-{}", self.number, self.mortals)
     }
 
-    fn draw_purpose(&mut self) -> Purpose {
+    fn draw_purpose(&mut self, seen: Zxid) -> Purpose {
         let shared = SHARED[self.random.random_range(0..SHARED.len())];
         let watch = self.random.random();
 
@@ -200,6 +201,19 @@ impl Client {
             return Purpose::CreateOwn;
         }
 
+        if let Some(left) = self.reads_left.checked_sub(1) {
+            self.reads_left = left;
+            return if self.number.is_multiple_of(2) { Purpose::Sync(seen) } else { Purpose::GetOwn(promise.tried) };
+        }
+
+        let is_locking = self.in_flight.iter().any(|request| matches!(request.purpose, Purpose::Lock(_)));
+        if self.settings.has_session_guarantees()
+            && !self.is_read_only
+            && !is_locking
+            && self.random.random_ratio(1, 12)
+        {
+            return Purpose::Lock(self.lock.next_step(watch));
+        }
         if self.is_quiet {
             return Purpose::Ephemeral;
         }
@@ -229,7 +243,7 @@ impl Client {
             80 => Purpose::CreateTwins,
             81..87 => Purpose::SetTwins,
             87..94 => Purpose::GetTwins,
-            94..96 => Purpose::Sync,
+            94..96 => Purpose::Sync(seen),
             96 if watch => Purpose::Persist(shared),
             96 => Purpose::WatchAll,
             97 => Purpose::Ephemeral,

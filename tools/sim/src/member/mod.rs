@@ -67,6 +67,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+/// By how much the speed of a clock may be wrong.
+pub(super) const CLOCK_DRIFT_MAX: f64 = 0.05;
+
 /// Number of snapshots to keep.
 pub(super) const KEEP: usize = 2;
 /// The size of the log's memory chunks. Those of production would hide all that small bounds let through.
@@ -398,7 +401,7 @@ impl SimulatedMember {
         voter.identify(fingerprint((self.index, self.lives)), now.as_millis() as i64);
         let machines = self.machines(cores, &exchange, voter, &access);
 
-        let rate = 1.0 + self.random.random_range(-0.05..0.05);
+        let rate = 1.0 + self.random.random_range(-CLOCK_DRIFT_MAX..CLOCK_DRIFT_MAX);
         self.applied = 0;
         self.life = Some(Box::new(Life {
             cores: machines,

@@ -95,13 +95,14 @@ impl World {
     }
 
     fn send_requests(&mut self, index: usize, id: u64) {
+        let seen = self.clients.iter().map(|host| host.client.seen_committed()).max().unwrap_or_default();
         let ClientHost { client, last_received, .. } = &mut self.clients[index];
         let waited = client.waits();
         let session = client.live_session();
 
         let burst = if self.random.random_ratio(1, 20) { self.random.random_range(2..80) } else { 1 };
         let burst = burst.max(client.planned());
-        let frames: Vec<Vec<u8>> = std::iter::from_fn(|| client.next_request(self.now)).take(burst).collect();
+        let frames: Vec<Vec<u8>> = std::iter::from_fn(|| client.next_request(self.now, seen)).take(burst).collect();
         if frames.is_empty() {
             return;
         }
@@ -110,6 +111,7 @@ impl World {
             && client.live_session().is_none()
         {
             self.live_sessions.closes(session);
+            self.expiries.closed_by_client.insert(session);
         }
         if !waited {
             *last_received = self.now;
@@ -147,6 +149,7 @@ impl World {
             process.unread[core].insert(slot);
             if std::mem::take(&mut conn.is_backpressured) {
                 world.flush(&mut machine.clients.worker, process, core, slot, false);
+                machine.clients.worker.on_writable(slot, process.now(world.now).uptime);
             }
         });
     }
@@ -255,14 +258,20 @@ impl World {
                 self.lose_conn(id);
                 continue;
             };
+            let resuming = host.client.resuming();
             let outcome = host.client.on_frame(&frame);
             if host.client.phase == Phase::Away {
                 host.conn = None;
+                if let Some(session) = resuming {
+                    self.check_rejection(session);
+                }
             }
             if let Some(outcome) = outcome {
                 self.trace(None, || format!("client {} {outcome}", index + 1));
             }
         }
+
+        self.check_lock();
     }
 
     /// Closes a connection, and tells the client.
@@ -285,7 +294,7 @@ impl World {
         by_timer: bool,
     ) {
         let Some(id) = process.conns[core].get(&slot).copied() else { return };
-        let Some((out, closing)) = worker.output(slot) else { return };
+        let Some((out, closing)) = worker.output(slot, process.now(self.now).uptime) else { return };
         let conn = self.conns.get_mut(&id).expect("the simulator has every connection of a worker");
         let was_backpressured = conn.is_backpressured;
 
@@ -298,6 +307,10 @@ impl World {
         });
         assert!(whole.is_ok(), "the worker writes valid frames");
         out.advance(count);
+        let host = &mut self.clients[conn.client];
+        if count > 0 && host.conn == Some(id) {
+            host.answered = Some((id, self.now));
+        }
         conn.is_backpressured = !out.rest().is_empty();
         let is_backpressured = conn.is_backpressured;
 

@@ -126,6 +126,7 @@ impl World {
                     assert!(on_quorum(*last), "commit: an epoch begins with {last}, which is not durable on a quorum");
                 }
                 self.history.established(replica.epochs().current, served);
+                self.expiries.established.insert(replica.epochs().current, self.now);
                 self.check_deposed(replica.epochs().current);
             }
             _ => self.history.serves(served, on_quorum),
@@ -329,6 +330,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                 let entry = (record.zxid, fingerprint(&record.bytes[..]));
                 if leads {
                     world.own_writes.proposes(entry, &record.bytes);
+                    world.expiries.proposes(entry, &record.bytes);
                 }
                 world.logged(index, entry, leads)
             }

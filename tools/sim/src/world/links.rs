@@ -135,6 +135,7 @@ impl World {
         let bandwidth = self.network.bandwidth(self.now, [from.member, to.member]);
         let arrived = wires.borrow_mut().arrive(id, side, bytes_max, self.now, bandwidth);
         if let Some(arrived) = arrived {
+            self.expiries.heard.insert((to.member, from.member), self.now);
             self.notify_readiness(id, side, arrived.is_readable, arrived.is_closed);
         }
         self.plan_wires();

@@ -23,6 +23,7 @@ mod clients;
 mod crashes;
 mod drills;
 mod environment;
+mod expiries;
 mod failover;
 mod faults;
 mod links;
@@ -41,13 +42,14 @@ mod votes;
 pub use script::{Setup, SyncKind};
 
 use super::change::Change;
-use super::client::{Client, TIMEOUT};
+use super::client::Client;
 use super::configurations::Configurations;
 use super::history::History;
 use super::journal;
 use super::member::{Life, SimulatedMember};
 use super::network::{LifeId, Network, Purpose, Side, WireId};
 use super::plan::Plan;
+use super::settings::Settings;
 use corral_engine::Tree;
 use corral_machine::event_loop::PeerPort;
 use corral_machine::replica::Now;
@@ -154,6 +156,8 @@ struct ClientHost {
     conn: Option<u64>,
     /// When it last received a frame, or began to wait for one.
     last_received: Duration,
+    /// The connection on which a server has last sent it something, and when.
+    answered: Option<(u64, Duration)>,
 }
 
 /// A client's connection to a server.
@@ -261,6 +265,7 @@ pub(super) struct World {
     quiet_until: Duration,
     live_sessions: LiveSessions,
     own_writes: failover::OwnWrites,
+    expiries: expiries::Expiries,
     /// What waits for paused processes and hung disks, each with the number of its member.
     stalled: Vec<(usize, Event)>,
     /// How long a client waits for a reply before it tries another server.
@@ -315,7 +320,7 @@ impl World {
             if number == size.clients {
                 client = client.for_operator();
             }
-            clients.push(ClientHost { client, conn: None, last_received: Duration::ZERO });
+            clients.push(ClientHost { client, conn: None, last_received: Duration::ZERO, answered: None });
         }
 
         let mut world = World {
@@ -346,6 +351,7 @@ impl World {
             quiet_until: Duration::ZERO,
             live_sessions: LiveSessions::new(&settings),
             own_writes: failover::OwnWrites::default(),
+            expiries: expiries::Expiries::default(),
             stalled: Vec::new(),
             client_timeout: settings.client_timeout,
             client_moves: settings.client_moves,
@@ -426,9 +432,9 @@ impl World {
         }
     }
 
-    /// Runs for three session timeouts.
+    /// Runs for three of the longest session timeouts.
     fn run_idle(&mut self) {
-        let timeout = self.plan.settings.scaled(TIMEOUT);
+        let timeout = self.plan.settings.tick() * Settings::PLAIN.session_ticks;
         let until = self.now + 3 * timeout;
         let longest_commit_gap = self.counts.longest_commit_gap;
         while self.now < until {

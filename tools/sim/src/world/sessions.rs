@@ -5,7 +5,6 @@
 //!
 //! **Not here**: ephemeral nodes (`client`, `faults`).
 
-use super::super::client::TIMEOUT;
 use super::super::network::LifeId;
 use super::super::settings::Settings;
 use corral_engine::Tree;
@@ -34,7 +33,7 @@ pub(super) struct LiveSessions {
 impl LiveSessions {
     pub(super) fn new(settings: &Settings) -> LiveSessions {
         LiveSessions {
-            timeout: settings.scaled(TIMEOUT),
+            timeout: settings.session_timeout(),
             tick: settings.tick(),
             activity: BTreeMap::new(),
             calm_since: Duration::ZERO,

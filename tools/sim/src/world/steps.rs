@@ -80,6 +80,7 @@ impl World {
             self.begin_turn(index);
         }
         let began = self.now;
+        let overdue = machine.driver.as_ref().map(|member| expiries::overdue(&member.replica, now.uptime));
         let calls_before = self.members[index].sim_disk.file_calls();
         let sent_before = machine.clients.worker.counters().sent;
 
@@ -157,6 +158,10 @@ impl World {
         if core == 0 {
             self.committed_at.resize(self.history.committed.len(), began);
             self.own_writes.check(&self.history.committed);
+            self.check_expiries();
+            if let Some(life) = &self.members[index].life {
+                self.check_expiring(index, life.replica(), &overdue.unwrap_or_default());
+            }
             self.check_staleness(index);
             self.check_backpressure(index, has_served, has_led);
             self.crash_if_due(index);

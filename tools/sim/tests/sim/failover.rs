@@ -1,8 +1,9 @@
-//! Changes of leader in quick succession, with clients that wait for as long as it takes.
+//! Changes of leader in quick succession, and sessions on members that have lost contact.
 
-use crate::plans::{SIZE, with_changes_of_leader};
+use crate::plans::{SIZE, with_changes_of_leader, with_short_sessions};
 use crate::{number, scratch, threads};
 use corral_sim::plan::Size;
+use corral_sim::settings::Failover;
 use corral_sim::{in_parallel, simulate};
 
 /// A client that times out and reconnects would hide a request that its member has forgotten.
@@ -28,4 +29,19 @@ fn every_request_of_a_held_connection_is_answered() {
 
     // Regression: without Keeper's extensions, a member that became the leader closed its connections.
     assert!(coverage.unreached().contains(&"ReleasedAsIncompatible"), "all members have the same settings");
+}
+
+/// R7, R8 and the rules of expiry, where they are hardest to keep. Every third run has members of an older release.
+#[test]
+fn a_lock_has_one_holder_although_members_without_contact_still_serve() {
+    let scratch = scratch();
+    let run = |seed: u64| {
+        let failover = Failover { has_mixed_releases: seed.is_multiple_of(3), ..Failover::PLAIN };
+        simulate(with_short_sessions(seed, failover), scratch.path(), false)
+    };
+
+    let (_, coverage) = in_parallel(0..number("CORRAL_SIM_SEEDS", 12), threads(), run);
+    for probe in ["OutputWaitsForLease", "ReleasedWithoutContact", "ExpiryWaitsForOlderMembers"] {
+        assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
+    }
 }

@@ -145,7 +145,16 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         | Mutation::HeldWritesAreReordered
         | Mutation::HeldPingsAreAnswered
         | Mutation::HeldWatchesMissChanges => with_changes_of_leader(seed, SIZE),
-        Mutation::MovedSessionsAreResumed => with_clients_that_leave_a_slow_member(seed),
+        Mutation::RoundsNeedNoQuorum
+        | Mutation::SessionsExpireWithoutAQuorum
+        | Mutation::ReportsAreConfirmedAtOnce
+        | Mutation::ExpiredSessionsAreConfirmed
+        | Mutation::SessionLeasesNeverEnd => with_short_sessions(seed, Failover::PLAIN),
+        Mutation::SyncsAskNoQuorum => with_readers_on_a_deposed_leader(seed),
+        Mutation::ExpiriesAreToldEarly => with_expiries_on_slow_disks(seed),
+        Mutation::OlderMembersAreIgnored => with_an_older_member_left_behind(seed),
+        Mutation::MovedSessionsAreResumed => with_clients_that_leave_a_slow_member(seed, 0),
+        Mutation::MovesAreNotLogged => with_clients_that_leave_a_slow_member(seed, 60),
         Mutation::OnlyNamesAreDialed | Mutation::MisdirectedVotesAreCounted => with_stale_names(seed),
         Mutation::TheReserveIgnoresWaitingWrites => with_large_writes_on_small_volumes(seed),
         Mutation::UncommittedWritesTakeTheReserve => with_deposed_leaders_on_small_volumes(seed),
@@ -188,8 +197,79 @@ pub(crate) fn with_changes_of_leader(seed: u64, size: Size) -> Plan {
     Plan { settings, ..in_rounds(seed, Size { clients: 6, ..size }, 90, round) }
 }
 
+/// Sessions are much shorter than `syncLimit`, and their clients stay with a member that is cut off in one direction or
+/// both, is paused, or has a slow disk. Broken connections make the others notice some of that at once.
+pub(crate) fn with_short_sessions(seed: u64, failover: Failover) -> Plan {
+    let size = Size { observers: seed as usize % 2, clients: 6, steps: 20_000, ..SIZE };
+    let members = size.servers + size.observers;
+    let round = |count: usize| {
+        let member = (seed as usize / 2 + count) % members;
+        let other = (member + 1 + count / members % 2) % members;
+        let alone = Kind::Partition((0..members).map(|other| other == member).collect());
+        let broken = (0..6).map(|number| (Kind::BrokenConnection((seed as usize + count * 7 + number) as u32), 0));
+        match (seed as usize / 8 + count) % 6 {
+            0 => vec![(alone, 500)],
+            1 => [(alone, 500)].into_iter().chain(broken).collect(),
+            2 => vec![(Kind::OneWay(member, other), 400)],
+            3 => vec![(Kind::Pause(member), 250)],
+            4 => vec![(Kind::HungDisk(member), 300), (Kind::SlowDisk(other), 300)],
+            _ => vec![(Kind::OneWay(member, other), 400), (Kind::Death(other), 20)],
+        }
+    };
+    let settings = Settings {
+        failover: Some(failover),
+        sync_limit: 8,
+        session_ticks: 2 + seed as u32 % 2,
+        client_timeout: Duration::from_millis([100, 400][seed as usize / 4 % 2]),
+        client_moves: 1000,
+        has_observer_masters: seed % 4 == 3,
+        ..Settings::PLAIN
+    };
+    Plan { settings, ..in_rounds(seed, size, 600, round) }
+}
+
+fn isolating(member: usize) -> Kind {
+    Kind::Partition((0..3).map(|other| other == member).collect())
+}
+
+/// Each member is cut off for longer than `syncLimit`. The clients write nothing, and their leases outlast that.
+fn with_readers_on_a_deposed_leader(seed: u64) -> Plan {
+    let round = |count: usize| vec![(isolating((seed as usize + count) % 3), 400)];
+    let settings = Settings {
+        failover: Some(Failover::PLAIN),
+        session_ticks: 60,
+        reads_first: u32::MAX,
+        client_timeout: Duration::from_secs(1),
+        client_moves: 300,
+        ..Settings::PLAIN
+    };
+    Plan { settings, ..in_rounds(seed, Size { clients: 6, steps: 40_000, ..SIZE }, 500, round) }
+}
+
+/// The clients of a paused member return too late, while the others cannot commit the expiry of their sessions.
+fn with_expiries_on_slow_disks(seed: u64) -> Plan {
+    let round = |count: usize| {
+        let member = (seed as usize + count) % 3;
+        vec![(Kind::Pause(member), 350), (Kind::HungDisk((member + 1 + count / 3 % 2) % 3), 350)]
+    };
+    let settings =
+        Settings { client_timeout: Duration::from_millis(250), ..with_short_sessions(seed, Failover::PLAIN).settings };
+    Plan { settings, ..in_rounds(seed, Size { clients: 6, steps: 20_000, ..SIZE }, 600, round) }
+}
+
+/// A member is cut off and goes on serving its readers, while the others change their leader.
+fn with_an_older_member_left_behind(seed: u64) -> Plan {
+    let round = |count: usize| {
+        let member = (seed as usize + count) % 3;
+        vec![(isolating(member), 500), (Kind::Death((member + 1 + count / 3 % 2) % 3), 20)]
+    };
+    let failover = Failover { has_mixed_releases: true, ..Failover::PLAIN };
+    let settings = Settings { reads_first: u32::MAX, ..with_short_sessions(seed, failover).settings };
+    Plan { settings, ..in_rounds(seed, Size { clients: 6, steps: 20_000, ..SIZE }, 600, round) }
+}
+
 /// The requests of one member do not reach the leader, so its clients move. Then the leader dies.
-fn with_clients_that_leave_a_slow_member(seed: u64) -> Plan {
+fn with_clients_that_leave_a_slow_member(seed: u64, reads_first: u32) -> Plan {
     let round = |count: usize| {
         let leader = (seed as usize + count / 2) % 3;
         if count.is_multiple_of(2) {
@@ -198,8 +278,8 @@ fn with_clients_that_leave_a_slow_member(seed: u64) -> Plan {
             vec![(Kind::Death(leader), 20)]
         }
     };
-    let settings =
-        Settings { failover: Some(Failover::PLAIN), client_timeout: Duration::from_millis(15), ..Settings::PLAIN };
+    let client_timeout = Duration::from_millis(15);
+    let settings = Settings { failover: Some(Failover::PLAIN), client_timeout, reads_first, ..Settings::PLAIN };
     Plan { settings, ..in_rounds(seed, Size { clients: 6, ..SIZE }, 70, round) }
 }
 

@@ -5,6 +5,7 @@ use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
 use super::piggyback::{WritesInFlight, has_small_reply};
 use super::queue::ByteQueue;
+use super::session_lease::SessionLease;
 use super::withheld::WithheldWatches;
 use crate::budget::{Bounds, Budget, BudgetState};
 use crate::clients::watch_filter::FilterKey;
@@ -235,6 +236,8 @@ pub(super) struct Conn {
     pub(super) reads_sent: usize,
     /// The last of them is a `closeSession`. Nothing follows it, because the leader may answer it late.
     pub(super) has_sent_close: bool,
+    /// Its output ends with a reply after which the client gives up its session: to `closeSession`, or a failed login.
+    pub(super) has_final_reply: bool,
     /// A frame for each sent request, with the beginning of its first path.
     pub(super) sent_paths: ByteQueue,
     pub(super) sampled_multis: SampledMultis,
@@ -261,6 +264,14 @@ pub(super) struct Conn {
     pub(super) kept: usize,
     /// The session was active since the last report.
     pub(super) is_active: bool,
+    /// When its handshake was handed to the replica.
+    pub(super) opened_at: Duration,
+    /// `None` unless its session is global.
+    pub(super) lease: Option<SessionLease>,
+    /// A reply was added to `out` since its lease last allowed output.
+    pub(super) has_new_reply: bool,
+    /// Its output waits for a new lease.
+    pub(super) awaits_lease: bool,
     pub(super) dirty: bool,
     pub(super) counters: ConnCounters,
 }
@@ -283,6 +294,7 @@ impl Conn {
             sent: 0,
             reads_sent: 0,
             has_sent_close: false,
+            has_final_reply: false,
             sent_paths: ByteQueue::default(),
             sampled_multis: SampledMultis::default(),
             expected_watches: VecDeque::new(),
@@ -297,6 +309,10 @@ impl Conn {
             waits_for_share: false,
             kept: 0,
             is_active: false,
+            opened_at: Duration::ZERO,
+            lease: None,
+            has_new_reply: false,
+            awaits_lease: false,
             dirty: false,
             counters: ConnCounters::default(),
         }

@@ -15,7 +15,7 @@
 use super::attribution::Attribution;
 use super::conn::{Conn, PendingRequest, Phase, RequestKind};
 use super::incoming::Incoming;
-use super::queue::{ByteQueue, SpareBuffers};
+use super::queue::SpareBuffers;
 use super::retry_queue::RetryQueue;
 use super::stats::{WorkerCounters, WorkerStats};
 use crate::budget::{Bounds, BudgetState, LargeRequests};
@@ -107,6 +107,10 @@ impl Connections {
     pub(super) fn hang_up(&mut self, slot: u32) {
         self.slots[slot as usize].phase = Phase::Closing;
         self.dirty.push(slot);
+    }
+
+    pub(super) fn get_mut(&mut self, slot: u32) -> Option<&mut Conn> {
+        self.slots.get_mut(slot as usize)
     }
 
     /// Hangs up on every connection that satisfies the predicate.
@@ -308,6 +312,7 @@ impl Connections {
 
         let us = now.saturating_sub(since).as_micros() as u64;
         conn.counters.answered(now, us, op, xid, zxid);
+        conn.has_new_reply = true;
         self.counters.sent += 1;
         if !conn.dirty {
             conn.dirty = true;
@@ -342,14 +347,12 @@ impl Connections {
         into.append(&mut self.dirty);
     }
 
-    /// The output of a connection, and whether to close the connection after it. `None` if the connection is
-    /// gone.
+    /// A connection whose output is about to be sent. `None` if it is gone.
     #[inline]
-    pub(super) fn output(&mut self, slot: u32) -> Option<(&mut ByteQueue, bool)> {
+    pub(super) fn take_for_output(&mut self, slot: u32) -> Option<&mut Conn> {
         let conn = self.slots.get_mut(slot as usize)?;
         conn.dirty = false;
-        let closing = matches!(conn.phase, Phase::Closing);
-        Some((&mut conn.out, closing))
+        Some(conn)
     }
 
     /// Releases the memory of the output that the socket has taken. `was_oversized` says that the client has just read

@@ -82,6 +82,10 @@ impl<P: Port> Situation<'_, P> {
         if self.is_holding && !(request.op == Some(OpCode::Ping) && mutation::is_on(Mutation::HeldPingsAreAnswered)) {
             return Decision::Wait;
         }
+        // Such a connection is read only to renew its lease.
+        if conn.has_unread_replies() {
+            return Decision::Wait;
+        }
 
         let kind = RequestKind::for_replica(request);
         let is_first = index == 0 || (mutation::is_on(Mutation::ReadsOvertakeWrites) && kind.is_none());

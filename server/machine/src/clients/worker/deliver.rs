@@ -97,6 +97,12 @@ impl Worker {
                     self.finish_handshake(now, slot, *opened);
                 }
             }
+            Item::Lease { conn, slack, upgraded_at } => {
+                if let Some(slot) = self.conns.slot(*conn) {
+                    self.begin_lease(slot, *slack, *upgraded_at);
+                }
+            }
+            Item::Confirmed(number) => self.on_confirmed(*number),
             Item::Close { conn } => {
                 if let Some(slot) = self.conns.slot(*conn) {
                     // A connection that has lost its session gets nothing more, not even queued output.
@@ -171,6 +177,7 @@ impl Worker {
 
         if reply.is_last {
             conn.phase = Phase::Closing;
+            conn.has_final_reply = conn.has_sent_close;
         }
 
         // Replies to one connection come in runs, and one retry is enough for them.

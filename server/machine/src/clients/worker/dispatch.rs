@@ -57,7 +57,8 @@ impl Worker {
         };
         let is_full = conn.waiting.len() >= QUEUED_MAX
             || conn.budget.is_full()
-            || conn.has_unread_replies()
+            // Only a ping can renew the lease of a client that has nothing but events to read.
+            || conn.has_unread_replies() && !conn.awaits_lease
             || conn.waits_for_share;
         accepts_frames && !is_full && !self.is_backpressured(conn) && !self.is_shutting_down
     }
@@ -212,6 +213,9 @@ impl Worker {
             Decision::WaitToFail => self.conns.enqueue(slot, RequestKind::Other, request, now),
             wait @ (Decision::Wait | Decision::WaitForCapacity) => {
                 self.conns.enqueue(slot, classify(request), request, now);
+                let conn = &mut self.conns[slot];
+                conn.waits_to_be_read |= conn.has_unread_replies();
+
                 // Any other request is retried after the reply to the one before it.
                 if matches!(wait, Decision::WaitForCapacity) && candidate.index == 0 {
                     self.conns.retries_mut().push_stalled_write(slot);

@@ -74,6 +74,7 @@ impl Worker {
 
         let timeout_ms = request.timeout_ms.clamp(self.options.min_timeout_ms, self.options.max_timeout_ms);
         conn.phase = Phase::Opening { read_only: request.read_only, is_renewal };
+        conn.opened_at = now;
         match request.session_id {
             SessionId::NONE => port.open_session(tree, id, timeout_ms),
             _ => {
@@ -129,6 +130,7 @@ impl Worker {
                 conn.phase = Phase::Open(session_id);
                 conn.session = Some((session_id, timeout_ms));
                 conn.counters.active_at = now;
+                conn.has_new_reply = true;
                 ConnectResponse {
                     timeout_ms,
                     session_id,

@@ -68,6 +68,7 @@ impl Worker {
     /// Ends a hold. The connections that are still open continue with the next [`Worker::retry`].
     pub(super) fn resume(&mut self) {
         self.hold = None;
+        self.repeat_reports();
 
         let held: Vec<u32> = self.conns.iter().filter(|(_, conn)| is_held(conn)).map(|(slot, _)| slot).collect();
         for slot in held {

@@ -247,6 +247,9 @@ impl AuthExchange<'_> {
         // The Java client reads the token before it looks at the error.
         let body = if op == OpCode::Sasl { Response::Sasl(None) } else { Response::Empty };
         self.conns.answer(self.now, self.since, self.slot, op, header, &body);
-        self.conns[self.slot].phase = Phase::Closing;
+
+        let conn = &mut self.conns[self.slot];
+        conn.phase = Phase::Closing;
+        conn.has_final_reply = true;
     }
 }

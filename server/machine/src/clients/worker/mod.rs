@@ -47,6 +47,7 @@ mod piggyback;
 mod queue;
 mod reads;
 mod retry_queue;
+mod session_lease;
 mod slices;
 mod stats;
 mod timeouts;
@@ -91,6 +92,7 @@ use long_reads::LongReads;
 use slices::ReadSlice;
 use std::net::IpAddr;
 use std::time::Duration;
+pub use timeouts::ActiveSessions;
 use timeouts::SessionActivity;
 
 /// Upper bound for the unanswered requests of one connection.
@@ -126,7 +128,7 @@ pub struct WorkerOptions {
 pub trait Port {
     /// Returns true if there is capacity for another request. If not, the worker offers the request again later.
     fn has_capacity(&self) -> bool;
-    /// Returns true if there is capacity to resume a session. That writes nothing, so it need not wait behind writes.
+    /// Returns true if there is capacity to resume a session. That need not wait behind writes.
     fn has_capacity_to_renew(&self) -> bool {
         self.has_capacity()
     }
@@ -178,6 +180,8 @@ pub struct Worker {
     is_shutting_down: bool,
     /// The member is between two leaders.
     hold: Option<Hold>,
+    /// The output of a connection that must not be sent anything.
+    nothing: ByteQueue,
 }
 
 /// Setup, and the lifecycle of connections.
@@ -207,6 +211,7 @@ impl Worker {
             features: Features::NONE,
             is_shutting_down: false,
             hold: None,
+            nothing: ByteQueue::default(),
         }
     }
 
@@ -317,10 +322,13 @@ impl Worker {
         self.conns.take_dirty(into);
     }
 
-    /// The output of a connection, and whether to close the connection after it. `None` if the connection is
-    /// gone.
-    pub fn output(&mut self, slot: u32) -> Option<(&mut ByteQueue, bool)> {
-        self.conns.output(slot)
+    /// The output of a connection that may be sent `now`, and whether to close the connection after it. `None` if the
+    /// connection is gone. The caller must have just read the clock, because the process may have been paused.
+    pub fn output(&mut self, slot: u32, now: Duration) -> Option<(&mut ByteQueue, bool)> {
+        let conn = self.conns.take_for_output(slot)?;
+        let is_closing = matches!(conn.phase, Phase::Closing);
+        let out = if self.activity.allows_output(conn, slot, now) { &mut conn.out } else { &mut self.nothing };
+        Some((out, is_closing))
     }
 
     /// Appends the text of a four-letter word to the output of a connection. Returns false if that is closing.
@@ -351,7 +359,8 @@ impl Worker {
 
     /// The replies to writes in [`Worker::output`] since the last call.
     pub fn take_unsent(&mut self, slot: u32) -> Option<UnsentReplies> {
-        self.conns[slot].unsent.take()
+        let conn = &mut self.conns[slot];
+        if conn.awaits_lease { None } else { conn.unsent.take() }
     }
 
     /// Frees the buffers that no connection uses. Call it now and then.
@@ -442,7 +451,7 @@ impl Worker {
 
     /// Returns true if all requests of the connection are answered.
     pub fn is_idle(&self, slot: u32) -> bool {
-        self.conns[slot].waiting.is_empty()
+        self.conns[slot].waiting.is_empty() && !self.conns[slot].awaits_lease
     }
 
     /// Returns true if the client waits for replies. One that does not read those it has got does not.

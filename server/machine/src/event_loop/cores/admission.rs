@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn learners_and_cores_get_equal_shares_of_the_bytes() {
         let mut admission = Admission::new(Bounds::PRODUCTION, 1);
-        admission.current.put(ReplicaRequest::ActiveSessions(Vec::new()));
+        admission.current.put(ReplicaRequest::ActiveSessions(Default::default()));
         admission.has_deferred = true;
         let mut large = 0;
         let mut small = 0;
@@ -156,7 +156,7 @@ mod tests {
         let mut admission = Admission::new(Bounds::PRODUCTION, 64);
         let batch = || {
             let mut batch = RequestBatch::new(1);
-            batch.put(ReplicaRequest::ActiveSessions(Vec::new()));
+            batch.put(ReplicaRequest::ActiveSessions(Default::default()));
             batch
         };
         let is_own_turn = |_: &u32| {

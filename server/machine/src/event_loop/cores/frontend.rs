@@ -15,11 +15,11 @@ use super::timing::RunTimer;
 use crate::budget::BudgetState;
 use crate::clients::delivery::Delivery;
 use crate::clients::watch_filter::{FilterEntries, Interest};
-use crate::clients::worker::{Worker, WorkerOptions};
+use crate::clients::worker::{ActiveSessions, Worker, WorkerOptions};
 use crate::coverage::Probe;
 use crate::replica::Now;
 use crate::stages::Stages;
-use corral_proto::SessionId;
+use corral_zab::half_tick;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,8 +33,10 @@ pub struct Clients {
     /// The next batches of requests for the replica, if the replica runs on another core: one for each inbox.
     request_batch: RequestBatch,
     session_batch: RequestBatch,
-    /// The replica is to be told which sessions were active.
-    owes_activity: bool,
+    /// How often the replica is told of all active sessions, when that is due next, and whether it is overdue.
+    report_interval: Duration,
+    pub(in crate::event_loop) next_report_at: Duration,
+    owes_report: bool,
     /// The end of the last lease that has run out here.
     ended_lease: Duration,
     /// The interest that the last run has published.
@@ -46,7 +48,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub(in crate::event_loop) fn new(exchange: Arc<CoreExchange>, options: WorkerOptions) -> Clients {
+    pub(in crate::event_loop) fn new(exchange: Arc<CoreExchange>, options: WorkerOptions, tick: Duration) -> Clients {
         let core = usize::from(options.core);
         let request_batch = RequestBatch::new(options.bounds.request_batch);
         let session_batch = RequestBatch::new(options.bounds.request_batch);
@@ -62,7 +64,9 @@ impl Clients {
             exchange,
             request_batch,
             session_batch,
-            owes_activity: false,
+            report_interval: half_tick(tick / 2),
+            next_report_at: Duration::ZERO,
+            owes_report: false,
             ended_lease: Duration::ZERO,
             published: Interest::None,
             worker,
@@ -158,7 +162,7 @@ impl Clients {
         worker.has_ready()
             || worker.has_long_work()
             || worker.waits_to_write() && !admission.map_or(request_batch, |own| &own.local_writes).is_full()
-            || worker.waits_to_renew() && !session_batch.is_full()
+            || (worker.waits_to_renew() || worker.has_urgent_sessions()) && !session_batch.is_full()
             || self.has_deliveries()
             || exchange.inbox.can_push(self.core, request_batch)
             || exchange.session_inbox.can_push(self.core, session_batch)
@@ -173,27 +177,40 @@ impl Clients {
         !self.exchange.queues[self.core].deliveries.is_empty()
     }
 
-    /// Hands over what was collected, and tells the replica on another core which sessions were active: if it `is_time`
-    /// all of them, otherwise those that were silent for long. On a busy server this may have to wait for a later turn,
-    /// but not for the next time: sessions would expire.
-    pub(in crate::event_loop) fn report_activity(&mut self, is_time: bool) {
-        self.owes_activity |= is_time;
+    /// Hands over what was collected, and reports the active sessions to the replica on another core. On a busy server
+    /// this may have to wait for a later turn, but not for the next interval: sessions would expire.
+    pub(in crate::event_loop) fn report_activity(&mut self, now: Duration) {
         self.push_batches();
         if self.session_batch.is_full() {
-            return;
+            return self.owe_report_if_due(now);
         }
 
-        let all = std::mem::take(&mut self.owes_activity);
-        let active = self.take_active_sessions(all);
-        if !active.is_empty() {
-            self.session_batch.put(ReplicaRequest::ActiveSessions(active));
+        if let Some(report) = self.take_active_sessions(now, false) {
+            self.session_batch.put(ReplicaRequest::ActiveSessions(report));
             self.push_batches();
         }
     }
 
-    /// The sessions that were active since the last call: all of them, or only those that were silent for long before.
-    pub(in crate::event_loop) fn take_active_sessions(&mut self, all: bool) -> Vec<SessionId> {
-        if all { self.worker.take_active_sessions() } else { self.worker.take_returned_sessions() }
+    fn owe_report_if_due(&mut self, now: Duration) {
+        if now >= self.next_report_at {
+            self.next_report_at = now + self.report_interval;
+            self.owes_report = true;
+        }
+    }
+
+    /// The sessions that were active since the last call: all of them if they are due or `wanted`, and otherwise only
+    /// the urgent ones.
+    pub(in crate::event_loop) fn take_active_sessions(
+        &mut self,
+        now: Duration,
+        wanted: bool,
+    ) -> Option<ActiveSessions> {
+        self.owe_report_if_due(now);
+        if std::mem::take(&mut self.owes_report) || wanted {
+            self.worker.take_active_sessions(now, self.report_interval)
+        } else {
+            self.worker.take_urgent_sessions()
+        }
     }
 }
 
@@ -208,7 +225,7 @@ mod tests {
     use crate::requests::prepared::PreparedWrites;
     use corral_engine::Tree;
     use corral_proto::request::SetDataRequest;
-    use corral_proto::{ConnectRequest, Jute, OpCode, ReplyHeader, Request, RequestHeader, Xid, Zxid};
+    use corral_proto::{ConnectRequest, Jute, OpCode, ReplyHeader, Request, RequestHeader, SessionId, Xid, Zxid};
     use std::net::Ipv4Addr;
 
     impl Clients {
@@ -251,21 +268,22 @@ mod tests {
             access: AccessOptions::default(),
             login: None,
         };
-        (exchange.clone(), Clients::new(exchange, options))
+        (exchange.clone(), Clients::new(exchange, options, Duration::from_secs(2)))
     }
 
     #[test]
     fn a_busy_core_tells_which_sessions_were_active_as_soon_as_there_is_room() {
         let (exchange, mut clients) = second_core(Bounds { request_batch: 1, ..Bounds::PRODUCTION });
-        let fill = |clients: &mut Clients| clients.session_batch.put(ReplicaRequest::ActiveSessions(Vec::new()));
+        let fill =
+            |clients: &mut Clients| clients.session_batch.put(ReplicaRequest::ActiveSessions(Default::default()));
         fill(&mut clients);
         clients.push_batches();
         fill(&mut clients);
-        clients.report_activity(true);
-        assert!(clients.owes_activity, "the replica takes nothing");
+        clients.report_activity(Duration::ZERO);
+        assert!(clients.owes_report, "the replica takes nothing");
         exchange.session_inbox.pop(&Nowhere);
-        clients.report_activity(false);
-        assert!(!clients.owes_activity);
+        clients.report_activity(Duration::ZERO);
+        assert!(!clients.owes_report);
     }
 
     #[test]
@@ -308,7 +326,7 @@ mod tests {
         });
 
         let reply = ReplyHeader { xid: Xid::PING, zxid: Zxid(5), error: 0 }.to_vec();
-        assert!(clients.worker.output(conn.slot).unwrap().0.rest().ends_with(&reply));
+        assert!(clients.worker.output(conn.slot, Duration::ZERO).unwrap().0.rest().ends_with(&reply));
         assert_eq!(exchange.inbox.pop(&Nowhere).unwrap().messages.len(), 3, "the new session and both writes");
     }
 
@@ -358,7 +376,8 @@ mod tests {
             clients.with_queue(at(0), |worker, tree, port| worker.frame(tree, port, Duration::ZERO, conn.slot, &hello));
         let items = vec![Item::Session { conn, opened: Some((SessionId(7), 4000)) }];
         clients.worker.deliver(Duration::ZERO, &Delivery { items, ..Delivery::default() });
-        let mut is_closing = |ms| clients.with_queue(at(ms), |worker, _, _| worker.output(conn.slot).unwrap().1);
+        let mut is_closing =
+            |ms| clients.with_queue(at(ms), |worker, _, _| worker.output(conn.slot, at(ms).uptime).unwrap().1);
         assert_eq!([is_closing(1999), is_closing(2001)], [false, true]);
     }
 
@@ -366,16 +385,17 @@ mod tests {
     fn a_core_tells_at_once_that_a_client_is_back_after_a_long_silence() {
         let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
         let conn = clients.worker.open(Ipv4Addr::LOCALHOST.into());
+        clients.next_report_at = Duration::MAX;
         let mut receive = |at_ms: u64, frame: Vec<u8>, opened: Option<(SessionId, i32)>| {
             let now = Now { uptime: Duration::from_millis(at_ms), wall_ms: 0 };
             let _ =
                 clients.with_queue(now, |worker, tree, port| worker.frame(tree, port, now.uptime, conn.slot, &frame));
             let items = opened.map(|_| Item::Session { conn, opened }).into_iter().collect();
             clients.worker.deliver(now.uptime, &Delivery { items, ..Delivery::default() });
-            clients.report_activity(false);
+            clients.report_activity(now.uptime);
             let batches = std::iter::from_fn(|| exchange.session_inbox.pop(&Nowhere));
             let active = batches.flat_map(|batch| batch.messages).filter_map(|message| match message {
-                ReplicaRequest::ActiveSessions(sessions) => Some(sessions),
+                ReplicaRequest::ActiveSessions(report) => Some(report.sessions),
                 _ => None,
             });
             active.collect::<Vec<_>>()

@@ -12,6 +12,7 @@
 use super::host::Host;
 use super::timing::HandOverTiming;
 use crate::budget::{Budget, BudgetState};
+use crate::clients::worker::ActiveSessions;
 use crate::mutation::{self, Mutation};
 use crate::requests::WriteRequest;
 use crate::requests::identity::Identities;
@@ -202,7 +203,7 @@ pub(super) enum ReplicaRequest {
     },
     Renew(Renewal),
     AwaitTxn(ConnId, Zxid),
-    ActiveSessions(Vec<SessionId>),
+    ActiveSessions(ActiveSessions),
 }
 
 #[cfg(test)]
@@ -231,7 +232,7 @@ mod tests {
         for (core, count) in [(7, 100), (3, 101)] {
             let mut requests = RequestBatch::new(100 * size_of::<ReplicaRequest>());
             for _ in 0..count {
-                requests.put(ReplicaRequest::ActiveSessions(Vec::new()));
+                requests.put(ReplicaRequest::ActiveSessions(Default::default()));
                 inbox.push(&host, core, &mut requests);
             }
             assert_eq!(requests.messages.len(), count - 100);

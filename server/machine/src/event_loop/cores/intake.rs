@@ -148,7 +148,7 @@ impl Intake<'_> {
             }
             ReplicaRequest::Renew(renewal) => self.replica.renew_session(self.now, renewal),
             ReplicaRequest::AwaitTxn(conn, seen) => self.replica.await_txn(tree, conn, seen),
-            ReplicaRequest::ActiveSessions(sessions) => self.replica.touch(&sessions, self.now.uptime),
+            ReplicaRequest::ActiveSessions(report) => self.replica.on_active_sessions(&report, self.now.uptime),
         }
         now
     }

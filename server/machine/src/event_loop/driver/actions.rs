@@ -257,12 +257,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.execute_actions(now, environment)
     }
 
-    /// Returns true if a learner's packet must wait for admission. A `REVALIDATE` writes nothing, but it must not
-    /// overtake the session's requests.
+    /// Returns true if a learner's packet must wait for admission. A `REVALIDATE` must not overtake the session's
+    /// requests, nor another one, because ZooKeeper's observer masters need the replies in order.
     fn must_wait(&mut self, link: LinkId, message: &Message) -> bool {
         match message.kind {
             PacketKind::Request => self.leads() && !self.admission.is_clear(&self.replica, &self.log().group),
-            PacketKind::Revalidate => self.peers().links.has_deferred(link, session_of(message)),
+            PacketKind::Revalidate => self.peers().links.delays_revalidation(link, session_of(message)),
             _ => false,
         }
     }
@@ -328,7 +328,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         match action {
-            Action::Send(link, ping) if ping.kind == PacketKind::Ping && ping.zxid != Message::NO_HEARTBEAT => {
+            Action::Send(link, ping) if ping.is_heartbeat() => {
                 for message in self.notices.with_heartbeat(&self.replica, link, ping) {
                     self.send_on(link, message);
                 }

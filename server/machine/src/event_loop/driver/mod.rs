@@ -192,6 +192,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
+    /// Logs the attempts to resume sessions.
+    pub(super) fn order_resumptions(&mut self, now: Now) {
+        if self.replica.can_order_resumptions() {
+            self.replica.order_resumptions(&self.exchange.tree.read(), &mut self.history.log_mut().group, now);
+        }
+    }
+
     /// Deletes empty containers and expired TTL nodes.
     pub(super) fn reap_expired_nodes(&mut self, now: Now) {
         if self.replica.next_reaping().is_some_and(|at| at <= now.uptime) {
@@ -210,6 +217,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.admission.has_work(&self.exchange, &self.replica, &self.log().group)
             || applies && self.exchange.has_delivery_capacity()
             || self.replica.can_continue_closing()
+            || self.replica.can_order_resumptions()
+            || self.replica.zab().is_round_due()
             || self.has_actions()
             || self.has_peer_work(environment)
     }

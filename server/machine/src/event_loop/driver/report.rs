@@ -115,6 +115,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             foreign_servers: self.replica.zab().foreign_servers(),
             name_cache_bytes: tree.name_cache_bytes(),
             handshakes_awaiting_commit: leading.map_or(0, LeaderState::deferred_handshakes),
+            resumptions_waiting: leading.map_or(0, LeaderState::waiting_resumptions),
             digest_mismatches: tree.differences(),
             log: log.counters(),
             log_uses_io_uring: self.options.log.mode.io != LogIo::Pwrite,

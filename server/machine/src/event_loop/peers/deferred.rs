@@ -30,6 +30,7 @@ pub(super) struct DeferredRequests {
     pub(super) bytes: Budget,
     /// How many of them each session has.
     sessions: BTreeMap<SessionId, usize>,
+    pub(super) revalidations: usize,
     /// For each pass of [`SHED_ABOVE`], the index in `requests` at which it resumes. No request is examined twice by a
     /// pass.
     searched: [usize; 2],
@@ -54,6 +55,7 @@ impl DeferredRequests {
             requests: VecDeque::new(),
             bytes: Budget::new(max),
             sessions: BTreeMap::new(),
+            revalidations: 0,
             searched: [0; 2],
             congested_since: None,
         }
@@ -73,6 +75,7 @@ impl DeferredRequests {
         let copy = |bytes: Option<Bytes>| bytes.as_deref().map(Bytes::copy_from_slice);
         self.bytes.charge(bytes_of(&message));
         *self.sessions.entry(session_of(&message)).or_default() += 1;
+        self.revalidations += usize::from(message.kind == PacketKind::Revalidate);
         self.requests.push_back(Message { data: copy(message.data), auth: copy(message.auth), ..message });
     }
 
@@ -114,6 +117,7 @@ impl DeferredRequests {
         let message = self.requests.pop_front()?;
         self.searched = self.searched.map(|count| count.saturating_sub(1));
         self.bytes.uncharge(bytes_of(&message));
+        self.revalidations -= usize::from(message.kind == PacketKind::Revalidate);
 
         match self.sessions.entry(session_of(&message)) {
             Entry::Occupied(mut count) if *count.get() > 1 => *count.get_mut() -= 1,

@@ -232,9 +232,9 @@ impl<S: Read + Write> Links<S> {
         link.deferred.push(message);
     }
 
-    /// Returns true if requests of this session wait for admission on this link.
-    pub(in crate::event_loop) fn has_deferred(&self, id: LinkId, session: SessionId) -> bool {
-        self.links.get(&id).is_some_and(|link| link.deferred.has(session))
+    /// Returns true if requests of this session, or any revalidations, wait for admission on this link.
+    pub(in crate::event_loop) fn delays_revalidation(&self, id: LinkId, session: SessionId) -> bool {
+        self.links.get(&id).is_some_and(|link| link.deferred.has(session) || link.deferred.revalidations > 0)
     }
 
     /// Bytes of the requests that wait for admission on all links.
@@ -633,12 +633,12 @@ mod tests {
             links.defer(small, request(2, 10));
         }
         assert!(links.is_paused(large));
-        assert!(links.has_deferred(small, SessionId(2)));
-        assert!(!links.has_deferred(small, SessionId(1)));
+        assert!(links.delays_revalidation(small, SessionId(2)));
+        assert!(!links.delays_revalidation(small, SessionId(1)));
         links.links.get_mut(&large).unwrap().deferred.pop();
         let order: Vec<_> = std::iter::from_fn(|| links.next_deferred()).map(|(link, _)| link).collect();
         assert_eq!(order, [large, small, small, small, small, small, large]);
-        assert!(!links.has_deferred(small, SessionId(2)));
+        assert!(!links.delays_revalidation(small, SessionId(2)));
     }
 
     /// An unidentified peer cannot make this member buffer megabytes for a first packet.

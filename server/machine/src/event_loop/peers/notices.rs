@@ -52,6 +52,8 @@ impl Notice {
 struct Neighbour {
     heard_at: Duration,
     takes_notices: bool,
+    /// It was sent the status since the last [`Notices::refresh`]. Heartbeats can be far more frequent.
+    has_status: bool,
     /// What it has reported, and when.
     members: BTreeMap<i64, (MemberStatus, Duration)>,
 }
@@ -128,6 +130,9 @@ impl Notices {
             return;
         }
         self.neighbours.retain(|link, _| is_open(*link));
+        for neighbour in self.neighbours.values_mut() {
+            neighbour.has_status = false;
+        }
 
         let encode = |members: Vec<MemberStatus>| {
             members.chunks(MEMBERS_PER_NOTICE).map(|some| Notice::Status(some.to_vec()).message()).collect()
@@ -145,12 +150,20 @@ impl Notices {
     }
 
     /// A heartbeat, and the status of the members that follows it.
-    pub(in crate::event_loop) fn with_heartbeat(&self, replica: &Replica, link: LinkId, ping: Message) -> Vec<Message> {
+    pub(in crate::event_loop) fn with_heartbeat(
+        &mut self,
+        replica: &Replica,
+        link: LinkId,
+        ping: Message,
+    ) -> Vec<Message> {
         let is_upstream = upstream(replica) == Some(link);
         let offers = is_upstream && self.clients.is_some();
         let mut messages = vec![if offers { ping.with_field(TAKES_NOTICES, "1") } else { ping }];
 
-        if self.takes_notices(link) {
+        if let Some(neighbour) = self.neighbours.get_mut(&link)
+            && neighbour.takes_notices
+            && !std::mem::replace(&mut neighbour.has_status, true)
+        {
             messages.extend_from_slice(if is_upstream { &self.for_leader } else { &self.for_learners });
         }
         messages

@@ -60,7 +60,7 @@ fn live(steps: &[Step], seed: u64) -> Life {
             Step::Set(conn, of, node) => rig.request(*conn, session(of), xid, set(path(node))),
             Step::Delete(conn, of, node) => rig.request(*conn, session(of), xid, delete(path(node))),
             Step::CloseSession(conn, of) => rig.request(*conn, session(of), xid, Request::CloseSession),
-            Step::Touch(of) => rig.replica.touch(&[session(of)], rig.now.uptime),
+            Step::Touch(of) => _ = rig.replica.touch(&[session(of)], rig.now.uptime),
             Step::Pass(time) => {
                 ms += time;
                 delivered.extend(rig.tick(ms).iter().map(|session| format!("{session} expires")));

@@ -19,6 +19,7 @@ mod identity;
 mod membership;
 mod moved;
 mod one_of_three;
+mod quorum_proofs;
 mod read_only;
 mod reaping;
 mod slow_disk;
@@ -132,6 +133,7 @@ impl Rig {
 
     fn renew(&mut self, conn: u32, session: Option<SessionId>, timeout_ms: i32) {
         self.replica.renew_session(self.now, renewal(id(conn), session, timeout_ms));
+        self.replica.order_resumptions(&self.tree, &mut self.log.group, self.now);
     }
 
     fn request(&mut self, conn: u32, session: SessionId, xid: i32, request: Request<'_>) {
@@ -201,7 +203,11 @@ impl Rig {
 
         let mut last_zxid = Zxid::ZERO;
         for item in &delivery.items {
-            let (Item::Session { conn, .. } | Item::Close { conn } | Item::Reply { conn, .. }) = item else {
+            let (Item::Session { conn, .. }
+            | Item::Close { conn }
+            | Item::Reply { conn, .. }
+            | Item::Lease { conn, .. }) = item
+            else {
                 panic!("a standalone server always serves clients");
             };
             assert_eq!(usize::from(conn.core), core);
@@ -240,8 +246,9 @@ fn lines(delivery: &Delivery) -> Vec<String> {
         Item::Session { conn, opened: Some((session, ms)) } => format!("{}: session {session} {ms}ms", conn.slot),
         Item::Session { conn, opened: None } => format!("{}: no session", conn.slot),
         Item::Close { conn } => format!("{}: close", conn.slot),
-        Item::Watch { .. } | Item::CaughtUp { .. } => format!("{item:?}"),
+        Item::Watch { .. } | Item::CaughtUp { .. } | Item::Lease { .. } => format!("{item:?}"),
         Item::Features(features) => format!("features {:x}", features.0),
+        Item::Confirmed(_) => "confirmed".to_owned(),
         Item::Hold(_) => "hold".to_owned(),
         Item::Resume => "resume".to_owned(),
         Item::Release { reason, .. } => format!("release: {reason:?}"),
@@ -258,7 +265,7 @@ fn lines(delivery: &Delivery) -> Vec<String> {
             format!("{}: {} {error} @{}{}", conn.slot, xid.0, zxid.0, if *last { " last" } else { "" })
         }
     };
-    delivery.items.iter().map(line).collect()
+    delivery.items.iter().filter(|item| !matches!(item, Item::Lease { .. })).map(line).collect()
 }
 
 /// A directory for the segments of a log.
@@ -550,27 +557,27 @@ fn a_silent_session_is_closed_and_its_ephemeral_nodes_are_deleted() {
     rig.request(1, session, 1, create("/there", 1));
     rig.request(1, session, 2, create("/stays", 0));
     rig.settle();
-    // 9 s after 0 is in the bucket that ends at 10 s.
-    assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(10)));
+    // 9 s and the grace period of 1.5 s after 0 are in the bucket that ends at 12 s.
+    assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(12)));
     rig.at(3000);
     rig.request(12, other, 1, create("/theirs", 1));
-    rig.at(9999);
+    rig.at(11_999);
     rig.replica.touch(&[other, SessionId(0x777)], rig.now.uptime);
-    assert_eq!(rig.tick(9999), []);
-    assert_eq!(rig.tick(10_000), [session]);
-    assert_eq!(rig.tick(10_000), [], "the session is closed once");
+    assert_eq!(rig.tick(11_999), []);
+    assert_eq!(rig.tick(12_000), [session]);
+    assert_eq!(rig.tick(12_000), [], "the session is closed once");
     // From here on the session counts as gone, although the transaction that closes it is still in flight.
     rig.request(1, session, 3, create("/late", 0));
     rig.renew(2, Some(session), TIMEOUT_MS);
-    assert_eq!(rig.apply(), ["2: no session"]);
-    assert_eq!(rig.settle(), ["1: close", "12: 1 ok @5"]);
+    assert_eq!(rig.apply(), NOTHING, "nobody is told of the expiry before it is committed");
+    assert_eq!(rig.settle(), ["1: close", "2: no session", "12: 1 ok @5"]);
     assert_eq!((rig.tree.find("/there"), rig.tree.find("/late")), (None, None));
     assert!(rig.tree.find("/stays").is_some());
     assert!(rig.tree.find("/theirs").is_some());
     assert_eq!((rig.replica.sessions(), rig.tree.sessions().len()), (1, 1));
     rig.renew(2, Some(session), TIMEOUT_MS);
     assert_eq!(rig.apply(), ["2: no session"]);
-    assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(20)), "the other session stays open");
+    assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(24)), "the other session stays open");
 }
 
 #[test]
@@ -583,8 +590,8 @@ fn an_expiring_session_also_deletes_ephemeral_nodes_still_in_flight() {
     rig.submit();
     rig.request(1, session, 2, create("/second", 1));
     // A request keeps a session alive. These two sent none after the start.
-    assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(10)));
-    assert_eq!(rig.tick(10_000), [session, other]);
+    assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(12)));
+    assert_eq!(rig.tick(12_000), [session, other]);
     assert_eq!(rig.settle(), ["1: 1 ok @3", "1: 2 ok @4", "1: close", "2: close"]);
     assert_eq!((rig.tree.ephemeral_count(), rig.replica.sessions(), rig.replica.next_expiry()), (0, 0, None));
 }
@@ -604,11 +611,11 @@ fn any_sign_of_a_client_keeps_its_session_alive() {
     rig.at(29_000);
     rig.renew(2, Some(session), 20_000);
     rig.settle();
-    assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(50)), "the new timeout applies");
+    assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(52)), "the new timeout applies");
     rig.at(40_000);
     rig.request(1, session, 2, set("/a"));
     rig.replica.touch(&[], rig.now.uptime);
-    assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(50)), "the old connection cannot keep it alive");
+    assert_eq!(rig.replica.next_expiry(), Some(Duration::from_secs(52)), "the old connection cannot keep it alive");
 }
 
 /// Sections 2.8 and 8.1 of the reference: the reply to `closeSession` is the last one on its connection.
@@ -624,7 +631,7 @@ fn close_session_gets_the_last_reply_and_leaves_nothing() {
     rig.request(1, session, 5, Request::CloseSession);
     assert_eq!(rig.tick(60_000), [], "a closing session does not expire");
     rig.renew(2, Some(session), TIMEOUT_MS);
-    assert_eq!(rig.settle(), ["2: no session", "1: 1 ok @2", "1: 2 ok @3", "1: 3 ok @4 last"]);
+    assert_eq!(rig.settle(), ["1: 1 ok @2", "1: 2 ok @3", "1: 3 ok @4 last", "2: no session"]);
     assert_eq!((rig.tree.ephemeral_count(), rig.tree.find("/late"), rig.replica.sessions()), (0, None, 0));
     assert_eq!(rig.logged(), 4);
 }
@@ -637,7 +644,8 @@ fn a_session_without_a_connection_expires() {
     rig.open(1, 4000);
     rig.at(1500);
     assert_eq!(rig.settle(), ["1: session 0x100 4000ms"]);
-    assert_eq!(rig.tick(6000), [FIRST], "the timeout starts when the session is created, not when it is requested");
+    assert_eq!(rig.tick(6000), [], "the timeout starts when the session is created, not when it is requested");
+    assert_eq!(rig.tick(8000), [FIRST]);
     assert_eq!(rig.settle(), ["1: close"]);
 }
 
@@ -669,19 +677,19 @@ fn a_restart_keeps_what_was_answered_and_gives_sessions_a_full_timeout() {
     assert!(rig.tree.find("/mine").is_some());
     assert!(rig.tree.find("/lost").is_none());
     assert_eq!((rig.replica.sessions(), rig.tree.last_applied()), (2, Zxid(4)));
-    // The clock started at 500 ms. The short session expires after 4.5 s. The other one has the 9 s of its
-    // transaction, not the 20 s that its client negotiated later.
-    assert_eq!(rig.tick(5999), []);
+    // The clock started at 500 ms. The short session expires after 4.5 s and the grace period. The other one has the 9
+    // s of its transaction, not the 20 s that its client negotiated later.
+    assert_eq!(rig.tick(7999), []);
     rig.request(3, session, 4, create("/nobody", 0));
     assert_eq!(rig.replica.outstanding(), 0, "no connection has renewed the session yet");
-    assert_eq!(rig.tick(6000), [short]);
+    assert_eq!(rig.tick(8000), [short]);
     assert_eq!(rig.settle(), NOTHING, "the session has no connection");
     rig.renew(5, Some(session), TIMEOUT_MS);
     rig.request(5, session, 1, create("/n-", 2));
     rig.open(6, TIMEOUT_MS);
     assert_eq!(rig.settle(), ["5: session 0x100 9000ms", "5: 1 ok @6", "6: session 0x200 9000ms"]);
     assert!(rig.tree.find("/n-0000000002").is_some(), "the root had two children created before");
-    assert_eq!(rig.tick(16_000), [session, SessionId(0x200)]);
+    assert_eq!(rig.tick(20_000), [session, SessionId(0x200)]);
     assert_eq!(rig.settle(), ["5: close", "6: close"]);
     assert!(rig.tree.find("/mine").is_none());
 

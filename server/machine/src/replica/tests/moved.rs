@@ -62,7 +62,7 @@ fn a_learner_does_not_take_an_earlier_request_for_its_own() {
 /// Apache's learners know a request by the client's own number. They must have heard of all earlier ones before the
 /// client sends the next.
 #[test]
-fn a_leader_confirms_a_session_after_its_earlier_requests_are_proposed() {
+fn a_leader_confirms_a_session_after_its_move_is_committed() {
     let (mut member, link) = hostile::leads(4);
     member.on_message(link, hostile::create_session());
     let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
@@ -72,10 +72,17 @@ fn a_leader_confirms_a_session_after_its_earlier_requests_are_proposed() {
     deliver(&mut member, hostile::forwarded(SESSION, OpCode::Create, &request("/first")));
     let revalidation = ActiveSession { session: SESSION, timeout_ms: TIMEOUT_MS }.to_vec();
     deliver(&mut member, Message::with(PacketKind::Revalidate, Zxid(-1), revalidation));
-    assert!(member.replica.take_actions().is_empty(), "the log has not taken the first request yet");
+    member.replica.order_resumptions(&member.tree, &mut member.log, now);
     member.on_message(link, Message::about(PacketKind::Ping, START));
-    let kinds: Vec<PacketKind> = member.sent.iter().rev().take(2).map(|message| message.kind).collect();
-    assert_eq!(kinds, [PacketKind::Revalidate, PacketKind::Proposal]);
+    let moved = member.sent.last().expect("the move is proposed").clone();
+    let entry = TxnEntry::decode(moved.bytes()).expect("it is a proposal");
+    assert_eq!((entry.header.session, entry.txn), (SESSION, Txn::Error(ErrorCode::BadArguments.code())));
+
+    member.on_message(link, Message::about(PacketKind::Ack, moved.zxid));
+    member.apply();
+    member.pass(Duration::ZERO);
+    let last: Vec<_> = member.sent.iter().rev().take(2).map(|message| (message.kind, message.zxid)).collect();
+    assert_eq!(last, [(PacketKind::Revalidate, moved.zxid), (PacketKind::Commit, moved.zxid)]);
 }
 
 /// Regression: the connection stayed open, and its valid writes failed with `BadArguments`.

@@ -54,6 +54,8 @@ pub(super) struct TestMember {
     open: BTreeSet<LinkId>,
     /// The packets that the member has sent.
     pub(super) sent: Vec<Message>,
+    /// The learner on this link replies to pings.
+    pub(super) answers_pings: Option<LinkId>,
 }
 
 impl TestMember {
@@ -70,7 +72,16 @@ impl TestMember {
         let epochs = MemberEpochs { accepted: 1, current: 1, last: START };
         let replica = Replica::new(options, epochs, history, &mut tree, Duration::ZERO);
         let log = GroupCommit::new(START, BlockSize::MAX, Duration::ZERO);
-        TestMember { tree, replica, log, now: Duration::ZERO, links: 0, open: BTreeSet::new(), sent: Vec::new() }
+        TestMember {
+            tree,
+            replica,
+            log,
+            now: Duration::ZERO,
+            links: 0,
+            open: BTreeSet::new(),
+            sent: Vec::new(),
+            answers_pings: None,
+        }
     }
 
     /// The other members cast this vote, which ends the election. Returns the member's commands.
@@ -190,6 +201,9 @@ impl TestMember {
                 Action::Truncate(upto) => {
                     self.log = GroupCommit::new(upto, BlockSize::MAX, Duration::ZERO);
                     self.replica.truncated(upto);
+                }
+                Action::Send(link, ping) if ping.is_heartbeat() && self.answers_pings == Some(link) => {
+                    self.on_message(link, Message::about(PacketKind::Ping, ping.zxid));
                 }
                 Action::Send(_, message) => self.sent.push(message),
                 Action::Drop(link, _) => _ = self.open.remove(&link),
@@ -637,7 +651,13 @@ fn a_leader_that_awaits_a_silent_replacement_takes_no_clients_and_keeps_their_se
     leader.replica.step(now, |zab, out| zab.streamed(now, replacement, out));
     leader.on_message(replacement, Message::about(PacketKind::Ack, Zxid::new(2, 0)));
     assert_eq!(after(&mut leader, 1), (true, vec![]));
-    assert_eq!(after(&mut leader, 3), (true, vec![SessionId(7)]));
+    assert_eq!(after(&mut leader, 3), (true, vec![]), "no quorum has answered since the deadline");
+
+    // It has been without a quorum for more than `syncLimit`, so its links get that long to recover.
+    leader.answers_pings = Some(replacement);
+    assert_eq!(after(&mut leader, 5), (true, vec![]));
+    assert_eq!(after(&mut leader, 1), (true, vec![]));
+    assert_eq!(after(&mut leader, 1), (true, vec![SessionId(7)]));
 }
 
 /// Regression: the acknowledgements of an Apache follower waited behind its large writes, and those for its

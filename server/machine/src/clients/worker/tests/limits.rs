@@ -298,8 +298,10 @@ fn a_client_that_does_not_read_its_events_is_disconnected_at_the_bound() {
     for _ in 0..=Bounds::PRODUCTION.events / path.len() {
         rig.elsewhere(set(&path));
         rig.hand_over();
-        assert!(rig.worker.output(slow).expect("an open connection").0.rest().len() <= Bounds::PRODUCTION.events);
-        let (out, _) = rig.worker.output(reads).expect("an open connection");
+        assert!(
+            rig.worker.output(slow, rig.now).expect("an open connection").0.rest().len() <= Bounds::PRODUCTION.events
+        );
+        let (out, _) = rig.worker.output(reads, rig.now).expect("an open connection");
         let len = out.rest().len();
         assert!(len > 0);
         out.advance(len);
@@ -323,7 +325,7 @@ fn a_client_that_reads_its_events_late_stays_connected() {
     for _ in 0..=Bounds::PRODUCTION.events / path.len() {
         rig.elsewhere(set(&path));
         rig.hand_over();
-        let unread = rig.worker.output(late).expect("an open connection").0.rest().len();
+        let unread = rig.worker.output(late, rig.now).expect("an open connection").0.rest().len();
         assert!(unread > path.len());
         rig.some_bytes(late, unread - 1);
     }

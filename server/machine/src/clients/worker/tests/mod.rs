@@ -38,6 +38,7 @@ use std::sync::LazyLock;
 mod access;
 mod errors;
 mod hold;
+mod leases;
 mod limits;
 mod login;
 mod long_lists;
@@ -49,6 +50,7 @@ mod protocol;
 mod timeouts;
 
 const SOMEBODY: SessionId = SessionId(0x9999);
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT_MS: i32 = 9000;
 const REMOTE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 1, 2, 3));
 
@@ -253,6 +255,14 @@ impl Rig {
         Rig::with_outstanding_max(1000)
     }
 
+    fn active_sessions(&mut self) -> Vec<SessionId> {
+        self.worker.take_active_sessions(self.now, REPORT_INTERVAL).map_or(Vec::new(), |report| report.sessions)
+    }
+
+    fn urgent_sessions(&mut self) -> Vec<SessionId> {
+        self.worker.take_urgent_sessions().map_or(Vec::new(), |report| report.sessions)
+    }
+
     fn with_outstanding_max(outstanding_max: usize) -> Rig {
         Rig::with(outstanding_max, AccessOptions::default())
     }
@@ -450,7 +460,7 @@ impl Rig {
 
     /// The same, but at most `capacity` bytes, as if the socket took no more.
     fn some_bytes(&mut self, slot: u32, capacity: usize) -> Vec<u8> {
-        let (out, _) = self.worker.output(slot).expect("an open connection");
+        let (out, _) = self.worker.output(slot, self.now).expect("an open connection");
         let bytes = out.rest()[..capacity.min(out.rest().len())].to_vec();
         out.advance(bytes.len());
         self.worker.sent(slot);
@@ -480,7 +490,7 @@ impl Rig {
 
     /// Returns true if the connection is to be closed after its output.
     fn is_closing(&mut self, slot: u32) -> bool {
-        self.worker.output(slot).expect("an open connection").1
+        self.worker.output(slot, self.now).expect("an open connection").1
     }
 
     /// Closes a connection.

@@ -270,7 +270,7 @@ fn a_client_that_has_seen_a_logged_transaction_waits_until_it_is_applied() {
         slot
     });
     rig.retry();
-    assert_eq!([waiting, refused].map(|slot| rig.worker.output(slot).unwrap().1), [false, true]);
+    assert_eq!([waiting, refused].map(|slot| rig.worker.output(slot, rig.now).unwrap().1), [false, true]);
     assert!(rig.port.renewed.is_empty());
     rig.elsewhere(create("/a"));
     rig.open.items.push(Item::CaughtUp { conn: rig.clients[&waiting].id });

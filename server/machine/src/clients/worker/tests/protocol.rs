@@ -494,18 +494,18 @@ fn an_active_session_is_reported_once_for_all_its_requests() {
     let a = rig.connect();
     let b = rig.connect();
     let _ = rig.accept();
-    assert_eq!(rig.worker.take_active_sessions(), []);
+    assert_eq!(rig.active_sessions(), []);
     rig.request(a, 1, Request::Ping);
     rig.request(a, 1, Request::Ping);
-    assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
-    assert_eq!(rig.worker.take_active_sessions(), []);
+    assert_eq!(rig.active_sessions(), [SessionId(0x101)]);
+    assert_eq!(rig.active_sessions(), []);
     rig.request(b, 1, create("/b"));
     rig.request(a, 1, Request::Ping);
-    assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101), SessionId(0x102)]);
+    assert_eq!(rig.active_sessions(), [SessionId(0x101), SessionId(0x102)]);
     // A client has its whole time-out for the way back, also if the server has closed the connection.
     rig.request(a, 1, Request::Ping);
     rig.worker.hang_up(a);
-    assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
+    assert_eq!(rig.active_sessions(), [SessionId(0x101)]);
 }
 
 /// Regression: with the others, the replica heard of it up to a second later. Until then the session could expire.
@@ -514,13 +514,13 @@ fn a_session_that_was_silent_for_long_is_reported_at_once() {
     let mut rig = Rig::new();
     let a = rig.connect();
     for (silent_ms, is_long) in [(TIMEOUT_MS / 3, false), (TIMEOUT_MS / 2 + 1, true), (TIMEOUT_MS / 2, false)] {
-        rig.worker.take_active_sessions();
+        rig.active_sessions();
         rig.now += Duration::from_millis(silent_ms as u64);
         rig.request(a, 1, Request::Ping);
         rig.request(a, 1, Request::Ping);
         let expected = if is_long { vec![SessionId(0x101)] } else { vec![] };
-        assert_eq!(rig.worker.take_returned_sessions(), expected, "{silent_ms} ms");
-        assert_eq!(rig.worker.take_returned_sessions(), []);
+        assert_eq!(rig.urgent_sessions(), expected, "{silent_ms} ms");
+        assert_eq!(rig.urgent_sessions(), []);
     }
 }
 

@@ -18,19 +18,19 @@ fn a_session_is_active_while_backpressure_keeps_its_connection_from_being_read()
     let _idle = rig.connect();
     assert!(!rig.request(a, 1, create("/a")), "the replica has too many requests");
     for _ in 0..3 {
-        assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
+        assert_eq!(rig.active_sessions(), [SessionId(0x101)]);
     }
     rig.settle();
-    assert_eq!(rig.worker.take_active_sessions(), []);
+    assert_eq!(rig.active_sessions(), []);
 }
 
 #[test]
 fn a_session_is_not_active_while_its_client_does_not_read_its_replies() {
     let mut rig = Rig::new();
     let a = rig.connect();
-    rig.worker.output(a).unwrap().0.extend(&vec![0; Bounds::PRODUCTION.replies]);
+    rig.worker.output(a, rig.now).unwrap().0.extend(&vec![0; Bounds::PRODUCTION.replies]);
     assert!(!rig.worker.wants_more(a));
-    assert_eq!(rig.worker.take_active_sessions(), []);
+    assert_eq!(rig.active_sessions(), []);
 }
 
 /// Regression: the session expired during a long reply, because its pings were not read.
@@ -38,11 +38,11 @@ fn a_session_is_not_active_while_its_client_does_not_read_its_replies() {
 fn a_session_is_active_while_its_client_makes_progress_with_a_long_reply() {
     let mut rig = Rig::new();
     let a = rig.connect();
-    rig.worker.output(a).unwrap().0.extend(&vec![0; 2 * Bounds::PRODUCTION.replies]);
+    rig.worker.output(a, rig.now).unwrap().0.extend(&vec![0; 2 * Bounds::PRODUCTION.replies]);
     rig.now += 10 * TIMEOUT;
     rig.some_bytes(a, 1000);
     rig.worker.client_reads(a, rig.now);
-    assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
+    assert_eq!(rig.active_sessions(), [SessionId(0x101)]);
     assert_eq!(timeouts(&rig, a), [Some(rig.now + TIMEOUT + HANDSHAKE_TIMEOUT); 2]);
 }
 
@@ -82,13 +82,13 @@ fn a_shutdown_closes_each_connection_when_it_is_owed_nothing_and_keeps_its_sessi
     let idle = rig.connect();
     let new = rig.accept();
     rig.request(writer, 1, create("/a"));
-    rig.worker.take_active_sessions();
+    rig.active_sessions();
     rig.worker.begin_shutdown();
     rig.worker.hang_up_answered();
     assert_eq!([writer, idle, new].map(|slot| rig.is_closing(slot)), [false, true, true]);
     assert!(!rig.worker.wants_more(writer));
     assert!(!rig.worker.is_drained());
-    assert_eq!(rig.worker.take_active_sessions(), [SessionId(0x101)]);
+    assert_eq!(rig.active_sessions(), [SessionId(0x101)]);
     rig.settle();
     rig.worker.hang_up_answered();
     assert!(rig.is_closing(writer), "the reply is not sent yet");

@@ -1,0 +1,131 @@
+//! The reports of active sessions, and their confirmation, on which the leases of these sessions rest (R7).
+//!
+//! A worker reports to its replica, a learner to its leader, and an observer to its master. The leader restarts the
+//! timeouts of these sessions, and confirms the report when a quorum has followed it since. Any later leader begins
+//! after that, with full timeouts. A leader of an older release confirms nothing, so its learners do it at once.
+//!
+//! **Invariants**: reports are confirmed in order, and only in the role in which they were made. If a report names a
+//! session that has expired, its connection is closed before the confirmation arrives.
+//!
+//! **Not here**: the leases ([`crate::clients::worker`]), and the expiry ([`super::expiry`]).
+
+use super::{Replica, Role};
+use crate::clients::delivery::ReportNumber;
+use crate::clients::worker::ActiveSessions;
+use crate::mutation::{self, Mutation};
+use corral_proto::{SessionId, Zxid};
+use corral_zab::message::{Extension, Message};
+use corral_zab::{LinkId, Round};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+#[derive(Clone, Copy)]
+pub(super) enum Reporter {
+    Core(usize, ReportNumber),
+    Learner(LinkId),
+}
+
+/// What the confirmation of a report waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Awaited {
+    Round(Round),
+    Leader,
+    Applied(Zxid),
+}
+
+struct Report {
+    from: Reporter,
+    since: Duration,
+    awaits: Awaited,
+}
+
+/// The reports that are not confirmed yet, oldest first. A connection is in at most one urgent report at a time, and is
+/// closed if that takes long.
+#[derive(Default)]
+pub(super) struct Reports(VecDeque<Report>);
+
+impl Reports {
+    /// Returns true while the clients with this timeout lose their connections here for lack of contact, and can still
+    /// keep their sessions on another member. A handshake is then refused, because its client might wait for all of its
+    /// timeout. Later ones wait, so that a client's backoff stays short while no member has a leader.
+    pub(super) fn sends_clients_away(&self, timeout: Duration, now: Duration) -> bool {
+        let silence = self.0.front().map(|oldest| now.saturating_sub(oldest.since));
+        silence.is_some_and(|silence| (timeout / 3..timeout).contains(&silence))
+    }
+
+    /// The leader has confirmed the oldest report that it was sent, for a tree that has applied `barrier`.
+    pub(super) fn on_confirmation(&mut self, barrier: Zxid) {
+        if let Some(report) = self.0.iter_mut().find(|report| report.awaits == Awaited::Leader) {
+            report.awaits = Awaited::Applied(barrier);
+        }
+    }
+}
+
+impl Replica {
+    /// Takes a worker's report.
+    pub fn on_active_sessions(&mut self, report: &ActiveSessions, now: Duration) {
+        let has_global = self.touch(&report.sessions, now);
+        if self.is_serving() {
+            self.take_report(Reporter::Core(report.core, report.number), has_global, now);
+        }
+    }
+
+    /// Restarts the timeouts of sessions of this member's clients. Returns true if one of them is global.
+    pub fn touch(&mut self, sessions: &[SessionId], now: Duration) -> bool {
+        let mut has_global = false;
+        for session in sessions {
+            self.clients.local_sessions.touch(*session, now);
+            let client = self.clients.attachments.client(*session);
+            has_global |= client.is_some();
+
+            match (&mut self.role, client) {
+                (Role::Leading(leading), Some(_)) => leading.on_active_session(*session, now),
+                (Role::Leading(leading), None) => _ = leading.sessions.touch(*session, now),
+                (Role::Following(following), Some(client)) => {
+                    following.touched_sessions.insert(*session, client.timeout_ms);
+                }
+                _ => {}
+            }
+        }
+        has_global
+    }
+
+    /// Queues a report whose sessions have been touched. One without a global session needs no proof.
+    pub(super) fn take_report(&mut self, from: Reporter, has_global: bool, now: Duration) {
+        let awaits = match (&mut self.role, from) {
+            _ if !has_global || mutation::is_on(Mutation::ReportsAreConfirmedAtOnce) => Awaited::Applied(Zxid::ZERO),
+            (Role::Leading(_), Reporter::Core(..)) => Awaited::Round(self.zab.request_round(None)),
+            (Role::Leading(_), Reporter::Learner(link)) => Awaited::Round(self.zab.request_round(Some(link))),
+            (Role::Following(following), _) if following.has_session_leases => {
+                following.send_report(&mut self.actions);
+                Awaited::Leader
+            }
+            _ => Awaited::Applied(Zxid::ZERO),
+        };
+        self.reports.0.push_back(Report { from, since: now, awaits });
+        self.confirm_reports();
+    }
+
+    /// Confirms the reports that wait for nothing more.
+    pub(super) fn confirm_reports(&mut self) {
+        while let Some(report) = self.reports.0.front_mut() {
+            if let (Awaited::Round(round), Role::Leading(leading)) = (report.awaits, &self.role)
+                && self.zab.is_confirmed(round)
+            {
+                report.awaits = Awaited::Applied(leading.expiry.barrier());
+            }
+            let Awaited::Applied(barrier) = report.awaits else { return };
+            if self.proposals.front().is_some_and(|next| next.zxid <= barrier) || self.zab.epochs().last < barrier {
+                return;
+            }
+
+            match report.from {
+                Reporter::Core(core, number) => self.clients.output().confirm_report(core, number),
+                Reporter::Learner(link) => {
+                    self.actions.send(link, Message::notice(Extension::Confirmation, barrier.0 as u64));
+                }
+            }
+            self.reports.0.pop_front();
+        }
+    }
+}

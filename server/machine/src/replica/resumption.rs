@@ -1,0 +1,195 @@
+//! Resumes a session on another connection. The leader logs each attempt as a failed write of that session, and it is
+//! answered when that is committed. A member that still has an earlier connection finds the move in the history.
+//!
+//! **Invariants**: once a resumption has been answered, no write of an earlier connection is ordered, in any epoch. A
+//! client is told that its session has expired only when that is committed. The history has the longest negotiated
+//! timeout. Each link gets its replies in the order of its requests.
+//!
+//! A standalone server has no other epochs, and logs nothing. Neither does a leader of an older release.
+//!
+//! **Not here**: how a move is noticed ([`super::attachments`]), and new sessions ([`super::sessions`]).
+
+use super::attachments::SessionClient;
+use super::{Now, Replica, Role, TxnOrigin, TxnSource, millis};
+use crate::mutation::{self, Mutation};
+use crate::requests::session::{Owner, Renewal};
+use corral_engine::Tree;
+use corral_engine::txnlog::GroupCommit;
+use corral_proto::peer::PacketKind;
+use corral_proto::peer::learner::{ActiveSession, Revalidated};
+use corral_proto::{ErrorCode, Jute, SessionId, Txn, Zxid};
+use corral_zab::LinkId;
+use corral_zab::message::Message;
+use std::time::Duration;
+
+/// Upper bound for the resumptions that are logged and not answered. Further ones wait.
+const LOGGED_MAX: usize = 4096;
+/// Upper bound for those that wait, which take 16 MiB. Further clients are refused, and further learners dropped.
+const WAITING_MAX: usize = 1 << 18;
+
+/// A resumption that the leader has yet to decide.
+pub(super) struct Resumption {
+    pub(super) by: Resumer,
+    session: SessionId,
+    timeout_ms: i32,
+    /// The newest zxid that the client has seen.
+    seen: Zxid,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Resumer {
+    Client(Renewal),
+    Learner(LinkId),
+}
+
+impl Replica {
+    /// Resumes a session on another connection, and closes its former one. Only a member that serves tells a client
+    /// that its password is wrong, because the client then gives up its session.
+    pub fn renew_session(&mut self, now: Now, renewal: Renewal) {
+        let Renewal { conn, session: id, timeout_ms, seen } = renewal;
+        if let Some(hold) = self.clients.hold_mut() {
+            return hold.unanswered.renewals.push(renewal);
+        }
+
+        let is_local = id.is_some_and(|id| self.clients.local_sessions.timeout(id).is_some());
+        let is_global = !is_local && !self.clients.is_read_only();
+        if !self.admits(true, is_global.then_some(timeout_ms), now.uptime) {
+            return self.clients.output().close(conn);
+        }
+
+        self.stats.count_resumption();
+        let Some(session) = id else { return self.clients.output().reject_session(conn) };
+        match &mut self.role {
+            Role::Following(following) if is_global => {
+                following.request_revalidation(session, renewal, &self.options.peer, &mut self.actions);
+                // Requests that still arrive on the client's earlier connection must not be forwarded after this
+                // packet. The leader would order them after those that it has sent through other servers meanwhile.
+                self.clients.close_attached(session);
+            }
+            Role::Leading(_) if is_global => {
+                let resumption = Resumption { by: Resumer::Client(renewal), session, timeout_ms, seen };
+                if !self.queue_resumption(resumption, now.uptime) {
+                    self.clients.output().close(conn);
+                }
+            }
+            _ => self.clients.resume_local(now.uptime, conn, session, timeout_ms),
+        }
+    }
+
+    /// On a leader: takes the `request` of the learner on `link` to resume a session.
+    pub(super) fn revalidate(&mut self, now: Duration, link: LinkId, request: &Message) {
+        let Ok(ActiveSession { session, timeout_ms }) = ActiveSession::decode(request.bytes()) else {
+            return self.refuse(now, link, "a REVALIDATE that cannot be decoded");
+        };
+        self.stats.count_revalidation();
+
+        let resumption = Resumption { by: Resumer::Learner(link), session, timeout_ms, seen: request.last_seen() };
+        if !self.queue_resumption(resumption, now) {
+            self.refuse(now, link, "more REVALIDATE packets than can wait");
+        }
+    }
+
+    fn queue_resumption(&mut self, resumption: Resumption, now: Duration) -> bool {
+        let Role::Leading(leading) = &mut self.role else { return false };
+        let has_space = leading.resumptions.len() < WAITING_MAX;
+        if has_space {
+            leading.sessions.touch(resumption.session, now);
+            leading.resumptions.push_back(resumption);
+        }
+        has_space
+    }
+
+    /// Returns true if [`Replica::order_resumptions`] has something to do. They do not wait for the write window.
+    pub fn can_order_resumptions(&self) -> bool {
+        self.leading().is_some_and(|leading| {
+            let logged = leading.deferred_renewals() + self.clients.resuming.len();
+            !leading.resumptions.is_empty() && logged < LOGGED_MAX && self.is_serving() && self.zab.accepts_proposals()
+        })
+    }
+
+    /// Decides and logs the resumptions that wait.
+    pub fn order_resumptions(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now) {
+        while self.can_order_resumptions()
+            && let Role::Leading(leading) = &mut self.role
+            && let Some(resumption) = leading.resumptions.pop_front()
+        {
+            self.order_resumption(tree, log, now, resumption);
+        }
+        self.answer_waiting(tree);
+    }
+
+    fn order_resumption(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, resumption: Resumption) {
+        let Resumption { by, session, timeout_ms, seen } = resumption;
+        let Role::Leading(leading) = &mut self.role else { return };
+        let is_open = leading.sessions.timeout(session).is_some() && !leading.is_closing(session);
+        let has_seen_lost_write = leading.lost_writes.is_affected(&self.zab, session, seen);
+        let is_valid = is_open && !has_seen_lost_write;
+
+        // This handshake may have waited in a socket, while a newer connection has a lease for a longer timeout.
+        let kept = match leading.sessions.timeout(session) {
+            Some(timeout) if self.options.peer.has_failover() => timeout,
+            _ => Duration::ZERO,
+        };
+        let has_longer_timeout = is_valid && millis(timeout_ms) > kept;
+        if is_valid {
+            let owner = match by {
+                Resumer::Client(renewal) => Owner::Client(renewal.conn),
+                Resumer::Learner(link) => Owner::Learner(link),
+            };
+            leading.sessions.move_to(session, kept.max(millis(timeout_ms)), owner, now.uptime);
+        } else if is_open {
+            tracing::warn!("session {session} expires, because its client has seen {seen}, which was lost");
+            self.order_expiry(tree, log, now, session);
+        }
+
+        // Each of these transactions may be the last of the epoch.
+        let is_logged = self.options.peer.has_failover() && !mutation::is_on(Mutation::MovesAreNotLogged);
+        let source = || TxnSource::of_session(session, TxnOrigin::Nobody);
+        if is_logged && has_longer_timeout {
+            self.append_txn(log, now, source(), |leading, _, append| {
+                let txn = Txn::CreateSession { timeout_ms };
+                append(txn, leading.sequencer.digest(tree, &txn));
+            });
+        }
+        if is_logged && self.zab.accepts_proposals() {
+            let error = if is_valid { ErrorCode::BadArguments } else { ErrorCode::SessionExpired };
+            self.append_error(log, now, source(), error);
+        }
+
+        let last = self.zab.epochs().last;
+        let is_early = !is_valid && mutation::is_on(Mutation::ExpiriesAreToldEarly);
+        let awaited = if is_valid && self.options.peer.is_standalone || is_early { Zxid::ZERO } else { last };
+        match (by, &mut self.role) {
+            (Resumer::Client(renewal), Role::Leading(_)) => {
+                if is_valid {
+                    self.clients.attach_resumed(session, SessionClient { conn: renewal.conn, timeout_ms }, last, true);
+                }
+                self.clients.answer_when_applied(awaited, renewal, is_valid);
+            }
+            (Resumer::Client(renewal), _) => self.renew_session(now, renewal),
+            (Resumer::Learner(link), Role::Leading(leading)) => {
+                let body = Revalidated { session, valid: is_valid }.to_vec();
+                let reply = Message::with(PacketKind::Revalidate, if is_logged { last } else { Zxid(-1) }, body);
+                leading.defer_renewal(awaited, link, reply);
+                if is_valid {
+                    self.clients.close_attached(session);
+                }
+            }
+            (Resumer::Learner(_), _) => {}
+        }
+    }
+
+    /// On a learner: handles the leader's reply to a revalidation. Its zxid is that of the move, if that was logged.
+    pub(super) fn on_revalidated(&mut self, reply: &Message) {
+        let Role::Following(following) = &mut self.role else { return };
+        let Some((session, renewal)) = following.on_revalidated(reply, &mut self.actions, self.clients.output()) else {
+            return;
+        };
+
+        let is_logged = reply.zxid > Zxid::ZERO;
+        let since = if is_logged { reply.zxid } else { self.zab.epochs().last };
+        let client = SessionClient { conn: renewal.conn, timeout_ms: renewal.timeout_ms };
+        self.clients.attach_resumed(session, client, since, is_logged);
+        self.clients.answer_when_applied(reply.zxid, renewal, true);
+    }
+}
