@@ -10,6 +10,7 @@ mod digests;
 mod failover;
 mod first_election;
 mod kerberos_members;
+mod lock_holders;
 mod mixed;
 mod operations;
 mod oracle;
