@@ -5,7 +5,8 @@
 //! client is told that its session has expired only when that is committed. The history has the longest negotiated
 //! timeout. Each link gets its replies in the order of its requests.
 //!
-//! A standalone server has no other epochs, and logs nothing. Neither does a leader of an older release.
+//! A standalone server has no other epochs, so it logs nothing, and only waits for the writes that it has ordered. A
+//! leader of an older release logs nothing either.
 //!
 //! **Not here**: how a move is noticed ([`super::attachments`]), and new sessions ([`super::sessions`]).
 
@@ -158,7 +159,7 @@ impl Replica {
 
         let last = self.zab.epochs().last;
         let is_early = !is_valid && mutation::is_on(Mutation::ExpiriesAreToldEarly);
-        let awaited = if is_valid && self.options.peer.is_standalone || is_early { Zxid::ZERO } else { last };
+        let awaited = if is_early { Zxid::ZERO } else { last };
         match (by, &mut self.role) {
             (Resumer::Client(renewal), Role::Leading(_)) => {
                 if is_valid {

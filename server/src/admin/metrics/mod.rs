@@ -229,6 +229,10 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport, listing: Listing
     if info.members.is_some() || listing == Listing::Complete {
         all.extend(failover::all(&report.totals(), listing));
     }
+    if replica.resumptions_waiting > 0 || listing == Listing::Complete {
+        let help = "Resumptions of sessions that this leader has yet to log.";
+        all.push(gauge("resumptions_waiting", help, replica.resumptions_waiting));
+    }
 
     all.push(error_replies(report, listing));
     all.push(refusals(report, listing));
@@ -305,11 +309,6 @@ fn clients(report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
             "handshakes_awaiting_commit",
             "Connecting clients that have seen a write that this leader has yet to commit.",
             replica.handshakes_awaiting_commit,
-        ),
-        gauge(
-            "resumptions_waiting",
-            "Resumptions of sessions that this leader has yet to log.",
-            replica.resumptions_waiting,
         ),
         gauge("global_sessions", "All sessions on a leader; otherwise those of its own clients.", replica.sessions),
         counter("connection_rejected", "Connections refused because of a connection limit.", report.refused()),

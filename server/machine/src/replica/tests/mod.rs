@@ -530,15 +530,18 @@ fn only_the_newest_connection_can_use_a_session() {
     // From here on, requests on the old connection are dropped. Earlier ones are carried out.
     rig.request(1, session, 3, create("/c", 0));
     rig.request(1, session, 4, Request::CloseSession);
+    // The new connection sees them from its first read.
+    assert_eq!(rig.apply(), ["1: close"]);
+    assert_eq!(rig.settle(), ["1: 1 ok @3", "1: 2 ok @4", "2: session 0x100 9000ms"]);
+
     rig.request(2, session, 1, create("/d", 0));
     // A connection also cannot use a session of another connection, or no session.
     rig.request(3, session, 1, create("/e", 0));
     rig.request(2, other, 2, create("/e", 0));
     rig.request(2, SessionId::NONE, 2, create("/e", 0));
     rig.request(2, SessionId(0x777), 2, create("/e", 0));
-    assert_eq!(rig.replica.outstanding(), 3);
-    let delivered = rig.settle();
-    assert_eq!(delivered, ["1: close", "2: session 0x100 9000ms", "1: 1 ok @3", "1: 2 ok @4", "2: 1 ok @5"]);
+    assert_eq!(rig.replica.outstanding(), 1);
+    assert_eq!(rig.settle(), ["2: 1 ok @5"]);
     assert_eq!((rig.tree.find("/c"), rig.tree.find("/e")), (None, None));
     // The same slot in the table, but a different connection.
     let conn = ConnId { generation: 77, ..id(2) };
