@@ -123,7 +123,7 @@ mutations! {
         TheReserveIgnoresWaitingWrites,
         UncommittedWritesTakeTheReserve,
         BurstsCloseLinks,
-        RetriedWritesPileUp,
+        WritesPileUpOnAFullDisk,
         StreamsWaitForATimer,
         SessionsExpireDuringShutdown,
         SlicedReadsIgnoreChanges,

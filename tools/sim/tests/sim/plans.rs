@@ -353,11 +353,11 @@ fn plan_without_failover(mutation: Mutation, seed: u64) -> Plan {
                 _ => Vec::new(),
             })
         }
-        Mutation::RetriedWritesPileUp => {
+        Mutation::WritesPileUpOnAFullDisk => {
             let settings =
-                Settings { client_timeout: Duration::from_millis(15), client_retries: true, ..small(20 << 10) };
+                Settings { client_timeout: Duration::from_secs(1), client_moves: u32::MAX, ..small(20 << 10) };
             let round = |_| vec![(Kind::FullDisk(0), 3000), (Kind::Burst(16), 0)];
-            Plan { settings, ..in_rounds(seed, Size { servers: 1, observers: 0, ..observed }, 40, round) }
+            Plan { settings, ..in_rounds(seed, Size { servers: 1, observers: 0, clients: 32, ..observed }, 40, round) }
         }
         Mutation::JoiningLearnersQueueProposals => {
             let round = |count| match count % 12 {

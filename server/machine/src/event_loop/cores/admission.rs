@@ -67,7 +67,7 @@ impl Admission {
         let has_capacity = replica.in_flight_bytes() < self.window && log.bytes() < self.bounds.backlog;
         has_capacity
             || !replica.is_serving()
-            || mutation::is_on(Mutation::RetriedWritesPileUp)
+            || mutation::is_on(Mutation::WritesPileUpOnAFullDisk)
             || mutation::is_on(Mutation::BurstsCloseLinks)
     }
 
