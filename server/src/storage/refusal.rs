@@ -28,6 +28,10 @@ pub enum StartRefusal {
     AcceptableLoss(StorageError),
 }
 
+/// The former name of [`StartRefusal`].
+#[deprecated(note = "renamed to `StartRefusal`")]
+pub type Refusal = StartRefusal;
+
 /// What a policy objects to.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
