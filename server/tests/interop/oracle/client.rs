@@ -115,6 +115,8 @@ pub(crate) struct Client {
     pub(crate) last_zxid: Zxid,
     /// True from a reconnect until the next `sync`.
     pub(crate) has_resumed: bool,
+    /// It sends a [`failing_write`] after each reconnect, in place of the one that our leader logs.
+    pub(crate) logs_resumptions: bool,
     connection: Connection,
     password: Vec<u8>,
     /// The credentials that the server has accepted. As client libraries do, the client sends them again on each
@@ -129,8 +131,15 @@ impl Client {
         let password = vec![0; 16];
         let last_zxid = Zxid::ZERO;
         let connection = Connection::open(address);
-        let mut client =
-            Client { session, last_zxid, has_resumed: false, connection, password, credentials: Vec::new() };
+        let mut client = Client {
+            session,
+            last_zxid,
+            has_resumed: false,
+            logs_resumptions: false,
+            connection,
+            password,
+            credentials: Vec::new(),
+        };
         client.handshake();
         if let Some(credentials) = credentials {
             client.exchange(std::slice::from_ref(credentials));
@@ -142,7 +151,14 @@ impl Client {
     pub(crate) fn reconnect(&mut self, address: SocketAddr) -> Connection {
         let old = std::mem::replace(&mut self.connection, Connection::open(address));
         self.handshake();
-        self.has_resumed = true;
+        if self.logs_resumptions {
+            let seen = self.last_zxid;
+            let replies = self.exchange(&[failing_write()]);
+            assert!(replies[0].events.is_empty(), "a new connection has no watches");
+            self.last_zxid = seen;
+        } else {
+            self.has_resumed = true;
+        }
         old
     }
 
@@ -217,4 +233,12 @@ impl Client {
         let replies = self.exchange(&[(OpCode::GetData.code(), read.to_vec())]);
         replies[0].error() == Some(ErrorCode::NoAuth.code())
     }
+}
+
+/// A write that only takes a zxid.
+pub(crate) fn failing_write() -> RawRequest {
+    let mut body = Vec::new();
+    corral_proto::jute::put_string(&mut body, "/missing");
+    body.extend((-1i32).to_be_bytes());
+    (OpCode::Delete.code(), body)
 }

@@ -109,6 +109,10 @@ fn compare(scenario: Scenario) {
         let [theirs, ours] = ensembles.each_ref().map(Ensemble::addresses);
         let mut runs = [(theirs, vec![false; scenario.are_ours.len()]), (ours, scenario.are_ours.to_vec())]
             .map(|(members, are_ours)| Run::new(members, are_ours, credentials.clone(), scenario.release));
+        if let [_, .., true] = scenario.are_ours {
+            runs[0].log_resumptions();
+        }
+
         for number in scripts {
             // Half-way, a server that is alone is killed. It must find everything in its log.
             if scenario.are_ours.len() == 1 && *number == scripts[scripts.len() / 2] {

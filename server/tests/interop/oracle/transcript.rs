@@ -4,7 +4,7 @@
 //!
 //! **Not here**: the steps ([`super::script`]), connections ([`super::client`]).
 
-use super::client::{Client, Connection, Event, RawRequest, Reply};
+use super::client::{Client, Connection, Event, RawRequest, Reply, failing_write};
 use super::release::has_event_zxids;
 use super::script::{Handshake, PastWatches, SESSIONS, Script, Step};
 use corral_net::client::four_letter_word;
@@ -55,6 +55,13 @@ impl Run {
         Run { members, are_ours, clients, observers, known, credentials, release }
     }
 
+    /// Makes the clients log their resumptions, as our leader does in the other run.
+    pub(crate) fn log_resumptions(&mut self) {
+        for (_, client) in &mut self.clients {
+            client.logs_resumptions = true;
+        }
+    }
+
     /// Runs the next step and returns its line.
     pub(crate) fn step(&mut self, script: &mut Script) -> String {
         let (number, step) = script.step();
@@ -88,7 +95,9 @@ impl Run {
             Step::Renew => {
                 self.exchange(number, &[(OpCode::CloseSession.code(), Vec::new())], &mut line);
                 let (member, client) = &mut self.clients[number];
+                let logs_resumptions = client.logs_resumptions;
                 *client = Client::new(self.members[*member], self.credentials.as_ref());
+                client.logs_resumptions = logs_resumptions;
                 self.known.push(client.session);
             }
             Step::Visit(handshake) => self.visit(number, &handshake, &mut line),
@@ -193,7 +202,7 @@ impl Run {
         }
     }
 
-    /// In an ensemble, our members log a failed write before the first `sync` of a resumed session. A client of
+    /// Under Apache's leader, our members log a failed write before the first `sync` of a resumed session. A client of
     /// Apache's member sends that write itself, so that all later zxids must still be equal.
     fn replies(&mut self, number: usize, requests: &[RawRequest]) -> Vec<Reply> {
         let (member, client) = &mut self.clients[number];
@@ -201,15 +210,13 @@ impl Run {
             return client.exchange(requests);
         };
         let has_resumed = std::mem::take(&mut client.has_resumed);
-        if !has_resumed || self.members.len() == 1 || self.are_ours[*member] {
+        let has_our_leader = self.are_ours.last() == Some(&true);
+        if !has_resumed || self.members.len() == 1 || self.are_ours[*member] || has_our_leader {
             return client.exchange(requests);
         }
 
-        let mut body = Vec::new();
-        put_string(&mut body, "/missing");
-        body.extend((-1i32).to_be_bytes());
         let mut requests = requests.to_vec();
-        requests.insert(sync_at, (OpCode::Delete.code(), body));
+        requests.insert(sync_at, failing_write());
 
         let mut replies = client.exchange(&requests);
         let failed_write = replies.remove(sync_at);
