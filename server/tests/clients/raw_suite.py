@@ -1139,7 +1139,10 @@ def test_silent_session_expires(t):
     assert now - before >= timeout, f"expired {now - before:.2f} s after a ping, the timeout is {timeout:g} s"
     assert now - after <= timeout + 2 * t.tick + t.options.slack_seconds, f"expired only after {now - after:.2f} s"
     other.sock.settimeout(10)
+    # This client has been silent for more than a third of its timeout, so Corral sends its event only after a ping.
+    other.send(request(-2, wire.PING))
     check_equal(other.read()[:3], (wire.NODE_DELETED, 3, path))
+    check_equal(other.read().xid, -2)
     other.call(wire.EXISTS, wire.watched(path), expect=wire.NO_NODE)
     again = open_connection(t)
     check_equal(again.handshake(session=session.id, password=session.password).timeout_ms, 0)
