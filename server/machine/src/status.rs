@@ -162,6 +162,8 @@ pub struct ReplicaReport {
     pub handshakes_awaiting_commit: usize,
     /// The resumptions of sessions that this leader has yet to log.
     pub resumptions_waiting: usize,
+    /// The reports of active sessions that wait for a confirmation.
+    pub session_reports_waiting: usize,
     /// The tree's digests after some of the newest txns, oldest first.
     pub digests: Vec<(Zxid, TreeDigest)>,
     /// Counters of the log.

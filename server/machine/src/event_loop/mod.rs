@@ -253,7 +253,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         // A session that was active during this turn must not expire in it, however long the previous turn took.
-        let may_expire = driver.replica.next_expiry().is_some_and(|at| at <= now.uptime);
+        let may_expire = driver.replica.is_expiry_due(now.uptime);
         if let Some(report) = clients.take_active_sessions(now.uptime, may_expire) {
             driver.replica.on_active_sessions(&report, now.uptime);
         }

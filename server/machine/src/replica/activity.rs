@@ -19,8 +19,11 @@ use corral_zab::{LinkId, Round};
 use std::collections::VecDeque;
 use std::time::Duration;
 
+/// A learner whose report would exceed this many unconfirmed ones is dropped. They take 16 MiB.
+pub(super) const REPORTS_MAX: usize = (16 << 20) / size_of::<Report>();
+
 #[derive(Clone, Copy)]
-pub(super) enum Reporter {
+enum Reporter {
     Core(usize, ReportNumber),
     Learner(LinkId),
 }
@@ -39,24 +42,37 @@ struct Report {
     awaits: Awaited,
 }
 
-/// The reports that are not confirmed yet, oldest first. A connection is in at most one urgent report at a time, and is
-/// closed if that takes long.
+/// The reports that are not confirmed yet. Those of the cores need no bound, because a connection is in at most one
+/// urgent report at a time, and is closed if that takes long.
 #[derive(Default)]
-pub(super) struct Reports(VecDeque<Report>);
+pub(super) struct Reports {
+    /// Oldest first.
+    queue: VecDeque<Report>,
+    /// This many of the oldest are known not to wait for the leader.
+    searched: usize,
+}
 
 impl Reports {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
     /// Returns true while the clients with this timeout lose their connections here for lack of contact, and can still
     /// keep their sessions on another member. A handshake is then refused, because its client might wait for all of its
     /// timeout. Later ones wait, so that a client's backoff stays short while no member has a leader.
     pub(super) fn sends_clients_away(&self, timeout: Duration, now: Duration) -> bool {
-        let silence = self.0.front().map(|oldest| now.saturating_sub(oldest.since));
+        let silence = self.queue.front().map(|oldest| now.saturating_sub(oldest.since));
         silence.is_some_and(|silence| (timeout / 3..timeout).contains(&silence))
     }
 
     /// The leader has confirmed the oldest report that it was sent, for a tree that has applied `barrier`.
     pub(super) fn on_confirmation(&mut self, barrier: Zxid) {
-        if let Some(report) = self.0.iter_mut().find(|report| report.awaits == Awaited::Leader) {
-            report.awaits = Awaited::Applied(barrier);
+        for report in self.queue.range_mut(self.searched..) {
+            self.searched += 1;
+            if report.awaits == Awaited::Leader {
+                report.awaits = Awaited::Applied(barrier);
+                return;
+            }
         }
     }
 }
@@ -90,8 +106,22 @@ impl Replica {
         has_global
     }
 
+    /// Takes the end of a learner's report.
+    pub(super) fn on_learner_report(&mut self, link: LinkId, now: Duration) {
+        if self.unconfirmed_reports() < REPORTS_MAX {
+            self.take_report(Reporter::Learner(link), true, now);
+        } else {
+            self.refuse(now, link, "more reports of active sessions than can wait for a confirmation");
+        }
+    }
+
+    /// The number of reports that wait for their confirmation.
+    pub fn unconfirmed_reports(&self) -> usize {
+        self.reports.queue.len()
+    }
+
     /// Queues a report whose sessions have been touched. One without a global session needs no proof.
-    pub(super) fn take_report(&mut self, from: Reporter, has_global: bool, now: Duration) {
+    fn take_report(&mut self, from: Reporter, has_global: bool, now: Duration) {
         let awaits = match (&mut self.role, from) {
             _ if !has_global || mutation::is_on(Mutation::ReportsAreConfirmedAtOnce) => Awaited::Applied(Zxid::ZERO),
             (Role::Leading(_), Reporter::Core(..)) => Awaited::Round(self.zab.request_round(None)),
@@ -102,13 +132,13 @@ impl Replica {
             }
             _ => Awaited::Applied(Zxid::ZERO),
         };
-        self.reports.0.push_back(Report { from, since: now, awaits });
+        self.reports.queue.push_back(Report { from, since: now, awaits });
         self.confirm_reports();
     }
 
     /// Confirms the reports that wait for nothing more.
     pub(super) fn confirm_reports(&mut self) {
-        while let Some(report) = self.reports.0.front_mut() {
+        while let Some(report) = self.reports.queue.front_mut() {
             if let (Awaited::Round(round), Role::Leading(leading)) = (report.awaits, &self.role)
                 && self.zab.is_confirmed(round)
             {
@@ -125,7 +155,8 @@ impl Replica {
                     self.actions.send(link, Message::notice(Extension::Confirmation, barrier.0 as u64));
                 }
             }
-            self.reports.0.pop_front();
+            self.reports.queue.pop_front();
+            self.reports.searched = self.reports.searched.saturating_sub(1);
         }
     }
 }

@@ -38,12 +38,16 @@ impl ExpiryGuard {
 
     /// Ends the wait for older members if its time is over, or if no member is left with an earlier leader.
     pub(super) fn tick(&mut self, zab: &ZabPeer, now: Duration) {
+        let Some(until) = self.older_serve_until else { return };
+
         let has_joined = |id| {
             let mut learners = zab.leadership().into_iter().flat_map(|leadership| leadership.learners());
             id == zab.options().me || learners.any(|(_, learner, ..)| learner == id)
         };
         let mut members = zab.membership().configurations().flat_map(|it| it.servers().keys().copied());
-        self.older_serve_until.take_if(|until| now >= *until || members.all(has_joined));
+        if now >= until || members.all(has_joined) {
+            self.older_serve_until = None;
+        }
     }
 
     /// Returns true if all members that may be serving have session leases.

@@ -401,7 +401,9 @@ impl Replica {
             leading.answer_renewals(tree, &mut self.actions);
         }
         self.clients.answer_resumed(tree);
-        self.confirm_reports();
+        if !self.reports.is_empty() {
+            self.confirm_reports();
+        }
     }
 
     /// The client of a request that is taken now.

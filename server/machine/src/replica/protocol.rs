@@ -6,7 +6,7 @@
 //!
 //! **Not here**: the protocol, its roles and its timeouts ([`corral_zab`]); requests of clients ([`super::writes`]).
 
-use super::activity::{Reporter, Reports};
+use super::activity::Reports;
 use super::following::FollowerState;
 use super::hold::Event;
 use super::keeper::{self, leaders_features};
@@ -376,7 +376,7 @@ impl Replica {
         }
 
         if is_report {
-            self.take_report(Reporter::Learner(link), true, now.uptime);
+            self.on_learner_report(link, now.uptime);
         }
     }
 

@@ -213,6 +213,13 @@ impl Replica {
         global.into_iter().chain(self.clients.local_sessions.deadline()).min()
     }
 
+    /// Returns true if [`Replica::next_expiry`] has come. Every turn asks, and usually no deadline has passed.
+    pub fn is_expiry_due(&self, now: Duration) -> bool {
+        let is_due = |at: Option<Duration>| at.is_some_and(|at| at <= now);
+        let global = self.leading().and_then(|leading| leading.sessions.deadline());
+        is_due(self.clients.local_sessions.deadline()) || is_due(global) && is_due(self.next_expiry())
+    }
+
     /// The transaction that creates a session was applied.
     pub(super) fn session_opened(&mut self, session: SessionId, timeout_ms: i32, from: TxnOrigin, now: Duration) {
         // The session was opened when its transaction was ordered. Its timeout starts now.

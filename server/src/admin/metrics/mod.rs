@@ -233,6 +233,10 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport, listing: Listing
         let help = "Resumptions of sessions that this leader has yet to log.";
         all.push(gauge("resumptions_waiting", help, replica.resumptions_waiting));
     }
+    if listing == Listing::Complete {
+        let help = "Reports of active sessions that wait for a confirmation by the leader and a quorum.";
+        all.push(gauge("session_reports_waiting", help, replica.session_reports_waiting));
+    }
 
     all.push(error_replies(report, listing));
     all.push(refusals(report, listing));

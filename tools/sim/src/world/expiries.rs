@@ -54,9 +54,11 @@ impl Expiries {
 
 /// The sessions of a leader whose deadlines have passed, each with the time since then.
 pub(super) fn overdue(replica: &Replica, now: Duration) -> Vec<(SessionId, Duration)> {
-    let Some(leading) = replica.leading().filter(|_| replica.next_expiry().is_some_and(|at| at <= now)) else {
+    let Some(leading) = replica.leading() else { return Vec::new() };
+    if !replica.is_expiry_due(now) {
         return Vec::new();
-    };
+    }
+
     let buckets = leading.expiries().into_iter().take_while(|(at, _)| *at <= now);
     buckets.flat_map(|(at, sessions)| sessions.into_iter().map(move |session| (session, now - at))).collect()
 }
@@ -105,7 +107,11 @@ impl World {
 
     /// Checks those of the `overdue` sessions that the leader at `index` has begun to expire in its last turn.
     pub(super) fn check_expiring(&self, index: usize, replica: &Replica, overdue: &[(SessionId, Duration)]) {
-        let Some(leading) = replica.leading().filter(|_| replica.zab().options().has_failover()) else { return };
+        let Some(leading) = replica.leading() else { return };
+        if !replica.zab().options().has_failover() {
+            return;
+        }
+
         let expires = |session| leading.is_closing(session) && !self.expiries.closed_by_client.contains(&session);
 
         for (session, since) in overdue.iter().filter(|(session, _)| expires(*session)) {

@@ -25,6 +25,7 @@
 //! **Not here**: sockets and frame limits (`corral_server::process`), how writes are carried out
 //! ([`crate::replica`]), four-letter words.
 
+mod activity;
 mod attribution;
 mod conn;
 mod connections;
@@ -77,6 +78,8 @@ use crate::stages::client::Client;
 use crate::traffic::errors::Errors;
 use crate::traffic::namespaces::{Names, Namespaces};
 use crate::traffic::sampler::Samples;
+pub use activity::ActiveSessions;
+use activity::SessionActivity;
 use attribution::Attribution;
 use conn::Phase;
 use connections::Connections;
@@ -92,8 +95,6 @@ use long_reads::LongReads;
 use slices::ReadSlice;
 use std::net::IpAddr;
 use std::time::Duration;
-pub use timeouts::ActiveSessions;
-use timeouts::SessionActivity;
 
 /// Upper bound for the unanswered requests of one connection.
 pub const QUEUED_MAX: usize = 2000;

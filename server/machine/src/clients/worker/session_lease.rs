@@ -7,7 +7,7 @@
 //! **Invariant**: output leaves only within a third of the timeout, and a part of that grace period, after a confirmed
 //! report. Closing the connection only helps the client to move in time; safety does not depend on it.
 //!
-//! **Not here**: which sessions are active ([`super::timeouts`]), and the confirmation ([`crate::replica`]).
+//! **Not here**: which sessions are active ([`super::activity`]), and the confirmation ([`crate::replica`]).
 
 use crate::clients::delivery::ReportNumber;
 use crate::mutation::{self, Mutation};
@@ -88,7 +88,7 @@ impl SessionLease {
 
     /// Returns true if the member has lost contact, so that the client must move to keep its session. It then has about
     /// half of its timeout left, or a third if it was idle.
-    pub(super) fn is_overdue(&mut self, now: Duration, confirmed: ReportNumber) -> bool {
+    pub(super) fn has_lost_contact(&mut self, now: Duration, confirmed: ReportNumber) -> bool {
         self.renew(confirmed);
         self.pending.is_some_and(|(_, at)| now >= (at + self.timeout / 3).max(self.ends_at + self.timeout / 6))
     }

@@ -174,7 +174,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
         self.last_turn = now.uptime;
 
-        if self.replica.next_expiry().is_some_and(|at| at.max(self.no_expiry_before) <= now.uptime) {
+        if self.replica.is_expiry_due(now.uptime) && self.no_expiry_before <= now.uptime {
             let tree = self.exchange.tree.read();
             for session in self.replica.expire(&tree, &mut self.history.log_mut().group, now) {
                 self.expired += 1;

@@ -116,6 +116,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             name_cache_bytes: tree.name_cache_bytes(),
             handshakes_awaiting_commit: leading.map_or(0, LeaderState::deferred_handshakes),
             resumptions_waiting: leading.map_or(0, LeaderState::waiting_resumptions),
+            session_reports_waiting: self.replica.unconfirmed_reports(),
             digest_mismatches: tree.differences(),
             log: log.counters(),
             log_uses_io_uring: self.options.log.mode.io != LogIo::Pwrite,

@@ -2,6 +2,7 @@
 
 use super::one_of_three::{START, TestMember};
 use super::*;
+use crate::replica::activity::REPORTS_MAX;
 use corral_proto::TxnEntry;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, Revalidated};
@@ -176,4 +177,21 @@ fn a_member_without_contact_refuses_handshakes_only_while_sessions_can_move() {
 
     let admits = |ms| leader.replica.admits(true, Some(6000), leader.now + Duration::from_millis(ms));
     assert_eq!([1999, 2000, 5999, 6000].map(admits), [true, false, false, true]);
+}
+
+#[test]
+fn a_learner_cannot_queue_reports_without_a_bound() {
+    let (mut leader, _) = hostile::leads(4);
+    let observer = observer(&mut leader);
+    let report = Message::with(PacketKind::Ping, Message::NO_HEARTBEAT, vec![]).with_extension(Extension::Report, 1);
+    let is_linked = |leader: &TestMember| leader.replica.zab().leadership().unwrap().learner(observer).is_some();
+
+    for _ in 0..REPORTS_MAX {
+        leader.replica.on_learner_report(observer, leader.now);
+    }
+    assert!(is_linked(&leader));
+
+    leader.on_message(observer, report);
+    assert!(!is_linked(&leader));
+    assert_eq!(leader.replica.unconfirmed_reports(), REPORTS_MAX);
 }
