@@ -14,6 +14,7 @@ use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;
 use super::pinning::Pinning;
 use super::state::background_activity::BackgroundActivity;
+use super::state::clock::Clock;
 use super::state::core_calls::QUEUED_CALLS;
 use super::state::lanes::Lane;
 use super::state::login_threads::Logins;
@@ -47,20 +48,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Accepted connections that may wait for another core to take them.
 const HANDED_OVER: usize = 256;
 
 /// Gives the machines the clock and the wake-ups.
 struct WakeUps {
-    started: Instant,
+    clock: Clock,
     wake_ups: Vec<Arc<WakeUp>>,
 }
 
 impl Host for WakeUps {
     fn uptime(&self) -> Duration {
-        self.started.elapsed()
+        self.clock.uptime()
     }
 
     fn wake(&self, core: usize) {
@@ -207,7 +208,7 @@ impl Server {
         let cores = config.host.core_threads;
         let (polls, handles) = open_polls(cores)?;
         let wake_ups =
-            WakeUps { started: Instant::now(), wake_ups: handles.iter().map(|core| core.wake_up.clone()).collect() };
+            WakeUps { clock: Clock::start(), wake_ups: handles.iter().map(|core| core.wake_up.clone()).collect() };
 
         let large_requests = large_requests(&config);
         let storage = read_storage_stats(&info);
@@ -215,8 +216,8 @@ impl Server {
             unused_descriptors: (descriptors_max().saturating_sub(open_descriptors()) / 2).into(),
             config,
             pinning,
-            started: wake_ups.started,
-            background_activity: BackgroundActivity::new(wake_ups.started),
+            clock: wake_ups.clock,
+            background_activity: BackgroundActivity::new(wake_ups.clock),
             exchange: Arc::new(CoreExchange::new(Box::new(wake_ups), tree, cores)),
             cores: handles,
             clients: Mutex::default(),

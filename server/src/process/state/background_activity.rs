@@ -5,6 +5,7 @@
 //!
 //! **Not here**: the log's own writes, which do not go through [`Files`].
 
+use super::clock::Clock;
 use corral_engine::disk::WriteMode;
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_machine::stages::background_work::{BackgroundWork, SideWorks};
@@ -13,12 +14,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// When each kind of work was done last.
 #[derive(Debug)]
 pub(crate) struct BackgroundActivity {
-    started: Instant,
+    clock: Clock,
     /// For each kind, the end of the last call in ns since the start. [`NOW`] during a call.
     ended: [AtomicU64; BackgroundWork::ALL.len()],
 }
@@ -26,9 +27,9 @@ pub(crate) struct BackgroundActivity {
 const NOW: u64 = u64::MAX;
 
 impl BackgroundActivity {
-    /// Nothing yet. Times count from `started`.
-    pub(crate) fn new(started: Instant) -> Arc<BackgroundActivity> {
-        Arc::new(BackgroundActivity { started, ended: Default::default() })
+    /// Nothing yet.
+    pub(crate) fn new(clock: Clock) -> Arc<BackgroundActivity> {
+        Arc::new(BackgroundActivity { clock, ended: Default::default() })
     }
 
     /// What was done at `from` or later.
@@ -47,7 +48,7 @@ impl BackgroundActivity {
         let ended = &self.ended[work as usize];
         ended.store(NOW, Relaxed);
         let result = call();
-        ended.store(self.started.elapsed().as_nanos() as u64, Relaxed);
+        ended.store(self.clock.uptime().as_nanos() as u64, Relaxed);
         result
     }
 }
@@ -125,15 +126,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let one = dir.path().join("one");
         let other = dir.path().join("other");
-        let started = Instant::now();
-        let activity = BackgroundActivity::new(started);
+        let clock = Clock::start();
+        let activity = BackgroundActivity::new(clock);
         let files = activity.files(BackgroundWork::Snapshot);
         assert_eq!(activity.since(Duration::ZERO).to_string(), "-");
         let file = files.create(&one, false).unwrap();
         files.write(&file, b"it", 0).unwrap();
         files.rename(&one, &other).unwrap();
         assert_eq!(activity.since(Duration::ZERO).to_string(), "snapshot");
-        let later = started.elapsed();
+        let later = clock.uptime();
         assert_eq!(activity.since(later).to_string(), "-");
         files.remove(&other).unwrap();
         assert_eq!(activity.since(later).to_string(), "deletion");

@@ -6,6 +6,7 @@
 pub(super) mod arrivals;
 pub(super) mod background;
 pub(super) mod background_activity;
+pub(super) mod clock;
 pub(super) mod core_calls;
 mod health;
 pub(super) mod lanes;
@@ -29,6 +30,7 @@ use crate::config::Config;
 use crate::process::pinning::Pinning;
 use arrivals::Arrival;
 use background_activity::BackgroundActivity;
+use clock::Clock;
 use core_calls::CoreCall;
 use corral_machine::budget::LargeRequests;
 use corral_machine::clients::session_passwords::SessionPasswords;
@@ -52,7 +54,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 use tls_state::TlsState;
 use tree_surveys::TreeSurveys;
 
@@ -70,7 +72,7 @@ pub(super) const DRAIN: Duration = Duration::from_secs(1);
 pub(super) struct ServerState {
     pub(super) config: Config,
     pub(super) pinning: Pinning,
-    pub(super) started: Instant,
+    pub(super) clock: Clock,
     pub(super) background_activity: Arc<BackgroundActivity>,
     pub(super) exchange: Arc<CoreExchange>,
     /// One entry per core.
@@ -148,7 +150,7 @@ impl ServerState {
 
     /// Time since the server's start, for measurements.
     pub(super) fn uptime(&self) -> Duration {
-        self.started.elapsed()
+        self.clock.uptime()
     }
 
     pub(super) fn stopping(&self) -> bool {
