@@ -31,6 +31,8 @@
 pub mod frame;
 pub mod listener;
 pub mod names;
+#[doc(hidden)]
+pub mod retransmission;
 
 mod sync;
 pub mod wake_up;

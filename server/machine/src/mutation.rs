@@ -86,6 +86,15 @@ mutations! {
         RoundsNeedNoQuorum,
         ClusterIdsAreIgnored,
         LeadersResignForForeignHistories,
+        OneSuspicionDeposes,
+        SuspicionsNeverLapse,
+        DepositionsAreIgnored,
+        LaterEpochsAreIgnored,
+        DeafLeadersAreNotSuspected,
+        OwnPausesCountAsSilence,
+        ElectionsWaitForTheSuspect,
+        TransfersWaitForASilentTarget,
+        ObserversDialTheFormerLeader,
     ]
     engine: [
         TruncationNeedsNoProof,

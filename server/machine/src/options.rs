@@ -25,6 +25,11 @@ impl HoldOptions {
     pub fn new(timeout: Duration) -> HoldOptions {
         HoldOptions { timeout, changes_bytes_max: 64 << 20 }
     }
+
+    /// How soon a quorum must answer the votes of a member that holds its clients.
+    pub(crate) fn quorum_timeout(&self) -> Duration {
+        (self.timeout / 4).min(Duration::from_secs(1))
+    }
 }
 
 /// An authentication scheme.

@@ -373,9 +373,12 @@ pub const KEYS: &[Key] = &[
     supported("replica.earlyCommit", Kind::Bool, "false",
         "a follower that forms a quorum with the leader answers a write as soon as both have logged it, which saves a round trip; \
          both must have this setting. Use it for distant members; a read without `sync` at the leader is then often stale"),
-    supported("failover.holdTimeoutMs", Kind::Int(0, 60_000), "1000",
+    supported("failover.holdTimeoutMs", Kind::Int(-1, 60_000), "-1",
         "how long a member keeps its clients connected, without answering them, while the leader changes; a third of the \
-         session's timeout if that is shorter. With 0 it closes their connections at once, as ZooKeeper does"),
+         session's timeout if that is shorter, or with -1. With 0 it closes their connections at once, as ZooKeeper does"),
+    supported("failover.suspicionTimeoutMs", Kind::Int(0, 60_000), "500",
+        "how long the leader may be silent before a follower suspects it; a quorum that suspects it elects another. The time \
+         grows with the round trip, and when such elections recur. With 0 on any voter, followers wait for `syncLimit`"),
     supported("readonlymode.enabled", Kind::Bool, "false",
         "a member without a quorum serves reads to clients that accept a read-only server"),
     supported("quorumListenOnAllIPs", Kind::Bool, "false",
@@ -441,7 +444,8 @@ pub const KEYS: &[Key] = &[
         "number of recent transactions kept in memory to synchronize learners, limited to 64 MiB"),
     ignored("forceSnapshotSync", Kind::Bool, "a learner that has diverged from its leader requests a snapshot"),
     supported("snapshotSizeFactor", Kind::Number, "0.33",
-        "maximum size of the log sent instead of a snapshot, as a fraction of the latest snapshot; -1 sends no log"),
+        "maximum size of the log sent instead of a snapshot, as a fraction of the latest snapshot. A member that holds \
+         clients gets a log of any size; -1 sends no log"),
     supported("leader.maxConcurrentSnapSyncs", Kind::Int(1, I32), "10",
         "number of concurrent snapshot transfers (SNAP) at which further observers wait"),
     supported("leader.maxConcurrentDiffSyncs", Kind::Int(1, I32), "100",

@@ -225,7 +225,14 @@ impl Config {
 
     /// How long this member holds its clients through a change of leader (`failover.holdTimeoutMs`).
     pub fn hold_timeout(&self) -> std::time::Duration {
-        effective::EffectiveSettings::new(self.settings.clone()).millis("failover.holdTimeoutMs")
+        let given: i64 = effective::EffectiveSettings::new(self.settings.clone()).int("failover.holdTimeoutMs");
+        let longest_needed = u64::from(self.max_session_timeout_ms).div_ceil(3);
+        std::time::Duration::from_millis(given.try_into().unwrap_or(longest_needed))
+    }
+
+    /// The shortest silence after which this member suspects its leader (`failover.suspicionTimeoutMs`).
+    pub fn suspicion_timeout(&self) -> std::time::Duration {
+        effective::EffectiveSettings::new(self.settings.clone()).millis("failover.suspicionTimeoutMs")
     }
 
     /// Gives a key of the admin server the container image's default, unless it is set. Returns true if it was not.

@@ -149,6 +149,37 @@ fn the_clients_of_the_followers_write_on_when_the_leader_is_killed_or_stopped() 
     ensemble.check_digests();
 }
 
+/// Regression: the followers waited for `syncLimit`, which is 320 s here, and then closed all connections.
+#[test]
+fn the_clients_of_the_followers_write_on_when_the_leader_freezes() {
+    let ensemble = start("");
+    let leader = ensemble.leader();
+    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let stop = AtomicBool::new(false);
+    let answered = [const { AtomicI32::new(0) }; 2];
+
+    std::thread::scope(|scope| {
+        let _guard = StopGuard(&stop);
+        for (id, answered) in followers.into_iter().zip(&answered) {
+            let address = ensemble.address(id);
+            let stop = &stop;
+            scope.spawn(move || write_in_order(address, &format!("/{id}"), answered, stop));
+        }
+
+        await_writes(&answered);
+        ensemble.pause(leader);
+        await_writes(&answered);
+        ensemble.resume(leader);
+        wait_until("the former leader follows", || ensemble.mode(leader).as_deref() == Some("follower"));
+    });
+
+    for id in followers {
+        let metrics = word(&ensemble, id, "mntr");
+        assert!(metrics.contains("zk_leader_suspected_election_causes\t1\n"), "{metrics}");
+    }
+    ensemble.check_digests();
+}
+
 #[test]
 fn a_member_closes_its_clients_if_it_has_no_quorum_or_no_hold() {
     for (settings, kills_all) in [("failover.holdTimeoutMs=60000", true), ("failover.holdTimeoutMs=0", false)] {

@@ -3,6 +3,8 @@
 //! **Invariant**: the driver carries out actions in order. What one of them stores is durable before the next one
 //! starts. The exception is [`Action::Append`], whose durability is reported later.
 
+use crate::annex::Suspicion;
+use crate::cause::ElectionCause;
 use crate::leadership::LinkId;
 use crate::log_range::LogRange;
 use crate::membership::Membership;
@@ -28,6 +30,8 @@ pub enum Action {
     /// Send this notification to another member over the election port, with the text of the committed configuration.
     /// It may be lost.
     Notify(ServerId, Notification<'static>),
+    /// Put this into the annex of the notifications from now on.
+    ShowSuspicion(Option<Suspicion>),
     /// Connect to this port of a member. Report the result with [`ZabPeer::dialed`](crate::ZabPeer::dialed).
     Dial(ServerId, PeerPort),
     /// Close all links that were accepted, and accept learners on this port from now on, or on none.
@@ -83,7 +87,7 @@ pub enum Transition {
     /// It leaves a leadership that was not established, because a voter that it needs looks for a leader again.
     Abandons,
     /// It has started an election.
-    Looking,
+    Looking(ElectionCause),
     /// An election or a reconfiguration has made this server the leader, and this is the peer's own state.
     Elected(ServerId, PeerState),
     /// It is connected to its leader over this link.

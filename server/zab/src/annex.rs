@@ -26,6 +26,17 @@ pub struct VoteAnnex {
     pub peers: Vec<(ServerId, IpAddr)>,
     /// Present if the sender's configuration is an edit.
     pub(crate) edit: Option<Edit>,
+    /// What the sender thinks of the leader.
+    pub suspicion: Option<Suspicion>,
+}
+
+/// A mark on a vote, which leads to an early election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Suspicion {
+    /// The sender suspects the leader and the epoch in its vote. If it is looking, it could help to elect another.
+    Suspects,
+    /// The sender has left this epoch, because a quorum has suspected its leader.
+    Deposed(u32),
 }
 
 /// What a vote says about an edited configuration.
@@ -60,7 +71,9 @@ impl VoteAnnex {
             let (id, address) = peer.split_once('@')?;
             Some((ServerId(id.parse().ok()?), address.parse().ok()?))
         });
-        VoteAnnex { credentials, promoted: ids("promoted").collect(), sender, peers: peers.collect(), edit }
+        let deposed = value("deposed").and_then(|epoch| epoch.parse().ok().map(Suspicion::Deposed));
+        let suspicion = deposed.or(value("suspects").map(|_| Suspicion::Suspects));
+        VoteAnnex { credentials, promoted: ids("promoted").collect(), sender, peers: peers.collect(), edit, suspicion }
     }
 
     /// Takes what votes must say about the sender's membership.
@@ -86,6 +99,11 @@ impl fmt::Display for VoteAnnex {
         }
         if let Some(Edit { replaces, needs_all }) = self.edit {
             writeln!(f, "edit={:x} {}", replaces.0, u8::from(needs_all))?;
+        }
+        match self.suspicion {
+            Some(Suspicion::Suspects) => writeln!(f, "suspects=1")?,
+            Some(Suspicion::Deposed(epoch)) => writeln!(f, "deposed={epoch}")?,
+            None => {}
         }
         if let Some(cluster_id) = self.credentials.as_ref().and_then(Credentials::cluster_id) {
             writeln!(f, "cluster={cluster_id}")?;

@@ -31,6 +31,16 @@ corral_engine::probes! {
     LeaderDiskTooSlow,
     /// A leader has dropped a learner that was silent or did not acknowledge.
     LearnerTimedOut,
+    /// A member has begun to suspect its leader, or a leader itself.
+    LeaderSuspected,
+    /// It has stopped suspecting it.
+    SuspicionWithdrawn,
+    /// A member has left its leader because a quorum has suspected it.
+    LeaderDeposed,
+    /// A member that suspected its leader has left because it has seen a later epoch.
+    LaterEpochSeen,
+    /// A member has stopped waiting for the target of a transfer.
+    DesignatedLeaderGivenUp,
     /// An epoch has used all its zxids.
     EpochExhausted,
     /// A member with a full log has stopped voting.

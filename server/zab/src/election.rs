@@ -551,12 +551,13 @@ impl Election {
         }
     }
 
-    /// How long this member waits for a better vote once a quorum agrees: not at all if the others agree, too, or are
-    /// gone.
+    /// How long this member waits for a better vote once a quorum agrees: not at all if the others agree, too, are
+    /// gone, or are passed over.
     fn wait(&self) -> Duration {
         let mine = self.ballot();
         let agrees = |voter| self.ballots.get(&voter).is_some_and(|ballot| ballot.agrees_with(&mine));
-        let is_unanimous = self.membership.voters().all(|voter| agrees(voter) || self.gone.contains(&voter));
+        let is_ignored = |voter| self.gone.contains(&voter) || self.passed_over.contains(&voter);
+        let is_unanimous = self.membership.voters().all(|voter| agrees(voter) || is_ignored(voter));
         if is_unanimous { Duration::ZERO } else { self.timeouts.finish }
     }
 
@@ -766,7 +767,8 @@ impl Election {
         Elected { state: self.state, vote }
     }
 
-    fn notification(&self) -> Notification<'static> {
+    /// What this member tells the others.
+    pub(crate) fn notification(&self) -> Notification<'static> {
         Notification { state: self.state, vote: self.vote, round: self.round, version: VERSION, config: None }
     }
 

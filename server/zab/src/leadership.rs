@@ -28,16 +28,17 @@ mod sending;
 mod transfer;
 
 pub use rounds::Round;
-pub use sending::SyncLimits;
+pub use sending::{LogReach, SyncLimits};
 
 use super::committed_log::CommittedLog;
 use super::learner::{crc_in, epoch_in};
 use super::log_range::LogRange;
 use super::membership::Membership;
 use super::message::{
-    CHECKS_TRUNC, EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, Record, TAKES_TRANSFERS,
+    CHECKS_TRUNC, EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, Record, SUSPECTS, TAKES_TRANSFERS,
 };
 use super::quorum::AckTracker;
+use crate::cause::ElectionCause;
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_engine::txnlog::Durable;
@@ -80,7 +81,7 @@ pub(crate) enum LeaderAction {
     /// Stop leading and start an election, for this reason. Among others, this happens when a voter has
     /// promised a later epoch and cannot follow this leader. (Apache's leader goes on without that voter
     /// until the next election. Then one more failure can cost the quorum.)
-    GiveUp(String),
+    GiveUp(ElectionCause, String),
     /// Close a link, for this reason.
     Drop(LinkId, String),
     /// A packet about sessions or requests. The caller handles it.
@@ -131,6 +132,8 @@ struct LearnerHandler {
     have_crc: Option<u32>,
     /// It verifies a checked `TRUNC`.
     checks_trunc: bool,
+    /// It holds clients, so it is sent the log instead of a snapshot even if that is longer.
+    holds_clients: bool,
     /// It was sent a part of the history, so it can only be sent what follows.
     has_begun: bool,
     /// It is synchronized with a snapshot, not with transactions.
@@ -186,8 +189,10 @@ pub struct Leadership {
     outstanding: VecDeque<(Zxid, Record)>,
     /// The newest committed transactions.
     history: CommittedLog,
-    /// Learners may be sent every transaction after this one from the log on disk. `None` if none.
-    reach: Option<Zxid>,
+    /// What learners may be sent from the log on disk.
+    reach: LogReach,
+    /// The voters that took no part in early elections when they were last synchronized in this epoch.
+    never_suspecting: BTreeSet<ServerId>,
     /// Servers that could not be synchronized from the log. They may be outside the configuration. The number
     /// is limited ([`sending::LOG_LACKS_MAX`]).
     log_sync_failed: BTreeSet<ServerId>,
@@ -262,7 +267,8 @@ impl Leadership {
             durable: epochs.last,
             outstanding: VecDeque::new(),
             history,
-            reach: None,
+            reach: LogReach::default(),
+            never_suspecting: BTreeSet::new(),
             log_sync_failed: BTreeSet::new(),
             syncs: VecDeque::new(),
             rounds: Rounds::default(),
@@ -459,6 +465,7 @@ impl Leadership {
             streams_to: None,
             have_crc: None,
             checks_trunc: false,
+            holds_clients: false,
             has_begun: false,
             gets_snapshot: false,
             history_end: Zxid::ZERO,
@@ -481,10 +488,10 @@ impl Leadership {
             self.synchronized.remove(&gone.sid);
             if gone.votes && gone.stage >= Stage::Promised && !self.has_quorum() {
                 Probe::QuorumLostDuringSync.hit();
-                out.push(LeaderAction::GiveUp(format!(
-                    "server {} disconnected before the epoch was established, and no quorum is left",
-                    gone.sid
-                )));
+                out.push(LeaderAction::GiveUp(
+                    ElectionCause::NotEstablished,
+                    format!("server {} disconnected before the epoch was established, and no quorum is left", gone.sid),
+                ));
             }
         }
         self.send_to_promised(out);
@@ -573,10 +580,13 @@ impl Leadership {
         } else if Probe::LaterEpochPromised.hit_if(epoch > self.epochs.accepted && votes) {
             // It promised a later epoch to another leader that was never established. It can never
             // follow this one. `fencing` has checked that its history would not replace this leader's.
-            out.push(LeaderAction::GiveUp(format!(
-                "server {} has promised epoch {epoch}, so it can only follow a leader of a later epoch",
-                info.sid
-            )));
+            out.push(LeaderAction::GiveUp(
+                ElectionCause::LaterEpoch,
+                format!(
+                    "server {} has promised epoch {epoch}, so it can only follow a leader of a later epoch",
+                    info.sid
+                ),
+            ));
         } else {
             out.push(LeaderAction::Send(link, self.leader_info()));
         }
@@ -589,6 +599,7 @@ impl Leadership {
         learner.have = message.zxid;
         learner.have_crc = crc_in(message);
         learner.checks_trunc = message.field(CHECKS_TRUNC).is_some();
+        learner.holds_clients = message.extension(Extension::HoldsClients).is_some();
         learner.stage = Stage::Promised;
         let sid = learner.sid;
 
@@ -644,6 +655,11 @@ impl Leadership {
         if learner.votes {
             self.synchronized.insert(learner.sid);
             self.quorum.ack(learner.sid, learner.history_end);
+            if message.field(SUSPECTS).is_some() {
+                self.never_suspecting.remove(&learner.sid);
+            } else {
+                self.never_suspecting.insert(learner.sid);
+            }
         }
 
         match self.phase {
@@ -774,7 +790,8 @@ impl Leadership {
         if Probe::CompletedChangeEndsLeadership.hit_if(!may_continue) {
             // No packet can designate a successor here. The votes carry the new configuration.
             self.is_resigning = true;
-            out.push(LeaderAction::GiveUp("it has completed a reconfiguration that ends its leadership".to_owned()));
+            let why = "it has completed a reconfiguration that ends its leadership";
+            out.push(LeaderAction::GiveUp(ElectionCause::Reconfiguration, why.to_owned()));
             return;
         }
 

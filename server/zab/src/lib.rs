@@ -81,11 +81,13 @@ pub mod sync;
 
 mod action;
 mod annex;
+mod cause;
 mod fencing;
 mod peer;
 
 pub use action::{Action, PeerPort, Transition};
-pub use annex::VoteAnnex;
+pub use annex::{Suspicion, VoteAnnex};
+pub use cause::ElectionCause;
 pub use configuration::Configuration;
 pub use ensemble::Ensemble;
 pub use leadership::{LinkId, Round};

@@ -7,6 +7,7 @@ use corral_proto::IdList;
 use corral_proto::Zxid;
 use corral_proto::identity::encode_ids;
 use corral_proto::peer::PacketKind;
+use std::time::Duration;
 
 /// A packet to send, or one that was received. The data of a proposal is a slice of the memory that the log
 /// writes.
@@ -57,7 +58,22 @@ pub enum Extension {
     OnlySessionLeases,
     /// In an observer master's `PING` that is no heartbeat: one of its observers lacks [`Extension::SessionLeases`].
     OlderObserver,
+    /// In `ACKEPOCH`: the learner holds clients, which a snapshot would disconnect.
+    HoldsClients,
 }
+
+/// The field in the `ACK` of an epoch from a learner that takes part in early elections.
+pub(crate) const SUSPECTS: &str = "corral-suspects";
+
+/// The field in a leader's periodic `PING` with the µs of silence after which the learner suspects it. Zero turns the
+/// early election off.
+pub(crate) const SUSPICION_TIMEOUT: &str = "corral-suspicion-timeout";
+
+/// The field in the same `PING` with the µs since the leader has last received something on this link, if that is long.
+pub(crate) const UNHEARD: &str = "corral-unheard";
+
+/// The field beside [`Extension::Successor`] with the µs for which the learner waits for that member.
+pub(crate) const SUCCESSOR_TIMEOUT: &str = "corral-successor-timeout";
 
 /// The field in the `ACK` of an epoch from a learner that understands [`Extension::Successor`].
 pub(crate) const TAKES_TRANSFERS: &str = "corral-takes-transfers";
@@ -103,6 +119,7 @@ impl Extension {
             Extension::Confirmation => "corral-confirmation",
             Extension::OnlySessionLeases => "corral-only-session-leases",
             Extension::OlderObserver => "corral-older-observer",
+            Extension::HoldsClients => "corral-holds-clients",
         }
     }
 }
@@ -160,6 +177,16 @@ impl Message {
     /// The same packet with one more numeric field.
     pub(crate) fn with_number(self, name: &str, value: u64) -> Message {
         self.with_field(name, &format!("{value:x}"))
+    }
+
+    /// The same packet with one more field, which has a duration.
+    pub(crate) fn with_duration(self, name: &str, value: Duration) -> Message {
+        self.with_number(name, value.as_micros() as u64)
+    }
+
+    /// The value that [`Message::with_duration`] has added.
+    pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
+        self.number(name).map(Duration::from_micros)
     }
 
     /// The same packet with one more entry in its list of identities.

@@ -56,6 +56,15 @@ pub enum Mutation {
     LeadersResignForForeignHistories,
     TransfersIgnoreTheTargetsLog,
     RoundsNeedNoQuorum,
+    OneSuspicionDeposes,
+    SuspicionsNeverLapse,
+    DepositionsAreIgnored,
+    LaterEpochsAreIgnored,
+    DeafLeadersAreNotSuspected,
+    OwnPausesCountAsSilence,
+    ElectionsWaitForTheSuspect,
+    TransfersWaitForASilentTarget,
+    ObserversDialTheFormerLeader,
 }
 
 /// Returns true if `mutation` is on in this thread.

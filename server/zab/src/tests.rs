@@ -404,7 +404,8 @@ fn nobody_serves_for_long_without_a_write_that_was_committed_early() {
 #[test]
 fn early_commit_does_not_shorten_the_leases_on_slow_links() {
     let leader = ServerId(3);
-    let options = PeerOptions { sync_limit: 10, ..PeerOptions::new(ServerId(0), TICK) };
+    // The delay begins at once, so the leader hears nobody for seven ticks.
+    let options = PeerOptions { sync_limit: 10, suspicion_timeout: TICK * 10, ..PeerOptions::new(ServerId(0), TICK) };
     let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], options);
     let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
     for id in 1..=3 {

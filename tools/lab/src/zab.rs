@@ -191,6 +191,8 @@ fn peer_options(config: MemberConfig) -> PeerOptions {
         init_limit: 3,
         sync_limit: 3,
         connect_limit: 9,
+        // The lab compares the protocols as they were published, each with one timeout.
+        suspicion_timeout: Duration::ZERO,
         election_timeouts: ElectionTimeouts { finish: timeout / 3, repeat_min: timeout, repeat_max: timeout * 4 },
         newcomer: BootstrapPolicy::IsNew,
         ..PeerOptions::new(server(config.me), timeout / 3)
@@ -395,7 +397,7 @@ impl Zab {
             Action::SendLogRange(..) | Action::Verify(..) | Action::StoreMembership(_) => {
                 unreachable!("these members offer no log on the disk, have no tree, and never change")
             }
-            Action::Deliver(..) | Action::Transition(_) => {}
+            Action::ShowSuspicion(_) | Action::Deliver(..) | Action::Transition(_) => {}
         }
     }
 

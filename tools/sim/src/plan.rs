@@ -355,6 +355,10 @@ const LOSSES: [Loss; 5] = [Loss::FlippedBit, Loss::EmptyDisk, Loss::EmptyDisk, L
 impl Plan {
     /// Draws the plan of a seed.
     pub fn new(seed: u64, size: Size) -> Plan {
+        if seed % 25 == 24 && size.servers >= 3 {
+            return Plan::with_gray_failures(seed, size);
+        }
+
         let random = &mut SmallRng::seed_from_u64(seed ^ 0x686f_6c64);
         let mut plan = Plan::without_failover(seed, size);
         if seed.is_multiple_of(10) {
@@ -377,6 +381,20 @@ impl Plan {
             }
         }
         plan
+    }
+
+    /// A plan with the defaults of production and at least three voters, in which only [`Drill::GrayFailures`] happens.
+    pub fn with_gray_failures(seed: u64, size: Size) -> Plan {
+        let settings = Settings {
+            failover: Some(Failover { suspicion_timeout: Duration::from_micros(12_500), ..Failover::PLAIN }),
+            drill: Some(Drill::GrayFailures),
+            has_fallbacks: true,
+            has_equal_voters: true,
+            has_observer_masters: seed.is_multiple_of(3),
+            ..Settings::PLAIN
+        };
+        let size = Size { steps: size.steps.min(2000), ..size };
+        Plan { seed, size, grows: false, settings, faults: Vec::new() }.with_production_timeouts()
     }
 
     /// Turns some of the faults into stale names.

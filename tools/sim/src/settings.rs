@@ -89,6 +89,8 @@ pub struct Settings {
 pub struct Failover {
     /// `failover.holdTimeoutMs`, for short ticks.
     pub hold_timeout: Duration,
+    /// `failover.suspicionTimeoutMs`, for short ticks.
+    pub suspicion_timeout: Duration,
     /// The bound on the changes that a hold withholds.
     pub changes_bytes_max: usize,
     /// Now and then a member restarts without the feature, as in a rolling upgrade.
@@ -96,15 +98,20 @@ pub struct Failover {
 }
 
 impl Failover {
-    /// A hold that only the timeouts of the sessions limit.
-    pub const PLAIN: Failover =
-        Failover { hold_timeout: Duration::from_secs(1), changes_bytes_max: 1 << 20, has_mixed_releases: false };
+    /// A hold that only the timeouts of the sessions limit, and no early election.
+    pub const PLAIN: Failover = Failover {
+        hold_timeout: Duration::from_secs(1),
+        suspicion_timeout: Duration::ZERO,
+        changes_bytes_max: 1 << 20,
+        has_mixed_releases: false,
+    };
 
     pub(super) fn draw(random: &mut SmallRng) -> Failover {
         Failover {
             hold_timeout: Duration::from_millis(pick(random, &[0, 25, 100, 100, 400, 400, 1000, 1000])),
             changes_bytes_max: pick(random, &[300, 1 << 20, 1 << 20, 1 << 20]),
             has_mixed_releases: random.random_ratio(1, 5),
+            suspicion_timeout: Duration::from_millis(pick(random, &[0, 20, 50, 50, 100])),
         }
     }
 }
@@ -114,6 +121,8 @@ impl Failover {
 pub enum Drill {
     /// As many servers as a quorum can spare stay down or unreachable, perhaps from the middle of a change on.
     Outage,
+    /// A minority is cut off or all members pause, and then the leader goes silent, freezes, or loses one direction.
+    GrayFailures,
     /// A voter is replaced by a new host with its id, and the old host returns with its disks.
     Predecessor,
     /// A copy of a voter's disks runs beside it.

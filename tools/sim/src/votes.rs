@@ -8,6 +8,7 @@ use corral_machine::event_loop::{PeerPort, VoteConns, VoteOptions};
 use corral_proto::ServerId;
 use corral_proto::peer::Notification;
 use corral_server::config::Members;
+use corral_zab::Suspicion;
 use corral_zab::roster::Credentials;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,6 +27,7 @@ pub(super) enum VoteCommand {
     Dial(ServerId, PeerPort),
     Members(Box<Members>),
     Credentials(Credentials),
+    Suspicion(Option<Suspicion>),
 }
 
 /// A member whose host name has been resolved.

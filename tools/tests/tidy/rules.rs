@@ -141,12 +141,13 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 8] = [
 /// The line width of rustfmt, which does not wrap comments.
 const COLUMNS_MAX: usize = 120;
 
-/// Where unsafe code is allowed: io_uring, aligned memory and huge pages, a call of glibc, the Kerberos library, and
-/// tests that need what the standard library lacks.
-const UNSAFE: [&str; 7] = [
+/// Where unsafe code is allowed: io_uring, aligned memory and huge pages, a call of glibc, a socket option, the
+/// Kerberos library, and tests that need what the standard library lacks.
+const UNSAFE: [&str; 8] = [
     "engine/src/disk/",
     "engine/src/chunk.rs",
     "net/src/names.rs",
+    "net/src/retransmission.rs",
     "net/src/sasl/gssapi/library.rs",
     "engine/tests/",
     "tools/testkit/",

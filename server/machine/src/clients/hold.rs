@@ -51,7 +51,7 @@ pub enum ReleaseReason {
 impl fmt::Display for ReleaseReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Timeout => "this server has not served again within failover.holdTimeoutMs",
+            Self::Timeout => "this server does not serve again in time, or its log disk keeps it from voting",
             Self::NoQuorum => "this server reaches no quorum",
             Self::SameLeader => "this server has lost its link to a leader that still leads",
             Self::Incompatible => "the new leader has an earlier release or other features, or takes no clients",

@@ -59,9 +59,9 @@ use corral_proto::peer::Notification;
 use corral_proto::{ServerId, Zxid};
 use corral_zab::LinkId;
 use corral_zab::Membership;
-use corral_zab::VoteAnnex;
 use corral_zab::log_range::LogRange;
 use corral_zab::roster::Credentials;
+use corral_zab::{Suspicion, VoteAnnex};
 use crossbeam::channel::Sender;
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
@@ -143,6 +143,8 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
     fn has_peer_events(&self) -> bool;
     /// Sends a vote to another member over the election port. The message may be lost.
     fn notify(&mut self, to: ServerId, notification: Notification<'static>);
+    /// Puts this into the annex of the votes from now on.
+    fn show_suspicion(&mut self, _: Option<Suspicion>) {}
     /// Starts to connect to a leader or an observer master. [`CoreEnvironment::next_peer_event`] returns the result.
     /// False if no attempt can be made now.
     fn dial(&mut self, to: ServerId, port: PeerPort) -> bool;

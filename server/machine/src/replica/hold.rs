@@ -20,6 +20,9 @@ use corral_proto::keeper::Features;
 use corral_proto::response::Response;
 use std::time::Duration;
 
+/// A member whose log disk completes no write for this long is not about to serve again.
+pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The role in which a member has last served.
 #[derive(Clone, Copy)]
 pub(super) struct FormerRole {
@@ -38,6 +41,8 @@ pub(super) enum Event {
         now: Duration,
         is_quorum_down: bool,
         is_quorum_silent: bool,
+        /// It cannot vote, because its log disk is full or has completed no write for [`DISK_TIMEOUT`].
+        is_blocked: bool,
         joins: Option<u32>,
     },
     /// An election has begun at this time.
@@ -98,12 +103,14 @@ impl Hold {
     /// Decides what becomes of the clients after an `event`.
     pub(super) fn decide(&self, event: Event) -> Decision {
         let FormerRole { epoch: former_epoch, leader: former_leader, features: former_features } = self.former;
+        let began_at = self.limits.until - self.options.timeout;
         let is_quorum_due = |now| self.quorum_check_at.is_some_and(|at| at <= now);
 
         Decision::Release(match event {
             Event::Tick { is_quorum_down: true, .. } | Event::ReadOnlyServiceIsDue => ReleaseReason::NoQuorum,
             Event::Tick { now, is_quorum_silent: true, .. } if is_quorum_due(now) => ReleaseReason::NoQuorum,
             Event::Tick { joins: Some(epoch), .. } if epoch <= former_epoch => ReleaseReason::SameLeader,
+            Event::Tick { now, is_blocked: true, .. } if now >= began_at + DISK_TIMEOUT => ReleaseReason::Timeout,
             Event::Tick { now, .. } if now >= self.limits.until => ReleaseReason::Timeout,
             // Only the link was lost. The timeouts of the sessions keep running on that leader, so their clients must
             // not wait until it can be reached.
@@ -124,7 +131,7 @@ impl Hold {
     /// Updates the timers after an `event` that has not ended the hold.
     pub(super) fn record(&mut self, event: Event) {
         match event {
-            Event::Looking(now) => self.quorum_check_at = Some(now + self.options.timeout / 4),
+            Event::Looking(now) => self.quorum_check_at = Some(now + self.options.quorum_timeout()),
             Event::Tick { now, .. } => _ = self.quorum_check_at.take_if(|at| *at <= now),
             _ => {}
         }
@@ -164,7 +171,7 @@ mod tests {
     }
 
     fn tick(now_ms: u64, is_quorum_silent: bool, joins: Option<u32>) -> Event {
-        Event::Tick { now: ms(now_ms), is_quorum_down: false, is_quorum_silent, joins }
+        Event::Tick { now: ms(now_ms), is_quorum_down: false, is_quorum_silent, is_blocked: false, joins }
     }
 
     #[test]
@@ -185,6 +192,19 @@ mod tests {
         ] {
             assert_eq!(of_a_follower().decide(event), expected, "{event:?}");
         }
+    }
+
+    #[test]
+    fn a_member_whose_disk_hangs_holds_for_a_second_only() {
+        let mut hold = of_a_follower();
+        hold.options.timeout = ms(9000);
+        hold.limits.until = ms(9000);
+        let blocked =
+            |now| Event::Tick { now, is_quorum_down: false, is_quorum_silent: false, is_blocked: true, joins: None };
+
+        assert_eq!(hold.decide(tick(8999, false, None)), Wait);
+        assert_eq!(hold.decide(blocked(ms(999))), Wait);
+        assert_eq!(hold.decide(blocked(ms(1000))), Release(ReleaseReason::Timeout));
     }
 
     #[test]

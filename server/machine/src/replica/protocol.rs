@@ -8,7 +8,7 @@
 
 use super::activity::Reports;
 use super::following::FollowerState;
-use super::hold::Event;
+use super::hold::{DISK_TIMEOUT, Event};
 use super::keeper::{self, leaders_features};
 use super::leading::LeaderState;
 use super::reconfig::reconfigured;
@@ -22,7 +22,7 @@ use corral_proto::keeper::Features;
 use corral_proto::peer::{PacketKind, PeerState};
 use corral_proto::{OpCode, ServerId, SessionId, TxnHeader, Zxid};
 use corral_zab::message::{Extension, Message};
-use corral_zab::{Action, LinkId, LogState, Transition, ZabPeer};
+use corral_zab::{Action, ElectionCause, LinkId, LogState, Transition, ZabPeer};
 use std::time::Duration;
 
 impl Replica {
@@ -134,6 +134,10 @@ impl Replica {
             message = message.with_extension(Extension::SessionLeases, tick_ms);
         }
 
+        if message.kind == PacketKind::AckEpoch && self.clients.is_holding() {
+            message = message.with_extension(Extension::HoldsClients, 1);
+        }
+
         if message.kind == PacketKind::NewLeader {
             if has_leases && !matches!(&self.role, Role::Following(following) if !following.has_session_leases) {
                 message = message.with_extension(Extension::SessionLeases, tick_ms);
@@ -155,8 +159,8 @@ impl Replica {
         match transition {
             Transition::Left => self.leave_role(now),
             Transition::Abandons => self.stats.count_abandoned_leadership(),
-            Transition::Looking => {
-                self.stats.on_looking(now);
+            Transition::Looking(cause) => {
+                self.stats.on_looking(now, cause);
                 self.clients.check_hold(Event::Looking(now), &mut self.proposals);
             }
             Transition::Elected(leader, state) => self.elected(now, leader, state),
@@ -235,7 +239,8 @@ impl Replica {
         }
         if self.zab.epoch_of_unnamed_end().is_some() && self.zab.has_rivals() {
             self.actions.discard_notifications();
-            self.step(now, |zab, out| zab.start_election(now, "its last synchronization was interrupted", out));
+            let why = "its last synchronization was interrupted";
+            self.step(now, |zab, out| zab.start_election(now, ElectionCause::Start, why, out));
         }
     }
 
@@ -263,7 +268,7 @@ impl Replica {
 
         if self.follows() {
             let why = "its log is full, and it must take a snapshot before it can be synchronized";
-            self.step(now, |zab, out| zab.start_election(now, why, out));
+            self.step(now, |zab, out| zab.start_election(now, ElectionCause::Disk, why, out));
         }
         if !matches!(self.role, Role::Idle) {
             return;
@@ -396,6 +401,7 @@ impl Replica {
                 now,
                 is_quorum_down: self.zab.is_quorum_down(),
                 is_quorum_silent: self.zab.is_quorum_silent(),
+                is_blocked: self.zab.is_blocked_since(now.saturating_sub(DISK_TIMEOUT)),
                 joins: learner.map(|(_, learner)| learner.epoch()),
             };
             self.clients.check_hold(event, &mut self.proposals);

@@ -162,13 +162,12 @@ impl LocalClients {
             self.forget_all(proposals);
         } else if zab.has_diverged() {
             self.release_all(ReleaseReason::TreeReplaced, proposals);
-        } else if let Some(last_contact) = zab.last_contact() {
+        } else {
+            let last_contact = zab.last_contact().expect("it is recorded when a role ends");
             let limits = HoldLimits { until: now + options.timeout, last_contact };
             let withheld = self.outbox.begin_hold(limits);
             self.service =
                 Service::Holding(Box::new(Hold::new(options, limits, former, generation, unanswered, withheld)));
-        } else {
-            self.release_all(ReleaseReason::NoQuorum, proposals);
         }
     }
 

@@ -16,7 +16,7 @@ use corral_engine::histogram::Histogram;
 use corral_engine::tree::quota;
 use corral_proto::peer::PeerState;
 use corral_proto::{Txn, Zxid};
-use corral_zab::{LinkId, Phase, ZabPeer};
+use corral_zab::{ElectionCause, LinkId, Phase, ZabPeer};
 use std::time::Duration;
 
 /// Counters since the start. Times are in µs.
@@ -51,6 +51,8 @@ pub struct ReplicaCounters {
 pub struct ElectionCounters {
     /// How many there were.
     pub count: u64,
+    /// How many of them had each cause.
+    pub by_cause: [u64; ElectionCause::ALL.len()],
     /// How long they took, in ns.
     pub times: Histogram,
     /// When the current one began.
@@ -83,8 +85,9 @@ impl StatsRecorder {
     }
 
     /// Records that an election begins.
-    pub(super) fn on_looking(&mut self, now: Duration) {
+    pub(super) fn on_looking(&mut self, now: Duration, cause: ElectionCause) {
         self.elections.count += 1;
+        self.elections.by_cause[cause as usize] += 1;
         self.elections.since = Some(now);
         self.elections.leads_since = None;
     }

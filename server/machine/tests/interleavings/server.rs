@@ -177,7 +177,9 @@ fn run(plan: Plan, Setup { is_contended, bounds, has_election }: Setup) {
         cores[0].read();
         let now = cores[0].around.now.uptime;
         let replica = &mut cores[0].machine.driver.as_mut().expect("it is core-0").replica;
-        replica.on_zab_event(now, |zab, out| zab.start_election(now, "the test wants one", out));
+        replica.on_zab_event(now, |zab, out| {
+            zab.start_election(now, corral_zab::ElectionCause::SyncLimit, "the test wants one", out)
+        });
         assert!(replica.defers_writes(), "it holds its clients");
     }
     cores[0].run();

@@ -1,8 +1,22 @@
-//! The metrics of the hold: how many connections a change of leader has continued, and why it has closed the others.
+//! The metrics of changes of leader: why they began, how many connections they have continued, and why they have closed
+//! the others.
 
-use super::{Listing, Metric, counter};
+use super::{Listing, Metric, Value, counter};
 use corral_machine::clients::hold::ReleaseReason;
 use corral_machine::clients::worker::WorkerCounters;
+use corral_machine::replica::ElectionCounters;
+use corral_zab::ElectionCause;
+
+pub(super) fn elections(elections: &ElectionCounters, listing: Listing) -> Metric {
+    let count = |cause: ElectionCause| elections.by_cause[cause as usize];
+    let is_news = |cause: &ElectionCause| count(*cause) > 0 && *cause != ElectionCause::Start;
+    let listed = ElectionCause::ALL.into_iter().filter(|cause| listing == Listing::Complete || is_news(cause));
+    Metric {
+        name: "election_causes",
+        help: "Elections in which this server took part, by the reason for which it began them.",
+        value: Value::CounterOf(listed.map(|cause| (cause.name().to_owned(), count(cause))).collect()),
+    }
+}
 
 pub(super) fn all(workers: &WorkerCounters, listing: Listing) -> Vec<Metric> {
     let released = |reason: ReleaseReason| {

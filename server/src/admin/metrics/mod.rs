@@ -228,6 +228,7 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport, listing: Listing
     all.extend(apache::members(info, as_member, listing));
     if info.members.is_some() || listing == Listing::Complete {
         all.extend(failover::all(&report.totals(), listing));
+        all.push(failover::elections(&as_member.elections, listing));
     }
     if replica.resumptions_waiting > 0 || listing == Listing::Complete {
         let help = "Resumptions of sessions that this leader has yet to log.";

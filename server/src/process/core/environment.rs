@@ -50,7 +50,7 @@ use corral_zab::LinkId;
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::MemberEpochs;
 use corral_zab::roster::Credentials;
-use corral_zab::{Ensemble, Membership, PeerOptions, PeerPort};
+use corral_zab::{Ensemble, Membership, PeerOptions, PeerPort, Suspicion};
 use crossbeam::channel::Sender;
 use mio::{Interest, Registry, Token};
 use rand::{Rng, SeedableRng};
@@ -259,6 +259,7 @@ pub fn replica_options(config: &Config, is_lost: bool, now: Now, seed: u64, core
             init_limit: config.init_limit,
             connect_limit: config.connect_limit,
             sync_limit: config.sync_limit,
+            suspicion_timeout: config.suspicion_timeout(),
             election_timeouts: config.election,
             epoch_wait: config.epoch_wait,
             sync_limits: config.sync_limits,
@@ -353,6 +354,10 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
 
     fn dial(&mut self, to: ServerId, port: PeerPort) -> bool {
         self.core_zero_io().peer_sockets().election.dial(to, port)
+    }
+
+    fn show_suspicion(&mut self, suspicion: Option<Suspicion>) {
+        self.core_zero_io().peer_sockets().election.suspicion = suspicion;
     }
 
     fn show_credentials(&mut self, credentials: &Credentials) {

@@ -170,6 +170,7 @@ impl PeerSockets {
             match listener.accept() {
                 Ok((socket, remote)) => {
                     let _ = socket.set_nodelay(true);
+                    corral_net::retransmission::shorten(&socket);
                     if let Some(learner) = election.receive(socket, remote) {
                         return Some(learner);
                     }

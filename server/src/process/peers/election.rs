@@ -20,6 +20,7 @@ use corral_net::WakeUp;
 use corral_net::listener::Listener;
 use corral_proto::ServerId;
 use corral_proto::peer::Notification;
+use corral_zab::Suspicion;
 use corral_zab::roster::Credentials;
 use corral_zab::server_spec::Endpoint;
 use crossbeam::channel::{Receiver, Sender, TryRecvError, bounded};
@@ -41,7 +42,7 @@ const WAKE_UP: Token = Token(usize::MAX);
 const LISTENER: Token = Token(usize::MAX - 1);
 
 enum ElectionCommand {
-    Notify(ServerId, Notification<'static>),
+    Notify(ServerId, Notification<'static>, Option<Suspicion>),
     Dial(ServerId, PeerPort),
     /// Runs the handshake with this learner.
     Handshake(TcpStream, SocketAddr),
@@ -68,6 +69,8 @@ pub(crate) struct ElectionHandle {
     learners: Receiver<Caller>,
     /// Whether learners must complete a handshake.
     needs_inbound_handshake: bool,
+    /// The mark on the next votes.
+    pub(crate) suspicion: Option<Suspicion>,
     changes: Arc<Mutex<Changes>>,
     port: MovingPort,
     listens_on_all: bool,
@@ -139,6 +142,7 @@ impl ElectionHandle {
             events,
             learners,
             needs_inbound_handshake,
+            suspicion: None,
             changes,
             port: MovingPort::new(members.own.election_endpoints()),
             listens_on_all: shared.config.quorum_listen_on_all,
@@ -176,7 +180,7 @@ impl ElectionHandle {
 
     /// Sends a vote to a member. The vote is lost if the queue is full.
     pub(crate) fn notify(&self, to: ServerId, notification: Notification<'static>) {
-        self.send(ElectionCommand::Notify(to, notification));
+        self.send(ElectionCommand::Notify(to, notification, self.suspicion));
     }
 
     /// Starts to connect to a leader or an observer master. False if the queue is full.
@@ -330,7 +334,8 @@ impl ElectionThread {
             self.take_changes();
 
             match command {
-                Ok(ElectionCommand::Notify(to, notification)) => {
+                Ok(ElectionCommand::Notify(to, notification, suspicion)) => {
+                    self.conns.set_suspicion(suspicion);
                     self.conns.send(now, to, &notification, &mut self.sockets)
                 }
                 Ok(ElectionCommand::Dial(to, port)) => self.conns.dial(now, to, port, &mut self.sockets),
@@ -456,6 +461,7 @@ fn connect(address: SocketAddr) -> Attempt<PeerSocket> {
 fn watch(registry: &Registry, stream: &mut PeerSocket, conn: usize, config: &Config) -> io::Result<()> {
     registry.register(stream.socket_mut(), Token(conn), Interest::READABLE | Interest::WRITABLE)?;
     let _ = stream.socket().set_nodelay(true);
+    corral_net::retransmission::shorten(stream.socket());
     let socket = socket2::SockRef::from(stream.socket());
     // A peer that acknowledges nothing for so long is gone. A new connection is better than waiting for
     // this one.

@@ -22,7 +22,8 @@ use crate::message::{CHECKS_TRUNC, Extension, MemberEpochs, Message};
 use crate::reconfig::{ReconfigRules, Refusal};
 use crate::roster::Credentials;
 use crate::{
-    Action, Configuration, Ensemble, LinkId, Membership, PeerOptions, PeerPort, TransferStatus, Transition, ZabPeer,
+    Action, Configuration, ElectionCause, Ensemble, LinkId, Membership, PeerOptions, PeerPort, Suspicion,
+    TransferStatus, Transition, ZabPeer,
 };
 use bytes::Bytes;
 use corral_engine::txnlog::Durable;
@@ -88,6 +89,7 @@ pub(crate) struct Member {
     pub(crate) disk: Disk,
     /// `None` while the member is down.
     pub(crate) peer: Option<ZabPeer>,
+    suspicion: Option<Suspicion>,
     listens: Option<PeerPort>,
     dials: Option<(ServerId, PeerPort)>,
 }
@@ -244,6 +246,7 @@ impl Cluster {
                 checks_trunc: true,
                 disk,
                 peer: None,
+                suspicion: None,
                 listens: None,
                 dials: None,
             };
@@ -261,7 +264,13 @@ impl Cluster {
 
     /// Adds server `twin`, which has the id and the history of `original`, but a new incarnation, as after a restore.
     pub(crate) fn duplicate(&mut self, original: ServerId, twin: ServerId) {
-        let copy = Member { peer: None, listens: None, dials: None, ..Member::clone(&self.members[&original]) };
+        let copy = Member {
+            peer: None,
+            suspicion: None,
+            listens: None,
+            dials: None,
+            ..Member::clone(&self.members[&original])
+        };
         self.members.insert(twin, Arc::new(copy));
         self.identify(twin);
     }
@@ -364,7 +373,9 @@ impl Cluster {
                 self.call(id, run, |peer, out| peer.durable(now, durable, out));
             }
             Step::Tick(_) => self.call(id, run, |peer, out| peer.tick(now, out)),
-            Step::TimeOut(_) => self.call(id, run, |peer, out| peer.start_election(now, "a timeout has expired", out)),
+            Step::TimeOut(_) => self.call(id, run, |peer, out| {
+                peer.start_election(now, ElectionCause::SyncLimit, "a timeout has expired", out)
+            }),
             Step::Propose(_) => self.order(id, None, run),
             Step::Transfer(_, target) => {
                 self.call(id, run, |peer, out| _ = peer.transfer_leadership(now, Some(target), out));
@@ -544,6 +555,7 @@ impl Cluster {
         member.disk.log.truncate(kept);
         member.disk.durable = kept;
         member.peer = None;
+        member.suspicion = None;
         member.listens = None;
         member.dials = None;
     }
@@ -591,6 +603,7 @@ impl Cluster {
         match action {
             Action::Notify(to, notification) => {
                 let mut annex = VoteAnnex { credentials: disk.credentials.clone(), ..VoteAnnex::default() };
+                annex.suspicion = member.suspicion;
                 annex.set_membership(&disk.membership);
                 let ballot =
                     Ballot { from: id, to, notification, configuration: disk.membership.committed().clone(), annex };
@@ -599,6 +612,7 @@ impl Cluster {
                     self.votes.push(Ballot { to, ..ballot });
                 }
             }
+            Action::ShowSuspicion(suspicion) => member.suspicion = suspicion,
             Action::Dial(to, port) => self.member(id).dials = Some((self.host_of(to), port)),
             Action::Transition(Transition::Left) => member.dials = None,
             Action::Listen(port) => {

@@ -74,11 +74,15 @@ pub(crate) fn action(id: ServerId, action: &Action) -> Option<String> {
         Action::Load(_, upto) => format!("loads the snapshot of {}", zxid(*upto)),
         Action::Serve => "serves clients".to_owned(),
         Action::Commit(upto) => format!("applies up to {}", zxid(*upto)),
-        Action::Transition(Transition::Looking) => "looks for a leader".to_owned(),
+        Action::Transition(Transition::Looking(_)) => "looks for a leader".to_owned(),
         Action::Transition(Transition::Elected(_, PeerState::Leading)) => "leads".to_owned(),
         Action::Transition(Transition::Elected(leader, PeerState::Observing)) => format!("observes {leader}"),
         Action::Transition(Transition::Elected(leader, _)) => format!("follows {leader}"),
-        Action::Listen(_) | Action::Verify(..) | Action::Deliver(..) | Action::Transition(_) => return None,
+        Action::ShowSuspicion(_)
+        | Action::Listen(_)
+        | Action::Verify(..)
+        | Action::Deliver(..)
+        | Action::Transition(_) => return None,
     };
     Some(format!("{id} {what}"))
 }

@@ -16,6 +16,7 @@
 //! ([`crate::learner`]), and the bound on stale reads while the leader cannot commit (`crate::peer`).
 
 use super::{LeaderAction, Leadership, LearnerHandler, LinkId, Phase, Stage, UP_TO_DATE};
+use crate::cause::ElectionCause;
 use crate::coverage::Probe;
 use crate::message::{INTACT_LOG, Message, SERVE_FROM};
 use crate::mutation::{self, Mutation};
@@ -97,7 +98,7 @@ impl Leadership {
             learner.stage = Stage::Deferred(barrier);
         }
         if !self.has_quorum() {
-            out.push(LeaderAction::GiveUp(format!(
+            out.push(LeaderAction::GiveUp(ElectionCause::QuorumLost, format!(
                 "server {sid} has reconnected and may have committed {barrier}, which no other follower can acknowledge"
             )));
         }

@@ -23,7 +23,8 @@ impl Round {
         Zxid(-2 - self.0 as i64)
     }
 
-    fn of_reply(zxid: Zxid) -> Option<Round> {
+    /// The round that a ping with this zxid answers, if any.
+    pub(crate) fn of_reply(zxid: Zxid) -> Option<Round> {
         u64::try_from((-2i64).checked_sub(zxid.0)?).ok().map(Round)
     }
 }
@@ -62,6 +63,11 @@ impl Leadership {
 
         self.rounds.requested = Round(self.rounds.begun.0 + 1);
         self.rounds.requested
+    }
+
+    /// Returns true unless a voter is known to take no part in early elections.
+    pub(crate) fn allows_early_election(&self) -> bool {
+        !self.never_suspecting.iter().any(|voter| self.membership.is_voter(*voter))
     }
 
     /// The newest round that a quorum has answered.

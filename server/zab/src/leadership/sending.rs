@@ -47,16 +47,30 @@ impl Default for SyncLimits {
     }
 }
 
+/// How far back the log on disk is sent instead of a snapshot: every transaction after a zxid, or with `None` nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct LogReach {
+    /// As far as the log is cheaper than a snapshot.
+    pub usual: Option<Zxid>,
+    /// As far as it goes. This is for learners that hold clients.
+    pub whole: Option<Zxid>,
+}
+
+impl From<Option<Zxid>> for LogReach {
+    fn from(reach: Option<Zxid>) -> LogReach {
+        LogReach { usual: reach, whole: reach }
+    }
+}
+
 impl Leadership {
     /// Sets how many learners are synchronized at the same time.
     pub(crate) fn set_sync_limits(&mut self, limits: SyncLimits) {
         self.sync_limits = limits;
     }
 
-    /// Sets how much of the log on disk may be sent to learners: every transaction after `reach`. `None`
-    /// means none of it.
-    pub(crate) fn set_log_reach(&mut self, reach: Option<Zxid>) {
-        self.reach = reach;
+    /// Sets how much of the log on disk may be sent to learners.
+    pub(crate) fn set_log_reach(&mut self, reach: impl Into<LogReach>) {
+        self.reach = reach.into();
     }
 
     /// The log does not have the range that was to be sent on `link`, and nothing of it was sent yet. The learner
@@ -248,7 +262,7 @@ impl Leadership {
         }
 
         let newest = self.newest();
-        let upto = if self.durable.counter() > 0 { self.durable.min(newest) } else { self.epochs.last.min(newest) };
+        let upto = self.newest_on_disk().min(newest);
         let learner = self.learners.get_mut(&link).expect("the learner is connected");
         if upto <= have {
             Probe::SyncPaused.hit();
@@ -321,6 +335,10 @@ impl Leadership {
         self.history.newest().unwrap_or(before)
     }
 
+    fn newest_on_disk(&self) -> Zxid {
+        if self.durable.counter() > 0 { self.durable } else { self.epochs.last }
+    }
+
     /// Returns true if all committed transactions after `have`, which is one of them or an epoch start, are in memory.
     fn has_in_memory_after(&self, have: Zxid) -> bool {
         let Some((oldest, _)) = self.history.iter().next() else { return have >= self.newest() };
@@ -348,17 +366,26 @@ impl Leadership {
         // transaction with which the leadership began.
         let is_new = self.committed == self.epochs.last || self.committed.counter() == 0;
         let oldest = self.history.iter().next().map(|(zxid, _)| *zxid);
-        let upto = oldest.or(is_new.then_some(self.epochs.last)).filter(|upto| upto.counter() > 0)?;
+        let mut upto = oldest.or(is_new.then_some(self.epochs.last))?;
+        let mut reach = self.reach.usual;
+
+        // A snapshot would disconnect its clients. So it gets a log of any length, and may have to wait for the disk.
+        let learner = self.learners.values().find(|learner| learner.sid == sid);
+        let holds_clients = learner.is_some_and(|learner| learner.holds_clients) && have.epoch() < self.epochs.accepted;
+        if holds_clients {
+            reach = self.reach.whole;
+            upto = upto.min(self.newest_on_disk());
+        }
 
         // A learner without history gets a snapshot instead of all transactions, as with Apache.
-        let is_behind = have > Zxid::ZERO && have <= upto && self.reach.is_some_and(|reach| have >= reach);
+        let is_behind = have > Zxid::ZERO && have <= upto && reach.is_some_and(|reach| have >= reach);
         let is_sound = !self.log_sync_failed.contains(&sid) && self.log_sync_failed.len() < LOG_LACKS_MAX;
-        if !is_behind || upto > self.durable || !is_sound {
+        if !is_behind || upto.counter() == 0 || upto > self.durable || !is_sound {
             return None;
         }
 
         let newest = self.history.newest().unwrap_or(upto);
-        let have_crc = self.learners.values().find(|learner| learner.sid == sid).and_then(|learner| learner.have_crc);
+        let have_crc = learner.and_then(|learner| learner.have_crc);
         Some(LogRange { sid, have, have_crc, upto, newest, continues: false })
     }
 }

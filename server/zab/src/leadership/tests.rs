@@ -147,7 +147,7 @@ fn the_leader_gives_up_for_a_voter_that_promised_a_later_epoch_but_not_for_an_ob
     let mut rig = Rig::established();
     assert!(matches!(&rig.comes(B, PacketKind::ObserverInfo, 9, 7)[..], [Send(B, _)]));
     let actions = rig.comes(LinkId(3), PacketKind::FollowerInfo, 2, 7);
-    assert!(matches!(&actions[..], [GiveUp(why)] if why.contains("epoch 7")), "{actions:?}");
+    assert!(matches!(&actions[..], [GiveUp(_, why)] if why.contains("epoch 7")), "{actions:?}");
 }
 
 #[test]
@@ -331,6 +331,30 @@ fn the_log_is_read_only_for_learners_that_need_it_and_that_it_reaches() {
     assert!(!from_log(Zxid::new(2, 1), Some(early)), "memory is enough");
     assert!(!from_log(Zxid::new(2, 9), Some(early)), "the learner has more and truncates");
     assert!(!from_log(Zxid::ZERO, Some(Zxid::ZERO)), "a learner without history gets a snapshot");
+}
+
+#[test]
+fn a_learner_that_holds_clients_gets_the_whole_log_although_the_leaders_disk_lags() {
+    let [early, late] = [Zxid::new(1, 5), Zxid::new(1, 6)];
+    let first_range = |promise: Message, lags: bool| {
+        let mut rig = Rig::established();
+        rig.0.set_log_reach(LogReach { usual: Some(late), whole: Some(early) });
+        if lags {
+            rig.0.history.forget();
+            rig.0.history.push(Zxid::new(3, 1), &bytes(Zxid::new(3, 1)));
+        }
+
+        rig.comes(B, PacketKind::FollowerInfo, 2, 2);
+        match &rig.on_message(B, promise)[..] {
+            [SendLogRange(B, range)] => Some(range.upto),
+            _ => None,
+        }
+    };
+
+    let holding = || ack_epoch(early, 1).with_extension(Extension::HoldsClients, 1);
+    assert_eq!(first_range(ack_epoch(early, 1), false), None);
+    assert_eq!(first_range(holding(), false), Some(Zxid::new(2, 1)));
+    assert_eq!(first_range(holding(), true), Some(Zxid::new(2, 3)));
 }
 
 #[test]

@@ -12,11 +12,12 @@ use super::liveness::{LeaderLiveness, Timing, stamp};
 use super::reconfiguration::Handover;
 use super::{PeerOptions, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
+use crate::cause::ElectionCause;
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::leadership::LinkId;
 use crate::learner::{Learner, LearnerAction};
-use crate::message::{Extension, Message, TAKES_TRANSFERS};
+use crate::message::{Extension, Message, SUSPECTS, TAKES_TRANSFERS};
 use crate::mutation::{self, Mutation};
 use bytes::Bytes;
 use corral_proto::peer::PacketKind;
@@ -48,6 +49,8 @@ pub(super) struct Following {
     /// Its observers, if it is an observer master.
     pub(super) observers: Option<Box<Leading>>,
     pub(super) liveness: LeaderLiveness,
+    /// When the target of a transfer must have named its epoch.
+    pub(super) discovered_by: Option<Duration>,
     /// The lease has ended, and the clients were disconnected.
     is_stale: bool,
 }
@@ -71,6 +74,7 @@ impl Following {
             activations: VecDeque::new(),
             observers: None,
             liveness: LeaderLiveness::new(Timing::new(options), now),
+            discovered_by: None,
             is_stale: false,
         }
     }
@@ -81,7 +85,12 @@ impl Following {
         let lease = lease_end.map(|end| if self.is_stale { self.liveness.lease.stalled_from() } else { end });
         let observers = self.observers.as_ref().map(|observers| observers.deadline());
         let heartbeat = if serving { self.liveness.next_heartbeat } else { None };
-        [Some(self.liveness.silent_from()), lease, heartbeat, observers].into_iter().flatten().min()
+        let deadlines = [Some(self.liveness.silent_from()), lease, heartbeat, observers, self.discovery_deadline()];
+        deadlines.into_iter().flatten().min()
+    }
+
+    fn discovery_deadline(&self) -> Option<Duration> {
+        if self.learner.is_in_discovery() { self.discovered_by } else { None }
     }
 
     /// A cluster id describes a history, so it goes when that is replaced. An observer keeps none of its own either,
@@ -116,7 +125,7 @@ impl ZabPeer {
         step(&mut following.learner, &mut actions);
         for action in actions {
             if let Err(why) = self.act_as_learner(now, action, out) {
-                return self.start_election(now, &why, out);
+                return self.start_election(now, ElectionCause::History, &why, out);
             }
         }
     }
@@ -134,6 +143,9 @@ impl ZabPeer {
                 }
                 if self.options.has_failover() {
                     message = message.with_field(TAKES_TRANSFERS, "1");
+                }
+                if self.options.has_early_election() {
+                    message = message.with_field(SUSPECTS, "1");
                 }
                 out.push(Action::Send(link, stamp(message, now)));
             }
@@ -214,8 +226,12 @@ impl ZabPeer {
             } else {
                 ""
             };
-            self.start_election(now, &format!("the leader was silent for {limit} ticks{hint}"), out);
+            let cause = if self.serving { ElectionCause::SyncLimit } else { ElectionCause::NotEstablished };
+            self.start_election(now, cause, &format!("the leader was silent for {limit} ticks{hint}"), out);
+        } else if following.discovery_deadline().is_some_and(|at| now >= at) {
+            self.give_up_successor(now, "has not answered in time", out);
         } else if self.serving {
+            following.liveness.on_turn(now);
             if following.liveness.take_heartbeat(now) {
                 following.heartbeat(following.learner.committed(), now, out);
             }
@@ -281,7 +297,8 @@ impl ZabPeer {
     /// Leaves the leader for this reason, to ask it for a snapshot instead of a truncation.
     pub fn request_snapshot(&mut self, now: Duration, why: &str, out: &mut Vec<Action>) {
         self.needs_snapshot_from = Some(self.election.vote().leader);
-        self.start_election(now, &format!("{why}. This server asks for a snapshot instead"), out);
+        let why = format!("{why}. This server asks for a snapshot instead");
+        self.start_election(now, ElectionCause::History, &why, out);
     }
 
     /// The log ends with `end`, and is fully applied.
@@ -311,15 +328,15 @@ impl ZabPeer {
         // An observer master would renew the leases of its observers with a stale tree.
         if is_stale && (now >= following.liveness.lease.stalled_from() || following.observers.is_some()) {
             Probe::LeaseExpired.hit();
-            let cause = if following.learner.applicable() >= following.learner.committed() {
-                "the link to the leader is too slow"
+            let (cause, detail) = if following.learner.applicable() >= following.learner.committed() {
+                (ElectionCause::SyncLimit, "the link to the leader is too slow")
             } else if self.log_state.is_full {
-                "its log disk is full or refuses new files"
+                (ElectionCause::Disk, "its log disk is full or refuses new files")
             } else {
-                "its log disk hangs or is too slow"
+                (ElectionCause::Disk, "its log disk hangs or is too slow")
             };
-            let why = format!("its tree is more than syncLimit ticks behind the leader's: {cause}");
-            self.start_election(now, &why, out);
+            let why = format!("its tree is more than syncLimit ticks behind the leader's: {detail}");
+            self.start_election(now, cause, &why, out);
             return false;
         }
 

@@ -9,6 +9,7 @@
 use super::leading::Leading;
 use super::{Role, ZabPeer};
 use crate::action::{Action, PeerPort};
+use crate::cause::ElectionCause;
 use crate::coverage::Probe;
 use crate::election::BootstrapPolicy;
 use crate::fencing::{Claim, Context, Decision, Fencing, Foreign, Notice, REPORT_TICKS, Sighting};
@@ -376,7 +377,7 @@ impl ZabPeer {
                 Decision::Yield(why) => {
                     if self.leading().is_some_and(|leading| leading.timeouts.is_connect_grace_over(now)) {
                         self.candidates.failed(self.options.me, true);
-                        self.start_election(now, &why, out);
+                        self.start_election(now, ElectionCause::NotEstablished, &why, out);
                         break;
                     }
                 }

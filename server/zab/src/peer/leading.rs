@@ -15,6 +15,7 @@ use crate::leadership::{LeaderAction, Leadership, LinkId, Round};
 use crate::membership::Membership;
 use crate::message::Record;
 use corral_proto::Zxid;
+use corral_proto::peer::PacketKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -83,7 +84,15 @@ impl ZabPeer {
     fn act_as_leader(&mut self, now: Duration, actions: Vec<LeaderAction>, out: &mut Vec<Action>) {
         for action in actions {
             match action {
-                LeaderAction::Send(link, message) => out.push(Action::Send(link, message)),
+                LeaderAction::Send(link, message) => {
+                    if message.kind == PacketKind::UpToDate
+                        && self.options.has_early_election()
+                        && let Role::Leading(leading) = &mut self.role
+                    {
+                        leading.timeouts.ping_at_once(now);
+                    }
+                    out.push(Action::Send(link, message));
+                }
                 LeaderAction::Pass(link, message) => out.push(Action::Deliver(link, message)),
                 LeaderAction::Snapshot(link, zxid) => out.push(Action::Snapshot(link, zxid)),
                 LeaderAction::SendLogRange(link, range) => out.push(Action::SendLogRange(link, range)),
@@ -109,7 +118,7 @@ impl ZabPeer {
                     self.committed = upto;
                     out.push(Action::Commit(upto));
                 }
-                LeaderAction::GiveUp(why) => return self.start_election(now, &why, out),
+                LeaderAction::GiveUp(cause, why) => return self.start_election(now, cause, &why, out),
                 LeaderAction::Drop(link, why) => {
                     if let Some(sid) = self.learner_master().and_then(|leadership| leadership.learner(link)) {
                         tracing::warn!("server {sid} is dropped: {why}");
@@ -120,7 +129,7 @@ impl ZabPeer {
                     if let Some(leading) = self.leading() {
                         leading.disconnected(link, &mut more);
                     }
-                    let gives_up = more.iter().any(|action| matches!(action, LeaderAction::GiveUp(_)));
+                    let gives_up = more.iter().any(|action| matches!(action, LeaderAction::GiveUp(..)));
                     self.act_as_leader(now, more, out);
                     if gives_up {
                         return;

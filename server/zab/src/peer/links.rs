@@ -5,10 +5,11 @@
 
 use super::ZabPeer;
 use crate::action::Action;
+use crate::cause::ElectionCause;
 use crate::fencing::UNKNOWN_ADDRESS;
-use crate::leadership::{LeaderAction, LinkId};
+use crate::leadership::{LeaderAction, LinkId, LogReach};
 use crate::learner::epoch_in;
-use crate::message::{Extension, Message};
+use crate::message::{Extension, Message, SUCCESSOR_TIMEOUT};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
@@ -50,7 +51,8 @@ impl ZabPeer {
         if message.kind == PacketKind::Ping
             && let Some(successor) = message.extension(Extension::Successor)
         {
-            return self.on_designation(now, link, ServerId(successor as i64), out);
+            let timeout = message.duration(SUCCESSOR_TIMEOUT);
+            return self.on_designation(now, link, ServerId(successor as i64), timeout, out);
         }
         if self.is_link_to_leader(link) {
             return self.follow(now, out, |learner, actions| learner.on_message(message, actions));
@@ -60,7 +62,7 @@ impl ZabPeer {
         self.lead(now, out, |leading, actions| {
             if matches!(message.kind, PacketKind::Ping | PacketKind::Ack) {
                 // The leader echoes the learner's timestamp in its next ping, which renews the learner's lease.
-                leading.timeouts.record_timestamp(&leading.leadership, link, &message);
+                leading.timeouts.record_reply(&leading.leadership, link, &message, now);
             }
             leading.leadership.on_message(link, message, actions);
         });
@@ -116,7 +118,8 @@ impl ZabPeer {
         } else {
             " before this member was synchronized; if it was too slow, a larger initLimit gives it more time"
         };
-        self.start_election(now, &format!("the link to the leader was closed ({why}){hint}"), out);
+        let why = format!("the link to the leader was closed ({why}){hint}");
+        self.start_election(now, ElectionCause::LinkClosed, &why, out);
     }
 
     /// Disconnects a learner, for this reason.
@@ -140,9 +143,8 @@ impl ZabPeer {
         self.lead(now, out, |leading, actions| leading.leadership.sync(link, known, round, actions));
     }
 
-    /// Sets how much of the log on disk may be sent to learners: every transaction after `reach`. Call this before an
-    /// `ACKEPOCH` is handled.
-    pub fn set_log_reach(&mut self, reach: Option<Zxid>) {
+    /// Sets how much of the log on disk may be sent to learners. Call this before an `ACKEPOCH` is handled.
+    pub fn set_log_reach(&mut self, reach: impl Into<LogReach>) {
         if let Some(leading) = self.leading() {
             leading.leadership.set_log_reach(reach);
         }

@@ -2,12 +2,13 @@
 //!
 //! - The *ping interval* says how often a leader pings its learners.
 //! - The *timeout for silence* says when a member gives up on the other end of a link.
+//! - The *suspicion timeout* is much shorter. After it, a member only suspects its leader ([`super::suspicion`]).
 //! - The *last contact* is when the link was last known to work in both directions. It limits the hold of clients.
 //! - The *lease* bounds how stale a member's tree may be while it serves.
 //!
 //! A ping travels behind everything that the leader had committed when it sent the ping. So once the learner has
-//! applied all that, its tree is as fresh as the ping. To know the ping's age, the learner sends its clock's time twice
-//! a tick, and a Corral leader returns the newest stamp with each ping. An Apache leader returns none, and then the
+//! applied all that, its tree is as fresh as the ping. To know the ping's age, the learner sends its clock's time with
+//! each reply, and a Corral leader returns the newest stamp with each ping. An Apache leader returns none, and then the
 //! ping counts as sent when it arrived. That still covers the learner's own disk, but not a slow link.
 //!
 //! A learner whose pings are old when they arrive has a slow link. It keeps the link, because a new synchronization
@@ -22,7 +23,7 @@
 
 use super::{PeerOptions, Role, ZabPeer, half_tick};
 use crate::leadership::Round;
-use crate::message::{CONDITIONAL_STAMP, Extension, Message, SERVE_FROM};
+use crate::message::{CONDITIONAL_STAMP, Extension, Message, SERVE_FROM, SUSPICION_TIMEOUT, UNHEARD};
 use crate::mutation::{self, Mutation};
 use corral_proto::Zxid;
 use std::collections::{BTreeMap, VecDeque};
@@ -36,6 +37,10 @@ const PENDING_ROUNDS_MAX: usize = 64;
 pub(super) struct Timing {
     /// How often a leader pings.
     pub(super) ping_interval: Duration,
+    /// How often it checks its disk and its learners.
+    pub(super) check_interval: Duration,
+    /// See [`PeerOptions::suspicion_timeout`].
+    pub(super) suspicion_timeout: Duration,
     /// How often a learner sends a heartbeat while no ping arrives.
     heartbeat_interval: Duration,
     /// How long a leader may be silent before it has synchronized a learner.
@@ -49,10 +54,13 @@ pub(super) struct Timing {
 }
 
 impl Timing {
-    pub(super) fn new(&PeerOptions { tick, init_limit, sync_limit, .. }: &PeerOptions) -> Timing {
+    pub(super) fn new(options: &PeerOptions) -> Timing {
+        let PeerOptions { tick, init_limit, sync_limit, .. } = *options;
         Timing {
-            ping_interval: tick / 2,
-            heartbeat_interval: half_tick(tick),
+            ping_interval: options.ping_interval(),
+            check_interval: tick / 2,
+            suspicion_timeout: if options.has_early_election() { options.suspicion_timeout } else { Duration::ZERO },
+            heartbeat_interval: half_tick(tick).min(2 * options.ping_interval()),
             init_timeout: tick * init_limit,
             silence_timeout: tick * sync_limit,
             reply_age_max: tick,
@@ -64,6 +72,43 @@ impl Timing {
     pub(super) fn is_silent(&self, last_heard: Duration, now: Duration) -> bool {
         now >= last_heard + self.silence_timeout
     }
+
+    /// The suspicion timeout on a link with this `round_trip`. It leaves TCP the time to retransmit a lost packet.
+    pub(super) fn suspects_after(&self, round_trip: &RoundTrip) -> Duration {
+        self.suspicion_timeout.max(2 * self.ping_interval + 4 * round_trip.estimate())
+    }
+}
+
+/// The time in which pings are answered. It falls at once and rises slowly, so that a link that loses packets or stalls
+/// does not count as a distant one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct RoundTrip {
+    /// The round that is being timed, and when it began.
+    timed: Option<(Round, Duration)>,
+    estimate: Option<Duration>,
+}
+
+impl RoundTrip {
+    pub(super) fn estimate(&self) -> Duration {
+        self.estimate.unwrap_or_default()
+    }
+
+    pub(super) fn on_ping(&mut self, round: Round, now: Duration) {
+        self.timed.get_or_insert((round, now));
+    }
+
+    /// Takes the zxid of a learner's ping.
+    pub(super) fn on_reply(&mut self, zxid: Zxid, now: Duration) {
+        let answered = Round::of_reply(zxid);
+        if let Some((_, began_at)) = self.timed.take_if(|(round, _)| answered >= Some(*round)) {
+            self.record(now.saturating_sub(began_at));
+        }
+    }
+
+    fn record(&mut self, sample: Duration) {
+        let limit = self.estimate.map_or(sample, |estimate| estimate + estimate / 4 + Duration::from_millis(1));
+        self.estimate = Some(sample.min(limit));
+    }
 }
 
 /// What a learner knows about its leader.
@@ -71,19 +116,51 @@ impl Timing {
 pub(super) struct LeaderLiveness {
     timing: Timing,
     /// When something last came from the leader, or [`ZabPeer::reset_leader_timeout`] was called.
-    last_heard: Duration,
+    pub(super) last_heard: Duration,
     /// How long the leader may be silent from then on.
     timeout: Duration,
     /// When the next heartbeat is due without a ping. Only a leader that returns stamps needs those. They keep its
     /// stamp fresh while its pings wait in a long queue, or are rarer than this member's ticks.
     pub(super) next_heartbeat: Option<Duration>,
     pub(super) lease: Lease,
+    /// The suspicion timeout that the leader has announced. Zero if there is no early election.
+    suspicion_timeout: Duration,
+    /// Since when the leader has received nothing from this learner, if its last ping has said so.
+    unheard_since: Option<Duration>,
+    /// Since when this learner has been running and reading its link without a break, and its last turn.
+    listening_since: Duration,
+    last_turn: Duration,
 }
 
 impl LeaderLiveness {
     pub(super) fn new(timing: Timing, now: Duration) -> LeaderLiveness {
         let lease = Lease { term: timing.lease_term, ..Lease::default() };
-        LeaderLiveness { timing, last_heard: now, timeout: timing.init_timeout, next_heartbeat: None, lease }
+        LeaderLiveness {
+            timing,
+            last_heard: now,
+            timeout: timing.init_timeout,
+            next_heartbeat: None,
+            lease,
+            suspicion_timeout: Duration::ZERO,
+            unheard_since: None,
+            listening_since: now,
+            last_turn: now,
+        }
+    }
+
+    /// Notices if this process has been paused. Otherwise its own heartbeats would have caused a turn.
+    pub(super) fn on_turn(&mut self, now: Duration) {
+        let due_by = self.last_turn + self.timing.heartbeat_interval + self.timing.ping_interval;
+        if now > due_by && !mutation::is_on(Mutation::OwnPausesCountAsSilence) {
+            self.listening_since = now;
+        }
+        self.last_turn = now;
+    }
+
+    /// Since when the link has not worked in both directions, and after how long the leader is suspected for that.
+    pub(super) fn suspicion(&self) -> Option<(Duration, Duration)> {
+        let since = self.unheard_since.unwrap_or(self.last_heard).max(self.listening_since);
+        (!self.suspicion_timeout.is_zero()).then_some((since, self.suspicion_timeout))
     }
 
     fn heard(&mut self, now: Duration, is_synchronized: bool) {
@@ -113,6 +190,13 @@ impl LeaderLiveness {
             self.lease.conditional.insert(Zxid(proposal as i64), time_of(stamp));
         }
         self.next_heartbeat = returned.map(|_| now + self.timing.heartbeat_interval);
+
+        if let Some(timeout) = ping.duration(SUSPICION_TIMEOUT) {
+            self.suspicion_timeout = timeout.min(self.timing.silence_timeout);
+            if !mutation::is_on(Mutation::DeafLeadersAreNotSuspected) {
+                self.unheard_since = ping.duration(UNHEARD).map(|unheard| now.saturating_sub(unheard));
+            }
+        }
     }
 
     /// Returns true if a heartbeat is due, and then schedules the next one.
@@ -134,6 +218,7 @@ pub(super) struct QuorumContact {
     /// When the newest confirmed round began, and when its confirmation came.
     began_at: Duration,
     confirmed_at: Duration,
+    round_trip: RoundTrip,
     /// See [`ZabPeer::links_recover_by`].
     recovers_by: Duration,
     /// When the first of the outages ended that have followed each other before the links had recovered.
@@ -147,6 +232,7 @@ impl QuorumContact {
             pending: VecDeque::new(),
             began_at: now,
             confirmed_at: now,
+            round_trip: RoundTrip::default(),
             recovers_by: Duration::ZERO,
             unstable_since: None,
         }
@@ -168,13 +254,19 @@ impl QuorumContact {
             if outage > self.timing.reply_age_max {
                 let limit = *self.unstable_since.get_or_insert(now) + self.timing.silence_timeout;
                 self.recovers_by = limit.min(now + outage);
-            } else if now > self.recovers_by + self.timing.ping_interval {
+            } else if now > self.recovers_by + self.timing.check_interval {
                 self.unstable_since = None;
             }
 
             self.began_at = began_at;
             self.confirmed_at = now;
+            self.round_trip.record(now.saturating_sub(began_at));
         }
+    }
+
+    /// When a quorum has last answered, and after how long the leader suspects that it was deposed.
+    pub(super) fn suspicion(&self) -> (Duration, Duration) {
+        (self.confirmed_at, self.timing.suspects_after(&self.round_trip))
     }
 
     /// The last contact, if this is the newest `confirmed` round.
@@ -290,17 +382,21 @@ impl ZabPeer {
         }
     }
 
-    /// The latest time at which the leader was known to hear this member. A leader without a quorum has none, unless it
-    /// `hands_over`. A packet may have waited in a socket, so only the reply to a stamp or a round counts.
-    pub(super) fn contact(&self, now: Duration, hands_over: bool) -> Option<Duration> {
+    /// This member does not read from its leader now, because of backpressure. It must not suspect the leader for that.
+    pub fn excuse_leader(&mut self, now: Duration) {
+        if let Role::Following(following) = &mut self.role {
+            following.liveness.listening_since = now;
+        }
+    }
+
+    /// The latest time at which the leader was known to hear this member, or a quorum the leader. A packet may have
+    /// waited in a socket, so only the reply to a stamp or a round counts.
+    pub(super) fn contact(&self, now: Duration) -> Option<Duration> {
         match &self.role {
             Role::Following(following) => Some(following.liveness.last_contact()),
             Role::Leading(_) if self.membership.is_quorum_alone(self.options.me) => Some(now),
             Role::Leading(leading) => {
-                let timeouts = &leading.timeouts;
-                let is_recent = |link| now <= timeouts.last_seen(link) + timeouts.timing.reply_age_max;
-                let has_quorum = hands_over || leading.leadership.has_quorum_on(is_recent);
-                has_quorum.then(|| timeouts.contact.last(leading.leadership.confirmed_round()).min(now))
+                Some(leading.timeouts.contact.last(leading.leadership.confirmed_round()).min(now))
             }
             _ => None,
         }
@@ -313,8 +409,8 @@ impl ZabPeer {
         if let Role::Leading(leading) = &self.role { leading.timeouts.contact.recovers_by } else { Duration::ZERO }
     }
 
-    /// When this member was last in contact with its leader, in the role in which it has last served. `None` if it was
-    /// a leader that had lost its quorum. It is recorded only if [`PeerOptions::has_failover`].
+    /// When this member was last in contact with its leader, in the role in which it has last served. It is recorded
+    /// only if [`PeerOptions::has_failover`].
     pub fn last_contact(&self) -> Option<Duration> {
         self.last_contact
     }
@@ -396,6 +492,24 @@ mod tests {
         assert_eq!((lease.end(), lease.stalled_from()), (s(11), s(13)));
         lease.advance(Zxid(8));
         assert_eq!((lease.end(), lease.stalled_from()), (s(14), s(19)));
+    }
+
+    #[test]
+    fn the_suspicion_timeout_grows_with_the_round_trip_but_not_with_a_stall() {
+        let ms = Duration::from_millis;
+        let timeout_after = |samples: &[u64]| {
+            let mut round_trip = RoundTrip::default();
+            for sample in samples {
+                round_trip.record(ms(*sample));
+            }
+            timing().suspects_after(&round_trip)
+        };
+
+        assert_eq!(timeout_after(&[1, 1]), ms(500));
+        assert_eq!(timeout_after(&[200, 200]), ms(1000));
+        assert_eq!(timeout_after(&[1, 3000, 3000]), ms(500));
+        assert_eq!(timeout_after(&[[1].as_slice(), &[200; 20]].concat()), ms(1000));
+        assert_eq!(timeout_after(&[3000, 1]), ms(500));
     }
 
     /// Regression: the lease began when the reply was read, although commits had waited behind it.

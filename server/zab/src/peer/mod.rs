@@ -20,6 +20,7 @@ mod liveness;
 mod reconfiguration;
 mod recovery;
 mod repetition;
+mod suspicion;
 mod timeouts;
 mod transfer;
 mod transitions;
@@ -29,6 +30,7 @@ pub use transfer::{TransferError, TransferStatus};
 
 use crate::action::Action;
 use crate::candidates::Candidates;
+use crate::cause::ElectionCause;
 use crate::committed_log::CommittedLog;
 use crate::election::{BootstrapPolicy, Election, ElectionTimeouts};
 use crate::leadership::{Leadership, LinkId, SyncLimits};
@@ -48,7 +50,11 @@ use reconfiguration::Handover;
 use repetition::Backoff;
 use std::collections::VecDeque;
 use std::time::Duration;
+use suspicion::Suspicions;
 use transitions::Connecting;
+
+/// The default of [`PeerOptions::suspicion_timeout`].
+const SUSPICION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The interval for periodic work that can wait: half a tick, but 1 ms to 1 s.
 pub fn half_tick(tick: Duration) -> Duration {
@@ -70,6 +76,9 @@ pub struct PeerOptions {
     pub connect_limit: u32,
     /// Ticks after which a silent member is given up (`syncLimit`).
     pub sync_limit: u32,
+    /// The shortest silence after which a follower suspects its leader (`failover.suspicionTimeoutMs`). Zero turns the
+    /// early election off.
+    pub suspicion_timeout: Duration,
     /// The timing of elections.
     pub election_timeouts: ElectionTimeouts,
     /// How long a leader waits for a voter that looks for a leader again, if it has no quorum without that voter
@@ -103,6 +112,7 @@ impl PeerOptions {
             init_limit: 10,
             connect_limit: 10,
             sync_limit: 5,
+            suspicion_timeout: SUSPICION_TIMEOUT,
             election_timeouts: ElectionTimeouts::default(),
             epoch_wait: None,
             sync_limits: SyncLimits::default(),
@@ -118,6 +128,18 @@ impl PeerOptions {
     /// Returns true if the member takes part in leadership transfers, and may hold its clients during a failover.
     pub fn has_failover(&self) -> bool {
         !self.is_standalone && !self.like_older_release
+    }
+
+    /// Returns true if the member takes part in early elections.
+    pub fn has_early_election(&self) -> bool {
+        self.has_failover() && !self.suspicion_timeout.is_zero()
+    }
+
+    /// How often a leader pings its learners: five times in the suspicion timeout, and at least twice a tick.
+    pub fn ping_interval(&self) -> Duration {
+        let timeout = if self.has_early_election() { self.suspicion_timeout } else { SUSPICION_TIMEOUT };
+        let interval = if self.like_older_release { self.tick } else { timeout.min(SUSPICION_TIMEOUT) / 5 };
+        interval.max(Duration::from_millis(1)).min(self.tick / 2)
     }
 }
 
@@ -176,6 +198,9 @@ pub struct ZabPeer {
     election: Election,
     candidates: Candidates,
     backoff: Backoff,
+    suspicions: Suspicions,
+    /// Why the next election begins.
+    cause: ElectionCause,
     epochs: MemberEpochs,
     role: Role,
     /// The role ends with a reconfiguration that is committed, but not applied yet.
@@ -191,8 +216,12 @@ pub struct ZabPeer {
     fuzzy: FuzzySnapshot,
     log_state: LogState,
     commits_early: bool,
-    /// Its next leader was named by a transfer, and has not been established yet.
-    is_transferred: bool,
+    /// Its next leader was named by a transfer, and has not been established yet. It must answer within this time.
+    successor_timeout: Option<Duration>,
+    /// The target of a transfer, during the election that its failure has begun.
+    failed_successor: Option<ServerId>,
+    /// The leader under which it has last served, if it is an observer that uses observer masters.
+    former_leader: Option<ServerId>,
     is_stopping: bool,
     /// See [`ZabPeer::last_contact`].
     last_contact: Option<Duration>,
@@ -235,6 +264,8 @@ impl ZabPeer {
             election,
             candidates: Candidates::default(),
             backoff: Backoff::default(),
+            suspicions: Suspicions::default(),
+            cause: ElectionCause::Start,
             epochs,
             role: Role::AwaitingLog(None),
             handover: None,
@@ -245,7 +276,9 @@ impl ZabPeer {
             fuzzy: FuzzySnapshot::default(),
             log_state: LogState::default(),
             commits_early: false,
-            is_transferred: false,
+            successor_timeout: None,
+            failed_successor: None,
+            former_leader: None,
             is_stopping: false,
             last_contact: None,
             history,
@@ -289,7 +322,7 @@ impl ZabPeer {
                 if mutation::is_on(Mutation::ChangesEndWithTheirEpoch) {
                     self.store_membership(self.membership.with_pending(None), out);
                 }
-                self.start_election(now, "all zxids of the epoch are used", out);
+                self.start_election(now, ElectionCause::History, "all zxids of the epoch are used", out);
             }
         }
         zxid
@@ -461,7 +494,8 @@ impl ZabPeer {
     /// Sets `currentEpoch`. Leaders and learners both do this during synchronization.
     fn adopt_epoch(&mut self, epoch: u32, out: &mut Vec<Action>) {
         self.epochs.current = epoch;
-        self.is_transferred = false;
+        self.successor_timeout = None;
+        self.failed_successor = None;
         self.needs_snapshot_from = None;
         self.is_lost = false;
         self.is_seeded = false;

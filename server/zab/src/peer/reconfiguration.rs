@@ -11,6 +11,7 @@
 use super::{Role, ZabPeer};
 use crate::action::{Action, PeerPort};
 use crate::annex::Edit;
+use crate::cause::ElectionCause;
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::fencing::REPORT_TICKS;
@@ -158,7 +159,12 @@ impl ZabPeer {
         let restarts = !next.has_same_members(self.membership.committed()) || !matches!(self.role, Role::Looking);
         self.store_membership(self.membership.activated(&next), out);
         if restarts {
-            self.start_election(now, &format!("server {from} has a newer configuration"), out);
+            self.start_election(
+                now,
+                ElectionCause::Reconfiguration,
+                &format!("server {from} has a newer configuration"),
+                out,
+            );
         }
         true
     }
@@ -200,7 +206,7 @@ impl ZabPeer {
             next = next.edited();
         }
         self.store_membership(next, out);
-        self.start_election(now, "the members are an edit of a newer list", out);
+        self.start_election(now, ElectionCause::Reconfiguration, "the members are an edit of a newer list", out);
     }
 
     /// Replaces the wildcard in this member's own line by the host under which another member knows it. If this member
@@ -431,7 +437,7 @@ impl ZabPeer {
     }
 
     pub(super) fn hand_over(&mut self, now: Duration, designated: ServerId, out: &mut Vec<Action>) {
-        let cause = if self.is_transferred {
+        let cause = if self.successor_timeout.is_some() {
             "the leadership is transferred"
         } else {
             "a reconfiguration has changed the roles"
@@ -445,6 +451,7 @@ impl ZabPeer {
                 out.push(Action::Drop(link, why.clone()));
             }
         }
+        self.cause = ElectionCause::NotEstablished;
         self.leave(now, Some(designated), &why, out);
     }
 }

@@ -11,6 +11,7 @@
 
 use super::{PeerOptions, Role, ZabPeer};
 use crate::action::Action;
+use crate::cause::ElectionCause;
 use crate::ensemble::list;
 use crate::leadership::Leadership;
 use std::time::Duration;
@@ -42,7 +43,7 @@ impl ZabPeer {
             let why = "all voters are connected, but too few count for a quorum, so the election is repeated. A \
                        server without data counts only if it has heard from all voters; if this recurs, see the \
                        followers' logs";
-            self.start_election(now, why, out);
+            self.start_election(now, ElectionCause::NotEstablished, why, out);
         }
     }
 

@@ -1,9 +1,11 @@
 //! The timeouts of a leader and its links.
 //!
-//! The leader pings each learner every half tick. It disconnects a learner that is silent for `syncLimit` ticks, or
-//! that leaves a proposal unacknowledged for that long. It gives up if no quorum is left (Apache's `Leader.lead` and
-//! `LearnerHandler`). It also gives up if its own disk has not completed a write for `syncLimit` ticks, because a
-//! quorum of the others may have working disks, or if its disk was much slower than theirs for that long.
+//! The leader pings each learner in every ping interval, and checks the rest twice a tick.
+//!
+//! It disconnects a learner that is silent for `syncLimit` ticks, or that leaves a proposal unacknowledged for that
+//! long. It gives up if no quorum is left (Apache's `Leader.lead` and `LearnerHandler`). It also gives up if its own
+//! disk has not completed a write for `syncLimit` ticks, because a quorum of the others may have working disks, or if
+//! its disk was much slower than theirs for that long.
 //!
 //! A learner that is being synchronized is not late as long as it reads what it is sent. When a stream has
 //! ended, it has `initLimit` plus `syncLimit` to make it durable, and more in proportion to its size. This time doubles
@@ -13,12 +15,13 @@
 //! **Not here**: when transactions are committed ([`Leadership`]), and the ping interval, the timeout for silence and
 //! the term of a lease ([`super::liveness`]).
 
-use super::liveness::{QuorumContact, Stamps, Timing};
+use super::liveness::{QuorumContact, RoundTrip, Stamps, Timing};
 use super::{LogState, PeerOptions};
+use crate::cause::ElectionCause;
 use crate::coverage::Probe;
 use crate::fencing::Fencing;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
-use crate::message::{Extension, Message};
+use crate::message::{Extension, Message, SUSPICION_TIMEOUT, UNHEARD};
 use crate::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -59,7 +62,8 @@ pub(super) struct LearnerTimeouts {
     /// them.
     waits_until: Duration,
     next_ping_at: Duration,
-    ping_rounds: u64,
+    next_check_at: Duration,
+    checks: u64,
     pub(super) contact: QuorumContact,
     /// Since when much waits for its disk that a quorum of the others has.
     behind_since: Option<Duration>,
@@ -87,6 +91,7 @@ struct LinkTimeouts {
     /// True if it has read everything that it lacked, but has not yet acknowledged that it is durable.
     has_taken_all: bool,
     stamps: Stamps,
+    round_trip: RoundTrip,
 }
 
 impl LearnerTimeouts {
@@ -109,7 +114,8 @@ impl LearnerTimeouts {
             // The first followers need a moment to connect.
             waits_until: now + options.epoch_wait.unwrap_or(tick / 2),
             next_ping_at: now + timing.ping_interval,
-            ping_rounds: 0,
+            next_check_at: now + timing.check_interval,
+            checks: 0,
             contact: QuorumContact::new(timing, now),
             behind_since: None,
             unconfirmed: VecDeque::new(),
@@ -123,9 +129,15 @@ impl LearnerTimeouts {
         self.waits_until <= now
     }
 
-    /// Shortens the wait for the first voter that takes this leader's history.
-    pub(super) fn expect_followers_by(&mut self, at: Duration) {
-        self.established_by = self.established_by.min(at);
+    /// Shortens the waits for the followers to connect, and for the first one that takes this leader's history.
+    pub(super) fn expect_followers(&mut self, connected_by: Duration, synchronizing_by: Duration) {
+        self.waits_until = self.waits_until.min(connected_by);
+        self.established_by = self.established_by.min(synchronizing_by);
+    }
+
+    /// A learner begins to serve. It cannot suspect this leader until a heartbeat has told it the timeout.
+    pub(super) fn ping_at_once(&mut self, now: Duration) {
+        self.next_ping_at = self.next_ping_at.min(now);
     }
 
     pub(super) fn connected(&mut self, link: LinkId, now: Duration) {
@@ -139,6 +151,7 @@ impl LearnerTimeouts {
                 awaited_ack: None,
                 has_taken_all: false,
                 stamps: Stamps::default(),
+                round_trip: RoundTrip::default(),
             },
         );
     }
@@ -205,8 +218,24 @@ impl LearnerTimeouts {
         self.links.get(&link).map_or(Duration::ZERO, |timeouts| timeouts.last_seen)
     }
 
-    /// Keeps the stamp in a learner's packet, if it has one.
-    pub(super) fn record_timestamp(&mut self, leadership: &Leadership, link: LinkId, message: &Message) {
+    /// The time in which the learner on a link usually answers a ping.
+    pub(super) fn round_trip(&self, link: LinkId) -> Duration {
+        self.links.get(&link).map_or(Duration::ZERO, |timeouts| timeouts.round_trip.estimate())
+    }
+
+    /// When a quorum has last answered this leader, and after how long it suspects that it was deposed.
+    pub(super) fn suspicion(&self, leadership: &Leadership) -> Option<(Duration, Duration)> {
+        leadership.allows_early_election().then(|| self.contact.suspicion())
+    }
+
+    /// Keeps the stamp in a learner's packet, if it has one, and measures the round trip.
+    pub(super) fn record_reply(&mut self, leadership: &Leadership, link: LinkId, message: &Message, now: Duration) {
+        if message.kind == PacketKind::Ping
+            && let Some(timeouts) = self.links.get_mut(&link)
+        {
+            timeouts.round_trip.on_reply(message.zxid, now);
+        }
+
         if let Some(stamp) = message.extension(Extension::Stamp)
             && let Some(timeouts) = self.links.get_mut(&link)
             && (!self.is_stale || self.has_observer_masters || timeouts.stamps.newest.is_none())
@@ -225,11 +254,9 @@ impl LearnerTimeouts {
         leader: Option<LeaderStatus>,
         out: &mut Vec<LeaderAction>,
     ) {
-        let LeaderStatus { log, needs_followers } = leader.unwrap_or_default();
         if !leadership.is_established() && now >= self.established_by {
-            out.push(LeaderAction::GiveUp(
-                "no quorum of followers has connected, or they made no progress for 3 * initLimit".to_owned(),
-            ));
+            let why = "no quorum of followers has connected, or they made no progress for 3 * initLimit";
+            out.push(LeaderAction::GiveUp(ElectionCause::NotEstablished, why.to_owned()));
         }
         self.contact.update(leadership.confirmed_round(), now);
         if now < self.next_ping_at {
@@ -239,32 +266,64 @@ impl LearnerTimeouts {
             return;
         }
 
+        let LeaderStatus { log, needs_followers } = leader.unwrap_or_default();
         let is_deserted = leadership.is_established() && needs_followers && now >= self.lease_end();
         self.next_ping_at = now + self.timing.ping_interval;
-        self.ping_rounds += 1;
-
-        if let Err(why) = self.check_disk(log, now) {
-            out.push(LeaderAction::GiveUp(why));
-            return;
+        let is_check_due = now >= self.next_check_at;
+        if is_check_due {
+            self.next_check_at = now + self.timing.check_interval;
+            self.checks += 1;
+            if let Err(why) = self.check_disk(log, now) {
+                return out.push(LeaderAction::GiveUp(ElectionCause::Disk, why));
+            }
         }
+
         // It may have been replaced long ago. Until the next quorum check, it would synchronize learners with its stale
         // tree.
         if is_deserted {
-            out.push(LeaderAction::GiveUp(
-                "it sent no ping for syncLimit ticks, so its followers have left; its process or its host was paused"
-                    .to_owned(),
-            ));
-            return;
+            let why =
+                "it sent no ping for syncLimit ticks, so its followers have left; its process or its host was paused";
+            return out.push(LeaderAction::GiveUp(ElectionCause::QuorumLost, why.to_owned()));
         }
 
-        let proposed = leadership.proposed();
         self.track_early_commits(leadership, now);
-        self.drop_late_learners(leadership, proposed, now, out);
-        leadership.begin_round(out);
-        out.extend(leadership.served().map(|link| LeaderAction::Send(link, self.ping(leadership, link))));
-        self.contact.on_round(leadership.current_round(), now);
-        if self.ping_rounds.is_multiple_of(2) && leader.is_some() && leadership.is_established() {
+        if is_check_due {
+            self.drop_late_learners(leadership, leadership.proposed(), now, out);
+        }
+        self.send_heartbeats(leadership, leader.is_some(), now, out);
+        if is_check_due && self.checks.is_multiple_of(2) && leader.is_some() && leadership.is_established() {
             self.check_quorum(leadership, fencing, now, out);
+        }
+    }
+
+    /// Begins a periodic round. A member that `leads` also tells each learner when to suspect it.
+    fn send_heartbeats(
+        &mut self,
+        leadership: &mut Leadership,
+        leads: bool,
+        now: Duration,
+        out: &mut Vec<LeaderAction>,
+    ) {
+        leadership.begin_round(out);
+        let round = leadership.current_round();
+        self.contact.on_round(round, now);
+
+        let announces = leads && !self.timing.suspicion_timeout.is_zero();
+        for link in leadership.served() {
+            let mut ping = self.ping(leadership, link);
+            if let Some(timeouts) = self.links.get_mut(&link) {
+                timeouts.round_trip.on_ping(round, now);
+                if announces && leadership.allows_early_election() {
+                    ping = ping.with_duration(SUSPICION_TIMEOUT, self.timing.suspects_after(&timeouts.round_trip));
+                    let unheard = now.saturating_sub(timeouts.last_seen);
+                    if unheard > 2 * self.timing.ping_interval {
+                        ping = ping.with_duration(UNHEARD, unheard);
+                    }
+                } else if announces {
+                    ping = ping.with_duration(SUSPICION_TIMEOUT, Duration::ZERO);
+                }
+            }
+            out.push(LeaderAction::Send(link, ping));
         }
     }
 
@@ -373,8 +432,8 @@ impl LearnerTimeouts {
         let is_alive = |link| leadership.is_synchronized(link) || self.links.get(&link).is_some_and(is_recent);
         // A replacement is awaited, because no other leader could synchronize it without the missing voters.
         if !leadership.has_quorum_on(|link| is_alive(link) || fencing.lacks_history(link)) {
-            out.push(LeaderAction::GiveUp("not enough followers are left for a quorum".to_owned()));
-            return;
+            let why = "not enough followers are left for a quorum";
+            return out.push(LeaderAction::GiveUp(ElectionCause::QuorumLost, why.to_owned()));
         }
 
         let may_lag = self.unconfirmed.front().is_some_and(|(_, since)| now >= *since + self.sync_timeout);

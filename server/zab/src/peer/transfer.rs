@@ -2,7 +2,7 @@
 //!
 //! The leader waits until the target has caught up, stops ordering until everything is committed, and designates the
 //! target. Once the target has accepted, the other learners and the leader itself go to it, as after a
-//! reconfiguration. Each step has a timeout, after which the leader continues.
+//! reconfiguration. The leader continues if the target is too slow. After the designation, an election does.
 //!
 //! **Invariant**: a designated target has acknowledged every proposal of the epoch, so nothing is truncated. Safety
 //! does not depend on that, because discovery checks the history of any leader.
@@ -11,9 +11,12 @@
 
 use super::{Role, ZabPeer};
 use crate::action::{Action, PeerPort};
+use crate::cause::ElectionCause;
 use crate::coverage::Probe;
 use crate::leadership::LinkId;
-use crate::message::{Extension, Message};
+use crate::message::{Extension, Message, SUCCESSOR_TIMEOUT};
+use crate::mutation::{self, Mutation};
+use corral_proto::peer::{Notification, PeerState};
 use corral_proto::{ServerId, Zxid};
 use std::fmt;
 use std::time::Duration;
@@ -78,7 +81,7 @@ enum Step {
     CatchingUp(Duration, Zxid),
     /// Nothing is ordered until the target has everything.
     Draining,
-    /// The target was told, and has yet to accept.
+    /// The target was told, and has yet to accept. This step shares its timeout with the one before.
     Designated,
 }
 
@@ -109,6 +112,12 @@ impl Transfers {
 /// to decline it.
 fn designation(successor: ServerId) -> Message {
     Message::notice(Extension::Successor, successor.0 as u64)
+}
+
+/// How long a member waits for the target to name its epoch. The handshakes of TCP, TLS and SASL and the discovery each
+/// take a `round_trip` or two.
+fn successor_timeout(tick: Duration, round_trip: Duration) -> Duration {
+    if mutation::is_on(Mutation::TransfersWaitForASilentTarget) { tick * 10 } else { tick / 5 + 8 * round_trip }
 }
 
 impl ZabPeer {
@@ -229,12 +238,14 @@ impl ZabPeer {
             && leading.timeouts.last_seen(link) > began
             && acknowledged >= proposed
         {
+            let timeout_at = timeout_at + 2 * leading.timeouts.round_trip(link);
             *attempt = Attempt { step: Step::Draining, timeout_at, ..*attempt };
             leading.leadership.set_paused(true);
         }
         if attempt.step == Step::Draining && leading.leadership.is_drained_to(acknowledged) {
-            *attempt = Attempt { step: Step::Designated, timeout_at, ..*attempt };
-            out.push(Action::Send(link, designation(target)));
+            attempt.step = Step::Designated;
+            let timeout = successor_timeout(self.options.tick, 2 * leading.timeouts.round_trip(link));
+            out.push(Action::Send(link, designation(target).with_duration(SUCCESSOR_TIMEOUT, timeout)));
         }
         if now >= attempt.timeout_at {
             self.fail_transfer(TransferError::Behind(target));
@@ -250,26 +261,61 @@ impl ZabPeer {
         leading.leadership.set_paused(false);
     }
 
-    fn complete_transfer(&mut self, now: Duration, target: ServerId, out: &mut Vec<Action>) {
+    fn complete_transfer(&mut self, now: Duration, target: ServerId, to_target: LinkId, out: &mut Vec<Action>) {
         Probe::LeadershipTransferred.hit();
-        if let Some(leadership) = self.leadership() {
-            out.extend(leadership.transfer_learners().map(|link| Action::Send(link, designation(target))));
+        let Role::Leading(leading) = &self.role else { unreachable!("only a leader transfers its leadership") };
+
+        // The way from a learner to the target is no longer than the way through this member.
+        let tick = self.options.tick;
+        let round_trip = leading.timeouts.round_trip(to_target);
+        for link in leading.leadership.transfer_learners() {
+            let timeout = successor_timeout(tick, round_trip + leading.timeouts.round_trip(link));
+            out.push(Action::Send(link, designation(target).with_duration(SUCCESSOR_TIMEOUT, timeout)));
         }
-        self.follow_transfer(now, target, out);
+        self.follow_transfer(now, target, successor_timeout(tick, round_trip), out);
     }
 
-    fn follow_transfer(&mut self, now: Duration, successor: ServerId, out: &mut Vec<Action>) {
-        self.is_transferred = true;
+    fn follow_transfer(&mut self, now: Duration, successor: ServerId, timeout: Duration, out: &mut Vec<Action>) {
+        self.successor_timeout = Some(timeout);
         self.hand_over(now, successor, out);
     }
 
-    /// Handles a packet with [`Extension::Successor`].
-    pub(super) fn on_designation(&mut self, now: Duration, link: LinkId, successor: ServerId, out: &mut Vec<Action>) {
+    /// Returns true if this member waits for `member`, the target of a transfer, to name its epoch.
+    pub(super) fn awaits_successor(&self, member: ServerId) -> bool {
+        self.awaits_leader_since().is_some()
+            && self.successor_timeout.is_some()
+            && self.election.vote().leader == member
+    }
+
+    /// Begins an election, because the target of a transfer has failed in this way.
+    pub(super) fn give_up_successor(&mut self, now: Duration, failure: &str, out: &mut Vec<Action>) {
+        Probe::DesignatedLeaderGivenUp.hit();
+        let why = format!("server {}, the designated leader, {failure}", self.election.vote().leader);
+        self.start_election(now, ElectionCause::NotEstablished, &why, out);
+    }
+
+    /// Returns true if the sender of a notification still waits for a target that this member has given up. It is about
+    /// to give up, too, so this member must not join it.
+    pub(super) fn is_for_failed_successor(&self, notification: &Notification<'_>) -> bool {
+        notification.state != PeerState::Looking
+            && Some(notification.vote.leader) == self.failed_successor
+            && notification.vote.epoch <= i64::from(self.epochs.current)
+    }
+
+    /// Handles a packet with [`Extension::Successor`]. Corral 0.4.0 names no `timeout`.
+    pub(super) fn on_designation(
+        &mut self,
+        now: Duration,
+        link: LinkId,
+        successor: ServerId,
+        timeout: Option<Duration>,
+        out: &mut Vec<Action>,
+    ) {
         match &self.role {
             Role::Leading(leading) => match leading.transfers.attempt {
                 Some(Attempt { target, link: awaited, step: Step::Designated, .. }) if awaited == link => {
                     if successor == target {
-                        self.complete_transfer(now, target, out);
+                        self.complete_transfer(now, target, link, out);
                     } else {
                         self.fail_transfer(TransferError::NotFollowing(target));
                     }
@@ -282,13 +328,22 @@ impl ZabPeer {
                 _ => {}
             },
             Role::Following(following) if following.link == link && following.port == PeerPort::Quorum => {
-                self.obey_designation(now, link, successor, out);
+                let timeout_max = self.options.tick * self.options.connect_limit;
+                let timeout = timeout.unwrap_or(self.options.tick).min(timeout_max);
+                self.obey_designation(now, link, successor, timeout, out);
             }
             _ => {}
         }
     }
 
-    fn obey_designation(&mut self, now: Duration, link: LinkId, successor: ServerId, out: &mut Vec<Action>) {
+    fn obey_designation(
+        &mut self,
+        now: Duration,
+        link: LinkId,
+        successor: ServerId,
+        timeout: Duration,
+        out: &mut Vec<Action>,
+    ) {
         if !self.membership.ensemble().may_lead(successor) {
             return;
         }
@@ -300,7 +355,7 @@ impl ZabPeer {
                 return;
             }
         }
-        self.follow_transfer(now, successor, out);
+        self.follow_transfer(now, successor, timeout, out);
     }
 
     /// This member is about to stop. It declines a transfer from now on, and leaves elections to other candidates.
@@ -394,6 +449,52 @@ mod tests {
         let leader = peer(cluster, LEADER);
         assert_eq!(leader.transfer_status(), TransferStatus::Failed(TransferError::NotFollowing(TARGET)));
         assert!(leader.accepts_proposals());
+    }
+
+    /// Regression: the others dialled for `initLimit`.
+    #[test]
+    fn a_target_whose_quorum_port_drops_connections_costs_less_than_half_a_tick() {
+        let options = PeerOptions::new(ServerId(0), Duration::from_secs(2));
+        let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], options);
+        play(cluster, &[TARGET, OTHER, LEADER].map(|id| Step::Start(id, 9)), options.tick);
+
+        let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
+        let is_possible = |cluster: &Cluster, step| match step {
+            Step::Connect(..) => cluster.parties(step).1 != TARGET,
+            _ => true,
+        };
+        take(cluster, Step::Transfer(LEADER, TARGET));
+        cluster.stabilize(options.tick / 4, is_possible, take);
+
+        assert!(cluster.has_converged());
+        assert_eq!(cluster.established, [1, 2].into());
+        assert_ne!(peer(cluster, TARGET).leader(), Some(TARGET));
+    }
+
+    #[test]
+    fn the_first_member_to_give_up_the_target_does_not_join_it_again() {
+        let cluster = &mut ensemble(&[]);
+        let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
+        let is_no_dial = |_: &Cluster, step| !matches!(step, Step::Connect(..));
+        for step in [Step::Transfer(LEADER, TARGET), Step::TimeOut(OTHER)] {
+            take(cluster, step);
+            cluster.stabilize(Duration::ZERO, is_no_dial, take);
+        }
+        assert_eq!(peer(cluster, OTHER).leader(), None);
+    }
+
+    #[test]
+    fn a_member_stops_waiting_for_a_target_that_votes_again() {
+        let cluster = &mut ensemble(&[]);
+        let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
+        let is_no_dial = |_: &Cluster, step| !matches!(step, Step::Connect(..));
+        take(cluster, Step::Transfer(LEADER, TARGET));
+        cluster.stabilize(Duration::ZERO, is_no_dial, take);
+        assert!(peer(cluster, OTHER).awaits_successor(TARGET));
+
+        take(cluster, Step::TimeOut(TARGET));
+        cluster.stabilize(Duration::ZERO, is_no_dial, take);
+        assert!(!peer(cluster, OTHER).awaits_successor(TARGET));
     }
 
     #[test]

@@ -11,12 +11,14 @@ use super::{LogState, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
 use crate::annex::VoteAnnex;
 use crate::candidates::Candidates;
+use crate::cause::ElectionCause;
 use crate::coverage::Probe;
 use crate::election::{Elected, LOST_HISTORY, Outbox};
 use crate::ensemble::list;
 use crate::fencing::{Sighting, UNKNOWN_ADDRESS};
 use crate::leadership::{Leadership, LinkId};
 use crate::learner::Learner;
+use crate::mutation::{self, Mutation};
 use corral_proto::peer::{Notification, PeerState};
 use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
@@ -38,6 +40,7 @@ pub(super) struct Connecting {
     target: (ServerId, PeerPort),
     tries: u32,
     again_at: Option<Duration>,
+    since: Duration,
     by: Duration,
 }
 
@@ -49,7 +52,7 @@ impl Connecting {
 
 impl ZabPeer {
     /// Leaves the current role, for this reason, and looks for a leader.
-    pub fn start_election(&mut self, now: Duration, why: &str, out: &mut Vec<Action>) {
+    pub fn start_election(&mut self, now: Duration, cause: ElectionCause, why: &str, out: &mut Vec<Action>) {
         match self.role {
             Role::Leading(_) => tracing::warn!("no longer leading: {why}"),
             Role::Following(_) => tracing::warn!("no longer following: {why}"),
@@ -60,16 +63,23 @@ impl ZabPeer {
             && self.state() != PeerState::Observing
             && !self.expects_repetition()
         {
-            self.candidates.failed(leader, matches!(self.role, Role::Connecting(_)));
+            let is_lasting = matches!(self.role, Role::Connecting(_)) || self.successor_timeout.is_some();
+            self.candidates.failed(leader, is_lasting);
         }
+        self.failed_successor = self.successor_timeout.and(self.leader());
+        self.cause = cause;
         self.leave(now, None, why, out);
     }
 
     /// Ends the current role. The next one begins with the `designated` leader, or else with an election.
     pub(super) fn leave(&mut self, now: Duration, designated: Option<ServerId>, why: &str, out: &mut Vec<Action>) {
         if self.serving && self.options.has_failover() {
-            self.last_contact = self.contact(now, designated.is_some());
+            self.last_contact = self.contact(now);
         }
+        if self.serving && self.options.has_observer_masters && self.state() == PeerState::Observing {
+            self.former_leader = Some(self.election.vote().leader);
+        }
+        self.suspicions.on_leave(out);
 
         let learner_master = match std::mem::replace(&mut self.role, Role::AwaitingLog(designated)) {
             Role::Leading(leading) => Some(leading),
@@ -109,6 +119,24 @@ impl ZabPeer {
         matches!(self.role, Role::Looking) && !self.membership.is_quorum(|voter| self.election.has_answered(voter))
     }
 
+    /// Returns true if this member cannot begin its next role, because its log disk is full or has completed no write
+    /// since `time`.
+    pub fn is_blocked_since(&self, time: Duration) -> bool {
+        let LogState { is_full, waits_since, .. } = self.log_state;
+        matches!(self.role, Role::AwaitingLog(_)) && (is_full || waits_since.is_some_and(|since| since <= time))
+    }
+
+    /// Since when this member has waited for the leader that it has chosen to name its epoch.
+    pub(super) fn awaits_leader_since(&self) -> Option<Duration> {
+        match &self.role {
+            Role::Connecting(Connecting { target: (_, PeerPort::Quorum), since, .. }) => Some(*since),
+            Role::Following(following) if following.port == PeerPort::Quorum && following.learner.is_in_discovery() => {
+                Some(following.liveness.last_heard)
+            }
+            _ => None,
+        }
+    }
+
     /// Begins the next role if everything in the log is durable and the disk is not full.
     pub(super) fn resume_if_ready(&mut self, now: Duration, out: &mut Vec<Action>) {
         if self.durable < self.epochs.last || self.log_state.is_full || self.contradicts_recovery() {
@@ -124,8 +152,7 @@ impl ZabPeer {
             let mut votes = Outbox::new();
             let epoch = self.epochs.current.into();
             let elected = self.election.designate(leader, self.membership.version(), epoch, &mut votes);
-            notify(votes, out);
-            self.elected(now, elected, out);
+            self.send_votes(now, votes, Some(elected), out);
         } else {
             self.start_looking(now, is_candidate, out);
         }
@@ -134,14 +161,22 @@ impl ZabPeer {
     /// Enters the `LOOKING` state, and sends the first votes of a new round.
     fn start_looking(&mut self, now: Duration, is_candidate: bool, out: &mut Vec<Action>) {
         self.role = Role::Looking;
-        self.is_transferred = false;
-        out.push(Action::Transition(Transition::Looking));
+        self.successor_timeout = None;
+        out.push(Action::Transition(Transition::Looking(std::mem::take(&mut self.cause))));
+
+        let deposed = self.suspicions.on_looking(self.can_elect_early(), out);
+        if let Some(leader) = deposed
+            && self.membership.is_voter(self.options.me)
+            && !mutation::is_on(Mutation::ElectionsWaitForTheSuspect)
+        {
+            self.candidates.failed(leader, true);
+        }
 
         // Another voter may go on waiting for the failed leader for a whole `initLimit`.
         let limit = self.options.init_limit.max(self.options.connect_limit);
         let tick = self.options.tick;
         let passed_over = self.candidates.begin(&self.membership, now + tick, now + tick * limit + tick * 2);
-        if Probe::CandidatePassedOver.hit_if(!passed_over.is_empty()) {
+        if Probe::CandidatePassedOver.hit_if(!passed_over.is_empty() && deposed.is_none()) {
             tracing::warn!(
                 "this server does not vote for server {} now, which was elected but has not established itself; unless its \
                  log has another reason, check that its quorum port can be reached",
@@ -298,7 +333,14 @@ impl ZabPeer {
         {
             out.push(Action::Transition(Transition::Abandons));
             let why = format!("no quorum has connected, and server {from} is looking for a leader again");
-            self.start_election(now, &why, out);
+            self.start_election(now, ElectionCause::NotEstablished, &why, out);
+        }
+
+        if is_voter && !is_outsider {
+            self.on_suspicion(now, from, notification, annex.suspicion, out);
+            if is_looking && self.awaits_successor(from) {
+                self.give_up_successor(now, "is looking for a leader again", out);
+            }
         }
 
         // It does not vote yet, and what it would reply may be out of date.
@@ -307,10 +349,25 @@ impl ZabPeer {
         }
 
         let mut votes = Outbox::new();
+        if annex.suspicion.is_some() {
+            self.answer_suspicion(now, from, notification, &mut votes);
+        }
+        if self.is_from_deposed_epoch(notification, annex.suspicion) || self.is_for_failed_successor(notification) {
+            return notify(votes, out);
+        }
+
         self.election.set_needs_all(from, is_voter && annex.edit.is_some_and(|edit| edit.needs_all));
         self.election.set_identified(from, annex.credentials.is_some());
         self.election.set_promoted_by(from, annex.promoted.contains(&self.options.me));
         let elected = self.election.on_notification(now, from, notification, &mut votes);
+        self.send_votes(now, votes, elected, out);
+    }
+
+    /// Sends the votes of a step of the election, and takes its result, if it has one.
+    fn send_votes(&mut self, now: Duration, votes: Outbox, elected: Option<Elected>, out: &mut Vec<Action>) {
+        if elected.is_some() {
+            self.suspicions.on_elected(out);
+        }
         notify(votes, out);
         if let Some(elected) = elected {
             self.elected(now, elected, out);
@@ -338,12 +395,14 @@ impl ZabPeer {
             Role::AwaitingLog(_) => {}
             Role::Looking => self.tick_election(now, out),
             Role::Connecting(Connecting { target: (to, port), again_at, by, .. }) => {
-                if now >= *by {
+                if now >= *by && self.successor_timeout.is_some() && *port == PeerPort::Quorum {
+                    self.give_up_successor(now, "cannot be reached on its quorum port", out);
+                } else if now >= *by {
                     let leader = self.election.vote().leader;
                     let limit = self.options.connect_limit;
                     let why =
                         format!("server {leader} was elected, but could not be reached in {limit} ticks (initLimit)");
-                    self.start_election(now, &why, out);
+                    self.start_election(now, ElectionCause::NotEstablished, &why, out);
                 } else if again_at.take_if(|at| *at <= now).is_some() {
                     out.push(Action::Dial(*to, *port));
                 }
@@ -357,12 +416,14 @@ impl ZabPeer {
                 self.continue_transfer(now, out);
             }
         }
+        self.tick_suspicion(now, out);
     }
 
     fn tick_election(&mut self, now: Duration, out: &mut Vec<Action>) {
         if self.candidates.expire(now, &self.membership, |voter| self.election.has_answered(voter)) {
             Probe::CandidatesReconsidered.hit();
-            self.start_election(now, "no leader can be elected without the candidates that have failed", out);
+            let why = "no leader can be elected without the candidates that have failed";
+            self.start_election(now, ElectionCause::NotEstablished, why, out);
             return;
         }
 
@@ -374,10 +435,7 @@ impl ZabPeer {
             self.warn_of_missing(missing);
         }
 
-        notify(votes, out);
-        if let Some(elected) = elected {
-            self.elected(now, elected, out);
-        }
+        self.send_votes(now, votes, elected, out);
     }
 
     /// Logs why a first election waits.
@@ -399,6 +457,10 @@ impl ZabPeer {
 
     /// The earliest time at which [`ZabPeer::tick`] has something to do. `None` if no timer is running.
     pub fn deadline(&self) -> Option<Duration> {
+        self.role_deadline().into_iter().chain(self.suspicion_deadline()).min()
+    }
+
+    fn role_deadline(&self) -> Option<Duration> {
         match &self.role {
             Role::AwaitingLog(_) => None,
             Role::Looking => self.election.deadline().into_iter().chain(self.candidates.deadline()).min(),
@@ -414,7 +476,7 @@ impl ZabPeer {
         if state == PeerState::Leading
             && let Err(why) = self.check_fuzzy_end_as_leader()
         {
-            return self.start_election(now, &why, out);
+            return self.start_election(now, ElectionCause::History, &why, out);
         }
 
         out.push(Action::Transition(Transition::Elected(vote.leader, state)));
@@ -427,8 +489,11 @@ impl ZabPeer {
 
     fn start_connecting(&mut self, now: Duration, out: &mut Vec<Action>) {
         let (member, port) = self.target(0);
-        let by = now + self.options.tick * self.options.connect_limit;
-        self.role = Role::Connecting(Connecting { target: (member, port), tries: 0, again_at: None, by });
+        let by = match self.successor_timeout {
+            Some(timeout) if port == PeerPort::Quorum => now + timeout,
+            _ => now + self.options.tick * self.options.connect_limit,
+        };
+        self.role = Role::Connecting(Connecting { target: (member, port), tries: 0, again_at: None, since: now, by });
         out.push(Action::Dial(member, port));
     }
 
@@ -446,9 +511,9 @@ impl ZabPeer {
         }
 
         let mut leading = Leading::new(leadership, &self.options, now);
-        if self.is_transferred {
+        if let Some(timeout) = self.successor_timeout {
             // The old leader may have given up on the transfer, and then nobody connects.
-            leading.timeouts.expect_followers_by(now + self.options.tick);
+            leading.timeouts.expect_followers(now + timeout, now + timeout.max(self.options.tick));
         }
         self.role = Role::Leading(Box::new(leading));
         out.push(Action::Listen(Some(PeerPort::Quorum)));
@@ -465,7 +530,12 @@ impl ZabPeer {
             return (leader, PeerPort::Quorum);
         }
 
-        let masters: Vec<ServerId> = self.membership.ensemble().voters().filter(|voter| *voter != leader).collect();
+        // The host of the former leader may be gone, and then an attempt would last until its timeout.
+        let mut masters: Vec<ServerId> = self.membership.ensemble().voters().filter(|voter| *voter != leader).collect();
+        if masters.len() > 1 && !mutation::is_on(Mutation::ObserversDialTheFormerLeader) {
+            masters.retain(|master| self.former_leader != Some(*master) || self.election.has_answered(*master));
+        }
+
         let turn = self.options.me.0.wrapping_add(self.election.round()).wrapping_add(tries.into());
         match turn.checked_rem_euclid(masters.len() as i64) {
             Some(index) => (masters[index as usize], PeerPort::Observer),
@@ -485,20 +555,31 @@ impl ZabPeer {
             }
         };
 
-        let Connecting { target: (_, port), by, .. } = *connecting;
+        let Connecting { target: (_, port), since, by, .. } = *connecting;
         let tries = connecting.tries + 1;
-        let tries_max = if self.is_transferred && port == PeerPort::Quorum { TRIES_AFTER_TRANSFER } else { TRIES };
+        let is_to_successor = self.successor_timeout.is_some() && port == PeerPort::Quorum;
+        let tries_max = if is_to_successor { TRIES_AFTER_TRANSFER } else { TRIES };
         match link {
-            Some(link) => self.start_following(now, link, port, out),
+            Some(link) => self.start_following(now, link, port, is_to_successor.then_some(by), out),
             None if tries < tries_max => {
                 let again_at = Some(now + PAUSE * (1 << tries));
-                self.role = Role::Connecting(Connecting { target: self.target(tries), tries, again_at, by });
+                self.role = Role::Connecting(Connecting { target: self.target(tries), tries, again_at, since, by });
             }
-            None => self.start_election(now, &format!("server {to} was elected, but cannot be reached"), out),
+            None => {
+                let why = format!("server {to} was elected, but cannot be reached");
+                self.start_election(now, ElectionCause::NotEstablished, &why, out);
+            }
         }
     }
 
-    fn start_following(&mut self, now: Duration, link: LinkId, port: PeerPort, out: &mut Vec<Action>) {
+    fn start_following(
+        &mut self,
+        now: Duration,
+        link: LinkId,
+        port: PeerPort,
+        discovered_by: Option<Duration>,
+        out: &mut Vec<Action>,
+    ) {
         let me = self.options.me;
         let is_observer = self.election.state() == PeerState::Observing;
         Probe::PromotedObserverFollows.hit_if(!is_observer && self.membership.is_observer(me));
@@ -540,6 +621,7 @@ impl ZabPeer {
         out.push(Action::Send(link, first));
 
         let mut following = Following::new(learner, link, port, &self.options, now);
+        following.discovered_by = discovered_by;
         following.exchange.sent = self.credentials.clone();
         self.role = Role::Following(Box::new(following));
     }
@@ -548,7 +630,8 @@ impl ZabPeer {
     /// replaced the tree.
     pub fn diverged(&mut self, now: Duration, out: &mut Vec<Action>) {
         self.is_diverged = true;
-        self.start_election(now, "it needs a snapshot, because its tree differs from the leader's", out);
+        let why = "it needs a snapshot, because its tree differs from the leader's";
+        self.start_election(now, ElectionCause::History, why, out);
     }
 }
 

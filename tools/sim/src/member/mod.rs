@@ -20,7 +20,7 @@ pub(super) use process::{Life, ProcessState, Stream, StreamSource};
 use super::history::{Entry, fingerprint};
 use super::network::{LifeId, Pipe};
 use super::plan::StartFault;
-use super::settings::Settings;
+use super::settings::{Drill, Settings};
 use super::start::ActiveStartFault;
 use super::votes::VoteThread;
 use config_files::ConfigFiles;
@@ -201,7 +201,8 @@ impl SimulatedMember {
             wrong_tree: None,
             settings,
             repeat_max: Duration::from_millis([400, 6000][random.random_range(0..2)]),
-            read_only_after: [None, Some(Duration::ZERO), Some(settings.tick())][random.random_range(0..3)],
+            read_only_after: [None, Some(Duration::ZERO), Some(settings.tick())][random.random_range(0..3)]
+                .filter(|delay| !delay.is_zero() || settings.drill != Some(Drill::GrayFailures)),
             is_lost: false,
             is_incomplete: false,
             repaired_before: None,
@@ -522,6 +523,9 @@ impl SimulatedMember {
             init_limit: self.settings.init_limit(),
             connect_limit: self.settings.init_limit(),
             sync_limit: self.settings.sync_limit,
+            suspicion_timeout: self
+                .settings
+                .scaled(self.settings.failover.map(|it| it.suspicion_timeout).unwrap_or_default()),
             election_timeouts: if self.settings.has_production_timeouts {
                 ElectionTimeouts::default()
             } else {

@@ -34,6 +34,7 @@ impl World {
         self.disturb(Duration::MAX);
         match drill {
             Drill::Outage => self.outage(),
+            Drill::GrayFailures => self.gray_failures(),
             Drill::Predecessor | Drill::Clone => self.duplicate_a_voter(drill == Drill::Clone),
             Drill::PowerCuts => self.cut_power_without_syncs(),
             Drill::Edit => self.edit_the_voters(),
@@ -126,7 +127,7 @@ impl World {
         }
     }
 
-    fn inject_in_drill(&mut self, kind: Kind, lasts: Duration) {
+    pub(super) fn inject_in_drill(&mut self, kind: Kind, lasts: Duration) {
         self.trace(None, || format!("{kind}, for {} ms", lasts.as_millis()));
         self.inject(kind, lasts);
     }

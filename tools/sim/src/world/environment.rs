@@ -252,6 +252,12 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
         true
     }
 
+    fn show_suspicion(&mut self, suspicion: Option<corral_zab::Suspicion>) {
+        let _simulator = Scope::unmetered();
+        self.world.trace(Some(self.index()), || format!("marks its votes with {suspicion:?}"));
+        self.world.command_votes(self.process, VoteCommand::Suspicion(suspicion));
+    }
+
     fn show_credentials(&mut self, credentials: &Credentials) {
         let _simulator = Scope::unmetered();
         self.changes_history = true;

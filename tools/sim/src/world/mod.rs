@@ -13,6 +13,7 @@
 //! - `faults`: the faults, and the recovery that must follow. `crashes`: the aimed ones. `shutdown`: graceful stops.
 //! - `operator`: requests changes of the members. `membership`: checks what the servers make of them.
 //! - `drills`: lasting outages, replaced and cloned hosts, and edited files. `power_cuts`: logs without syncs.
+//! - `gray_failures`: silent and frozen hosts, and how soon the others replace a leader.
 //! - `script`: leads three members to a given synchronization.
 //!
 //! **Invariant**: the same plan gives the same events.
@@ -26,6 +27,7 @@ mod environment;
 mod expiries;
 mod failover;
 mod faults;
+mod gray_failures;
 mod links;
 mod membership;
 mod operator;

@@ -135,6 +135,7 @@ impl World {
                 VoteCommand::Send(to, notification) => votes.conns.send(now, to, &notification, &mut calls),
                 VoteCommand::Dial(to, port) => votes.conns.dial(now, to, port, &mut calls),
                 VoteCommand::Credentials(credentials) => votes.conns.set_credentials(credentials),
+                VoteCommand::Suspicion(suspicion) => votes.conns.set_suspicion(suspicion),
                 VoteCommand::Members(members) => {
                     votes.conns.set_membership(&members.membership, &members.own);
                     calls.known = Some(members.membership.clone());

@@ -1,6 +1,6 @@
 //! Changes of leader in quick succession, and sessions on members that have lost contact.
 
-use crate::plans::{SIZE, with_changes_of_leader, with_short_sessions};
+use crate::plans::{SIZE, with_changes_of_leader, with_gray_failures, with_short_sessions};
 use crate::{number, scratch, threads};
 use corral_sim::plan::Size;
 use corral_sim::settings::Failover;
@@ -42,6 +42,17 @@ fn a_lock_has_one_holder_although_members_without_contact_still_serve() {
 
     let (_, coverage) = in_parallel(0..number("CORRAL_SIM_SEEDS", 12), threads(), run);
     for probe in ["OutputWaitsForLease", "ReleasedWithoutContact", "ExpiryWaitsForOlderMembers"] {
+        assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
+    }
+}
+
+#[test]
+fn a_failed_leader_is_replaced_within_a_second_and_a_minority_replaces_none() {
+    let scratch = scratch();
+    let run = |seed: u64| simulate(with_gray_failures(seed), scratch.path(), false);
+
+    let (_, coverage) = in_parallel(0..number("CORRAL_SIM_SEEDS", 30), threads(), run);
+    for probe in ["SuspicionWithdrawn", "LeaderDeposed", "LaterEpochSeen"] {
         assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
     }
 }

@@ -150,6 +150,15 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         | Mutation::ReportsAreConfirmedAtOnce
         | Mutation::ExpiredSessionsAreConfirmed
         | Mutation::SessionLeasesNeverEnd => with_short_sessions(seed, Failover::PLAIN),
+        Mutation::OneSuspicionDeposes
+        | Mutation::SuspicionsNeverLapse
+        | Mutation::DepositionsAreIgnored
+        | Mutation::LaterEpochsAreIgnored
+        | Mutation::DeafLeadersAreNotSuspected
+        | Mutation::OwnPausesCountAsSilence
+        | Mutation::ElectionsWaitForTheSuspect
+        | Mutation::TransfersWaitForASilentTarget
+        | Mutation::ObserversDialTheFormerLeader => with_gray_failures(seed),
         Mutation::SyncsAskNoQuorum => with_readers_on_a_deposed_leader(seed),
         Mutation::ExpiriesAreToldEarly => with_expiries_on_slow_disks(seed),
         Mutation::OlderMembersAreIgnored => with_an_older_member_left_behind(seed),
@@ -161,6 +170,12 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         Mutation::SnapshotsEndWithAnEpoch => with_slow_snapshots(seed),
         _ => plan_without_failover(mutation, seed),
     }
+}
+
+/// Three to five voters and up to two observers, whose leader goes silent, freezes, or loses one direction.
+pub(crate) fn with_gray_failures(seed: u64) -> Plan {
+    let size = Size { servers: [3, 5, 3, 4, 5][seed as usize % 5], observers: seed as usize / 5 % 3, ..SIZE };
+    Plan::with_gray_failures(seed, size)
 }
 
 /// A rolling restart, in which each server returns at a new address, and no name is current again before the end.

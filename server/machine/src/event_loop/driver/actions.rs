@@ -65,7 +65,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             self.accept(now, environment);
         }
 
-        if !Probe::BacklogPausesLink.hit_if(self.is_behind()) && !self.peers().is_arrival_paused() {
+        if Probe::BacklogPausesLink.hit_if(self.is_behind()) {
+            self.replica.on_zab_event(now.uptime, |peer, _| peer.excuse_leader(now.uptime));
+        } else if !self.peers().is_arrival_paused() {
             for link in self.peers().links.take_dirty() {
                 if self.peers().links.is_paused(link) {
                     self.peers().links.event(link, false, false);
@@ -248,8 +250,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let now = if message.kind == PacketKind::NewLeader { environment.now() } else { now };
         if message.kind == PacketKind::AckEpoch {
             let (maintenance, member) = self.maintenance();
-            let sync_horizon = maintenance.sync_horizon(&member);
-            self.replica.on_zab_event(now.uptime, |peer, _| peer.set_log_reach(sync_horizon));
+            let reach = maintenance.log_reach(&member);
+            self.replica.on_zab_event(now.uptime, |peer, _| peer.set_log_reach(reach));
         }
 
         let mut intake = self.intake(now);
@@ -345,6 +347,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 }
                 environment.notify(to, notification);
             }
+            Action::ShowSuspicion(suspicion) => environment.show_suspicion(suspicion),
             Action::Dial(to, port) => {
                 if !environment.dial(to, port) {
                     self.replica.dialed(now.uptime, to, None);

@@ -20,6 +20,7 @@ use corral_engine::txnlog::log::LogCounters;
 use corral_engine::txnlog::sync_horizon::REACH_MAX;
 use corral_engine::{Corruption, StorageError, snapshot};
 use corral_proto::Zxid;
+use corral_zab::leadership::LogReach;
 use disk_space::DiskSpace;
 use retention::Retention;
 use scrubbing::Scrubbing;
@@ -313,14 +314,17 @@ impl Maintenance {
         }
     }
 
-    /// The oldest zxid after which a learner can be sent the on-disk log instead of a snapshot. `None` if
-    /// there is none, or if a part of that log is corrupt or missing.
-    pub(super) fn sync_horizon<D: Disk>(&self, member: &MemberState<'_, D>) -> Option<Zxid> {
+    /// How much of the on-disk log a learner can be sent instead of a snapshot. Nothing if a part of that log is
+    /// corrupt or missing.
+    pub(super) fn log_reach<D: Disk>(&self, member: &MemberState<'_, D>) -> LogReach {
+        let Some(factor) = member.options.snapshot_size_factor else { return LogReach::default() };
         if self.scrubbing.is_repairing() {
-            return None;
+            return LogReach::default();
         }
-        let limit = log_range_max(member.options.snapshot_size_factor?, self.uncompressed_bytes);
-        member.history.log().oldest_start_within(limit)
+
+        let log = member.history.log();
+        let usual = log.oldest_start_within(log_range_max(factor, self.uncompressed_bytes));
+        LogReach { usual, whole: log.oldest_start_within(REACH_MAX) }
     }
 }
 

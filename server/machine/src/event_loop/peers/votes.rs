@@ -39,7 +39,7 @@ use corral_proto::peer::vote::FRAME_MAX;
 use corral_proto::peer::{Hello, Notification, Parsed, PeerState};
 use corral_proto::{Jute, ServerId, Zxid};
 use corral_zab::server_spec::{Endpoint, ServerSpec};
-use corral_zab::{Configuration, Membership, PeerPort, VoteAnnex};
+use corral_zab::{Configuration, Membership, PeerPort, Suspicion, VoteAnnex};
 use slab::Slab;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read, Write};
@@ -260,6 +260,11 @@ impl<S: PeerStream> VoteConns<S> {
     pub fn set_credentials(&mut self, credentials: Credentials) {
         self.roster.merge(credentials.roster());
         self.annex.credentials = Some(credentials);
+    }
+
+    /// Marks the votes with this from now on.
+    pub fn set_suspicion(&mut self, suspicion: Option<Suspicion>) {
+        self.annex.suspicion = suspicion;
     }
 
     fn conns_of(&self, id: ServerId) -> impl Iterator<Item = &Conn<S>> {

@@ -81,7 +81,8 @@ fn a_leader_confirms_a_session_after_its_move_is_committed() {
     member.on_message(link, Message::about(PacketKind::Ack, moved.zxid));
     member.apply();
     member.pass(Duration::ZERO);
-    let last: Vec<_> = member.sent.iter().rev().take(2).map(|message| (message.kind, message.zxid)).collect();
+    let sent = member.sent.iter().filter(|message| message.kind != PacketKind::Ping);
+    let last: Vec<_> = sent.rev().take(2).map(|message| (message.kind, message.zxid)).collect();
     assert_eq!(last, [(PacketKind::Revalidate, moved.zxid), (PacketKind::Commit, moved.zxid)]);
 }
 

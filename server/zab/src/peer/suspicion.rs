@@ -1,0 +1,266 @@
+//! The early election: members tell each other that they suspect their leader, and depose it when a quorum does.
+//!
+//! A member that suspects its leader keeps its link and its clients. It sends its vote to the voters with every
+//! heartbeat interval, marked with [`Suspicion::Suspects`]. A voter that is looking for a leader answers with the same
+//! mark. The first follower that sees a quorum of such votes leaves, and marks its votes with [`Suspicion::Deposed`].
+//! Every member of that epoch that sees this mark leaves, too, even if it has heard from the leader since. So nobody
+//! leaves alone, which would cost its clients their connections.
+//!
+//! A member that has missed all this still suspects its leader, and a leader without a quorum suspects itself. The
+//! voters answer them with the later epoch, and they leave then.
+//!
+//! A member also suspects a leader that it has just chosen, if that does not name its epoch. A slow disk can be the
+//! cause, so it leaves only for a later epoch, or for voters that are looking and form a quorum with it.
+//!
+//! **Invariant**: an epoch is deposed only after a quorum of every configuration that may be active has suspected its
+//! leader or been without one. Safety does not depend on that, only availability.
+//!
+//! **Not here**: when a member suspects its leader ([`super::liveness`]), and the election itself.
+
+use super::{Role, ZabPeer};
+use crate::action::{Action, PeerPort};
+use crate::annex::Suspicion;
+use crate::cause::ElectionCause;
+use crate::coverage::Probe;
+use crate::election::Outbox;
+use crate::ensemble::list;
+use crate::mutation::{self, Mutation};
+use corral_proto::ServerId;
+use corral_proto::peer::{Notification, PeerState};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Each early election doubles the suspicion timeout, but at most this many times.
+const DOUBLINGS_MAX: u32 = 4;
+
+/// The timeout halves again after this many ticks without an early election.
+const CALM_TICKS: u32 = 30;
+
+/// What a member knows about suspicions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Suspicions {
+    /// The mark on its own votes.
+    shown: Option<Suspicion>,
+    /// While it suspects its leader: when it says so again.
+    repeat_at: Option<Duration>,
+    /// The other voters that suspect that leader or have none, and when this lapses.
+    others: BTreeMap<ServerId, Duration>,
+    /// The leader and the epoch that it has left in an early election, until the next round begins.
+    deposed: Option<(ServerId, u32)>,
+    doublings: u32,
+    halves_at: Duration,
+}
+
+impl Suspicions {
+    fn show(&mut self, suspicion: Option<Suspicion>, out: &mut Vec<Action>) {
+        if std::mem::replace(&mut self.shown, suspicion) != suspicion {
+            out.push(Action::ShowSuspicion(suspicion));
+        }
+    }
+
+    /// The member leaves its role.
+    pub(super) fn on_leave(&mut self, out: &mut Vec<Action>) {
+        self.repeat_at = None;
+        self.others.clear();
+        self.show(None, out);
+    }
+
+    /// The member begins a round of an election, in which it `can_elect` a leader without the missing voters. Returns
+    /// the leader that it has just deposed, if there is one.
+    pub(super) fn on_looking(&mut self, can_elect: bool, out: &mut Vec<Action>) -> Option<ServerId> {
+        let deposed = self.deposed.take();
+        match deposed {
+            Some((_, epoch)) => self.show(Some(Suspicion::Deposed(epoch)), out),
+            None => self.show(can_elect.then_some(Suspicion::Suspects), out),
+        }
+        deposed.map(|(leader, _)| leader)
+    }
+
+    /// The election has ended, and its result has been sent.
+    pub(super) fn on_elected(&mut self, out: &mut Vec<Action>) {
+        self.deposed = None;
+        self.show(None, out);
+    }
+}
+
+impl ZabPeer {
+    /// Returns true if this member counts for an early election. One without a history does not while a voter is
+    /// missing.
+    pub(super) fn can_elect_early(&self) -> bool {
+        self.options.has_early_election() && !self.is_lost && self.epochs.current > 0
+    }
+
+    /// From when this member suspects the leader, which may be itself. `None` if there is no early election.
+    fn suspects_from(&self) -> Option<Duration> {
+        let (contact, timeout) = match &self.role {
+            _ if !self.options.has_early_election() => return None,
+            _ if !self.serving => (self.awaits_leader_since().filter(|_| self.can_elect_early())?, Duration::ZERO),
+            Role::Following(following) if following.port == PeerPort::Quorum => following.liveness.suspicion()?,
+            Role::Leading(leading) => leading.timeouts.suspicion(&leading.leadership)?,
+            _ => return None,
+        };
+        Some(contact + timeout.max(self.options.suspicion_timeout) * (1 << self.suspicions.doublings))
+    }
+
+    /// When [`ZabPeer::tick_suspicion`] has something to do.
+    pub(super) fn suspicion_deadline(&self) -> Option<Duration> {
+        // A member that cannot vote now looks again with its next heartbeat.
+        let can_vote = !self.log_state.is_full && self.log_state.waits_since.is_none();
+        self.suspicions.repeat_at.or_else(|| self.suspects_from().filter(|_| can_vote))
+    }
+
+    /// Begins, repeats or withdraws this member's suspicion. The caller has read all that has arrived on the links.
+    pub(super) fn tick_suspicion(&mut self, now: Duration, out: &mut Vec<Action>) {
+        if self.suspicions.doublings > 0 && now >= self.suspicions.halves_at {
+            self.suspicions.doublings -= 1;
+            self.suspicions.halves_at = now + self.options.tick * CALM_TICKS;
+        }
+
+        // Nobody could be elected with the vote of a member whose disk takes no writes.
+        let is_stalled = |since| now >= since + self.options.suspicion_timeout;
+        let suspects = self.suspects_from().is_some_and(|from| now >= from)
+            && !self.log_state.is_full
+            && !self.log_state.waits_since.is_some_and(is_stalled);
+
+        match self.suspicions.repeat_at {
+            None if suspects => self.begin_suspicion(now, out),
+            Some(at) if suspects && at <= now => self.announce_suspicion(now, out),
+            Some(_) if !suspects => self.withdraw_suspicion(out),
+            _ => {}
+        }
+    }
+
+    fn begin_suspicion(&mut self, now: Duration, out: &mut Vec<Action>) {
+        Probe::LeaderSuspected.hit();
+        match self.election.vote().leader {
+            me if me == self.options.me => tracing::warn!("no quorum answers the heartbeats of this leader"),
+            leader => {
+                tracing::warn!("server {leader}, the leader, is suspected: it is silent, or hears nothing from here")
+            }
+        }
+
+        self.suspicions.show(Some(Suspicion::Suspects), out);
+        self.announce_suspicion(now, out);
+    }
+
+    fn announce_suspicion(&mut self, now: Duration, out: &mut Vec<Action>) {
+        self.suspicions.repeat_at = Some(now + self.options.ping_interval());
+        if !self.depose_if_agreed(now, out) {
+            self.tell_voters(out);
+        }
+    }
+
+    fn withdraw_suspicion(&mut self, out: &mut Vec<Action>) {
+        Probe::SuspicionWithdrawn.hit();
+        tracing::info!("the leader is no longer suspected");
+        self.suspicions.repeat_at = None;
+        self.suspicions.show(None, out);
+        if self.state() == PeerState::Following {
+            self.tell_voters(out);
+        }
+    }
+
+    fn tell_voters(&self, out: &mut Vec<Action>) {
+        let notification = self.election.notification();
+        let voters = self.membership.voters().filter(|id| ![self.options.me, notification.vote.leader].contains(id));
+        out.extend(voters.map(|voter| Action::Notify(voter, notification)));
+    }
+
+    /// Takes the `suspicion` in a voter's notification, or its absence. This member may leave its role.
+    pub(super) fn on_suspicion(
+        &mut self,
+        now: Duration,
+        from: ServerId,
+        notification: &Notification<'_>,
+        suspicion: Option<Suspicion>,
+        out: &mut Vec<Action>,
+    ) {
+        let is_suspecting = self.suspicions.repeat_at.is_some();
+        if !(self.serving || is_suspecting) || !self.options.has_failover() {
+            return;
+        }
+
+        let epoch = self.epochs.current;
+        if self.serving
+            && suspicion == Some(Suspicion::Deposed(epoch))
+            && !mutation::is_on(Mutation::DepositionsAreIgnored)
+        {
+            return self.depose(now, &format!("a quorum has suspected the leader, as server {from} reports"), out);
+        }
+
+        let is_looking = notification.state == PeerState::Looking;
+        let chosen = self.election.vote();
+        let has_moved_on = !is_looking
+            && notification.vote.epoch > chosen.epoch.max(epoch.into())
+            && (self.serving || notification.vote.leader != chosen.leader);
+        if is_suspecting && has_moved_on && !mutation::is_on(Mutation::LaterEpochsAreIgnored) {
+            Probe::LaterEpochSeen.hit();
+            let why = format!("server {from} is in epoch {}, which has another leader", notification.vote.epoch);
+            return self.start_election(now, ElectionCause::LaterEpoch, &why, out);
+        }
+
+        let has_same_leader =
+            self.serving && notification.state == PeerState::Following && notification.vote.epoch == i64::from(epoch);
+        if suspicion.is_some() && (is_looking || has_same_leader) {
+            let lapse = if mutation::is_on(Mutation::SuspicionsNeverLapse) { 10_000 } else { 1 };
+            self.suspicions.others.insert(from, now + self.options.suspicion_timeout * lapse);
+            self.depose_if_agreed(now, out);
+        } else {
+            self.suspicions.others.remove(&from);
+        }
+    }
+
+    /// Returns true if a notification comes from a member that still serves in the epoch that this one has deposed, and
+    /// suspects its leader. It is about to leave, so this member must not join it.
+    pub(super) fn is_from_deposed_epoch(&self, notification: &Notification<'_>, suspicion: Option<Suspicion>) -> bool {
+        let Some(Suspicion::Deposed(epoch)) = self.suspicions.shown else { return false };
+        suspicion.is_some() && notification.state != PeerState::Looking && notification.vote.epoch == i64::from(epoch)
+    }
+
+    /// Answers a member that suspects its leader, if this one has none, or has a later one.
+    pub(super) fn answer_suspicion(
+        &mut self,
+        now: Duration,
+        from: ServerId,
+        theirs: &Notification<'_>,
+        out: &mut Outbox,
+    ) {
+        let has_news = matches!(self.role, Role::Looking) || self.election.vote().epoch > theirs.vote.epoch;
+        if theirs.state != PeerState::Looking && has_news {
+            self.election.answer(now, from, out);
+        }
+    }
+
+    /// Returns true if this follower has left, because a quorum suspects its leader.
+    fn depose_if_agreed(&mut self, now: Duration, out: &mut Vec<Action>) -> bool {
+        if self.suspicions.repeat_at.is_none() || self.state() != PeerState::Following {
+            return false;
+        }
+
+        let others = &self.suspicions.others;
+        let agrees = |voter| voter == self.options.me || others.get(&voter).is_some_and(|until| now < *until);
+        if !self.membership.is_quorum(agrees) && !mutation::is_on(Mutation::OneSuspicionDeposes) {
+            return false;
+        }
+
+        let voters = list(self.membership.voters().filter(|voter| agrees(*voter)), ", ");
+        let why = format!("a quorum suspects the leader or has none: servers {voters}");
+        if self.serving {
+            self.depose(now, &why, out);
+        } else {
+            self.start_election(now, ElectionCause::NotEstablished, &why, out);
+        }
+        true
+    }
+
+    fn depose(&mut self, now: Duration, why: &str, out: &mut Vec<Action>) {
+        Probe::LeaderDeposed.hit();
+        self.suspicions.deposed = Some((self.election.vote().leader, self.epochs.current));
+        self.suspicions.doublings = DOUBLINGS_MAX.min(self.suspicions.doublings + 1);
+        self.suspicions.halves_at = now + self.options.tick * CALM_TICKS;
+        self.start_election(now, ElectionCause::LeaderSuspected, why, out);
+    }
+}
+
+#[cfg(test)]
+mod tests;
