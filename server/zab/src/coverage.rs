@@ -37,6 +37,8 @@ corral_engine::probes! {
     SuspicionWithdrawn,
     /// A member has left its leader because a quorum has suspected it.
     LeaderDeposed,
+    /// The same, before that leader has named its epoch.
+    NewLeaderGivenUp,
     /// A member that suspected its leader has left because it has seen a later epoch.
     LaterEpochSeen,
     /// A member has stopped waiting for the target of a transfer.

@@ -326,6 +326,12 @@ impl Election {
         voter == self.me || self.seen_voters.contains(&voter) && !self.gone.contains(&voter)
     }
 
+    /// Returns true if `voter` has said that it has a leader, and no later `epoch`, and is not looking again.
+    pub(crate) fn stays_in(&self, voter: ServerId, epoch: i64) -> bool {
+        let is_looking = self.ballots.get(&voter).is_some_and(|it| it.state == PeerState::Looking);
+        !is_looking && self.settled.get(&voter).is_some_and(|it| it.vote.epoch <= epoch)
+    }
+
     /// Returns true if the process of `voter` is known to have ended.
     pub(crate) fn is_gone(&self, voter: ServerId) -> bool {
         self.gone.contains(&voter)

@@ -93,7 +93,9 @@ pub use ensemble::Ensemble;
 pub use leadership::{LinkId, Round};
 pub use lineage::Loss;
 pub use membership::Membership;
-pub use peer::{LogState, PeerOptions, Phase, TransferError, TransferStatus, ZabPeer, half_tick, precedes_recovery};
+pub use peer::{
+    LogState, Obstacle, PeerOptions, Phase, TransferError, TransferStatus, ZabPeer, half_tick, precedes_recovery,
+};
 
 #[cfg(test)]
 mod exhaustive;

@@ -111,7 +111,8 @@ impl Failover {
             hold_timeout: Duration::from_millis(pick(random, &[0, 25, 100, 100, 400, 400, 1000, 1000])),
             changes_bytes_max: pick(random, &[300, 1 << 20, 1 << 20, 1 << 20]),
             has_mixed_releases: random.random_ratio(1, 5),
-            suspicion_timeout: Duration::from_millis(pick(random, &[0, 20, 50, 50, 100])),
+            // Without any fault, a delivery can take 20 ms.
+            suspicion_timeout: Duration::from_millis(pick(random, &[0, 50, 50, 50, 100])),
         }
     }
 }

@@ -18,6 +18,7 @@ use corral_engine::tree::Generation;
 use corral_proto::ServerId;
 use corral_proto::keeper::Features;
 use corral_proto::response::Response;
+use corral_zab::Obstacle::{self, Disk, LeaderStays, QuorumDown, QuorumSilent};
 use std::time::Duration;
 
 /// A member whose log disk completes no write for this long is not about to serve again.
@@ -39,10 +40,7 @@ pub(super) enum Event {
     /// Time has passed. `joins` is the epoch of the leader with which this member is being synchronized.
     Tick {
         now: Duration,
-        is_quorum_down: bool,
-        is_quorum_silent: bool,
-        /// It cannot vote, because its log disk is full or has completed no write for [`DISK_TIMEOUT`].
-        is_blocked: bool,
+        obstacle: Option<Obstacle>,
         joins: Option<u32>,
     },
     /// An election has begun at this time.
@@ -107,10 +105,11 @@ impl Hold {
         let is_quorum_due = |now| self.quorum_check_at.is_some_and(|at| at <= now);
 
         Decision::Release(match event {
-            Event::Tick { is_quorum_down: true, .. } | Event::ReadOnlyServiceIsDue => ReleaseReason::NoQuorum,
-            Event::Tick { now, is_quorum_silent: true, .. } if is_quorum_due(now) => ReleaseReason::NoQuorum,
+            Event::Tick { obstacle: Some(QuorumDown), .. } | Event::ReadOnlyServiceIsDue => ReleaseReason::NoQuorum,
+            Event::Tick { now, obstacle: Some(QuorumSilent), .. } if is_quorum_due(now) => ReleaseReason::NoQuorum,
+            Event::Tick { now, obstacle: Some(LeaderStays), .. } if is_quorum_due(now) => ReleaseReason::SameLeader,
+            Event::Tick { now, obstacle: Some(Disk), .. } if now >= began_at + DISK_TIMEOUT => ReleaseReason::Timeout,
             Event::Tick { joins: Some(epoch), .. } if epoch <= former_epoch => ReleaseReason::SameLeader,
-            Event::Tick { now, is_blocked: true, .. } if now >= began_at + DISK_TIMEOUT => ReleaseReason::Timeout,
             Event::Tick { now, .. } if now >= self.limits.until => ReleaseReason::Timeout,
             // Only the link was lost. The timeouts of the sessions keep running on that leader, so their clients must
             // not wait until it can be reached.
@@ -170,8 +169,8 @@ mod tests {
         Hold::new(HoldOptions::new(ms(1000)), limits, former, generation, Unanswered::default(), Outbox::new(1))
     }
 
-    fn tick(now_ms: u64, is_quorum_silent: bool, joins: Option<u32>) -> Event {
-        Event::Tick { now: ms(now_ms), is_quorum_down: false, is_quorum_silent, is_blocked: false, joins }
+    fn tick(now_ms: u64, obstacle: Option<Obstacle>, joins: Option<u32>) -> Event {
+        Event::Tick { now: ms(now_ms), obstacle, joins }
     }
 
     #[test]
@@ -179,9 +178,9 @@ mod tests {
         let serves =
             |epoch, is_stale, can_continue, features| Event::Serves { epoch, is_stale, can_continue, features };
         for (event, expected) in [
-            (tick(999, true, Some(3)), Wait),
-            (tick(1000, false, Some(3)), Release(ReleaseReason::Timeout)),
-            (tick(1, false, Some(2)), Release(ReleaseReason::SameLeader)),
+            (tick(999, Some(QuorumSilent), Some(3)), Wait),
+            (tick(1000, None, Some(3)), Release(ReleaseReason::Timeout)),
+            (tick(1, None, Some(2)), Release(ReleaseReason::SameLeader)),
             (Event::Follows(ServerId(3), 7), Release(ReleaseReason::SameLeader)),
             (Event::Follows(ServerId(3), 8), Wait),
             (serves(3, false, true, Features::NONE), Resume),
@@ -199,12 +198,10 @@ mod tests {
         let mut hold = of_a_follower();
         hold.options.timeout = ms(9000);
         hold.limits.until = ms(9000);
-        let blocked =
-            |now| Event::Tick { now, is_quorum_down: false, is_quorum_silent: false, is_blocked: true, joins: None };
 
-        assert_eq!(hold.decide(tick(8999, false, None)), Wait);
-        assert_eq!(hold.decide(blocked(ms(999))), Wait);
-        assert_eq!(hold.decide(blocked(ms(1000))), Release(ReleaseReason::Timeout));
+        assert_eq!(hold.decide(tick(8999, None, None)), Wait);
+        assert_eq!(hold.decide(tick(999, Some(Disk), None)), Wait);
+        assert_eq!(hold.decide(tick(1000, Some(Disk), None)), Release(ReleaseReason::Timeout));
     }
 
     #[test]
@@ -212,10 +209,12 @@ mod tests {
         let mut hold = of_a_follower();
         hold.record(Event::Looking(ms(100)));
         assert_eq!(hold.deadline(), ms(350));
-        assert_eq!(hold.decide(tick(349, true, None)), Wait);
-        assert_eq!(hold.decide(tick(350, true, None)), Release(ReleaseReason::NoQuorum));
+        assert_eq!(hold.decide(tick(349, Some(QuorumSilent), None)), Wait);
+        assert_eq!(hold.decide(tick(350, Some(QuorumSilent), None)), Release(ReleaseReason::NoQuorum));
+        assert_eq!(hold.decide(tick(349, Some(LeaderStays), None)), Wait);
+        assert_eq!(hold.decide(tick(350, Some(LeaderStays), None)), Release(ReleaseReason::SameLeader));
 
-        hold.record(tick(350, false, None));
-        assert_eq!((hold.decide(tick(400, true, None)), hold.deadline()), (Wait, ms(1000)));
+        hold.record(tick(350, None, None));
+        assert_eq!((hold.decide(tick(400, Some(QuorumSilent), None)), hold.deadline()), (Wait, ms(1000)));
     }
 }

@@ -399,9 +399,7 @@ impl Replica {
             let learner = self.zab.learner().filter(|(_, learner)| !learner.is_in_discovery());
             let event = Event::Tick {
                 now,
-                is_quorum_down: self.zab.is_quorum_down(),
-                is_quorum_silent: self.zab.is_quorum_silent(),
-                is_blocked: self.zab.is_blocked_since(now.saturating_sub(DISK_TIMEOUT)),
+                obstacle: self.zab.obstacle(now.saturating_sub(DISK_TIMEOUT)),
                 joins: learner.map(|(_, learner)| learner.epoch()),
             };
             self.clients.check_hold(event, &mut self.proposals);

@@ -150,7 +150,8 @@ impl LeaderLiveness {
 
     /// Notices if this process has been paused. Otherwise its own heartbeats would have caused a turn.
     pub(super) fn on_turn(&mut self, now: Duration) {
-        let due_by = self.last_turn + self.timing.heartbeat_interval + self.timing.ping_interval;
+        let slack = self.timing.ping_interval.max(self.suspicion_timeout / 5);
+        let due_by = self.last_turn + self.timing.heartbeat_interval + slack;
         if now > due_by && !mutation::is_on(Mutation::OwnPausesCountAsSilence) {
             self.listening_since = now;
         }

@@ -27,6 +27,7 @@ mod transitions;
 
 pub use recovery::precedes_recovery;
 pub use transfer::{TransferError, TransferStatus};
+pub use transitions::Obstacle;
 
 use crate::action::Action;
 use crate::candidates::Candidates;

@@ -9,8 +9,8 @@
 //! A member that has missed all this still suspects its leader, and a leader without a quorum suspects itself. The
 //! voters answer them with the later epoch, and they leave then.
 //!
-//! A member also suspects a leader that it has just chosen, if that does not name its epoch. A slow disk can be the
-//! cause, so it leaves only for a later epoch, or for voters that are looking and form a quorum with it.
+//! A member also suspects a leader that it has just chosen, if that does not name its epoch in time. The members leave
+//! in the same way, but there is no epoch to depose. That leader learns of it like one without a quorum.
 //!
 //! **Invariant**: an epoch is deposed only after a quorum of every configuration that may be active has suspected its
 //! leader or been without one. Safety does not depend on that, only availability.
@@ -27,11 +27,14 @@ use crate::ensemble::list;
 use crate::mutation::{self, Mutation};
 use corral_proto::ServerId;
 use corral_proto::peer::{Notification, PeerState};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Each early election doubles the suspicion timeout, but at most this many times.
-const DOUBLINGS_MAX: u32 = 4;
+const DOUBLINGS_MAX: u32 = 2;
+
+/// The wait for a new leader doubles at most this many times. By then, `initLimit` is shorter.
+const ATTEMPTS_MAX: u32 = 16;
 
 /// The timeout halves again after this many ticks without an early election.
 const CALM_TICKS: u32 = 30;
@@ -45,8 +48,15 @@ pub(super) struct Suspicions {
     repeat_at: Option<Duration>,
     /// The other voters that suspect that leader or have none, and when this lapses.
     others: BTreeMap<ServerId, Duration>,
-    /// The leader and the epoch that it has left in an early election, until the next round begins.
-    deposed: Option<(ServerId, u32)>,
+    /// The voters that took part in early elections when they last looked for a leader.
+    supporters: BTreeSet<ServerId>,
+    /// The suspect that it has left, with the epoch if it served, until the next round begins.
+    leaves: Option<(ServerId, Option<u32>)>,
+    /// The same suspect during that round.
+    abandoned: Option<ServerId>,
+    /// How many leaders it has left in that way since it last served. Each doubles its wait for the next one, so that
+    /// slow handshakes and disks cannot keep every leader from being established.
+    attempts: u32,
     doublings: u32,
     halves_at: Duration,
 }
@@ -66,20 +76,27 @@ impl Suspicions {
     }
 
     /// The member begins a round of an election, in which it `can_elect` a leader without the missing voters. Returns
-    /// the leader that it has just deposed, if there is one.
+    /// the suspect that it has just left, if there is one.
     pub(super) fn on_looking(&mut self, can_elect: bool, out: &mut Vec<Action>) -> Option<ServerId> {
-        let deposed = self.deposed.take();
-        match deposed {
-            Some((_, epoch)) => self.show(Some(Suspicion::Deposed(epoch)), out),
-            None => self.show(can_elect.then_some(Suspicion::Suspects), out),
-        }
-        deposed.map(|(leader, _)| leader)
+        let (suspect, epoch) = self.leaves.take().unzip();
+        self.abandoned = suspect;
+        self.show(epoch.flatten().map(Suspicion::Deposed).or(can_elect.then_some(Suspicion::Suspects)), out);
+        suspect
     }
 
     /// The election has ended, and its result has been sent.
     pub(super) fn on_elected(&mut self, out: &mut Vec<Action>) {
-        self.deposed = None;
+        self.leaves = None;
+        self.abandoned = None;
         self.show(None, out);
+    }
+
+    /// Returns true if a notification comes from a member that suspects the leader which this one has left. It is about
+    /// to leave, too, so this member must not join it.
+    pub(super) fn is_about_to_leave(&self, notification: &Notification<'_>, suspicion: Option<Suspicion>) -> bool {
+        suspicion.is_some()
+            && notification.state != PeerState::Looking
+            && self.abandoned == Some(notification.vote.leader)
     }
 }
 
@@ -94,12 +111,30 @@ impl ZabPeer {
     fn suspects_from(&self) -> Option<Duration> {
         let (contact, timeout) = match &self.role {
             _ if !self.options.has_early_election() => return None,
-            _ if !self.serving => (self.awaits_leader_since().filter(|_| self.can_elect_early())?, Duration::ZERO),
+            _ if !self.serving => return self.suspects_new_leader_from(),
             Role::Following(following) if following.port == PeerPort::Quorum => following.liveness.suspicion()?,
             Role::Leading(leading) => leading.timeouts.suspicion(&leading.leadership)?,
             _ => return None,
         };
         Some(contact + timeout.max(self.options.suspicion_timeout) * (1 << self.suspicions.doublings))
+    }
+
+    fn suspects_new_leader_from(&self) -> Option<Duration> {
+        let since = match &self.role {
+            _ if !self.can_elect_early() => return None,
+            Role::Leading(leading) => leading.timeouts.awaits_followers_since(&leading.leadership)?,
+            _ => self.awaits_leader_since()?,
+        };
+        Some(since + self.options.suspicion_timeout * (1 << self.suspicions.attempts))
+    }
+
+    /// Returns true if the leader that this member has just chosen may be at work, however many members wait for it.
+    fn may_new_leader_be_slow(&self, now: Duration) -> bool {
+        // A leader names its epoch only after it has written that to its disk, and ZooKeeper first loads its data.
+        let is_connected = matches!(self.role, Role::Following(_));
+        let is_early = |since| now < since + self.options.tick * (1 << self.suspicions.attempts);
+        is_connected && self.awaits_leader_since().is_none_or(is_early)
+            || !self.suspicions.supporters.contains(&self.election.vote().leader)
     }
 
     /// When [`ZabPeer::tick_suspicion`] has something to do.
@@ -111,6 +146,9 @@ impl ZabPeer {
 
     /// Begins, repeats or withdraws this member's suspicion. The caller has read all that has arrived on the links.
     pub(super) fn tick_suspicion(&mut self, now: Duration, out: &mut Vec<Action>) {
+        if self.serving {
+            self.suspicions.attempts = 0;
+        }
         if self.suspicions.doublings > 0 && now >= self.suspicions.halves_at {
             self.suspicions.doublings -= 1;
             self.suspicions.halves_at = now + self.options.tick * CALM_TICKS;
@@ -133,7 +171,7 @@ impl ZabPeer {
     fn begin_suspicion(&mut self, now: Duration, out: &mut Vec<Action>) {
         Probe::LeaderSuspected.hit();
         match self.election.vote().leader {
-            me if me == self.options.me => tracing::warn!("no quorum answers the heartbeats of this leader"),
+            me if me == self.options.me => tracing::warn!("this leader hears from no quorum"),
             leader => {
                 tracing::warn!("server {leader}, the leader, is suspected: it is silent, or hears nothing from here")
             }
@@ -155,7 +193,7 @@ impl ZabPeer {
         tracing::info!("the leader is no longer suspected");
         self.suspicions.repeat_at = None;
         self.suspicions.show(None, out);
-        if self.state() == PeerState::Following {
+        if self.state() != PeerState::Leading {
             self.tell_voters(out);
         }
     }
@@ -175,6 +213,13 @@ impl ZabPeer {
         suspicion: Option<Suspicion>,
         out: &mut Vec<Action>,
     ) {
+        let is_looking = notification.state == PeerState::Looking;
+        if is_looking && suspicion.is_some() {
+            self.suspicions.supporters.insert(from);
+        } else if is_looking {
+            self.suspicions.supporters.remove(&from);
+        }
+
         let is_suspecting = self.suspicions.repeat_at.is_some();
         if !(self.serving || is_suspecting) || !self.options.has_failover() {
             return;
@@ -188,7 +233,6 @@ impl ZabPeer {
             return self.depose(now, &format!("a quorum has suspected the leader, as server {from} reports"), out);
         }
 
-        let is_looking = notification.state == PeerState::Looking;
         let chosen = self.election.vote();
         let has_moved_on = !is_looking
             && notification.vote.epoch > chosen.epoch.max(epoch.into())
@@ -199,8 +243,9 @@ impl ZabPeer {
             return self.start_election(now, ElectionCause::LaterEpoch, &why, out);
         }
 
-        let has_same_leader =
-            self.serving && notification.state == PeerState::Following && notification.vote.epoch == i64::from(epoch);
+        let has_same_leader = notification.state != PeerState::Leading
+            && notification.vote.leader == chosen.leader
+            && (self.serving || !self.may_new_leader_be_slow(now));
         if suspicion.is_some() && (is_looking || has_same_leader) {
             let lapse = if mutation::is_on(Mutation::SuspicionsNeverLapse) { 10_000 } else { 1 };
             self.suspicions.others.insert(from, now + self.options.suspicion_timeout * lapse);
@@ -208,13 +253,6 @@ impl ZabPeer {
         } else {
             self.suspicions.others.remove(&from);
         }
-    }
-
-    /// Returns true if a notification comes from a member that still serves in the epoch that this one has deposed, and
-    /// suspects its leader. It is about to leave, so this member must not join it.
-    pub(super) fn is_from_deposed_epoch(&self, notification: &Notification<'_>, suspicion: Option<Suspicion>) -> bool {
-        let Some(Suspicion::Deposed(epoch)) = self.suspicions.shown else { return false };
-        suspicion.is_some() && notification.state != PeerState::Looking && notification.vote.epoch == i64::from(epoch)
     }
 
     /// Answers a member that suspects its leader, if this one has none, or has a later one.
@@ -244,18 +282,19 @@ impl ZabPeer {
         }
 
         let voters = list(self.membership.voters().filter(|voter| agrees(*voter)), ", ");
-        let why = format!("a quorum suspects the leader or has none: servers {voters}");
-        if self.serving {
-            self.depose(now, &why, out);
-        } else {
-            self.start_election(now, ElectionCause::NotEstablished, &why, out);
-        }
+        self.depose(now, &format!("a quorum suspects the leader or has none: servers {voters}"), out);
         true
     }
 
     fn depose(&mut self, now: Duration, why: &str, out: &mut Vec<Action>) {
+        self.suspicions.leaves = Some((self.election.vote().leader, self.serving.then_some(self.epochs.current)));
+        if !self.serving {
+            Probe::NewLeaderGivenUp.hit();
+            self.suspicions.attempts = ATTEMPTS_MAX.min(self.suspicions.attempts + 1);
+            return self.start_election(now, ElectionCause::NotEstablished, why, out);
+        }
+
         Probe::LeaderDeposed.hit();
-        self.suspicions.deposed = Some((self.election.vote().leader, self.epochs.current));
         self.suspicions.doublings = DOUBLINGS_MAX.min(self.suspicions.doublings + 1);
         self.suspicions.halves_at = now + self.options.tick * CALM_TICKS;
         self.start_election(now, ElectionCause::LeaderSuspected, why, out);

@@ -228,6 +228,11 @@ impl LearnerTimeouts {
         leadership.allows_early_election().then(|| self.contact.suspicion())
     }
 
+    /// Since when this leader has waited for a quorum to connect.
+    pub(super) fn awaits_followers_since(&self, leadership: &Leadership) -> Option<Duration> {
+        leadership.epoch().is_none().then(|| self.contact.suspicion().0)
+    }
+
     /// Keeps the stamp in a learner's packet, if it has one, and measures the round trip.
     pub(super) fn record_reply(&mut self, leadership: &Leadership, link: LinkId, message: &Message, now: Duration) {
         if message.kind == PacketKind::Ping
@@ -268,6 +273,15 @@ impl LearnerTimeouts {
 
         let LeaderStatus { log, needs_followers } = leader.unwrap_or_default();
         let is_deserted = leadership.is_established() && needs_followers && now >= self.lease_end();
+
+        // It may have been replaced long ago. Until the next quorum check, it would synchronize learners with its stale
+        // tree.
+        if is_deserted {
+            let why =
+                "it sent no ping for syncLimit ticks, so its followers have left; its process or its host was paused";
+            return out.push(LeaderAction::GiveUp(ElectionCause::QuorumLost, why.to_owned()));
+        }
+
         self.next_ping_at = now + self.timing.ping_interval;
         let is_check_due = now >= self.next_check_at;
         if is_check_due {
@@ -276,14 +290,6 @@ impl LearnerTimeouts {
             if let Err(why) = self.check_disk(log, now) {
                 return out.push(LeaderAction::GiveUp(ElectionCause::Disk, why));
             }
-        }
-
-        // It may have been replaced long ago. Until the next quorum check, it would synchronize learners with its stale
-        // tree.
-        if is_deserted {
-            let why =
-                "it sent no ping for syncLimit ticks, so its followers have left; its process or its host was paused";
-            return out.push(LeaderAction::GiveUp(ElectionCause::QuorumLost, why.to_owned()));
         }
 
         self.track_early_commits(leadership, now);

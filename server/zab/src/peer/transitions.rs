@@ -33,6 +33,19 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// The target of a transfer listens before the others are told, so they give up after about 60 ms.
 const TRIES_AFTER_TRANSFER: u32 = 6;
 
+/// Why a member finds no leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The voters whose processes have not ended are no quorum.
+    QuorumDown,
+    /// No quorum has answered its votes so far.
+    QuorumSilent,
+    /// Too many of the voters that have answered are still in the epoch that it has left.
+    LeaderStays,
+    /// It cannot vote, because its log disk is full or hangs.
+    Disk,
+}
+
 /// The attempts to connect to a leader, or to an observer master.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Connecting {
@@ -114,16 +127,22 @@ impl ZabPeer {
         matches!(self.role, Role::Looking) && !self.membership.is_quorum(|voter| !self.election.is_gone(voter))
     }
 
-    /// Returns true if this member is looking for a leader, and no quorum has answered it so far.
-    pub fn is_quorum_silent(&self) -> bool {
-        matches!(self.role, Role::Looking) && !self.membership.is_quorum(|voter| self.election.has_answered(voter))
-    }
-
-    /// Returns true if this member cannot begin its next role, because its log disk is full or has completed no write
-    /// since `time`.
-    pub fn is_blocked_since(&self, time: Duration) -> bool {
+    /// What keeps this member from finding a leader, if anything. Its log disk hangs if a write has waited since
+    /// `stalled_since`.
+    pub fn obstacle(&self, stalled_since: Duration) -> Option<Obstacle> {
         let LogState { is_full, waits_since, .. } = self.log_state;
-        matches!(self.role, Role::AwaitingLog(_)) && (is_full || waits_since.is_some_and(|since| since <= time))
+        let has_answered = |voter| self.election.has_answered(voter);
+        let has_left = |voter| has_answered(voter) && !self.election.stays_in(voter, self.epochs.current.into());
+
+        match self.role {
+            _ if self.is_quorum_down() => Some(Obstacle::QuorumDown),
+            Role::AwaitingLog(_) if is_full || waits_since.is_some_and(|since| since <= stalled_since) => {
+                Some(Obstacle::Disk)
+            }
+            Role::Looking if !self.membership.is_quorum(has_answered) => Some(Obstacle::QuorumSilent),
+            Role::Looking if !self.membership.is_quorum(has_left) => Some(Obstacle::LeaderStays),
+            _ => None,
+        }
     }
 
     /// Since when this member has waited for the leader that it has chosen to name its epoch.
@@ -178,7 +197,7 @@ impl ZabPeer {
         let passed_over = self.candidates.begin(&self.membership, now + tick, now + tick * limit + tick * 2);
         if Probe::CandidatePassedOver.hit_if(!passed_over.is_empty() && deposed.is_none()) {
             tracing::warn!(
-                "this server does not vote for server {} now, which was elected but has not established itself; unless its \
+                "this server does not vote for server {} now, which has failed as the leader, or has not established itself; unless its \
                  log has another reason, check that its quorum port can be reached",
                 list(passed_over.iter().copied(), " or ")
             );
@@ -352,7 +371,9 @@ impl ZabPeer {
         if annex.suspicion.is_some() {
             self.answer_suspicion(now, from, notification, &mut votes);
         }
-        if self.is_from_deposed_epoch(notification, annex.suspicion) || self.is_for_failed_successor(notification) {
+        if self.suspicions.is_about_to_leave(notification, annex.suspicion)
+            || self.is_for_failed_successor(notification)
+        {
             return notify(votes, out);
         }
 

@@ -1,7 +1,7 @@
 //! Ensembles with the manual's tick, in which members stop hearing each other.
 
 use crate::harness::{Cluster, End, Run, Step};
-use crate::{Action, ElectionCause, LogState, PeerOptions, Transition, ZabPeer};
+use crate::{Action, ElectionCause, LogState, Obstacle, PeerOptions, Transition, ZabPeer};
 use corral_proto::ServerId;
 use std::time::Duration;
 
@@ -46,12 +46,7 @@ impl Rig {
         };
 
         let run = &mut Run::default();
-        self.cluster.stabilize(duration, may, |cluster, step| {
-            // A server looks at its timers in every turn.
-            let member = cluster.parties(step).0;
-            cluster.take(step, run);
-            cluster.take(Step::Tick(member), run);
-        });
+        self.cluster.stabilize(duration, may, take_and_tick(run));
 
         for (member, action) in &run.actions {
             if let Action::Transition(Transition::Looking(cause)) = action {
@@ -84,6 +79,15 @@ impl Rig {
         self.run(TICK, |_, _| false);
         assert!(self.cluster.has_converged());
         took
+    }
+}
+
+/// A server looks at its timers in every turn.
+fn take_and_tick(run: &mut Run) -> impl FnMut(&mut Cluster, Step) {
+    |cluster, step| {
+        let member = cluster.parties(step).0;
+        cluster.take(step, run);
+        cluster.take(Step::Tick(member), run);
     }
 }
 
@@ -207,6 +211,49 @@ fn a_member_gives_up_a_leader_that_names_no_epoch_when_a_quorum_is_looking() {
     assert_eq!(rig.leaders([2, 3]), [2, 2]);
 }
 
+/// Regression: a short pause of the leader stopped all writes for `initLimit`.
+#[test]
+fn a_successor_whose_quorum_port_drops_connections_is_given_up() {
+    let mut rig = Rig::of_three();
+    let mut run = |duration, is_frozen: bool| {
+        let may = |cluster: &Cluster, step| {
+            let (to, from) = cluster.parties(step);
+            let is_dropped = matches!(step, Step::Connect(..)) && from == ServerId(2);
+            !(is_dropped || is_frozen && isolates(3)(from.0, to.0))
+        };
+        rig.cluster.stabilize(duration, may, take_and_tick(&mut Run::default()));
+    };
+
+    run(ms(700), true);
+    run(ms(900), false);
+    assert!(rig.cluster.has_converged());
+    assert_ne!(rig.leaders([1]), [2]);
+}
+
+/// Regression: the others waited for `initLimit`.
+#[test]
+fn a_successor_that_freezes_before_it_names_its_epoch_is_given_up_after_a_tick() {
+    let mut rig = Rig::new(&[1, 2, 3, 4, 5], &[], |_| {});
+    let may = |cluster: &Cluster, step| {
+        let (to, from) = cluster.parties(step);
+        let is_ignored = to == ServerId(4) && matches!(step, Step::Deliver(_, End::Master));
+        !(is_ignored || isolates(5)(from.0, to.0))
+    };
+    rig.cluster.stabilize(ms(600), may, take_and_tick(&mut Run::default()));
+    assert_eq!(rig.peer(1).leader(), Some(ServerId(4)));
+
+    rig.run(TICK + ms(300), |from, to| from > 3 || to > 3);
+    assert_eq!(rig.leaders([1, 2, 3]), [3; 3]);
+}
+
+#[test]
+fn a_follower_that_alone_has_lost_its_link_learns_that_the_leader_stays() {
+    let mut rig = Rig::of_three();
+    rig.cluster.take(Step::TimeOut(ServerId(1)), &mut Run::default());
+    rig.run(ms(100), separates(1, &[3]));
+    assert_eq!(rig.peer(1).obstacle(Duration::ZERO), Some(Obstacle::LeaderStays));
+}
+
 #[test]
 fn members_that_were_all_paused_keep_their_leader() {
     let mut rig = Rig::of_three();
@@ -253,11 +300,11 @@ fn an_observer_without_the_early_election_turns_nothing_off() {
 #[test]
 fn the_timeout_doubles_when_elections_recur_and_falls_again_after_a_calm_time() {
     let mut rig = Rig::of_three();
-    for timeout in [500, 1000, 2000, 4000] {
+    for timeout in [500, 1000, 2000, 2000] {
         let took = rig.time_to_replace_the_leader();
         assert!((ms(timeout - 100)..=ms(timeout + 10)).contains(&took), "{took:?} instead of {timeout} ms");
     }
 
-    rig.run(TICK * 125, |_, _| false);
+    rig.run(TICK * 62, |_, _| false);
     assert!(rig.time_to_replace_the_leader() <= ms(510));
 }
