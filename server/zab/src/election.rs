@@ -326,10 +326,10 @@ impl Election {
         voter == self.me || self.seen_voters.contains(&voter) && !self.gone.contains(&voter)
     }
 
-    /// Returns true if `voter` has said that it has a leader, and no later `epoch`, and is not looking again.
-    pub(crate) fn stays_in(&self, voter: ServerId, epoch: i64) -> bool {
+    /// The vote of `voter`, if it has said that it has a leader, and is not looking again.
+    pub(crate) fn settled_vote(&self, voter: ServerId) -> Option<Vote> {
         let is_looking = self.ballots.get(&voter).is_some_and(|it| it.state == PeerState::Looking);
-        !is_looking && self.settled.get(&voter).is_some_and(|it| it.vote.epoch <= epoch)
+        if is_looking { None } else { self.settled.get(&voter).map(|it| it.vote) }
     }
 
     /// Returns true if the process of `voter` is known to have ended.

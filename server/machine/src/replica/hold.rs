@@ -21,8 +21,8 @@ use corral_proto::response::Response;
 use corral_zab::Obstacle::{self, Disk, LeaderStays, QuorumDown, QuorumSilent};
 use std::time::Duration;
 
-/// A member whose log disk completes no write for this long is not about to serve again.
-pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(1);
+/// A member is not about to serve again if its log disk has hung, or the others have kept their leader, for this long.
+pub(super) const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The role in which a member has last served.
 #[derive(Clone, Copy)]
@@ -107,8 +107,14 @@ impl Hold {
         Decision::Release(match event {
             Event::Tick { obstacle: Some(QuorumDown), .. } | Event::ReadOnlyServiceIsDue => ReleaseReason::NoQuorum,
             Event::Tick { now, obstacle: Some(QuorumSilent), .. } if is_quorum_due(now) => ReleaseReason::NoQuorum,
-            Event::Tick { now, obstacle: Some(LeaderStays), .. } if is_quorum_due(now) => ReleaseReason::SameLeader,
-            Event::Tick { now, obstacle: Some(Disk), .. } if now >= began_at + DISK_TIMEOUT => ReleaseReason::Timeout,
+            Event::Tick { now, obstacle: Some(LeaderStays(timeout)), .. }
+                if now >= began_at + OBSTACLE_TIMEOUT.max(timeout * 3 / 2) =>
+            {
+                ReleaseReason::SameLeader
+            }
+            Event::Tick { now, obstacle: Some(Disk), .. } if now >= began_at + OBSTACLE_TIMEOUT => {
+                ReleaseReason::Timeout
+            }
             Event::Tick { joins: Some(epoch), .. } if epoch <= former_epoch => ReleaseReason::SameLeader,
             Event::Tick { now, .. } if now >= self.limits.until => ReleaseReason::Timeout,
             // Only the link was lost. The timeouts of the sessions keep running on that leader, so their clients must
@@ -194,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_whose_disk_hangs_holds_for_a_second_only() {
+    fn a_hung_disk_or_a_leader_that_stays_ends_the_hold_early() {
         let mut hold = of_a_follower();
         hold.options.timeout = ms(9000);
         hold.limits.until = ms(9000);
@@ -202,6 +208,12 @@ mod tests {
         assert_eq!(hold.decide(tick(8999, None, None)), Wait);
         assert_eq!(hold.decide(tick(999, Some(Disk), None)), Wait);
         assert_eq!(hold.decide(tick(1000, Some(Disk), None)), Release(ReleaseReason::Timeout));
+
+        for (suspicion_timeout, released_at) in [(500, 1000), (2000, 3000)] {
+            let stays = Some(LeaderStays(ms(suspicion_timeout)));
+            assert_eq!(hold.decide(tick(released_at - 1, stays, None)), Wait);
+            assert_eq!(hold.decide(tick(released_at, stays, None)), Release(ReleaseReason::SameLeader));
+        }
     }
 
     #[test]
@@ -211,8 +223,6 @@ mod tests {
         assert_eq!(hold.deadline(), ms(350));
         assert_eq!(hold.decide(tick(349, Some(QuorumSilent), None)), Wait);
         assert_eq!(hold.decide(tick(350, Some(QuorumSilent), None)), Release(ReleaseReason::NoQuorum));
-        assert_eq!(hold.decide(tick(349, Some(LeaderStays), None)), Wait);
-        assert_eq!(hold.decide(tick(350, Some(LeaderStays), None)), Release(ReleaseReason::SameLeader));
 
         hold.record(tick(350, None, None));
         assert_eq!((hold.decide(tick(400, Some(QuorumSilent), None)), hold.deadline()), (Wait, ms(1000)));

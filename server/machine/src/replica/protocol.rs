@@ -8,7 +8,7 @@
 
 use super::activity::Reports;
 use super::following::FollowerState;
-use super::hold::{DISK_TIMEOUT, Event};
+use super::hold::{Event, OBSTACLE_TIMEOUT};
 use super::keeper::{self, leaders_features};
 use super::leading::LeaderState;
 use super::reconfig::reconfigured;
@@ -399,7 +399,7 @@ impl Replica {
             let learner = self.zab.learner().filter(|(_, learner)| !learner.is_in_discovery());
             let event = Event::Tick {
                 now,
-                obstacle: self.zab.obstacle(now.saturating_sub(DISK_TIMEOUT)),
+                obstacle: self.zab.obstacle(now.saturating_sub(OBSTACLE_TIMEOUT)),
                 joins: learner.map(|(_, learner)| learner.epoch()),
             };
             self.clients.check_hold(event, &mut self.proposals);

@@ -221,7 +221,7 @@ pub struct ZabPeer {
     successor_timeout: Option<Duration>,
     /// The target of a transfer, during the election that its failure has begun.
     failed_successor: Option<ServerId>,
-    /// The leader under which it has last served, if it is an observer that uses observer masters.
+    /// The leader under which it has last served, until it is synchronized again.
     former_leader: Option<ServerId>,
     is_stopping: bool,
     /// See [`ZabPeer::last_contact`].
@@ -497,6 +497,7 @@ impl ZabPeer {
         self.epochs.current = epoch;
         self.successor_timeout = None;
         self.failed_successor = None;
+        self.former_leader = None;
         self.needs_snapshot_from = None;
         self.is_lost = false;
         self.is_seeded = false;

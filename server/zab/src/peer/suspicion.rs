@@ -57,6 +57,8 @@ pub(super) struct Suspicions {
     /// How many leaders it has left in that way since it last served. Each doubles its wait for the next one, so that
     /// slow handshakes and disks cannot keep every leader from being established.
     attempts: u32,
+    /// The timeout that its last leader has announced, which allows for the round trip.
+    announced: Duration,
     doublings: u32,
     halves_at: Duration,
 }
@@ -109,14 +111,34 @@ impl ZabPeer {
 
     /// From when this member suspects the leader, which may be itself. `None` if there is no early election.
     fn suspects_from(&self) -> Option<Duration> {
-        let (contact, timeout) = match &self.role {
-            _ if !self.options.has_early_election() => return None,
-            _ if !self.serving => return self.suspects_new_leader_from(),
-            Role::Following(following) if following.port == PeerPort::Quorum => following.liveness.suspicion()?,
-            Role::Leading(leading) => leading.timeouts.suspicion(&leading.leadership)?,
-            _ => return None,
-        };
+        if !self.options.has_early_election() {
+            return None;
+        }
+        if !self.serving {
+            return self.suspects_new_leader_from();
+        }
+
+        let (contact, timeout) = self.contact_and_timeout()?;
         Some(contact + timeout.max(self.options.suspicion_timeout) * (1 << self.suspicions.doublings))
+    }
+
+    /// The last contact between this member and its leader or its quorum, and the leader's timeout for that.
+    fn contact_and_timeout(&self) -> Option<(Duration, Duration)> {
+        match &self.role {
+            Role::Following(following) if following.port == PeerPort::Quorum => following.liveness.suspicion(),
+            Role::Leading(leading) => leading.timeouts.suspicion(&leading.leadership),
+            _ => None,
+        }
+    }
+
+    /// Keeps the timeout of the leader under which this member has served, for the election that follows.
+    pub(super) fn remember_suspicion_timeout(&mut self) {
+        self.suspicions.announced = self.contact_and_timeout().map_or(Duration::ZERO, |(_, timeout)| timeout);
+    }
+
+    /// How long the other followers would take to suspect the leader that this member has left.
+    pub(super) fn last_suspicion_timeout(&self) -> Duration {
+        self.suspicions.announced * (1 << self.suspicions.doublings)
     }
 
     fn suspects_new_leader_from(&self) -> Option<Duration> {
@@ -125,7 +147,7 @@ impl ZabPeer {
             Role::Leading(leading) => leading.timeouts.awaits_followers_since(&leading.leadership)?,
             _ => self.awaits_leader_since()?,
         };
-        Some(since + self.options.suspicion_timeout * (1 << self.suspicions.attempts))
+        Some(since + self.options.suspicion_timeout.max(self.suspicions.announced) * (1 << self.suspicions.attempts))
     }
 
     /// Returns true if the leader that this member has just chosen may be at work, however many members wait for it.
@@ -246,7 +268,11 @@ impl ZabPeer {
         let has_same_leader = notification.state != PeerState::Leading
             && notification.vote.leader == chosen.leader
             && (self.serving || !self.may_new_leader_be_slow(now));
-        if suspicion.is_some() && (is_looking || has_same_leader) {
+        let is_still_electing = !self.serving
+            && notification.round <= self.election.round()
+            && [from, notification.vote.leader].contains(&chosen.leader);
+        let agrees = if is_looking { !is_still_electing } else { has_same_leader };
+        if suspicion.is_some() && agrees {
             let lapse = if mutation::is_on(Mutation::SuspicionsNeverLapse) { 10_000 } else { 1 };
             self.suspicions.others.insert(from, now + self.options.suspicion_timeout * lapse);
             self.depose_if_agreed(now, out);

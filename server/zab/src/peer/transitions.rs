@@ -19,7 +19,7 @@ use crate::fencing::{Sighting, UNKNOWN_ADDRESS};
 use crate::leadership::{Leadership, LinkId};
 use crate::learner::Learner;
 use crate::mutation::{self, Mutation};
-use corral_proto::peer::{Notification, PeerState};
+use corral_proto::peer::{Notification, PeerState, Vote};
 use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -40,8 +40,9 @@ pub enum Obstacle {
     QuorumDown,
     /// No quorum has answered its votes so far.
     QuorumSilent,
-    /// Too many of the voters that have answered are still in the epoch that it has left.
-    LeaderStays,
+    /// Too many of the voters that have answered still follow the leader that it has left. If that has failed, they
+    /// take this long to suspect it.
+    LeaderStays(Duration),
     /// It cannot vote, because its log disk is full or hangs.
     Disk,
 }
@@ -88,9 +89,8 @@ impl ZabPeer {
     pub(super) fn leave(&mut self, now: Duration, designated: Option<ServerId>, why: &str, out: &mut Vec<Action>) {
         if self.serving && self.options.has_failover() {
             self.last_contact = self.contact(now);
-        }
-        if self.serving && self.options.has_observer_masters && self.state() == PeerState::Observing {
             self.former_leader = Some(self.election.vote().leader);
+            self.remember_suspicion_timeout();
         }
         self.suspicions.on_leave(out);
 
@@ -132,7 +132,9 @@ impl ZabPeer {
     pub fn obstacle(&self, stalled_since: Duration) -> Option<Obstacle> {
         let LogState { is_full, waits_since, .. } = self.log_state;
         let has_answered = |voter| self.election.has_answered(voter);
-        let has_left = |voter| has_answered(voter) && !self.election.stays_in(voter, self.epochs.current.into());
+        let is_former =
+            |vote: Vote| Some(vote.leader) == self.former_leader && vote.epoch <= self.epochs.current.into();
+        let has_left = |voter| has_answered(voter) && !self.election.settled_vote(voter).is_some_and(is_former);
 
         match self.role {
             _ if self.is_quorum_down() => Some(Obstacle::QuorumDown),
@@ -140,7 +142,9 @@ impl ZabPeer {
                 Some(Obstacle::Disk)
             }
             Role::Looking if !self.membership.is_quorum(has_answered) => Some(Obstacle::QuorumSilent),
-            Role::Looking if !self.membership.is_quorum(has_left) => Some(Obstacle::LeaderStays),
+            Role::Looking if !self.membership.is_quorum(has_left) => {
+                Some(Obstacle::LeaderStays(self.last_suspicion_timeout()))
+            }
             _ => None,
         }
     }

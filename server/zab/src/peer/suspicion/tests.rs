@@ -251,7 +251,7 @@ fn a_follower_that_alone_has_lost_its_link_learns_that_the_leader_stays() {
     let mut rig = Rig::of_three();
     rig.cluster.take(Step::TimeOut(ServerId(1)), &mut Run::default());
     rig.run(ms(100), separates(1, &[3]));
-    assert_eq!(rig.peer(1).obstacle(Duration::ZERO), Some(Obstacle::LeaderStays));
+    assert_eq!(rig.peer(1).obstacle(Duration::ZERO), Some(Obstacle::LeaderStays(ms(500))));
 }
 
 #[test]
