@@ -125,6 +125,10 @@ class Release:
 
         return eventually("a pod leads", lambda: next(filter(leads, self.pods()), None))
 
+    def container(self, pod):
+        """The id of the server's container, as containerd knows it."""
+        return self.get(f"pods/{pod.name}")["status"]["containerStatuses"][0]["containerID"].rpartition("/")[2]
+
     def log(self, ordinal):
         return self.get(f"pods/{NAME}-{ordinal}/log") or ""
 

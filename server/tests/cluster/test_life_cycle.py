@@ -92,14 +92,28 @@ class Routine(UnderWrites):
 
         with self.step("a crash of the leader"):
             leader = release.leader()
-            container = release.get(f"pods/{leader.name}")["status"]["containerStatuses"][0]["containerID"].rpartition("/")[2]
-            release.type(f"ctr -n k8s.io tasks kill --signal SIGKILL {container}")
+            release.type(f"ctr -n k8s.io tasks kill --signal SIGKILL {release.container(leader)}")
             eventually("it restarts", lambda: release.get(f"pods/{leader.name}")["status"]["containerStatuses"][0]["restartCount"])
 
         with self.unnoticed_step("the loss of the leader's pod and volume"):
             leader = release.leader()
             release.kubectl("delete", f"pvc/data-{leader.name}", f"pod/{leader.name}", "--wait=false")
             self.await_successor(leader)
+
+    def test_a_frozen_leader(self):
+        release = self.release
+        release.apply(3, None, "--wait")
+        leader = release.leader()
+        follower = next(it for it in release.pods() if it != leader)
+        self.writer = Writer(f"{follower.address}:2181", release.acknowledged)
+        self.addCleanup(self.writer.stop)
+
+        with connections_of_running_pods_stay_open(release, but=leader), self.step("a frozen leader"):
+            container = release.container(leader)
+            release.type(f"ctr -n k8s.io tasks pause {container}")
+            self.assertNotEqual(release.leader(), leader)
+            self.writer.await_write()
+            release.type(f"ctr -n k8s.io tasks resume {container}")
 
     def upgrade_from(self, chart):
         self.release.apply(3, None, "--wait", chart=chart)

@@ -69,8 +69,8 @@ class Writer:
 
 
 @contextmanager
-def connections_of_running_pods_stay_open(release):
-    """Connects to each pod, and to each successor. Fails if a connection ends while its pod is not being deleted."""
+def connections_of_running_pods_stay_open(release, but=None):
+    """Connects to each pod, and to each successor. Fails if a connection ends while its pod is not being deleted, nor `but`."""
 
     def is_running(pod):
         current = release.get(f"pods/{pod.name}")
@@ -78,7 +78,7 @@ def connections_of_running_pods_stay_open(release):
 
     def observe(pod):
         def on_change(state):
-            if state == KazooState.SUSPENDED and not done.is_set() and is_running(pod):
+            if state == KazooState.SUSPENDED and not done.is_set() and pod != but and is_running(pod):
                 closed.append(pod.name)
 
         client = KazooClient(f"{pod.address}:2181", timeout=SESSION_SECONDS, connection_retry={"max_tries": 0})

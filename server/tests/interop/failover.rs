@@ -1,5 +1,5 @@
 //! Real clients that write to one member while the leader changes, on Corral and on ZooKeeper. The test prints the
-//! table of disconnections in `docs/reference/operations.md`.
+//! table of disconnections in `docs/reference/operations.md`. It needs root.
 //!
 //! Each client library runs in a process of its own. For each line on its standard input, it writes to its node, and
 //! answers with two numbers: the node's new version, or -1 if the write failed, and its disconnections so far.
@@ -32,6 +32,8 @@ enum Change {
     Kill,
     Stop,
     Move,
+    /// The leader's host stops answering, and resets no connection.
+    Silence,
 }
 
 /// Writes once. Returns the new version if that has succeeded, and the disconnections so far.
@@ -123,6 +125,12 @@ fn change_leader(ensemble: &mut Ensemble, implementation: &Implementation, chang
             signal(ensemble.pid(old), libc::SIGTERM);
             eventually("the leader exits", || ensemble.try_wait(old));
         }
+        Change::Silence => {
+            ensemble.network().partition(&[old], &[1, 2, 3]);
+            ensemble.kill(old);
+            ensemble.leader();
+            ensemble.network().heal();
+        }
         Change::Move => {
             // The members take turns, so the clients' member also gains and loses the leadership.
             let new = old % ensemble.count() + 1;
@@ -144,12 +152,13 @@ fn closed_metrics(ensemble: &Ensemble) -> String {
     metrics.lines().filter(|line| line.contains("failover_")).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the disconnections of each client, for each kind of change. On Corral, it also checks that there are none.
-fn measure(implementation: &Implementation, changes: &[Change]) -> Vec<[u64; 5]> {
+/// Returns the disconnections of each client in so many `rounds` of each kind of change. On Corral, it also checks that
+/// there are none.
+fn measure(implementation: &Implementation, changes: &[Change], rounds: usize) -> Vec<[u64; 5]> {
     let is_corral = *implementation == Implementation::Corral;
-    let mut ensemble = Ensemble::new(3, 0);
+    let mut ensemble = Ensemble::with_cuttable_network(3);
     // A transfer gives up after a quarter of a tick, so this uses the default tick.
-    ensemble.set("tickTime=2000\n4lw.commands.whitelist=srvr,mntr,rqld");
+    ensemble.set("tickTime=2000\nsyncLimit=5\n4lw.commands.whitelist=srvr,mntr,rqld");
     ensemble.start_each(&[implementation; 3]);
 
     let tallies: [Mutex<Tally>; 5] = Default::default();
@@ -162,7 +171,7 @@ fn measure(implementation: &Implementation, changes: &[Change]) -> Vec<[u64; 5]>
 
         let mut columns = vec![[0; 5]; changes.len()];
         for (&change, column) in changes.iter().zip(&mut columns) {
-            for round in 0..rounds(10) {
+            for round in 0..rounds {
                 // The clients' member must survive. ZooKeeper gives up its leadership only by a restart.
                 while change != Change::Move && ensemble.leader() == HOME {
                     change_leader(&mut ensemble, implementation, if is_corral { Change::Move } else { Change::Kill });
@@ -184,16 +193,29 @@ fn measure(implementation: &Implementation, changes: &[Change]) -> Vec<[u64; 5]>
     })
 }
 
+/// The same for silent hosts. Each gets a new ensemble, because early elections that recur take longer by design.
+fn measure_silences(implementation: &Implementation) -> [u64; 5] {
+    let mut total = [0; 5];
+    for _ in 0..rounds(3) {
+        let column = measure(implementation, &[Change::Silence], 1)[0];
+        total = std::array::from_fn(|client| total[client] + column[client]);
+    }
+    total
+}
+
 #[test]
 #[ignore = "takes several minutes; part of `.ci/full failover`"]
 fn clients_stay_connected_where_zookeeper_disconnects_them() {
-    let corral = measure(&Implementation::Corral, &[Change::Kill, Change::Stop, Change::Move]);
-    let zookeeper = measure(&ZOOKEEPER, &[Change::Kill, Change::Stop]);
+    let mut corral = measure(&Implementation::Corral, &[Change::Kill, Change::Stop, Change::Move], rounds(10));
+    corral.push(measure_silences(&Implementation::Corral));
+    let mut zookeeper = measure(&ZOOKEEPER, &[Change::Kill, Change::Stop], rounds(10));
+    zookeeper.push(measure_silences(&ZOOKEEPER));
 
     println!(
-        "\n| Client | Corral: killed | Corral: stopped | Corral: moved | ZooKeeper: killed | ZooKeeper: stopped |"
+        "\n| Client | Corral: killed | Corral: stopped | Corral: moved | Corral: silent | ZooKeeper: killed | \
+         ZooKeeper: stopped | ZooKeeper: silent |"
     );
-    println!("|---|---:|---:|---:|---:|---:|");
+    println!("|---|---:|---:|---:|---:|---:|---:|---:|");
     for (index, name) in CLIENTS.iter().enumerate() {
         let cells: Vec<_> = corral.iter().chain(&zookeeper).map(|column| column[index].to_string()).collect();
         println!("| {name} | {} |", cells.join(" | "));

@@ -53,10 +53,10 @@ const CASES: [Case; 9] = [
         fault: isolate_leader_and_reset_links,
     },
     Case { home: LEADER, description: "It is frozen", fault: |ensemble| ensemble.pause(LEADER) },
-    Case { home: OBSERVER, description: "The leader goes silent", fault: isolate_leader },
+    Case { home: OBSERVER, description: "It is cut off with the leader", fault: isolate_leader },
     Case {
         home: OBSERVER,
-        description: "The leader goes silent, and the followers notice at once",
+        description: "It is cut off with the leader, and the followers notice at once",
         fault: isolate_leader_and_reset_links,
     },
 ];
@@ -88,11 +88,12 @@ impl Outcome {
     }
 }
 
+/// An observer stays on the leader's side. Otherwise it would join the new leader, and its client would keep the lock.
 fn isolate_leader(ensemble: &Ensemble) {
-    ensemble.network().partition(&[LEADER], &Vec::from_iter(1..=ensemble.count()));
+    ensemble.network().partition(&Vec::from_iter(LEADER..=ensemble.count()), &[FOLLOWER, HEALTHY]);
 }
 
-/// The followers elect a new leader at once, while the old leader and its observer notice nothing.
+/// The followers elect a new leader at once, while the old leader and its observer do not notice the resets.
 fn isolate_leader_and_reset_links(ensemble: &Ensemble) {
     isolate_leader(ensemble);
 
