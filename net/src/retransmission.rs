@@ -10,8 +10,9 @@ use std::os::fd::{AsFd, AsRawFd};
 /// The socket option of Linux 6.15 and later, which `libc` lacks.
 const TCP_RTO_MIN_US: c_int = 45;
 
-/// A little more than the usual delay of an acknowledgement, which is 40 ms.
-const TIMEOUT_MIN_US: c_int = 50_000;
+/// Three losses in a row then fit into half a second. A shorter timeout would also hide a leader that loses a third of
+/// its packets, although its links stall for seconds now and then.
+const TIMEOUT_MIN_US: c_int = 120_000;
 
 /// Shortens the retransmission timeout of `socket` as far as the kernel allows.
 #[expect(unsafe_code, reason = "no library has this option")]

@@ -39,6 +39,10 @@ const ATTEMPTS_MAX: u32 = 16;
 /// The timeout halves again after this many ticks without an early election.
 const CALM_TICKS: u32 = 30;
 
+/// A follower's suspicion that begins within this many ticks of its previous one lasts for at least a tick. A leader
+/// that loses packets is silent for each follower again and again, but seldom for a quorum at the same time.
+const RECURRENCE_TICKS: u32 = 5;
+
 /// What a member knows about suspicions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Suspicions {
@@ -46,6 +50,10 @@ pub(super) struct Suspicions {
     shown: Option<Suspicion>,
     /// While it suspects its leader: when it says so again.
     repeat_at: Option<Duration>,
+    /// When it has last withdrawn a suspicion of this leader.
+    withdrawn_at: Option<Duration>,
+    /// A suspicion that has recurred is not withdrawn before this time.
+    lasts_until: Duration,
     /// The other voters that suspect that leader or have none, and when this lapses.
     others: BTreeMap<ServerId, Duration>,
     /// The voters that took part in early elections when they last looked for a leader.
@@ -73,6 +81,8 @@ impl Suspicions {
     /// The member leaves its role.
     pub(super) fn on_leave(&mut self, out: &mut Vec<Action>) {
         self.repeat_at = None;
+        self.withdrawn_at = None;
+        self.lasts_until = Duration::ZERO;
         self.others.clear();
         self.show(None, out);
     }
@@ -161,9 +171,13 @@ impl ZabPeer {
 
     /// When [`ZabPeer::tick_suspicion`] has something to do.
     pub(super) fn suspicion_deadline(&self) -> Option<Duration> {
+        if self.suspicions.repeat_at.is_some() {
+            return self.suspicions.repeat_at;
+        }
+
         // A member that cannot vote now looks again with its next heartbeat.
         let can_vote = !self.log_state.is_full && self.log_state.waits_since.is_none();
-        self.suspicions.repeat_at.or_else(|| self.suspects_from().filter(|_| can_vote))
+        if can_vote { self.suspects_from() } else { None }
     }
 
     /// Begins, repeats or withdraws this member's suspicion. The caller has read all that has arrived on the links.
@@ -178,14 +192,14 @@ impl ZabPeer {
 
         // Nobody could be elected with the vote of a member whose disk takes no writes.
         let is_stalled = |since| now >= since + self.options.suspicion_timeout;
-        let suspects = self.suspects_from().is_some_and(|from| now >= from)
+        let suspects = self.suspects_from().is_some_and(|from| now >= from || now < self.suspicions.lasts_until)
             && !self.log_state.is_full
             && !self.log_state.waits_since.is_some_and(is_stalled);
 
         match self.suspicions.repeat_at {
             None if suspects => self.begin_suspicion(now, out),
             Some(at) if suspects && at <= now => self.announce_suspicion(now, out),
-            Some(_) if !suspects => self.withdraw_suspicion(out),
+            Some(_) if !suspects => self.withdraw_suspicion(now, out),
             _ => {}
         }
     }
@@ -199,6 +213,11 @@ impl ZabPeer {
             }
         }
 
+        // The pings that have queued up in one silence can withdraw a suspicion and begin it again.
+        let recurrence = self.options.suspicion_timeout / 2..self.options.tick * RECURRENCE_TICKS;
+        if self.suspicions.withdrawn_at.is_some_and(|at| recurrence.contains(&now.saturating_sub(at))) {
+            self.suspicions.lasts_until = now + self.options.tick;
+        }
         self.suspicions.show(Some(Suspicion::Suspects), out);
         self.announce_suspicion(now, out);
     }
@@ -210,12 +229,14 @@ impl ZabPeer {
         }
     }
 
-    fn withdraw_suspicion(&mut self, out: &mut Vec<Action>) {
+    fn withdraw_suspicion(&mut self, now: Duration, out: &mut Vec<Action>) {
         Probe::SuspicionWithdrawn.hit();
         tracing::info!("the leader is no longer suspected");
         self.suspicions.repeat_at = None;
+        self.suspicions.lasts_until = Duration::ZERO;
         self.suspicions.show(None, out);
         if self.state() != PeerState::Leading {
+            self.suspicions.withdrawn_at = self.serving.then_some(now);
             self.tell_voters(out);
         }
     }

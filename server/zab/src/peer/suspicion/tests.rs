@@ -140,6 +140,19 @@ fn a_leader_that_can_only_send_or_only_receive_is_replaced() {
     }
 }
 
+/// Regression: a leader that lost 30 % of its packets stayed, because the followers took turns in suspecting it.
+#[test]
+fn a_suspicion_that_recurs_lasts_for_a_tick() {
+    for (until_it_recurs, until_the_other, leader) in [(TICK, ms(200), 2), (TICK, TICK, 3), (TICK * 6, ms(200), 3)] {
+        let mut rig = Rig::of_three();
+        for (follower, calm) in [(1, until_it_recurs), (1, until_the_other), (2, TICK)] {
+            rig.run(ms(600), separates(follower, &[3]));
+            rig.run(calm, |_, _| false);
+        }
+        assert_eq!(rig.leaders([1, 2, 3]), [leader; 3], "{until_it_recurs:?}, {until_the_other:?}");
+    }
+}
+
 #[test]
 fn one_bad_link_starts_no_election_until_the_sync_limit() {
     let mut rig = Rig::of_three();
