@@ -3,10 +3,10 @@
 #
 # Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds: first on the flat tree, and
 # then on a deep tree of a million keys. A secured installation follows, and then three members with clients on all of them. It also
-# compares the p99 at an equal rate, the memory, the restart time and a crash of the leader, and Corral's writes with the disk's floor
-# and with etcd.
+# compares the p99 at an equal rate, the memory, the restart time, and a crash and a freeze of the leader. It compares Corral's writes
+# with the disk's floor, and its writes and the freeze with etcd.
 #
-# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes about 45 minutes.
+# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes about 50 minutes.
 # Nothing else should run meanwhile. It needs Java, jq, OpenSSL 3, etcd with etcdctl, and nghttp2's h2load.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
@@ -263,7 +263,7 @@ measure_equal_rate() {
 # usage: kill_member SERVER ID
 kill_member() {
   local process=${pids[${slot[$1-$2]}]}
-  kill -9 "$process"
+  kill -9 "$process" 2>/dev/null || true
   wait "$process" 2>/dev/null || true
 }
 
@@ -285,21 +285,23 @@ measure_restarts() {
   done
 }
 
-# usage: crash_leader SERVER
-# Kills the leader of three members while the clients of both followers write, and starts it again afterwards.
-crash_leader() {
-  local id leader followers=() load
+# usage: fail_leader SERVER SIGNAL DURATION
+# Sends the leader of three members a signal while the clients of both followers write. Afterwards, it is restarted.
+fail_leader() {
+  local id leader followers=() load status=0
   for id in 1 2 3; do
     if [[ $(srvr $((port[$1] + id))) == *"Mode: leader"* ]]; then leader=$id; else followers+=("127.0.0.1:$((port[$1] + id))"); fi
   done
   [ ${#followers[@]} = 2 ] || fail "$1 has no leader; see $work/$1-*/out"
 
   "$bin/corral-bench" load --hosts "$(IFS=, && echo "${followers[*]}")" --connections $failover_clients --rate 1000 --keys 100 \
-    --warmup 1s --duration 15s --json "$work/load.json" >"$work/load.out" 2>&1 &
+    --warmup 1s --duration "$3" --json "$work/load.json" >"$work/load.out" 2>&1 &
   load=$!
   sleep 4
+  kill "-$2" "${pids[${slot[$1-$leader]}]}"
+  wait "$load" || status=$?
   kill_member "$1" "$leader"
-  wait "$load" || [[ $? = [34] ]] || fail "the load failed; see $work/load.out"
+  [[ $status = [034] ]] || fail "the load failed; see $work/load.out"
   # Such a pause would be reported as shorter than it was.
   jq -e '.open_gap_ms == 0' "$work/load.json" >/dev/null || fail "$1 had not recovered when the load ended; see $work/$1-*/out"
 
@@ -312,11 +314,59 @@ measure_failovers() {
     echo "round $round of $rounds: a crash of the leader" >&2
     for server in $(servers_in_round "$round"); do
       settle
-      crash_leader "$server"
+      fail_leader "$server" KILL 15s
       cp "$work/load.json" "$work/$server/failover-$round.json"
       jq -e '[.by_server[].longest_gap_ms] | max' "$work/load.json" >>"$work/$server/pause"
       jq -e .reconnects "$work/load.json" >>"$work/$server/reconnects"
     done
+  done
+}
+
+# Freezes the leader of three etcd members, and prints the time until a write to a follower succeeds, in ms.
+freeze_etcd_leader() {
+  local id cluster=() endpoints=() first=${#pids[@]} leader began
+  for id in 0 1 2; do
+    cluster+=("m$id=http://127.0.0.1:2185$id")
+    endpoints+=("http://127.0.0.1:2184$id")
+  done
+  for id in 0 1 2; do
+    etcd --name "m$id" --data-dir "$work/etcd-$id/data" --pre-vote --log-level error --initial-cluster "$(IFS=, && echo "${cluster[*]}")" \
+      --listen-client-urls "${endpoints[id]}" --advertise-client-urls "${endpoints[id]}" \
+      --listen-peer-urls "${cluster[id]#*=}" --initial-advertise-peer-urls "${cluster[id]#*=}" >"$work/etcd.out" 2>&1 &
+    pids+=($!)
+  done
+  for id in 0 1 2; do
+    etcdctl --endpoints "${endpoints[id]}" --command-timeout 30s endpoint health &>/dev/null || fail "etcd did not start; see $work/etcd.out"
+  done
+  leader=$(etcdctl --endpoints "$(IFS=, && echo "${endpoints[*]}")" endpoint status --write-out json |
+    jq -e 'map(.Status | .leader == .header.member_id) | index(true)')
+
+  kill -STOP "${pids[first + leader]}"
+  began=$(date +%s%3N)
+  # etcd forgets a write that it has forwarded to a lost leader, so each attempt is short.
+  until etcdctl --endpoints "${endpoints[(leader + 1) % 3]}" --command-timeout 100ms put k v &>/dev/null; do
+    (($(date +%s%3N) - began < 60000)) || break
+  done
+  echo $(($(date +%s%3N) - began))
+  kill -9 "${pids[first + leader]}"
+  wait "${pids[first + leader]}" 2>/dev/null || true
+}
+
+# Each round has new members with the manual's timeouts, because Corral waits longer when such elections recur.
+measure_freezes() {
+  for round in $(seq $rounds); do
+    echo "round $round of $rounds: a frozen leader" >&2
+    stop
+    settings=(initLimit=10 syncLimit=5)
+    start 3
+    for server in $(servers_in_round "$round"); do
+      settle
+      fail_leader "$server" STOP 35s
+      jq -e '[.by_server[].longest_gap_ms] | max' "$work/load.json" >>"$work/$server/freeze-pause"
+      jq -e .reconnects "$work/load.json" >>"$work/$server/freeze-reconnects"
+    done
+    freeze_etcd_leader >>"$work/etcd-freeze"
+    tail -n 1 "$work/Corral/freeze-pause" >>"$work/etcd-freeze"
   done
 }
 
@@ -357,6 +407,7 @@ stop
 start 3
 measure 300 "--duration 5s --tree deep --reuse" "${replicated[@]}"
 measure_failovers
+measure_freezes
 read -r all stolen < <(cpu_ticks)
 
 {
@@ -375,6 +426,11 @@ read -r all stolen < <(cpu_ticks)
   printf '%s\n' "| Measurement | ZooKeeper $version | Corral | Ratio (range) |" '|---|---:|---:|---:|'
   server_row "Longest time without a reply, ms" pause
   server_row "Lost connections" reconnects
+  printf '\n%s\n\n' "The leader of three new members with \`syncLimit=5\` is frozen, under the same writes:"
+  printf '%s\n' '| Measurement | Reference | Corral | Ratio (range) |' '|---|---:|---:|---:|'
+  server_row "Longest time without a reply beside ZooKeeper, ms" freeze-pause
+  server_row "Lost connections beside ZooKeeper" freeze-reconnects
+  reference_row "Longest time without a reply beside etcd with its defaults and pre-vote, ms" etcd-freeze
   printf '\n%s\n\n' "Durable writes to one key of a standalone server, beside a raw durable append and etcd $(etcd --version | sed -n '1s/.* //p'):"
   printf '%s\n' '| Measurement | Reference | Corral | Ratio (range) |' '|---|---:|---:|---:|'
   reference_row "Median of one client beside the disk's floor plus a loopback round trip, µs" floor

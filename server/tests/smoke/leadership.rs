@@ -118,27 +118,35 @@ fn the_leader_moves_while_clients_of_all_members_write_on() {
     ensemble.check_digests();
 }
 
+/// Runs `fail` while a client of each follower writes below a path that starts with `prefix`. Both must go on writing.
+fn write_through(ensemble: &mut Ensemble, prefix: &str, fail: impl FnOnce(&mut Ensemble)) {
+    let leader = ensemble.leader();
+    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let stop = AtomicBool::new(false);
+    let answered = [const { AtomicI32::new(0) }; 2];
+
+    std::thread::scope(|scope| {
+        let _guard = StopGuard(&stop);
+        for (id, answered) in followers.into_iter().zip(&answered) {
+            let address = ensemble.address(id);
+            let stop = &stop;
+            scope.spawn(move || write_in_order(address, &format!("{prefix}-{id}"), answered, stop));
+        }
+
+        await_writes(&answered);
+        fail(ensemble);
+        await_writes(&answered);
+    });
+}
+
 #[test]
 fn the_clients_of_the_followers_write_on_when_the_leader_is_killed_or_stopped() {
     let mut ensemble = start("");
     for (round, how) in [libc::SIGKILL, libc::SIGTERM].into_iter().enumerate() {
         let leader = ensemble.leader();
-        let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
-        let stop = AtomicBool::new(false);
-        let answered = [const { AtomicI32::new(0) }; 2];
-
-        std::thread::scope(|scope| {
-            let _guard = StopGuard(&stop);
-            for (id, answered) in followers.into_iter().zip(&answered) {
-                let address = ensemble.address(id);
-                let stop = &stop;
-                scope.spawn(move || write_in_order(address, &format!("/{round}-{id}"), answered, stop));
-            }
-
-            await_writes(&answered);
+        write_through(&mut ensemble, &format!("/{round}"), |ensemble| {
             signal(ensemble.pid(leader), how);
             wait_until("the leader exits", || ensemble.try_wait(leader).is_some());
-            await_writes(&answered);
         });
 
         let has_handed_over = ensemble.log_text(leader).contains("is the designated leader");
@@ -152,28 +160,13 @@ fn the_clients_of_the_followers_write_on_when_the_leader_is_killed_or_stopped() 
 /// Regression: the followers waited for `syncLimit`, which is 320 s here, and then closed all connections.
 #[test]
 fn the_clients_of_the_followers_write_on_when_the_leader_freezes() {
-    let ensemble = start("");
+    let mut ensemble = start("");
     let leader = ensemble.leader();
-    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
-    let stop = AtomicBool::new(false);
-    let answered = [const { AtomicI32::new(0) }; 2];
+    write_through(&mut ensemble, "/frozen", |ensemble| ensemble.pause(leader));
 
-    std::thread::scope(|scope| {
-        let _guard = StopGuard(&stop);
-        for (id, answered) in followers.into_iter().zip(&answered) {
-            let address = ensemble.address(id);
-            let stop = &stop;
-            scope.spawn(move || write_in_order(address, &format!("/{id}"), answered, stop));
-        }
-
-        await_writes(&answered);
-        ensemble.pause(leader);
-        await_writes(&answered);
-        ensemble.resume(leader);
-        wait_until("the former leader follows", || ensemble.mode(leader).as_deref() == Some("follower"));
-    });
-
-    for id in followers {
+    ensemble.resume(leader);
+    wait_until("the former leader follows", || ensemble.mode(leader).as_deref() == Some("follower"));
+    for id in [leader % 3 + 1, (leader + 1) % 3 + 1] {
         let metrics = word(&ensemble, id, "mntr");
         assert!(metrics.contains("zk_leader_suspected_election_causes\t1\n"), "{metrics}");
     }
