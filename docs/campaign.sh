@@ -2,11 +2,11 @@
 # usage: docs/campaign.sh JARS [DIR]
 #
 # Compares Corral with Apache ZooKeeper on every workload of `corral-bench load`, in alternating rounds: first on the flat tree, and
-# then on a deep tree of a million keys. A secured installation follows, and then three members with clients on all of them. It also
-# compares the p99 at an equal rate, the memory, the restart time, and a crash and a freeze of the leader. It compares Corral's writes
-# with the disk's floor, and its writes and the freeze with etcd.
+# then on a deep tree of a million keys. A secured installation follows, and then five and three members with clients on all of them. It
+# also compares the p99 at an equal rate, the memory, the restart time, and a crash and a freeze of the leader. It compares Corral's
+# writes with the disk's floor, and its writes and the freeze with etcd.
 #
-# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes about 50 minutes.
+# It rewrites the tables in docs/internals/performance.md and the chart docs/campaign.svg, and takes about 65 minutes.
 # Nothing else should run meanwhile. It needs Java, jq, OpenSSL 3, etcd with etcdctl, and nghttp2's h2load.
 #
 # JARS is the directory with the jars of a ZooKeeper release. Both servers keep their data below DIR (default: target), which must
@@ -24,7 +24,8 @@ failover_clients=10
 flat=("set 1 1" "set 16 64")
 for workload in set get mixed multi list create sequential ephemeral watch queue; do flat+=("$workload 16 16"); done
 deep=("set 8 64" "multi 8 64" "get 8 64" "list 8 64" "production 8 64")
-replicated=("set 3 1" "set 9 64" "multi 9 64" "production 9 64")
+three_members=("set 3 1" "set 9 64" "multi 9 64" "production 9 64")
+five_members=("set 5 1" "set 10 64" "multi 10 64" "production 10 64")
 
 fail() {
   echo "campaign.sh: $*" >&2
@@ -69,7 +70,7 @@ start_member() {
     "${settings[@]//@PORT@/$((base + 9))}" >"$dir/zoo.cfg"
   if (($3 > 1)); then
     echo "$2" >"$dir/data/myid"
-    for other in $(seq "$3"); do echo "server.$other=127.0.0.1:$((base + 3 + other)):$((base + 6 + other))"; done >>"$dir/zoo.cfg"
+    for other in $(seq "$3"); do echo "server.$other=127.0.0.1:$((base + 100 + other)):$((base + 200 + other))"; done >>"$dir/zoo.cfg"
   fi
   if [ "$1" = Corral ]; then
     "$bin/corral-server" "$dir/zoo.cfg" >"$dir/out" 2>&1 &
@@ -386,6 +387,12 @@ server_row() {
   reference_row "$@"
 }
 
+# usage: members_table MEMBERS
+members_table() {
+  "$bin/corral-bench" compare --svg "$work/members-$1.svg" --names "ZooKeeper $version,Corral" \
+    "$work"/ZooKeeper/[1-9]-"$1"*.json -- "$work"/Corral/[1-9]-"$1"*.json
+}
+
 note_invalid_runs() {
   local count
   for server in ZooKeeper Corral; do
@@ -404,8 +411,11 @@ stop
 start_secured
 measure 250 "--duration 5s --reuse --root /secured --auth user:secret" "secured 8 64"
 stop
+start 5
+measure 500 "--duration 5s --tree deep --reuse" "${five_members[@]}"
+stop
 start 3
-measure 300 "--duration 5s --tree deep --reuse" "${replicated[@]}"
+measure 300 "--duration 5s --tree deep --reuse" "${three_members[@]}"
 measure_failovers
 measure_freezes
 read -r all stolen < <(cpu_ticks)
@@ -420,9 +430,10 @@ read -r all stolen < <(cpu_ticks)
   server_row "Restart after \`kill -9\`, ms" restart
   note_invalid_runs
   printf '\n%s\n\n' "With three members on the same machine and disk, and a third of the connections on each:"
-  "$bin/corral-bench" compare --svg "$work/members.svg" --names "ZooKeeper $version,Corral" \
-    "$work"/ZooKeeper/[1-9]-3*.json -- "$work"/Corral/[1-9]-3*.json
-  printf '\n%s\n\n' "The leader of those members is killed, while $failover_clients clients of the followers make 1,000 writes/s:"
+  members_table 3
+  printf '\n%s\n\n' "The same with five members:"
+  members_table 5
+  printf '\n%s\n\n' "The leader of the three members is killed, while $failover_clients clients of the followers make 1,000 writes/s:"
   printf '%s\n' "| Measurement | ZooKeeper $version | Corral | Ratio (range) |" '|---|---:|---:|---:|'
   server_row "Longest time without a reply, ms" pause
   server_row "Lost connections" reconnects

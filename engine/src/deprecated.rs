@@ -19,7 +19,7 @@ use crate::txnlog::chain::{BatchRef, Chain, Links, Location};
 use crate::txnlog::format::{BatchHeader, Position};
 use crate::txnlog::group::{PlacedBatch, RecordSlice};
 use crate::txnlog::live_reader::LiveLogReader;
-use crate::txnlog::{GroupCommit, Log};
+use crate::txnlog::{GroupCommit, Log, RecordRun};
 use corral_proto::Zxid;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -106,10 +106,16 @@ impl<D: Disk> Log<D> {
 }
 
 impl GroupCommit {
-    /// The former name of [`GroupCommit::share_records`].
-    #[deprecated(note = "renamed to `share_records`")]
-    pub fn cut(&mut self, each: impl FnMut(RecordSlice)) {
-        self.share_records(each);
+    /// [`GroupCommit::share_runs`], one record at a time.
+    #[deprecated(note = "use `share_runs`")]
+    pub fn share_records(&mut self, mut each: impl FnMut(RecordSlice)) {
+        self.share_runs(|run| slices_of(run).for_each(&mut each));
+    }
+
+    /// The same under an earlier name.
+    #[deprecated(note = "use `share_runs`")]
+    pub fn cut(&mut self, mut each: impl FnMut(RecordSlice)) {
+        self.share_runs(|run| slices_of(run).for_each(&mut each));
     }
 
     /// Raises the group commit delay to `distance`, which also keeps batches that are not full at least this far apart.
@@ -208,10 +214,16 @@ impl StoredHistory {
 }
 
 impl PlacedBatch {
-    /// The former name of [`PlacedBatch::unshared`].
-    #[deprecated(note = "renamed to `unshared`")]
+    /// [`PlacedBatch::unshared_runs`], one record at a time.
+    #[deprecated(note = "use `unshared_runs`")]
+    pub fn unshared(&self) -> impl Iterator<Item = RecordSlice> + '_ {
+        self.unshared_runs().flat_map(slices_of)
+    }
+
+    /// The same under an earlier name.
+    #[deprecated(note = "use `unshared_runs`")]
     pub fn uncut(&self) -> impl Iterator<Item = RecordSlice> + '_ {
-        self.unshared()
+        self.unshared_runs().flat_map(slices_of)
     }
 }
 
@@ -221,4 +233,8 @@ impl Shrinking {
     pub fn cut(files: &dyn Files, path: &Path, end: u64) -> io::Result<Option<Shrinking>> {
         Shrinking::truncate(files, path, end)
     }
+}
+
+fn slices_of(run: RecordRun) -> impl Iterator<Item = RecordSlice> {
+    run.into_singles().map(|one| RecordSlice { zxid: one.first(), bytes: one.bytes().clone(), held: one.held() })
 }

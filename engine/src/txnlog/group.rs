@@ -4,9 +4,9 @@
 //! sealed and handed over. Usually there is no timer: in measurements, a group commit delay added its full duration to
 //! the commit latency and gained nothing. An optional delay exists only so that the benchmark can show this.
 //!
-//! A transaction is encoded once, here, in its final form and place. Each record is then shared as a zero-copy slice,
-//! for replication and for applying it. That can happen before its batch is written, even before it is sealed
-//! ([`GroupCommit::share_records`]).
+//! A transaction is encoded once, here, in its final form and place. Runs of records are then shared as zero-copy
+//! slices, for replication and for applying them. That can happen before their batch is written, even before it is
+//! sealed ([`GroupCommit::share_runs`]).
 //!
 //! A record's *head* is its header. A *mark* is an empty batch that starts a new segment ([`GroupCommit::mark`]).
 //!
@@ -17,6 +17,7 @@
 //! **Not here**: the choice of segment and offset, the disk, and what is durable ([`super::log`]).
 
 use super::format::{BatchHeader, Position, RECORD_HEAD, record_head};
+use super::run::RecordRun;
 use crate::disk::BlockSize;
 use crate::disk::aligned::{Pool, Region};
 use crate::mutation::{self, Mutation};
@@ -44,7 +45,7 @@ pub struct GroupCommit {
     /// The padded size of all sealed batches.
     sealed_bytes: usize,
     last: Zxid,
-    /// [`RecordSlice::held`] of the newest record.
+    /// [`RecordRun::held`] of the newest record.
     last_held: usize,
     /// Padding since the newest record, which is charged to the next one.
     uncharged: usize,
@@ -87,9 +88,7 @@ pub struct RecordSlice {
     pub zxid: Zxid,
     /// The encoded transaction.
     pub bytes: Bytes,
-    /// Bytes of memory that the slice keeps alive. A slice pins its whole buffer, so each transaction is charged all
-    /// bytes since the previous transaction: its own bytes, headers, and the padding of the previous batch. Its own
-    /// batch's padding is not known yet when it is shared early.
+    /// See [`RecordRun::held`].
     pub held: usize,
 }
 
@@ -101,11 +100,20 @@ impl Records {
     }
 
     /// The records that were not shared yet, as slices of `bytes`, which begin at `offset` in the batch.
-    fn unshared(&self, bytes: Bytes, offset: usize) -> impl Iterator<Item = RecordSlice> + '_ {
-        self.all[self.shared..].iter().map(move |&Record { zxid, start, end, held }| RecordSlice {
-            zxid,
-            bytes: bytes.slice(start - offset..end - offset),
-            held,
+    fn unshared(&self, bytes: Bytes, offset: usize) -> impl Iterator<Item = RecordRun> + '_ {
+        let mut rest = &self.all[self.shared..];
+        std::iter::from_fn(move || {
+            let first = rest.first()?;
+            let begin = first.start - RECORD_HEAD;
+            let continues = |pair: &&[Record]| {
+                pair[0].zxid.next() == Some(pair[1].zxid) && pair[1].end - begin <= RecordRun::BYTES_MAX
+            };
+
+            let count = 1 + rest.windows(2).take_while(continues).count();
+            let records = rest.split_off(..count)?;
+            let last = records.last()?;
+            let held = records.iter().map(|record| record.held).sum();
+            Some(RecordRun::with_heads(first.zxid..=last.zxid, bytes.slice(begin - offset..last.end - offset), held))
         })
     }
 }
@@ -115,12 +123,10 @@ impl Batch {
         Batch { buf, len: BatchHeader::LEN, heads_crc: 0, records: Records::NONE, first, prev_last }
     }
 
-    fn share_records(&mut self, mut each: impl FnMut(RecordSlice)) {
+    fn share_runs(&mut self, each: impl FnMut(RecordRun)) {
         let begin = self.records.all[self.records.shared].start - RECORD_HEAD;
         let bytes = self.buf.share(begin..self.len);
-        for record in self.records.unshared(bytes, begin) {
-            each(record);
-        }
+        self.records.unshared(bytes, begin).for_each(each);
         self.records.shared = self.records.all.len();
     }
 }
@@ -197,7 +203,7 @@ impl GroupCommit {
         self.last
     }
 
-    /// The bytes of memory that count for the newest record ([`RecordSlice::held`]).
+    /// The bytes of memory that count for the newest record ([`RecordRun::held`]).
     pub fn last_held(&self) -> usize {
         self.last_held
     }
@@ -219,15 +225,15 @@ impl GroupCommit {
         sealed.chain(open).sum()
     }
 
-    /// Hands out each unwritten record once, as a zero-copy slice. [`PlacedBatch::unshared`] returns those that were
-    /// not handed out before their batch was submitted to the disk.
-    pub fn share_records(&mut self, mut each: impl FnMut(RecordSlice)) {
+    /// Hands out each unwritten record once, in a zero-copy run. [`PlacedBatch::unshared_runs`] returns those that
+    /// were not handed out before their batch was submitted to the disk.
+    pub fn share_runs(&mut self, mut each: impl FnMut(RecordRun)) {
         let shared = self.sealed.partition_point(|sealed| sealed.batch.records.are_shared());
         let sealed = self.sealed.range_mut(shared..).map(|sealed| &mut sealed.batch);
         let open = self.open.iter_mut().map(|open| &mut open.batch);
         for batch in sealed.chain(open) {
             if !batch.records.are_shared() {
-                batch.share_records(&mut each);
+                batch.share_runs(&mut each);
             }
         }
     }
@@ -357,8 +363,8 @@ impl PlacedBatch {
         self.records.all.iter().map(|record| (record.end - record.start) as u64).sum()
     }
 
-    /// The transactions that [`GroupCommit::share_records`] has not passed on.
-    pub fn unshared(&self) -> impl Iterator<Item = RecordSlice> + '_ {
+    /// The transactions that [`GroupCommit::share_runs`] has not passed on.
+    pub fn unshared_runs(&self) -> impl Iterator<Item = RecordRun> + '_ {
         self.records.unshared(self.bytes.clone(), 0)
     }
 }
@@ -423,8 +429,8 @@ mod tests {
             }
             let begins: Vec<usize> = placed.iter().map(|batch| batch.bytes.as_ptr() as usize).collect();
             assert_eq!([begins[1] - begins[0], begins[2] - begins[1]], [block, block]);
-            let held = |batch: &PlacedBatch| batch.unshared().map(|record| record.held).sum::<usize>();
-            assert!(placed[1..].iter().all(|batch| batch.unshared().count() == 3 && held(batch) == block));
+            let held = |batch: &PlacedBatch| batch.unshared_runs().map(|run| run.held()).sum::<usize>();
+            assert!(placed[1..].iter().all(|batch| batch.unshared_runs().count() == 1 && held(batch) == block));
         }
     }
 
@@ -468,10 +474,10 @@ mod tests {
         ] {
             group.append(&set(zxid, data), Duration::ZERO);
             if is_shared {
-                group.share_records(|record| shared.push(record));
+                group.share_runs(|run| shared.extend(run.into_singles()));
             }
         }
-        assert_eq!(shared.iter().map(|record| record.zxid.0).collect::<Vec<_>>(), [1, 2, 3, 4, 5]);
+        assert_eq!(shared.iter().map(|record| record.first().0).collect::<Vec<_>>(), [1, 2, 3, 4, 5]);
         let mut placed = Vec::new();
         let mut offset = 4096;
         while let Some(sealed) = group.take(Duration::ZERO) {
@@ -479,7 +485,7 @@ mod tests {
             offset += sealed.padded_len() as u32;
             let batch = sealed.place(9, at, Position::START, 0, Position::START);
             assert_eq!(Batch::parse(&batch.bytes, 9, at.offset).unwrap().header, batch.header);
-            shared.extend(batch.unshared());
+            shared.extend(batch.unshared_runs().flat_map(RecordRun::into_singles));
             placed.push(batch);
         }
         let written: Vec<_> = placed.iter().flat_map(PlacedBatch::entries).collect();
@@ -487,12 +493,29 @@ mod tests {
         let bytes: usize = written.iter().map(|(_, bytes)| bytes.len()).sum();
         assert_eq!(placed.iter().map(PlacedBatch::record_bytes).sum::<u64>(), bytes as u64);
         for (record, (zxid, bytes)) in shared.iter().zip(&written) {
-            assert_eq!((record.zxid, record.bytes.as_ptr_range()), (*zxid, bytes.as_ptr_range()), "the same memory");
+            assert_eq!(
+                (record.first(), record.bytes().as_ptr_range()),
+                (*zxid, bytes.as_ptr_range()),
+                "the same memory"
+            );
         }
-        let held: usize = shared.iter().map(|record| record.held).sum();
+        let held: usize = shared.iter().map(RecordRun::held).sum();
         let all: usize = placed.iter().map(|batch| batch.bytes.len()).sum();
         assert!(held <= all, "only the last padding may be missing: {held} of {all}");
         assert!(held + 4096 > all, "only the last padding may be missing: {held} of {all}");
+    }
+
+    #[test]
+    fn a_run_ends_at_a_gap_in_the_zxids_and_at_its_size_limit() {
+        let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
+        let third = RecordRun::BYTES_MAX / 3;
+        for (zxid, len) in [(1, 1), (2, 1), (7, third), (8, third), (9, third), (10, 4 * third), (11, 1), (12, 1)] {
+            group.append(&set(zxid, &vec![0; len]), Duration::ZERO);
+        }
+
+        let mut runs = Vec::new();
+        group.share_runs(|run| runs.push(run.first().0..=run.last().0));
+        assert_eq!(runs, [1..=2, 7..=8, 9..=9, 10..=10, 11..=12]);
     }
 
     /// Regression: with `pwrite` every record is shared early, and a leader counted 5 MiB while it held 207.
@@ -502,7 +525,7 @@ mod tests {
         let mut held = Vec::new();
         for zxid in 1..=4 {
             group.append(&set(zxid, b"small"), Duration::ZERO);
-            group.share_records(|record| held.push(record.held));
+            group.share_runs(|run| held.push(run.held()));
             assert!(group.take(Duration::ZERO).is_some());
         }
         assert_eq!(held[1..], [BlockSize::MAX.bytes(); 3]);

@@ -3,6 +3,7 @@
 //! - [`mod@format`]: the bytes of a segment header, a batch and a record, and the checksums that tie them
 //!   together.
 //! - [`group`]: the open batch, and when it is sealed.
+//! - [`RecordRun`]: consecutive records of a batch, as replication shares them.
 //! - [`segment`]: the names of segment files, and how a file is reused or closed.
 //! - [`allocator`]: preallocates the next segment before it is needed, from a thread of its own.
 //! - [`segment_factory`]: creates, reuses and deletes segments in steps that are safe against a power loss between any
@@ -34,6 +35,7 @@ pub mod options;
 mod preparation;
 pub mod reader;
 pub mod recovery;
+mod run;
 pub mod segment;
 pub mod segment_factory;
 mod sync_barrier;
@@ -47,6 +49,7 @@ pub use live_reader::{LiveLogReader, Stop};
 pub use log::{Durable, Log, Released};
 pub use options::LogOptions;
 pub use recovery::{Recovered, recover, recover_after};
+pub use run::RecordRun;
 pub use sync_barrier::SyncBarrier;
 
 /// The newest version of the log format, which compacted segments have.

@@ -33,6 +33,7 @@ use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::Restored;
 use corral_machine::budget::LargeRequests;
 use corral_machine::clients::session_passwords::SessionPasswords;
+use corral_machine::clients::watch_filter::WatchFilter;
 use corral_machine::clients::worker::LoginOptions;
 use corral_machine::event_loop::{CoreExchange, Host};
 use corral_machine::requests::audit::log_server;
@@ -218,7 +219,7 @@ impl Server {
             pinning,
             clock: wake_ups.clock,
             background_activity: BackgroundActivity::new(wake_ups.clock),
-            exchange: Arc::new(CoreExchange::new(Box::new(wake_ups), tree, cores)),
+            exchange: Arc::new(CoreExchange::new(Box::new(wake_ups), tree, cores, Some(WatchFilter::new(seed)))),
             cores: handles,
             clients: Mutex::default(),
             stopping: AtomicBool::new(false),

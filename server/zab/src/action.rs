@@ -9,7 +9,7 @@ use crate::leadership::LinkId;
 use crate::log_range::LogRange;
 use crate::membership::Membership;
 use crate::message::Message;
-use bytes::Bytes;
+use corral_engine::txnlog::RecordRun;
 use corral_proto::peer::{Notification, PeerState};
 use corral_proto::{ServerId, TreeDigest, Zxid};
 
@@ -53,9 +53,9 @@ pub enum Action {
     AdoptEpoch(u32),
     /// Store this membership, and use its addresses from now on.
     StoreMembership(Membership),
-    /// Append this valid transaction to the log. Then call [`ZabPeer::logged`](crate::ZabPeer::logged), and later
+    /// Append these valid transactions to the log. Then call [`ZabPeer::logged`](crate::ZabPeer::logged), and later
     /// [`ZabPeer::durable`](crate::ZabPeer::durable).
-    Append(Zxid, Bytes),
+    Append(RecordRun),
     /// If [`ZabPeer::check_truncation`](crate::ZabPeer::check_truncation) allows it, truncate the log to this
     /// transaction and restore the tree from it. Then call
     /// [`ZabPeer::truncated`](crate::ZabPeer::truncated) or

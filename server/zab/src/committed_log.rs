@@ -9,6 +9,7 @@
 //! **Not here**: older transactions, which are in the log on disk.
 
 use bytes::{Bytes, BytesMut};
+use corral_engine::txnlog::RecordRun;
 use corral_proto::Zxid;
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -70,6 +71,14 @@ impl CommittedLog {
             && let Some((_, record)) = self.entries.pop_front()
         {
             self.bytes -= record.len();
+        }
+    }
+
+    /// Adds the transactions of a run that are newer than all it has.
+    pub(crate) fn extend(&mut self, run: &RecordRun) {
+        let newest = self.newest();
+        for (zxid, record) in run.records().filter(|(zxid, _)| Some(*zxid) > newest) {
+            self.push(zxid, record);
         }
     }
 

@@ -51,6 +51,10 @@ corral_engine::probes! {
     LeaseExpired,
     /// A learner with a slow link has stopped serving until it has caught up.
     StaleLearnerKeepsItsLink,
+    /// Several transactions were sent in one packet.
+    RunSent,
+    /// They were sent one by one, because the learner runs an earlier release or is being synchronized.
+    RunExpanded,
     /// A leader has sent the proposals that it had queued behind a reconfiguration.
     QueuedProposalsSent,
     /// A leader has committed a reconfiguration that ends its leadership.

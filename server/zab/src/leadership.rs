@@ -31,12 +31,14 @@ pub use rounds::Round;
 pub use sending::{LogReach, SyncLimits};
 
 use super::committed_log::CommittedLog;
+use super::framing::Framing;
 use super::learner::{crc_in, epoch_in};
 use super::log_range::LogRange;
 use super::membership::Membership;
 use super::message::{
-    CHECKS_TRUNC, EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, Record, SUSPECTS, TAKES_TRANSFERS,
+    CHECKS_TRUNC, EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, SUSPECTS, TAKES_TRANSFERS,
 };
+use super::queues::RunQueue;
 use super::quorum::AckTracker;
 use crate::cause::ElectionCause;
 use crate::coverage::Probe;
@@ -123,6 +125,7 @@ struct LearnerHandler {
     commits_early: bool,
     /// It is synchronized, and follows a designation of the next leader.
     takes_transfers: bool,
+    framing: Framing,
     stage: Stage,
     /// Its last transaction, including what it was sent by streams.
     have: Zxid,
@@ -186,7 +189,7 @@ pub struct Leadership {
     /// The newest transaction that is durable on the leader itself.
     durable: Zxid,
     /// Proposals that are not committed yet, oldest first.
-    outstanding: VecDeque<(Zxid, Record)>,
+    outstanding: RunQueue,
     /// The newest committed transactions.
     history: CommittedLog,
     /// What learners may be sent from the log on disk.
@@ -265,7 +268,7 @@ impl Leadership {
             proposed: epochs.last,
             committed: epochs.last,
             durable: epochs.last,
-            outstanding: VecDeque::new(),
+            outstanding: RunQueue::default(),
             history,
             reach: LogReach::default(),
             never_suspecting: BTreeSet::new(),
@@ -284,7 +287,7 @@ impl Leadership {
     }
 
     /// Ends the leadership. Returns the committed transactions in memory, and the proposals that are not committed.
-    pub(crate) fn into_history(self) -> (CommittedLog, VecDeque<(Zxid, Record)>) {
+    pub(crate) fn into_history(self) -> (CommittedLog, RunQueue) {
         (self.history, self.outstanding)
     }
 
@@ -378,7 +381,7 @@ impl Leadership {
 
     /// The links to learners that get new proposals. The leader pings them.
     pub fn served(&self) -> impl Iterator<Item = LinkId> + '_ {
-        self.learners.iter().filter(|(_, learner)| learner.stage >= Stage::Sent).map(|(link, _)| *link)
+        self.receivers().map(|(link, _)| link)
     }
 
     /// The same without the observers.
@@ -460,6 +463,7 @@ impl Leadership {
             has_static_members: false,
             commits_early: false,
             takes_transfers: false,
+            framing: Framing::Single,
             stage: Stage::New,
             have: Zxid::ZERO,
             streams_to: None,
@@ -651,6 +655,7 @@ impl Leadership {
         learner.stage = Stage::Synchronized;
         learner.has_static_members = message.extension(Extension::StaticMembers).is_some();
         learner.commits_early = self.offers_early_commit && message.field(EARLY_COMMIT).is_some();
+        learner.framing = Framing::of(message);
         learner.takes_transfers = message.field(TAKES_TRANSFERS).is_some();
         if learner.votes {
             self.synchronized.insert(learner.sid);

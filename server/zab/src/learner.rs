@@ -31,14 +31,15 @@ use super::message::{
     CHECKS_TRUNC, EARLY_COMMIT, EPOCH_MAX, Extension, INTACT_LOG, MemberEpochs, Message, PREFIX_CRC, SERVE_FROM,
 };
 use crate::coverage::Probe;
+use crate::framing::{Framing, TAKES_RUNS};
 use crate::mutation::{self, Mutation};
+use crate::queues::{RunQueue, ZxidQueue};
 use bytes::Bytes;
-use corral_engine::txnlog::Durable;
+use corral_engine::txnlog::{Durable, RecordRun};
 use corral_proto::jute::Decoder;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ALREADY_PROMISED, LearnerInfo, PROTOCOL};
 use corral_proto::{Jute, ServerId, TreeDigest, Zxid};
-use std::collections::VecDeque;
 
 /// An instruction to the caller. Instructions are carried out in order. Each is complete before the next
 /// starts; what it writes is durable by then.
@@ -58,8 +59,8 @@ pub(crate) enum LearnerAction {
     /// Apply everything up to this transaction, and compare the tree with the leader's digest. Call
     /// [`Learner::verified`] to go on.
     Verify(Zxid, TreeDigest),
-    /// Append this transaction to the log.
-    Append(Zxid, Bytes),
+    /// Append these transactions to the log.
+    Append(RecordRun),
     /// Everything up to here may be applied.
     Commit(Zxid),
     /// Everything up to here is in the log, and is the beginning of the leader's history. It may be applied while no
@@ -98,16 +99,6 @@ enum Phase {
     Broadcast,
 }
 
-/// A transaction that the leader has proposed.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Proposal {
-    zxid: Zxid,
-    /// The record. `None` once it is in the log.
-    bytes: Option<Bytes>,
-    /// True while the leader expects an acknowledgement.
-    to_ack: bool,
-}
-
 /// The state machine of a learner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Learner {
@@ -133,13 +124,15 @@ pub struct Learner {
     /// promised.
     epoch: u32,
     phase: Phase,
-    /// Proposals that are not durable or not committed yet, oldest first.
-    proposals: VecDeque<Proposal>,
-    /// How many proposals, counted from the oldest, are in the log, need no acknowledgement any more, and are
-    /// committed.
-    appended: usize,
-    acked_count: usize,
-    committed_count: usize,
+    /// It accepts a leader's offer of [`Framing::Runs`].
+    pub(crate) takes_runs: bool,
+    framing: Framing,
+    /// The proposals that are not in the log yet, and the newest one that is.
+    unlogged: RunQueue,
+    logged: Zxid,
+    /// The proposals for which the leader expects an acknowledgement.
+    unacknowledged: ZxidQueue,
+    uncommitted: ZxidQueue,
     /// The newest proposal.
     proposed: Zxid,
     /// The newest transaction that is known to be committed.
@@ -180,10 +173,12 @@ impl Learner {
             epochs,
             epoch: epochs.accepted,
             phase: Phase::Discovery,
-            proposals: VecDeque::new(),
-            appended: 0,
-            acked_count: 0,
-            committed_count: 0,
+            takes_runs: false,
+            framing: Framing::Single,
+            unlogged: RunQueue::default(),
+            logged: last,
+            unacknowledged: ZxidQueue::default(),
+            uncommitted: ZxidQueue::default(),
             proposed: last,
             committed: last,
             leaders_ack: None,
@@ -282,7 +277,7 @@ impl Learner {
 
     /// The end of the log, as the leader has been led to believe.
     pub fn logged(&self) -> Zxid {
-        self.appended.checked_sub(1).map_or(self.applicable, |at| self.proposals[at].zxid)
+        self.logged
     }
 
     /// Returns true from `NEWLEADER` on. From then on the time-out is `syncLimit` instead of `initLimit`.
@@ -392,6 +387,9 @@ impl Learner {
 
         self.phase = Phase::Flushing;
         self.repeated_upto = None;
+        if self.takes_runs {
+            self.framing = Framing::of(&message);
+        }
         self.leaders_digest = message.extension(Extension::TreeDigest).map(|digest| (self.committed, digest));
 
         // Apache's leaders still count acknowledgements from an earlier link for proposals that are
@@ -406,7 +404,7 @@ impl Learner {
             out.push(LearnerAction::Configuration(text));
         }
 
-        self.history_end = self.logged();
+        self.history_end = self.logged;
         self.acknowledge_history(out);
         Ok(())
     }
@@ -514,9 +512,10 @@ impl Learner {
 
     /// The history now ends with `last`.
     fn begin_at(&mut self, last: Zxid) {
-        assert!(self.proposals.is_empty(), "the history is replaced before the first proposal");
+        assert!(!self.takes_transactions(), "the history is replaced before the first proposal");
 
         self.epochs.last = last;
+        self.logged = last;
         self.proposed = last;
         self.committed = last;
         self.durable = last;
@@ -525,67 +524,65 @@ impl Learner {
     }
 
     fn propose(&mut self, message: Message) -> Result<(), String> {
-        let zxid = message.zxid;
-        if self.repeated_upto.is_some_and(|upto| zxid <= upto) {
+        let is_committed = message.kind == PacketKind::Inform;
+        let run = self.framing.records_in(message)?;
+        let (first, last) = (run.first(), run.last());
+        if self.repeated_upto.is_some_and(|upto| last <= upto) {
             return Ok(());
         }
         self.repeated_upto = None;
 
-        let is_committed = message.kind == PacketKind::Inform;
-        // The leader has sent this transaction on this link before. (One that is older may differ from the one here.)
-        if is_committed && zxid > self.epochs.last && zxid <= self.proposed {
-            return self.commit(zxid);
+        // The leader has sent these transactions on this link before. (An older one may differ from the one here.)
+        if is_committed && first > self.epochs.last && last <= self.proposed {
+            return self.commit(last);
         }
-        let follows = zxid.epoch() == self.proposed.epoch() && Some(zxid) == self.proposed.next();
-        if !follows && zxid.epoch() <= self.proposed.epoch() || zxid <= self.proposed {
-            return Err(format!("transactions are missing: {zxid} was proposed after {}", self.proposed));
+        let follows = Some(first) == self.proposed.next();
+        if !follows && first.epoch() <= self.proposed.epoch() || first <= self.proposed {
+            return Err(format!("transactions are missing: {first} was proposed after {}", self.proposed));
         }
 
-        let to_ack = !is_committed && !self.is_observer;
-        self.proposed = zxid;
-        self.proposals.push_back(Proposal { zxid, bytes: Some(message.data.unwrap_or_default()), to_ack });
+        self.proposed = last;
+        self.uncommitted.push(&run);
         if is_committed {
-            self.committed = zxid;
-            self.committed_count = self.proposals.len();
+            self.commit_upto(last);
+        } else if !self.is_observer {
+            self.unacknowledged.push(&run);
         }
+        self.unlogged.push(run);
         Ok(())
     }
 
     fn commit(&mut self, zxid: Zxid) -> Result<(), String> {
-        let next = self.proposals.get(self.committed_count).map(|proposal| proposal.zxid);
-        if next == Some(zxid) {
-            self.committed = zxid;
-            self.committed_count += 1;
-        } else if zxid > self.committed {
+        let next = self.uncommitted.first();
+        let is_expected = next == Some(zxid) || self.framing == Framing::Runs && self.uncommitted.contains(zxid);
+        if zxid > self.committed && !is_expected {
             return Err(format!("the leader commits {zxid}, but the next proposal is {next:?}"));
         }
+
+        self.commit_upto(zxid);
         Ok(())
+    }
+
+    fn commit_upto(&mut self, upto: Zxid) {
+        self.committed = self.uncommitted.remove_upto(upto).unwrap_or(self.committed);
     }
 
     /// Commits what is durable both here and on the leader, which acknowledges only if the two are a quorum.
     fn commit_early(&mut self) {
         debug_assert_eq!(self.phase, Phase::Broadcast, "only a synchronized follower commits early");
         let Some(leaders_ack) = self.leaders_ack else { return };
-        let durable_on_both = leaders_ack.min(self.durable);
 
-        while let Some(next) = self.proposals.get(self.committed_count)
-            && next.zxid <= durable_on_both
-        {
-            Probe::CommittedEarly.hit();
-            self.committed = next.zxid;
-            self.committed_count += 1;
-        }
+        let before = self.committed;
+        self.commit_upto(leaders_ack.min(self.durable));
+        Probe::CommittedEarly.hit_if(self.committed > before);
     }
 
     /// Logs what the leader has committed, so that it counts for the log's backlog and does not collect here. What
     /// comes before `NEWLEADER` is the leader's history, and the acknowledgement of `NEWLEADER` covers it.
     fn collect(&mut self, out: &mut Vec<LearnerAction>) {
         if self.phase == Phase::Collecting {
-            for proposal in self.proposals.range_mut(self.appended..self.committed_count) {
-                proposal.to_ack = false;
-            }
+            self.unacknowledged.remove_upto(self.committed);
             self.append(self.committed, out);
-            self.acked_count = self.appended;
         } else if !mutation::is_on(Mutation::JoiningLearnersQueueProposals) {
             self.append(self.committed, out);
         }
@@ -596,10 +593,9 @@ impl Learner {
     }
 
     fn append(&mut self, upto: Zxid, out: &mut Vec<LearnerAction>) {
-        while let Some(proposal) = self.proposals.get_mut(self.appended).filter(|proposal| proposal.zxid <= upto) {
-            let bytes = proposal.bytes.take().expect("each proposal is appended once");
-            out.push(LearnerAction::Append(proposal.zxid, bytes));
-            self.appended += 1;
+        while let Some(run) = self.unlogged.pop_upto(upto) {
+            self.logged = run.last();
+            out.push(LearnerAction::Append(run));
         }
     }
 
@@ -625,6 +621,9 @@ impl Learner {
         let mut ack = Message::about(PacketKind::Ack, Zxid::new(epoch, 0));
         if self.leaders_ack.is_some() {
             ack = ack.with_field(EARLY_COMMIT, "1");
+        }
+        if self.framing == Framing::Runs {
+            ack = ack.with_field(TAKES_RUNS, "1");
         }
         out.push(LearnerAction::Send(ack));
 
@@ -652,15 +651,10 @@ impl Learner {
     fn acknowledge(&mut self, out: &mut Vec<LearnerAction>) {
         assert_eq!(self.phase, Phase::Broadcast, "no proposal is acknowledged before UPTODATE");
 
-        for proposal in self.proposals.range_mut(self.acked_count..self.appended) {
-            let skips_flush = mutation::is_on(Mutation::ProposalsAreAcknowledgedBeforeTheyAreDurable);
-            if proposal.zxid > self.durable && !skips_flush {
-                return;
-            }
-            self.acked_count += 1;
-            if std::mem::take(&mut proposal.to_ack) {
-                out.push(LearnerAction::Send(Message::about(PacketKind::Ack, proposal.zxid)));
-            }
+        let skips_flush = mutation::is_on(Mutation::ProposalsAreAcknowledgedBeforeTheyAreDurable);
+        let upto = if skips_flush { self.logged } else { self.logged.min(self.durable) };
+        while let Some(zxids) = self.unacknowledged.pop_upto(upto) {
+            self.framing.send_zxids(PacketKind::Ack, zxids, |ack| out.push(LearnerAction::Send(ack)));
         }
     }
 
@@ -685,23 +679,13 @@ impl Learner {
             });
         }
 
+        assert!(upto <= self.logged, "an applicable proposal was logged");
         // Acknowledgements are deferred until `UPTODATE`.
-        if self.phase != Phase::Waiting {
-            self.forget(upto);
-        }
+        let is_acknowledged = self.unacknowledged.first().is_none_or(|oldest| oldest > upto);
+        assert!(is_acknowledged || self.phase == Phase::Waiting, "an applicable proposal was acknowledged");
+
         if self.serves_from.take_if(|from| *from <= upto).is_some() {
             out.push(LearnerAction::Serve);
-        }
-    }
-
-    /// Drops proposals that are committed and durable.
-    fn forget(&mut self, upto: Zxid) {
-        while let Some(done) = self.proposals.pop_front_if(|proposal| proposal.zxid <= upto) {
-            assert!(done.bytes.is_none(), "an applicable proposal was logged");
-            assert!(!done.to_ack, "an applicable proposal was acknowledged");
-            self.appended -= 1;
-            self.acked_count -= 1;
-            self.committed_count -= 1;
         }
     }
 }

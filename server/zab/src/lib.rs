@@ -29,7 +29,7 @@
 //!
 //! ```
 //! use bytes::Bytes;
-//! use corral_engine::txnlog::Durable;
+//! use corral_engine::txnlog::{Durable, RecordRun};
 //! use corral_proto::{ServerId, Zxid};
 //! use corral_zab::committed_log::CommittedLog;
 //! use corral_zab::message::MemberEpochs;
@@ -49,7 +49,7 @@
 //! actions.clear();
 //!
 //! let zxid = peer.assign_zxid(now, &mut actions).expect("the epoch has zxids left");
-//! peer.logged(zxid, Bytes::from_static(b"an encoded transaction").into(), &mut actions);
+//! peer.logged(RecordRun::single(zxid, Bytes::from_static(b"an encoded transaction")), &mut actions);
 //! assert!(actions.is_empty());
 //!
 //! // A server gets this proof from its log. Only tests and simulations may use this constructor.
@@ -70,12 +70,14 @@ pub mod server_spec;
 mod candidates;
 pub mod committed_log;
 pub mod election;
+mod framing;
 mod last_voters;
 pub mod leadership;
 pub mod learner;
 mod lineage;
 pub mod log_range;
 pub mod message;
+mod queues;
 mod quorum;
 pub mod sync;
 

@@ -3,6 +3,7 @@
 //! **Not here**: the encoding ([`corral_proto::peer::packet`]); links, which keep messages in order.
 
 use bytes::Bytes;
+use corral_engine::txnlog::RecordRun;
 use corral_proto::IdList;
 use corral_proto::Zxid;
 use corral_proto::identity::encode_ids;
@@ -144,9 +145,9 @@ impl Message {
         Message::new(kind, zxid, Some(data.into()))
     }
 
-    /// A packet with a transaction.
-    pub fn carrying(kind: PacketKind, zxid: Zxid, record: Record) -> Message {
-        Message { kind, zxid, data: Some(record.bytes), auth: None, charge: record.charge }
+    /// A packet with the bytes of a run.
+    pub(crate) fn carrying(kind: PacketKind, run: &RecordRun) -> Message {
+        Message { kind, zxid: run.first(), data: Some(run.bytes().clone()), auth: None, charge: run.held() }
     }
 
     /// A `PING` that is no heartbeat, and only carries this extension.
@@ -222,21 +223,6 @@ impl Message {
     /// The data. Empty if there is none.
     pub fn bytes(&self) -> &[u8] {
         self.data.as_deref().unwrap_or_default()
-    }
-}
-
-/// An encoded transaction. Its memory may be shared with other slices.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Record {
-    /// The encoded transaction.
-    pub bytes: Bytes,
-    /// Bytes of memory that `bytes` keeps allocated.
-    pub charge: usize,
-}
-
-impl From<Bytes> for Record {
-    fn from(bytes: Bytes) -> Record {
-        Record { charge: bytes.len(), bytes }
     }
 }
 

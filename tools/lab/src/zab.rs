@@ -15,7 +15,7 @@
 
 use crate::member::{Answer, Id, MemberConfig, Outbox, Protocol, Write};
 use bytes::Bytes;
-use corral_engine::txnlog::Durable;
+use corral_engine::txnlog::{Durable, RecordRun};
 use corral_proto::peer::{Notification, PacketKind};
 use corral_proto::{Jute, ServerId, SessionId, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
@@ -254,7 +254,7 @@ impl Protocol for Zab {
 
         let zxid = self.peer.assign_zxid(self.now, &mut Vec::new()).expect("no epoch is used up here");
         self.clients.insert(zxid, write);
-        self.execute(vec![Action::Append(zxid, encode(zxid, write))], out);
+        self.execute(vec![Action::Append(RecordRun::single(zxid, encode(zxid, write)))], out);
     }
 
     fn message(&mut self, from: Id, message: Message, out: &mut Out) {
@@ -369,12 +369,14 @@ impl Zab {
             }
             Action::Promise(epoch) => self.append_first(Record::Promised(epoch), out),
             Action::AdoptEpoch(epoch) => self.append_first(Record::Adopted(epoch), out),
-            Action::Append(zxid, record) => {
-                let txn = (zxid, decode(&record));
-                self.log.push(txn);
-                out.append(Record::Txn(txn));
-                self.unflushed.push_back((out.appended(), zxid));
-                self.peer.logged(zxid, record.into(), more);
+            Action::Append(run) => {
+                for (zxid, record) in run.records() {
+                    let txn = (zxid, decode(record));
+                    self.log.push(txn);
+                    out.append(Record::Txn(txn));
+                    self.unflushed.push_back((out.appended(), zxid));
+                }
+                self.peer.logged(run, more);
             }
             Action::Truncate(to) => {
                 let committed = self.log[..self.committed].last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);

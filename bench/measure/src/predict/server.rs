@@ -156,7 +156,7 @@ impl Server {
         let replica = Replica::new(replica, member_epochs, CommittedLog::new(), &mut tree, now.uptime);
 
         let epochs = if ensemble.is_alone(me) { None } else { Some(history.epochs(Zxid::ZERO).map_err(text)?) };
-        let exchange = Arc::new(CoreExchange::new(Box::new(clock.clone()), tree, 1));
+        let exchange = Arc::new(CoreExchange::new(Box::new(clock.clone()), tree, 1, None));
         let tick = options.tick;
         let member = ReplicaDriver::new(exchange.clone(), options, replica, log, history, epochs)?;
         let machine = CoreMachine::new(exchange.clone(), worker_options(&config, seed), Some(member), tick);
@@ -414,14 +414,13 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for Outside {
                     None => self.clock.wait_until(self.device.next()),
                 }
             }
-            TurnEvent::Logged(_, leads) => {
-                if self.paid > 0 {
-                    self.paid -= 1;
-                } else {
-                    self.clock.spend(self.costs.request);
-                }
+            TurnEvent::Logged(run, leads) => {
+                let writes = run.records().count() as u64;
+                let paid = writes.min(self.paid);
+                self.paid -= paid;
+                self.clock.spend((writes - paid) * self.costs.request);
                 if leads {
-                    self.clock.spend(self.costs.proposal() * self.links.len() as u64);
+                    self.clock.spend(writes * self.costs.proposal() * self.links.len() as u64);
                 }
             }
             TurnEvent::Durable(upto) => self.durable = upto,

@@ -33,10 +33,10 @@ pub(super) struct Costs {
 }
 
 impl Costs {
-    /// CPU time that a write takes at the leader for each learner. At full load, a real follower needs 1.5 µs for a
-    /// write, like a server alone, and the leader of two needs 2.5 µs.
+    /// CPU time that a write takes at the leader for each learner. At full load, a real follower needs about as long
+    /// for a write as a server alone, and the leader of two needs 1.4 times as long.
     pub(super) fn proposal(&self) -> u64 {
-        self.request / 3
+        self.request / 5
     }
 
     /// When a thread runs that has slept since `from` and is woken at `at`; `u64::MAX` if nothing wakes it.

@@ -1,10 +1,10 @@
-//! A counting Bloom filter of the paths that each core watches, so that a change is copied, and a core woken, only if
-//! an event may have to be sent.
+//! A filter of the paths that each core watches, so that a change is copied, and a core woken, only if an event may
+//! have to be sent.
 //!
-//! The bits are shared and bit-sliced: a bucket has one bit for each core, side by side, so one lookup answers for 64
-//! cores. Each core keeps its counters to itself, and clears a bit when its counter returns to zero. Counters never
-//! saturate, so the false positive rate depends only on the watches that exist now. A false positive costs a needless
-//! wake-up.
+//! It is a hash table of fingerprints, which all cores share. An entry has four bytes: a part of the path's hash, and
+//! the core. So one lookup answers for all cores, and the table grows with the watches. With a million entries, fewer
+//! than one lookup in 10,000 is a false positive, which costs a needless wake-up. The table is split into shards that
+//! are locked, and that grow, one at a time.
 //!
 //! **Invariant**: there are no false negatives. `core-0` looks changes up under the tree's write lock. A core adds an
 //! entry under the read lock, or before it hands the read with that watch to `core-0`. Either orders the two. An entry
@@ -12,20 +12,22 @@
 //!
 //! **Not here**: which watches really fire ([`super::watch`]), and who is woken ([`crate::event_loop`]).
 
+use super::changes::CoreSet;
+use super::watch_index::{PARTS, part};
 use crate::mutation::{self, Mutation};
 use corral_proto::EventType;
+use crossbeam::utils::CachePadded;
 use foldhash::quality::FixedState;
-use smallvec::{SmallVec, smallvec};
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The buckets of a production server. With 10,000 watched paths on a core, the calculated false positive rate is 1 %.
-pub const BUCKETS: usize = 1 << 17;
-/// The buckets of one entry, and the bits of its hash that choose each.
-const PROBES: usize = 3;
-const PROBE_BITS: usize = 21;
+/// The low bits of an entry, which name its core. The others are the fingerprint.
+const CORE_BITS: u32 = CoreSet::DISTINCT as u32 - 1;
 /// A recursive watch on a longer path is entered for its deepest ancestor within this length. That bounds the ancestors
 /// that are hashed for a change.
 const SUBTREE_PATH_MAX: usize = 256;
@@ -41,7 +43,7 @@ pub(super) enum Scope {
     Subtree,
 }
 
-/// The hash of an entry. It needs no secret seed, because a client that provokes collisions only causes false
+/// The hash of a path and a scope. It needs no secret seed, because a client that provokes collisions only causes false
 /// positives.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FilterKey(u64);
@@ -72,95 +74,108 @@ pub enum Interest {
     All,
 }
 
-/// The shared bits of all cores.
+/// The entries of all cores.
 pub struct WatchFilter {
-    words: Box<[AtomicU64]>,
-    buckets: usize,
-    /// The bits of a bucket: the number of cores, rounded up to a power of two.
-    stride: usize,
+    shards: Box<[CachePadded<Mutex<Shard>>]>,
+    /// Keeps clients from choosing paths that crowd one part of the table.
+    hasher: FixedState,
+    /// The bits of a hash that count.
+    hash_mask: u64,
     /// The number of [`Scope::Subtree`] entries. Without any, the ancestors of a changed node need no lookup.
     subtrees: AtomicUsize,
     /// The same for each length of their paths.
     subtrees_by_len: [AtomicUsize; SUBTREE_PATH_MAX + 1],
 }
 
-/// One bit for each core.
-pub struct CoreSet(SmallVec<[u64; 1]>);
+#[derive(Default)]
+struct Shard {
+    entries: HashTable<u32>,
+    /// For each entry that was added several times, how often it was repeated.
+    repeats: BTreeMap<u32, usize>,
+}
 
-impl CoreSet {
-    /// An empty set for this number of cores.
-    pub fn new(cores: usize) -> CoreSet {
-        CoreSet(smallvec![0; cores.div_ceil(64)])
+/// The place of an entry in its table, which is the same for all cores.
+fn table_hash(entry: &u32) -> u64 {
+    u64::from(entry / CoreSet::DISTINCT as u32).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
+impl Shard {
+    fn insert(&mut self, entry: u32) {
+        match self.entries.entry(table_hash(&entry), |other| *other == entry, table_hash) {
+            Entry::Occupied(_) => *self.repeats.entry(entry).or_default() += 1,
+            Entry::Vacant(vacant) => {
+                vacant.insert(entry);
+            }
+        }
     }
 
-    /// Adds a core.
-    pub fn insert(&mut self, core: usize) {
-        self.0[core / 64] |= 1 << (core % 64);
+    fn remove(&mut self, entry: u32) {
+        match self.repeats.get_mut(&entry) {
+            Some(1) => {
+                self.repeats.remove(&entry);
+            }
+            Some(count) => *count -= 1,
+            None => {
+                self.entries.find_entry(table_hash(&entry), |other| *other == entry).expect("it was added").remove();
+            }
+        }
     }
 
-    /// Returns true if the set has this core.
-    pub fn contains(&self, core: usize) -> bool {
-        self.0[core / 64] & (1 << (core % 64)) != 0
+    fn cores_with(&self, fingerprint: u32) -> CoreSet {
+        let entries =
+            self.entries.iter_hash(table_hash(&fingerprint)).filter(|entry| *entry & !CORE_BITS == fingerprint);
+        entries.fold(CoreSet::NONE, |cores, entry| cores | CoreSet::of((entry & CORE_BITS) as usize))
     }
 }
 
 impl WatchFilter {
-    /// An empty filter. `buckets` must be a power of two.
-    pub fn new(cores: usize, buckets: usize) -> WatchFilter {
-        assert!(buckets.is_power_of_two() && buckets <= 1 << PROBE_BITS, "a part of the hash chooses the bucket");
-        let stride = cores.next_power_of_two();
-        let words = (0..(buckets * stride).div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
-        let subtrees_by_len = std::array::from_fn(|_| AtomicUsize::new(0));
-        WatchFilter { words, buckets, stride, subtrees: AtomicUsize::new(0), subtrees_by_len }
+    /// An empty filter.
+    pub fn new(seed: u64) -> WatchFilter {
+        WatchFilter {
+            shards: (0..PARTS).map(|_| CachePadded::default()).collect(),
+            hasher: FixedState::with_seed(seed),
+            hash_mask: u64::MAX,
+            subtrees: AtomicUsize::new(0),
+            subtrees_by_len: std::array::from_fn(|_| AtomicUsize::new(0)),
+        }
     }
 
-    /// Adds the cores that may have a watch which this change fires. Returns false if there is none.
-    pub fn find_watchers(&self, kind: EventType, path: &str, cores: &mut CoreSet) -> bool {
+    /// An empty filter with fingerprints of so few bits that a simulation's paths collide.
+    pub fn coarse(bits: u32) -> WatchFilter {
+        WatchFilter { hash_mask: ((1 << bits) - 1) * CoreSet::DISTINCT as u64, ..WatchFilter::new(0) }
+    }
+
+    /// The cores that may have a watch which this change fires.
+    pub fn find_watchers(&self, kind: EventType, path: &str) -> CoreSet {
         let path = path.as_bytes();
         let key = FilterKey::of_path(path);
-        let mut is_found = false;
+        let mut cores = CoreSet::NONE;
         if matches!(kind, EventType::NodeChildrenChanged | EventType::NodeDeleted) {
-            is_found |= self.look_up(key.within(Scope::Children), cores);
+            cores = self.look_up(key.within(Scope::Children));
         }
         if kind == EventType::NodeChildrenChanged {
-            return is_found;
+            return cores;
         }
 
-        is_found |= self.look_up(key.within(Scope::Data), cores);
+        cores = cores | self.look_up(key.within(Scope::Data));
         if self.subtrees.load(Relaxed) > 0 && !mutation::is_on(Mutation::FiltersIgnoreRecursiveWatches) {
             for ancestor in short_ancestors(path).filter(|path| self.subtrees_by_len[path.len()].load(Relaxed) > 0) {
-                is_found |= self.look_up(FilterKey::new(Scope::Subtree, ancestor), cores);
+                cores = cores | self.look_up(FilterKey::new(Scope::Subtree, ancestor));
             }
         }
-        is_found
+        cores
     }
 
-    /// Adds the cores that may have this entry. Returns false if there is none.
     #[inline]
-    fn look_up(&self, key: FilterKey, cores: &mut CoreSet) -> bool {
-        let buckets = self.buckets_of(key);
-        let bits_of_bucket = u64::MAX >> (64 - self.stride.min(64));
-        let mut is_found = false;
-        for (group, known) in cores.0.iter_mut().enumerate() {
-            let bits = |bucket: usize| {
-                let (word, shift) = self.locate(bucket, 64 * group);
-                word.load(Relaxed) >> shift
-            };
-            let found = buckets.into_iter().fold(bits_of_bucket, |all, bucket| all & bits(bucket));
-            *known |= found;
-            is_found |= found != 0;
-        }
-        is_found
+    fn look_up(&self, key: FilterKey) -> CoreSet {
+        let (shard, fingerprint) = self.locate(key);
+        shard.lock().cores_with(fingerprint)
     }
 
-    fn buckets_of(&self, FilterKey(hash): FilterKey) -> [usize; PROBES] {
-        std::array::from_fn(|probe| (hash >> (probe * PROBE_BITS)) as usize & (self.buckets - 1))
-    }
-
-    /// The word with a core's bit of a bucket, and the position of the bit in it.
-    fn locate(&self, bucket: usize, core: usize) -> (&AtomicU64, usize) {
-        let bit = bucket * self.stride + core;
-        (&self.words[bit / 64], bit % 64)
+    /// The shard of a key, and its entry without a core.
+    fn locate(&self, FilterKey(key): FilterKey) -> (&Mutex<Shard>, u32) {
+        let hash = self.hasher.hash_one(key) & self.hash_mask;
+        (&self.shards[part(hash)], hash as u32 & !CORE_BITS)
     }
 }
 
@@ -182,17 +197,14 @@ fn short_ancestors(path: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// One core's entries in the filter.
 pub struct FilterEntries {
     filter: Arc<WatchFilter>,
-    core: usize,
-    /// The number of entries in each bucket. It is allocated for the first entry.
-    counters: Vec<u8>,
-    /// For each bucket whose counter is at its maximum, the entries beyond that.
-    overflow: BTreeMap<usize, usize>,
+    /// The core, as a part of an entry.
+    core: u32,
 }
 
 impl FilterEntries {
     /// The entries of a core that has none yet.
     pub fn new(filter: Arc<WatchFilter>, core: usize) -> FilterEntries {
-        FilterEntries { filter, core, counters: Vec::new(), overflow: BTreeMap::new() }
+        FilterEntries { filter, core: core as u32 & CORE_BITS }
     }
 
     /// Adds an entry. The caller holds the tree's lock.
@@ -207,20 +219,8 @@ impl FilterEntries {
 
     /// Adds an entry that is not for a subtree.
     pub(super) fn insert_key(&mut self, key: FilterKey) {
-        if self.counters.is_empty() {
-            self.counters = vec![0; self.filter.buckets];
-        }
-
-        for bucket in self.filter.buckets_of(key) {
-            match self.counters[bucket].checked_add(1) {
-                Some(count) => self.counters[bucket] = count,
-                None => *self.overflow.entry(bucket).or_default() += 1,
-            }
-            if self.counters[bucket] == 1 {
-                let (word, shift) = self.filter.locate(bucket, self.core);
-                word.fetch_or(1 << shift, Relaxed);
-            }
-        }
+        let (shard, fingerprint) = self.filter.locate(key);
+        shard.lock().insert(fingerprint | self.core);
     }
 
     /// Removes an entry that was added.
@@ -235,19 +235,8 @@ impl FilterEntries {
 
     /// Undoes [`FilterEntries::insert_key`].
     pub(super) fn remove_key(&mut self, key: FilterKey) {
-        for bucket in self.filter.buckets_of(key) {
-            match self.overflow.get_mut(&bucket) {
-                Some(1) => {
-                    self.overflow.remove(&bucket);
-                }
-                Some(excess) => *excess -= 1,
-                None => self.counters[bucket] -= 1,
-            }
-            if self.counters[bucket] == 0 {
-                let (word, shift) = self.filter.locate(bucket, self.core);
-                word.fetch_and(!(1 << shift), Relaxed);
-            }
-        }
+        let (shard, fingerprint) = self.filter.locate(key);
+        shard.lock().remove(fingerprint | self.core);
     }
 }
 
@@ -260,13 +249,6 @@ mod tests {
     use rand::seq::IndexedRandom;
     use rand::{Rng, SeedableRng};
 
-    fn is_found(filter: &WatchFilter, kind: EventType, path: &str, core: usize) -> bool {
-        let mut cores = CoreSet::new(filter.stride);
-        let has_any = filter.find_watchers(kind, path, &mut cores);
-        assert_eq!(has_any, (0..filter.stride).any(|core| cores.contains(core)));
-        cores.contains(core)
-    }
-
     fn watches_of(filter: &Arc<WatchFilter>, core: usize) -> Watches {
         let mut watches = Watches::new(1);
         watches.publish_to(FilterEntries::new(filter.clone(), core));
@@ -274,18 +256,19 @@ mod tests {
     }
 
     fn is_clear(filter: &WatchFilter) -> bool {
-        filter.words.iter().all(|word| word.load(Relaxed) == 0) && filter.subtrees.load(Relaxed) == 0
+        let is_empty = |shard: &Shard| shard.entries.is_empty() && shard.repeats.is_empty();
+        filter.shards.iter().all(|shard| is_empty(&shard.lock())) && filter.subtrees.load(Relaxed) == 0
     }
 
     #[test]
-    fn every_core_with_an_event_matches_and_removed_watches_leave_no_bits() {
+    fn every_core_with_an_event_matches_and_removed_watches_leave_no_entries() {
         use EventType::*;
         let long = [SUBTREE_PATH_MAX, SUBTREE_PATH_MAX + 1].map(|len| format!("/a/{}", "n".repeat(len - 3)));
         let below = long.each_ref().map(|path| format!("{path}/x"));
         let paths = ["/", "/a", "/a/b", "/ab", "/a/b/c", &long[0], &long[1], &below[0], &below[1]];
         let mut random = SmallRng::seed_from_u64(1);
-        for (cores, buckets) in [(3, 1), (3, 1024), (64, 1024), (130, 64)] {
-            let filter = Arc::new(WatchFilter::new(cores, buckets));
+        for (cores, bits) in [(3, 0), (3, 20), (64, 20), (129, 20), (130, 2)] {
+            let filter = Arc::new(WatchFilter::coarse(bits));
             let mut all = [0, cores / 2, cores - 1].map(|core| (core, watches_of(&filter, core)));
             for _ in 0..10_000 {
                 let (core, watches) = &mut all[random.random_range(0..3)];
@@ -301,7 +284,7 @@ mod tests {
                     _ => {
                         let kinds = [NodeCreated, NodeDeleted, NodeDataChanged, NodeChildrenChanged];
                         let kind = *kinds.choose(&mut random).unwrap();
-                        let matches = is_found(&filter, kind, path, *core);
+                        let matches = filter.find_watchers(kind, path).contains(*core);
                         assert!(watches.fire(kind, path).is_empty() || matches, "{kind:?} {path}");
                     }
                 }
@@ -315,35 +298,34 @@ mod tests {
         }
     }
 
+    /// Regression: the filter had a fixed size, and 60,000 paths on a core let 40 % of all changes through.
     #[test]
-    fn unrelated_changes_rarely_match() {
-        let filter = Arc::new(WatchFilter::new(4, BUCKETS));
-        let mut watches = watches_of(&filter, 2);
-        for number in 0..10_000 {
-            watches.add(WatchKind::Data, &format!("/watched/{number}"), 1);
+    fn unrelated_changes_rarely_match_however_many_paths_are_watched() {
+        let filter = Arc::new(WatchFilter::new(1));
+        for core in 0..4 {
+            let mut entries = FilterEntries::new(filter.clone(), core);
+            for number in 0..60_000 {
+                entries.insert(Scope::Data, &format!("/watched/{core}/{number}"));
+            }
         }
-        watches.add_recursive("/watched", 1);
-        let matches = |core: usize| {
-            let paths = (0..10_000).map(|number| format!("/another/{number}"));
-            paths.filter(|path| is_found(&filter, EventType::NodeDataChanged, path, core)).count()
-        };
-        assert!(matches(2) < 400, "{}", matches(2));
-        assert!(matches(1) == 0, "{}", matches(2));
-        assert!(matches(3) == 0, "{}", matches(2));
+
+        let watchers = |path: &str| filter.find_watchers(EventType::NodeDataChanged, path);
+        assert_eq!(watchers("/watched/2/7"), CoreSet::of(2));
+        let matches = (0..10_000).filter(|number| watchers(&format!("/another/{number}")) != CoreSet::NONE).count();
+        assert!(matches < 3, "{matches}");
     }
 
     #[test]
-    fn a_counter_that_has_overflowed_returns_to_zero() {
-        let filter = Arc::new(WatchFilter::new(2, 1));
+    fn an_entry_stays_until_it_is_removed_as_often_as_it_was_added() {
+        let filter = Arc::new(WatchFilter::new(1));
         let mut entries = FilterEntries::new(filter.clone(), 1);
         for _ in 0..1000 {
             entries.insert(Scope::Data, "/a");
         }
         for _ in 0..1000 {
-            assert!(is_found(&filter, EventType::NodeCreated, "/a", 1));
+            assert_eq!(filter.find_watchers(EventType::NodeCreated, "/a"), CoreSet::of(1));
             entries.remove(Scope::Data, "/a");
         }
         assert!(is_clear(&filter));
-        assert!(entries.overflow.is_empty());
     }
 }

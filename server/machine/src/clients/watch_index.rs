@@ -5,14 +5,14 @@
 
 use hashbrown::HashTable;
 
-const PARTS: usize = 256;
+pub(super) const PARTS: usize = 256;
 
 pub(super) struct WatchIndex {
     parts: Vec<HashTable<u32>>,
 }
 
 /// The last part gets twice as many entries as the first. Equal parts would all be full at the same time.
-fn part(hash: u64) -> usize {
+pub(super) fn part(hash: u64) -> usize {
     const ONE: u64 = 1 << 16;
     // A table itself uses the lowest and the highest bits.
     let x = (hash >> 32) % ONE;

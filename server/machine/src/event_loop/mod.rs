@@ -52,7 +52,7 @@ use crate::clients::worker::{Worker, WorkerOptions};
 use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica};
 use corral_engine::disk::Disk;
-use corral_engine::txnlog::group::RecordSlice;
+use corral_engine::txnlog::RecordRun;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_engine::{StorageError, Tree};
 use corral_proto::peer::Notification;
@@ -87,9 +87,9 @@ pub enum PeerEvent<S> {
 
 /// A step that a turn has taken, reported to observers such as the simulator's checks.
 pub enum TurnEvent<'a> {
-    /// A transaction is on its way to the disk, and to the learners. The flag is true if this member is an established
-    /// leader, one that serves clients.
-    Logged(&'a RecordSlice, bool),
+    /// Transactions are on their way to the disk, and to the learners. The flag is true if this member is an
+    /// established leader, one that serves clients.
+    Logged(&'a RecordRun, bool),
     /// A batch of this many bytes was submitted to the disk.
     Submitted(usize),
     /// Everything up to this zxid is durable on this member.
@@ -327,6 +327,9 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         if has_long_work {
             self.with_tree(now, |worker, tree, _| worker.run_long_work_slice(tree, now.uptime));
             self.clients.worker.finish_long_read(now.uptime);
+            for _ in 0..self.clients.worker.restoration_slices() {
+                self.run(now, |run| run.restore_watches());
+            }
             environment.flush(&mut self.clients.worker, now);
         }
     }

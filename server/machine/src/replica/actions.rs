@@ -5,8 +5,8 @@
 //!
 //! **Not here**: which actions the replica executes itself ([`super::protocol`]).
 
-use corral_proto::Zxid;
-use corral_zab::message::{Message, Record};
+use corral_engine::txnlog::RecordRun;
+use corral_zab::message::Message;
 use corral_zab::{Action, LinkId, ZabPeer};
 
 /// The actions that have not been executed yet.
@@ -50,9 +50,9 @@ impl ActionQueue {
         self.for_caller.push(Action::Send(link, message));
     }
 
-    /// Reports a logged record to ZAB. The resulting actions only send the proposal, so they need no dispatch.
-    pub(super) fn broadcast(&mut self, zab: &mut ZabPeer, zxid: Zxid, record: Record) {
-        zab.logged(zxid, record, &mut self.for_caller);
+    /// Reports logged records to ZAB. The resulting actions only send proposals, so they need no dispatch.
+    pub(super) fn broadcast(&mut self, zab: &mut ZabPeer, run: RecordRun) {
+        zab.logged(run, &mut self.for_caller);
     }
 
     /// Discards the election notifications that have not been sent.

@@ -23,6 +23,7 @@ use super::unanswered::{Forwarded, ForwardedWrites, Unanswered};
 use super::{PendingClient, WaitingSync, charge};
 use crate::requests::identity::Identities;
 use crate::requests::session::{ConnId, Renewal};
+use bytes::Bytes;
 use corral_engine::Tree;
 use corral_proto::keeper::Features;
 use corral_proto::peer::PacketKind;
@@ -184,7 +185,7 @@ impl FollowerState {
     ) {
         let body = Request::Sync(path.as_deref()).to_vec();
         let request = ForwardedRequest { session: client.session, xid: number, op: OpCode::Sync.code(), body: &body };
-        actions.send(self.link, request_packet(request, who));
+        actions.send(self.link, request_packet(request.to_vec().into(), who));
 
         let charge = charge(body.len() + who.map_or(0, |who| who.encoded().len()), None);
         self.syncs_charge += charge;
@@ -262,17 +263,18 @@ impl FollowerState {
     }
 }
 
-/// The packet that forwards a request. Apache's leaders need the client's identities (`who`). Requests of the learner
-/// itself have none.
-pub(super) fn request_packet(request: ForwardedRequest<'_>, who: Option<&Identities>) -> Message {
+/// The packet with an encoded [`ForwardedRequest`]. Apache's leaders need the client's identities (`who`).
+/// Requests of the learner itself have none.
+pub(super) fn request_packet(request: Bytes, who: Option<&Identities>) -> Message {
     let auth = who.map(|who| who.encoded().clone());
-    Message { auth, ..Message::with(PacketKind::Request, Zxid(-1), request.to_vec()) }
+    Message { auth, ..Message::with(PacketKind::Request, Zxid(-1), request) }
 }
 
 /// The packet that requests the creation of a session.
 pub(super) fn create_session_packet(session: SessionId, timeout_ms: i32) -> Message {
     let body = timeout_ms.to_be_bytes();
-    request_packet(ForwardedRequest { session, xid: Xid(0), op: OpCode::CreateSession.code(), body: &body }, None)
+    let request = ForwardedRequest { session, xid: Xid(0), op: OpCode::CreateSession.code(), body: &body };
+    request_packet(request.to_vec().into(), None)
 }
 
 /// The requests that an observer master passes between its observers and its leader (`observerMasterPort`).

@@ -9,7 +9,7 @@ use super::{LeaderState, Now, Replica, Role};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::peer::learner::ForwardedRequest;
-use corral_proto::{OpCode, ServerId, SessionId, Xid};
+use corral_proto::{Jute, OpCode, ServerId, SessionId, Xid};
 use corral_zab::TransferError;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -71,7 +71,7 @@ impl Replica {
             && self.is_serving()
         {
             let request = ForwardedRequest { session, xid: Xid(0), op: OpCode::CloseSession.code(), body: &[] };
-            self.actions.send(following.link(), request_packet(request, None));
+            self.actions.send(following.link(), request_packet(request.to_vec().into(), None));
         }
     }
 }

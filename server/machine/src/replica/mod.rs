@@ -92,22 +92,22 @@ use crate::requests::answer::build_reply;
 use crate::requests::authorizer::Authorizer;
 use crate::requests::outstanding::Outstanding;
 use crate::requests::session::ConnId;
+use crate::requests::shared_block::SharedBlock;
 use crate::requests::throttle::{Throttle, ThrottleOptions};
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use actions::ActionQueue;
 use activity::Reports;
 use attachments::ends_connection;
 use barrier::Barrier;
-use bytes::BytesMut;
 use closing::{CLOSING_TIMEOUT_MS, audit_deletions};
 use corral_engine::Tree;
 use corral_engine::tree::{Applied, OnChange};
 use corral_engine::txnlog::GroupCommit;
-use corral_engine::txnlog::group::RecordSlice;
+use corral_engine::txnlog::RecordRun;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, OpCode, SessionId, Txn, TxnEntry, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
-use corral_zab::message::{MemberEpochs, Record};
+use corral_zab::message::MemberEpochs;
 use corral_zab::roster::Credentials;
 use corral_zab::{Action, Membership, PeerOptions, Round, ZabPeer};
 use following::{FollowerState, RequestNumbers, may_be_substituted};
@@ -200,8 +200,8 @@ pub struct Replica {
     request_numbers: RequestNumbers,
     /// See [`Replica::take_proposed`].
     proposed: Vec<(Xid, Zxid)>,
-    /// For [`ReadsWithWrite::of`].
-    reads_buffer: BytesMut,
+    /// For the reads that come with a write, and for forwarded requests.
+    block: SharedBlock,
     proposals: Proposals,
     verifier: Verifier,
     /// The output for other members and for the disk.
@@ -300,7 +300,7 @@ impl Replica {
             barrier: None,
             request_numbers: RequestNumbers::new(options.peer.me, options.seed),
             proposed: Vec::new(),
-            reads_buffer: BytesMut::new(),
+            block: SharedBlock::default(),
             proposals: Proposals::default(),
             verifier: Verifier::new(tree),
             actions,
@@ -321,16 +321,16 @@ impl Replica {
 
     /// Takes the next records of the log, and sends them to the learners. They are slices of the memory that is written
     /// to the disk.
-    pub fn replicate(&mut self, records: impl Iterator<Item = RecordSlice>) {
-        for RecordSlice { zxid, bytes, held: charge } in records {
-            self.proposals.attach_record(zxid, bytes.clone());
+    pub fn replicate(&mut self, run: RecordRun) {
+        for (zxid, record) in run.records() {
+            self.proposals.attach_record(zxid, run.bytes().slice_ref(record));
             if let Role::Leading(leading) = &mut self.role {
-                leading.record_proposal(bytes.len());
+                leading.record_proposal(record.len());
                 self.stats.count_proposal();
             }
-
-            self.actions.broadcast(&mut self.zab, zxid, Record { bytes, charge });
         }
+
+        self.actions.broadcast(&mut self.zab, run);
     }
 
     /// The newest transaction that is durable on this member.
@@ -372,6 +372,7 @@ impl Replica {
             resumed_changes.iter().for_each(on_change);
         }
 
+        let mut applied = None;
         let mut applied_bytes = 0;
         let mut prefetched = 0;
         for _ in 0..limits.txns {
@@ -386,10 +387,14 @@ impl Replica {
 
             // A `sync` is answered in order: after the writes before it, and before those after it.
             self.answer_syncs(tree);
+            applied = self.proposals.front().map(|proposal| proposal.zxid);
             applied_bytes += self.apply_one(tree, now, on_change.as_deref_mut());
             self.compare(tree, now);
         }
 
+        if let Some(upto) = applied {
+            self.step(now, |zab, out| zab.applied(now, upto, out));
+        }
         self.answer_waiting(tree);
     }
 
@@ -487,13 +492,16 @@ impl Replica {
         assert!(!self.is_serving(), "no clients are served, because they would miss changes");
 
         let mut prefetched = 0;
-        while self.proposals.front().is_some_and(|proposal| proposal.zxid <= upto) {
+        while let Some(&Proposal { zxid, .. }) = self.proposals.front()
+            && zxid <= upto
+        {
             tree.set_tentative(true);
             if prefetched == 0 {
                 prefetched = self.proposals.prefetch(tree, self.outstanding_txns());
             }
             prefetched -= 1;
             self.apply_tentatively(tree, now);
+            self.step(now, |zab, out| zab.applied(now, zxid, out));
         }
     }
 
@@ -505,7 +513,7 @@ impl Replica {
         }
     }
 
-    /// Applies the oldest proposal and creates its replies. Returns the size of its record.
+    /// Applies the oldest proposal and creates its replies. Returns the size of its record. The caller tells the peer.
     fn apply_one(&mut self, tree: &mut Tree, now: Duration, on_change: Option<&mut OnChange<'_>>) -> usize {
         let Proposal { zxid, from, record, mut reads, .. } =
             self.proposals.pop().expect("the caller has checked that there is one");
@@ -561,7 +569,6 @@ impl Replica {
         if let Role::Leading(leading) = &mut self.role {
             leading.sequencer.applied(zxid);
         }
-        self.step(now, |zab, out| zab.applied(now, zxid, out));
         record.len()
     }
 

@@ -65,9 +65,11 @@ impl Replica {
 
     fn act(&mut self, log: Option<&mut GroupCommit>, now: Duration, action: Action) {
         match action {
-            Action::Append(zxid, record) => {
+            Action::Append(run) => {
                 let log = log.expect("only packets and the disk make a learner append");
-                self.append_proposal(log, now, zxid, &record);
+                for (zxid, record) in run.records() {
+                    self.append_proposal(log, now, zxid, record);
+                }
             }
             // The caller requests committed transactions when the tree is free ([`Replica::apply`]).
             Action::Commit(_) => {}

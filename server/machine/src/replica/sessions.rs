@@ -308,7 +308,7 @@ impl Replica {
             self.clients.local_sessions.close(request.session);
         }
 
-        if let Some(reads) = ReadsWithWrite::of(request, &mut self.reads_buffer) {
+        if let Some(reads) = ReadsWithWrite::of(request, &mut self.block) {
             self.clients.output().answer_reads(tree, &self.access, reads, self.stats.refusals());
         }
         let client = self.pending_client(request, Reply::Result);

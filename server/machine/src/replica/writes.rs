@@ -158,7 +158,7 @@ impl Replica {
             return self.sync(tree, client, sync_path(body));
         }
 
-        let reads = ReadsWithWrite::of(request, &mut self.reads_buffer);
+        let reads = ReadsWithWrite::of(request, &mut self.block);
         let source = TxnSource { session, cxid: xid, from: TxnOrigin::Client(client), reads };
         self.sequence(tree, log, now, Unsequenced { source, identities, op, body, prepared });
     }
@@ -191,8 +191,10 @@ impl Replica {
             return following.forward_sync(client, path, number, Some(identities), &mut self.actions);
         }
 
-        let packet = request_packet(ForwardedRequest { session, xid: number, op: op.code(), body }, Some(identities));
-        let reads = ReadsWithWrite::of(request, &mut self.reads_buffer);
+        let forwarded = ForwardedRequest { session, xid: number, op: op.code(), body };
+        let packet =
+            request_packet(self.block.put(forwarded.encoded_len(), |out| forwarded.encode(out)), Some(identities));
+        let reads = ReadsWithWrite::of(request, &mut self.block);
         let charge = charge(body.len() + identities.encoded().len(), reads.as_ref());
         following.forward(Forwarded { number, client, packet, reads, charge }, &mut self.actions);
     }

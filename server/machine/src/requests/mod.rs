@@ -29,16 +29,18 @@ pub mod refusal;
 pub mod scheme;
 pub mod sequencer;
 pub mod session;
+pub mod shared_block;
 mod subtree;
 pub mod throttle;
 
 use crate::requests::identity::Identities;
 use crate::requests::prepared::PreparedWrite;
 use crate::requests::session::ConnId;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use corral_proto::keeper::{Batch, Write};
 use corral_proto::request::{CreateRequest, Lifetime};
 use corral_proto::{CreateMode, MultiOp, OpCode, Request, SessionId, Xid};
+use shared_block::SharedBlock;
 use std::time::Duration;
 
 /// A client request that a worker hands to the replica: a write, a `closeSession` or a `sync`.
@@ -80,26 +82,17 @@ pub struct ReadsWithWrite {
 }
 
 impl ReadsWithWrite {
-    /// Copies the reads out of `request`. None if the request has none. The copies of many requests share a block of
-    /// memory, of which `unused` is the rest.
-    pub fn of(request: &WriteRequest<'_>, unused: &mut BytesMut) -> Option<ReadsWithWrite> {
+    /// Copies the reads out of `request`. None if the request has none.
+    pub fn of(request: &WriteRequest<'_>, block: &mut SharedBlock) -> Option<ReadsWithWrite> {
         let WriteRequest { conn, session, identities, reads, .. } = *request;
         if reads.is_empty() {
             return None;
         }
 
-        if unused.capacity() < reads.len() {
-            *unused = BytesMut::with_capacity(reads.len().max(READS_BLOCK_BYTES));
-        }
-        unused.extend_from_slice(reads);
-        let frames = unused.split().freeze();
+        let frames = block.put(reads.len(), |copy| copy.extend_from_slice(reads));
         Some(ReadsWithWrite { conn, session, identities: identities.clone(), frames })
     }
 }
-
-/// The size of a block for the frames of [`ReadsWithWrite`]. They are answered in about the order in which they came,
-/// so a block does not live much longer than its reads.
-const READS_BLOCK_BYTES: usize = 4 << 10;
 
 /// Upper bound on the bytes of replies to the reads of one write. A connection that exceeds it is closed. It
 /// suffices even if other clients enlarge every value that is read to the default `jute.maxbuffer`.

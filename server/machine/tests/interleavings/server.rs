@@ -134,7 +134,8 @@ fn run(plan: Plan, Setup { is_contended, bounds, has_election }: Setup) {
     let shared =
         Shared { sleepers: (0..plan.len()).map(sleeper).collect(), busy: AtomicUsize::new(plan.len()), is_contended };
     let shared = Arc::new(shared);
-    let exchange = Arc::new(CoreExchange::new(Box::new(shared.clone()), Tree::new(1), plan.len()));
+    let filter = Some(crate::clients::watch_filter::WatchFilter::new(1));
+    let exchange = Arc::new(CoreExchange::new(Box::new(shared.clone()), Tree::new(1), plan.len(), filter));
 
     let mut member = Some(member(&exchange, dir.path(), !has_election));
     let core = |index: usize| {

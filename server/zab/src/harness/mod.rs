@@ -26,7 +26,7 @@ use crate::{
     TransferStatus, Transition, ZabPeer,
 };
 use bytes::Bytes;
-use corral_engine::txnlog::Durable;
+use corral_engine::txnlog::{Durable, RecordRun};
 use corral_proto::peer::vote::VERSION;
 use corral_proto::peer::{Notification, PacketKind, PeerState, Vote};
 use corral_proto::request::ReconfigRequest;
@@ -505,7 +505,7 @@ impl Cluster {
                 None => Txn::SetData { path: "/", data: None, version: -1 },
             };
             let header = TxnHeader { session: SessionId(1), cxid, zxid, time_ms: 0 };
-            out.push(Action::Append(zxid, TxnEntry { header, txn, digest: None }.to_vec().into()));
+            out.push(Action::Append(RecordRun::single(zxid, TxnEntry { header, txn, digest: None }.to_vec().into())));
         });
     }
 
@@ -652,9 +652,9 @@ impl Cluster {
             Action::Promise(epoch) => disk.accepted = epoch,
             Action::AdoptEpoch(epoch) => disk.current = epoch,
             Action::StoreMembership(membership) => disk.membership = membership,
-            Action::Append(zxid, record) => {
-                disk.log.push((zxid, record.clone()));
-                peer.logged(zxid, record.into(), out);
+            Action::Append(records) => {
+                disk.log.extend(records.records().map(|(zxid, record)| (zxid, records.bytes().slice_ref(record))));
+                peer.logged(records, out);
             }
             Action::Truncate(to) => disk.truncate(peer, now, to, out),
             Action::Load(link, zxid) => {

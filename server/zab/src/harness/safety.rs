@@ -45,7 +45,7 @@ impl Cluster {
                     self.configurations.push(next.clone());
                 }
             }
-            Action::Append(zxid, _) => assert!(*zxid > disk.last(), "{id} appends {zxid} after {}", disk.last()),
+            Action::Append(run) => assert!(run.first() > disk.last(), "{id} appends {run:?} after {}", disk.last()),
             Action::Send(_, message) if leads => {
                 if let Some(target) = designated(message) {
                     self.check_designation(id, target);

@@ -69,7 +69,7 @@ pub(crate) fn action(id: ServerId, action: &Action) -> Option<String> {
         Action::Promise(epoch) => format!("promises epoch {epoch}"),
         Action::AdoptEpoch(epoch) => format!("adopts epoch {epoch}"),
         Action::StoreMembership(stored) => format!("stores {}", membership(stored)),
-        Action::Append(last, _) => format!("appends {}", zxid(*last)),
+        Action::Append(run) => format!("appends {}", zxid(run.last())),
         Action::Truncate(to) => format!("truncates its log to {}", zxid(*to)),
         Action::Load(_, upto) => format!("loads the snapshot of {}", zxid(*upto)),
         Action::Serve => "serves clients".to_owned(),

@@ -4,14 +4,18 @@
 //! a later proposal needs the new one. A later proposal is not sent before the activation. So no learner has more than
 //! the designated leader, and no proposal waits for a member that has left.
 //!
-//! **Not here**: counting acknowledgements (`quorum`), and the rules that make a change safe ([`crate::membership`]).
+//! Commits are announced in ranges. A range ends where a `sync` is answered, and a reconfiguration is announced alone.
+//!
+//! **Not here**: counting acknowledgements (`quorum`), the packets for a range (`framing`), and the rules that make a
+//! change safe ([`crate::membership`]).
 
-use super::{LeaderAction, Leadership, LinkId, Phase, Stage};
+use super::{LeaderAction, Leadership, LearnerHandler, LinkId, Phase, Stage};
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
 use crate::membership::Membership;
-use crate::message::{Message, Record};
+use crate::message::Message;
 use crate::mutation::{self, Mutation};
+use corral_engine::txnlog::RecordRun;
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use std::sync::Arc;
@@ -74,31 +78,39 @@ impl Leadership {
         }
     }
 
-    /// Sends the followers a transaction whose zxid was assigned. The log is about to write the same bytes.
-    pub(crate) fn propose(&mut self, zxid: Zxid, record: Record, send: &mut impl FnMut(LinkId, Message)) {
-        assert!(zxid > self.proposed, "{zxid} is proposed after {}", self.proposed);
-        assert!(zxid <= self.ordered, "{zxid} is assigned before it is proposed");
+    /// Sends the followers transactions whose zxids were assigned. The log is about to write the same bytes.
+    pub(crate) fn propose(&mut self, run: RecordRun, send: &mut impl FnMut(LinkId, Message)) {
+        assert!(run.first() > self.proposed, "{} is proposed after {}", run.first(), self.proposed);
+        assert!(run.last() <= self.ordered, "{} is assigned before it is proposed", run.last());
 
-        self.proposed = zxid;
+        self.proposed = run.last();
         if self.phase == Phase::Alone {
             return;
         }
-        if zxid == self.proposed() {
-            self.broadcast(zxid, &record, send);
+
+        let (sent, queued) = run.split(self.proposed());
+        if let Some(run) = sent {
+            self.broadcast(&run, send);
+            self.outstanding.push(run);
         }
-        self.outstanding.push_back((zxid, record));
+        if let Some(run) = queued {
+            self.outstanding.push(run);
+        }
         self.check_invariants();
     }
 
-    fn broadcast(&self, zxid: Zxid, record: &Record, send: &mut impl FnMut(LinkId, Message)) {
+    fn broadcast(&self, run: &RecordRun, send: &mut impl FnMut(LinkId, Message)) {
         debug_assert_eq!(self.phase, Phase::Broadcast, "proposals are sent only in an established epoch");
-        debug_assert!(zxid <= self.proposed(), "no proposal overtakes a pending reconfiguration");
+        debug_assert!(run.last() <= self.proposed(), "no proposal overtakes a pending reconfiguration");
 
-        for (link, learner) in &self.learners {
-            if learner.stage >= Stage::Sent && !learner.is_observer {
-                send(*link, Message::carrying(PacketKind::Proposal, zxid, record.clone()));
-            }
+        for (link, follower) in self.receivers().filter(|(_, learner)| !learner.is_observer) {
+            follower.framing.send_records(PacketKind::Proposal, run, |message| send(link, message));
         }
+    }
+
+    /// The learners that get new transactions.
+    pub(super) fn receivers(&self) -> impl Iterator<Item = (LinkId, &LearnerHandler)> {
+        self.learners.iter().filter(|(_, learner)| learner.stage >= Stage::Sent).map(|(link, learner)| (*link, learner))
     }
 
     /// Commits what has its quorum.
@@ -153,8 +165,8 @@ impl Leadership {
         }
 
         Probe::QueuedProposalsSent.hit_if(!self.outstanding.is_empty());
-        for (zxid, record) in &self.outstanding {
-            self.broadcast(*zxid, record, &mut |link, message| out.push(LeaderAction::Send(link, message)));
+        for run in self.outstanding.iter() {
+            self.broadcast(run, &mut |link, message| out.push(LeaderAction::Send(link, message)));
         }
     }
 
@@ -176,54 +188,87 @@ impl Leadership {
         assert!(self.is_established(), "nothing is committed before the epoch is established");
 
         self.committed = upto;
-        while let Some((zxid, record)) = self.outstanding.pop_front_if(|(zxid, _)| *zxid <= upto) {
-            let designated = if zxid == upto { designated } else { None };
-            self.announce(zxid, &record, designated, out);
-        }
+        self.announce_upto(upto, designated, out);
         out.push(LeaderAction::Commit(upto));
     }
 
-    /// As an observer master, sends the observers the next committed transaction.
-    pub(crate) fn relay(
-        &mut self,
-        zxid: Zxid,
-        record: Record,
-        designated: Option<ServerId>,
-        out: &mut Vec<LeaderAction>,
-    ) {
+    /// As an observer master, sends the observers the next committed transactions. `activations` has the
+    /// reconfigurations among them, each with its designated leader.
+    pub(crate) fn relay(&mut self, run: RecordRun, activations: &[(Zxid, ServerId)], out: &mut Vec<LeaderAction>) {
         assert_eq!(self.phase, Phase::Relaying, "only an observer master relays transactions");
-        assert!(zxid > self.committed, "transactions are relayed in order");
+        assert!(run.first() > self.committed, "transactions are relayed in order");
 
-        self.ordered = zxid;
-        self.proposed = zxid;
-        self.committed = zxid;
-        self.durable = zxid;
+        let last = run.last();
+        self.ordered = last;
+        self.proposed = last;
+        self.committed = last;
+        self.durable = last;
+        self.outstanding.push(run);
 
-        Probe::ChangeRelayed.hit_if(designated.is_some() && self.served().next().is_some());
-        self.announce(zxid, &record, designated, out);
+        for (zxid, designated) in activations {
+            Probe::ChangeRelayed.hit_if(self.served().next().is_some());
+            self.announce_upto(*zxid, Some(*designated), out);
+        }
+        self.announce_upto(last, None, out);
         self.continue_pausing(out);
         self.check_invariants();
     }
 
-    /// Tells the learners that a transaction is committed, and adds it to the history.
-    fn announce(&mut self, zxid: Zxid, record: &Record, designated: Option<ServerId>, out: &mut Vec<LeaderAction>) {
-        debug_assert!(zxid <= self.committed, "only a committed transaction is announced");
-        self.answer_syncs_before(zxid, out);
+    /// Tells the learners that the outstanding proposals up to `upto` are committed, and adds them to the history. With
+    /// a `designated` leader, `upto` is a reconfiguration.
+    fn announce_upto(&mut self, upto: Zxid, designated: Option<ServerId>, out: &mut Vec<LeaderAction>) {
+        debug_assert!(upto <= self.committed, "only a committed transaction is announced");
+        let last_ordinary = if designated.is_some() { Zxid(upto.0 - 1) } else { upto };
 
-        for (link, learner) in self.learners.iter().filter(|(_, learner)| learner.stage >= Stage::Sent) {
-            let message = match (learner.is_observer, designated.map(|leader| leader.0.to_be_bytes())) {
-                (false, None) => Message::about(PacketKind::Commit, zxid),
-                (true, None) => Message::carrying(PacketKind::Inform, zxid, record.clone()),
-                (false, Some(leader)) => Message::with(PacketKind::CommitAndActivate, zxid, leader.to_vec()),
-                (true, Some(leader)) => {
-                    Message::with(PacketKind::InformAndActivate, zxid, [&leader, &record.bytes[..]].concat())
+        while let Some(first) = self.outstanding.first()
+            && first <= upto
+        {
+            self.answer_syncs_before(first, out);
+            let last = match (designated, self.syncs.front()) {
+                (Some(leader), _) if first == upto => {
+                    self.announce_activation(upto, leader, out);
+                    upto
+                }
+                (_, sync) => {
+                    let last = sync.map_or(last_ordinary, |sync| sync.upto.min(last_ordinary));
+                    self.announce_range(first, last, out);
+                    last
                 }
             };
-            out.push(LeaderAction::Send(*link, message));
+
+            // Reply to a `sync` right after the commit that it waits for, before the learner is sent anything else.
+            self.answer_syncs(last, out);
+        }
+    }
+
+    fn announce_range(&mut self, first: Zxid, last: Zxid, out: &mut Vec<LeaderAction>) {
+        for (link, follower) in self.receivers().filter(|(_, learner)| !learner.is_observer) {
+            let send = |message| out.push(LeaderAction::Send(link, message));
+            follower.framing.send_zxids(PacketKind::Commit, first..=last, send);
         }
 
-        // Reply to a `sync` right after the commit that it waits for, before the learner is sent anything else.
-        self.answer_syncs(zxid, out);
-        self.history.push(zxid, &record.bytes);
+        while let Some(run) = self.outstanding.pop_upto(last) {
+            for (link, observer) in self.receivers().filter(|(_, learner)| learner.is_observer) {
+                let send = |message| out.push(LeaderAction::Send(link, message));
+                observer.framing.send_records(PacketKind::Inform, &run, send);
+            }
+            self.history.extend(&run);
+        }
+    }
+
+    fn announce_activation(&mut self, zxid: Zxid, designated: ServerId, out: &mut Vec<LeaderAction>) {
+        let change = self.outstanding.pop_upto(zxid).expect("the reconfiguration is the oldest proposal");
+        assert!(change.is_single(), "a reconfiguration is announced alone");
+
+        let leader = designated.0.to_be_bytes();
+        for (link, learner) in self.receivers() {
+            let message = if learner.is_observer {
+                Message::with(PacketKind::InformAndActivate, zxid, [&leader, &change.bytes()[..]].concat())
+            } else {
+                Message::with(PacketKind::CommitAndActivate, zxid, leader.to_vec())
+            };
+            out.push(LeaderAction::Send(link, message));
+        }
+        self.history.extend(&change);
     }
 }

@@ -42,14 +42,14 @@ impl Leadership {
         assert!(self.durable <= self.proposed, "only what was proposed is durable");
 
         if self.phase == Phase::Broadcast {
-            let uncommitted = self.proposed.0 - self.committed.0;
-            assert_eq!(self.outstanding.len() as i64, uncommitted, "each uncommitted proposal is outstanding");
+            let newest = self.outstanding.last().unwrap_or(self.committed);
+            assert_eq!(newest, self.proposed, "each uncommitted proposal is outstanding");
         } else {
             assert!(self.outstanding.is_empty(), "proposals are outstanding only during broadcast");
         }
 
-        if let Some((oldest, _)) = self.outstanding.front() {
-            assert_eq!(Some(*oldest), self.committed.next(), "proposals are committed without a gap");
+        if let Some(oldest) = self.outstanding.first() {
+            assert_eq!(Some(oldest), self.committed.next(), "proposals are committed without a gap");
         }
         if let Some(sync) = self.syncs.front() {
             assert!(sync.upto >= self.committed, "a sync is answered before any later commit");

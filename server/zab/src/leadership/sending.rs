@@ -25,6 +25,7 @@ use crate::log_range::LogRange;
 use crate::message::Message;
 use crate::mutation::{self, Mutation};
 use crate::sync::{Sync, checked_trunc, decide};
+use corral_engine::txnlog::RecordRun;
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 
@@ -301,16 +302,17 @@ impl Leadership {
         }
 
         let proposed = self.proposed();
-        let outstanding = self.outstanding.iter().filter(|(zxid, _)| !is_observer && *zxid <= proposed);
+        let runs = self.outstanding.iter().filter(|run| !is_observer && run.first() <= proposed);
+        let outstanding: Vec<_> = runs.cloned().flat_map(RecordRun::into_singles).collect();
         // A learner activates the configuration in `NEWLEADER`, and Apache's learners forget a newer one when they read
         // it. So a change that is only proposed is not in that packet, and follows it.
         let change = self.membership.pending().map(|next| next.version());
-        for (zxid, record) in outstanding.clone().filter(|(zxid, _)| Some(*zxid) != change) {
-            send(Message::carrying(PacketKind::Proposal, *zxid, record.clone()));
+        for proposal in outstanding.iter().filter(|proposal| Some(proposal.first()) != change) {
+            send(Message::carrying(PacketKind::Proposal, proposal));
         }
         send(self.new_leader());
-        for (zxid, record) in outstanding.filter(|(zxid, _)| Some(*zxid) == change) {
-            send(Message::carrying(PacketKind::Proposal, *zxid, record.clone()));
+        for proposal in outstanding.iter().filter(|proposal| Some(proposal.first()) == change) {
+            send(Message::carrying(PacketKind::Proposal, proposal));
         }
 
         tracing::info!("sending server {sid} the last {sent} transactions after {from}");

@@ -1,9 +1,12 @@
 //! Tests a leader packet by packet: whom it waits for, what it sends to whom, and when.
 
+mod runs;
+
 use super::LeaderAction::*;
 use super::*;
 use crate::{Ensemble, Membership};
 use bytes::Bytes;
+use corral_engine::txnlog::RecordRun;
 
 const ME: ServerId = ServerId(3);
 const A: LinkId = LinkId(1);
@@ -72,7 +75,7 @@ impl Rig {
     fn propose(&mut self, zxid: Zxid) -> Vec<LeaderAction> {
         let mut out = vec![];
         assert_eq!(self.0.assign_zxid(u32::MAX), Some(zxid));
-        self.0.propose(zxid, bytes(zxid).into(), &mut |link, message| out.push(Send(link, message)));
+        self.0.propose(RecordRun::single(zxid, bytes(zxid)), &mut |link, message| out.push(Send(link, message)));
         out
     }
 
@@ -470,7 +473,7 @@ fn all_learners_share_the_memory_of_a_proposal() {
     let data = bytes(Zxid::new(3, 1));
     let mut out = vec![];
     assert_eq!(rig.0.assign_zxid(u32::MAX), Some(one));
-    rig.0.propose(one, data.clone().into(), &mut |link, message| out.push(Send(link, message)));
+    rig.0.propose(RecordRun::single(one, data.clone()), &mut |link, message| out.push(Send(link, message)));
     let sent: Vec<*const u8> = out
         .iter()
         .map(|action| match action {
@@ -543,7 +546,7 @@ fn a_standalone_server_commits_what_is_durable_on_its_own_disk() {
     let mut out = vec![];
     assert_eq!((alone.assign_zxid(u32::MAX), alone.assign_zxid(u32::MAX)), (Some(Zxid(6)), Some(Zxid(7))));
     for zxid in [6, 7] {
-        alone.propose(Zxid(zxid), bytes(Zxid(zxid)).into(), &mut |_, _| unreachable!());
+        alone.propose(RecordRun::single(Zxid(zxid), bytes(Zxid(zxid))), &mut |_, _| unreachable!());
     }
     alone.durable(Durable::simulated(Zxid(6)), &mut out);
     assert_eq!(out, [Commit(Zxid(6))]);

@@ -23,10 +23,10 @@ impl Learner {
 
     fn check_phase(&self) {
         if !self.takes_transactions() {
-            assert!(self.proposals.is_empty(), "no proposal is accepted before DIFF, TRUNC or SNAP");
+            assert!(self.proposed == self.epochs.last, "no proposal is accepted before DIFF, TRUNC or SNAP");
         }
         if self.phase == Phase::Collecting {
-            assert_eq!(self.appended, self.committed_count, "only commits are logged before NEWLEADER");
+            assert_eq!(self.logged, self.committed, "only commits are logged before NEWLEADER");
         }
 
         if matches!(self.phase, Phase::Waiting | Phase::Broadcast) {
@@ -36,37 +36,21 @@ impl Learner {
         }
 
         if self.phase == Phase::Broadcast {
-            assert_eq!(self.appended, self.proposals.len(), "each proposal is logged at once during broadcast");
+            assert_eq!(self.logged, self.proposed, "each proposal is logged at once during broadcast");
         } else {
             assert!(self.serves_from.is_none(), "clients are not served before UPTODATE");
         }
     }
 
-    /// Looks only at the end of each prefix, because the queue can be long.
     fn check_proposals(&self) {
-        assert!(self.appended <= self.proposals.len(), "only proposals are logged");
-        assert!(self.acked_count <= self.appended, "the acknowledged proposals are a prefix of the logged ones");
-        assert!(self.committed_count <= self.appended, "the committed proposals are a prefix of the logged ones");
+        assert!(self.committed <= self.logged, "the committed proposals are a prefix of the logged ones");
+        assert_eq!(self.unlogged.last().unwrap_or(self.logged), self.proposed, "a proposal is logged or queued");
+        assert!(self.unlogged.first().is_none_or(|oldest| oldest > self.logged), "a proposal is logged once");
 
-        let last_of = |count: usize| self.proposals.range(..count).next_back();
-        if let Some(newest) = self.proposals.back() {
-            assert_eq!(newest.zxid, self.proposed, "the queue ends with the newest proposal");
-            assert!(!self.is_observer || !newest.to_ack, "an observer acknowledges no proposal");
+        match self.uncommitted.first() {
+            Some(oldest) => assert!(oldest > self.committed, "no commit skips a proposal"),
+            None => assert_eq!(self.committed, self.proposed, "a proposal is committed or queued"),
         }
-        if let Some(logged) = last_of(self.appended) {
-            assert!(logged.bytes.is_none(), "a logged proposal has released its record");
-        }
-        if let Some(committed) = last_of(self.committed_count) {
-            assert_eq!(committed.zxid, self.committed, "the committed prefix ends at the commit point");
-        }
-        if let Some(uncommitted) = self.proposals.get(self.committed_count) {
-            assert!(uncommitted.zxid > self.committed, "no commit skips a proposal");
-        }
-
-        if self.phase == Phase::Broadcast
-            && let Some(acknowledged) = last_of(self.acked_count)
-        {
-            assert!(acknowledged.zxid <= self.durable, "only what is durable is acknowledged");
-        }
+        assert!(!self.is_observer || self.unacknowledged.first().is_none(), "an observer acknowledges no proposal");
     }
 }

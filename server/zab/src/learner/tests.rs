@@ -3,6 +3,7 @@
 
 use super::LearnerAction::*;
 use super::*;
+use crate::framing::run_of;
 use corral_proto::peer::{Packet, Parsed};
 use serde_json::Value;
 
@@ -21,7 +22,7 @@ fn proposal(zxid: Zxid) -> Message {
 }
 
 fn append(zxid: Zxid) -> LearnerAction {
-    Append(zxid, zxid.to_string().into_bytes().into())
+    Append(RecordRun::single(zxid, zxid.to_string().into()))
 }
 
 fn ack(zxid: Zxid) -> LearnerAction {
@@ -436,7 +437,7 @@ fn it_replies_to_a_recorded_leader_as_apaches_learner_did() {
         for action in actions {
             match action {
                 Send(message) => sent.push(message),
-                Append(zxid, _) => appended.push(zxid),
+                Append(run) => appended.push(run.last()),
                 Leave(why) => panic!("{why}"),
                 _ => {}
             }
@@ -463,4 +464,49 @@ fn parse(message: &Value) -> (bool, Message) {
     let Ok(Parsed::Complete(packet, _)) = Packet::parse(&bytes, 1 << 20) else { panic!("{message}") };
     let data = packet.data.map(Bytes::copy_from_slice);
     (message["dir"] == "leader->learner", Message::new(packet.kind, packet.zxid, data))
+}
+
+/// A follower that serves, after a `NEWLEADER` with or without the offer of runs.
+fn serving_with_offer(is_offered: bool) -> Rig {
+    let mut rig = Rig::new(false);
+    rig.0.takes_runs = true;
+    rig.on_message(about(PacketKind::Diff, Zxid::new(4, 9)));
+
+    let with_offer = |message: Message| if is_offered { message.with_field(TAKES_RUNS, "1") } else { message };
+    let actions = rig.on_message(with_offer(about(PacketKind::NewLeader, z(0))));
+    assert_eq!(actions, [AdoptEpoch(EPOCH), Send(with_offer(about(PacketKind::Ack, z(0))))]);
+    rig.on_message(about(PacketKind::UpToDate, Zxid(-1)));
+    rig
+}
+
+#[test]
+fn a_run_is_appended_acknowledged_and_committed_as_one() {
+    let mut rig = serving_with_offer(true);
+    let run = run_of(z(1), ["a", "b", "c", "d"].map(Bytes::from));
+    let mut packets = Vec::new();
+    Framing::Runs.send_records(PacketKind::Proposal, &run, |packet| packets.push(packet));
+    let [packet] = packets.try_into().unwrap();
+
+    assert_eq!(rig.on_message(packet.clone()), [Append(run)]);
+    assert_eq!(rig.durable(z(3)), [ack(z(3))]);
+    assert_eq!(rig.on_message(about(PacketKind::Commit, z(4))), [Commit(z(3))]);
+    assert_eq!(rig.durable(z(4)), [ack(z(4)), Commit(z(4))]);
+    rig.leaves(about(PacketKind::Commit, z(5)));
+
+    let truncated = packet.data.as_ref().map(|data| data.slice(..data.len() - 1));
+    serving_with_offer(true).leaves(Message { data: truncated, ..packet.clone() });
+
+    let mut rig = serving_with_offer(true);
+    rig.on_message(packet.clone());
+    rig.leaves(Message { zxid: z(6), ..packet });
+}
+
+#[test]
+fn a_leader_that_offers_no_runs_gets_and_owes_a_packet_for_each_proposal() {
+    let mut rig = serving_with_offer(false);
+    for counter in 1..=3 {
+        rig.on_message(proposal(z(counter)));
+    }
+    assert_eq!(rig.durable(z(3)), [ack(z(1)), ack(z(2)), ack(z(3))]);
+    rig.leaves(about(PacketKind::Commit, z(2)));
 }

@@ -7,6 +7,7 @@
 
 use super::ZabPeer;
 use crate::lineage::Loss;
+use corral_engine::txnlog::RecordRun;
 use corral_proto::Zxid;
 
 impl ZabPeer {
@@ -34,8 +35,8 @@ impl ZabPeer {
             return Err(format!("the leader lacks the transactions after {upto}, which may have been committed"));
         }
 
-        let applied = self.history.iter().map(|(zxid, record)| (*zxid, record));
-        let unapplied = self.unapplied.iter().map(|(zxid, record)| (*zxid, &record.bytes));
+        let applied = self.history.iter().map(|(zxid, record)| (*zxid, &record[..]));
+        let unapplied = self.unapplied.iter().flat_map(RecordRun::records);
         let in_memory = applied.chain(unapplied).find(|(zxid, _)| *zxid == upto);
         match in_memory.map(|(_, record)| record.to_vec()).or_else(read) {
             Some(record) if u64::from(crc32c::crc32c(&record)) == leaders_crc => Ok(true),

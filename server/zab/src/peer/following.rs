@@ -20,6 +20,7 @@ use crate::learner::{Learner, LearnerAction};
 use crate::message::{Extension, Message, SUSPECTS, TAKES_TRANSFERS};
 use crate::mutation::{self, Mutation};
 use bytes::Bytes;
+use corral_engine::txnlog::RecordRun;
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Txn, TxnEntry, Zxid};
 use std::collections::VecDeque;
@@ -57,12 +58,13 @@ pub(super) struct Following {
 
 impl Following {
     pub(super) fn new(
-        learner: Learner,
+        mut learner: Learner,
         link: LinkId,
         port: PeerPort,
         options: &PeerOptions,
         now: Duration,
     ) -> Following {
+        learner.takes_runs = !options.like_older_release;
         Following {
             learner,
             link,
@@ -168,7 +170,7 @@ impl ZabPeer {
                 self.check_fuzzy_end(None)?;
                 out.push(Action::Verify(link, upto, digest));
             }
-            LearnerAction::Append(zxid, record) => self.append_proposal(zxid, record, out)?,
+            LearnerAction::Append(run) => self.append_proposals(run, out)?,
             LearnerAction::Commit(upto) => {
                 assert!(!self.serving || upto >= self.committed, "what clients have seen stays committed");
                 self.committed = upto;
@@ -198,10 +200,18 @@ impl ZabPeer {
         Ok(())
     }
 
-    /// Validates a transaction from the leader, and appends it to the log.
-    fn append_proposal(&mut self, zxid: Zxid, record: Bytes, out: &mut Vec<Action>) -> Result<(), String> {
+    /// Appends transactions from the leader to the log, as far as they are valid.
+    fn append_proposals(&mut self, run: RecordRun, out: &mut Vec<Action>) -> Result<(), String> {
+        let result = run.records().try_for_each(|(zxid, record)| self.accept_proposal(zxid, record, out));
+        let (accepted, _) = run.split(self.epochs.last);
+        out.extend(accepted.map(Action::Append));
+        result
+    }
+
+    /// Validates a transaction from the leader, and makes it the end of the log.
+    fn accept_proposal(&mut self, zxid: Zxid, record: &[u8], out: &mut Vec<Action>) -> Result<(), String> {
         let entry =
-            TxnEntry::decode(&record).map_err(|error| format!("transaction {zxid} cannot be decoded: {error}"))?;
+            TxnEntry::decode(record).map_err(|error| format!("transaction {zxid} cannot be decoded: {error}"))?;
         if entry.header.zxid != zxid {
             return Err(format!("proposal {zxid} contains transaction {}", entry.header.zxid));
         }
@@ -211,7 +221,6 @@ impl ZabPeer {
         }
 
         self.epochs.last = zxid;
-        out.push(Action::Append(zxid, record));
         Ok(())
     }
 

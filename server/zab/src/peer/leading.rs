@@ -11,9 +11,10 @@ use super::transfer::Transfers;
 use super::{PeerOptions, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
 use crate::fencing::Fencing;
+use crate::framing::TAKES_RUNS;
 use crate::leadership::{LeaderAction, Leadership, LinkId, Round};
 use crate::membership::Membership;
-use crate::message::Record;
+use corral_engine::txnlog::RecordRun;
 use corral_proto::Zxid;
 use corral_proto::peer::PacketKind;
 use std::net::SocketAddr;
@@ -84,7 +85,10 @@ impl ZabPeer {
     fn act_as_leader(&mut self, now: Duration, actions: Vec<LeaderAction>, out: &mut Vec<Action>) {
         for action in actions {
             match action {
-                LeaderAction::Send(link, message) => {
+                LeaderAction::Send(link, mut message) => {
+                    if message.kind == PacketKind::NewLeader && !self.options.like_older_release {
+                        message = message.with_field(TAKES_RUNS, "1");
+                    }
                     if message.kind == PacketKind::UpToDate
                         && self.options.has_early_election()
                         && let Role::Leading(leading) = &mut self.role
@@ -212,17 +216,15 @@ impl ZabPeer {
         out.push(Action::Listen(Some(PeerPort::Observer)));
     }
 
-    /// Sends an applied transaction to the observers. Returns false if this peer is no observer master.
-    pub(super) fn relay(&mut self, now: Duration, zxid: Zxid, record: &Record, out: &mut Vec<Action>) -> bool {
+    /// Sends applied transactions to the observers. Returns false if this peer is no observer master.
+    pub(super) fn relay(&mut self, now: Duration, run: &RecordRun, out: &mut Vec<Action>) -> bool {
         let Role::Following(following) = &mut self.role else { return false };
-        let mut designated = None;
-        while let Some((activated, leader)) = following.activations.pop_front_if(|(activated, _)| *activated <= zxid) {
-            designated = (activated == zxid).then_some(leader);
-        }
+        let count = following.activations.partition_point(|(activated, _)| *activated <= run.last());
+        let activations: Vec<_> = following.activations.drain(..count).collect();
 
         let is_master = following.observers.is_some();
         if is_master {
-            self.lead(now, out, |leading, actions| leading.leadership.relay(zxid, record.clone(), designated, actions));
+            self.lead(now, out, |leading, actions| leading.leadership.relay(run.clone(), &activations, actions));
         }
         is_master
     }

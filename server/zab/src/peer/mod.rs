@@ -37,11 +37,12 @@ use crate::election::{BootstrapPolicy, Election, ElectionTimeouts};
 use crate::leadership::{Leadership, LinkId, SyncLimits};
 use crate::learner::Learner;
 use crate::membership::Membership;
-use crate::message::{MemberEpochs, Record};
+use crate::message::MemberEpochs;
 use crate::mutation::{self, Mutation};
+use crate::queues::RunQueue;
 use crate::reconfig::ReconfigRules;
 use crate::roster::Credentials;
-use corral_engine::txnlog::Durable;
+use corral_engine::txnlog::{Durable, RecordRun};
 use corral_proto::peer::PeerState;
 use corral_proto::{ServerId, Zxid};
 use following::Following;
@@ -49,7 +50,6 @@ use fuzzy_snapshot::FuzzySnapshot;
 use leading::Leading;
 use reconfiguration::Handover;
 use repetition::Backoff;
-use std::collections::VecDeque;
 use std::time::Duration;
 use suspicion::Suspicions;
 use transitions::Connecting;
@@ -98,8 +98,9 @@ pub struct PeerOptions {
     pub reconfig: Option<ReconfigRules>,
     /// Followers serve observers, and observers connect to followers (`observerMasterPort`).
     pub has_observer_masters: bool,
-    /// The member behaves like a release before 0.4.0: it takes no part in leadership transfers, and records no
-    /// [last contact](ZabPeer::last_contact). Only the simulator and tests set this.
+    /// The member behaves like a release before 0.4.0: it takes no part in leadership transfers, takes one
+    /// transaction per packet, and records no [last contact](ZabPeer::last_contact). Only the simulator and tests
+    /// set this.
     pub like_older_release: bool,
 }
 
@@ -229,7 +230,7 @@ pub struct ZabPeer {
     /// The newest applied transactions. While this member serves learners, its leadership has them instead.
     history: CommittedLog,
     /// The transactions in the log after `history`, unless this member leads.
-    unapplied: VecDeque<(Zxid, Record)>,
+    unapplied: RunQueue,
     durable: Zxid,
     committed: Zxid,
     catch_up_limit: Zxid,
@@ -283,7 +284,7 @@ impl ZabPeer {
             is_stopping: false,
             last_contact: None,
             history,
-            unapplied: VecDeque::new(),
+            unapplied: RunQueue::default(),
             durable: epochs.last,
             committed: epochs.last,
             catch_up_limit: Zxid::ZERO,
@@ -329,13 +330,13 @@ impl ZabPeer {
         zxid
     }
 
-    /// The next transaction of the log is encoded, and on its way to the disk. A leader proposes it.
-    pub fn logged(&mut self, zxid: Zxid, record: Record, out: &mut Vec<Action>) {
+    /// The next transactions of the log are encoded, and on their way to the disk. A leader proposes them.
+    pub fn logged(&mut self, run: RecordRun, out: &mut Vec<Action>) {
         match &mut self.role {
             Role::Leading(leading) => {
-                leading.leadership.propose(zxid, record, &mut |link, message| out.push(Action::Send(link, message)))
+                leading.leadership.propose(run, &mut |link, message| out.push(Action::Send(link, message)))
             }
-            _ => self.unapplied.push_back((zxid, record)),
+            _ => self.unapplied.push(run),
         }
     }
 
@@ -354,28 +355,21 @@ impl ZabPeer {
 
     /// The driver has applied everything up to `upto`.
     pub fn applied(&mut self, now: Duration, upto: Zxid, out: &mut Vec<Action>) {
-        while let Some((zxid, record)) = self.unapplied.pop_front_if(|(zxid, _)| *zxid <= upto) {
-            if !self.relay(now, zxid, &record, out) {
-                self.remember(zxid, &record);
+        while let Some(run) = self.unapplied.pop_upto(upto) {
+            if !self.relay(now, &run, out) {
+                self.history.extend(&run);
             }
         }
         self.record_applied_change(upto);
         self.hand_over_if_due(now, out);
     }
 
-    /// Adds a transaction to the history in memory, unless it is there.
-    fn remember(&mut self, zxid: Zxid, record: &Record) {
-        if self.history.newest().is_none_or(|newest| newest < zxid) {
-            self.history.push(zxid, &record.bytes);
-        }
-    }
-
     /// Moves the unapplied transactions up to `upto` to the history in memory, and forgets the rest.
     fn remember_unapplied(&mut self, upto: Zxid) {
-        let kept = std::mem::take(&mut self.unapplied).into_iter().take_while(|(zxid, _)| *zxid <= upto);
-        for (zxid, record) in kept {
-            self.remember(zxid, &record);
+        while let Some(run) = self.unapplied.pop_upto(upto) {
+            self.history.extend(&run);
         }
+        self.unapplied.clear();
     }
 
     /// The settings.

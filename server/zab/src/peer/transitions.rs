@@ -109,7 +109,7 @@ impl ZabPeer {
             out.push(Action::Listen(None));
             let (history, uncommitted) = leading.leadership.into_history();
             self.history = history;
-            self.unapplied.extend(uncommitted);
+            self.unapplied.append(uncommitted);
         }
 
         if self.serving {

@@ -41,6 +41,7 @@ use corral_engine::txnlog::allocator::{SegmentAllocator, SegmentMaker};
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_machine::budget::LargeRequests;
+use corral_machine::clients::watch_filter::WatchFilter;
 use corral_machine::clients::worker::{SliceLimits, WorkerOptions};
 use corral_machine::event_loop::{CoreExchange, CoreMachine, DriverOptions, ReplicaDriver, ScrubOptions};
 use corral_machine::options::HoldOptions;
@@ -74,8 +75,8 @@ pub(super) const CLOCK_DRIFT_MAX: f64 = 0.05;
 pub(super) const KEEP: usize = 2;
 /// The size of the log's memory chunks. Those of production would hide all that small bounds let through.
 pub(super) const CHUNK: usize = 16 << 10;
-/// The watch filter is so small that the few paths of a run share buckets.
-const FILTER_BUCKETS: usize = 32;
+/// The watch filter's fingerprints are so short that the few paths of a run collide.
+const FINGERPRINT_BITS: u32 = 5;
 const PIECE_MAX: usize = 1 << 20;
 const REAPING: ReaperOptions =
     ReaperOptions { every: Duration::from_millis(30), min_pause: Duration::from_millis(1), unused_ms: Some(50) };
@@ -386,8 +387,8 @@ impl SimulatedMember {
         let replica = Replica::new(replica, member_epochs, newest_txns, &mut tree, Duration::ZERO);
 
         let wake_ups = Arc::new(WakeUps::new(is_contended));
-        let exchange = CoreExchange::new(Box::new(Shared(wake_ups.clone())), tree, cores);
-        let exchange = Arc::new(exchange.with_watch_filter(is_contended.then_some(FILTER_BUCKETS)));
+        let filter = is_contended.then(|| WatchFilter::coarse(FINGERPRINT_BITS));
+        let exchange = Arc::new(CoreExchange::new(Box::new(Shared(wake_ups.clone())), tree, cores, filter));
         let snapshots = SnapshotOptions {
             files: log_options.files.clone(),
             dir: snapshot_dir,

@@ -326,19 +326,21 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
         let world = &mut *self.world;
 
         match event {
-            TurnEvent::Logged(record, leads) => {
-                if leads && self.process.restarts_at.is_some() && record.zxid > self.process.ordered_before_shutdown {
-                    shutdown::check_proposal(&record.bytes);
+            TurnEvent::Logged(run, leads) => {
+                for (zxid, record) in run.records() {
+                    if leads && self.process.restarts_at.is_some() && zxid > self.process.ordered_before_shutdown {
+                        shutdown::check_proposal(record);
+                    }
+                    if leads || self.process.last_role == "follows" {
+                        world.check_logged(index, zxid, record, leads);
+                    }
+                    let entry = (zxid, fingerprint(record));
+                    if leads {
+                        world.own_writes.proposes(entry, record);
+                        world.expiries.proposes(entry, record);
+                    }
+                    world.logged(index, entry, leads);
                 }
-                if leads || self.process.last_role == "follows" {
-                    world.check_logged(index, record.zxid, &record.bytes, leads);
-                }
-                let entry = (record.zxid, fingerprint(&record.bytes[..]));
-                if leads {
-                    world.own_writes.proposes(entry, &record.bytes);
-                    world.expiries.proposes(entry, &record.bytes);
-                }
-                world.logged(index, entry, leads)
             }
             TurnEvent::Submitted(_) => world.submitted(self.process.id),
             TurnEvent::Durable(upto) => {

@@ -16,7 +16,7 @@ mod probes;
 
 use corral_engine::disk::metered::Metered;
 use corral_sim::plan::Plan;
-use corral_sim::settings::{Drill, KEEPER_SEEDS};
+use corral_sim::settings::{Drill, Failover, KEEPER_SEEDS};
 use corral_sim::{Counts, enumeration, in_parallel, journal, simulate};
 use plans::{AT_ONCE, HAND_OVER, SIZE, after_an_outage, default_plan, with_small_volumes, without_a_disk};
 use std::panic::catch_unwind;
@@ -58,6 +58,23 @@ fn ensembles_with_the_extensions_of_clickhouse_keeper_survive_random_faults() {
     let run = |seed| run_seed(seed, scratch.path());
     let (counts, _) = in_parallel(KEEPER_SEEDS..KEEPER_SEEDS + seeds, threads(), run);
     assert!(counts.extended_answers > 50 * seeds, "only {} replies in {seeds} seeds", counts.extended_answers);
+}
+
+/// Members of an older release take one transaction per packet, and the others take runs.
+#[test]
+fn ensembles_with_both_kinds_of_link_survive_random_faults() {
+    let scratch = scratch();
+    let run = |seed| {
+        let mut plan = default_plan(seed);
+        let failover = plan.settings.failover.unwrap_or(Failover::PLAIN);
+        plan.settings.failover = Some(Failover { has_mixed_releases: true, ..failover });
+        simulate(plan, scratch.path(), false)
+    };
+
+    let (_, coverage) = in_parallel(1..1 + number("CORRAL_SIM_SEEDS", 12), threads(), run);
+    for probe in ["RunSent", "RunExpanded"] {
+        assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
+    }
 }
 
 #[test]

@@ -50,7 +50,8 @@ impl Worker {
     /// call: a queued read sees the newest tree, and every event up to that state must be sent before the
     /// read's reply.
     pub fn deliver(&mut self, now: Duration, delivery: &Delivery) {
-        let mut changes = delivery.changes.iter().flat_map(|changes| changes.iter()).peekable();
+        let core = usize::from(self.options.core);
+        let mut changes = delivery.changes.iter().flat_map(|changes| changes.for_core(core)).peekable();
         let mut last_zxid = Zxid::ZERO;
         for item in &delivery.items {
             if let Item::Reply { zxid, .. } = item

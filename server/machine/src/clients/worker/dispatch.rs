@@ -14,6 +14,7 @@ use super::long_reads::Query;
 use super::multi_read::MultiRead;
 use super::queue::ByteQueue;
 use super::reads::{self, View};
+use super::set_watches;
 use super::slices::LOOKUP_COST;
 use super::withheld::Restorer;
 use super::{Port, QUEUED_MAX, Worker, keeper, piggyback};
@@ -27,7 +28,6 @@ use corral_engine::Tree;
 use corral_net::split_frames;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, OpCode, ReplyHeader, Request, Xid, Zxid};
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -274,16 +274,7 @@ impl Worker {
         }
 
         let Conn { identities: who, withheld, out, .. } = &mut self.conns[slot];
-        let watches = &mut self.watches;
-        withheld.release(&mut Restorer {
-            tree,
-            access: &self.access,
-            who,
-            watches,
-            slot,
-            out,
-            verdicts: BTreeMap::new(),
-        });
+        withheld.release(&mut Restorer::new(tree, &self.access, who, &mut self.watches, slot, out));
         self.slice.exhaust();
     }
 
@@ -383,10 +374,11 @@ impl Worker {
         } else {
             let reply_bytes = conn.out.rest().len() - unsent_before;
             let result_bytes = reply_bytes - REPLY_HEADER_BYTES;
-            match op {
-                OpCode::Ping => {}
-                OpCode::MultiRead if result_bytes > 0 => {}
-                OpCode::SetWatches | OpCode::SetWatches2 => {
+            match decoded {
+                _ if op == OpCode::Ping => {}
+                _ if op == OpCode::MultiRead && result_bytes > 0 => {}
+                Ok(Request::SetWatches(request) | Request::SetWatches2(request)) => {
+                    self.slice.charge(set_watches::work_of(&request));
                     attribution.read(now, &mut requester, op, &[], body.len() + result_bytes);
                 }
                 _ => attribution.read(now, &mut requester, op, first_path(op, body), result_bytes),
@@ -415,6 +407,9 @@ impl Worker {
                 .long_reads
                 .push(slot, Query::Multi(Box::new(MultiRead::standard(&multi, self.multi_read_limits.bytes)))),
             Request::GetEphemerals(prefix) => self.long_reads.push(slot, Query::Ephemerals(EphemeralScan::new(prefix))),
+            Request::SetWatches(watches) | Request::SetWatches2(watches) => {
+                self.restorations.push(slot, read.op(), &watches);
+            }
             _ => unreachable!("{:?} always fits into a slice", read.op()),
         }
     }

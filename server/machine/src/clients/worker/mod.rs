@@ -47,8 +47,10 @@ mod multi_read;
 mod piggyback;
 mod queue;
 mod reads;
+mod restorations;
 mod retry_queue;
 mod session_lease;
+mod set_watches;
 mod slices;
 mod stats;
 mod timeouts;
@@ -92,6 +94,7 @@ use large_reads::LargeReads;
 use login::{AuthExchange, Logins};
 use long_lists::LongLists;
 use long_reads::LongReads;
+use restorations::Restorations;
 use slices::ReadSlice;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -164,6 +167,7 @@ pub struct Worker {
     watches: Watches,
     long_lists: LongLists,
     long_reads: LongReads,
+    restorations: Restorations,
     large_reads: LargeReads,
     slice: ReadSlice,
     in_flight: InFlight,
@@ -200,6 +204,7 @@ impl Worker {
             watches,
             long_lists: LongLists::new(),
             long_reads: LongReads::default(),
+            restorations: Restorations::default(),
             large_reads: LargeReads::default(),
             slice: ReadSlice::new(SliceLimits::PRODUCTION),
             in_flight,
@@ -306,6 +311,7 @@ impl Worker {
         self.activity.on_close(&conn);
         self.long_lists.close(slot);
         self.long_reads.close(slot);
+        self.restorations.close(slot);
         self.large_reads.close(slot);
     }
 }
@@ -374,10 +380,10 @@ impl Worker {
 /// Long work, which would delay the writes of all clients if it were done at once. It is done in slices or by another
 /// thread, and a request that needs it is deferred meanwhile.
 impl Worker {
-    /// Returns true if [`Worker::run_long_work_slice`] has work.
+    /// Returns true if [`Worker::run_long_work_slice`] or [`Worker::restore_watches`] has work.
     pub fn has_long_work(&self) -> bool {
-        !self.is_holding()
-            && (!self.long_lists.is_idle() || self.long_reads.can_continue() || self.conns.has_tombstones())
+        let has_reads = !self.long_lists.is_idle() || self.long_reads.can_continue();
+        !self.is_holding() && (has_reads || !self.restorations.is_empty() || self.conns.has_tombstones())
     }
 
     /// Takes one step of it. Call [`Worker::finish_long_read`] afterwards. Requests that waited for it continue with
@@ -399,6 +405,23 @@ impl Worker {
     /// tree's lock, and before the next [`Worker::deliver`].
     pub fn finish_long_read(&mut self, now: Duration) {
         self.long_reads.finish(&mut self.conns, &mut self.large_reads, now);
+    }
+
+    /// How often a turn calls [`Worker::restore_watches`]. It is 0 if that has no work.
+    pub fn restoration_slices(&self) -> usize {
+        if self.restorations.is_empty() || self.is_holding() { 0 } else { self.slice.limits().restoration_slices }
+    }
+
+    /// Returns true if it must be called before another socket is read.
+    pub fn has_restoration_backlog(&self) -> bool {
+        self.restorations.have_backlog(self.slice.limits()) && !self.is_holding()
+    }
+
+    /// Executes one slice of a large setWatches. Requests that waited for it continue with the next [`Worker::retry`].
+    pub fn restore_watches(&mut self, tree: &Tree, now: Duration) {
+        if !self.is_holding() {
+            self.restorations.step(tree, &self.access, self.slice.limits(), &mut self.conns, &mut self.watches, now);
+        }
     }
 
     /// Returns the shares that are no longer needed, and resumes the connections whose shares are granted. Call it in

@@ -4,8 +4,9 @@
 //! only recognized here, and executed as long work ([`super::long_lists`], [`super::long_reads`]).
 
 use super::queue::{ByteQueue, SpareBuffers};
+use super::set_watches;
 use super::slices::{LOOKUP_COST, SliceLimits};
-use super::withheld::{Awaited, Restored, Restorer, WithheldWatches};
+use super::withheld::{Restorer, WithheldWatches};
 use crate::clients::watch::{WatchKind, Watches};
 use crate::options::MultiReadLimits;
 use crate::requests::acl;
@@ -16,10 +17,9 @@ use corral_engine::tree::NodeId;
 use corral_proto::acl::perms;
 use corral_proto::jute::{StrList, put_string};
 use corral_proto::multi::{MultiReadRequest, MultiResult, ReadOp};
-use corral_proto::request::{AddWatchMode, SetWatchesRequest};
+use corral_proto::request::AddWatchMode;
 use corral_proto::response::Response;
 use corral_proto::{AclList, ErrorCode, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
-use std::collections::BTreeMap;
 
 /// Upper bound in bytes for the names in the reply to a piggybacked read. They were few when it was sent, but the
 /// writes in flight can add more.
@@ -91,7 +91,11 @@ pub(super) fn answer(
     let mut scratch = Vec::new();
     let response = match request {
         Ok(Request::SetWatches(request) | Request::SetWatches2(request)) => {
-            *lost_watches += set_watches(view, watches, slot, &request, out, withheld);
+            if set_watches::work_of(&request) > limits.bytes {
+                return false;
+            }
+            let mut restorer = Restorer::new(view.tree, view.access, view.who, watches, slot, out);
+            *lost_watches += set_watches::restore_all(&request, &mut restorer, withheld);
             Ok(Response::Empty)
         }
         Ok(Request::MultiRead(request)) => {
@@ -347,43 +351,4 @@ fn read_all<'a>(
         results[index] = MultiResult::Children(StrList::from_encoded(count, &names[range]));
     }
     Ok(results)
-}
-
-/// Registers the watches that a client had on its former connection, and sends the events that it missed. Unlike
-/// Apache, this withholds the events for nodes that the client may not read. Returns the number of watches whose events
-/// could not be withheld.
-fn set_watches(
-    view: &View<'_>,
-    watches: &mut Watches,
-    slot: u32,
-    request: &SetWatchesRequest<'_>,
-    out: &mut ByteQueue,
-    withheld: &mut WithheldWatches,
-) -> usize {
-    let View { tree, access, who, .. } = *view;
-    let mut restorer = Restorer { tree, access, who, watches, slot, out, verdicts: BTreeMap::new() };
-    let seen = request.relative_zxid;
-    let lists = [
-        (Awaited::Data(seen), request.data),
-        (Awaited::Creation, request.exist),
-        (Awaited::Children(seen), request.child),
-    ];
-
-    let mut lost = 0;
-    for (awaited, paths) in lists {
-        for path in paths.iter() {
-            if restorer.restore(awaited, path) == Restored::OnProtectedNode && !withheld.insert(awaited, path) {
-                lost += 1;
-            }
-        }
-    }
-
-    // Persistent and recursive watches are not told what they missed, as their design says.
-    for path in request.persistent.iter() {
-        watches.add_persistent(path, slot);
-    }
-    for path in request.recursive.iter() {
-        watches.add_recursive(path, slot);
-    }
-    lost
 }

@@ -4,7 +4,7 @@
 //! Work is measured in bytes of replies, plus a fixed cost for each node that is looked up. A worker that answers a
 //! pipeline of reads asks its [`Port`] after each read whether a writer waits, and after each quantum of work whether
 //! it should yield for another reason. A single read that exceeds a slice becomes long work ([`super::long_lists`],
-//! [`super::long_reads`]).
+//! [`super::long_reads`], [`super::restorations`]).
 //!
 //! **Invariant**: a worker completes a quantum of work between two yields, so a continuous stream of writes cannot
 //! starve it.
@@ -24,15 +24,17 @@ const QUANTA: usize = 4;
 pub struct SliceLimits {
     /// The children of a getChildren reply, unless their names are cached. At least 1.
     pub children: u32,
-    /// The work of a multiRead or getEphemerals, in bytes. At least 1.
+    /// The work of a multiRead, getEphemerals or setWatches, in bytes. At least 1.
     pub bytes: usize,
+    /// The slices of setWatches requests in one turn of the event loop. At least 1.
+    pub restoration_slices: usize,
 }
 
 impl SliceLimits {
     /// The limits of a production server.
-    pub const PRODUCTION: SliceLimits = SliceLimits { children: 4096, bytes: 32 << 10 };
+    pub const PRODUCTION: SliceLimits = SliceLimits { children: 4096, bytes: 32 << 10, restoration_slices: 16 };
     /// One node in each slice, with which small test workloads reach every path.
-    pub const MIN: SliceLimits = SliceLimits { children: 1, bytes: 1 };
+    pub const MIN: SliceLimits = SliceLimits { children: 1, bytes: 1, restoration_slices: 1 };
 }
 
 /// The limits of a worker's reads, and the work that counts against them.

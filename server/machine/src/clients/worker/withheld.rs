@@ -154,17 +154,28 @@ fn one_shot_kinds(what: WatcherType) -> &'static [WatchKind] {
 
 /// Sets the watches of one connection, or sends the events that it has missed.
 pub(super) struct Restorer<'a> {
-    pub(super) tree: &'a Tree,
-    pub(super) access: &'a Authorizer,
-    pub(super) who: &'a Identities,
+    tree: &'a Tree,
+    access: &'a Authorizer,
+    who: &'a Identities,
     pub(super) watches: &'a mut Watches,
     pub(super) slot: u32,
-    pub(super) out: &'a mut ByteQueue,
+    out: &'a mut ByteQueue,
     /// Whether the client may read with each ACL, by its address. An ACL can be very long.
-    pub(super) verdicts: BTreeMap<usize, bool>,
+    verdicts: BTreeMap<usize, bool>,
 }
 
-impl Restorer<'_> {
+impl<'a> Restorer<'a> {
+    pub(super) fn new(
+        tree: &'a Tree,
+        access: &'a Authorizer,
+        who: &'a Identities,
+        watches: &'a mut Watches,
+        slot: u32,
+        out: &'a mut ByteQueue,
+    ) -> Restorer<'a> {
+        Restorer { tree, access, who, watches, slot, out, verdicts: BTreeMap::new() }
+    }
+
     /// For a node that the client may read, the rules are those of Apache's `DataTree.setWatches`.
     pub(super) fn restore(&mut self, awaited: Awaited, path: &str) -> Restored {
         let id = self.tree.find(path);

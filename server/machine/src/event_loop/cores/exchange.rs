@@ -19,7 +19,7 @@ use super::inbox::Inbox;
 use super::reader_gate::ReaderGate;
 use super::relay::{FIRST_FAN_OUT, Relay};
 use crate::clients::delivery::Delivery;
-use crate::clients::watch_filter::{self, Interest, WatchFilter};
+use crate::clients::watch_filter::{Interest, WatchFilter};
 use crate::clients::worker::ReadBudgets;
 use crate::mutation::{self, Mutation};
 use crate::sync::{ArrayQueue, AtomicBool, AtomicI64, Ordering, RwLock};
@@ -87,7 +87,7 @@ impl CoreQueues {
 
 impl CoreExchange {
     /// Makes the shared state for this many cores.
-    pub fn new(host: Box<dyn Host>, tree: Tree, cores: usize) -> CoreExchange {
+    pub fn new(host: Box<dyn Host>, tree: Tree, cores: usize, watch_filter: Option<WatchFilter>) -> CoreExchange {
         let of_core = || CoreQueues {
             deliveries: ArrayQueue::new(DELIVERIES),
             watching: AtomicBool::new(false),
@@ -107,14 +107,8 @@ impl CoreExchange {
             apply_waits: AtomicBool::new(false),
             relay: Relay::new(cores),
             queues: (0..cores).map(|_| of_core()).collect(),
-            watch_filter: Some(Arc::new(WatchFilter::new(cores, watch_filter::BUCKETS))),
+            watch_filter: watch_filter.map(Arc::new),
         }
-    }
-
-    /// Replaces the watch filter by one with this number of buckets, or removes it.
-    pub fn with_watch_filter(self, buckets: Option<usize>) -> CoreExchange {
-        let watch_filter = buckets.map(|buckets| Arc::new(WatchFilter::new(self.cores(), buckets)));
-        CoreExchange { watch_filter, ..self }
     }
 
     /// The number of cores.

@@ -95,6 +95,9 @@ impl Clients {
             now: now.uptime,
             tree: None,
         };
+        while Probe::RestorationBacklog.hit_if(run.worker.has_restoration_backlog()) {
+            run.restore_watches();
+        }
         let result = work(&mut run);
         run.release();
         drop(run);
@@ -224,7 +227,8 @@ mod tests {
     use crate::requests::acl::AccessOptions;
     use crate::requests::prepared::PreparedWrites;
     use corral_engine::Tree;
-    use corral_proto::request::SetDataRequest;
+    use corral_proto::jute::{StrList, put_string};
+    use corral_proto::request::{SetDataRequest, SetWatchesRequest};
     use corral_proto::{ConnectRequest, Jute, OpCode, ReplyHeader, Request, RequestHeader, SessionId, Xid, Zxid};
     use std::net::Ipv4Addr;
 
@@ -255,7 +259,7 @@ mod tests {
 
     /// The clients of a core without the replica, which takes nothing by itself.
     fn second_core(bounds: Bounds) -> (Arc<CoreExchange>, Clients) {
-        let exchange = Arc::new(CoreExchange::new(Box::new(Nowhere), Tree::new(1), 2));
+        let exchange = Arc::new(CoreExchange::new(Box::new(Nowhere), Tree::new(1), 2, None));
         let options = WorkerOptions {
             core: 1,
             seed: 1,
@@ -362,6 +366,41 @@ mod tests {
             run.catch_up();
             assert!(exchange.tree.try_write().is_none());
         });
+    }
+
+    /// Regression: these requests got one slice in each turn of a busy core, so their clients timed out, and they piled
+    /// up without a bound.
+    #[test]
+    fn a_core_catches_up_with_set_watches_before_it_reads_further_requests() {
+        let (_, mut clients) = second_core(Bounds::PRODUCTION);
+        let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
+        let mut paths = Vec::new();
+        for number in 0..3000 {
+            put_string(&mut paths, &format!("/{number:099}"));
+        }
+        let mut request = RequestHeader { xid: Xid(-8), op: OpCode::SetWatches.code() }.to_vec();
+        let none = StrList::EMPTY;
+        let exist = StrList::from_encoded(3000, &paths);
+        let watches = SetWatchesRequest {
+            relative_zxid: Zxid::ZERO,
+            data: none,
+            exist,
+            child: none,
+            persistent: none,
+            recursive: none,
+        };
+        Request::SetWatches(watches).encode(&mut request);
+
+        for session in 1..=20 {
+            let conn = clients.worker.open(Ipv4Addr::LOCALHOST.into());
+            let _ = clients.run(now, None, |run| run.frame(conn.slot, &HELLO.to_vec(), |_, _| ()));
+            let items = vec![Item::Session { conn, opened: Some((SessionId(session), 4000)) }];
+            clients.worker.deliver(now.uptime, &Delivery { items, ..Delivery::default() });
+            let _ = clients.run(now, None, |run| run.frame(conn.slot, &request, |_, _| ()));
+        }
+
+        // Three requests fit into the bound. The oldest and the newest do not count.
+        assert_eq!(clients.worker.watches().len(), (20 - 5) * 3000);
     }
 
     /// Regression: while `core-0` hung in a write, the other cores served the old tree without a limit.

@@ -124,6 +124,15 @@ impl Run<'_> {
         }
     }
 
+    /// Executes one slice of a large setWatches, and lets a waiting writer proceed.
+    pub(in crate::event_loop) fn restore_watches(&mut self) {
+        if self.worker.restoration_slices() > 0 {
+            let now = self.now;
+            self.with_tree(|worker, tree, _| worker.restore_watches(tree, now));
+            self.release();
+        }
+    }
+
     fn next_delivery(&self) -> Option<Delivery> {
         let delivery = self.exchange.queues[self.core].deliveries.pop()?;
         self.exchange.notify_capacity();

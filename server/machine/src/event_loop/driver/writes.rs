@@ -10,7 +10,7 @@ use super::ReplicaDriver;
 use crate::budget::BudgetState;
 use crate::clients::changes::Changes;
 use crate::clients::delivery::Delivery;
-use crate::clients::watch_filter::{CoreSet, Interest};
+use crate::clients::watch_filter::Interest;
 use crate::event_loop::cores::recipients::ChangeCollector;
 use crate::event_loop::{CoreEnvironment, TurnError, TurnEvent};
 use crate::mutation::{self, Mutation};
@@ -18,7 +18,7 @@ use crate::replica::{ApplyLimits, Now, Replica};
 use crate::stages::LoggedBatch;
 use corral_engine::disk::{Disk, LogIo};
 use corral_engine::tree::ChangeRef;
-use corral_engine::txnlog::group::RecordSlice;
+use corral_engine::txnlog::RecordRun;
 use corral_zab::LogState;
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -57,7 +57,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             let logged = LoggedBatch { last: batch.header.last, txns: batch.header.count, bytes: batch.bytes.len() };
             self.timeline.submitted(logged, now.uptime);
             environment.observe(TurnEvent::Submitted(batch.bytes.len()));
-            fan_out(&mut self.replica, batch.unshared(), leads, environment);
+            for run in batch.unshared_runs() {
+                fan_out(&mut self.replica, run, leads, environment);
+            }
         })?;
         self.fan_out_open_batch(environment);
 
@@ -81,9 +83,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let has_learners = self.peers.is_some() && self.leads();
         let group = &mut self.history.log_mut().group;
         if has_learners && !group.is_empty() {
-            let mut waiting = Vec::new();
-            group.share_records(|record| waiting.push(record));
-            fan_out(&mut self.replica, waiting.into_iter(), true, environment);
+            group.share_runs(|run| fan_out(&mut self.replica, run, true, environment));
         }
     }
 
@@ -183,14 +183,14 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// `local_deliveries`. Returns the cores that must be woken.
     fn deliver(
         &mut self,
-        changes: Option<&(Arc<Changes>, CoreSet)>,
+        changes: Option<&Arc<Changes>>,
         applied_at: Duration,
         local_deliveries: &mut Vec<Delivery>,
     ) -> Vec<usize> {
         let mut cores_to_wake = Vec::new();
         for core in 0..self.exchange.cores() {
             let slowest = self.timeline.take_slowest(core);
-            let changes = changes.and_then(|(changes, recipients)| recipients.contains(core).then_some(changes));
+            let changes = changes.filter(|changes| changes.concern(core));
             if changes.is_none() && !self.replica.clients().outbox().has_delivery(core) {
                 continue;
             }
@@ -210,9 +210,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 /// Passes logged transactions to the replica, which queues a proposal for each learner.
 fn fan_out<D: Disk, S>(
     replica: &mut Replica,
-    records: impl Iterator<Item = RecordSlice>,
+    run: RecordRun,
     leads: bool,
     environment: &mut dyn CoreEnvironment<D, S>,
 ) {
-    replica.replicate(records.inspect(|record| environment.observe(TurnEvent::Logged(record, leads))));
+    environment.observe(TurnEvent::Logged(&run, leads));
+    replica.replicate(run);
 }

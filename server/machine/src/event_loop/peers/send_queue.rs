@@ -22,6 +22,9 @@ use std::sync::Arc;
 /// Upper bound for the parts in one vectored write.
 const SLICES: usize = 256;
 
+/// The encoding of a packet's list of identities, if it has none.
+const NO_FIELDS: [u8; 4] = (-1i32).to_be_bytes();
+
 /// A part of the queue.
 enum Part {
     /// Bytes in shared memory, such as a proposal in the log's memory, and the number of bytes that this part
@@ -134,7 +137,7 @@ impl SendQueue {
                 });
                 self.budget.charge(charge);
                 self.parts.push_back(Part::Shared(data, charge));
-                self.own(|out| out.put_i32(-1));
+                self.own(|out| out.put_slice(auth.as_deref().unwrap_or(&NO_FIELDS)));
             }
             data => {
                 let auth = auth.as_deref().map(|ids| IdList::from_encoded(ids).expect("encoded by this server"));
@@ -250,7 +253,6 @@ mod tests {
     use crate::requests::identity::Identities;
     use corral_proto::Zxid;
     use corral_proto::peer::Parsed;
-    use corral_zab::message::Record;
     use std::io::Read;
 
     const QUEUE_MAX: usize = Bounds::PRODUCTION.learner;
@@ -305,8 +307,7 @@ mod tests {
     #[test]
     fn a_slice_counts_the_memory_that_it_keeps_alive() {
         let mut outbound = SendQueue::new(QUEUE_MAX);
-        let record = Record { bytes: Bytes::from_static(b"small"), charge: 4096 };
-        outbound.packet(Message::carrying(PacketKind::Proposal, Zxid(1), record));
+        outbound.packet(Message { charge: 4096, ..Message::with(PacketKind::Proposal, Zxid(1), "small") });
         assert_eq!(outbound.budget.charged(), 4096 + 16 + 4);
         outbound.wrote(16 + 2);
         assert_eq!(outbound.budget.charged(), 4096 + 4, "half a record keeps all of its memory alive");

@@ -154,7 +154,7 @@ impl Rig {
             let replica = &mut self.replica;
             let written = &mut self.written;
             let each = |batch: &PlacedBatch| {
-                replica.replicate(batch.unshared());
+                batch.unshared_runs().for_each(|run| replica.replicate(run));
                 written.push(batch.entries().map(|(_, record)| record.to_vec()).collect());
             };
             self.log.submit(self.now.uptime, each).expect("the disk works");
@@ -414,7 +414,7 @@ fn a_failed_write_sends_no_reply() {
     rig.request(1, session, 3, create("/3", 0));
     let replica = &mut rig.replica;
     assert!(
-        rig.log.submit(rig.now.uptime, |batch| replica.replicate(batch.unshared())).is_err(),
+        rig.log.submit(rig.now.uptime, |batch| batch.unshared_runs().for_each(|run| replica.replicate(run))).is_err(),
         "nothing is written after a failure"
     );
 }

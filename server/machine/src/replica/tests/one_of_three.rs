@@ -177,7 +177,8 @@ impl TestMember {
 
         let at = Position { segment: 1, offset: 4096 };
         while let Some(batch) = self.log.take(self.now) {
-            self.replica.replicate(batch.place(1, at, Position::START, 0, Position::START).unshared());
+            let batch = batch.place(1, at, Position::START, 0, Position::START);
+            batch.unshared_runs().for_each(|run| self.replica.replicate(run));
             let durable = Durable::simulated(self.log.last());
             self.replica.durable(&mut self.log, self.now, durable);
         }

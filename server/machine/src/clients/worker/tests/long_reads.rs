@@ -120,7 +120,7 @@ fn a_sliced_multi_read_equals_an_unsliced_one_at_its_last_slice_whatever_is_writ
 
 #[test]
 fn a_sliced_multi_read_completes_although_every_slice_is_invalidated() {
-    let mut rig = rig_with(&["/p"], SliceLimits { children: 1, bytes: 256 });
+    let mut rig = rig_with(&["/p"], SliceLimits { bytes: 256, ..SliceLimits::MIN });
     for number in 0..100 {
         rig.elsewhere(create(&format!("/p/{number}")));
     }
@@ -175,4 +175,37 @@ fn a_connection_that_ends_gets_no_reply_to_its_long_read() {
     assert!(rig.bytes(closing).is_empty());
     assert_eq!(rig.received(open), ["1: ok new v0 new v0 @1"]);
     assert_eq!(rig.worker.outstanding(), 0);
+}
+
+#[test]
+fn a_sliced_set_watches_reports_each_change_once_whether_it_comes_before_or_after_the_slice() {
+    let paths = ["/early", "/late", "/idle"];
+    let mut rig = rig_with(&paths, SliceLimits::MIN);
+    let a = rig.connect();
+    let mut data = Vec::new();
+    for path in paths {
+        put_string(&mut data, path);
+    }
+    let request = SetWatchesRequest {
+        relative_zxid: Zxid(3),
+        data: StrList::from_encoded(3, &data),
+        exist: StrList::EMPTY,
+        child: StrList::EMPTY,
+        persistent: StrList::EMPTY,
+        recursive: StrList::EMPTY,
+    };
+    rig.clients.get_mut(&a).unwrap().unaccounted = true;
+    rig.request(a, -8, Request::SetWatches(request));
+    rig.request(a, 1, get("/late"));
+
+    rig.list_some();
+    assert_eq!(rig.worker.watches().len(), 1, "a slice restores one path");
+    assert_eq!(rig.worker.interest(), Interest::Watched);
+    rig.elsewhere(set("/early"));
+    rig.elsewhere(set("/late"));
+    rig.settle();
+
+    let expected = ["NodeDataChanged /early @4", "NodeDataChanged /late @-1", "-8: ok @5", "1: ok set v1 @5"];
+    assert_eq!(rig.received(a), expected);
+    assert_eq!(rig.worker.watches().len(), 1);
 }

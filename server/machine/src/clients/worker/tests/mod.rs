@@ -439,6 +439,7 @@ impl Rig {
         self.hand_over();
         self.worker.run_long_work_slice(&self.tree, self.now);
         self.worker.finish_long_read(self.now);
+        self.worker.restore_watches(&self.tree, self.now);
     }
 
     /// Runs until no request is left.
