@@ -4,7 +4,8 @@
 //! It is a hash table of fingerprints, which all cores share. An entry has four bytes: a part of the path's hash, and
 //! the core. So one lookup answers for all cores, and the table grows with the watches. With a million entries, fewer
 //! than one lookup in 10,000 is a false positive, which costs a needless wake-up. The table is split into shards that
-//! are locked, and that grow, one at a time.
+//! are locked, and that grow, one at a time. A small [`Summary`] of each shard answers most lookups without a lock or a
+//! cache miss, unless there are very many watches.
 //!
 //! **Invariant**: there are no false negatives. `core-0` looks changes up under the tree's write lock. A core adds an
 //! entry under the read lock, or before it hands the read with that watch to `core-0`. Either orders the two. An entry
@@ -24,7 +25,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// The low bits of an entry, which name its core. The others are the fingerprint.
 const CORE_BITS: u32 = CoreSet::DISTINCT as u32 - 1;
@@ -77,6 +78,8 @@ pub enum Interest {
 /// The entries of all cores.
 pub struct WatchFilter {
     shards: Box<[CachePadded<Mutex<Shard>>]>,
+    /// One for each shard.
+    summaries: Box<[Summary]>,
     /// Keeps clients from choosing paths that crowd one part of the table.
     hasher: FixedState,
     /// The bits of a hash that count.
@@ -92,6 +95,49 @@ struct Shard {
     entries: HashTable<u32>,
     /// For each entry that was added several times, how often it was repeated.
     repeats: BTreeMap<u32, usize>,
+    /// The number of removals since its summary was rebuilt.
+    removals: usize,
+}
+
+/// A Bloom filter of one cache line with a bit for each entry of a shard. It changes only under the shard's lock.
+#[derive(Default)]
+#[repr(align(64))]
+struct Summary([AtomicU64; Summary::WORDS]);
+
+impl Summary {
+    const WORDS: usize = 8;
+
+    /// The index of an entry's word, and its bit in that word.
+    fn locate(entry: u32) -> (usize, u64) {
+        let fingerprint = entry as usize / CoreSet::DISTINCT;
+        (fingerprint / 64 % Summary::WORDS, 1 << (fingerprint % 64))
+    }
+
+    fn may_have(&self, entry: u32) -> bool {
+        let (word, bit) = Summary::locate(entry);
+        self.0[word].load(Relaxed) & bit != 0
+    }
+
+    fn add(&self, entry: u32) {
+        // A needless write would take the line out of the cache of `core-0`.
+        if !self.may_have(entry) {
+            let (word, bit) = Summary::locate(entry);
+            self.0[word].fetch_or(bit, Relaxed);
+        }
+    }
+
+    /// Clears the bits of removed entries. A concurrent lookup always finds the others.
+    fn rebuild(&self, entries: &HashTable<u32>) {
+        let mut words = [0; Summary::WORDS];
+        for entry in entries {
+            let (word, bit) = Summary::locate(*entry);
+            words[word] |= bit;
+        }
+
+        for (shared, word) in self.0.iter().zip(words) {
+            shared.store(word, Relaxed);
+        }
+    }
 }
 
 /// The place of an entry in its table, which is the same for all cores.
@@ -133,6 +179,7 @@ impl WatchFilter {
     pub fn new(seed: u64) -> WatchFilter {
         WatchFilter {
             shards: (0..PARTS).map(|_| CachePadded::default()).collect(),
+            summaries: (0..PARTS).map(|_| Summary::default()).collect(),
             hasher: FixedState::with_seed(seed),
             hash_mask: u64::MAX,
             subtrees: AtomicUsize::new(0),
@@ -168,14 +215,17 @@ impl WatchFilter {
 
     #[inline]
     fn look_up(&self, key: FilterKey) -> CoreSet {
-        let (shard, fingerprint) = self.locate(key);
-        shard.lock().cores_with(fingerprint)
+        let (index, fingerprint) = self.locate(key);
+        if !self.summaries[index].may_have(fingerprint) {
+            return CoreSet::NONE;
+        }
+        self.shards[index].lock().cores_with(fingerprint)
     }
 
-    /// The shard of a key, and its entry without a core.
-    fn locate(&self, FilterKey(key): FilterKey) -> (&Mutex<Shard>, u32) {
+    /// The index of a key's shard, and its entry without a core.
+    fn locate(&self, FilterKey(key): FilterKey) -> (usize, u32) {
         let hash = self.hasher.hash_one(key) & self.hash_mask;
-        (&self.shards[part(hash)], hash as u32 & !CORE_BITS)
+        (part(hash), hash as u32 & !CORE_BITS)
     }
 }
 
@@ -219,8 +269,10 @@ impl FilterEntries {
 
     /// Adds an entry that is not for a subtree.
     pub(super) fn insert_key(&mut self, key: FilterKey) {
-        let (shard, fingerprint) = self.filter.locate(key);
-        shard.lock().insert(fingerprint | self.core);
+        let (index, fingerprint) = self.filter.locate(key);
+        let mut shard = self.filter.shards[index].lock();
+        shard.insert(fingerprint | self.core);
+        self.filter.summaries[index].add(fingerprint);
     }
 
     /// Removes an entry that was added.
@@ -235,8 +287,16 @@ impl FilterEntries {
 
     /// Undoes [`FilterEntries::insert_key`].
     pub(super) fn remove_key(&mut self, key: FilterKey) {
-        let (shard, fingerprint) = self.filter.locate(key);
-        shard.lock().remove(fingerprint | self.core);
+        let (index, fingerprint) = self.filter.locate(key);
+        let mut shard = self.filter.shards[index].lock();
+        shard.remove(fingerprint | self.core);
+
+        // A rebuild reads the whole table, so its cost is spread over a number of removals in proportion.
+        shard.removals += 1;
+        if shard.removals > shard.entries.capacity() / 2 {
+            shard.removals = 0;
+            self.filter.summaries[index].rebuild(&shard.entries);
+        }
     }
 }
 
@@ -313,6 +373,28 @@ mod tests {
         assert_eq!(watchers("/watched/2/7"), CoreSet::of(2));
         let matches = (0..10_000).filter(|number| watchers(&format!("/another/{number}")) != CoreSet::NONE).count();
         assert!(matches < 3, "{matches}");
+    }
+
+    #[test]
+    fn the_summaries_forget_removed_entries_and_keep_the_others() {
+        let filter = Arc::new(WatchFilter::new(1));
+        let mut entries = FilterEntries::new(filter.clone(), 1);
+        let lasting: Vec<String> = (0..1000).map(|number| format!("/lasting/{number}")).collect();
+        for path in &lasting {
+            entries.insert(Scope::Data, path);
+        }
+        for number in 0..100_000 {
+            let path = format!("/passing/{number}");
+            entries.insert(Scope::Data, &path);
+            entries.remove(Scope::Data, &path);
+        }
+
+        let words = filter.summaries.iter().flat_map(|summary| &summary.0);
+        let bits: u32 = words.map(|word| word.load(Relaxed).count_ones()).sum();
+        assert!(bits < 3000, "{bits}");
+        for path in &lasting {
+            assert_eq!(filter.find_watchers(EventType::NodeCreated, path), CoreSet::of(1));
+        }
     }
 
     #[test]

@@ -40,7 +40,7 @@ fn a_lock_has_one_holder_although_members_without_contact_still_serve() {
         simulate(with_short_sessions(seed, failover), scratch.path(), false)
     };
 
-    let (_, coverage) = in_parallel(0..number("CORRAL_SIM_SEEDS", 12), threads(), run);
+    let (_, coverage) = in_parallel(0..number("CORRAL_SIM_SEEDS", 36), threads(), run);
     for probe in ["OutputWaitsForLease", "ReleasedWithoutContact", "ExpiryWaitsForOlderMembers"] {
         assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
     }
