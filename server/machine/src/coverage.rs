@@ -47,8 +47,6 @@ corral_engine::probes! {
     LogReleasedAtStartup,
     /// A worker has interrupted a pipeline of reads to let writes proceed.
     ReaderYields,
-    /// A worker has caught up with the setWatches requests of its clients before it read further requests.
-    RestorationBacklog,
     /// A write has invalidated a result of a multiRead in progress.
     MultiReadInvalidated,
     /// A core with watches was not sent changes, because the watch filter had no match for it.

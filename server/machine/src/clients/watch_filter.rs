@@ -32,6 +32,8 @@ const CORE_BITS: u32 = CoreSet::DISTINCT as u32 - 1;
 /// A recursive watch on a longer path is entered for its deepest ancestor within this length. That bounds the ancestors
 /// that are hashed for a change.
 const SUBTREE_PATH_MAX: usize = 256;
+/// A summary is not rebuilt after fewer removals than this.
+const REMOVALS_MIN: usize = 4;
 
 /// The changes that an entry stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -293,8 +295,10 @@ impl FilterEntries {
 
         // A rebuild reads the whole table, so its cost is spread over a number of removals in proportion.
         shard.removals += 1;
-        if shard.removals > shard.entries.capacity() / 2 {
+        if shard.removals > shard.entries.len().max(REMOVALS_MIN) {
             shard.removals = 0;
+            let capacity = 2 * shard.entries.len().max(REMOVALS_MIN);
+            shard.entries.shrink_to(capacity, table_hash);
             self.filter.summaries[index].rebuild(&shard.entries);
         }
     }
@@ -383,10 +387,10 @@ mod tests {
         for path in &lasting {
             entries.insert(Scope::Data, path);
         }
-        for number in 0..100_000 {
-            let path = format!("/passing/{number}");
-            entries.insert(Scope::Data, &path);
-            entries.remove(Scope::Data, &path);
+        for change in [FilterEntries::insert, FilterEntries::remove] {
+            for number in 0..100_000 {
+                change(&mut entries, Scope::Data, &format!("/passing/{number}"));
+            }
         }
 
         let words = filter.summaries.iter().flat_map(|summary| &summary.0);

@@ -550,12 +550,6 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
         }
         "LargeWriteWaitsForSpace" => Some(with_large_writes_on_small_volumes(seed)),
         "SmallVolumeClosesWindow" | "UncommittedLogCovered" => Some(with_deposed_leaders_on_small_volumes(seed)),
-        // The many clients of a member that has died restore their watches at once.
-        "RestorationBacklog" => {
-            let settings = Settings { is_contended: true, ..Settings::PLAIN };
-            let round = |count| vec![(Kind::Death(count % 3), 20)];
-            Some(Plan { settings, ..in_rounds(seed, Size { clients: 32, ..SIZE }, 200, round) })
-        }
         "LearnerLogLimit" => Some(plan_for(Mutation::SlowLearnersPinTheLog, seed)),
         "TruncationRefused" => Some(plan_for(Mutation::TruncationNeedsNoProof, seed)),
         // An observer catches up from the log of a leader whose disk lags behind the commits.

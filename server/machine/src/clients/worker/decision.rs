@@ -116,7 +116,10 @@ impl<P: Port> Situation<'_, P> {
         }
 
         let is_late = self.options.throttled_after.is_some_and(|limit| self.now.saturating_sub(self.since) > limit);
-        let is_exempt = is_login || matches!(request.op, None | Some(OpCode::Ping | OpCode::CloseSession));
+        // Clients do not repeat a setWatches that has failed, so they would lose their watches.
+        let is_restoration = matches!(request.op, Some(OpCode::SetWatches | OpCode::SetWatches2));
+        let is_exempt =
+            is_login || is_restoration || matches!(request.op, None | Some(OpCode::Ping | OpCode::CloseSession));
         if is_late && self.index == 0 && !is_exempt {
             return Err(Rejection::Throttled);
         }

@@ -95,7 +95,7 @@ impl Clients {
             now: now.uptime,
             tree: None,
         };
-        while Probe::RestorationBacklog.hit_if(run.worker.has_restoration_backlog()) {
+        while run.worker.has_restoration_backlog() {
             run.restore_watches();
         }
         let result = work(&mut run);

@@ -209,3 +209,31 @@ fn a_sliced_set_watches_reports_each_change_once_whether_it_comes_before_or_afte
     assert_eq!(rig.received(a), expected);
     assert_eq!(rig.worker.watches().len(), 1);
 }
+
+/// Regression: a client's further requests waited behind the slices of its first, and were refused as late.
+#[test]
+fn a_set_watches_that_has_waited_is_not_throttled() {
+    let mut rig = Rig::throttled(1000, AccessOptions::default(), Some(Duration::from_millis(100)));
+    rig.worker.set_slice_limits(SliceLimits::MIN);
+    let a = rig.connect();
+    rig.clients.get_mut(&a).unwrap().unaccounted = true;
+    for paths in [["/a", "/b"], ["/c", "/d"]] {
+        let mut encoded = Vec::new();
+        for path in paths {
+            put_string(&mut encoded, path);
+        }
+        let request = SetWatchesRequest {
+            relative_zxid: Zxid(0),
+            data: StrList::EMPTY,
+            exist: StrList::from_encoded(2, &encoded),
+            child: StrList::EMPTY,
+            persistent: StrList::EMPTY,
+            recursive: StrList::EMPTY,
+        };
+        rig.request(a, -8, Request::SetWatches(request));
+    }
+
+    rig.now += Duration::from_secs(1);
+    rig.settle();
+    assert_eq!(rig.worker.watches().len(), 4);
+}
