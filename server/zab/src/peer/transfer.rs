@@ -231,7 +231,11 @@ impl ZabPeer {
             return self.fail_transfer(TransferError::Busy);
         }
         let Some(acknowledged) = leading.leadership.acknowledged(link) else {
-            return self.fail_transfer(TransferError::NotFollowing(target));
+            // A target closes the link when it accepts, and a reset can discard its answer. Its vote still tells.
+            if attempt.step != Step::Designated || now >= attempt.timeout_at {
+                self.fail_transfer(TransferError::NotFollowing(target));
+            }
+            return;
         };
 
         if let Step::CatchingUp(began, proposed) = attempt.step
@@ -259,6 +263,23 @@ impl ZabPeer {
         leading.transfers.attempt = None;
         leading.transfers.failure = Some(error);
         leading.leadership.set_paused(false);
+    }
+
+    /// Takes a notification in which the designated target leads as its acceptance.
+    pub(super) fn on_vote_of_target(
+        &mut self,
+        now: Duration,
+        from: ServerId,
+        notification: &Notification<'_>,
+        out: &mut Vec<Action>,
+    ) {
+        if let Role::Leading(leading) = &self.role
+            && let Some(Attempt { target, link, step: Step::Designated, .. }) = leading.transfers.attempt
+            && from == target
+            && notification.state == PeerState::Leading
+        {
+            self.complete_transfer(now, target, link, out);
+        }
     }
 
     fn complete_transfer(&mut self, now: Duration, target: ServerId, to_target: LinkId, out: &mut Vec<Action>) {
@@ -368,7 +389,7 @@ impl ZabPeer {
 mod tests {
     use super::*;
     use crate::PeerOptions;
-    use crate::harness::{Cluster, Run, Step, TICK};
+    use crate::harness::{Cluster, End, Run, Step, TICK};
 
     const TARGET: ServerId = ServerId(1);
     const OTHER: ServerId = ServerId(2);
@@ -449,6 +470,26 @@ mod tests {
         let leader = peer(cluster, LEADER);
         assert_eq!(leader.transfer_status(), TransferStatus::Failed(TransferError::NotFollowing(TARGET)));
         assert!(leader.accepts_proposals());
+    }
+
+    /// Regression: the leader went on, and the target waited for followers in vain.
+    #[test]
+    fn a_transfer_completes_if_a_reset_discards_the_targets_answer() {
+        let cluster = &mut ensemble(&[]);
+        play(cluster, &[Step::Propose(LEADER)], Duration::ZERO);
+
+        let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
+        let has_accepted = |cluster: &Cluster| cluster.peers().any(|(id, it)| id == TARGET && it.leader() == Some(id));
+        let until_accepted = |cluster: &Cluster, _| !has_accepted(cluster);
+        take(cluster, Step::Transfer(LEADER, TARGET));
+        cluster.stabilize(Duration::ZERO, until_accepted, take);
+
+        let Role::Leading(leading) = &peer(cluster, LEADER).role else { panic!("the answer has not arrived") };
+        let link = leading.transfers.attempt.unwrap().link;
+        play(cluster, &[Step::Close(link, End::Master)], Duration::ZERO);
+
+        assert!(cluster.has_converged());
+        assert!(cluster.peers().all(|(_, peer)| peer.leader() == Some(TARGET)));
     }
 
     /// Regression: the others dialled for `initLimit`.

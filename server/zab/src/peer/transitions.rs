@@ -361,6 +361,7 @@ impl ZabPeer {
 
         if is_voter && !is_outsider {
             self.on_suspicion(now, from, notification, annex.suspicion, out);
+            self.on_vote_of_target(now, from, notification, out);
             if is_looking && self.awaits_successor(from) {
                 self.give_up_successor(now, "is looking for a leader again", out);
             }

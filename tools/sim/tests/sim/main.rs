@@ -67,7 +67,9 @@ fn ensembles_with_both_kinds_of_link_survive_random_faults() {
     let run = |seed| {
         let mut plan = default_plan(seed);
         let failover = plan.settings.failover.unwrap_or(Failover::PLAIN);
-        plan.settings.failover = Some(Failover { has_mixed_releases: true, ..failover });
+        // That drill checks how soon members suspect their leader, which older releases do not do.
+        let has_mixed_releases = plan.settings.drill != Some(Drill::GrayFailures);
+        plan.settings.failover = Some(Failover { has_mixed_releases, ..failover });
         simulate(plan, scratch.path(), false)
     };
 
