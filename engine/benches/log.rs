@@ -50,7 +50,7 @@ fn encode(c: &mut Criterion) {
 
     // Appends to the open batch, with record head and checksum. Every 4096 records, all batches are taken out.
     let data = vec![7; 100];
-    let mut log = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
+    let mut log = GroupCommit::new(Zxid(0), BlockSize::DEFAULT, Duration::ZERO);
     let mut zxid = 0;
     group.bench_function("append to the batch", |b| {
         b.iter(|| {
@@ -147,7 +147,7 @@ fn commit(c: &mut Criterion) {
 
 fn recovery(c: &mut Criterion) {
     let dir = temp_dir();
-    let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block: BlockSize::MAX, why: String::new() };
+    let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block: BlockSize::DEFAULT, why: String::new() };
     let path = dir.path().to_owned();
     let mut rig = Rig::new(&mode, dir);
     let data = [7; 100];

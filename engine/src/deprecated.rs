@@ -1,12 +1,12 @@
 //! Methods that were renamed or have no purpose any more. They keep released programs compiling, and nothing in the
 //! workspace uses them.
 
-use crate::disk::Disk;
 use crate::disk::files::Files;
 use crate::disk::removal::Shrinking;
 #[cfg(feature = "simulated-disk")]
 use crate::disk::simulated::SimulatedDisk;
 use crate::disk::trial::{Mode, Trial};
+use crate::disk::{BlockSize, Disk};
 use crate::error::{Corruption, StorageError};
 use crate::history::epochs::{Epochs, Promised};
 use crate::history::high_water_mark::HighWaterMark;
@@ -24,6 +24,16 @@ use corral_proto::Zxid;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+impl BlockSize {
+    /// The former name of [`BlockSize::DEFAULT`].
+    #[deprecated(note = "renamed to `DEFAULT`; the largest size is `LARGEST`")]
+    pub const MAX: BlockSize = BlockSize::DEFAULT;
+
+    /// The sizes up to the default.
+    #[deprecated(note = "use `SIZES`, which also has the larger ones")]
+    pub const ALL: [BlockSize; 4] = *BlockSize::SIZES.first_chunk().expect("there are more");
+}
 
 impl History {
     /// The former name of [`History::quarantine_diverged`].

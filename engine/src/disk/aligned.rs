@@ -1,4 +1,4 @@
-//! Memory for direct I/O: aligned to the largest block, initialized, and reused instead of freed.
+//! Memory for direct I/O: aligned to the default block, initialized, and reused instead of freed.
 //!
 //! Memory comes in chunks, because fresh pages from the kernel for each batch would cost more than the write. A chunk
 //! is handed out as [`Region`]s, one after the other: the user fills the beginning of a region, splits the rest off,
@@ -19,7 +19,7 @@ use std::ops::Range;
 use std::ptr::NonNull;
 use std::sync::Arc;
 
-/// An owned buffer of initialized memory, aligned to the largest block.
+/// An owned buffer of initialized memory, aligned to the default block.
 pub struct AlignedBuf {
     memory: NonNull<u8>,
     len: usize,
@@ -41,7 +41,8 @@ impl AlignedBuf {
     }
 
     fn layout(len: usize) -> Layout {
-        Layout::from_size_align(len, BlockSize::MAX.bytes()).expect("a buffer is far smaller than the address space")
+        Layout::from_size_align(len, BlockSize::DEFAULT.bytes())
+            .expect("a buffer is far smaller than the address space")
     }
 
     /// The whole buffer.
@@ -56,7 +57,7 @@ impl AlignedBuf {
         unsafe { std::slice::from_raw_parts_mut(self.memory.as_ptr(), self.len) }
     }
 
-    /// Size in bytes, a multiple of the largest block.
+    /// Size in bytes, a multiple of the default block.
     pub fn len(&self) -> usize {
         self.len
     }
@@ -237,7 +238,7 @@ mod tests {
     fn chunks_are_aligned_and_reused() {
         let pool = Pool::new(10_000);
         let mut region = pool.take(1);
-        assert_eq!((region.len(), region.as_slice().as_ptr() as usize % BlockSize::MAX.bytes()), (12_288, 0));
+        assert_eq!((region.len(), region.as_slice().as_ptr() as usize % BlockSize::DEFAULT.bytes()), (12_288, 0));
         region.as_mut_slice()[0] = 7;
         let address = region.as_slice().as_ptr();
         let frozen = region.freeze();

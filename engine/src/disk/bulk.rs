@@ -54,7 +54,8 @@ impl BulkFile {
     /// # Errors
     /// The I/O error.
     pub(crate) fn open(files: &dyn Files, path: &Path) -> io::Result<BulkFile> {
-        let mode = WriteMode { io: LogIo::UringDirect, sync: LogSync::None, block: BlockSize::MAX, why: String::new() };
+        let mode =
+            WriteMode { io: LogIo::UringDirect, sync: LogSync::None, block: BlockSize::DEFAULT, why: String::new() };
         BulkFile::new(path, |is_direct| files.open(path, is_direct.then_some(&mode)))
     }
 

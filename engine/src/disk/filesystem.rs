@@ -201,6 +201,19 @@ pub fn unescape(field: &str) -> String {
     out
 }
 
+/// The space that a file of one byte takes in `dir`. On ext4 with `bigalloc`, that is a cluster of several blocks.
+/// `None` if no file can be created there. The file has no name, so nothing is left behind.
+pub fn allocation_bytes(dir: &Path) -> Option<u64> {
+    use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, fstat, open};
+
+    let file = open(dir, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, Mode::RUSR).ok()?;
+    // Inherited attributes may take a block of their own.
+    let sectors_before = fstat(&file).ok()?.st_blocks;
+    fallocate(&file, FallocateFlags::empty(), 0, 1).ok()?;
+    let sectors = fstat(&file).ok()?.st_blocks.checked_sub(sectors_before)?;
+    (sectors > 0).then(|| sectors as u64 * 512)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

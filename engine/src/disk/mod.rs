@@ -72,9 +72,9 @@ pub mod trial;
 
 pub use block_size::BlockSize;
 
-/// Rounds up to a multiple of the largest block, which direct I/O accepts everywhere.
+/// Rounds up to a multiple of the default block, which direct I/O accepts everywhere.
 pub const fn round_up(len: usize) -> usize {
-    BlockSize::MAX.round_up(len)
+    BlockSize::DEFAULT.round_up(len)
 }
 
 /// How writes reach the device (`log.io`).
@@ -214,7 +214,7 @@ impl WriteMode {
 
         // A configured `pwrite` stays buffered by default, as the way to avoid both io_uring and direct I/O.
         let has_direct_pwrite =
-            configured_io.is_none() && direct.is_ok() && block.is_none_or(|size| size == BlockSize::MAX);
+            configured_io.is_none() && direct.is_ok() && block.is_none_or(|size| size >= BlockSize::DEFAULT);
         let is_direct = io == LogIo::UringDirect || has_direct_pwrite;
         let preferred_sync = sync.unwrap_or_else(|| auto_sync(is_direct, ignores_dsync.is_some()));
         let preferred = (io, preferred_sync);
@@ -236,9 +236,9 @@ impl WriteMode {
         let is_cached = direct.as_ref().is_ok_and(|alignment| stack.caches_direct_writes(*alignment));
         let alignment = if io == LogIo::UringDirect && !is_cached { direct.ok().flatten() } else { None };
         let (block, why_block) = block_size::choose(block, alignment)?;
-        // The largest block size was already tested above.
+        // The default block size was already tested above, and larger ones are multiples of it.
         if io == LogIo::UringDirect
-            && block < BlockSize::MAX
+            && block < BlockSize::DEFAULT
             && direct::test(dir, block).is_err_and(|error| direct::is_unsupported(&error))
         {
             return Err(ModeError::BlockRejected { block_bytes: block.bytes(), dir: dir.to_owned() });
@@ -264,7 +264,7 @@ impl WriteMode {
         match self.io {
             LogIo::UringDirect => true,
             LogIo::UringBuffered => false,
-            LogIo::Pwrite => self.sync == LogSync::Dsync && self.block == BlockSize::MAX,
+            LogIo::Pwrite => self.sync == LogSync::Dsync && self.block >= BlockSize::DEFAULT,
         }
     }
 
@@ -317,7 +317,7 @@ impl Support {
     fn probe(dir: &Path, configured: Option<LogIo>) -> Support {
         // A seccomp filter may kill a process that tries io_uring.
         let ring = if configured == Some(LogIo::Pwrite) { Ok(()) } else { ring::supported() };
-        Support { ring, direct: direct::test(dir, BlockSize::MAX) }
+        Support { ring, direct: direct::test(dir, BlockSize::DEFAULT) }
     }
 
     fn missing_feature(&self, dir: &Path, io: LogIo) -> Option<String> {

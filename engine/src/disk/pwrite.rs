@@ -167,7 +167,7 @@ mod tests {
     fn dsync_is_direct_and_stays_durable_if_a_direct_write_is_rejected() {
         let dir = crate::temp_dir();
         let segment = NamedTempFile::new_in(&dir).unwrap();
-        let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Dsync, block: BlockSize::MAX, why: String::new() };
+        let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Dsync, block: BlockSize::DEFAULT, why: String::new() };
         let file = Arc::new(mode.open(segment.path()).unwrap());
         assert!(fcntl_getfl(&file).unwrap().contains(OFlags::DIRECT));
 

@@ -402,7 +402,7 @@ impl SimulatedDisk {
         let sim_disk = SimulatedDisk(Arc::new(UnmeteredMutex::new(State {
             root: root.to_owned(),
             rng: SmallRng::seed_from_u64(seed),
-            physical: BlockSize::MAX,
+            physical: BlockSize::DEFAULT,
             thresholds: Thresholds::PRODUCTION,
             nodes: Vec::new(),
             taken: Vec::new(),

@@ -181,6 +181,8 @@ pub struct SegmentAllocator {
     ready: Receiver<Result<Segment, StorageError>>,
     thread: Option<JoinHandle<()>>,
     size: u64,
+    /// The bytes of a segment that hold no batches.
+    pub(super) first_batch: u32,
     next: u32,
     order: Option<Order>,
     made: Option<Segment>,
@@ -206,6 +208,7 @@ impl SegmentAllocator {
             ready,
             thread: None,
             size,
+            first_batch: FIRST_BATCH,
             next,
             order: None,
             made: None,
@@ -367,7 +370,7 @@ impl SegmentAllocator {
 
     /// Bytes of batches that fit into the segment that is ready. Zero if none is ready.
     pub fn free_bytes(&self) -> u64 {
-        self.made.as_ref().map_or(0, |segment| segment.header.size - u64::from(FIRST_BATCH))
+        self.made.as_ref().map_or(0, |segment| segment.header.size.saturating_sub(self.first_batch.into()))
     }
 
     /// Hands over segments that are not needed any more, to be reused (`recycle`) or deleted (`delete`).
@@ -389,7 +392,7 @@ impl SegmentAllocator {
     /// Takes the next segment if it is ready and has space for `len` bytes of batches, and orders the one after
     /// it. On `None`, call [`SegmentAllocator::poll`] after a wake-up or at the deadline, then try again.
     pub fn take(&mut self, len: usize) -> Option<Segment> {
-        let needed = round_up(len + FIRST_BATCH as usize) as u64;
+        let needed = round_up(len + self.first_batch as usize) as u64;
         match self.made.take() {
             Some(made) if made.header.size >= needed => {
                 self.used = Share::NONE;

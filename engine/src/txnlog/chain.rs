@@ -106,7 +106,8 @@ pub struct Location {
 }
 
 impl Location {
-    /// The location of the first batch in the segment with this index.
+    /// The lowest location of a batch in the segment with this index. A [`Chain`] advances it to the segment's
+    /// [first batch](OpenSegment::first_batch).
     pub fn first_batch(index: usize) -> Location {
         Location { index, offset: FIRST_BATCH }
     }
@@ -153,7 +154,10 @@ impl Chain {
     /// When a system call fails.
     pub fn next_batch<S: AsRef<OpenSegment>>(&mut self, segments: &[S]) -> Result<Option<ChainedBatch>, StorageError> {
         let previous_index = self.location.index;
-        let Location { index, offset: at } = match self.links.later(self.end, previous_index) {
+        if let Some(segment) = segments.get(previous_index) {
+            self.location.offset = self.location.offset.max(segment.as_ref().first_batch());
+        }
+        let Location { index, offset } = match self.links.later(self.end, previous_index) {
             Some(later) => Location::first_batch(later),
             None => self.location,
         };
@@ -161,6 +165,7 @@ impl Chain {
         assert!(index >= previous_index, "the chain never returns to an earlier segment");
 
         let Some(segment) = segments.get(index).map(AsRef::as_ref) else { return Ok(None) };
+        let at = offset.max(segment.first_batch());
         let Ok(batch) = segment.batch(at)? else { return Ok(None) };
         if BatchRef::before(&batch.header) != self.end {
             return Ok(None);

@@ -9,7 +9,7 @@
 //!
 //! **Not here**: how a segment is replaced by its compacted form ([`crate::history::compaction`]).
 
-use super::format::{SEGMENT_MAGIC, u32_at};
+use super::format::{SEGMENT_MAGIC, has_plain_version, u32_at};
 use super::segment::SEGMENT_BYTES_MAX;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -23,7 +23,7 @@ pub(crate) const CHUNK: usize = 256 << 10;
 const PACKED_MAX: usize = 2 * CHUNK;
 const FILLER: u8 = 0xff;
 
-pub(super) const VERSION: u32 = 2;
+const VERSION: u32 = 2;
 const CODEC: &[u8; 4] = b"zstd";
 const HEADER_LEN: usize = 40;
 /// Bytes of an entry in the index.
@@ -60,8 +60,8 @@ impl Header {
             return Some(header);
         }
 
-        let is_plain = u32_at(&bytes, 8) == 1;
-        if is_plain {
+        // One flipped bit can give a compacted header the version of a plain one, but leaves its codec.
+        if has_plain_version(&bytes) && &bytes[12..16] != CODEC {
             return None;
         }
 

@@ -1,7 +1,7 @@
 //! The byte format of the log, as pure functions over slices.
 //!
-//! A segment is a header, then batches from [`FIRST_BATCH`] on. A batch starts on a block boundary and is
-//! written by one call: a header, then records, then zeros up to the next block. A record is a length, a
+//! A segment is a header, then batches from [`SegmentHeader::first_batch`] on. A batch starts on a block boundary and
+//! is written by one call: a header, then records, then zeros up to the next block. A record is a length, a
 //! checksum, and the encoded transaction.
 //!
 //! Three links keep leftover bytes out of the log:
@@ -51,9 +51,9 @@ impl fmt::Display for Position {
     }
 }
 
-/// Byte offset of the first batch in a segment. The header takes as much space as the largest block, whatever
-/// the segment's block size. So the first batch is found even if the header cannot be read.
-pub const FIRST_BATCH: u32 = BlockSize::MAX.bytes() as u32;
+/// The size of a segment's header, and so the lowest offset of a batch. [`SegmentHeader::first_batch`] is later only
+/// with blocks that are larger than the default.
+pub const FIRST_BATCH: u32 = BlockSize::DEFAULT.bytes() as u32;
 
 /// Why a block is not a valid segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -85,7 +85,7 @@ pub struct SegmentHeader {
     pub number: u32,
     /// Random number, new each time the file is created or reused.
     pub salt: u64,
-    /// Size of the file in bytes, a multiple of the largest block.
+    /// Size of the file in bytes, a multiple of the default block.
     pub size: u64,
     /// Block size of the segment: batches begin and end on a block boundary.
     pub block: BlockSize,
@@ -93,14 +93,36 @@ pub struct SegmentHeader {
 
 pub(super) const SEGMENT_MAGIC: &[u8; 8] = b"CORRALTL";
 const FORMAT_VERSION: u32 = 1;
+/// The version of a segment whose blocks are larger than the default. Releases that do not know such blocks then refuse
+/// it as newer, instead of taking it for corrupt.
+pub(super) const LARGE_BLOCKS_VERSION: u32 = 3;
 const SEGMENT_HEADER_LEN: usize = 40;
 
+/// The offset of the first batch in a segment with this block size. It shares no block with the header.
+pub(crate) fn first_batch(block: BlockSize) -> u32 {
+    block.round_up(FIRST_BATCH as usize) as u32
+}
+
+fn version_with(block: BlockSize) -> u32 {
+    if block > BlockSize::DEFAULT { LARGE_BLOCKS_VERSION } else { FORMAT_VERSION }
+}
+
+/// Returns true if the header at the beginning of `bytes` has the version of a segment that is not compacted.
+pub(super) fn has_plain_version(bytes: &[u8]) -> bool {
+    matches!(u32_at(bytes, 8), FORMAT_VERSION | LARGE_BLOCKS_VERSION)
+}
+
 impl SegmentHeader {
-    /// Encodes the header, padded with zeros up to the first batch.
+    /// Byte offset of the first batch.
+    pub fn first_batch(&self) -> u32 {
+        first_batch(self.block)
+    }
+
+    /// Encodes the header, padded with zeros.
     pub fn encode(&self) -> [u8; FIRST_BATCH as usize] {
         let mut block = [0; FIRST_BATCH as usize];
         block[0..8].copy_from_slice(SEGMENT_MAGIC);
-        block[8..12].copy_from_slice(&FORMAT_VERSION.to_be_bytes());
+        block[8..12].copy_from_slice(&version_with(self.block).to_be_bytes());
         block[12..16].copy_from_slice(&self.number.to_be_bytes());
         block[16..24].copy_from_slice(&self.salt.to_be_bytes());
         block[24..32].copy_from_slice(&self.size.to_be_bytes());
@@ -117,8 +139,7 @@ impl SegmentHeader {
     pub fn other_version(block: &[u8]) -> Option<u32> {
         let header = block.get(..SEGMENT_HEADER_LEN).filter(|header| &header[..8] == SEGMENT_MAGIC)?;
         let is_intact = crc32c::crc32c(&header[..36]) == u32_at(header, 36);
-        let version = u32_at(header, 8);
-        (is_intact && version != FORMAT_VERSION).then_some(version)
+        (is_intact && !has_plain_version(header)).then(|| u32_at(header, 8))
     }
 
     /// Decodes a header block.
@@ -134,7 +155,7 @@ impl SegmentHeader {
         let version = u32_at(header, 8);
         let block_bytes = u32_at(header, 32);
         match BlockSize::new(block_bytes) {
-            Some(block) if version == FORMAT_VERSION => Ok(SegmentHeader {
+            Some(block) if version == version_with(block) => Ok(SegmentHeader {
                 number: u32_at(header, 12),
                 salt: u64_at(header, 16),
                 size: u64_at(header, 24),
@@ -168,7 +189,7 @@ impl SegmentHeader {
         let crc = crc32c::crc32c(&header[..32]);
         let matches_checksum =
             |size: &BlockSize| crc32c::crc32c_append(crc, &(size.bytes() as u32).to_be_bytes()) == u32_at(header, 36);
-        BlockSize::ALL.into_iter().find(matches_checksum).unwrap_or(BlockSize::MIN)
+        BlockSize::SIZES.iter().copied().find(matches_checksum).unwrap_or(BlockSize::MIN)
     }
 }
 
@@ -412,7 +433,7 @@ mod tests {
 
     #[test]
     fn a_segment_header_survives_and_every_flipped_bit_is_found() {
-        for block in BlockSize::ALL {
+        for &block in BlockSize::SIZES {
             let header = SegmentHeader { number: 7, salt: 0xfeed, size: 1 << 26, block };
             let bytes = header.encode();
             assert_eq!(SegmentHeader::parse(&bytes), Ok(header));
@@ -426,9 +447,20 @@ mod tests {
     }
 
     #[test]
+    fn only_large_blocks_change_the_version_and_the_first_batch() {
+        let layout = |block| {
+            let header = SegmentHeader { number: 7, salt: 0xfeed, size: 1 << 26, block };
+            (u32_at(&header.encode(), 8), header.first_batch())
+        };
+        let sizes = [512, 4096, 8192, 65_536].map(|bytes| BlockSize::new(bytes).unwrap());
+        assert_eq!(sizes.map(layout), [(1, 4096), (1, 4096), (3, 8192), (3, 65_536)]);
+    }
+
+    #[test]
     fn other_block_sizes_are_refused() {
         for bytes in [0u32, 1, 256, 513, 8192, u32::MAX] {
-            let mut header = SegmentHeader { number: 7, salt: 0xfeed, size: 1 << 26, block: BlockSize::MAX }.encode();
+            let mut header =
+                SegmentHeader { number: 7, salt: 0xfeed, size: 1 << 26, block: BlockSize::DEFAULT }.encode();
             header[32..36].copy_from_slice(&bytes.to_be_bytes());
             let crc = crc32c::crc32c(&header[..36]);
             header[36..SEGMENT_HEADER_LEN].copy_from_slice(&crc.to_be_bytes());

@@ -150,9 +150,9 @@ impl GroupCommit {
         }
     }
 
-    /// Uses chunks of another size than [`BATCH_BYTES`], for simulations in which all bounds are small.
+    /// Uses chunks of another size than [`BATCH_BYTES`], which is then the limit for a batch of several records.
     pub fn set_chunk_bytes(&mut self, bytes: usize) {
-        self.pool = Pool::new(bytes);
+        self.pool = Pool::new(self.block.round_up(bytes));
         self.min_free_bytes = bytes / 4;
     }
 
@@ -179,7 +179,7 @@ impl GroupCommit {
         let needed = (BatchHeader::LEN + RECORD_HEAD + len).max(self.min_free_bytes);
         let open = self.open.get_or_insert_with(|| {
             let reusable = self.rest.take().filter(|rest| rest.len() >= needed);
-            let buf = reusable.unwrap_or_else(|| self.pool.take(needed));
+            let buf = reusable.unwrap_or_else(|| self.pool.take(self.block.round_up(needed)));
             OpenBatch { batch: Batch::new(buf, zxid, prev_last), since: now }
         });
 
@@ -382,7 +382,7 @@ mod tests {
 
     #[test]
     fn transactions_that_arrive_during_a_write_form_one_batch() {
-        let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
+        let mut group = GroupCommit::new(Zxid(0), BlockSize::DEFAULT, Duration::ZERO);
         assert!(group.take(Duration::ZERO).is_none());
         for zxid in 1..=10 {
             group.append(&set(zxid, b"x"), Duration::ZERO);
@@ -399,7 +399,7 @@ mod tests {
     /// written to disk.
     #[test]
     fn records_are_sliced_and_never_copied() {
-        let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
+        let mut group = GroupCommit::new(Zxid(0), BlockSize::DEFAULT, Duration::ZERO);
         group.append(&set(1, b"payload"), Duration::ZERO);
         let sealed = group.take(Duration::ZERO).unwrap();
         let before = sealed.batch.buf.as_slice().as_ptr_range();
@@ -414,7 +414,7 @@ mod tests {
     /// A batch with one small record keeps its block in memory, not the whole chunk.
     #[test]
     fn small_batches_share_a_chunk_and_their_memory_adds_up() {
-        for block in BlockSize::ALL {
+        for &block in BlockSize::SIZES {
             let mut group = GroupCommit::new(Zxid(0), block, Duration::ZERO);
             let at = Position { segment: 1, offset: 4096 };
             let block = block.bytes();
@@ -436,7 +436,7 @@ mod tests {
 
     #[test]
     fn a_full_batch_is_sealed_and_a_huge_record_gets_a_buffer_of_its_own() {
-        let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
+        let mut group = GroupCommit::new(Zxid(0), BlockSize::DEFAULT, Duration::ZERO);
         let half = vec![1; BATCH_BYTES / 2];
         let huge = vec![2; 3 * BATCH_BYTES];
         for (zxid, data) in [(1, &half), (2, &half), (3, &huge), (4, &half)] {
@@ -450,7 +450,7 @@ mod tests {
 
     #[test]
     fn the_delay_holds_a_batch_back_only_until_it_is_due() {
-        let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::from_micros(200));
+        let mut group = GroupCommit::new(Zxid(0), BlockSize::DEFAULT, Duration::from_micros(200));
         let now = Duration::from_secs(1);
         group.append(&set(1, b""), now);
         assert_eq!(group.due(), Some(now + Duration::from_micros(200)));
@@ -461,7 +461,7 @@ mod tests {
     /// A leader's followers need not wait until the leader's disk takes a batch.
     #[test]
     fn records_can_be_shared_before_their_batch_is_sealed_and_each_once() {
-        let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
+        let mut group = GroupCommit::new(Zxid(0), BlockSize::DEFAULT, Duration::ZERO);
         let mut shared = Vec::new();
         let huge = vec![1; BATCH_BYTES];
         for (zxid, data, is_shared) in [
@@ -507,7 +507,7 @@ mod tests {
 
     #[test]
     fn a_run_ends_at_a_gap_in_the_zxids_and_at_its_size_limit() {
-        let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
+        let mut group = GroupCommit::new(Zxid(0), BlockSize::DEFAULT, Duration::ZERO);
         let third = RecordRun::BYTES_MAX / 3;
         for (zxid, len) in [(1, 1), (2, 1), (7, third), (8, third), (9, third), (10, 4 * third), (11, 1), (12, 1)] {
             group.append(&set(zxid, &vec![0; len]), Duration::ZERO);
@@ -521,19 +521,19 @@ mod tests {
     /// Regression: with `pwrite` every record is shared early, and a leader counted 5 MiB while it held 207.
     #[test]
     fn records_that_are_shared_before_their_batch_is_sealed_count_its_padding() {
-        let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
+        let mut group = GroupCommit::new(Zxid(0), BlockSize::DEFAULT, Duration::ZERO);
         let mut held = Vec::new();
         for zxid in 1..=4 {
             group.append(&set(zxid, b"small"), Duration::ZERO);
             group.share_runs(|run| held.push(run.held()));
             assert!(group.take(Duration::ZERO).is_some());
         }
-        assert_eq!(held[1..], [BlockSize::MAX.bytes(); 3]);
+        assert_eq!(held[1..], [BlockSize::DEFAULT.bytes(); 3]);
     }
 
     #[test]
     fn the_bytes_that_wait_are_known_up_to_a_transaction() {
-        let mut group = GroupCommit::new(Zxid(0), BlockSize::MAX, Duration::ZERO);
+        let mut group = GroupCommit::new(Zxid(0), BlockSize::DEFAULT, Duration::ZERO);
         for zxid in 1..=3 {
             group.append(&set(zxid, &vec![1; BATCH_BYTES]), Duration::ZERO);
         }

@@ -19,7 +19,7 @@
 //! **Not here**: whether an unfinished batch may be left out ([`super::recovery`]); the users of this reader.
 
 use super::chain::{BatchRef, Chain, ChainedBatch, Location, LogRecord};
-use super::format::{BatchHeader, FIRST_BATCH, Position};
+use super::format::{BatchHeader, Position};
 use super::reader::{LoadedBatch, OpenSegment, TailKind};
 use super::recovery::{first_unreadable, links};
 use super::segment;
@@ -95,7 +95,7 @@ impl LiveLogReader {
 
             // The newest segment may be empty, or hold a batch that is still being written. The reader does not
             // need it.
-            let first = segment.batch(FIRST_BATCH)?.ok().map(|batch| batch.header);
+            let first = segment.first_header()?;
             if firsts.iter().any(Option::is_some) {
                 segment.read_ahead();
             }
@@ -118,7 +118,7 @@ impl LiveLogReader {
         // If the first batch of the oldest segment is corrupt, the log may reach back. The reader stops there at once,
         // as it does in an empty log.
         let is_corrupt = match (segments.last(), firsts.last()) {
-            (Some(oldest), Some(None)) => oldest.trace(FIRST_BATCH, from)? == TailKind::Something,
+            (Some(oldest), Some(None)) => oldest.trace(oldest.first_batch(), from)? == TailKind::Something,
             _ => false,
         };
         if firsts.iter().any(Option::is_some) && !is_corrupt {
@@ -173,7 +173,8 @@ impl LiveLogReader {
 
     /// The first corrupt header of a segment from which nothing was read yet.
     fn next_corrupt_header(&self) -> Option<Stop> {
-        let is_next = |index| Location::first_batch(index) >= self.chain.location();
+        let is_next =
+            |index: usize| Location { index, offset: self.segments[index].first_batch() } >= self.chain.location();
         self.corrupt_headers
             .iter()
             .find(|(index, _)| is_next(*index))
@@ -280,7 +281,7 @@ impl LiveLogReader {
         }
         let mut firsts = vec![None; index];
         for segment in rest {
-            firsts.push(segment.batch(FIRST_BATCH)?.ok().map(|batch| batch.header));
+            firsts.push(segment.first_header()?);
             segment.close_file();
         }
         self.chain.relink(links(&firsts, index));
@@ -312,7 +313,7 @@ impl LiveLogReader {
         }
 
         for (later, segment) in self.segments.iter().enumerate().skip(index) {
-            let from = if later == index { at } else { FIRST_BATCH };
+            let from = if later == index { at } else { segment.first_batch() };
             let claim = segment.find_durable_within(from, AHEAD, self.chain.end().at)?;
             // The log has yet to write here, past the page cache.
             segment.drop_cache();
@@ -331,7 +332,7 @@ impl LiveLogReader {
 
         // The next batch may have been begun here, or in a later segment.
         for (later, segment) in self.segments.iter().enumerate().skip(index) {
-            let from = if later == index { at } else { FIRST_BATCH };
+            let from = if later == index { at } else { segment.first_batch() };
             if segment.has_begun(from, self.last)?
                 && let Err(unreadable) = segment.batch(from)?
             {
@@ -357,7 +358,7 @@ mod tests {
     use std::sync::mpsc::{Receiver, channel};
     use std::time::Duration;
 
-    const BLOCK: usize = BlockSize::MAX.bytes();
+    const BLOCK: usize = BlockSize::DEFAULT.bytes();
 
     struct Rig {
         log: Log<Device>,
@@ -369,7 +370,12 @@ mod tests {
         let options = LogOptions {
             files: crate::disk::files::real(),
             dir: dir.to_owned(),
-            mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::MAX, why: String::new() },
+            mode: WriteMode {
+                io: LogIo::Pwrite,
+                sync: LogSync::Fdatasync,
+                block: BlockSize::DEFAULT,
+                why: String::new(),
+            },
             segment_bytes: 3 * BLOCK as u64,
             pipeline_depth: 1,
             group_commit_delay: Duration::ZERO,

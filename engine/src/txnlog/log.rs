@@ -20,7 +20,7 @@
 //! **Not here**: how a batch is built ([`super::group`]), how a write reaches the device ([`crate::disk`]).
 
 use super::allocator::{AllocationFailure, RETRY, SegmentAllocator, Wake};
-use super::format::{FIRST_BATCH, Position, batch_crc};
+use super::format::{FIRST_BATCH, Position, batch_crc, first_batch};
 use super::full_segments::{DurablePart, FullSegments, Obsolete};
 use super::group::{GroupCommit, PlacedBatch, SealedBatch};
 use super::options::LogOptions;
@@ -215,7 +215,13 @@ impl<D: Disk> Log<D> {
 
     /// Continues the log at the recovered end, with segments from `allocator`. Its factory must have adopted the
     /// recovered segments already.
-    pub fn with_allocator(options: &LogOptions, disk: D, recovered: &Recovered, allocator: SegmentAllocator) -> Log<D> {
+    pub fn with_allocator(
+        options: &LogOptions,
+        disk: D,
+        recovered: &Recovered,
+        mut allocator: SegmentAllocator,
+    ) -> Log<D> {
+        allocator.first_batch = first_batch(options.mode.block);
         Log {
             group: GroupCommit::new(recovered.last, options.mode.block, options.group_commit_delay),
             dir: options.dir.clone(),
@@ -399,7 +405,8 @@ impl<D: Disk> Log<D> {
         let current = self.current.as_mut().expect("there is a segment with room");
         let at = Position { segment: current.segment.header.number, offset: current.at };
         assert!(at >= self.end, "a batch never overwrites an earlier one");
-        debug_assert!(len.is_multiple_of(current.segment.header.block.bytes()), "a batch fills whole blocks");
+        let block = current.segment.header.block.bytes();
+        assert!(len.is_multiple_of(block) && (at.offset as usize).is_multiple_of(block), "a batch fills whole blocks");
 
         let placed = batch.place(current.segment.header.salt, at, self.end, self.end_crc, synced_to);
         assert_eq!(placed.header.prev_last, self.placed, "batches are written in order, without a gap");
@@ -464,7 +471,8 @@ impl<D: Disk> Log<D> {
 
         let before = self.current.as_ref().map(|current| current.segment.header.number);
         assert!(before < Some(segment.header.number), "the log goes on in a later segment");
-        let full = self.current.replace(Current { segment, after: self.placed, at: FIRST_BATCH });
+        let at = segment.header.first_batch();
+        let full = self.current.replace(Current { segment, after: self.placed, at });
         // All transactions with a position are before the new segment. The batch that waits for it has none
         // yet.
         if let Some(full) = full {

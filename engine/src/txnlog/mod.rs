@@ -52,8 +52,8 @@ pub use recovery::{Recovered, recover, recover_after};
 pub use run::RecordRun;
 pub use sync_barrier::SyncBarrier;
 
-/// The newest version of the log format, which compacted segments have.
-pub const NEWEST_FORMAT: u32 = compacted::VERSION;
+/// The newest version of the log format, which only segments with large blocks have.
+pub const NEWEST_FORMAT: u32 = format::LARGE_BLOCKS_VERSION;
 
 /// The former name of [`sync_horizon`].
 #[deprecated(note = "renamed to `sync_horizon`")]

@@ -263,8 +263,12 @@ impl OpenSegment {
         let is_compacted = file.is_compacted();
         let file = Mutex::new(Some(file));
         let mut segment = OpenSegment { path, file, header, closed: end.is_some(), len };
-        if is_compacted && SegmentHeader::decode(&block).is_err() {
-            segment.infer_header()?;
+        if SegmentHeader::decode(&block).is_err() {
+            if is_compacted {
+                segment.infer_header()?;
+            } else if segment.header.block == BlockSize::MIN {
+                segment.infer_large_block()?;
+            }
         }
         Ok((segment, header_error))
     }
@@ -272,7 +276,7 @@ impl OpenSegment {
     /// Infers the salt and the block size from the batches after a corrupt first chunk, which had the header.
     fn infer_header(&mut self) -> Result<(), StorageError> {
         let mut salt = None;
-        let mut offsets = FIRST_BATCH;
+        let mut offsets = BlockSize::LARGEST.bytes() as u32;
         self.blocks(CHUNK as u32, u64::MAX, BlockSize::MIN, |at, block| {
             if let Some(implied) = BatchHeader::implied_salt(block, self.position(at))
                 && *salt.get_or_insert(implied) == implied
@@ -290,6 +294,22 @@ impl OpenSegment {
         Ok(())
     }
 
+    /// Takes a large block size if all batches are aligned to it. The smallest size, which a corrupt header gets, finds
+    /// every batch, but not where the first one must be.
+    fn infer_large_block(&mut self) -> Result<(), StorageError> {
+        let mut offsets = 0;
+        self.headers_within(FIRST_BATCH, u64::MAX, &mut |at, _| {
+            offsets |= at | self.len as u32 | BlockSize::LARGEST.bytes() as u32;
+            ControlFlow::<()>::Continue(())
+        })?;
+
+        let block = 1u32.checked_shl(offsets.trailing_zeros()).and_then(BlockSize::new);
+        if let Some(block) = block.filter(|block| *block > BlockSize::DEFAULT) {
+            self.header.block = block;
+        }
+        Ok(())
+    }
+
     /// Path of the file.
     pub fn path(&self) -> &Path {
         &self.path
@@ -298,6 +318,11 @@ impl OpenSegment {
     /// The header of the segment.
     pub fn header(&self) -> &SegmentHeader {
         &self.header
+    }
+
+    /// Byte offset of its first batch.
+    pub fn first_batch(&self) -> u32 {
+        self.header.first_batch()
     }
 
     /// Offset where a closed segment ends, or `None` if it was not closed. Everything before that offset was
@@ -353,6 +378,14 @@ impl OpenSegment {
             Ok(_) => Ok(LoadedBatch { header, bytes }),
             Err((offset, why)) => Err(Unreadable { offset, why, partial: Some(PartialBatch { header, bytes }) }),
         })
+    }
+
+    /// The header of the first batch, if that batch is valid.
+    ///
+    /// # Errors
+    /// When a system call fails.
+    pub fn first_header(&self) -> Result<Option<BatchHeader>, StorageError> {
+        Ok(self.batch(self.first_batch())?.ok().map(|batch| batch.header))
     }
 
     /// Searches every block from offset `from` on for a valid batch header and passes each to `each`, until
@@ -474,14 +507,14 @@ mod tests {
     use std::time::Duration;
 
     const SALT: u64 = 77;
-    const BLOCK: usize = BlockSize::MAX.bytes();
+    const BLOCK: usize = BlockSize::DEFAULT.bytes();
     const FIRST: u32 = FIRST_BATCH;
     const HEADER: SegmentHeader =
-        SegmentHeader { number: 1, salt: SALT, size: 4 * BLOCK as u64, block: BlockSize::MAX };
+        SegmentHeader { number: 1, salt: SALT, size: 4 * BLOCK as u64, block: BlockSize::DEFAULT };
 
     /// A segment of four blocks with one batch: transactions 5 to 7, with 100 bytes of data each.
     fn segment(dir: &Path) -> (PathBuf, Vec<u8>) {
-        let mut group = GroupCommit::new(Zxid(4), BlockSize::MAX, Duration::ZERO);
+        let mut group = GroupCommit::new(Zxid(4), BlockSize::DEFAULT, Duration::ZERO);
         for zxid in 5..8 {
             let header = TxnHeader { session: SessionId(1), cxid: Xid(2), zxid: Zxid(zxid), time_ms: 3 };
             let txn = Txn::SetData { path: "/a", data: Some(&[zxid as u8; 100]), version: 1 };

@@ -387,7 +387,7 @@ fn open_part(begin: usize, found: &[(u32, PathBuf)], newest: usize) -> Result<Op
             opened.firsts.push(None);
             opened.corrupt_headers.push((index, Corruption { file: segment.path().to_owned(), offset: 0, why }));
         } else {
-            opened.firsts.push(segment.batch(FIRST_BATCH)?.ok().map(|batch| batch.header));
+            opened.firsts.push(segment.first_header()?);
         }
 
         segment.close_file();
@@ -415,8 +415,8 @@ fn skipped_extents(skipped: &[OpenSegment], firsts: &[Option<BatchHeader>]) -> V
 /// Each segment from `stop` on, with its index and the offset where the rest of it begins.
 fn rest(segments: &[OpenSegment], stop: Location) -> impl Iterator<Item = (usize, &OpenSegment, u32)> {
     segments.iter().enumerate().skip(stop.index).map(move |(index, segment)| {
-        let offset = if index == stop.index { stop.offset } else { FIRST_BATCH };
-        (index, segment, offset)
+        let first = segment.first_batch();
+        (index, segment, if index == stop.index { stop.offset.max(first) } else { first })
     })
 }
 
@@ -470,12 +470,13 @@ pub(super) fn first_unreadable(
     let ended = unwritten(&segments[0], at)? && segments[0].find_durable_beyond(at, Position::START)?.is_none();
     if ended {
         for next in &segments[1..] {
-            if next.batch(FIRST_BATCH)?.is_ok() {
+            let first = next.first_batch();
+            if next.batch(first)?.is_ok() {
                 break;
             }
             // A segment that was too small for a batch stays empty.
-            if !unwritten(next, FIRST_BATCH)? || next.find_durable_beyond(FIRST_BATCH, Position::START)?.is_some() {
-                location = (next, FIRST_BATCH);
+            if !unwritten(next, first)? || next.find_durable_beyond(first, Position::START)?.is_some() {
+                location = (next, first);
                 break;
             }
         }
@@ -484,10 +485,10 @@ pub(super) fn first_unreadable(
     // If a corrupt batch at the beginning of a later segment has a readable header that names the end, the
     // corruption is there for certain. The bytes at the end itself never were part of the log.
     for next in &segments[1..] {
-        if let Err(unreadable) = next.batch(FIRST_BATCH)?
+        if let Err(unreadable) = next.batch(next.first_batch())?
             && unreadable.partial.is_some_and(|partial| partial.header.prev == segments[0].position(at))
         {
-            location = (next, FIRST_BATCH);
+            location = (next, next.first_batch());
         }
     }
 
@@ -537,7 +538,7 @@ fn find_start(segments: &[OpenSegment], firsts: &[Option<BatchHeader>], from: Zx
     // segment that was too small for a batch stays empty and does not count.
     let mut corrupt = index;
     for older in (0..index).rev() {
-        if !segments[older].is_zero_at(FIRST_BATCH)? {
+        if !segments[older].is_zero_at(segments[older].first_batch())? {
             corrupt = older;
         }
     }
@@ -547,7 +548,7 @@ fn find_start(segments: &[OpenSegment], firsts: &[Option<BatchHeader>], from: Zx
 
     Err(StorageError::Corrupt {
         file: segments[corrupt].path().to_owned(),
-        offset: FIRST_BATCH.into(),
+        offset: segments[corrupt].first_batch().into(),
         why: format!(
             "the log can be read only after transaction {}, but the snapshot holds only those up to {from}",
             header.prev_last

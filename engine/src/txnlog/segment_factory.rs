@@ -109,7 +109,7 @@ fn has_valid_header(path: &Path) -> bool {
 /// [`StorageError::Io`], or [`StorageError::Full`].
 pub(crate) fn make_empty(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
     // It never holds a batch, so any salt will do.
-    let header = SegmentHeader { number: 1, salt: 0, size: FIRST_BATCH.into(), block: BlockSize::MAX };
+    let header = SegmentHeader { number: 1, salt: 0, size: FIRST_BATCH.into(), block: BlockSize::DEFAULT };
     replace_file(files, dir, &closed_name(header.number, FIRST_BATCH), &header.encode())
 }
 

@@ -40,7 +40,7 @@ use tempfile::TempDir;
 pub(crate) const NOW: Duration = Duration::from_secs(1);
 
 /// The block size of the logs in these tests, unless a test sets another one.
-pub(crate) const BLOCK: usize = BlockSize::MAX.bytes();
+pub(crate) const BLOCK: usize = BlockSize::DEFAULT.bytes();
 
 /// The longest wait for a new segment. It is far longer than any disk needs for a small segment, so only a lost
 /// wake-up exceeds it.
@@ -71,7 +71,7 @@ pub(crate) fn held_mode() -> WriteMode {
 }
 
 pub(crate) fn mode(io: LogIo, sync: LogSync) -> WriteMode {
-    WriteMode { io, sync, block: BlockSize::MAX, why: String::new() }
+    WriteMode { io, sync, block: BlockSize::DEFAULT, why: String::new() }
 }
 
 /// Calls `then` with the record that has this zxid and `len` bytes of data. `life` and `cxid` make it different
@@ -104,7 +104,7 @@ pub(crate) fn foreign_batch(
     prev: BatchRef,
     durable: Position,
 ) -> Vec<u8> {
-    let mut group = GroupCommit::new(Zxid(zxid - 1), BlockSize::MAX, Duration::ZERO);
+    let mut group = GroupCommit::new(Zxid(zxid - 1), BlockSize::DEFAULT, Duration::ZERO);
     with_entry(u32::MAX, 1, zxid, len, |entry| group.append(entry, NOW));
     group.take(NOW).unwrap().place(salt, at, prev.at, prev.crc, durable).bytes.to_vec()
 }
@@ -374,8 +374,8 @@ pub(crate) fn batches(dir: &Path) -> Vec<FoundBatch> {
     let mut found = Vec::new();
     for (number, path) in segment::list(dir).unwrap() {
         let bytes = fs::read(&path).unwrap();
-        let SegmentHeader { salt, block, .. } = SegmentHeader::parse(&bytes).unwrap();
-        for at in (FIRST_BATCH as usize..bytes.len()).step_by(block.bytes()) {
+        let header @ SegmentHeader { salt, block, .. } = SegmentHeader::parse(&bytes).unwrap();
+        for at in (header.first_batch() as usize..bytes.len()).step_by(block.bytes()) {
             if let Ok(batch) = Batch::parse(&bytes[at..], salt, at as u32) {
                 let heads = batch.entries().map(|(head, entry)| (head, entry.len())).collect();
                 found.push(FoundBatch { path: path.clone(), segment: number, at, block, header: batch.header, heads });

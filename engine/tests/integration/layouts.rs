@@ -100,6 +100,18 @@ fn the_log_has_the_layout_of_its_version() {
     assert!(block[48..].iter().all(|byte| *byte == 0));
     assert!(block.len() == 4096);
 
+    let large = SegmentHeader { block: BlockSize::LARGEST, ..header };
+    assert_layout(
+        "the header of a segment with large blocks",
+        &large.encode()[..48],
+        "
+434f5252414c544c0000000301020304
+11121314151617180000000000100000
+00010000b889c5c50000000000000000
+",
+    );
+    assert_eq!(large.first_batch(), 65_536);
+
     let record = b"a transaction";
     let header = BatchHeader {
         len: 0x2122_2324,

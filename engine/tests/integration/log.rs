@@ -33,7 +33,7 @@ const SMALL: u64 = 64 << 10;
 /// The mode that a server chooses by itself and the one that works everywhere, each with the largest and the
 /// smallest blocks.
 fn main_modes(dir: &Path) -> Vec<WriteMode> {
-    modes_in(dir, &[BlockSize::MAX, BlockSize::MIN])
+    modes_in(dir, &[BlockSize::DEFAULT, BlockSize::MIN])
 }
 
 fn modes_in(dir: &Path, blocks: &[BlockSize]) -> Vec<WriteMode> {
@@ -141,7 +141,7 @@ fn every_io_and_sync_mode_recovers_durable_records() {
     let dir = tempdir();
     for io in [LogIo::UringDirect, LogIo::UringBuffered, LogIo::Pwrite] {
         for sync in [LogSync::Dsync, LogSync::Fdatasync, LogSync::Fsync, LogSync::None] {
-            let mode = WriteMode::choose(dir.path(), Some(io), Some(sync), Some(BlockSize::MAX)).unwrap();
+            let mode = WriteMode::choose(dir.path(), Some(io), Some(sync), Some(BlockSize::DEFAULT)).unwrap();
             live_on(&mode, SMALL, 2, 2, |rng| rng.random_range(0..12_000));
         }
     }
@@ -152,7 +152,7 @@ fn every_io_and_sync_mode_recovers_durable_records() {
 #[test]
 fn a_log_continues_in_another_mode_and_with_another_block_size() {
     let dir = tempdir();
-    let modes = modes_in(dir.path(), &BlockSize::ALL);
+    let modes = modes_in(dir.path(), BlockSize::SIZES);
     let mut wanted = Vec::new();
     for mode in modes.iter().chain(modes.iter().rev()) {
         let mut log = LogRun::on_device(dir.path(), mode, SMALL, 1);
@@ -164,7 +164,7 @@ fn a_log_continues_in_another_mode_and_with_another_block_size() {
     }
     assert_same(&read_back(dir.path()).unwrap().0, &wanted, "at the end");
     let found = batches(dir.path());
-    for block in BlockSize::ALL {
+    for &block in BlockSize::SIZES {
         assert!(found.iter().any(|batch| batch.block == block && batch.end() - batch.at == block.bytes()), "{block}");
     }
     let mut excerpt = LiveLogReader::open(dir.path(), Zxid(20)).unwrap();

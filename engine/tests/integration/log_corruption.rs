@@ -93,7 +93,7 @@ fn check_torn(dir: &Path, history: &[Vec<u8>], last: &FoundBatch, whole: bool, w
 /// Simulates a write that a power loss interrupted: the last batch is zeroed or filled with garbage, at every
 /// block and at many other offsets.
 fn tear_everywhere(last: &[usize], rng: &mut SmallRng) {
-    for block in [BlockSize::MIN, BlockSize::MAX] {
+    for block in [BlockSize::MIN, BlockSize::DEFAULT] {
         tear(block, last, rng);
     }
 }
@@ -174,7 +174,7 @@ fn a_torn_batch_in_a_new_segment_is_left_out() {
 #[test]
 fn corruption_in_the_padding_is_harmless() {
     let rng = &mut seeded();
-    let (dir, history) = sample(rng, BlockSize::MAX, &[100]);
+    let (dir, history) = sample(rng, BlockSize::DEFAULT, &[100]);
     for batch in batches(dir.path()) {
         let mut bytes = fs::read(&batch.path).unwrap();
         bytes[batch.data_end()..batch.end()].fill_with(|| rng.random());
@@ -183,7 +183,7 @@ fn corruption_in_the_padding_is_harmless() {
     let (records, recovered) = read_back(dir.path()).unwrap();
     assert_same(&records, &history, "with corrupt padding");
     assert_eq!(recovered.torn, None);
-    append_and_restart(dir.path(), BlockSize::MAX, &history, 100);
+    append_and_restart(dir.path(), BlockSize::DEFAULT, &history, 100);
 }
 
 /// Asserts that recovery reports corruption of `file` at one of the `offsets` and changes no file. Returns the
@@ -205,7 +205,7 @@ fn check_corrupt(dir: &Path, file: &Path, offsets: impl std::ops::RangeBounds<u6
 /// Flips a bit in every byte of the batch header and of the record heads, and in some bytes of the records.
 /// Every flip must be reported as corruption.
 fn flip_everywhere(first_of_segment: bool) {
-    for block in [BlockSize::MIN, BlockSize::MAX] {
+    for block in [BlockSize::MIN, BlockSize::DEFAULT] {
         flip_in(block, first_of_segment);
     }
 }
@@ -258,7 +258,7 @@ fn a_flipped_bit_in_the_first_batch_of_a_later_segment_is_corruption_of_that_seg
 #[test]
 fn the_report_of_corruption_says_what_was_lost_and_what_to_do() {
     let rng = &mut seeded();
-    let (dir, _) = sample(rng, BlockSize::MAX, &[100]);
+    let (dir, _) = sample(rng, BlockSize::DEFAULT, &[100]);
     let batch = batches(dir.path()).remove(2);
     overwrite(&batch.path, batch.at + 60, &[0xaa; 4]);
     let why = check_corrupt(dir.path(), &batch.path, batch.at as u64..batch.data_end() as u64, "a corrupt record");
@@ -272,7 +272,7 @@ fn the_report_of_corruption_says_what_was_lost_and_what_to_do() {
 #[test]
 fn a_whole_batch_that_was_zeroed_is_corruption() {
     let rng = &mut seeded();
-    let (dir, _) = sample(rng, BlockSize::MAX, &[100]);
+    let (dir, _) = sample(rng, BlockSize::DEFAULT, &[100]);
     let found = batches(dir.path());
     for batch in &found[..found.len() - 1] {
         let corrupt = copy(dir.path());
@@ -284,7 +284,7 @@ fn a_whole_batch_that_was_zeroed_is_corruption() {
 #[test]
 fn a_missing_segment_in_the_middle_is_corruption() {
     let rng = &mut seeded();
-    let (dir, _) = sample(rng, BlockSize::MAX, &[100]);
+    let (dir, _) = sample(rng, BlockSize::DEFAULT, &[100]);
     let last = batches(dir.path()).last().unwrap().segment;
     for (number, path) in segment::list(dir.path()).unwrap() {
         let without = copy(dir.path());
@@ -297,7 +297,7 @@ fn a_missing_segment_in_the_middle_is_corruption() {
 #[test]
 fn a_corrupt_segment_header_is_corruption_of_that_segment() {
     let rng = &mut seeded();
-    let (dir, history) = sample(rng, BlockSize::MAX, &[100]);
+    let (dir, history) = sample(rng, BlockSize::DEFAULT, &[100]);
     for (_, path) in segment::list(dir.path()).unwrap() {
         let intact = fs::read(&path).unwrap();
         for offset in 0..40 {
@@ -316,7 +316,7 @@ fn a_corrupt_segment_header_is_corruption_of_that_segment() {
 #[test]
 fn a_segment_file_with_the_wrong_length_is_corruption() {
     let rng = &mut seeded();
-    let (dir, _) = sample(rng, BlockSize::MAX, &[9000]);
+    let (dir, _) = sample(rng, BlockSize::DEFAULT, &[9000]);
     for (_, path) in segment::list(dir.path()).unwrap() {
         for len in [0, 1, 39, 40, BLOCK as u64, SEGMENT / 2, SEGMENT - 1, SEGMENT + 1, 2 * SEGMENT] {
             let cut = copy(dir.path());
@@ -337,7 +337,7 @@ fn a_segment_file_with_the_wrong_length_is_corruption() {
 #[test]
 fn a_segment_with_the_name_of_another_segment_is_corruption() {
     let rng = &mut seeded();
-    let (dir, _) = sample(rng, BlockSize::MAX, &[100]);
+    let (dir, _) = sample(rng, BlockSize::DEFAULT, &[100]);
     let segments = segment::list(dir.path()).unwrap();
     for (number, path) in &segments {
         for (other, source) in &segments {
@@ -358,7 +358,7 @@ fn a_segment_with_the_name_of_another_segment_is_corruption() {
 #[test]
 fn batches_with_another_salt_than_their_segment_are_corruption() {
     let rng = &mut seeded();
-    let (dir, _) = sample(rng, BlockSize::MAX, &[100]);
+    let (dir, _) = sample(rng, BlockSize::DEFAULT, &[100]);
     let found = batches(dir.path());
     let salted = found[0].path.clone();
     let header = SegmentHeader::parse(&fs::read(&salted).unwrap()).unwrap();
@@ -373,7 +373,7 @@ fn batches_with_another_salt_than_their_segment_are_corruption() {
 fn a_segment_of_another_log_is_corruption() {
     let logs = [7, 8].map(|cxid| {
         let dir = memory_dir();
-        let mut log = LogRun::on_device(dir.path(), &plain(BlockSize::MAX), SEGMENT, 1);
+        let mut log = LogRun::on_device(dir.path(), &plain(BlockSize::DEFAULT), SEGMENT, 1);
         log.cxid = cxid;
         for _ in 0..40 {
             log.commit_one(5000);

@@ -21,7 +21,7 @@ const SEGMENT: u64 = 64 << 10;
 
 /// Starts a life on a [`ManualDisk`].
 fn start(dir: &Path, depth: usize) -> (LogRun<ManualDisk>, ManualDisk) {
-    start_in(dir, BlockSize::MAX, depth)
+    start_in(dir, BlockSize::DEFAULT, depth)
 }
 
 fn start_in(dir: &Path, block: BlockSize, depth: usize) -> (LogRun<ManualDisk>, ManualDisk) {
@@ -49,7 +49,7 @@ fn hole(before: usize, blocks: usize, reaches: impl Fn(usize) -> bool) -> (TempD
     life.submit_one(data_len(blocks, 10));
     life.submit_one(data_len(2, 10));
     let writes: [Write; 2] = held.take().try_into().expect("both are in flight");
-    land_blocks(&writes[0], BlockSize::MAX, reaches);
+    land_blocks(&writes[0], BlockSize::DEFAULT, reaches);
     land(&writes[1]);
     (dir, life.history[..before].to_vec(), writes)
 }
@@ -148,7 +148,7 @@ fn a_lost_first_batch_is_not_corruption_if_a_snapshot_holds_everything_before_th
         life.submit_one(data_len(15, 10));
         life.submit_one(data_len(1, 10));
         let writes = held.take();
-        land_blocks(&writes[0], BlockSize::MAX, |block| reaches && block != 5);
+        land_blocks(&writes[0], BlockSize::DEFAULT, |block| reaches && block != 5);
         land(&writes[1]);
         drop(life);
         let (mut life, held) = start();
@@ -478,14 +478,14 @@ proptest! {
 
     #[test]
     fn after_any_crash_recovery_returns_a_prefix_with_all_durable_records(
-        depth in 1..4usize, block in select(&BlockSize::ALL), steps in prop::collection::vec(step(false), 1..120),
+        depth in 1..4usize, block in select(BlockSize::SIZES), steps in prop::collection::vec(step(false), 1..120),
     ) {
         run(depth, block, steps)?;
     }
 
     #[test]
     fn the_same_holds_if_writes_of_dead_processes_reach_the_disk_late(
-        depth in 1..4usize, block in select(&BlockSize::ALL), steps in prop::collection::vec(step(true), 1..120),
+        depth in 1..4usize, block in select(BlockSize::SIZES), steps in prop::collection::vec(step(true), 1..120),
     ) {
         run(depth, block, steps)?;
     }

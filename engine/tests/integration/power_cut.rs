@@ -37,7 +37,7 @@ use tempfile::TempDir;
 
 const SEGMENT_BYTES: u64 = 32 << 10;
 /// The number of random outcomes of a power loss that are tested for each step.
-const DRAWS: u64 = 12;
+const DRAWS: u64 = 16;
 /// The last zxid of the history with which every test begins.
 const OLD: Zxid = Zxid(12);
 
@@ -73,7 +73,7 @@ impl Home {
 
     /// Both directories without any files.
     fn empty() -> Home {
-        let home = Home(memory_dir(), BlockSize::MAX);
+        let home = Home(memory_dir(), BlockSize::DEFAULT);
         for dir in [home.log(), home.snapshots()].iter() {
             fs::create_dir(dir).unwrap();
         }
@@ -101,7 +101,7 @@ impl Home {
     }
 
     fn copy(&self) -> Home {
-        let home = Home(memory_dir(), BlockSize::MAX);
+        let home = Home(memory_dir(), BlockSize::DEFAULT);
         copy(self.0.path(), home.0.path());
         home
     }
@@ -140,7 +140,7 @@ fn at_every_step(
     while !is_done {
         for draw in 0..DRAWS {
             let mut home = home.copy();
-            home.1 = BlockSize::ALL[draw as usize % 4];
+            home.1 = BlockSize::SIZES[draw as usize % BlockSize::SIZES.len()];
             let sim_disk = SimulatedDisk::new(home.0.path(), draw);
             sim_disk.set_physical(home.1);
             sim_disk.cut_power_after(Some(steps));
@@ -382,7 +382,7 @@ fn a_cut_that_is_tried_again_leaves_nothing_for_the_next_start() {
 
 #[test]
 fn a_promised_epoch_and_a_current_epoch_are_durable_or_unchanged() {
-    let home = Home(memory_dir(), BlockSize::MAX);
+    let home = Home(memory_dir(), BlockSize::DEFAULT);
     let path = |home: &Home| home.0.path().to_owned();
     Epochs::open(real(), &path(&home), Zxid::new(3, 1)).unwrap();
     let work = |home: &Home, files| {
@@ -484,7 +484,7 @@ fn a_history_gets_another_identity_without_two_that_differ() {
 
 #[test]
 fn the_identity_of_a_directory_is_complete_or_missing() {
-    let home = Home(memory_dir(), BlockSize::MAX);
+    let home = Home(memory_dir(), BlockSize::DEFAULT);
     let work = |home: &Home, files: Arc<dyn Files>| Identity(7).write(&*files, home.0.path());
     at_every_step(&home, work, |home, is_done| {
         let found = Identity::read(home.0.path()).unwrap();

@@ -13,6 +13,7 @@ use corral_engine::StorageError;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::txnlog::allocator::SegmentAllocator;
+use corral_engine::txnlog::format::SegmentHeader;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{Log, LogOptions, Recovered, Released, recover_after};
 use corral_proto::{Jute, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
@@ -26,7 +27,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 /// The unit for the random sizes in these tests, in bytes.
-const BLOCK: usize = BlockSize::MAX.bytes();
+const BLOCK: usize = BlockSize::DEFAULT.bytes();
 const NOW: Duration = Duration::from_secs(1);
 
 /// One log over all its lives, and the model of its records.
@@ -54,14 +55,14 @@ impl Case {
         let dir = memory_dir();
         let mut rng = SmallRng::seed_from_u64(seed);
         let sim_disk = SimulatedDisk::new(dir.path(), rng.random());
-        let physical = BlockSize::ALL[rng.random_range(0..4)];
+        let physical = BlockSize::SIZES[rng.random_range(0..BlockSize::SIZES.len())];
         sim_disk.set_physical(physical);
 
         let options = LogOptions {
             files: Arc::new(sim_disk.clone()),
             dir: dir.path().to_owned(),
             mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::Dsync, block: physical, why: String::new() },
-            segment_bytes: (rng.random_range(4..12) * BLOCK) as u64,
+            segment_bytes: (rng.random_range(4..12) * physical.bytes().max(BLOCK)) as u64,
             pipeline_depth: rng.random_range(1..=8),
             group_commit_delay: Duration::ZERO,
         };
@@ -116,7 +117,8 @@ impl Case {
     /// One life, until the power fails or the process dies.
     fn live(&mut self, life: u32, recovered: &Recovered) {
         // The block size of the log may change in each life, but it is never smaller than that of the disk.
-        let blocks: Vec<BlockSize> = BlockSize::ALL.into_iter().filter(|block| *block >= self.physical).collect();
+        let blocks: Vec<BlockSize> =
+            BlockSize::SIZES.iter().copied().filter(|block| *block >= self.physical).take(4).collect();
         self.options.mode.block = blocks[self.rng.random_range(0..blocks.len())];
         self.events.push(format!("a life in blocks of {}", self.options.mode.block));
 
@@ -173,7 +175,7 @@ impl Case {
 
     fn append(&mut self, life: u32, log: &mut Log<SimulatedDisk>) {
         let blocks = self.rng.random_range(0..4) * self.rng.random_range(0..2);
-        let mut data = vec![0; blocks * BLOCK + self.rng.random_range(0..300)];
+        let mut data = vec![0; blocks * self.physical.bytes().max(BLOCK) + self.rng.random_range(0..300)];
         self.rng.fill_bytes(&mut data);
         let zxid = Zxid(self.history.len() as i64 + 1);
         let header = TxnHeader { session: SessionId(life.into()), cxid: Xid(1), zxid, time_ms: 2 };
@@ -212,8 +214,9 @@ impl Case {
 
         let path = &files[self.rng.random_range(0..files.len())];
         let mut bytes = fs::read(path).unwrap();
-        let block = self.rng.random_range(0..bytes.len().div_ceil(BLOCK)) * BLOCK;
-        let within = [40, 200, BLOCK][self.rng.random_range(0..3)];
+        let unit = SegmentHeader::decode(&bytes).map_or(BLOCK, |header| header.first_batch() as usize);
+        let block = self.rng.random_range(0..bytes.len().div_ceil(unit)) * unit;
+        let within = [40, 200, unit][self.rng.random_range(0..3)];
         let at = (block + self.rng.random_range(0..within)).min(bytes.len() - 1);
         bytes[at] ^= 1 << self.rng.random_range(0..8);
         fs::write(path, bytes).unwrap();
@@ -231,7 +234,7 @@ impl Case {
                 // segment instead.
                 let blamed = file == *path && offset <= at as u64;
                 assert!(
-                    blamed || file < *path && block == BLOCK && at < BLOCK + 64 || self.released > 0,
+                    blamed || file < *path && block == unit && at < unit + 64 || self.released > 0,
                     "corruption at {at} is reported at {offset} of {}: {why}",
                     file.display()
                 );

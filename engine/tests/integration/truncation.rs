@@ -55,7 +55,7 @@ impl Store {
     /// Runs one life that writes these batches. Each pair has the number of records and the bytes of data in
     /// each. Every life uses another block size than the life before.
     fn write(&mut self, batches: &[(usize, usize)]) {
-        self.mode.block = BlockSize::new(self.mode.block.bytes() as u32 / 2).unwrap_or(BlockSize::MAX);
+        self.mode.block = BlockSize::new(self.mode.block.bytes() as u32 / 4).unwrap_or(BlockSize::LARGEST);
         let device = Device::open(&self.mode).unwrap();
         let mut life = LogRun::after(self.log.path(), self.from, device, &self.mode, SEGMENT_BYTES, 1);
         assert_same(&life.history[self.from..], &self.history[self.from..], "at the start of a life");

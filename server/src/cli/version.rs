@@ -25,7 +25,7 @@ mod tests {
 
     #[test]
     fn the_commit_is_named_only_if_it_is_known() {
-        assert_eq!(describe("1.2.3", Some("abc1234")), "1.2.3 (commit abc1234, log format 2, snapshot format 2)");
-        assert_eq!(describe("1.2.3", None), "1.2.3 (log format 2, snapshot format 2)");
+        assert_eq!(describe("1.2.3", Some("abc1234")), "1.2.3 (commit abc1234, log format 3, snapshot format 2)");
+        assert_eq!(describe("1.2.3", None), "1.2.3 (log format 3, snapshot format 2)");
     }
 }

@@ -334,8 +334,8 @@ pub const KEYS: &[Key] = &[
     supported("log.acceptLoss", Kind::History, "no",
         "starts even though part of the data is missing or stale, and loses the writes that only that part held"),
     supported("log.pipelineDepth", Kind::Int(1, 8), "2", "maximum number of log writes in flight"),
-    supported("log.blockBytes", Kind::OneOf(&["auto", "512", "1024", "2048", "4096"]), "auto",
-        "block size of log writes in bytes; auto is 4096"),
+    supported("log.blockBytes", Kind::OneOf(&["auto", "512", "1024", "2048", "4096", "8192", "16384", "32768", "65536"]), "auto",
+        "block size of log writes in bytes; auto is 4096. Larger blocks suit disks that are slow for small writes, and releases before 0.5.0 cannot read them"),
     supported("log.groupCommitDelayUs", Kind::Int(0, 1_000_000), "0",
         "group commit delay: microseconds that a log write waits for more transactions"),
 
@@ -414,7 +414,8 @@ pub const KEYS: &[Key] = &[
     // Storage. A segment of 64 KiB has space for a few batches. A segment above 16 GiB would take minutes to
     // prepare.
     supported("preAllocSize", Kind::Int(64, 2 << 20), "65536",
-        "size of a transaction log segment in KiB; the default is at most a sixteenth of the log's volume"),
+        "size of a transaction log segment in KiB, at least 16 blocks; the default is at most a sixteenth of the \
+         log's volume"),
     supported("forceSync", Kind::YesNo, "yes", "no is the same as log.sync=none, and unsafe"),
     supported("fsync.warningthresholdms", Kind::Int(0, i64::MAX), "1000",
         "milliseconds after which a log sync is reported as slow"),

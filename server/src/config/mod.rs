@@ -320,7 +320,7 @@ pub struct LogConfig {
     /// Always false.
     #[deprecated(note = "the server does not react to CPU steal")]
     pub heeds_stolen_time: bool,
-    /// Block size of the log. `None` means the block size of the device.
+    /// Block size of the log. `None` means the default.
     pub block: Option<BlockSize>,
     /// Size of a segment. The log checks that it is a suitable multiple of the block size.
     pub segment_bytes: VolumeShare,
@@ -331,7 +331,7 @@ pub struct LogConfig {
 impl LogConfig {
     /// The block size of new segments: the configured one, or else the default.
     pub fn block_size(&self) -> BlockSize {
-        self.block.unwrap_or(BlockSize::MAX)
+        self.block.unwrap_or(BlockSize::DEFAULT)
     }
 }
 

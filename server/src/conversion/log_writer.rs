@@ -110,8 +110,8 @@ impl Writer {
     /// # Errors
     /// When a file cannot be created or written.
     pub fn resume(dir: &Path, segment_bytes: u64, before: &Recovered) -> Result<Writer, ConversionError> {
-        // The largest block size works on every disk, and large batches need little padding anyway.
-        let block = BlockSize::MAX;
+        // The default block size works on every disk, and large batches need little padding anyway.
+        let block = BlockSize::DEFAULT;
         let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block, why: String::new() };
         let disk = Device::open(&mode).map_err(|source| StorageError::Io {
             op: "open a device for",

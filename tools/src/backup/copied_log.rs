@@ -78,7 +78,7 @@ impl CopiedLog {
             segments = segment::list(dir)?;
         }
 
-        let group = GroupCommit::new(start, BlockSize::MAX, NOW);
+        let group = GroupCommit::new(start, BlockSize::DEFAULT, NOW);
         let mut log = CopiedLog {
             dir: dir.to_owned(),
             tail: None,
@@ -99,7 +99,7 @@ impl CopiedLog {
     /// Reads the last segment, to find the checksum of its last batch and the last transaction.
     fn read_tail(&mut self, segment: OpenSegment) -> Result<(), StorageError> {
         let end = segment.closed_at().unwrap_or(FIRST_BATCH);
-        let mut at = FIRST_BATCH;
+        let mut at = segment.first_batch();
         while at < end {
             let batch = segment.batch(at)?.map_err(|unreadable| StorageError::Corrupt {
                 file: segment.path().to_owned(),
@@ -116,7 +116,7 @@ impl CopiedLog {
             at = self.end.offset;
         }
 
-        self.group = GroupCommit::new(self.last, BlockSize::MAX, NOW);
+        self.group = GroupCommit::new(self.last, BlockSize::DEFAULT, NOW);
         self.tail = Some(Tail { path: segment.path().to_owned(), header: *segment.header(), uncommitted: None });
         Ok(())
     }
@@ -166,7 +166,8 @@ impl CopiedLog {
     fn write_out(&mut self) -> Result<(), Failure> {
         self.buffered = 0;
         while let Some(batch) = self.group.take(NOW) {
-            let has_capacity = |tail: &Tail| u64::from(self.end.offset) + batch.padded_len() as u64 <= tail.header.size;
+            let end = u64::from(self.end.offset) + batch.padded_len() as u64;
+            let has_capacity = |tail: &Tail| tail.header.block == BlockSize::DEFAULT && end <= tail.header.size;
             if !self.tail.as_ref().is_some_and(has_capacity) {
                 self.commit_tail()?;
                 self.begin_segment(batch.padded_len())?;
@@ -179,7 +180,7 @@ impl CopiedLog {
     fn begin_segment(&mut self, batch_len: usize) -> Result<(), Failure> {
         let number = self.tail.as_ref().map_or(1, |tail| tail.header.number + 1);
         let size = SEGMENT_BYTES.max(u64::from(FIRST_BATCH) + batch_len as u64);
-        let header = SegmentHeader { number, salt: SmallRng::from_os_rng().random(), size, block: BlockSize::MAX };
+        let header = SegmentHeader { number, salt: SmallRng::from_os_rng().random(), size, block: BlockSize::DEFAULT };
 
         let path = self.dir.join(segment::file_name(number)).with_extension("new");
         let file = RealFiles.create(&path, false).map_err(StorageError::io("create", &path))?;
@@ -254,7 +255,7 @@ fn read_back(path: &Path, begin: u32, end: u32) -> Result<u32, StorageError> {
 
 /// Closes a log that a server's own writer has left open: one without transactions, or one whose run broke off.
 fn close(dir: &Path, start: Zxid) -> Result<(), StorageError> {
-    let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::MAX, why: String::new() };
+    let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::DEFAULT, why: String::new() };
     let options = LogOptions {
         files: real(),
         dir: dir.to_owned(),

@@ -6,7 +6,6 @@ use super::base::Base;
 use crate::failure::Failure;
 use corral_engine::StorageError;
 use corral_engine::txnlog::chain::{BatchRef, Chain, Links, Location};
-use corral_engine::txnlog::format::FIRST_BATCH;
 use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::{recover_after, segment};
 use corral_proto::{TxnEntry, Zxid};
@@ -51,8 +50,8 @@ fn intact_prefix(base: &Base, start: Zxid, mut each: impl FnMut(&TxnEntry<'_>)) 
     let mut firsts = Vec::new();
     for (number, file) in base.segments()? {
         let (segment, _) = OpenSegment::open_unchecked(number, file.path)?;
-        if let Ok(batch) = segment.batch(FIRST_BATCH)? {
-            firsts.push((segments.len(), batch.header));
+        if let Some(header) = segment.first_header()? {
+            firsts.push((segments.len(), header));
         }
         segment.close_file();
         segments.push(segment);

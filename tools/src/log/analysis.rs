@@ -31,7 +31,6 @@ use super::walk::{Contents, Flaw, FoundBatch, LogStart, Scan, links};
 use crate::failure::Failure;
 use corral_engine::txnlog::Position;
 use corral_engine::txnlog::chain::BatchRef;
-use corral_engine::txnlog::format::FIRST_BATCH;
 use corral_engine::txnlog::reader::TailKind;
 use corral_proto::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
@@ -136,7 +135,8 @@ impl Analysis {
         let mut last = Zxid::ZERO;
 
         for (index, segment) in segments.iter().enumerate() {
-            let mut stats = SegmentStats { used: FIRST_BATCH.into(), ..SegmentStats::default() };
+            let used = segment.open.file_len().min(segment.open.first_batch().into());
+            let mut stats = SegmentStats { used, ..SegmentStats::default() };
             let mut scan = Scan::new(segment);
             while let Some(found) = scan.next_batch()? {
                 let contents = found.contents();
@@ -253,7 +253,7 @@ impl Analysis {
         let first = segments.iter().position(|segment| segment.number() == end.segment).unwrap_or(0);
 
         for Segment { open, .. } in &segments[first..] {
-            let at = if open.header().number == end.segment { end.offset } else { FIRST_BATCH };
+            let at = if open.header().number == end.segment { end.offset } else { open.first_batch() };
             if open.closed_at().is_some_and(|closed| closed > at) {
                 let (offset, why) = match open.batch(at)? {
                     Err(unreadable) => (unreadable.offset, unreadable.why),

@@ -8,7 +8,6 @@ use super::walk::Scan;
 use super::{counted, range};
 use crate::failure::Failure;
 use corral_engine::txnlog::Position;
-use corral_engine::txnlog::format::FIRST_BATCH;
 use corral_engine::txnlog::segment::file_name;
 use corral_proto::Zxid;
 use std::fmt;
@@ -96,7 +95,7 @@ pub fn headers(segments: &[Segment]) -> Result<Vec<Fault>, Failure> {
 pub fn locate_gap(segments: &[Segment], end: Position, next: &Extent) -> Result<(PathBuf, u64, String), Failure> {
     let find = |number| segments.iter().find(|segment| segment.number() == number);
     let (segment, at) = match (find(next.prev.at.segment), find(end.segment)) {
-        (Some(segment), _) if next.prev.at.segment != end.segment => (segment, FIRST_BATCH),
+        (Some(segment), _) if next.prev.at.segment != end.segment => (segment, segment.open.first_batch()),
         (_, Some(segment)) if next.prev.at.segment == end.segment => (segment, end.offset),
         _ => {
             let dir = segments.first().and_then(|segment| segment.open.path().parent()).unwrap_or(Path::new(""));

@@ -4,7 +4,6 @@
 
 use crate::failure::Failure;
 use corral_engine::history::find_log;
-use corral_engine::txnlog::format::FIRST_BATCH;
 use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::segment;
 use corral_proto::Zxid;
@@ -84,7 +83,7 @@ pub fn open_file(path: &Path) -> Result<Segment, Failure> {
     }
 
     if let Some(why) = &wrong
-        && open.headers(FIRST_BATCH, |_, _| ControlFlow::Break(()))?.is_none()
+        && open.headers(open.first_batch(), |_, _| ControlFlow::Break(()))?.is_none()
     {
         return Err(Failure::Usage(format!("{}: {why}, and no batch in it can be read", path.display())));
     }
@@ -100,10 +99,10 @@ pub fn needed_after(segments: &[Segment], after: Zxid) -> Result<usize, Failure>
     let mut first = None;
     for (index, segment) in segments.iter().enumerate() {
         if segment.wrong.is_none()
-            && let Ok(batch) = segment.open.batch(FIRST_BATCH)?
+            && let Some(header) = segment.open.first_header()?
         {
-            first.get_or_insert(batch.header.prev_last);
-            if batch.header.prev_last <= after {
+            first.get_or_insert(header.prev_last);
+            if header.prev_last <= after {
                 needed = Some(index);
             }
         }

@@ -10,7 +10,7 @@ use super::source::Segment;
 use corral_engine::StorageError;
 use corral_engine::txnlog::Position;
 use corral_engine::txnlog::chain::{BatchRef, Chain, Links, Location};
-use corral_engine::txnlog::format::{BatchHeader, FIRST_BATCH};
+use corral_engine::txnlog::format::BatchHeader;
 use corral_engine::txnlog::reader::{LoadedBatch, PartialBatch, Unreadable};
 use corral_proto::{TxnEntry, Zxid};
 use std::ops::ControlFlow;
@@ -149,7 +149,7 @@ impl FoundBatch {
 pub fn links(segments: &[Segment]) -> Result<Links, StorageError> {
     let mut firsts = Vec::new();
     for (index, segment) in segments.iter().enumerate() {
-        let at = FIRST_BATCH;
+        let at = segment.open.first_batch();
         let header = match segment.open.batch(at)? {
             Ok(batch) => Some(batch.header),
             // Its records are corrupt, but a later batch says that this batch was durable. So its link is
@@ -196,11 +196,11 @@ impl LogStart {
     /// # Errors
     /// When a file cannot be read.
     pub fn of(segments: &[Segment]) -> Result<LogStart, StorageError> {
-        let start = segments.first().map(|segment| segment.open.position(FIRST_BATCH)).unwrap_or_default();
+        let start = segments.first().map(|Segment { open, .. }| open.position(open.first_batch())).unwrap_or_default();
         for segment in segments {
             if let Some(FoundBatch { at, header, .. }) = Scan::new(segment).next_batch()? {
                 let gone = segments.iter().all(|segment| segment.number() != header.prev.segment);
-                if at.offset == FIRST_BATCH && (header.prev == Position::START || gone) {
+                if at.offset == segment.open.first_batch() && (header.prev == Position::START || gone) {
                     return Ok(LogStart { prev: BatchRef::before(&header), after: header.prev_last, at });
                 }
                 break;
@@ -262,8 +262,8 @@ impl<'a> Walk<'a> {
     /// The segments that may hold data after the end of the chain, each with the offset where that begins.
     pub fn beyond(&self) -> impl Iterator<Item = (&'a Segment, u32)> + use<'a> {
         let Location { index: first, offset: at } = self.chain.location();
-        let from = move |index| if index == first { at } else { FIRST_BATCH };
-        self.segments.iter().enumerate().skip(first).map(move |(index, segment)| (segment, from(index)))
+        let from = move |index, segment: &Segment| if index == first { at } else { segment.open.first_batch() };
+        self.segments.iter().enumerate().skip(first).map(move |(index, segment)| (segment, from(index, segment)))
     }
 
     /// Reads the first batch of each segment again, because a running server may have written more.
@@ -297,7 +297,7 @@ pub struct Scan<'a> {
 impl<'a> Scan<'a> {
     /// Starts with the first batch.
     pub fn new(segment: &'a Segment) -> Scan<'a> {
-        Scan::from(segment, FIRST_BATCH)
+        Scan::from(segment, segment.open.first_batch())
     }
 
     /// Starts at this offset, which must be the beginning of a block.

@@ -427,7 +427,7 @@ fn a_copy_during_the_repair_of_a_log_is_not_complete() {
     let options = LogOptions {
         files: real(),
         dir: data.join("corral-log"),
-        mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block: BlockSize::MAX, why: String::new() },
+        mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block: BlockSize::DEFAULT, why: String::new() },
         segment_bytes: 64 << 10,
         pipeline_depth: 1,
         group_commit_delay: Duration::ZERO,

@@ -38,7 +38,7 @@ pub(crate) const EPOCH_MS: i64 = 1_795_304_058_120;
 pub(crate) const SESSION: SessionId = SessionId(0x1000_0000_0000_0001);
 
 pub(crate) fn mode() -> WriteMode {
-    WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::MAX, why: String::new() }
+    WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::DEFAULT, why: String::new() }
 }
 
 /// An encoded transaction.
@@ -104,7 +104,7 @@ pub(crate) struct Life<D: Disk> {
 impl<D: Disk> Life<D> {
     /// Recovers the log in `dir` after transaction `from`, and continues it.
     pub(crate) fn start(dir: &Path, disk: D, depth: usize, from: i64) -> Life<D> {
-        Life::start_in(dir, disk, BlockSize::MAX, depth, from)
+        Life::start_in(dir, disk, BlockSize::DEFAULT, depth, from)
     }
 
     /// The same, with blocks of this size.

@@ -14,7 +14,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-const BLOCK: usize = BlockSize::MAX.bytes();
+const BLOCK: usize = BlockSize::DEFAULT.bytes();
 
 /// Writes 24 batches of five transactions. Each batch fills one block. Batch 15 (from 0) is the first of the
 /// second segment.
@@ -192,6 +192,25 @@ fn a_damaged_segment_header_loses_nothing_if_its_salt_is_intact() {
         let (new, _) = repair(dir.path(), &into, &[]);
         assert_eq!(read_back(&new, 0), records[..kept]);
     }
+}
+
+/// Regression: the first batch of that segment was sought at offset 4096, and the repair failed.
+#[test]
+fn a_log_with_large_blocks_is_repaired_if_a_header_has_lost_its_block_size() {
+    let dir = temp_dir();
+    let into = temp_dir();
+    let server = Server::start(dir.path(), &["log.blockBytes=65536", "preAllocSize=1024"]);
+    let mut client = server.client();
+    for nth in 0..40 {
+        create(&mut client, &format!("/{nth}"), b"").unwrap();
+    }
+    server.kill();
+
+    let log = dir.path().join("corral-log");
+    let records = read_back(&log, 0);
+    overwrite(&file(&log, 2), 32, &[0; 8]);
+    let (new, _) = repair(&log, &into, &[]);
+    assert!(records.len() > 40 && read_back(&new, 0) == records);
 }
 
 #[test]

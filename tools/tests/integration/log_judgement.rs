@@ -5,7 +5,6 @@ use crate::common::*;
 use corral_engine::StorageError;
 use corral_engine::disk::device::Device;
 use corral_engine::disk::{BlockSize, LogSync, WriteMode};
-use corral_engine::txnlog::format::FIRST_BATCH;
 use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::{Released, recover, recover_after, segment};
 use corral_proto::{TxnEntry, Zxid};
@@ -159,7 +158,7 @@ fn some_lives(dir: &Path, rng: &mut SmallRng) {
             last += rng.random_range(1..4);
             (first..=last).map(|zxid| set(zxid, rng.random_range(0..5000))).collect::<Vec<_>>()
         };
-        let block = |rng: &mut SmallRng| BlockSize::ALL[rng.random_range(0..4)];
+        let block = |rng: &mut SmallRng| BlockSize::SIZES[rng.random_range(0..6)];
         let mut life = Life::start_in(dir, Device::open(&mode()).unwrap(), block(rng), 1, 0);
         life.commit(&batch(rng));
         in_flight.land_some(rng);
@@ -192,7 +191,7 @@ fn trim(dir: &Path, rng: &mut SmallRng) {
 fn beginnings(dir: &Path) -> Vec<u32> {
     let first = |path: PathBuf| {
         let (open, _) = OpenSegment::open_unchecked(0, path).unwrap();
-        open.batch(FIRST_BATCH).unwrap().is_ok().then_some(open.header().number)
+        open.batch(open.first_batch()).unwrap().is_ok().then_some(open.header().number)
     };
     segment::list(dir).unwrap().into_iter().filter_map(|(_, path)| first(path)).collect()
 }

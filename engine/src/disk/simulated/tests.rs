@@ -21,7 +21,7 @@ fn survives(physical: BlockSize) -> bool {
 #[test]
 fn a_write_of_a_part_of_a_block_may_tear_the_rest() {
     assert!(survives(BlockSize::MIN));
-    assert!(!survives(BlockSize::MAX));
+    assert!(!survives(BlockSize::DEFAULT));
 }
 
 /// Regression: simulations failed with `ulimit -n 1024`.

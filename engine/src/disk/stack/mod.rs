@@ -23,6 +23,8 @@ pub struct StorageStack {
     file_system: Option<FileSystem>,
     /// The block size of a local file system. Remote ones report their transfer size in its place.
     block_bytes: Option<u64>,
+    /// The allocation unit of ext4. It is measured only on a disk with large physical blocks.
+    cluster_bytes: Option<u64>,
     /// The devices directly below the file system. A btrfs, or an XFS with an external log, has several.
     members: Vec<BlockDevice>,
     /// How many devices of a btrfs are missing, if the kernel reports that.
@@ -142,7 +144,7 @@ impl StorageStack {
     /// OpenZFS reports its record size or nothing, and caches every write of less than a record.
     pub(super) fn caches_direct_writes(&self, alignment: Option<u64>) -> bool {
         match alignment {
-            Some(bytes) => bytes > BlockSize::MAX.bytes() as u64,
+            Some(bytes) => bytes > BlockSize::DEFAULT.bytes() as u64,
             None => self.storing_kind() == Some("zfs"),
         }
     }
@@ -214,13 +216,26 @@ mod tests {
         let xfs = stack("xfs", 65_536);
         let overlay = StorageStack { upper: Some(Box::new(xfs.clone())), ..stack("overlay", 4096) };
         for large in [xfs, overlay] {
-            let risk = large.torn_write_risk(BlockSize::MAX, Some(4096)).unwrap();
+            let risk = large.torn_write_risk(BlockSize::DEFAULT, Some(4096)).unwrap();
             assert!(risk.what.contains("file system blocks of 65536 B"), "{risk}");
-            assert_eq!(large.torn_write_risk(BlockSize::MAX, None), Some(risk), "direct I/O after a reflink");
+            assert_eq!(large.torn_write_risk(BlockSize::DEFAULT, None), Some(risk), "direct I/O after a reflink");
         }
-        assert!(stack("ext4", 65_536).torn_write_risk(BlockSize::MAX, Some(4096)).is_some());
-        assert_eq!(stack("ext4", 65_536).torn_write_risk(BlockSize::MAX, None), None, "direct I/O");
-        assert_eq!(stack("xfs", 4096).torn_write_risk(BlockSize::MAX, Some(4096)), None);
+        assert!(stack("ext4", 65_536).torn_write_risk(BlockSize::DEFAULT, Some(4096)).is_some());
+        assert_eq!(stack("ext4", 65_536).torn_write_risk(BlockSize::DEFAULT, None), None, "direct I/O");
+        assert_eq!(stack("xfs", 4096).torn_write_risk(BlockSize::DEFAULT, Some(4096)), None);
+    }
+
+    #[test]
+    fn large_physical_blocks_need_large_log_blocks_and_aligned_files() {
+        let disk = BlockDevice { name: "sda".into(), physical_block_bytes: Some(16_384), ..BlockDevice::default() };
+        let plain = StorageStack { members: vec![disk], ..stack("ext4", 4096) };
+        let bigalloc = StorageStack { cluster_bytes: Some(16_384), ..plain.clone() };
+        let remedy = |stack: &StorageStack, bytes| Some(stack.torn_write_risk(BlockSize::new(bytes)?, None)?.remedy);
+
+        assert_eq!(remedy(&bigalloc, 8192).unwrap(), "use log.blockBytes=16384");
+        assert_eq!(remedy(&bigalloc, 16_384), None);
+        assert!(remedy(&plain, 16_384).unwrap().contains("-O bigalloc -C 16384"));
+        assert_eq!(remedy(&stack("xfs", 65_536), 65_536), None);
     }
 
     #[test]
@@ -230,6 +245,6 @@ mod tests {
         assert!(zfs.caches_direct_writes(None));
         assert!(!zfs.caches_direct_writes(Some(4096)));
         assert!(!stack("xfs", 65_536).caches_direct_writes(None));
-        assert_eq!(zfs.torn_write_risk(BlockSize::MAX, Some(4096)), None);
+        assert_eq!(zfs.torn_write_risk(BlockSize::DEFAULT, Some(4096)), None);
     }
 }

@@ -92,31 +92,52 @@ impl StorageStack {
         let may_tear = self.disks().into_iter().filter(|disk| !disk.name.starts_with("nvme"));
         let largest = may_tear.max_by_key(|disk| disk.physical_block_bytes);
 
-        let (unit, unit_bytes, remedy) = if let Some(device) = largest
-            && let Some(bytes) = device.physical_block_bytes
+        let physical = largest.and_then(|device| Some((device, device.physical_block_bytes?)));
+
+        let (unit, unit_bytes) = if let Some((device, bytes)) = physical
             && bytes > block_bytes
         {
-            let remedy = "use a disk with power-loss protection or with physical blocks of at most 4096 B";
-            (format!("{} has physical blocks", device.name), bytes, remedy)
+            (format!("{} has physical blocks", device.name), bytes)
         } else if self.storing_kind() == Some("xfs")
             && let Some(bytes) = self.storing().block_bytes
-            && bytes > BlockSize::MAX.bytes() as u64
+            && bytes > block.max(BlockSize::DEFAULT).bytes() as u64
         {
             // Once `cp` has made a reflink of a segment, even direct writes of less than a block are buffered.
-            ("XFS writes file system blocks".to_owned(), bytes, "use a file system with blocks of 4096 B")
+            ("XFS writes file system blocks".to_owned(), bytes)
+        } else if let Some((name, bytes)) = page_bytes.and_then(|bytes| self.writeback_unit(bytes))
+            && bytes > block_bytes
+        {
+            (format!("the page cache writes {name}"), bytes)
         } else {
-            let (name, bytes) = self.writeback_unit(page_bytes?).filter(|(_, bytes)| *bytes > block_bytes)?;
-            (format!("the page cache writes {name}"), bytes, "use direct I/O with log.io=auto and log.sync=dsync")
+            return physical.and_then(|(device, bytes)| self.misalignment_risk(device, bytes));
         };
 
-        let default_suffices = unit_bytes <= BlockSize::MAX.bytes() as u64;
-        Some(Risk {
-            id: "large-blocks",
-            what: format!("{unit} of {unit_bytes} B, but the log has blocks of {block} B"),
-            why: "a power loss during a commit can tear the acknowledged writes next to it",
-            remedy: if default_suffices { "use log.blockBytes=auto" } else { remedy }.to_owned(),
-            volatile: None,
-        })
+        let remedy = match u32::try_from(unit_bytes).ok().and_then(BlockSize::new) {
+            Some(size) if size <= BlockSize::DEFAULT => "use log.blockBytes=auto".to_owned(),
+            Some(size) => format!("use log.blockBytes={size}"),
+            None => "use a disk with power-loss protection, or storage with smaller blocks".to_owned(),
+        };
+        Some(torn_write(format!("{unit} of {unit_bytes} B, but the log has blocks of {block} B"), remedy))
+    }
+
+    /// The risk that the log's blocks are large enough for `device`, but straddle its physical blocks.
+    fn misalignment_risk(&self, device: &BlockDevice, physical_bytes: u64) -> Option<Risk> {
+        let storing = self.storing();
+        let unit_bytes =
+            storing.cluster_bytes.or(storing.block_bytes).unwrap_or(0).max(BlockSize::DEFAULT.bytes() as u64);
+        if unit_bytes >= physical_bytes {
+            return None;
+        }
+
+        let name = &device.name;
+        Some(torn_write(
+            format!(
+                "{name} has physical blocks of {physical_bytes} B, but the file system does not align files to them"
+            ),
+            format!(
+                "create it with `mkfs.ext4 -O bigalloc -C {physical_bytes}` or `mkfs.xfs -b size={physical_bytes}`"
+            ),
+        ))
     }
 
     /// The parts of the stack that could hide a risk, each with the command that inspects it.
@@ -319,6 +340,11 @@ fn volume_name(device: &BlockDevice) -> &str {
 
 fn is_ram_disk(name: &str) -> bool {
     matches!(name.trim_end_matches(|c: char| c.is_ascii_digit()), "ram" | "zram")
+}
+
+fn torn_write(what: String, remedy: String) -> Risk {
+    let why = "a power loss during a commit can tear the acknowledged writes next to it";
+    Risk { id: "large-blocks", what, why, remedy, volatile: None }
 }
 
 #[cfg(test)]

@@ -4,7 +4,8 @@
 
 use super::{DeviceState, StorageStack};
 use crate::disk::block::{self, BlockDevice, attribute, entries, file_name};
-use crate::disk::filesystem::FileSystem;
+use crate::disk::block_size::BlockSize;
+use crate::disk::filesystem::{self, FileSystem};
 use std::fs;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
@@ -28,7 +29,13 @@ impl StorageStack {
 
     fn below(path: &Path, levels: usize) -> StorageStack {
         let Some(levels) = levels.checked_sub(1) else { return StorageStack::default() };
-        StorageStack::read_levels(Path::new("/"), FileSystem::of(path), BlockDevice::of(path), levels)
+        let mut stack = StorageStack::read_levels(Path::new("/"), FileSystem::of(path), BlockDevice::of(path), levels);
+
+        let is_large = |disk: &&BlockDevice| disk.physical_block_bytes > Some(BlockSize::DEFAULT.bytes() as u64);
+        if stack.storing_kind() == Some("ext4") && stack.disks().iter().any(is_large) {
+            stack.cluster_bytes = filesystem::allocation_bytes(path);
+        }
+        stack
     }
 
     fn read_levels(

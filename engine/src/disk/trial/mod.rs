@@ -60,7 +60,7 @@ impl Trial {
     /// # Errors
     /// The I/O error.
     pub fn run(dir: &Path) -> io::Result<Trial> {
-        Trial::run_with(dir, BlockSize::MAX)
+        Trial::run_with(dir, BlockSize::DEFAULT)
     }
 
     /// Like [`Trial::run`], for a log with this block size.
@@ -75,7 +75,7 @@ impl Trial {
 
     /// The trial that is kept in `home`, if `dir` is still on the same device and the same modes are available.
     pub fn kept(home: &Path, dir: &Path) -> Option<Trial> {
-        Trial::kept_with(home, dir, BlockSize::MAX)
+        Trial::kept_with(home, dir, BlockSize::DEFAULT)
     }
 
     /// Like [`Trial::kept`], for a log with this block size.
@@ -85,7 +85,7 @@ impl Trial {
         let times = |mode| text(&name(mode))?.split(',').map(|us| us.parse().ok()).collect::<Option<Vec<u32>>>();
 
         // Earlier releases always measured the largest block, and did not record it.
-        if text("block").unwrap_or_else(|| BlockSize::MAX.to_string()) != block.to_string() {
+        if text("block").unwrap_or_else(|| BlockSize::DEFAULT.to_string()) != block.to_string() {
             return None;
         }
 
@@ -97,7 +97,7 @@ impl Trial {
 
     /// The trial that is kept in `home` for the disk of `dir`, or else a new one. `None` if that fails.
     pub fn find(home: &Path, dir: &Path) -> Option<Trial> {
-        Trial::find_with(home, dir, BlockSize::MAX)
+        Trial::find_with(home, dir, BlockSize::DEFAULT)
     }
 
     /// Like [`Trial::find`], for a log with this block size.
@@ -112,7 +112,7 @@ impl Trial {
     /// [`StorageError::Io`]. The disk is then tried again at the next start.
     pub fn keep(&self, files: &dyn Files, home: &Path) -> Result<(), StorageError> {
         let mut lines = format!("version={VERSION}\nplace={}\n", self.location);
-        if self.block != BlockSize::MAX {
+        if self.block != BlockSize::DEFAULT {
             let _ = writeln!(lines, "block={}", self.block);
         }
         for (mode, times) in self.times.modes.iter().copied().zip(&self.times.rounds) {
@@ -173,7 +173,7 @@ mod tests {
 
     fn trial(dir: &Path, modes: &'static [Mode]) -> Trial {
         let rounds = [4000, 1600, 1700].map(|us| vec![us; 11])[..modes.len()].to_vec();
-        Trial { location: location(dir), block: BlockSize::MAX, times: Times { modes, rounds } }
+        Trial { location: location(dir), block: BlockSize::DEFAULT, times: Times { modes, rounds } }
     }
 
     #[test]
@@ -223,9 +223,9 @@ mod tests {
     fn the_times_count_only_for_their_block_size() {
         let dir = crate::temp_dir();
         let dir = dir.path();
-        for block in BlockSize::ALL {
+        for block in BlockSize::SIZES.iter().copied() {
             Trial { block, ..trial(dir, modes()) }.keep(&RealFiles, dir).unwrap();
-            for wanted in BlockSize::ALL {
+            for wanted in BlockSize::SIZES.iter().copied() {
                 assert_eq!(Trial::kept_with(dir, dir, wanted).is_some(), wanted == block);
             }
         }

@@ -128,13 +128,18 @@ fn check_segment(part: &DurablePart, file: &mut impl Read) -> Result<(), Storage
 
     let mut bytes = vec![0; FIRST_BATCH as usize];
     fill(&mut bytes, 0)?;
-    let SegmentHeader { number, salt, block, .. } =
+    let segment @ SegmentHeader { number, salt, block, .. } =
         SegmentHeader::decode(&bytes).map_err(|error| corrupt(0, &error.to_string()))?;
     if number != part.number {
         return Err(corrupt(0, "the segment header does not match the file name"));
     }
 
-    let mut at = FIRST_BATCH;
+    let mut at = segment.first_batch();
+    if at < part.end {
+        bytes.resize((at - FIRST_BATCH) as usize, 0);
+        fill(&mut bytes, FIRST_BATCH)?;
+    }
+
     let mut previous = None;
     while at < part.end {
         bytes.resize(block.bytes(), 0);

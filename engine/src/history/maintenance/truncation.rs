@@ -34,7 +34,7 @@ use crate::snapshot::writer::SnapshotOptions;
 use crate::snapshot::{self, reader};
 use crate::tree::image::NodeImage;
 use crate::tree::{CONFIG, Tree};
-use crate::txnlog::format::FIRST_BATCH;
+use crate::txnlog::format::{BatchHeader, RECORD_HEAD, first_batch};
 use crate::txnlog::recovery::follow;
 use crate::txnlog::segment_factory::SegmentFactory;
 use crate::txnlog::{GroupCommit, LogOptions, Position, Recovered, recover_after, segment};
@@ -263,18 +263,21 @@ fn rewrite_kept_records(options: &LogOptions, recovered: &Recovered, cut: Trunca
     factory.adopt(&Recovered { unused: Vec::new(), ..recovered.clone() })?;
 
     let mut group = GroupCommit::new(cut.prev_last, options.mode.block, Duration::ZERO);
+    group
+        .set_chunk_bytes(BatchHeader::LEN + cut.kept.iter().map(|(_, bytes)| RECORD_HEAD + bytes.len()).sum::<usize>());
     for (zxid, bytes) in &cut.kept {
         group.append_encoded(*zxid, bytes, Duration::ZERO);
     }
     let batch = group.take(Duration::ZERO).expect("a truncated batch keeps at least one record");
     assert!(group.is_empty(), "a part of a batch fits into one batch");
 
-    let segment = factory.make_at_least(recovered.next_segment, FIRST_BATCH as usize + batch.padded_len())?;
-    let at = Position { segment: segment.header.number, offset: FIRST_BATCH };
+    let offset = first_batch(options.mode.block);
+    let segment = factory.make_at_least(recovered.next_segment, offset as usize + batch.padded_len())?;
+    let at = Position { segment: segment.header.number, offset };
     let placed = batch.place(segment.header.salt, at, cut.prev, cut.prev_crc, cut.prev);
 
     let io = StorageError::io("write the log", &segment.path);
-    options.files.write(&segment.file, &placed.bytes, FIRST_BATCH.into()).map_err(io)?;
+    options.files.write(&segment.file, &placed.bytes, offset.into()).map_err(io)?;
     options.files.sync(&segment.file).map_err(io)
 }
 

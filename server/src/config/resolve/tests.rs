@@ -236,13 +236,14 @@ fn default_log_sizes_are_reduced_on_a_small_volume() {
 #[test]
 fn the_block_size_is_that_of_the_device_unless_it_is_set() {
     assert_eq!((ok("").log.block, ok("log.blockBytes=auto").log.block), (None, None));
-    for block in BlockSize::ALL {
+    for &block in BlockSize::SIZES {
         assert_eq!(ok(&format!("log.blockBytes={block}")).log.block, Some(block));
     }
     refused(
-        "log.blockBytes=8192",
-        "zoo.cfg:3: log.blockBytes: \"8192\" is invalid; allowed: auto, 512, 1024, 2048, 4096",
+        "log.blockBytes=131072",
+        "zoo.cfg:3: log.blockBytes: \"131072\" is invalid; allowed: auto, 512, 1024, 2048, 4096, 8192, 16384, 32768, 65536",
     );
+    assert_eq!(ok("log.blockBytes=65536\npreAllocSize=64").log.segment_bytes.bytes, 1 << 20);
 }
 
 #[test]

@@ -313,7 +313,7 @@ mod tests {
 
     /// A log of ten batches with one transaction each.
     fn write_log(dir: &Path) {
-        let block = BlockSize::MAX;
+        let block = BlockSize::DEFAULT;
         let options = LogOptions {
             files: real(),
             dir: dir.to_owned(),
@@ -349,7 +349,7 @@ mod tests {
         assert!(matches!(sent(Zxid(9)), Ok(6)));
         let (_, path) = segment::list(dir.path()).unwrap().remove(0);
         // The header takes a block, and each batch another one.
-        let offset = 7 * BlockSize::MAX.bytes() as u64;
+        let offset = 7 * BlockSize::DEFAULT.bytes() as u64;
         File::options().write(true).open(&path).unwrap().write_all_at(b"damaged", offset + 70).unwrap();
         assert_eq!(changes(dir.path(), Zxid(3), Zxid(6)).unwrap().len(), 3, "the corruption is behind this");
         let location = format!("{} is corrupt at offset {}", path.display(), offset + 64);

@@ -176,7 +176,7 @@ impl SimulatedMember {
         }
 
         let sim_disk = SimulatedDisk::new(&dir, random.random());
-        let physical = [BlockSize::MIN, BlockSize::MAX][random.random_range(0..2)];
+        let physical = [BlockSize::MIN, BlockSize::DEFAULT][random.random_range(0..2)];
         sim_disk.set_physical(physical);
         sim_disk.set_capacity(settings.volume_bytes);
         sim_disk.set_thresholds(settings.thresholds);
@@ -323,7 +323,7 @@ impl SimulatedMember {
         let epochs = if is_alone { None } else { Some(history.epochs_for(&restored)?) };
 
         // The blocks of the log must not be smaller than those of the disk.
-        let block = [self.physical, BlockSize::MAX][self.random.random_range(0..2)];
+        let block = [self.physical, BlockSize::DEFAULT][self.random.random_range(0..2)];
         let io = if self.random.random_bool(self.settings.pwrite) { LogIo::Pwrite } else { LogIo::UringDirect };
         let sync = if self.is_unsynced { LogSync::None } else { LogSync::Dsync };
         let log_options = LogOptions {

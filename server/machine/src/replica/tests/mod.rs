@@ -98,7 +98,7 @@ impl Rig {
         let options = LogOptions {
             files: corral_engine::disk::files::real(),
             dir: dir.to_owned(),
-            mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block: BlockSize::MAX, why: String::new() },
+            mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block: BlockSize::DEFAULT, why: String::new() },
             segment_bytes: 1 << 16,
             pipeline_depth: rig.depth,
             group_commit_delay: Duration::ZERO,

@@ -71,7 +71,7 @@ impl TestMember {
 
         let epochs = MemberEpochs { accepted: 1, current: 1, last: START };
         let replica = Replica::new(options, epochs, history, &mut tree, Duration::ZERO);
-        let log = GroupCommit::new(START, BlockSize::MAX, Duration::ZERO);
+        let log = GroupCommit::new(START, BlockSize::DEFAULT, Duration::ZERO);
         TestMember {
             tree,
             replica,
@@ -200,7 +200,7 @@ impl TestMember {
                     }
                 }
                 Action::Truncate(upto) => {
-                    self.log = GroupCommit::new(upto, BlockSize::MAX, Duration::ZERO);
+                    self.log = GroupCommit::new(upto, BlockSize::DEFAULT, Duration::ZERO);
                     self.replica.truncated(upto);
                 }
                 Action::Send(link, ping) if ping.is_heartbeat() && self.answers_pings == Some(link) => {
@@ -421,7 +421,7 @@ fn a_tree_from_zookeepers_snapshot_may_begin_with_a_skew_unlike_one_from_corral(
         let start = Zxid::new(2, 1);
         let link = member.follow(2, Message::about(PacketKind::Snap, start));
         member.tree = Builder::new(1).finish_fuzzy(start);
-        member.log = GroupCommit::new(start, BlockSize::MAX, Duration::ZERO);
+        member.log = GroupCommit::new(start, BlockSize::DEFAULT, Duration::ZERO);
         member.replica.loaded();
 
         let new_leader = Message::about(PacketKind::NewLeader, Zxid::new(2, 0));
@@ -443,7 +443,7 @@ fn load_unnamed(member: &mut TestMember, epoch: u32) -> LinkId {
     let start = Zxid::new(epoch, 1);
     let link = member.follow(epoch, Message::about(PacketKind::Snap, start));
     member.tree = Builder::new(1).finish_fuzzy(start);
-    member.log = GroupCommit::new(start, BlockSize::MAX, Duration::ZERO);
+    member.log = GroupCommit::new(start, BlockSize::DEFAULT, Duration::ZERO);
     member.replica.loaded();
     member.replica.set_fuzzy_range(&[FuzzyRange { start, end: FuzzyEnd::InEpoch(epoch) }], &member.tree);
     link
