@@ -79,7 +79,7 @@ enum Command {
     Predict(PredictOptions),
     /// Test whether a disk loses acknowledged writes on power loss
     Powercut(PowercutOptions),
-    /// Render a saved `disks` or `load` report as HTML, or a `disks` report as an SVG image or a Markdown table row
+    /// Render a saved report as HTML, an SVG image or a Markdown table row, or rank several reports in one table
     Report(ReportOptions),
     /// Show what changed between two saved reports
     Compare(CompareOptions),
@@ -144,7 +144,7 @@ fn run(command: &Command) -> Result<u8, CommandError> {
 }
 
 fn parse(arguments: Vec<OsString>) -> Result<Command, clap::Error> {
-    let matches = Cli::command().try_get_matches_from(arguments)?;
+    let matches = commands::help::shortened(Cli::command()).try_get_matches_from(arguments)?;
     let mut command = Cli::from_arg_matches(&matches)?.command;
     if let Command::Load(options) = &mut command
         && let Some((_, matches)) = matches.subcommand()

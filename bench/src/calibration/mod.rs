@@ -1,4 +1,4 @@
-//! Measures how often the verdicts of `disks` and `compare` are wrong, on simulated disks whose truth is known.
+//! Measures how often the verdicts of `disks`, `compare` and a sweep are wrong, in simulations whose truth is known.
 //!
 //! Each test is a row of the table in the manual. It runs a small sample unless `CORRAL_CALIBRATION_SEEDS` is set. With
 //! 1,000 seeds or more, every scenario must meet the target by itself, and otherwise all of them together.
@@ -14,10 +14,13 @@ use crate::results::load::checks::Check;
 use crate::results::saved::{ReportBody, Saved};
 use corral_measure::statistics::histogram::histogram;
 use disk::{Model, truth};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 use serde_json::json;
 use simulation::Simulation;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 /// The median latency of most disks, in seconds.
 const BASE: f64 = 0.001;
@@ -85,7 +88,8 @@ fn claims_a_difference(report: &DisksReport) -> bool {
 }
 
 fn has_caveat(report: &DisksReport) -> bool {
-    !DisksVerdict::new(report).conclusion.caveats.is_empty()
+    let is_undecided = report.advice.as_ref().is_some_and(|advice| advice.is_undecided);
+    is_undecided || !DisksVerdict::new(report).conclusion.caveats.is_empty()
 }
 
 /// Counts the runs with these `arguments` that claim a difference between equal `cells`.
@@ -306,4 +310,31 @@ fn the_gate_does_not_pass_a_rare_operation_that_fails() {
         errors.count(if refuses_sets { "failing" } else { "healthy" }, false, passes == refuses_sets);
     }
     assert_eq!(errors.rate("the gate misjudges a mix with 0.3 % of writes"), 0.0);
+}
+
+/// The server stalls at random times, whatever its load, so that its true p99 is far above the limit at every rate.
+#[test]
+fn a_sweep_does_not_report_a_rate_on_a_server_that_stalls() {
+    let mut errors = Errors::default();
+    for (stall_ms, percent) in [(20, 3), (40, 20), (100, 5), (250, 10)] {
+        for seed in 0..seed_count() {
+            let mut seeds = SmallRng::seed_from_u64(seed);
+            let server = || {
+                let mut random = SmallRng::from_rng(&mut seeds);
+                let mean_gap_ms = (stall_ms * (100 - percent) / percent) as f64;
+                let mut next_stall = move |after: u64| after + (-mean_gap_ms * random.random::<f64>().ln()) as u64;
+                let mut begins = next_stall(0);
+                move |sent: u64| {
+                    while sent >= begins + stall_ms {
+                        begins = next_stall(begins + stall_ms);
+                    }
+                    if sent >= begins { begins + stall_ms } else { sent + 1 }
+                }
+            };
+
+            let report = scripted::sweep("--duration 10s", Duration::from_millis(5), 1_000.0, server);
+            errors.count(&format!("stalls of {stall_ms} ms for {percent} %"), false, report.sustained_per_s.is_some());
+        }
+    }
+    assert!(errors.rate("a sweep reports a rate that does not hold") <= 1.0);
 }

@@ -89,8 +89,10 @@ fn no_host(text: &str) -> String {
     format!("\"{text}\" is not host or host:port")
 }
 
+/// Parses a number per second, such as `1000` or `1000/s`.
 pub(crate) fn parse_rate(text: &str) -> Result<f64, String> {
-    let rate = text.parse::<f64>().ok().filter(|rate| *rate > 0.0 && *rate <= RATE_MAX);
+    let rate =
+        text.strip_suffix("/s").unwrap_or(text).parse::<f64>().ok().filter(|rate| *rate > 0.0 && *rate <= RATE_MAX);
     rate.ok_or_else(|| format!("expected a rate greater than 0 and at most {RATE_MAX}"))
 }
 
@@ -150,6 +152,7 @@ mod tests {
         assert!(parse_rate("nan").is_err());
         assert!(parse_rate("inf").is_err());
         assert!(parse_rate("2.5") == Ok(2.5));
+        assert!(parse_rate("1000/s") == Ok(1000.0));
         assert!(parse_count::<10>("0").is_err());
         assert!(parse_count::<10>("11").is_err());
         assert!(parse_count::<10>("10").is_ok());

@@ -1,4 +1,4 @@
-//! `corral-bench compare`: says what changed between two reports of `load` or of `disks`, or between two groups.
+//! `corral-bench compare`: says what changed between two reports of the same command, or between two groups.
 
 use crate::cli::failure::CommandError::{self, Failed, Usage};
 use crate::cli::input::read_as;
@@ -13,7 +13,7 @@ use crate::results::saved::Saved;
 use corral_measure::messages::{cannot_write, print_stderr};
 use std::path::{Path, PathBuf};
 
-/// Says what changed between two reports of `load` or of `disks`
+/// Says what changed between two reports of `load`, `disks`, `probe` or `doctor`
 #[derive(Clone, Debug, clap::Args)]
 #[command(
     override_usage = "corral-bench compare [OPTIONS] BEFORE.json AFTER.json\n       \

@@ -1,12 +1,14 @@
 //! `corral-bench report`: renders a saved report as a page, or its main result as a picture or a Markdown row.
+//! Several reports become one ranked table.
 
 use crate::cli::failure::CommandError::{self, Failed, Usage};
 use crate::cli::input::read_as;
-use crate::cli::output::{PageFile, create, overwrite, print};
+use crate::cli::output::{PageFile, create, overwrite, print, width};
 use crate::report::card;
 use crate::report::markdown::{self, HEAD};
 use crate::results::disks::verdict::DisksVerdict;
 use crate::results::disks::verdict::best::Best;
+use crate::results::league::League;
 use crate::results::saved::{ReportBody, Saved};
 use corral_measure::messages::{cannot_write, print_stderr};
 use std::path::{Path, PathBuf};
@@ -15,10 +17,12 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = format!("Table header for --row:\n\n{HEAD}\n|{}", "---|".repeat(HEAD.matches('|').count() - 1)))]
 pub(crate) struct ReportOptions {
-    /// A report that `load` or `disks` wrote with --json
-    pub file: PathBuf,
+    /// A report that was written with --json. Several reports of `disks` or `probe` are ranked in one table
+    #[arg(value_name = "FILE", required = true)]
+    pub files: Vec<PathBuf>,
 
-    /// Write the HTML page to this file [default: the name of the report with the extension .html]
+    /// Write the HTML page to this file [default: the name of the report with the extension .html, or
+    /// ranking.html for several]
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
 
@@ -32,16 +36,38 @@ pub(crate) struct ReportOptions {
     pub svg: Option<PathBuf>,
 }
 
-/// Shows a saved report.
+/// Shows saved reports.
 pub(crate) fn run(options: &ReportOptions) -> Result<(), CommandError> {
-    let saved = read_as(&options.file, Saved::parse).map_err(Usage)?;
-    if !options.row && options.svg.is_none() {
-        return write(options, &saved).map_err(Failed);
+    if options.svg.is_some() && options.files.len() > 1 {
+        return Err(Usage("--svg shows one report; omit it to get a page with a chart of all".to_owned()));
     }
 
-    let file = options.file.display();
+    let read = |file: &PathBuf| read_as(file, Saved::parse);
+    let reports: Vec<Saved> = options.files.iter().map(read).collect::<Result<_, _>>().map_err(Usage)?;
+    let mut files = options.files.iter().zip(&reports);
+    if options.row || options.svg.is_some() {
+        return files.try_for_each(|(file, saved)| show_best(options, file, saved));
+    }
+
+    if let [saved] = &reports[..] {
+        let page = options.html.clone().unwrap_or_else(|| options.files[0].with_extension("html"));
+        write_page(options, &page, &saved.document().html()).map_err(Failed)?;
+        return print(&format!("{}\n", page.display())).map_err(Failed);
+    }
+
+    let league = League::of(files.map(|(file, saved)| (file.display().to_string(), &saved.body))).map_err(Usage)?;
+    let document = league.document();
+    let page = options.html.as_deref().unwrap_or("ranking.html".as_ref());
+    write_page(options, page, &document.html()).map_err(Failed)?;
+    print(&document.text(true, Some(page), width())).map_err(Failed)
+}
+
+/// Writes the outputs of `--svg` and `--row` for one report.
+fn show_best(options: &ReportOptions, file: &Path, saved: &Saved) -> Result<(), CommandError> {
+    let file = file.display();
     let ReportBody::Disks(disks) = &saved.body else {
-        return Err(Usage(format!("{file} is a `load` report; --row and --svg require a `disks` report")));
+        let kind = saved.json["benchmark"].as_str().unwrap_or_default();
+        return Err(Usage(format!("{file} is a `{kind}` report; --row and --svg require a `disks` report")));
     };
     let model = DisksVerdict::new(disks);
     let best = Best::of(&model).map_err(|why| Usage(format!("{file} {why}")))?;
@@ -52,43 +78,41 @@ pub(crate) fn run(options: &ReportOptions) -> Result<(), CommandError> {
     }
 
     // Neither a row nor a picture has space for them.
-    for warning in model.conclusion.caveats.iter().chain(&model.risks).chain(&model.warnings) {
+    let is_undecided = model.subject.is_some_and(|(_, row)| disks.choice_of_dirs(row.cell).is_undecided());
+    let doubt = model.conclusion.recommendation.iter().filter(|_| is_undecided);
+    for warning in doubt.chain(&model.conclusion.caveats).chain(&model.risks).chain(disks.warnings.texts()) {
         print_stderr(&format!("WARNING: {warning}"));
     }
-    write_best(options, &best).map_err(Failed)
-}
 
-/// Writes the outputs of `--svg` and `--row`.
-fn write_best(options: &ReportOptions, best: &Best<'_>) -> Result<(), String> {
     if let Some(name) = &options.svg {
-        write_card(name, options, best)?;
+        write_card(name, options, &best).map_err(Failed)?;
     }
     if options.row {
-        print(&format!("{}\n", markdown::row(best)))?;
+        print(&format!("{}\n", markdown::row(&best))).map_err(Failed)?;
     }
     Ok(())
 }
 
 /// Writes a result as a picture. Prints the name of its file, unless standard output is for the row.
 fn write_card(name: &Path, options: &ReportOptions, best: &Best<'_>) -> Result<(), String> {
-    if name == options.file {
-        return Err(format!("{} is the report itself: choose another file with --svg", name.display()));
-    }
+    check_is_no_report(options, name, "--svg")?;
 
     let file = create(name)?;
     overwrite(&file, card::draw(best).as_bytes()).map_err(|error| cannot_write(name, &error))?;
     if options.row { Ok(()) } else { print(&format!("{}\n", name.display())) }
 }
 
-/// Writes a saved report as a page and prints the name of its file.
-fn write(options: &ReportOptions, saved: &Saved) -> Result<(), String> {
-    let name = options.html.clone().unwrap_or_else(|| options.file.with_extension("html"));
-    if name == options.file {
-        return Err(format!("{} is the report itself: choose another file with --html", name.display()));
-    }
+fn write_page(options: &ReportOptions, name: &Path, html: &str) -> Result<(), String> {
+    check_is_no_report(options, name, "--html")?;
+    PageFile::open(name)?.write(html)
+}
 
-    PageFile::open(&name)?.write(&saved.document().html())?;
-    print(&format!("{}\n", name.display()))
+fn check_is_no_report(options: &ReportOptions, output: &Path, option: &str) -> Result<(), String> {
+    let existing = output.canonicalize().ok();
+    if existing.is_some() && options.files.iter().any(|file| file.canonicalize().ok() == existing) {
+        return Err(format!("{} is the report itself: choose another file with {option}", output.display()));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -26,6 +26,9 @@ pub(crate) struct DeviceSettings {
     /// What the disk itself says about its write cache. [`BlockDevice::write_cache`] is what the kernel believes,
     /// and can be overwritten.
     pub disk_cache: Option<String>,
+    /// The smallest write that the device takes without a penalty, and the size that it prefers, if it announces them.
+    pub minimum_io_bytes: Option<u64>,
+    pub optimal_io_bytes: Option<u64>,
     /// The longest queue of requests.
     pub queue_requests: Option<u64>,
     /// The kernel delays background writes if a read takes longer than this, in µs. 0: it never delays them.
@@ -93,6 +96,8 @@ impl DeviceSettings {
             // The kernel counts in units of 512 bytes, whatever the disk's blocks are.
             partition_start_bytes: device.partition.as_ref().and_then(start).map(|sectors| sectors * 512),
             disk_cache: state.drive_cache.clone(),
+            minimum_io_bytes: number("queue/minimum_io_size").filter(|bytes| *bytes > 0),
+            optimal_io_bytes: number("queue/optimal_io_size").filter(|bytes| *bytes > 0),
             queue_requests: number("queue/nr_requests"),
             background_write_target_us: number("queue/wbt_lat_usec"),
             read_ahead_kib: number("queue/read_ahead_kb"),

@@ -24,6 +24,7 @@ pub(crate) mod cpu;
 pub(crate) mod cpu_usage;
 pub(crate) mod device;
 pub(crate) mod finding;
+pub(crate) mod format;
 pub(crate) mod hardware;
 pub(crate) mod live_servers;
 mod machine_findings;

@@ -3,7 +3,9 @@
 //! **Not here**: what is wrong with it ([`super::storage_findings`]).
 
 use super::device::DeviceSettings;
+use super::format::Format;
 use super::zfs;
+use corral_engine::disk::BlockSize;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::durability::{Durability, Volatile};
 use corral_engine::disk::filesystem::FileSystem;
@@ -32,6 +34,11 @@ pub(crate) struct Storage {
     /// The stack from which the other fields are derived. It is empty in a saved report.
     #[serde(skip)]
     pub stack: StorageStack,
+    /// The block size of the log in this directory, if a server's configuration is known.
+    #[serde(skip)]
+    pub log_block: Option<BlockSize>,
+    /// What was chosen when the file system was made.
+    pub format: Option<Format>,
     /// The free space. `None` if the file system does not say.
     pub space: Option<Space>,
     /// The device below the file system.
@@ -65,6 +72,7 @@ impl Storage {
             free_files: (system.f_files > 0).then_some(system.f_favail),
         });
 
+        storage.format = storage.file_system.as_ref().and_then(|system| Format::inspect(dir, system));
         storage.copies_on_write |= in_place::copies_in(dir);
         if storage.file_system.as_ref().is_some_and(zfs::ignores_syncs) {
             storage.durability.volatile = Some(Volatile::Unflushed(zfs::SYNC_DISABLED.to_owned()));
@@ -88,6 +96,8 @@ impl Storage {
             durability: Durability::from(&stack),
             file_system,
             journal: stack.journal().map(str::to_owned),
+            log_block: None,
+            format: None,
             space: None,
             block_device: stack.members().first().cloned(),
             other_block_devices: stack.members().iter().skip(1).cloned().collect(),

@@ -55,9 +55,9 @@ pub(crate) fn durability(storage: &Storage) -> Vec<Finding> {
     found
 }
 
-/// Finds physical blocks that are larger than any block of the log.
+/// Finds physical blocks that are larger than the block of the log.
 pub(crate) fn torn_writes(log: &Storage) -> Option<Finding> {
-    log.stack.torn_write_risk(BlockSize::MAX, None).map(risk_of_loss)
+    log.stack.torn_write_risk(log.log_block.max(Some(BlockSize::DEFAULT))?, None).map(risk_of_loss)
 }
 
 fn risk_of_loss(risk: Risk) -> Finding {

@@ -87,6 +87,8 @@ mod tests {
     fn the_picture_has_the_whole_result_and_no_markup_of_others() {
         let best = Best {
             unlike_others: None,
+            method: String::new(),
+            tail_us: None,
             device: Some("<b>Fast & One</b>\u{7}"),
             firmware: None,
             file_system: Some("ext4"),

@@ -9,6 +9,7 @@ use super::sections::{environment, hosts, slow_writes, stalls, time_series};
 use super::table::{Table, duration, number};
 use crate::numbers::{counted, factor, short};
 use crate::results::disks::metrics::NO_ROLLOVER;
+use crate::results::disks::plan::{block_size, once};
 use crate::results::disks::ranking::{CellReport, Standing};
 use crate::results::disks::report::DisksReport;
 use crate::results::disks::steady::{TimeSeries, clock};
@@ -38,8 +39,8 @@ impl DisksReport {
             put_rows(&mut table, ranking.table, &rows, &self.cells, &|cell| self.names().plain(cell));
         }
 
-        let all = failures.iter().chain(&self.warnings).cloned();
-        let (mut notes, mut warnings): (Vec<_>, Vec<_>) = all.partition(|warning| self.is_minor(warning));
+        let (warnings, mut notes) = self.warnings.split(|concern| self.is_minor(concern));
+        let mut warnings = [failures, warnings].concat();
         if warnings.len() > WARNINGS_MAX + 1 {
             let more = warnings.len() - WARNINGS_MAX;
             notes.extend(warnings.splice(WARNINGS_MAX.., [format!("and {more} more; see the notes in --verbose")]));
@@ -114,7 +115,7 @@ impl DisksReport {
 
 /// The main table, without rows.
 pub(crate) fn ranking_table() -> Table {
-    Table::new(&["load", "configuration", "median", "tail latency", "throughput", "result"])
+    Table::new(&["load", "configuration", "median", "tail latency", "throughput", "result", "log per write"])
 }
 
 /// Adds these `rows` of one load to the main table.
@@ -125,6 +126,8 @@ pub(crate) fn put_rows(
     cells: &[CellReport],
     name: &dyn Fn(usize) -> String,
 ) {
+    let block_sizes = once(cells.iter().filter(|cell| cell.is_corral).map(|cell| block_size(&cell.settings)));
+
     for (nth, row @ Row { cell, metrics, .. }) in rows.iter().enumerate() {
         let result = match (load.standing(*cell, cells), load.winner.and_then(|winner| load.row(winner))) {
             (Standing::Other, Some(best)) => match load.slowdown(row, best) {
@@ -136,7 +139,10 @@ pub(crate) fn put_rows(
         };
 
         let [median, tail] = [Some(metrics.p50_us), metrics.corrected_p99_us.or(metrics.p99_us)].map(duration);
-        let values = [elided(&name(*cell), NAME_MAX), median, tail, format!("{}/s", short(metrics.ops_per_s)), result];
+        let rate = format!("{}/s", short(metrics.ops_per_s));
+        let log_bytes = metrics.log_bytes_per_op.filter(|_| block_sizes.len() > 1);
+        let log_bytes = log_bytes.map_or(String::new(), |bytes| format!("{} B", short(bytes)));
+        let values = [elided(&name(*cell), NAME_MAX), median, tail, rate, result, log_bytes];
         out.row(&if nth == 0 { load.title() } else { String::new() }, values);
     }
 }

@@ -4,20 +4,25 @@ use super::document::{Document, Facts, Section, fact};
 use super::load_facts;
 use super::sections::{budget, curves, environment, members, server, slow_writes, stalls, time_series};
 use super::table::{Table, duration, number};
-use crate::numbers::{clients, short};
+use crate::numbers::{clients, counted, listed, short};
 use crate::report::charts::rows::Rank;
+use crate::results::load::events::Event;
 use crate::results::load::operations::OperationResult;
 use crate::results::load::{LoadReport, Topic};
+use crate::results::warnings::Concern;
 use corral_measure::load::latency::Latency;
 use maud::Markup;
+
+/// The summary names at most so many elections.
+const ELECTIONS_NAMED: usize = 3;
 
 impl LoadReport {
     pub(crate) fn document(&self) -> Document {
         let verdict = self.verdict();
         let machine = &self.environment.machine;
-        let (warnings, notes): (Vec<_>, Vec<_>) = self.warnings.iter().partition(|warning| !self.is_minor(warning));
+        let (warnings, notes) = self.warnings.split(|concern| concern == Concern::Precision);
         let problems = self.problems.iter().map(|problem| &problem.why);
-        let warnings = problems.chain(warnings).filter(|warning| !verdict.fact.contains(*warning)).cloned().collect();
+        let warnings = problems.chain(&warnings).filter(|warning| !verdict.fact.contains(*warning)).cloned().collect();
 
         let mut facts: Facts = self.conditions.iter().map(|check| fact(check.outcome(), check.describe())).collect();
         if self.errors.total > 0 {
@@ -26,10 +31,13 @@ impl LoadReport {
         if self.reconnects > 0 {
             facts.push(fact("connections", self.lost_connections()));
         }
+        facts.extend(self.leader_changes().map(|text| fact("leader", text)));
+        facts.extend(self.checked_writes().map(|text| fact("writes", text)));
+        facts.extend(self.compared_commits().map(|text| fact("replay", text)));
 
         let has_silent_member = self.silent_members().next().is_some();
         let by_server = members::section("Results by server", &self.by_server, has_silent_member);
-        let over_time = time_series::section("Over time", String::new(), &self.intervals, &self.events);
+        let over_time = time_series::section("Over time", String::new(), &self.intervals, &self.marked_events());
         // The evidence for the headline comes first.
         let mut sections =
             if verdict.topic == Topic::Members { vec![by_server, over_time] } else { vec![over_time, by_server] };
@@ -61,6 +69,29 @@ impl LoadReport {
             sections: sections.into_iter().flatten().collect(),
             command: self.command.clone(),
         }
+    }
+
+    /// When the leader changed, if it did.
+    fn leader_changes(&self) -> Option<String> {
+        let mut times: Vec<String> = self
+            .elections
+            .iter()
+            .take(ELECTIONS_NAMED)
+            .map(|it| format!("{} s (epoch {})", short(it.at_s), it.epoch))
+            .collect();
+        if self.elections.len() > ELECTIONS_NAMED {
+            times.push(counted(self.elections.len() - ELECTIONS_NAMED, "later time", "later times"));
+        }
+        (!times.is_empty()).then(|| format!("a newly elected leader replied at {}", listed(&times)))
+    }
+
+    /// What the chart of the time series marks.
+    fn marked_events(&self) -> Vec<Event> {
+        let elections =
+            self.elections.iter().map(|it| Event { at_s: it.at_s, server: String::new(), what: "election".into() });
+        let mut events: Vec<Event> = elections.chain(self.events.iter().cloned()).collect();
+        events.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
+        events
     }
 
     fn lead(&self) -> String {

@@ -14,6 +14,7 @@ pub(crate) mod card;
 mod compare;
 pub(crate) mod disks;
 mod doctor;
+mod league;
 mod load;
 mod load_facts;
 pub(crate) mod markdown;
@@ -36,6 +37,11 @@ impl Saved {
             ReportBody::Disks(report) => report.document(),
             ReportBody::Load(report) => report.document(),
             ReportBody::Sweep(report) => report.document(),
+            ReportBody::Probe(report) => report.document(),
+            ReportBody::Floors(report) => report.document(),
+            ReportBody::Program(report) => report.document(),
+            ReportBody::Network(report) => report.document(),
+            ReportBody::Doctor(report) => report.document(),
         }
     }
 }

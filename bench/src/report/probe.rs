@@ -7,7 +7,6 @@ use crate::numbers::{short, time};
 use crate::results::probe::metrics::{Floor, Metrics};
 use crate::results::probe::{CellName, CellReport, Parameters, ProbeReport, Refused, find, named};
 use corral_engine::disk::block::BlockDevice;
-use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::probe::plan::{Cell, STATES, State, size_name};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,30 +41,20 @@ impl ProbeReport {
         }
     }
 
-    fn warnings(&self) -> Vec<String> {
-        let mut warnings = self.environment.data_risks();
-        if self.interrupted {
-            warnings.push("interrupted: some configurations are missing or were measured too few times".to_owned());
-        }
-        if self.limit.is_none()
-            && let Some(warning) = self.stalled_time.warning()
-        {
-            warnings.push(format!("{warning}, which the percentiles do not show"));
-        }
-        if let Some(FileSystem { dir, kind, .. }) = self.file_system.as_ref().filter(|system| system.is_served()) {
-            warnings.push(format!("{dir} is on {kind}: the results depend on the file server, not on a local device"));
-        }
-        warnings
-    }
-
     fn setup(&self) -> Option<Section> {
         let mut facts = Facts::new();
         if let Some(fs) = &self.file_system {
             facts.push(fact("directory", format!("{}: {} on {} ({})", fs.dir, fs.kind, fs.device, fs.options)));
         }
+        facts.extend(self.format.iter().map(|format| fact("format", format)));
         match &self.block_device {
             Some(device) => put_device(&mut facts, "device", device),
             None => facts.push(fact("device", "unknown (no block device, or the kernel does not report it)")),
+        }
+        for device in &self.devices {
+            if let Some(bytes) = device.optimal_io_bytes {
+                facts.push(fact("", format!("{} announces an optimal I/O size of {bytes} B", device.name)));
+            }
         }
 
         let Machine { client_version, build_profile, kernel, cores, cpu_model, .. } = &self.environment;

@@ -6,9 +6,8 @@ use crate::host::finding::Finding;
 use crate::numbers::{short, time};
 use crate::results::probe::floors::{DirReport, FloorsReport, ratio_explanation, verdict};
 use crate::results::probe::limit::P99_COMMITS;
-use crate::results::probe::network::{NetworkReport, Row, Side};
+use crate::results::probe::network::{NetworkReport, Side};
 use crate::results::probe::program::ProgramReport;
-use corral_measure::probe::plan::size_name;
 use corral_measure::probe::round_trips::SIZES;
 
 /// If messages at a rate take so many µs longer than one after the other, something falls asleep.
@@ -38,9 +37,8 @@ impl FloorsReport {
 impl NetworkReport {
     pub(crate) fn document(&self) -> Document {
         let mut table = Table::new(&["round trip", "median", "p99", "max"]);
-        for Row { bytes, per_s, p50_us, p99_us, max_us, .. } in &self.round_trips {
-            let how = per_s.map_or("back to back".to_owned(), |per_s| format!("{per_s} per second"));
-            table.row(&format!("{}, {how}", size_name(*bytes)), [Some(*p50_us), *p99_us, Some(*max_us)].map(duration));
+        for row in &self.round_trips {
+            table.row(&row.name(), [Some(row.p50_us), row.p99_us, Some(row.max_us)].map(duration));
         }
 
         let mut facts = Facts::new();

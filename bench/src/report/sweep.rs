@@ -1,12 +1,13 @@
 //! The report of a search for the highest rate that a server sustains.
 
-use super::document::{Document, Section};
+use super::document::{Document, Section, fact};
 use super::load_facts;
 use super::sections::{conditions, environment, members, rates};
 use super::table::{Table, count_or_unknown, duration};
 use crate::numbers::rate;
 use crate::results::load::Environment;
 use crate::results::load::sweep::{Point, SweepReport};
+use crate::results::warnings::Concern;
 use corral_measure::load::latency::Latency;
 use corral_measure::statistics::median;
 
@@ -41,7 +42,8 @@ impl SweepReport {
         });
         let environment = environment::sections(machine, load_facts::servers(&self.servers, &self.environment), self);
 
-        let mut warnings = self.warnings.clone();
+        let (mut warnings, notes) = self.warnings.split(|concern| concern == Concern::Precision);
+        let notes = Section::of_facts("Notes", notes.iter().map(|note| fact("note", note)).collect());
         if self.is_short() && self.why_not_valid().is_none() {
             warnings.push(SHORT_RUNS.to_owned());
         }
@@ -51,7 +53,7 @@ impl SweepReport {
             lead: format!("The workload was {}, on {}.", parameters.workload_in_words(), parameters.tree_in_words()),
             summary: Section { table, ..rates::section(vec![curve], self.p99_bound_us).unwrap_or_default() },
             warnings,
-            sections: [conditions::of_sweep(&steps), servers].into_iter().chain(environment).flatten().collect(),
+            sections: [conditions::of_sweep(&steps), servers, notes].into_iter().chain(environment).flatten().collect(),
             command: self.command.clone(),
         }
     }

@@ -137,7 +137,7 @@ fn a_large_comparison_keeps_the_rows_of_its_verdict_and_all_risks() {
     let cells: Vec<Cell> = (0..9).map(|nth| in_dir(&format!("/{nth}"))).chain([zookeeper("/0")]).collect();
     let latencies: Vec<_> = (1..=10).map(|nth| (f64::from(nth) * 1e4, f64::from(nth) * 9e4)).collect();
     let mut report = measured(&cells, &["1x1", "2x1", "3x1", "4x1", "5x1"].map(|load| (load, &latencies[..])));
-    report.warnings = vec!["a\nb".to_owned(); 20];
+    report.warnings.add(crate::results::warnings::Concern::Setup, (0..20).map(|nth| format!("a\nb{nth}")));
     report.environment.findings = vec![crate::host::finding::loss("degraded-raid", "md0 is degraded", "why", "")];
     report.cells[0].risks = vec!["the blocks are too small".to_owned()];
 

@@ -24,6 +24,8 @@ pub(crate) enum Metric {
     Errors,
     /// The number of connections that were lost.
     Reconnects,
+    /// The number of changes of leader.
+    Elections,
 }
 
 impl Metric {
@@ -32,7 +34,15 @@ impl Metric {
         [Metric::P50, Metric::P90, Metric::P99, Metric::CorrectedP99, Metric::P99_9, Metric::Ops];
 
     pub(crate) fn all() -> impl Iterator<Item = Metric> {
-        let others = [Metric::P95, Metric::Mean, Metric::Max, Metric::Gap, Metric::Errors, Metric::Reconnects];
+        let others = [
+            Metric::P95,
+            Metric::Mean,
+            Metric::Max,
+            Metric::Gap,
+            Metric::Errors,
+            Metric::Reconnects,
+            Metric::Elections,
+        ];
         Metric::COMPARED.into_iter().chain(others)
     }
 
@@ -46,7 +56,7 @@ impl Metric {
             Metric::P99_9 => latency.p99_9,
             Metric::Max => latency.max,
             Metric::Mean => latency.mean,
-            Metric::CorrectedP99 | Metric::Gap | Metric::Ops | Metric::Errors | Metric::Reconnects => None,
+            _ => None,
         }
     }
 
@@ -64,7 +74,7 @@ impl Metric {
     }
 
     pub(crate) fn is_latency(self) -> bool {
-        !matches!(self, Metric::Gap | Metric::Ops | Metric::Errors | Metric::Reconnects)
+        !matches!(self, Metric::Gap | Metric::Ops | Metric::Errors | Metric::Reconnects | Metric::Elections)
     }
 }
 
@@ -83,6 +93,7 @@ impl fmt::Display for Metric {
             Metric::Ops => "ops",
             Metric::Errors => "errors",
             Metric::Reconnects => "reconnects",
+            Metric::Elections => "elections",
         })
     }
 }

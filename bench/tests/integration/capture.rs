@@ -72,6 +72,10 @@ fn a_capture_has_each_request_and_can_be_played() {
     let dir = temp_dir();
     let (server, file, mut lines) = captured(dir.path(), "");
     lines.pop_if(|last| last == "1 disconnect");
+    for line in lines.iter_mut().filter(|line| line.starts_with("1 failed ")) {
+        // It begins with the time of the write.
+        *line = format!("1 failed {}", line.splitn(4, ' ').last().unwrap());
+    }
     let expected = "\
 connect 30000
 auth
@@ -91,7 +95,7 @@ sync /old
 reply / children 3 21
 delete /made%20here/x-0000000000
 create /made%20here 0
-reply /made%20here duplicate
+failed 0 0 -110
 getData /old/b
 reply /old/b data 900000
 closeSession";
@@ -106,11 +110,42 @@ closeSession";
     let expected = serde_json::json!({"total": 2, "by_kind": {"node_exists": 1, "no_node": 1}});
     assert_eq!(report["expected_errors"], expected, "the same requests fail as in the capture");
     let parameters = &report["environment"]["parameters"];
+    let commits = [&parameters["replay"]["committed_writes"], &report["write_check"]["acknowledged"]];
+    assert_eq!(commits, [5, 5]);
     assert_eq!((&parameters["connections"], &parameters["workload"]), (&1.into(), &"replay".into()));
     assert_eq!(parameters["replay"]["left_out"], serde_json::json!({"auth": 1}));
     let mut direct = server.client();
     let gone = direct.request(&Request::Exists(PathWatch { path: "/corral-bench", watch: false }));
     assert!(gone.is_err(), "the replay removes its nodes");
+}
+
+#[test]
+fn nodes_that_a_replay_deletes_or_recreates_are_no_lost_writes() {
+    let (server, dir) = server(&[]);
+    let capture = Capture::start(server.address, dir.path(), "");
+    let mut client = capture.client();
+    let set = |path| SetDataRequest { path, data: Some(b"x"), version: -1 };
+    let delete = |path| PathVersion { path, version: -1 };
+
+    for (path, flags) in [("/kept", 0), ("/deleted", 0), ("/ephemeral", 1)] {
+        client.request(&Request::Create(create(path, b"", flags))).unwrap();
+        client.request(&Request::SetData(set(path))).unwrap();
+    }
+    client.request(&Request::Delete(delete("/deleted"))).unwrap();
+
+    let mut parts = Vec::new();
+    let [make, change] = [MultiOp::Create(create("/twice", b"", 0)), MultiOp::SetData(set("/twice"))];
+    for part in [make, change, MultiOp::Delete(delete("/twice")), make, change] {
+        part.encode_into(&mut parts);
+    }
+    client.request(&Request::Multi(MultiRequest::from_encoded(5, &parts))).unwrap();
+    client.close().unwrap();
+    let file = capture.file.clone();
+    capture.end();
+
+    let (report, _) = replay(&file, &server, "");
+    let check = &report["write_check"];
+    assert_eq!([&check["acknowledged"], &check["checked"], &check["lost"]], [8, 1, 0], "{check:#}");
 }
 
 #[test]
@@ -145,7 +180,7 @@ fn a_replay_reproduces_the_sizes_of_replies_or_warns() {
     assert_eq!(children(&server, &copy).len(), 50);
     assert_eq!(children(&server, &copy).concat().len(), children(&server, "/app").concat().len());
 
-    let text = fs::read_to_string(&file).unwrap().replace("corral-capture 2", "corral-capture 1");
+    let text = fs::read_to_string(&file).unwrap().replace("corral-capture 3", "corral-capture 1");
     let version_1: String = text.split_inclusive('\n').filter(|line| !line.contains(" reply ")).collect();
     fs::write(&file, version_1).unwrap();
     let (report, _) = replay(&file, &server, " --auth team:secret");

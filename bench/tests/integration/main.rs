@@ -9,6 +9,7 @@ mod compare;
 mod deep_tree;
 mod disks;
 mod doctor;
+mod failover;
 mod faults;
 mod output;
 mod powercut;

@@ -19,6 +19,29 @@ fn without_a_command_five_lines_say_what_to_type() {
 }
 
 #[test]
+fn probes_are_compared_and_ranked() {
+    let dir = temp_dir();
+    assert!(run(dir.path(), "probe --quick . --json a.json").status.success());
+
+    // A directory in memory would get no rank, and a quota no verdict.
+    let mut report: serde_json::Value = serde_json::from_slice(&fs::read(dir.path().join("a.json")).unwrap()).unwrap();
+    for (name, us) in [("fast", 100.0), ("slow", 300.0)] {
+        report["why_volatile"].take();
+        report["limit"].take();
+        report["floor"]["p50_us"] = us.into();
+        report["floor"]["rounds_p50_us"] = (0..8).map(|round| us + f64::from(round)).collect();
+        fs::write(dir.path().join(format!("{name}.json")), report.to_string()).unwrap();
+    }
+
+    let compared = run(dir.path(), "compare --fail-if p50>50% fast.json slow.json");
+    assert_eq!(compared.status.code(), Some(1), "{compared:?}");
+
+    let ranked = String::from_utf8(run(dir.path(), "report slow.json fast.json").stdout).unwrap();
+    assert!(ranked.starts_with("fast.json has the lowest median, 100 µs"), "{ranked}");
+    assert!(fs::read_to_string(dir.path().join("ranking.html")).unwrap().contains("<svg"));
+}
+
+#[test]
 #[ignore = "only a durable disk gets a verdict; .ci/run runs it"]
 fn on_a_disk_a_comparison_is_a_row_of_a_table() {
     let dir = temp_dir();

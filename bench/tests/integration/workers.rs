@@ -74,19 +74,22 @@ fn the_report_says_that_a_worker_was_lost() {
 #[test]
 fn workers_take_the_same_steps_of_a_sweep() {
     let (server, _dir) = server(&[]);
-    // No rate meets this limit, so the search tries each rate twice and halves it until it is below 1.
-    let arguments = "--workers 2 --connections 2 --sweep --p99 1us --rate 2 --duration 100ms";
+    // No rate meets this limit, so the search tries each rate twice and halves it.
+    let arguments = "--workers 2 --connections 2 --sweep --fail-if max>1us --rate 80 --duration 100ms";
     let workers = [(); 2].map(|()| worker(&server, arguments));
     let mut reports = workers.map(|worker| report(&finish(worker)));
     // Each worker reads the metrics of the server itself, and omits them if the reply is late.
     for point in reports.iter_mut().flat_map(|report| report["points"].as_array_mut().unwrap()) {
         point["log_segments"].take();
+        // These are about each worker's own machine.
+        point["warnings"].take();
+        point["warning_kinds"].take();
     }
     let [first, second] = reports;
     let points = first["points"].as_array().unwrap();
     let rates: Vec<f64> = points.iter().map(|point| point["asked_per_s"].as_f64().unwrap()).collect();
-    assert_eq!((rates, &first["points"]), (vec![2.0, 2.0, 1.0, 1.0], &second["points"]), "{first:#}");
-    assert!(first["incomplete"].is_null(), "{first:#}");
+    assert_eq!((&rates[..4], &first["points"]), (&[80.0, 80.0, 40.0, 40.0][..], &second["points"]), "{first:#}");
+    assert_eq!(first["incomplete"], second["incomplete"]);
     assert!(first["servers"][0]["environment"]["host_name"].is_string(), "{first:#}");
     assert_eq!(children(&server, "/"), ["zookeeper"]);
 }

@@ -80,6 +80,7 @@ pub fn outcome(output: &Output) -> (Option<i32>, Value, String) {
 
     if report["benchmark"] == "load" {
         let expected = match problems(&report).as_slice() {
+            kinds if kinds.contains(&"lost_write") => 4,
             _ if report["interrupted"] == true => 130,
             [] => 0,
             ["quota", ..] => 3,

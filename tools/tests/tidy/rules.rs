@@ -128,12 +128,24 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 8] = [
     (
         "bench",
         "commands/",
-        &["powercut", "probe", "load", "capture", "disks", "doctor", "predict", "report", "compare"],
+        &["powercut", "probe", "load", "capture", "disks", "doctor", "predict", "report", "compare", "help"],
     ),
     (
         "bench",
         "results/",
-        &["condition", "powercut", "probe", "load", "disks", "doctor", "predict", "saved", "compare"],
+        &[
+            "condition",
+            "warnings",
+            "powercut",
+            "probe",
+            "load",
+            "disks",
+            "doctor",
+            "predict",
+            "saved",
+            "compare",
+            "league",
+        ],
     ),
     ("bench", "commands/disks/", &["order", "ensemble", "options", "matrix", "run"]),
 ];

@@ -1,11 +1,11 @@
-//! Extracts from replies what a replay needs to reproduce their sizes.
+//! Extracts from replies what a replay needs to reproduce their sizes, and the failures of writes.
 //!
 //! **Invariants**: neither values nor the names of children are recorded. Memory is bounded: past a limit, replies go
 //! unrecorded, which `replay` reports, or are recorded more than once.
 //!
 //! **Not here**: framing ([`super::tap`]).
 
-use crate::load::replay::record::{Observation, Op};
+use crate::load::replay::record::{Failure, Observation, Op, WriteId};
 use corral_proto::jute::StrList;
 use corral_proto::response::Response;
 use corral_proto::{Decoder, ErrorCode, MultiResult, OpCode, ReplyHeader, Xid};
@@ -21,7 +21,9 @@ const ENTRY_BYTES: usize = 128;
 pub(super) struct Pending {
     xid: Xid,
     op: OpCode,
-    /// One for each result, as it is recorded.
+    /// `None` for a read.
+    write: Option<WriteId>,
+    /// One for each result of a read, as it is recorded.
     paths: Vec<Option<String>>,
 }
 
@@ -29,6 +31,14 @@ impl Pending {
     fn bytes(&self) -> usize {
         ENTRY_BYTES + self.paths.iter().map(|path| ENTRY_BYTES + path.as_ref().map_or(0, String::len)).sum::<usize>()
     }
+}
+
+/// What is recorded of a reply.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// The new observations, with their paths.
+    pub observations: Vec<(String, Observation)>,
+    pub failure: Option<Failure>,
 }
 
 /// The state that all connections share. Each connection has its own queue of [`Pending`] requests.
@@ -41,49 +51,52 @@ pub struct Replies {
 }
 
 impl Replies {
-    /// Adds a request to `queue` if its reply can reveal something.
-    pub(super) fn on_request(&mut self, queue: &mut VecDeque<Pending>, xid: Xid, request: &Op<'_>, parts: &[Op<'_>]) {
+    /// Adds a request to `queue` if its reply can reveal something. `write` is its id, unless it is a read.
+    pub(super) fn on_request(
+        &mut self,
+        queue: &mut VecDeque<Pending>,
+        xid: Xid,
+        write: Option<WriteId>,
+        request: &Op<'_>,
+        parts: &[Op<'_>],
+    ) {
         let Some(op) = OpCode::from_code(request.code) else { return };
         let targets = match op {
+            _ if write.is_some() => &[],
             OpCode::MultiRead => parts,
-            OpCode::GetData
-            | OpCode::GetChildren
-            | OpCode::GetChildren2
-            | OpCode::Exists
-            | OpCode::Create
-            | OpCode::Create2
-            | OpCode::CreateContainer
-            | OpCode::CreateTtl => std::slice::from_ref(request),
+            OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2 | OpCode::Exists => {
+                std::slice::from_ref(request)
+            }
             _ => return,
         };
 
         let paths = targets.iter().map(|target| target.path.as_deref().map(str::to_owned)).collect();
-        let pending = Pending { xid, op, paths };
+        let pending = Pending { xid, op, write, paths };
         if self.pending_bytes + pending.bytes() <= BYTES_MAX {
             self.pending_bytes += pending.bytes();
             queue.push_back(pending);
         }
     }
 
-    /// Returns the new observations in a reply, with their paths.
-    pub(super) fn on_reply(
-        &mut self,
-        queue: &mut VecDeque<Pending>,
-        header: ReplyHeader,
-        body: &[u8],
-    ) -> Vec<(String, Observation)> {
-        let Some(pending) = queue.pop_front_if(|pending| pending.xid == header.xid) else { return Vec::new() };
+    pub(super) fn on_reply(&mut self, queue: &mut VecDeque<Pending>, header: ReplyHeader, body: &[u8]) -> Findings {
+        let mut findings = Findings::default();
+        let Some(pending) = queue.pop_front_if(|pending| pending.xid == header.xid) else { return findings };
         self.pending_bytes -= pending.bytes();
 
-        let mut new = Vec::new();
+        if let Some(write) = pending.write {
+            findings.failure =
+                failure(pending.op, header.error, body).map(|(part, code)| Failure { write, part, code });
+            return findings;
+        }
+
         for pair in pending.paths.into_iter().zip(observe(pending.op, header.error, body)) {
             if let (Some(path), Some(observation)) = pair
                 && self.remember(&path, observation)
             {
-                new.push((path, observation));
+                findings.observations.push((path, observation));
             }
         }
-        new
+        findings
     }
 
     /// Releases the budget of a connection that has ended.
@@ -93,10 +106,6 @@ impl Replies {
 
     /// Returns true if the observation must be recorded.
     fn remember(&mut self, path: &str, observation: Observation) -> bool {
-        // A replay counts the failed creates.
-        if observation == Observation::Duplicate {
-            return true;
-        }
         if self.recent_bytes > BYTES_MAX {
             self.recent.clear();
             self.recent_bytes = 0;
@@ -109,6 +118,22 @@ impl Replies {
         }
         previous != Some(observation)
     }
+}
+
+/// The part of a write that has failed, and its error code. A multi has none in its header.
+fn failure(op: OpCode, error: i32, body: &[u8]) -> Option<(usize, i32)> {
+    if error != 0 {
+        return Some((0, error));
+    }
+    if op != OpCode::Multi {
+        return None;
+    }
+
+    let results = MultiResult::decode_all(&mut Decoder::new(body)).ok()?;
+    results.iter().enumerate().find_map(|(part, result)| match result {
+        MultiResult::Error(Some(error)) => Some((part, error.code())),
+        _ => None,
+    })
 }
 
 /// What each result of a reply reveals.
@@ -132,11 +157,7 @@ fn observe(op: OpCode, error: i32, body: &[u8]) -> Vec<Option<Observation>> {
 }
 
 fn of_error(error: Option<ErrorCode>) -> Option<Observation> {
-    match error? {
-        ErrorCode::NoNode => Some(Observation::Absent),
-        ErrorCode::NodeExists => Some(Observation::Duplicate),
-        _ => None,
-    }
+    (error == Some(ErrorCode::NoNode)).then_some(Observation::Absent)
 }
 
 fn of_data(data: Option<&[u8]>) -> Observation {

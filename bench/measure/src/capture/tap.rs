@@ -1,7 +1,7 @@
 //! Decodes the traffic of one connection, and records the client's requests.
 //!
 //! The replies are read for the id that the server grants to a session, for the names of sequential nodes, and for
-//! their sizes ([`super::replies`]).
+//! their sizes and the outcomes of writes ([`super::replies`]).
 //!
 //! **Invariants**: values, identities and passwords are never recorded. If a stream cannot be read, it is
 //! forwarded all the same. All connections together keep at most [`KEPT_MAX`] bytes of incomplete frames.
@@ -9,8 +9,8 @@
 //! **Not here**: forwarding ([`super::proxy`]).
 
 use super::log::Log;
-use super::replies::{Pending, Replies};
-use crate::load::replay::record::{FRAME_MAX, Op, Record, What};
+use super::replies::{Findings, Pending, Replies};
+use crate::load::replay::record::{FRAME_MAX, Op, Record, What, WriteId, is_write};
 use corral_net::frame::{FrameError, Frames};
 use corral_proto::multi::ReadOp;
 use corral_proto::request::PathWatch;
@@ -60,6 +60,7 @@ pub(crate) struct Tap {
     unnamed: VecDeque<(Xid, OpCode)>,
     /// The unanswered requests whose replies may be recorded.
     pending: VecDeque<Pending>,
+    last_write: Option<WriteId>,
 }
 
 impl Tap {
@@ -73,6 +74,7 @@ impl Tap {
             granted: None,
             unnamed: VecDeque::new(),
             pending: VecDeque::new(),
+            last_write: None,
         }
     }
 
@@ -162,8 +164,10 @@ impl Tap {
         let key = recorder.key.as_ref();
         let op = hide(key, op);
         let parts: Vec<_> = parts.into_iter().map(|part| hide(key, part)).collect();
+        let write = is_write(op.code).then(|| WriteId::after(self.last_write, at_us));
+        self.last_write = write.or(self.last_write);
         if self.replies.is_some() {
-            recorder.replies.on_request(&mut self.pending, header.xid, &op, &parts);
+            recorder.replies.on_request(&mut self.pending, header.xid, write, &op, &parts);
         }
 
         let what = What::Request(op, parts);
@@ -183,8 +187,11 @@ impl Tap {
 
         let mut decoder = Decoder::new(frame);
         let header = ReplyHeader::decode(&mut decoder).ok()?;
-        for (path, observation) in recorder.replies.on_reply(&mut self.pending, header, &frame[ReplyHeader::LEN..]) {
-            recorder.log.put(&Record { at_us, session: self.number, what: What::Reply(path.into(), observation) });
+        let Findings { observations, failure } =
+            recorder.replies.on_reply(&mut self.pending, header, &frame[ReplyHeader::LEN..]);
+        let replies = observations.into_iter().map(|(path, observation)| What::Reply(path.into(), observation));
+        for what in replies.chain(failure.map(What::Failed)) {
+            recorder.log.put(&Record { at_us, session: self.number, what });
         }
 
         let Some((_, op)) = self.unnamed.pop_front_if(|(xid, _)| *xid == header.xid) else { return Some(()) };

@@ -18,6 +18,7 @@ use super::source::Source;
 use super::watches::Watches;
 use super::workload::generator::due_time;
 use super::workload::{Operation, Workload};
+use super::write_check::Tracker;
 use corral_net::client::{ClientError, Connection, Session, is_drained};
 use corral_proto::{Decoder, ErrorCode, EventType, MultiResult, OpCode, ReplyHeader, Request, WatcherEvent, Xid};
 use mio::event::Event;
@@ -81,6 +82,7 @@ pub struct Pipeline {
     /// The type of the last recipe. Requests of other types may have waited for it in this generator.
     last_recipe: Option<Operation>,
     watches: Option<Watches>,
+    writes: Option<Tracker>,
     /// Since when it can send; `u64::MAX` while it cannot.
     free_since: u64,
 }
@@ -95,6 +97,7 @@ impl Pipeline {
             recipe: None,
             last_recipe: None,
             watches: None,
+            writes: None,
             free_since: u64::MAX,
         }
     }
@@ -147,6 +150,11 @@ impl Pipeline {
             if let Some(watches) = &mut self.watches {
                 watches.on_request(&request, xid, now, &context.workload);
             }
+            if let Some(writes) = &mut self.writes
+                && !matches!(operation.kind, Operation::Lock | Operation::Check)
+            {
+                writes.on_request(&request, xid, &context.workload);
+            }
 
             let request = InFlight { intended, sent: now, xid, operation };
             let free_since =
@@ -173,6 +181,7 @@ impl Pipeline {
         workload: &Workload,
         tally: &mut Tally,
     ) -> Result<Operation, UnexpectedReply> {
+        tally.on_zxid(header.zxid, now);
         if self.syncs.pop_front_if(|xid| *xid == header.xid.0).is_some() {
             self.sync_error = header.error;
             return Ok(Operation::Sync);
@@ -184,6 +193,9 @@ impl Pipeline {
         };
         if let Some(watches) = &mut self.watches {
             watches.on_reply(header.xid.0, (error == 0).then_some(header.zxid), now, tally);
+        }
+        if let Some(writes) = &mut self.writes {
+            writes.on_reply(header, error, body, &mut tally.writes);
         }
 
         let Some(request) = self.in_flight.pop_front() else {
@@ -216,6 +228,9 @@ impl Pipeline {
         {
             context.tally.lost(&operation, kind, now);
         }
+        if let Some(writes) = &mut self.writes {
+            writes.on_end(&mut context.tally.writes);
+        }
 
         self.source.restart();
         self.on_disconnect();
@@ -243,6 +258,9 @@ impl Pipeline {
         }
         if let Some(watches) = &mut self.watches {
             watches.finish(now, tally);
+        }
+        if let Some(writes) = &mut self.writes {
+            writes.on_end(&mut tally.writes);
         }
         self.source.backlog(workload, *window, |due, operation, count| tally.unsent(due, operation, count, now));
     }
@@ -367,9 +385,10 @@ impl Client {
     }
 
     /// Sets the requests of the load.
-    pub(super) fn set_source(&mut self, source: Source, watches: Option<Watches>) {
+    pub(super) fn set_source(&mut self, source: Source, watches: Option<Watches>, writes: Option<Tracker>) {
         self.pipeline.source = source;
         self.pipeline.watches = watches;
+        self.pipeline.writes = writes;
     }
 
     pub(super) fn watches(&mut self) -> Option<&mut Watches> {

@@ -11,12 +11,14 @@
 //! **Not here**: the clock, formatting.
 
 use super::answer_gaps::{Silence, Unresponsiveness};
+use super::epochs::Epochs;
 use super::intervals::{Interval, IntervalRecorder, Window};
 use super::server_tally::ServerTally;
 use super::stalls::Waits;
 use super::workload::{Operation, OperationId};
+use super::write_check::WriteCheck;
 use crate::statistics::histogram::{histogram, text};
-use corral_proto::ErrorCode;
+use corral_proto::{ErrorCode, Zxid};
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -176,6 +178,10 @@ pub struct Tally {
     pub servers: Vec<ServerTally>,
     /// The gaps of the only server, which needs no other counters of its own.
     pub single_server_gaps: Unresponsiveness,
+    #[serde(default)]
+    pub epochs: Epochs,
+    #[serde(default)]
+    pub writes: WriteCheck,
     /// The index that [`Tally::select_server`] has set.
     #[serde(skip)]
     selected_server: usize,
@@ -204,6 +210,8 @@ impl Tally {
             threads: Vec::new(),
             servers: Vec::new(),
             single_server_gaps: Unresponsiveness::new(window.from, window.end),
+            epochs: Epochs::default(),
+            writes: WriteCheck::default(),
             selected_server: 0,
             intervals: IntervalRecorder::new(window, interval),
         }
@@ -280,6 +288,12 @@ impl Tally {
     fn record_reply(&mut self, request: &InFlight, now: u64) {
         self.record_wait(request, now);
         self.gaps().on_reply(now);
+    }
+
+    /// Takes the zxid of any reply.
+    #[inline]
+    pub fn on_zxid(&mut self, zxid: Zxid, now: u64) {
+        self.epochs.observe(zxid, now as i64 - self.window.from as i64);
     }
 
     /// Counts a reply without an error.
@@ -473,6 +487,8 @@ impl Tally {
         self.reconnects += other.reconnects;
         self.ended_disconnected |= other.ended_disconnected;
         self.threads.extend(&other.threads);
+        self.epochs.add(&other.epochs);
+        self.writes.add(&other.writes);
 
         for (index, server) in other.servers.iter().enumerate() {
             self.select_server(index);

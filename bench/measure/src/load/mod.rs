@@ -1,4 +1,5 @@
-//! The load generator. Its threads share no changing data, except for the writes that can trigger [`watches`].
+//! The load generator. Its threads share no changing data, except for the writes that can trigger [`watches`], and
+//! the ledger of the [`write_check`].
 //!
 //! ```text
 //! worker_pool ─ worker × threads
@@ -8,6 +9,7 @@
 //! ```
 
 pub mod client;
+pub mod epochs;
 pub mod hdr;
 pub mod hosts;
 pub mod intensity;
@@ -26,6 +28,7 @@ pub mod watches;
 pub mod worker;
 pub mod worker_pool;
 pub mod workload;
+pub mod write_check;
 
 pub(crate) mod alarm;
 pub(crate) mod answer_gaps;

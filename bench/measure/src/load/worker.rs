@@ -23,6 +23,7 @@ use super::watches::{Changes, MATCH_DELAY_NS, Watches};
 use super::workload::Workload;
 use super::workload::generator::RequestGenerator;
 use super::workload::roles::Role;
+use super::write_check::{Ledger, Tracker};
 use corral_net::client::ClientError;
 use mio::{Events, Poll, Token};
 use rustix::time::{ClockId, clock_gettime};
@@ -78,6 +79,8 @@ pub struct Job {
     pub open_loop: Option<OpenLoop>,
     pub workload: Arc<Workload>,
     pub changes: Option<Arc<Changes>>,
+    /// `None` if the acknowledged writes are not checked.
+    pub ledger: Option<Arc<Ledger>>,
     pub seed: u64,
     pub clock: Clock,
     /// Length of an [`Interval`] in ns.
@@ -232,7 +235,9 @@ impl Worker {
         self.context.window = window;
         self.context.tally = Tally::new(window, job.open_loop.is_some(), job.interval);
         for (slot, index) in job.clients.clone().enumerate() {
-            self.clients[slot].set_source(job.source(index, window.begin), job.changes.clone().map(Watches::new));
+            let watches = job.changes.clone().map(Watches::new);
+            let writes = job.ledger.clone().map(|ledger| Tracker::new(ledger, &job.workload));
+            self.clients[slot].set_source(job.source(index, window.begin), watches, writes);
             self.arrivals.set(slot, window.begin);
         }
 

@@ -291,7 +291,12 @@ fn driver_options(
         log: LogOptions {
             files: files.clone(),
             dir: log,
-            mode: WriteMode { io: LogIo::UringDirect, sync: LogSync::Dsync, block: BlockSize::MAX, why: String::new() },
+            mode: WriteMode {
+                io: LogIo::UringDirect,
+                sync: LogSync::Dsync,
+                block: BlockSize::DEFAULT,
+                why: String::new(),
+            },
             segment_bytes: SEGMENT_BYTES,
             pipeline_depth: config.log.pipeline_depth as usize,
             group_commit_delay: Duration::from_micros(config.log.group_commit_delay_us.into()),

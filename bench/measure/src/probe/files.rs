@@ -124,7 +124,7 @@ impl<'a> Files<'a> {
     fn choose_log_mode(&self) -> Result<WriteMode, String> {
         let mut trial = Ok(None);
         let mode = WriteMode::choose_fastest(self.dir(), None, None, None, || {
-            trial = find_trial(self.parent(), self.dir(), BlockSize::MAX);
+            trial = find_trial(self.parent(), self.dir(), BlockSize::DEFAULT);
             trial.clone().unwrap_or_default()
         });
 
@@ -260,7 +260,7 @@ fn error_context(what: &'static str) -> impl FnOnce(io::Error) -> ProbeError {
 
 /// The mode of a cell, for the device code.
 pub fn mode(cell: &Cell) -> WriteMode {
-    let block = u32::try_from(cell.bytes).ok().and_then(BlockSize::new).unwrap_or(BlockSize::MAX);
+    let block = u32::try_from(cell.bytes).ok().and_then(BlockSize::new).unwrap_or(BlockSize::DEFAULT);
     WriteMode { io: cell.io, sync: cell.sync, block, why: String::new() }
 }
 

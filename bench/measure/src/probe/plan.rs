@@ -71,6 +71,8 @@ const IOS: [LogIo; 3] = [LogIo::UringDirect, LogIo::UringBuffered, LogIo::Pwrite
 const SYNCS: [LogSync; 4] = [LogSync::Dsync, LogSync::Fdatasync, LogSync::Fsync, LogSync::None];
 /// The largest size that is measured.
 pub const LARGE_BYTES: usize = 65_536;
+/// The units in which some devices write, so that anything smaller costs a read, too.
+const UNIT_SIZES: [usize; 3] = [16_384, 32_768, LARGE_BYTES];
 const SIZES: [usize; 3] = [512, FLOOR_BYTES, LARGE_BYTES];
 const DEPTHS: [usize; 4] = [1, 2, 4, 8];
 
@@ -278,6 +280,11 @@ impl Extent {
 /// The cell of a server's log: the blocks of its segments were written before.
 pub fn one_at_a_time(io: LogIo, sync: LogSync, bytes: usize) -> Cell {
     Cell { io, sync, state: State::Zeroed, bytes, depth: 1 }
+}
+
+/// The cell of a server's log with its default block, followed by those with larger blocks.
+pub fn block_sizes(io: LogIo, sync: LogSync) -> Vec<Cell> {
+    [FLOOR_BYTES].into_iter().chain(UNIT_SIZES).map(|bytes| one_at_a_time(io, sync, bytes)).collect()
 }
 
 /// Each cell with and without pauses.

@@ -69,7 +69,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
     // The load of the machine is read first, because the measurement changes it.
     let mut host = Host::inspect();
     let before = Ticks::of_machine(&Root::real());
-    let log = Storage::inspect(log_dir);
+    let log = Storage { log_block: Some(server.log.block_size()), ..Storage::inspect(log_dir) };
     let snapshots = (log_dir != snapshot_dir).then(|| Storage::inspect(snapshot_dir));
 
     // The files of a trial go with this directory.

@@ -43,6 +43,7 @@ use crate::host::{live_servers, warn_if_debug};
 use crate::results::load::checks::Check;
 use crate::results::load::threshold::Objective;
 use crate::results::load::{Outcome, Status};
+use crate::results::warnings::Concern;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::host::scratch::ScratchDir;
 use corral_measure::load::hosts::Hosts;
@@ -160,12 +161,12 @@ fn load_once(
     if let Some(why) = &out_of_space {
         report.ran_out_of_space(why);
     }
-    report.warnings.extend(warnings);
+    report.warnings.add(Concern::Setup, warnings);
     if let Some(recording) = &options.recording {
-        report.warnings.extend(replay_options::warnings(recording));
+        report.warnings.add(Concern::Workload, replay_options::warnings(recording));
     }
     if report.errors.total > 0 {
-        report.warnings.extend(run::request_size_warning(&options.plan()));
+        report.warnings.add(Concern::Workload, run::request_size_warning(&options.plan()));
     }
     report.conditions = options.fail_if.iter().map(|threshold| Check::of_run(threshold, &report)).collect();
 
@@ -205,9 +206,9 @@ fn find_rate(
 
     let out_of_space = if report.interrupted { out_of_space } else { None };
     report.incomplete = out_of_space.or(server_failed.clone()).or(report.incomplete);
-    report.warnings.extend(warnings);
+    report.warnings.add(Concern::Setup, warnings);
     if report.sustained_per_s.is_none() && !report.interrupted {
-        report.warnings.extend(run::request_size_warning(&options.plan()));
+        report.warnings.add(Concern::Workload, run::request_size_warning(&options.plan()));
     }
 
     report.command = command_line::repeat(report.environment.parameters.seed);

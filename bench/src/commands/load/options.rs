@@ -45,12 +45,12 @@ Exit codes:
   2    invalid options
   3    NOT VALID: the generator was the bottleneck, the rate was missed, a worker is missing,
        over 1 % of the requests or most of one operation failed, or --dir ran low on space
-  4    FAILED: a server stopped replying, or there were more errors than successes;
+  4    FAILED: a server stopped replying or lost an acknowledged write, or there were more errors than successes;
        with --sweep, no rate met the objective
   130  interrupted; the report covers the time up to the interrupt
 
-With --fail-if, a single run exits as compare does: with 0 if it passes, 1 if a condition holds, and 3 if it cannot \
-decide, because it is NOT VALID, has FAILED or lacks a metric.")]
+With --fail-if, a single run exits as compare does: with 0 if it passes, 1 if a condition holds or a write is \
+lost, and 3 if it cannot decide, because it is NOT VALID, has FAILED or lacks a metric.")]
 pub(crate) struct LoadOptions {
     /// Operations: set, get, mixed (get and set), multi (several sets as one transaction), list (the children of
     /// a node), create, sequential, ephemeral (create and delete), watch (one connection creates nodes, and
@@ -113,8 +113,10 @@ pub(crate) struct LoadOptions {
     #[arg(long, value_name = "TIME", requires = "sweep", value_parser = parse_duration)]
     pub p99: Option<Duration>,
 
-    /// Fail the run if this condition holds, such as 'set.p99 > 5ms', 'errors > 0', 'gap > 5s', 'ops < 1000' or
-    /// 'reconnects > 0' (lost connections); may be repeated. The latencies are p50, p90, p95, p99, p99.9, mean and max,
+    /// Fail the run if this condition holds, such as 'set.p99 > 5ms', 'errors > 0', 'gap > 5s', 'ops < 1000',
+    /// 'reconnects > 0' (lost connections) or 'elections < 1' (changes of leader); may be repeated.
+    ///
+    /// The latencies are p50, p90, p95, p99, p99.9, mean and max,
     /// of all requests or of one operation. With --sweep, a rate fails if a condition holds
     #[arg(long, value_name = "CONDITION", conflicts_with = "clean")]
     pub fail_if: Vec<Threshold>,
@@ -337,6 +339,9 @@ impl LoadOptions {
         if self.sweep && self.fail_if.iter().any(|threshold| threshold.metric == Metric::Ops) {
             return Err("--sweep chooses the rate itself: remove the --fail-if condition on ops".into());
         }
+        if self.sweep && self.fail_if.iter().any(|threshold| !threshold.is_above) {
+            return Err("--sweep cannot demand an election in every step: remove that --fail-if condition".into());
+        }
         if self.duration.is_zero() {
             return Err("--duration must be greater than 0".into());
         }
@@ -386,6 +391,7 @@ impl LoadOptions {
             reuse: self.reuse,
             keep,
             events,
+            checks_writes: true,
             hlog,
             server_pids: self.run.server_pid.clone(),
             server_settings: self.run.settings.clone(),

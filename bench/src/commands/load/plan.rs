@@ -24,6 +24,8 @@ pub(crate) struct LoadPlan {
     pub keep: bool,
     /// The servers are polled after each interval.
     pub events: bool,
+    /// The run checks that no acknowledged write is lost.
+    pub checks_writes: bool,
     pub hlog: Option<PathBuf>,
     pub server_pids: Vec<u32>,
     pub server_settings: Vec<String>,

@@ -26,7 +26,7 @@ connections and in the same order on each. All paths are placed below a node of 
 the capture are created first, with the value sizes and child counts that the captured reads returned. \
 Latency is measured from the time a request was due. The exit codes are those of `load`.
 
-Version checks always succeed. Sequential nodes are created with their recorded names. Authentication, ensemble \
+A write that failed in the capture fails in the replay, and all other version checks succeed. Sequential nodes are created with their recorded names. Authentication, ensemble \
 reconfiguration, writes to /, invalid paths and watch re-registration are not replayed; the report counts them.")]
 pub(crate) struct ReplayOptions {
     /// A file written by `corral-bench capture`
@@ -93,9 +93,16 @@ impl ReplayOptions {
     }
 }
 
-/// Warnings for the report about replies whose sizes are not reproduced.
+/// Warnings for the report about what is not reproduced.
 pub(super) fn warnings(recording: &Recording) -> Vec<String> {
     let mut warnings = Vec::new();
+    if recording.unknown_outcomes > 0 {
+        warnings.push(format!(
+            "this file does not record which writes failed, so the version checks of {} succeed, and more may be \
+             committed than in the capture. Capture the clients again with this release",
+            counted(recording.unknown_outcomes, "write", "writes")
+        ));
+    }
     if recording.inexact_nodes > 0 {
         warnings.push(format!(
             "the reply sizes of {} are not reproduced, so reads may be cheaper than the captured ones: the file \

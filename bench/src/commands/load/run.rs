@@ -1,7 +1,7 @@
 //! One run: the nodes, the load threads, the window, and what the servers say before and after it.
 //!
 //! ```text
-//! nodes ─ connections ─┬─ warm-up ─┬─ window ─┬─ last replies ─ nodes removed
+//! nodes ─ connections ─┬─ warm-up ─┬─ window ─┬─ last replies ─ writes checked ─ nodes removed
 //!                      start      ask servers ask servers
 //! ```
 //!
@@ -37,7 +37,7 @@ use corral_measure::host::pauses::PauseMeter;
 use corral_measure::load::client::Clock;
 use corral_measure::load::hdr::LogFile;
 use corral_measure::load::hosts::Hosts;
-use corral_measure::load::intervals::{Merger, Window};
+use corral_measure::load::intervals::{IntervalSample, Merger, Window};
 use corral_measure::load::measure::Tally;
 use corral_measure::load::result;
 use corral_measure::load::setup::{SetupError, create_nodes};
@@ -45,6 +45,7 @@ use corral_measure::load::watches::Changes;
 use corral_measure::load::worker::Job;
 use corral_measure::load::worker_pool::{WorkerPool, share};
 use corral_measure::load::workload::Workload;
+use corral_measure::load::write_check::Ledger;
 use corral_net::client::ClientError;
 use corral_proto::ErrorCode;
 use jiff::Timestamp;
@@ -272,6 +273,7 @@ impl Prepared<'_> {
         let ns = |time: Duration| time.as_nanos() as u64;
         let clock = Clock::start();
         let interrupted_at = Arc::new(AtomicU64::new(u64::MAX));
+        let ledger = plan.checks_writes.then(|| Arc::new(Ledger::default()));
         let job = Job {
             clients,
             connections: plan.connections,
@@ -281,6 +283,7 @@ impl Prepared<'_> {
             open_loop: plan.open_loop,
             workload: self.workload.clone(),
             changes: Changes::of(&self.workload),
+            ledger: ledger.clone(),
             seed: plan.shape.seed,
             clock,
             interval: ns(plan.interval),
@@ -322,24 +325,19 @@ impl Prepared<'_> {
         collector.finish();
         let TimeSeriesCollector { mut interval_samples, texts, events, log_error, .. } = collector;
 
-        let mut tally = Tally::new(window, plan.open_loop.is_some(), ns(plan.interval));
+        let empty_tally = || Tally::new(window, plan.open_loop.is_some(), ns(plan.interval));
+        let mut tally = empty_tally();
         worker_pool.join(&mut tally)?;
         let record = watch.map(Watch::end).unwrap_or_default();
         observe::read_final_modes(hosts, &mut servers);
         liveness::mark_down_members(hosts, &servers, plan, &mut tally);
-
-        let mut incomplete = None;
-        if let Some((rendezvous, texts)) = rendezvous.zip(texts) {
-            let mut sum = Tally::new(window, plan.open_loop.is_some(), ns(plan.interval));
-            match rendezvous.add_up(&result::text(&tally, &texts), |results| result::merge(results, &mut sum, window)) {
-                Ok((all_samples, missing)) => {
-                    tally = sum;
-                    interval_samples = all_samples;
-                    incomplete = missing;
-                }
-                Err(why) => incomplete = Some(format!("the results cover only this worker: {why}")),
-            }
+        if let Some(ledger) = ledger {
+            self.check_writes(&ledger, &mut tally);
         }
+
+        let incomplete = rendezvous.zip(texts).and_then(|(rendezvous, texts)| {
+            add_other_workers(rendezvous, &texts, window, empty_tally(), &mut tally, &mut interval_samples)
+        });
         tally.missing_events((plan.connections - self.workload.senders(plan.connections)) as u64);
 
         let interrupted = interrupted_at.load(Relaxed) < window.end;
@@ -368,6 +366,20 @@ impl Prepared<'_> {
         })
     }
 
+    /// Compares the nodes with the acknowledged writes, and adds the result to `tally`.
+    fn check_writes(&self, ledger: &Ledger, tally: &mut Tally) {
+        // The clients have been waiting for the servers already. But a server that has lost writes refuses only them.
+        let at_once = AtomicBool::new(true);
+        let give_up = if tally.ended_disconnected { &at_once } else { &**self.run.stop };
+
+        self.run.progress.phase("check", "reading the written nodes".to_owned());
+        match ledger.verify(&mut self.run.hosts.session(), &self.workload, give_up) {
+            Err(error) if tally.writes.checked > 0 => tally.writes.why_incomplete = Some(error.to_string()),
+            _ => {}
+        }
+        ledger.add_findings(&mut tally.writes);
+    }
+
     /// Watches what the machine counts, if the servers run on it. `now` is the time in seconds.
     fn watch(&self, plan: &LoadPlan, servers: &[Server], now: impl Fn() -> f64 + Send + 'static) -> Option<Watch> {
         let mut pids = plan.server_pids.clone();
@@ -380,6 +392,25 @@ impl Prepared<'_> {
         }
 
         Some(Watch::start(&local_servers::find(&pids, servers), now))
+    }
+}
+
+/// Replaces the results of this worker by the `sum` of all. Returns why they are incomplete, if they are.
+fn add_other_workers(
+    rendezvous: &Rendezvous,
+    texts: &[String],
+    window: Window,
+    mut sum: Tally,
+    tally: &mut Tally,
+    samples: &mut Vec<IntervalSample>,
+) -> Option<String> {
+    match rendezvous.add_up(&result::text(tally, texts), |results| result::merge(results, &mut sum, window)) {
+        Ok((all_samples, missing)) => {
+            *tally = sum;
+            *samples = all_samples;
+            missing
+        }
+        Err(why) => Some(format!("the results cover only this worker: {why}")),
     }
 }
 

@@ -3,16 +3,15 @@
 //! Every step is a whole load in an open loop, on the same nodes. Several workers take the same steps without further
 //! coordination, because each decides from the combined result of all.
 //!
-//! **Not here**: the choice of the rates ([`crate::results::load::search`]), the report
-//! ([`crate::results::load::sweep`]).
+//! **Not here**: the choice of the rates, and the report ([`crate::results::load::sweep`]).
 
 use super::options::LoadOptions;
 use super::run::Prepared;
 use crate::cli::progress::Progress;
 use crate::results::load::server::Server;
-use crate::results::load::sweep::{Point, SweepReport};
+use crate::results::load::sweep::{Point, SweepReport, next_rate};
 use crate::results::load::threshold::Objective;
-use crate::results::load::{Outcome, search};
+use crate::results::load::{Outcome, members};
 use corral_measure::load::worker::OpenLoop;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -28,13 +27,13 @@ pub(crate) fn sweep(
     progress: &Progress,
     stop: &AtomicBool,
 ) -> Result<SweepReport, String> {
-    let mut steps = Vec::new();
     let mut points = Vec::new();
     let mut servers = Vec::new();
     let mut interrupted = false;
     let mut incomplete = None;
+    let mut lost_write = None;
 
-    while let Some(rate) = search::next(&steps, options.rate.unwrap_or(FIRST)) {
+    while let Some(rate) = next_rate(&points, options.rate.unwrap_or(FIRST)) {
         let mut plan =
             options.plan().at_rate(OpenLoop { rate, arrivals: options.arrivals() }, objective.highest_latency_limit());
         plan.outstanding = options.outstanding.unwrap_or(plan.outstanding);
@@ -55,27 +54,24 @@ pub(crate) fn sweep(
 
         servers = report.servers.iter().cloned().map(Server::identity).collect();
         interrupted = report.interrupted || stop.load(Relaxed);
-        if interrupted {
-            break;
-        }
-        if let Some(why) = report.missing_workers() {
-            incomplete = Some(why.to_owned());
+        lost_write = report.lost_write();
+        if interrupted || lost_write.is_some() {
             break;
         }
 
-        let point = Point::new(&report, rate, objective);
-        incomplete = report.failing_operation().or_else(|| point.why_undecided());
+        // A lower rate would change none of these.
+        let missing_workers = report.missing_workers().map(str::to_owned);
+        incomplete = missing_workers.or(report.failing_operation()).or(members::down(&report.by_server));
         if incomplete.is_some() {
             break;
         }
 
+        let point = Point::new(report, rate, objective);
         progress.print_above(&point.line(objective));
-        steps.push((rate, point.held));
         points.push(point);
     }
 
-    let environment = prepared.environment(&options.plan());
-    let (sustained_per_s, broken_per_s) = search::bounds(&steps);
-    let report = SweepReport::new(sustained_per_s, broken_per_s, objective, points, interrupted, environment);
-    Ok(SweepReport { incomplete, servers, ..report })
+    let report = SweepReport::new(objective, points, interrupted, prepared.environment(&options.plan()));
+    let incomplete = if interrupted { None } else { incomplete.or(report.incomplete.clone()) };
+    Ok(SweepReport { incomplete, lost_write, servers, ..report })
 }

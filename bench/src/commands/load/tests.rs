@@ -7,9 +7,9 @@
 
 use super::options::LoadOptions;
 use crate::commands::load::plan::LoadPlan;
-use crate::results::load::sweep::{Point, SweepReport};
+use crate::results::load::sweep::{Point, SweepReport, next_rate};
 use crate::results::load::threshold::Objective;
-use crate::results::load::{Environment, Kind, LoadReport, Measured, Outcome, search};
+use crate::results::load::{Environment, Kind, LoadReport, Measured, Outcome};
 use clap::Parser;
 use corral_measure::host::origin::Record;
 use corral_measure::load::client::{Clock, Context, Pipeline, reconnect_delay};
@@ -137,6 +137,22 @@ pub(crate) fn run(arguments: &str, faults: Faults, mut server: impl FnMut(u64) -
         .report
 }
 
+/// Runs a sweep from the rate `first` on, with a new server for each step.
+pub(crate) fn sweep<S: FnMut(u64) -> u64>(
+    arguments: &str,
+    p99: Duration,
+    first: f64,
+    mut server: impl FnMut() -> S,
+) -> SweepReport {
+    let objective = Objective::p99(p99);
+    let mut points = Vec::new();
+    while let Some(rate) = next_rate(&points, first) {
+        let report = run(&format!("{arguments} --rate {rate}"), Faults::default(), server());
+        points.push(Point::new(report, rate, &objective));
+    }
+    SweepReport::new(&objective, points, false, ENVIRONMENT.clone())
+}
+
 /// A server that replies after 1 ms, or at the end of the stall in which the request was sent.
 fn stalling(stalls: &[(u64, u64)]) -> impl Fn(u64) -> u64 {
     |sent| stalls.iter().find(|(from, to)| (*from..*to).contains(&sent)).map_or(sent + 1, |(_, to)| *to)
@@ -258,25 +274,38 @@ fn a_descheduled_generator_reports_its_own_lateness() {
 
 #[test]
 fn a_sweep_finds_the_capacity_of_the_server() {
-    let bound = Duration::from_millis(500);
-    let mut steps = Vec::new();
-    let mut points = Vec::new();
-    while let Some(rate) = search::next(&steps, 60.0) {
+    let report = sweep("--duration 20s", Duration::from_millis(500), 60.0, || {
         // The server takes one request at a time, for 5 ms: 200 per second.
         let mut busy_until = 0;
-        let report = run(&format!("--duration 10s --rate {rate}"), Faults::default(), |sent| {
+        move |sent: u64| {
             busy_until = sent.max(busy_until) + 5;
             busy_until
-        });
-        let point = Point::new(&report, rate, &Objective::p99(bound));
-        steps.push((rate, point.held));
-        points.push(point);
-    }
-    let (sustained, broken) = search::bounds(&steps);
-    let report = SweepReport::new(sustained, broken, &Objective::p99(bound), points, false, ENVIRONMENT.clone());
-    assert_eq!((report.sustained_per_s, report.broken_per_s), (Some(193.0), Some(202.0)), "{steps:?}");
+        }
+    });
+    assert_eq!((report.sustained_per_s, report.broken_per_s), (Some(193.0), Some(202.0)));
     let headline = report.document().headline;
     assert!(headline.contains("193 operations/s at p99 <= 500 ms"), "{headline}");
+}
+
+/// Regression: the rate was halved until three requests missed the stalls, and 3.14 writes/s were called sustained.
+#[test]
+fn a_sweep_stops_if_lower_rates_do_not_lower_the_latency() {
+    let stalls: Vec<(u64, u64)> = (0..50).map(|nth| (nth * 200 + 50, nth * 200 + 90)).collect();
+    let report = sweep("--duration 10s", Duration::from_millis(5), 1_000.0, || stalling(&stalls));
+
+    let headline = report.document().headline;
+    assert_eq!(report.sustained_per_s, None);
+    assert!(headline.contains(" ms at every rate from 250 to 1,000 requests/s"), "{headline}");
+}
+
+#[test]
+fn a_step_with_too_few_samples_does_not_pass() {
+    let point = Point::new(
+        run("--duration 1s --rate 3", Faults::default(), |ms| ms + 1),
+        3.0,
+        &Objective::p99(Duration::from_secs(1)),
+    );
+    assert!(!point.held && point.undecided.is_some(), "{point:?}");
 }
 
 #[test]
@@ -292,8 +321,8 @@ fn a_growing_backlog_is_valid_but_not_sustained() {
         free_at = sent.max(free_at) + 4;
         free_at
     });
-    let point = Point::new(&report, 300.0, &Objective::p99(Duration::from_secs(1)));
-    assert_eq!((problems(&report), point.held), (vec![], false));
+    let point = Point::new(report.clone(), 300.0, &Objective::p99(Duration::from_secs(1)));
+    assert_eq!((problems(&report), point.held, point.undecided), (vec![], false, None));
 }
 
 #[test]
@@ -301,7 +330,7 @@ fn a_sweep_does_not_take_its_limit_of_requests_in_flight_for_the_servers() {
     let bound = Duration::from_millis(100);
     let step = |outstanding: usize| {
         let arguments = format!("--duration 1s --rate 4000 --connections 1 --outstanding {outstanding}");
-        let point = Point::new(&run(&arguments, Faults::default(), |sent| sent + 30), 4_000.0, &Objective::p99(bound));
+        let point = Point::new(run(&arguments, Faults::default(), |sent| sent + 30), 4_000.0, &Objective::p99(bound));
         (point.held, point.limit)
     };
     assert_eq!(step(64), (false, Some("--outstanding 64 held requests back; raise or omit it".to_owned())));

@@ -292,7 +292,7 @@ mod tests {
     use corral_engine::disk::{BlockSize, LogIo, LogSync};
 
     fn mode() -> WriteMode {
-        WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::MAX, why: String::new() }
+        WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::DEFAULT, why: String::new() }
     }
 
     #[test]

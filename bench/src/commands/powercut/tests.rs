@@ -22,7 +22,8 @@ const WRITES: u64 = 3000;
 fn cut(seed: u64, lies: f64) -> Verdict {
     let memory = Path::new("/dev/shm");
     let dir = tempfile::tempdir_in(memory).unwrap_or_else(|_| corral_testkit::temp_dir());
-    let mode = WriteMode { io: LogIo::UringDirect, sync: LogSync::Dsync, block: BlockSize::MAX, why: String::new() };
+    let mode =
+        WriteMode { io: LogIo::UringDirect, sync: LogSync::Dsync, block: BlockSize::DEFAULT, why: String::new() };
     let disk = SimulatedDisk::new(dir.path(), seed);
     let mut random = SmallRng::seed_from_u64(seed);
 
@@ -76,7 +77,7 @@ fn a_disk_that_lies_is_caught() {
 #[test]
 fn notes_without_writes_are_no_verdict() {
     let dir = corral_testkit::temp_dir();
-    let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::MAX, why: String::new() };
+    let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::DEFAULT, why: String::new() };
     let run_dir = RunDir::of(dir.path());
     let run = Run::new(RunId(1), &mode, 1 << 20, Location::default());
     let _claim = run_dir.claim(&corral_engine::disk::files::RealFiles).unwrap();

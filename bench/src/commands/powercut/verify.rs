@@ -189,7 +189,7 @@ mod tests {
     fn run(run: u64, location: Location) -> Run {
         let io = LogIo::Pwrite;
         let sync = LogSync::Fdatasync;
-        Run::new(RunId(run), &WriteMode { io, sync, block: BlockSize::MAX, why: String::new() }, 1 << 20, location)
+        Run::new(RunId(run), &WriteMode { io, sync, block: BlockSize::DEFAULT, why: String::new() }, 1 << 20, location)
     }
 
     #[test]

@@ -46,6 +46,7 @@ impl Diagnostics {
             modes: measured.iter().filter(|row| row.cell.state == State::Zeroed.name()).map(mode).collect(),
             after_pause_us: after_pause(dir, &best, stop)?,
             stalled_time: report.stalled_time,
+            larger_write: report.larger_write,
             floor: report.floor,
         })
     }

@@ -15,12 +15,15 @@ use std::sync::atomic::Ordering::Relaxed;
 impl DirReport {
     /// `None` if no round is complete.
     fn new(dir: &Path, rounds: &FloorRounds) -> Option<DirReport> {
-        let Storage { file_system, durability, stack, .. } = Storage::inspect(dir);
+        let Storage { file_system, block_device, format, devices, durability, stack, .. } = Storage::inspect(dir);
         let (floor, _) = rounds.floor()?;
 
         Some(DirReport {
             dir: as_text(dir),
             storage: file_system,
+            block_device,
+            format,
+            devices,
             drives: stack.drives(),
             floor,
             stalled_time: rounds.stalled_time(),
@@ -66,7 +69,7 @@ impl FloorsReport {
         let floors = compare(&durable.map(|dir_report| (&*dir_report.dir, &dir_report.floor)).collect::<Vec<_>>());
         let environment = Machine::inspect().with_logs_in(dirs.iter().map(PathBuf::as_path));
         Ok(FloorsReport {
-            benchmark: "floors",
+            benchmark: "floors".to_owned(),
             schema: SCHEMA,
             dir_reports,
             floors,

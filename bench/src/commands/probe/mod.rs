@@ -38,9 +38,10 @@ use crate::host::{Machine, cpu_usage, warn_if_debug};
 use crate::results::probe::floors::FloorsReport;
 use crate::results::probe::metrics::{Floor, Measured, Metrics, best, finalists, write_only};
 use crate::results::probe::verdict::Facts;
+use crate::results::probe::write_size::{Commits, LargerWrite};
 use crate::results::probe::{Parameters, ProbeReport, Refused, cells};
 use corral_measure::probe::files::Files;
-use corral_measure::probe::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan};
+use corral_measure::probe::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan, block_sizes};
 use corral_measure::probe::service_times::ServiceTimes;
 use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::rounds::{seed, shuffled};
@@ -184,6 +185,15 @@ fn floor_of(results: &Results, cell: Cell) -> Option<Floor> {
     })
 }
 
+/// `None` if no larger size among `cells` is clearly faster than the first one, or one could not be measured.
+fn larger_write(results: &Results, cells: &[Cell]) -> Option<LargerWrite> {
+    let commits = |cell: &Cell| {
+        let item = Item::Commits(*cell);
+        Some(Commits { bytes: cell.bytes, p50_us: results.metrics(item)?.p50_us, rounds_p50_us: results.p50s_us(item) })
+    };
+    LargerWrite::find(&cells.iter().map(commits).collect::<Option<Vec<_>>>()?)
+}
+
 fn why_no_floor(results: &Results, dir: &Path) -> String {
     let why = results.refused.iter().find(|(item, _)| matches!(item, Item::Commits(cell) if cell.is_durable()));
     let why = why.map_or("nothing was measured".to_owned(), |(item, why)| format!("{item}: {why}"));
@@ -194,7 +204,7 @@ fn why_no_floor(results: &Results, dir: &Path) -> String {
 fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -> Result<(ProbeReport, Cell), String> {
     let survey_plan = Plan::survey(extent);
     let mut files = Files::make(dir, seed, stop)?;
-    let Storage { file_system, block_device, durability, stack, .. } = Storage::inspect(dir);
+    let Storage { file_system, block_device, format, devices, durability, stack, .. } = Storage::inspect(dir);
     let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load_average = load_average.split(' ').next().unwrap_or_default().to_owned();
     let auto = files.log_mode()?;
@@ -204,7 +214,10 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     let mut first = Results::of(&survey_plan, seed, &mut files, stop, &bar)?;
 
     let finalists = finalists(&first.measured(), auto.io, auto.sync);
-    let final_plan = Plan::last(extent, &finalists).with(model_input::items(auto.io, auto.sync));
+    let sizes = block_sizes(auto.io, auto.sync);
+    let final_plan = Plan::last(extent, &finalists)
+        .with(model_input::items(auto.io, auto.sync))
+        .with(sizes.iter().copied().map(Item::Commits).collect());
     bar.expect_more(final_plan.len());
     let results = Results::of(&final_plan, seed, &mut files, stop, &bar)?;
     let limit = quota.exhausted();
@@ -238,6 +251,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         engine: engine.as_ref(),
         flush: flush.as_ref(),
         echo: echo.as_ref(),
+        larger_write: larger_write(&results, &sizes).filter(|_| limit.is_none()),
         stack: &stack,
         why_volatile: why_volatile.as_deref(),
         auto: &format!("{}/{}", auto.io, auto.sync),
@@ -267,6 +281,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         why_volatile: why_volatile.clone(),
         auto: facts.auto.to_owned(),
         auto_block_bytes: auto.block.bytes(),
+        larger_write: facts.larger_write,
         verdict: match &limit {
             Some(why) => vec![format!("no verdict: {why}")],
             None => facts.lines().iter().map(|(name, text)| format!("{name}: {text}")).collect(),
@@ -274,6 +289,8 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         limit,
         refused: refused.collect(),
         file_system,
+        format,
+        devices,
         service_times,
         environment: Machine::inspect().with_logs_in([dir]),
         load_average: load_average.clone(),

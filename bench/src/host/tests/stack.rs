@@ -141,9 +141,9 @@ fn blocks_and_pages_above_the_log_block_risk_torn_writes() {
     assert_eq!(losses(&sample, "16k"), ["large-blocks"]);
 
     let stack = mounted(&sample, "4kn").stack;
-    assert_eq!(stack.torn_write_risk(BlockSize::MAX, Some(4096)), None);
+    assert_eq!(stack.torn_write_risk(BlockSize::DEFAULT, Some(4096)), None);
     assert_eq!(stack.torn_write_risk(BlockSize::MIN, Some(4096)).unwrap().remedy, "use log.blockBytes=auto");
-    assert!(stack.torn_write_risk(BlockSize::MAX, Some(65_536)).unwrap().what.contains("pages of 65536 B"));
+    assert!(stack.torn_write_risk(BlockSize::DEFAULT, Some(65_536)).unwrap().what.contains("pages of 65536 B"));
 }
 
 #[test]

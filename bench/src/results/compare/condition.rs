@@ -86,7 +86,7 @@ impl FromStr for Condition {
                 return Err(format!("{metric} is compared for all requests together: omit the operation"));
             }
             Metric::Errors if expression.is_above => expression.error_percent(),
-            Metric::Errors | Metric::Max | Metric::Gap | Metric::Reconnects => None,
+            Metric::Errors | Metric::Max | Metric::Gap | Metric::Reconnects | Metric::Elections => None,
             _ => expression.percent(),
         };
 

@@ -74,13 +74,19 @@ impl Fit {
 
 /// Why the metrics of a run are not those that its options select.
 fn why_unfit(body: &ReportBody) -> Option<String> {
+    let invalid = |why: &String| format!("is not valid: {why}");
     match body {
+        ReportBody::Load(load) if let Some(loss) = load.lost_write() => Some(invalid(&loss)),
+        ReportBody::Sweep(sweep) if let Some(loss) = &sweep.lost_write => Some(invalid(loss)),
         ReportBody::Load(load) if load.interrupted => Some(format!("was interrupted after {} s", load.seconds)),
-        ReportBody::Load(load) => load.problems.first().map(|problem| format!("is not valid: {}", problem.why)),
+        ReportBody::Load(load) => load.problems.first().map(|problem| invalid(&problem.why)),
         ReportBody::Sweep(sweep) if sweep.interrupted => Some("was interrupted before its search finished".to_owned()),
-        ReportBody::Sweep(sweep) => sweep.why_not_valid().map(|why| format!("is not valid: {why}")),
+        ReportBody::Sweep(sweep) => sweep.why_not_valid().as_ref().map(invalid),
         // Only complete rounds are in the report, also after an interrupt.
-        ReportBody::Disks(_) => None,
+        ReportBody::Disks(_) | ReportBody::Network(_) | ReportBody::Doctor(_) => None,
+        ReportBody::Probe(probe) => probe.limit.as_ref().map(invalid),
+        ReportBody::Floors(floors) => floors.limit.as_ref().map(invalid),
+        ReportBody::Program(program) => program.why_invalid.as_ref().map(invalid),
     }
 }
 
@@ -89,7 +95,9 @@ fn why_incomplete(body: &ReportBody) -> Option<String> {
     match body {
         ReportBody::Disks(disks) => why_cells_are_incomplete(disks),
         ReportBody::Load(load) => members::down(&load.by_server).map(|down| format!("is incomplete: {down}")),
-        ReportBody::Sweep(_) => None,
+        ReportBody::Probe(probe) if probe.interrupted => Some("was interrupted".to_owned()),
+        ReportBody::Floors(floors) if floors.interrupted => Some("was interrupted".to_owned()),
+        _ => None,
     }
 }
 
@@ -110,7 +118,7 @@ fn why_cells_are_incomplete(disks: &DisksReport) -> Option<String> {
 
 fn warnings(report: &Saved) -> Vec<String> {
     match &report.body {
-        ReportBody::Disks(disks) => disks.warnings.clone(),
+        ReportBody::Disks(disks) => disks.warnings.texts().to_vec(),
         ReportBody::Load(load) => {
             let slow = members::slow(&load.by_server).map(|slowness| slowness.why);
             members::down(&load.by_server)
@@ -120,6 +128,8 @@ fn warnings(report: &Saved) -> Vec<String> {
                 .chain(load.omission_warning())
                 .collect()
         }
-        ReportBody::Sweep(_) => Vec::new(),
+        ReportBody::Probe(probe) => probe.warnings(),
+        ReportBody::Floors(floors) => floors.warnings(),
+        _ => Vec::new(),
     }
 }

@@ -16,7 +16,8 @@ const WARNINGS: [(&str, &str); 2] = [
 ];
 
 /// The parameters that say how a load is sent and measured, with their options.
-const METHOD: [(&str, &str); 12] = [
+const METHOD: [(&str, &str); 13] = [
+    ("extent", "--quick or --full"),
     ("workload", "--workload"),
     ("rate", "--rate"),
     ("arrivals", "--arrivals"),

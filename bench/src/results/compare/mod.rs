@@ -23,7 +23,7 @@ use errors::ErrorRates;
 use fitness::Fit;
 use gate::Gate;
 use std::collections::{BTreeMap, BTreeSet};
-use subjects::{Line, Metrics, Subject, subjects};
+use subjects::{Line, Metrics, Subject, has_rounds, subjects};
 
 /// Whether the gate passes two reports.
 #[cfg(test)]
@@ -99,7 +99,7 @@ impl Comparison {
         let has_different_methods = method.is_some();
         warnings.extend(method);
 
-        let by_round = by_round && first == "disks";
+        let by_round = by_round && has_rounds(&before[0]);
         Ok(Comparison {
             left_out,
             warnings,

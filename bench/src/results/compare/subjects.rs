@@ -1,4 +1,4 @@
-//! What two sides of a comparison have in common: the same load, or the same configurations of disks.
+//! What two sides of a comparison have in common: the same load, configurations of disks, or probes.
 //!
 //! **Invariant**: if a side has several files, each file is one repeat, because the rounds of one run share the state
 //! of the machine. With one file on each side, its rounds are the repeats.
@@ -8,7 +8,9 @@
 use crate::results::condition::Metric;
 use crate::results::disks::{DisksReport, Table};
 use crate::results::load::operations::OperationResult;
+use crate::results::probe::metrics::Floor;
 use crate::results::saved::{ReportBody, Saved};
+use corral_measure::probe::plan::size_name;
 use corral_measure::statistics::change::Change;
 use std::collections::BTreeMap;
 
@@ -114,8 +116,19 @@ struct Measurement {
     rounds: Vec<f64>,
 }
 
+impl Measurement {
+    fn new(subject: &str, metric: Metric, shown: Option<f64>) -> Measurement {
+        Measurement { subject: subject.to_owned(), metric, shown, rounds: Vec::new() }
+    }
+}
+
+/// True if a report has the metrics of its rounds.
+pub(crate) fn has_rounds(file: &Saved) -> bool {
+    measurements(file).iter().any(|measurement| !measurement.rounds.is_empty())
+}
+
 fn measurements(file: &Saved) -> Vec<Measurement> {
-    let single = |metric, shown| Measurement { subject: String::new(), metric, shown, rounds: Vec::new() };
+    let single = |metric, shown| Measurement::new("", metric, shown);
     match &file.body {
         ReportBody::Load(load) => {
             let latencies = latency_metrics(load.total());
@@ -124,7 +137,39 @@ fn measurements(file: &Saved) -> Vec<Measurement> {
         }
         ReportBody::Sweep(sweep) => vec![single(Metric::Ops, sweep.sustained_per_s)],
         ReportBody::Disks(disks) => disk_measurements(disks),
+        ReportBody::Probe(probe) => floor_measurements(&size_name(probe.floor.bytes), &probe.floor),
+        ReportBody::Doctor(doctor) => {
+            let floor = &doctor.measured.diagnostics.floor;
+            floor_measurements(&size_name(floor.bytes), floor)
+        }
+        ReportBody::Floors(floors) => {
+            floors.dir_reports.iter().flat_map(|it| floor_measurements(&it.dir.to_string_lossy(), &it.floor)).collect()
+        }
+        ReportBody::Program(program) => {
+            let mut all = latencies(&program.program, program.p50_us, program.p99_us, program.max_us);
+            all.push(Measurement::new(&program.program, Metric::CorrectedP99, program.corrected_p99_us));
+            all.push(Measurement::new(&program.program, Metric::Ops, Some(program.commits_per_s)));
+            all
+        }
+        ReportBody::Network(network) => network
+            .round_trips
+            .iter()
+            .flat_map(|row| latencies(&row.name(), row.p50_us, row.p99_us, row.max_us))
+            .collect(),
     }
+}
+
+fn latencies(subject: &str, p50_us: f64, p99_us: Option<f64>, max_us: f64) -> Vec<Measurement> {
+    let metrics = [(Metric::P50, Some(p50_us)), (Metric::P99, p99_us), (Metric::Max, Some(max_us))];
+    metrics.map(|(metric, shown)| Measurement::new(subject, metric, shown)).into()
+}
+
+fn floor_measurements(subject: &str, floor: &Floor) -> Vec<Measurement> {
+    let median = Measurement {
+        rounds: floor.rounds_p50_us.clone(),
+        ..Measurement::new(subject, Metric::P50, Some(floor.p50_us))
+    };
+    vec![median, Measurement::new(subject, Metric::P99, floor.p99_us)]
 }
 
 fn disk_measurements(disks: &DisksReport) -> Vec<Measurement> {

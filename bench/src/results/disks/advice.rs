@@ -19,6 +19,9 @@ pub(crate) struct Advice {
     pub zoo_cfg: Vec<String>,
     /// True if no other one is better under any load. Otherwise it is the best one under the first load.
     pub is_best_everywhere: bool,
+    /// True if the rounds do not show that its directories are better than, or as good as, all others.
+    #[serde(default)]
+    pub is_undecided: bool,
     /// The lines of each other configuration that is as good and needs no more of them.
     #[serde(default)]
     pub alternatives: Vec<Vec<String>>,

@@ -112,7 +112,7 @@ impl DisksReport {
         self.is_candidate(cell) && self.cells[cell].why_excluded.is_none()
     }
 
-    fn eligible_cells(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn eligible_cells(&self) -> impl Iterator<Item = usize> {
         (0..self.cells.len()).filter(|cell| self.is_eligible(*cell))
     }
 
@@ -212,7 +212,9 @@ impl DisksReport {
             let best = self.rule(table).best(self.eligible(table));
             best.iter().any(|row| self.can_replace(table, winner.cell, row))
         });
-        Some(Advice { cell: winner.cell, zoo_cfg: winner.zoo_cfg.clone(), is_best_everywhere, alternatives })
+        let is_undecided = self.choice_of_dirs(winner.cell).is_undecided();
+        let zoo_cfg = winner.zoo_cfg.clone();
+        Some(Advice { cell: winner.cell, zoo_cfg, is_best_everywhere, is_undecided, alternatives })
     }
 
     /// True if `cell` is that of `best`, or differs only in that it saves the disk for snapshots at little cost.

@@ -5,6 +5,7 @@
 
 use crate::cli::output::as_text;
 use crate::host::device::DeviceSettings;
+use crate::host::format::Format;
 use crate::host::storage::{Space, Storage, disk_names};
 use crate::results::probe::metrics::Floor;
 use corral_engine::disk::block::BlockDevice;
@@ -31,6 +32,8 @@ pub(crate) struct DirReport {
     pub drives: BTreeSet<String>,
     /// How ext4 writes data and journal ([`Storage::journal`]).
     pub journal: Option<String>,
+    /// What was chosen when the file system was made.
+    pub format: Option<Format>,
     /// The free space before the run.
     pub space: Option<Space>,
     /// Settings of the device and of those below it.
@@ -51,7 +54,7 @@ pub(crate) struct DirReport {
 impl DirReport {
     /// A directory on this `storage`. Its floor is not known yet.
     pub(crate) fn new(dir: &Path, storage: Storage) -> DirReport {
-        let Storage { file_system, block_device, journal, space, devices, durability, stack, .. } = storage;
+        let Storage { file_system, block_device, journal, format, space, devices, durability, stack, .. } = storage;
         DirReport {
             dir: as_text(dir),
             why_volatile: durability.volatile.as_ref().map(ToString::to_string),
@@ -59,6 +62,7 @@ impl DirReport {
             block_device,
             drives: stack.drives(),
             journal,
+            format,
             space,
             devices,
             why_unusable: None,

@@ -41,6 +41,8 @@ pub(crate) struct Round {
     pub limit: Option<String>,
     /// How often the servers changed to another segment of their log; `None` if they do not tell.
     log_segments: Option<u64>,
+    /// The bytes that a server wrote to its log for each operation.
+    log_bytes_per_op: Option<f64>,
     snapshots: Option<SnapshotActivity>,
 }
 
@@ -130,6 +132,7 @@ impl Round {
             problems: loads.iter().flat_map(|load| load.report.validity_warnings()).collect(),
             limit: loads.iter().find_map(|load| load.report.limit()),
             log_segments,
+            log_bytes_per_op: loads.last().and_then(|load| load.report.log_bytes_per_op()),
             snapshots: snapshots::during(loads),
             ..round
         }
@@ -182,6 +185,7 @@ pub(crate) struct Series {
     slowest_writes: Vec<SlowWrite>,
     problems: BTreeMap<Kind, u64>,
     log_segments: Option<u64>,
+    log_bytes_per_op: Vec<f64>,
     snapshots: Vec<SnapshotActivity>,
 }
 
@@ -207,6 +211,7 @@ impl Series {
         self.cpu.us += round.cpu.us;
         self.cpu.ops += round.cpu.ops;
 
+        self.log_bytes_per_op.extend(round.log_bytes_per_op);
         self.snapshots.extend(round.snapshots);
         self.parts.extend(round.parts);
         self.slowest_writes = slowest(std::mem::take(&mut self.slowest_writes).into_iter().chain(round.slowest_writes));
@@ -277,6 +282,8 @@ impl Series {
             slowest_writes: self.slowest_writes.clone(),
             problems: self.problems.clone(),
             log_segments: self.log_segments,
+            log_bytes_per_op: (!self.log_bytes_per_op.is_empty())
+                .then(|| median(self.log_bytes_per_op.clone()).round()),
             snapshots: SnapshotActivity::total(self.snapshots.iter().copied()),
         })
     }
@@ -341,6 +348,8 @@ pub(crate) struct CellMetrics {
     pub writes: u64,
     pub errors: u64,
     pub cpu_us_per_op: Option<f64>,
+    /// What one server wrote to its log for each write, including the padding; `None` if it does not tell.
+    pub log_bytes_per_op: Option<f64>,
     pub log_p50_us: Option<f64>,
     pub device_p50_us: Option<f64>,
     /// The curve of all percentiles ([`corral_measure::statistics::percentiles`]).

@@ -2,9 +2,10 @@
 //!
 //! `metrics` computes the statistics of a cell, `steady` those of a sustained load, and `hosts` those of an ensemble's
 //! members. `ranking` applies the `rule` to the cells under one load, and `decision` derives the `advice` from
-//! everything that the run knows.
+//! everything that the run knows. `choice` says whether that advice is clear, a tie, or undecided.
 
 pub(crate) mod advice;
+pub(crate) mod choice;
 pub(crate) mod decision;
 pub(crate) mod directory;
 pub(crate) mod hosts;
@@ -12,6 +13,7 @@ pub(crate) mod metrics;
 pub(crate) mod names;
 pub(crate) mod noise;
 pub(crate) mod plan;
+mod precision;
 pub(crate) mod ranking;
 pub(crate) mod report;
 pub(crate) mod rule;
@@ -19,6 +21,7 @@ pub(crate) mod sampling;
 pub(crate) mod snapshots;
 pub(crate) mod steady;
 pub(crate) mod verdict;
+mod warnings;
 
 pub(crate) use advice::Advice;
 pub(crate) use directory::DirReport;

@@ -106,7 +106,7 @@ impl Cell {
 /// The block size of a log with these `key=value` settings.
 pub(crate) fn block_size(settings: &[String]) -> BlockSize {
     let configured = settings.iter().rev().find_map(|setting| setting.strip_prefix("log.blockBytes="));
-    configured.and_then(|bytes| BlockSize::new(bytes.parse().ok()?)).unwrap_or(BlockSize::MAX)
+    configured.and_then(|bytes| BlockSize::new(bytes.parse().ok()?)).unwrap_or(BlockSize::DEFAULT)
 }
 
 /// The values to combine.

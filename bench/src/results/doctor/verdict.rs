@@ -5,6 +5,7 @@
 
 use crate::host::finding::{Finding, Part, Severity, info, loss, slow, sort};
 use crate::results::probe::diagnostics::Diagnostics;
+use crate::results::probe::write_size::CAUSE;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::{LogSync, WriteMode};
 use serde::{Deserialize, Serialize};
@@ -97,6 +98,7 @@ pub(crate) fn weigh(
     let mut found: Vec<Finding> = known.into_iter().map(weigh).collect();
 
     found.extend(unsynced(measured, mode, durability).or_else(|| log_mode(measured, mode, &found)));
+    found.extend(small_writes(measured, mode));
     found.extend(slow_after_pause(measured, &found));
     found.extend(measured.other_writers.as_ref().and_then(|others| disturbed(measured, others)));
     found.extend(measured.other_writers.as_ref().and_then(busy_disk));
@@ -167,6 +169,13 @@ fn log_mode(measured: &Measured, mode: &WriteMode, known: &[Finding]) -> Option<
         "each write is copied, and only one is in flight",
         "use a file system with direct I/O for the log, such as ext4 or XFS",
     ))
+}
+
+/// The log's block is smaller than one with which commits are clearly faster.
+fn small_writes(measured: &Measured, mode: &WriteMode) -> Option<Finding> {
+    let larger = measured.diagnostics.larger_write.filter(|larger| mode.block.bytes() < larger.bytes)?;
+    let cost_us = (measured.diagnostics.floor.p50_us - larger.p50_us).max(0.0);
+    Some(slow("small-writes", larger.what(), CAUSE, larger.remedy()).costing(cost_us))
 }
 
 /// Something falls asleep, but no fact says what.
@@ -252,6 +261,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::results::probe::diagnostics::ModeStats;
     use crate::results::probe::metrics::Floor;
+    use crate::results::probe::write_size::LargerWrite;
     use corral_engine::disk::{BlockSize, LogIo};
     use corral_measure::statistics::omission::StalledTime;
 
@@ -284,6 +294,7 @@ pub(crate) mod tests {
                 ],
                 after_pause_us: Some(130.0),
                 stalled_time: StalledTime::default(),
+                larger_write: None,
             },
             beside_snapshots_us: Some((180.0, Some(900.0))),
             log_mode: "uring-direct/dsync".into(),
@@ -292,10 +303,24 @@ pub(crate) mod tests {
         }
     }
 
+    #[test]
+    fn a_faster_block_size_is_a_finding_until_it_is_configured() {
+        let mut measured = measured();
+        measured.diagnostics.larger_write =
+            Some(LargerWrite { bytes: 32_768, p50_us: 40.0, default_bytes: 4096, default_p50_us: 100.0 });
+        let remedy = |bytes| {
+            let block = BlockSize::new(bytes).unwrap();
+            let mode = WriteMode { io: LogIo::UringDirect, sync: LogSync::Dsync, block, why: String::new() };
+            small_writes(&measured, &mode).map(|finding| finding.remedy)
+        };
+        assert!(remedy(4096).unwrap().starts_with("set log.blockBytes=32768"));
+        assert_eq!(remedy(32_768), None);
+    }
+
     fn weighed(known: Vec<Finding>, measured: &Measured, io: LogIo, sync: LogSync) -> Vec<Finding> {
         let measured =
             Measured { log_mode: format!("{io}/{sync}"), is_log_direct: io == LogIo::UringDirect, ..measured.clone() };
-        let mode = WriteMode { io, sync, block: BlockSize::MAX, why: "for a reason".into() };
+        let mode = WriteMode { io, sync, block: BlockSize::DEFAULT, why: "for a reason".into() };
         weigh(known, &measured, &mode, &Durability::default())
     }
 
@@ -374,7 +399,7 @@ pub(crate) mod tests {
         // Its repeats overlap those of the best one.
         check(LogIo::Pwrite, LogSync::Fdatasync, Some(("buffered-log", None)));
         check(LogIo::UringDirect, LogSync::None, Some(("no-sync", None)));
-        let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Dsync, block: BlockSize::MAX, why: String::new() };
+        let mode = WriteMode { io: LogIo::Pwrite, sync: LogSync::Dsync, block: BlockSize::DEFAULT, why: String::new() };
         let served = Durability { only_syncs: Some("fuse.sshfs".into()), volatile: None };
         assert_eq!(costs(&weigh(vec![], &measured(), &mode, &served))[0], ("no-sync", Severity::Loss, None));
         let known = vec![slow("journaled-data", "", "", "")];

@@ -1,14 +1,14 @@
 //! Evaluates the conditions of `--fail-if` on the report of a load.
 //!
-//! **Invariant**: a run passes only if it is complete and valid, and every condition could be evaluated. The user's
-//! limits for gaps and errors replace the fixed ones, and that for gaps covers the requests that were lost in one. The
-//! generator may have been late, because the latencies include that.
+//! **Invariant**: a run passes only if it is complete and valid, every condition could be evaluated, and its writes
+//! could be checked. The user's limits for gaps and errors replace the fixed ones, and that for gaps covers the
+//! requests that were lost in one. The generator may have been late, because the latencies include that.
 
 use super::operations::OperationResult;
 use super::problems::{ERROR_PERCENT_MAX, Problem, describe_pauses};
 use super::threshold::Threshold;
 use super::{Kind, LoadReport, Parameters, members};
-use crate::numbers::{grouped, short, time};
+use crate::numbers::{counted, grouped, short, time};
 use crate::results::condition::Metric;
 use serde::{Deserialize, Serialize};
 
@@ -69,7 +69,7 @@ impl Check {
         }
 
         // An overloaded generator worsens latency and throughput, but causes no errors, gaps or lost connections.
-        if check.holds && !matches!(threshold.metric, Metric::Errors | Metric::Reconnects) {
+        if check.holds && !matches!(threshold.metric, Metric::Errors | Metric::Reconnects | Metric::Elections) {
             let explains = |kind| kind == Kind::Quota || kind == Kind::GeneratorBusy && threshold.metric != Metric::Gap;
             let problem = report.problems.iter().find(|problem| explains(problem.kind));
             check.undecided = problem
@@ -78,16 +78,6 @@ impl Check {
                 .or_else(|| generator_queueing(threshold, &result, report));
         }
         check
-    }
-
-    /// Evaluates a condition on a step of a sweep. The maximum stands in for a percentile with too few samples.
-    pub(crate) fn of_step(threshold: &Threshold, report: &LoadReport) -> Check {
-        let check = Check::new(threshold, report);
-        if check.value.is_none() && threshold.metric.is_latency() { Check::maximum(threshold, report) } else { check }
-    }
-
-    fn maximum(threshold: &Threshold, report: &LoadReport) -> Check {
-        Check::new(&Threshold { metric: Metric::Max, ..threshold.clone() }, report)
     }
 
     fn new(threshold: &Threshold, report: &LoadReport) -> Check {
@@ -100,7 +90,7 @@ impl Check {
             unit: match threshold.metric {
                 Metric::Errors => Unit::Percent,
                 Metric::Ops => Unit::PerSecond,
-                Metric::Reconnects => Unit::Count,
+                Metric::Reconnects | Metric::Elections => Unit::Count,
                 _ => Unit::Us,
             },
             limit: threshold.limit,
@@ -132,8 +122,19 @@ impl Check {
         }
     }
 
+    pub(crate) fn counts_elections(&self) -> bool {
+        self.metric == Metric::Elections.to_string()
+    }
+
     /// The result as a clause, such as `p99 was 7 ms (limit 5 ms)`.
     pub(crate) fn describe(&self) -> String {
+        if self.counts_elections() {
+            let Some(count) = self.value else {
+                return "elections were not counted, which needs a load with writes other than locks".to_owned();
+            };
+            return format!("the run had {} (limit {})", counted(count as usize, "election", "elections"), self.limit);
+        }
+
         let format = self.unit.formatter();
         let value = self.value.map_or("not measured".to_owned(), format);
         let why = self.undecided.as_ref().map_or(String::new(), |why| format!(": {why}"));
@@ -151,6 +152,7 @@ fn measure(threshold: &Threshold, report: &LoadReport) -> Result<f64, String> {
         Metric::Ops => Some(report.ops_per_s),
         Metric::Errors => result.error_percent(),
         Metric::Reconnects => Some(report.reconnects as f64),
+        Metric::Elections => report.has_written().then_some(report.elections.len() as f64),
         metric => metric.of(&result.latency_us),
     };
 
@@ -246,7 +248,8 @@ impl LoadReport {
             && self.by_server.iter().any(|member| !member.down_at_end);
         let down = if has_failed_over { None } else { members::down(&self.by_server) }.or(self.open_gap());
         let problem = self.problems_beyond(&self.conditions).first().map(|problem| problem.why.clone());
-        down.or(problem).or_else(|| self.conditions.iter().find(|check| !check.passes()).map(Check::describe))
+        let undecided = self.conditions.iter().find(|check| !check.passes()).map(Check::describe);
+        down.or(problem).or(undecided).or(self.why_unchecked())
     }
 }
 
@@ -395,6 +398,34 @@ mod tests {
             ["p99 > 5ms", "p99 > 500us", "p50 > 400us"].map(|condition| exit_code(condition, paused)),
             [3, 1, 1]
         );
+    }
+
+    #[test]
+    fn a_condition_can_demand_or_forbid_an_election() {
+        assert_eq!(exit_code("elections > 0", |report| report.problems.clear()), 3, "reads need not show one");
+
+        let quiet = |report: &mut LoadReport| {
+            report.problems.clear();
+            report.write_check.insert(Default::default()).acknowledged = 1;
+        };
+        let elect = |report: &mut LoadReport| {
+            report.problems.clear();
+            report.write_check.insert(Default::default()).acknowledged = 1;
+            report.elections.push(corral_measure::load::epochs::Election { at_s: 1.0, epoch: 2 });
+        };
+        assert_eq!([exit_code("elections < 1", quiet), exit_code("elections < 1", elect)], [1, 0]);
+        assert_eq!([exit_code("elections > 0", quiet), exit_code("elections > 0", elect)], [0, 1]);
+    }
+
+    #[test]
+    fn a_run_whose_writes_could_not_be_checked_does_not_pass() {
+        let unchecked = |report: &mut LoadReport| {
+            report.problems.clear();
+            let check = report.write_check.insert(Default::default());
+            check.checked = 1;
+            check.why_incomplete = Some("no server replies".into());
+        };
+        assert_eq!(exit_code("p99 > 5s", unchecked), 3);
     }
 
     #[test]

@@ -24,6 +24,8 @@ pub(crate) mod sweep;
 mod tail;
 pub(crate) mod threshold;
 mod verdict;
+mod warnings;
+mod writes;
 
 use crate::numbers::grouped;
 use corral_measure::host::origin::Origin;
@@ -43,14 +45,17 @@ use crate::cli::output::SCHEMA;
 use crate::host::Machine;
 use crate::host::placement::Placement;
 use crate::host::storage::Storage;
+use crate::results::warnings::{Concern, Warnings};
 use budget::Part;
 use checks::Check;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::host::origin::Record;
+use corral_measure::load::epochs::Election;
 use corral_measure::load::intervals::{IntervalSample, Window};
 use corral_measure::load::measure::{Kinds, Requests, Tally, ThreadTime};
 use corral_measure::load::replay::Facts;
 use corral_measure::load::workload::layout::Layout;
+use corral_measure::load::write_check::WriteCheck;
 use corral_measure::statistics::latencies::corrected_p99_us;
 use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::{percentiles, tenths};
@@ -247,7 +252,8 @@ pub(crate) struct LoadReport {
     /// Reasons why the metrics cannot be used as they are.
     pub problems: Vec<Problem>,
     /// Conditions that make the metrics misleading.
-    pub warnings: Vec<String>,
+    #[serde(flatten)]
+    pub warnings: Warnings,
     /// True if an interrupt ended the run early. The metrics are those of the time until then.
     pub interrupted: bool,
     /// `ops` per second.
@@ -269,6 +275,12 @@ pub(crate) struct LoadReport {
     pub connection_errors: Errors,
     /// Number of lost connections, at any time of the run.
     pub reconnects: u64,
+    /// The changes of leader that the replies have shown.
+    #[serde(default)]
+    pub elections: Vec<Election>,
+    /// Whether acknowledged writes are lost. `None` if that was not checked.
+    #[serde(default)]
+    pub write_check: Option<WriteCheck>,
     /// The longest time in ms in which no connection got a reply without an error.
     pub longest_silence_ms: u64,
     /// With one server: the longest time in ms in which it had a request in flight and sent no reply.
@@ -400,7 +412,7 @@ impl Outcome {
             command: String::new(),
             loop_kind: if is_open { "open" } else { "closed" }.to_owned(),
             problems: Vec::new(),
-            warnings: Vec::new(),
+            warnings: Warnings::default(),
             interrupted,
             ops_per_s: if seconds > 0.0 { tenths(ops as f64 / seconds) } else { 0.0 },
             ops,
@@ -414,6 +426,8 @@ impl Outcome {
             expected_errors: Errors::of(&tally.expected),
             connection_errors: Errors::of(&tally.connection_errors),
             reconnects: tally.reconnects,
+            elections: tally.epochs.elections(),
+            write_check: (tally.writes != WriteCheck::default()).then(|| tally.writes.clone()),
             longest_silence_ms: tally.silence.longest_ms(),
             open_gap_ms: problems::open_gap_ms(&tally),
             longest_unresponsive_ms: tally.servers.is_empty().then(|| tally.single_server_gaps.longest_ms()),
@@ -444,7 +458,8 @@ impl Outcome {
         if let Some(why) = incomplete {
             report.problems.push(Problem { kind: Kind::Workers, why });
         }
-        report.warnings = [operations::missed_shares(&operations, &tally), report.find_warnings()].concat();
+        report.warnings.add(Concern::Workload, operations::missed_shares(&operations, &tally));
+        report.add_warnings();
         Outcome { report, latencies: all, stalls_ns, pauses_s, unattributed_stalls, began, record, log_error }
     }
 
@@ -500,43 +515,16 @@ impl LoadReport {
         segments.reduce(|sum, more| sum + more)
     }
 
+    /// The bytes that a server wrote to its log for each operation, including the padding; `None` if it does not tell.
+    pub(crate) fn log_bytes_per_op(&self) -> Option<f64> {
+        let bytes = self.servers.iter().find_map(|server| server.metrics.get("zk_log_written_bytes")?.as_f64())?;
+        (self.ops > 0).then(|| bytes / self.ops as f64)
+    }
+
     /// The median of a server's histogram `name`, in µs: of the leader, or of the only server.
     pub(crate) fn server_p50_us(&self, name: &str) -> Option<f64> {
         let leader = self.servers.iter().find(|server| server.mode.as_deref() == Some("leader"));
         leader.or(self.servers.first())?.timings.p50_us(name)
-    }
-
-    /// True for a warning that only qualifies the precision of the results.
-    pub(crate) fn is_minor(&self, warning: &str) -> bool {
-        let has_settled =
-            |steadiness: &Steadiness| steadiness.collapses == 0 && steadiness.change.or(steadiness.drift) < Some(1.0);
-        let minor = [
-            self.stalls.warning(self.seconds),
-            self.steadiness.filter(has_settled).and_then(|steadiness| steadiness.words()),
-        ];
-        minor.iter().flatten().any(|minor| minor == warning)
-    }
-
-    fn find_warnings(&self) -> Vec<String> {
-        let mut warnings = members::warnings(&self.by_server);
-        if self.environment.machine.build_profile == "debug" {
-            warnings.push("this is a debug build, so the results are meaningless: use cargo build --release".into());
-        }
-        if let Some(storage) = &self.environment.storage
-            && let Some(disk) = &self.environment.disk
-            && let Some(why) = &disk.durability.volatile
-        {
-            warnings.push(format!("{}: {why}. NOTHING WAS DURABLE, so these are not disk latencies", storage.dir));
-        }
-
-        warnings.extend(self.environment.machine.data_risks());
-        warnings.extend(problems::shared_cores(self));
-        warnings.extend(self.pause_warning());
-        warnings.extend(self.omission_warning());
-        warnings.extend(self.backlog_warning());
-        warnings.extend(self.stalls.warning(self.seconds));
-        warnings.extend(self.steadiness.and_then(|steadiness| steadiness.words()));
-        warnings
     }
 }
 

@@ -63,6 +63,8 @@ pub(crate) enum Kind {
     Space,
     /// A cgroup's CPU or I/O quota throttled the generator or a server.
     Quota,
+    /// The servers have lost an acknowledged write.
+    LostWrite,
     /// One that only a newer version knows.
     #[serde(other)]
     Other,
@@ -71,7 +73,7 @@ pub(crate) enum Kind {
 impl Kind {
     /// True if the server failed. The metrics are right then, but not those of a working server.
     pub(crate) fn is_failure(self) -> bool {
-        matches!(self, Kind::Outage | Kind::Errors | Kind::Server)
+        matches!(self, Kind::Outage | Kind::Errors | Kind::Server | Kind::LostWrite)
     }
 
     /// True if the load generator or its host was the limit.
@@ -95,6 +97,9 @@ pub(crate) fn problems(report: &LoadReport) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut add = |kind, why| problems.push(Problem { kind, why });
 
+    if let Some(why) = report.lost_write() {
+        add(Kind::LostWrite, why);
+    }
     if report.ops == 0 {
         add(Kind::Errors, "no request succeeded during the measurement".to_owned());
     } else if report.errors.total > report.ops {
@@ -402,7 +407,7 @@ mod tests {
                 }
                 tally.answered(&request(900 * MS), (900 + stall_ms) * MS);
             });
-            report.warnings.iter().any(|warning| warning.contains("coordinated omission"))
+            report.warnings.has(crate::results::warnings::Concern::Omission)
         };
         assert_eq!([warns(None, 900), warns(None, 20), warns(Some(500.0), 900)], [true, false, false]);
     }

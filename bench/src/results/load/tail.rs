@@ -60,7 +60,7 @@ mod tests {
         assert!(report.latency_us.p99 > Some(50_000.0), "{:?}", report.latency_us);
         assert_eq!(report.stalls, Stalls { p99: Some(1), p99_9: Some(1) });
         let words = "the p99 is determined by a single stall: run for at least 20 s to estimate how often stalls occur";
-        assert!(report.warnings.iter().any(|warning| warning == words), "{:?}", report.warnings);
+        assert!(report.warnings.texts().iter().any(|warning| warning == words), "{:?}", report.warnings);
         let later = Stalls { p99: Some(10), p99_9: Some(4) }.warning(10.0).unwrap();
         assert!(later.starts_with("the p99.9 is determined by 4 separate stalls: run for at least 25 s"), "{later}");
         assert_eq!(Stalls { p99: Some(10), p99_9: None }.warning(10.0), None);

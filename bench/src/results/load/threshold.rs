@@ -11,7 +11,8 @@ use std::time::Duration;
 /// The latency that a sweep allows for if its objective limits only errors.
 const DEFAULT_LATENCY: Duration = Duration::from_secs(1);
 
-/// An upper limit for a latency, the error rate or the lost connections, or a lower limit for the throughput.
+/// An upper limit for a latency, the error rate or the lost connections, a lower limit for the throughput, or
+/// either for the elections.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Threshold {
     /// The condition with normalized spacing.
@@ -19,7 +20,9 @@ pub(crate) struct Threshold {
     /// `None` stands for all requests.
     pub operation: Option<String>,
     pub metric: Metric,
-    /// In µs, percent, connections, or operations per second.
+    /// True if a value above the limit breaks it, and false if one below does.
+    pub is_above: bool,
+    /// In µs, percent, connections, elections, or operations per second.
     pub limit: f64,
 }
 
@@ -30,7 +33,7 @@ impl Threshold {
     }
 
     pub(crate) fn is_breached_by(&self, value: f64) -> bool {
-        if self.metric == Metric::Ops { value < self.limit } else { value > self.limit }
+        if self.is_above { value > self.limit } else { value < self.limit }
     }
 
     /// Fails if it names neither one of these operations nor one of their types.
@@ -52,17 +55,18 @@ impl FromStr for Threshold {
         Expression::check_operator(text)?;
         let expression = Expression::parse(text).ok_or(
             "expected a condition such as 'set.p99 > 5ms', 'errors > 0.1%' or 'ops < 1000' (p50, p90, p95, p99, \
-             p99.9, corrected-p99, mean, max, gap, errors, reconnects, ops)",
+             p99.9, corrected-p99, mean, max, gap, errors, reconnects, elections, ops)",
         )?;
         let metric = expression.metric;
 
         let operation = expression.operation.map(str::to_ascii_lowercase);
-        if matches!(metric, Metric::Gap | Metric::Ops | Metric::Reconnects) && operation.is_some() {
+        if !metric.is_latency() && metric != Metric::Errors && operation.is_some() {
             return Err(format!("{metric} is measured for all requests together: omit the operation"));
         }
 
-        let sign = if metric == Metric::Ops { '<' } else { '>' };
-        if expression.is_above != (sign == '>') {
+        let is_above = if metric == Metric::Elections { expression.is_above } else { metric != Metric::Ops };
+        let sign = if is_above { '>' } else { '<' };
+        if expression.is_above != is_above {
             return Err(format!("a condition describes the failure: use {sign} with {metric}"));
         }
 
@@ -74,11 +78,12 @@ impl FromStr for Threshold {
             Metric::Reconnects => {
                 limit_text.parse::<u32>().map_err(|_| "reconnects needs a number of connections, such as 0")?.into()
             }
+            Metric::Elections => limit_text.parse::<u32>().map_err(|_| "elections needs a number, such as 1")?.into(),
             Metric::Ops => parse_rate(&limit_text)?,
             _ => parse_duration(&limit_text)?.as_nanos() as f64 / 1e3,
         };
 
-        let mut threshold = Threshold { text: String::new(), operation, metric, limit };
+        let mut threshold = Threshold { text: String::new(), operation, metric, is_above, limit };
         threshold.text = format!("{} {sign} {limit_text}", threshold.name());
         Ok(threshold)
     }
@@ -95,6 +100,18 @@ impl Objective {
     #[cfg(test)]
     pub(crate) fn p99(limit: Duration) -> Objective {
         Objective { p99: Some(limit), thresholds: Vec::new() }
+    }
+
+    /// The conditions of `--fail-if`, and then that of `--p99`.
+    pub(crate) fn all(&self) -> impl Iterator<Item = Threshold> {
+        let p99 = self.p99.map(|limit| Threshold {
+            text: format!("p99 > {limit:?}"),
+            operation: None,
+            metric: Metric::P99,
+            is_above: true,
+            limit: limit.as_secs_f64() * 1e6,
+        });
+        self.thresholds.iter().cloned().chain(p99)
     }
 
     pub(crate) fn lowest_latency_limit(&self) -> Duration {
@@ -124,6 +141,8 @@ mod tests {
             ("Big.errors>0", "big.errors > 0", 0.0),
             ("gap > 5s", "gap > 5s", 5e6),
             ("reconnects>4", "reconnects > 4", 4.0),
+            ("elections<1", "elections < 1", 1.0),
+            ("elections>0", "elections > 0", 0.0),
             ("ops<1000", "ops < 1000", 1_000.0),
         ] {
             let threshold: Threshold = text.parse().unwrap();

@@ -1,6 +1,6 @@
 //! The verdict of a load, from which its headline, its first chart and its exit code follow.
 
-use super::checks::Unit;
+use super::checks::{Check, Unit};
 use super::problems::{ERROR_PERCENT_MAX, Problem};
 use super::{Environment, Kind, LoadReport, Parameters, members};
 use crate::numbers::{listed, short, time};
@@ -106,6 +106,10 @@ impl LoadReport {
         let verdict = |status, (topic, fact)| LoadVerdict { status, topic, fact };
         let about = |problem: &Problem| (Topic::Latency, problem.why.clone());
 
+        if let Some(loss) = self.lost_write() {
+            let status = if self.conditions.is_empty() { Status::ServerFailed } else { Status::LimitMissed };
+            return verdict(status, (Topic::Throughput, loss));
+        }
         if let Some(problem) = self.problems.iter().find(|problem| problem.kind == Kind::Space) {
             return verdict(Status::NotValid, about(problem));
         }
@@ -123,7 +127,8 @@ impl LoadReport {
                     verdict(Status::Undecided, (fault.map_or(Topic::Latency, |(topic, _)| topic), why))
                 }
                 (None, Some((topic, fault))) => {
-                    verdict(Status::Passed, (topic, format!("all limits were met, although {fault}")))
+                    let link = if self.conditions.iter().any(Check::counts_elections) { " when" } else { ", although" };
+                    verdict(Status::Passed, (topic, format!("all limits were met{link} {fault}")))
                 }
                 (None, None) => {
                     verdict(Status::Passed, (Topic::Latency, format!("the run on {subject} stayed within all limits")))
@@ -148,7 +153,7 @@ impl LoadReport {
         }
         if let Some(outage_ms) = self.outage_ms() {
             let gap = time(outage_ms as f64 * 1e3);
-            let election = if self.leader_changed() { " and the leader changed" } else { "" };
+            let election = if self.leader_changed() { " and a leader was elected" } else { "" };
             return Some((Topic::Throughput, format!("{operations} stopped for {gap}{election} on {subject}")));
         }
         if let Some(member) = self.silent_members().max_by_key(|member| member.longest_gap_ms) {
@@ -159,7 +164,7 @@ impl LoadReport {
         }
         if self.leader_changed() {
             let gap = time(self.gap_us());
-            let text = format!("the leader changed and {operations} paused for up to {gap} on {subject}");
+            let text = format!("a leader was elected and {operations} paused for up to {gap} on {subject}");
             return Some((Topic::Throughput, text));
         }
 
@@ -194,10 +199,10 @@ impl LoadReport {
         self.ops_per_s * events as f64 / self.requests.answered.max(1) as f64
     }
 
-    /// True if a server reported that it gained or lost the leadership.
+    /// True if the replies have shown a new leader, or a server reported that it gained or lost the leadership.
     fn leader_changed(&self) -> bool {
         let mut modes = self.servers.iter().filter_map(|server| server.mode.as_ref().zip(server.final_mode.as_ref()));
-        modes.any(|(first, last)| (first == "leader") != (last == "leader"))
+        !self.elections.is_empty() || modes.any(|(first, last)| (first == "leader") != (last == "leader"))
     }
 }
 
@@ -214,7 +219,7 @@ mod tests {
         assert_eq!(report.verdict().fact, "operations stopped for 2 s on h:2181");
 
         report.servers[0].final_mode = Some("leader".into());
-        assert_eq!(report.verdict().fact, "operations stopped for 2 s and the leader changed on h:2181");
+        assert_eq!(report.verdict().fact, "operations stopped for 2 s and a leader was elected on h:2181");
 
         report.longest_silence_ms = 50;
         report.by_server = vec![Member { host: "b".into(), longest_gap_ms: 6_000, ..Member::default() }];

@@ -2,6 +2,7 @@
 
 use super::metrics::Floor;
 use super::verdict::QUIET;
+use super::write_size::LargerWrite;
 use corral_measure::statistics::omission::StalledTime;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +31,8 @@ pub(crate) struct Diagnostics {
     /// The time that durable commits spent in stalls, which the medians do not show.
     #[serde(default)]
     pub stalled_time: StalledTime,
+    /// A block size with which commits are clearly faster than with the default.
+    pub larger_write: Option<LargerWrite>,
 }
 
 /// Commits in one mode, such as `uring-direct/dsync`.

@@ -5,8 +5,11 @@
 use super::metrics::Floor;
 use crate::cli::output::as_text;
 use crate::host::Machine;
+use crate::host::device::DeviceSettings;
+use crate::host::format::Format;
 use crate::host::storage::disk_names;
 use crate::numbers::time;
+use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::{Candidate, Ratio, rank};
@@ -116,9 +119,9 @@ pub(crate) fn shared_disks<'a>(dirs: impl Iterator<Item = (&'a Path, BTreeSet<&'
 }
 
 /// The report of a probe of several directories. Its names are those of `disks`.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FloorsReport {
-    pub benchmark: &'static str,
+    pub benchmark: String,
     pub schema: u64,
     #[serde(rename = "places")]
     pub dir_reports: Vec<DirReport>,
@@ -130,13 +133,19 @@ pub(crate) struct FloorsReport {
     pub environment: Machine,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct DirReport {
     pub dir: PathBuf,
     pub storage: Option<FileSystem>,
+    pub block_device: Option<BlockDevice>,
+    pub format: Option<Format>,
+    #[serde(default)]
+    pub devices: Vec<DeviceSettings>,
+    #[serde(default)]
     pub drives: BTreeSet<String>,
     pub floor: Floor,
+    #[serde(default)]
     pub stalled_time: StalledTime,
     pub why_volatile: Option<String>,
 }

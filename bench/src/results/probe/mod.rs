@@ -13,8 +13,11 @@ pub(crate) mod metrics;
 pub(crate) mod network;
 pub(crate) mod program;
 pub(crate) mod verdict;
+pub(crate) mod write_size;
 
 use crate::host::Machine;
+use crate::host::device::DeviceSettings;
+use crate::host::format::Format;
 use corral_engine::disk::LogIo;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::FileSystem;
@@ -23,6 +26,7 @@ use corral_measure::probe::service_times::ServiceTimes;
 use corral_measure::statistics::omission::StalledTime;
 use metrics::{Floor, Measured, Metrics};
 use serde::{Deserialize, Serialize};
+use write_size::LargerWrite;
 
 /// A cell by its names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,6 +150,8 @@ pub(crate) struct ProbeReport {
     pub auto: String,
     /// The block size that a server picks by default, in bytes.
     pub auto_block_bytes: usize,
+    /// A larger block with which commits are clearly faster.
+    pub larger_write: Option<LargerWrite>,
     /// What `predict` needs; `None` if something could not be measured.
     pub service_times: Option<ServiceTimes>,
     /// The lines that interpret the metrics.
@@ -156,6 +162,11 @@ pub(crate) struct ProbeReport {
     pub file_system: Option<FileSystem>,
     /// The device below the file system.
     pub block_device: Option<BlockDevice>,
+    /// What was chosen when the file system was made.
+    pub format: Option<Format>,
+    /// Settings of the device and of those below it.
+    #[serde(default)]
+    pub devices: Vec<DeviceSettings>,
     /// The machine and the build.
     pub environment: Machine,
     /// Load of the machine before the run: the kernel's average over one minute.
@@ -170,6 +181,25 @@ pub(crate) struct ProbeReport {
     pub last_cells: Vec<CellReport>,
     /// The cells that could not be measured.
     pub refused: Vec<Refused>,
+}
+
+impl ProbeReport {
+    /// Conditions that make the metrics misleading.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.environment.data_risks();
+        if self.interrupted {
+            warnings.push("interrupted: some configurations are missing or were measured too few times".to_owned());
+        }
+        if self.limit.is_none()
+            && let Some(warning) = self.stalled_time.warning()
+        {
+            warnings.push(format!("{warning}, which the percentiles do not show"));
+        }
+        if let Some(FileSystem { dir, kind, .. }) = self.file_system.as_ref().filter(|system| system.is_served()) {
+            warnings.push(format!("{dir} is on {kind}: the results depend on the file server, not on a local device"));
+        }
+        warnings
+    }
 }
 
 /// The metrics of one cell.
@@ -244,6 +274,9 @@ mod tests {
             why_volatile: Some("tmpfs is in memory".into()),
             auto: "uring-direct/dsync".into(),
             auto_block_bytes: 4096,
+            larger_write: None,
+            format: None,
+            devices: Vec::new(),
             service_times: None,
             verdict: vec!["best mode: this one".into()],
             file_system: Some(file_system),

@@ -4,6 +4,7 @@ use crate::cli::output::SCHEMA;
 use crate::host::finding::Finding;
 use crate::host::{Machine, NetworkInfo};
 use corral_measure::probe::link::Link;
+use corral_measure::probe::plan::size_name;
 use corral_measure::probe::round_trips::{ITEMS, Item};
 use corral_measure::statistics::latencies::Latencies;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,13 @@ pub(crate) struct Row {
     pub p50_us: f64,
     pub p99_us: Option<f64>,
     pub max_us: f64,
+}
+
+impl Row {
+    pub(crate) fn name(&self) -> String {
+        let how = self.per_s.map_or("back to back".to_owned(), |per_s| format!("{per_s} per second"));
+        format!("{}, {how}", size_name(self.bytes))
+    }
 }
 
 /// One of the two hosts.

@@ -8,6 +8,7 @@
 use super::limit::{Decision, Limit, P99_COMMITS};
 use crate::cli::output::SCHEMA;
 use crate::host::Machine;
+use crate::host::storage::Storage;
 use crate::numbers::{grouped, time};
 use corral_measure::probe::programs::Needs;
 use corral_measure::statistics::omission::corrected;
@@ -57,6 +58,11 @@ pub(crate) struct ProgramReport {
     pub limit_us: Option<f64>,
     /// Where the limit comes from, or that there is none.
     pub limit_is: String,
+    /// Why the latencies say nothing about the disk.
+    pub why_invalid: Option<String>,
+    /// What the directory is on.
+    #[serde(default)]
+    pub log: Storage,
     pub environment: Machine,
 }
 
@@ -174,6 +180,8 @@ impl ProgramReport {
             disk_class: disk_class.to_owned(),
             limit_us,
             limit_is: limit.map_or_else(no_limit, |limit| limit.source),
+            why_invalid,
+            log: Storage::default(),
             environment,
         }
     }

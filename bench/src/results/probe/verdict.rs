@@ -5,6 +5,7 @@
 //! **Not here**: the table ([`crate::report`]).
 
 use super::metrics::{Floor, Measured, Metrics, find, write_only};
+use super::write_size::{CAUSE, LargerWrite};
 use crate::numbers::time;
 use corral_engine::disk::stack::StorageStack;
 use corral_measure::probe::plan::{Cell, FLOOR_BYTES, MAIN, State, one_at_a_time, size_name};
@@ -30,6 +31,7 @@ pub(crate) struct Facts<'a> {
     pub engine: Option<&'a Metrics>,
     pub flush: Option<&'a Metrics>,
     pub echo: Option<&'a Metrics>,
+    pub larger_write: Option<LargerWrite>,
     pub stack: &'a StorageStack,
     /// Why a power loss deletes what is written there.
     pub why_volatile: Option<&'a str>,
@@ -74,6 +76,10 @@ impl Facts<'_> {
         let p50 = floor.p50_us;
         let size = size_name(floor.bytes);
         lines.push(("floor", format!("{size}: median {}, p99 {}{ratio}", time(p50), us(floor.p99_us))));
+
+        if let Some(larger) = self.larger_write {
+            lines.extend([("size", larger.what()), ("cause", CAUSE.to_owned()), ("remedy", larger.remedy())]);
+        }
 
         if let Some(paced) = floor.paced_p50_us {
             let text = format!(
@@ -226,6 +232,7 @@ mod tests {
             engine,
             flush,
             echo,
+            larger_write: None,
             stack,
             why_volatile,
             auto,

@@ -8,7 +8,15 @@ use serde_json::Value;
 
 /// The parts of a report that hold facts. A directory also has measured results, so only some of its fields count.
 const PARTS: [&str; 2] = ["environment", "parameters"];
-const PARTS_OF_DIR_REPORT: [&str; 5] = ["storage", "journal", "space", "block_device", "devices"];
+const PARTS_OF_DIR_REPORT: [&str; 6] = ["storage", "journal", "format", "space", "block_device", "devices"];
+/// Where a probe has the facts about its only directory, and their names in the list.
+const PARTS_OF_PROBE: [(&str, &str); 5] = [
+    ("file_system", "storage"),
+    ("format", "format"),
+    ("block_device", "device"),
+    ("devices", "devices"),
+    ("log", "log"),
+];
 const PARTS_OF_HOST: [&str; 3] = ["kernel", "cores", "host"];
 
 /// The facts in the order of the report, each with its name.
@@ -16,6 +24,9 @@ pub(crate) fn facts(json: &Value) -> Vec<(String, String)> {
     let mut facts = Vec::new();
     for part in PARTS {
         add(&mut facts, "", &json[part]);
+    }
+    for (part, name) in PARTS_OF_PROBE {
+        add(&mut facts, name, &json[part]);
     }
     add_dirs(&mut facts, "", json);
 

@@ -1,8 +1,7 @@
 //! Reads saved reports, for the commands that show or compare them.
 //!
-//! A file is read into the type that its command has written: [`super::load`],
-//! [`super::disks`]. These types have defaults for what released versions did not write, and ignore what only
-//! a newer one knows.
+//! A file is read into the type that its command has written. These types have defaults for what released versions did
+//! not write, and ignore what only a newer one knows.
 //!
 //! **Invariants**: a file from outside never causes a panic, and an error is one line that names the file.
 //!
@@ -13,9 +12,14 @@ mod facts;
 pub(crate) use facts::facts;
 
 use super::disks;
+use super::doctor::DoctorReport;
 use super::load::LoadReport;
 use super::load::server::Server;
 use super::load::sweep::SweepReport;
+use super::probe::ProbeReport;
+use super::probe::floors::FloorsReport;
+use super::probe::network::NetworkReport;
+use super::probe::program::ProgramReport;
 use crate::cli::input::{parse_json, typed};
 use crate::cli::output::SCHEMA;
 use crate::results::load::describe_tree;
@@ -38,6 +42,11 @@ pub(crate) enum ReportBody {
     Disks(Box<disks::DisksReport>),
     Load(Box<LoadReport>),
     Sweep(Box<SweepReport>),
+    Probe(Box<ProbeReport>),
+    Floors(Box<FloorsReport>),
+    Program(Box<ProgramReport>),
+    Network(Box<NetworkReport>),
+    Doctor(Box<DoctorReport>),
 }
 
 impl Saved {
@@ -48,6 +57,7 @@ impl Saved {
             ReportBody::Disks(disks) => (disks.parameters.tree, 0),
             ReportBody::Load(load) => (load.environment.parameters.tree, load.environment.parameters.keys),
             ReportBody::Sweep(sweep) => (sweep.environment.parameters.tree, sweep.environment.parameters.keys),
+            _ => return "no tree".to_owned(),
         };
         describe_tree(layout, if layout == Layout::Deep { keys } else { 0 })
     }
@@ -55,10 +65,10 @@ impl Saved {
     /// The servers that a load has measured. A sweep that did not record them has one about which nothing is known.
     pub(crate) fn servers(&self) -> Vec<Server> {
         match &self.body {
-            ReportBody::Disks(_) => Vec::new(),
             ReportBody::Load(load) => load.servers.clone(),
             ReportBody::Sweep(sweep) if sweep.servers.is_empty() => vec![Server::default()],
             ReportBody::Sweep(sweep) => sweep.servers.clone(),
+            _ => Vec::new(),
         }
     }
 
@@ -66,23 +76,24 @@ impl Saved {
     pub(crate) fn parse(bytes: &[u8]) -> Result<Saved, String> {
         let json = parse_json(bytes)?;
         let kind = json.get("benchmark").and_then(Value::as_str).unwrap_or_default();
-        if !matches!(kind, "disks" | "load" | "sweep") {
-            return Err(match kind {
-                "" => "is not a report of corral-bench".to_owned(),
-                kind => format!("is a report of \"{kind}\"; expected one of \"disks\", \"load\" or \"sweep\""),
-            });
-        }
+        let read: fn(&Value) -> Result<ReportBody, String> = match kind {
+            "disks" => |json| typed(json).map(ReportBody::Disks),
+            "load" => |json| typed(json).map(ReportBody::Load),
+            "sweep" => |json| typed(json).map(ReportBody::Sweep),
+            "probe" => |json| typed(json).map(ReportBody::Probe),
+            "floors" => |json| typed(json).map(ReportBody::Floors),
+            "probe-for" => |json| typed(json).map(ReportBody::Program),
+            "probe-hosts" => |json| typed(json).map(ReportBody::Network),
+            "doctor" => |json| typed(json).map(ReportBody::Doctor),
+            "" => return Err("is not a report of corral-bench".to_owned()),
+            kind => return Err(format!("is a report of \"{kind}\"; expected one of disks, load, probe or doctor")),
+        };
         check_schema(&json)?;
 
-        let body = match kind {
-            "disks" => {
-                let disks: disks::DisksReport = typed(&json)?;
-                disks.check()?;
-                ReportBody::Disks(Box::new(disks))
-            }
-            "load" => ReportBody::Load(Box::new(typed(&json)?)),
-            _ => ReportBody::Sweep(Box::new(typed(&json)?)),
-        };
+        let body = read(&json)?;
+        if let ReportBody::Disks(disks) = &body {
+            disks.check()?;
+        }
         Ok(Saved { json, body })
     }
 }
@@ -129,7 +140,7 @@ mod tests {
             ("latency us 12", "is not a JSON report"),
             ("{\"benchmark\": \"load\", \"schema\": 1.0}", "1.0, which is not a positive integer"),
             ("[1, 2]", "is not a report of corral-bench"),
-            ("{\"benchmark\": \"probe\"}", "is a report of \"probe\""),
+            ("{\"benchmark\": \"predict\"}", "is a report of \"predict\""),
             ("{\"benchmark\": \"load\", \"schema\": 99}", "has schema version 99"),
             ("{\"benchmark\": \"load\", \"schema\": \"x\"}", "has schema version \"x\""),
             ("{\"benchmark\": \"disks\", \"cells\": []}", "is from an older corral-bench"),

@@ -2,6 +2,7 @@
 # Two directories and two servers are compared. bin/corral-bench keeps the measurements short.
 on zk4 mkdir A B
 prints 'tail latency' run zk4 benchmarking 'probe --quick'
+prints 'log per write' run zk4 benchmarking log.blockBytes
 
 # The power is not cut, so there must be no verdict.
 run zk3 benchmarking powercut '1!d' &
@@ -19,5 +20,6 @@ prints 'no finished run' run zk4 benchmarking /team/bench
 cli zk3 -server zk4:2182 -waitforconnection create /captured &
 prints create run zk4 benchmarking monday.capture
 prints p99 run zk4 benchmarking 'set.p99 > 5ms'
-prints p99 run zk4 benchmarking 'reconnects > 0'
+# The server is standalone, so the failover test must fail.
+prints 'had 0 elections' run zk4 benchmarking 'reconnects > 0'
 prints p99 run zk4 benchmarking 'compare --fail-if'

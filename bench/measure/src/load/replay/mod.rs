@@ -12,9 +12,10 @@ mod nodes;
 pub(crate) mod player;
 pub mod record;
 
+use corral_proto::request::Lifetime;
 use corral_proto::{CreateMode, OpCode};
 use nodes::{InitialTree, Nodes};
-use record::{Cut, FRAME_MAX, Record, What, name};
+use record::{Contents, Cut, FRAME_MAX, Failure, Observation, Record, What, WriteId, is_write, name};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -32,6 +33,8 @@ pub struct Op {
     pub size: usize,
     pub flags: i32,
     pub watch: bool,
+    /// The error code with which it failed in the capture, or 0. In a multi, only one part has one.
+    pub error: i32,
 }
 
 /// A request at its time.
@@ -42,6 +45,12 @@ pub struct Step {
     pub op: Op,
     /// The parts of a multi or multiRead.
     pub parts: Box<[Op]>,
+}
+
+impl Step {
+    fn has_failed(&self) -> bool {
+        self.parts.iter().chain([&self.op]).any(|op| op.error != 0)
+    }
 }
 
 /// What a report says about a recording.
@@ -58,6 +67,9 @@ pub struct Facts {
     pub left_out: BTreeMap<String, u64>,
     /// Records that the file does not have because the disk was too slow.
     pub missing: u64,
+    /// The played writes that did not fail in the capture. `None` if the file does not record that.
+    #[serde(default)]
+    pub committed_writes: Option<u64>,
 }
 
 /// A captured file.
@@ -73,6 +85,8 @@ pub struct Recording {
     pub length_ns: u64,
     /// The smallest and the largest written value, including the largest of the initial tree.
     pub sizes: RangeInclusive<usize>,
+    /// The writes with a version check whose outcome the file does not record.
+    pub unknown_outcomes: usize,
     /// Where the file is cut off.
     pub cut: Option<Cut>,
     pub facts: Facts,
@@ -85,13 +99,22 @@ impl Recording {
     /// One line: why the file cannot be played.
     pub fn read(file: &Path, speed: f64) -> Result<Recording, String> {
         let mut reader = Reader::default();
-        let cut = record::read(file, |record| reader.add(record))?;
+        let contents = record::read(file, |record| reader.add(record))?;
 
         let mean_size = reader.sizes.iter().sum::<usize>() / reader.sizes.len().max(1);
-        let tree =
-            std::mem::take(&mut reader.nodes).before(mean_size).map_err(|why| format!("{}: {why}", file.display()))?;
-        let recording = reader.finish(tree, file.display().to_string(), speed, cut);
+        let tree = reader.nodes().before(mean_size).map_err(|why| format!("{}: {why}", file.display()))?;
+        let recording = reader.finish(tree, file.display().to_string(), speed, contents);
         recording.ok_or_else(|| format!("{} contains no requests that can be replayed", file.display()))
+    }
+
+    /// The nodes that a replay deletes, or creates so that the server may delete them.
+    pub(crate) fn transient_nodes(&self) -> BTreeSet<&str> {
+        let is_transient = |op: &&Op| match op.code {
+            OpCode::Delete | OpCode::CreateContainer | OpCode::CreateTtl => true,
+            _ => CreateMode::from_flags(op.flags).is_none_or(|mode| mode.lifetime != Lifetime::Persistent),
+        };
+        let ops = self.connections.iter().flatten().flat_map(|step| step.parts.iter().chain([&step.op]));
+        ops.filter(is_transient).map(|op| &*op.path).collect()
     }
 }
 
@@ -103,6 +126,15 @@ struct Session {
     steps: Vec<Step>,
     /// Steps with sequential nodes whose names follow later in the file.
     unnamed: VecDeque<usize>,
+    /// Each write with the index of its step, unless it is left out.
+    writes: Vec<(WriteId, Option<usize>)>,
+}
+
+/// A line that says something about the tree. What a write says is known only with its outcome.
+#[derive(Debug)]
+enum Evidence {
+    Request { session: u32, step: usize },
+    Reply(Arc<str>, Observation),
 }
 
 /// Collects the records of a file.
@@ -111,7 +143,9 @@ struct Reader {
     sessions: BTreeMap<u32, Session>,
     /// Each path once.
     paths: BTreeSet<Arc<str>>,
-    nodes: Nodes,
+    evidence: Vec<Evidence>,
+    /// The number of writes with a version check.
+    conditional_writes: usize,
     left_out: BTreeMap<String, u64>,
     missing: u64,
     /// The sizes of all written values.
@@ -125,27 +159,40 @@ impl Reader {
             return;
         }
         if let What::Reply(path, observation) = &record.what {
-            self.nodes.observed(path, *observation);
+            let path = self.path(path);
+            self.evidence.push(Evidence::Reply(path, *observation));
             return;
         }
 
         let begin_us = record.at_us;
-        let new = || Session { begin_us, end_us: None, steps: Vec::new(), unnamed: VecDeque::new() };
+        let new =
+            || Session { begin_us, end_us: None, steps: Vec::new(), unnamed: VecDeque::new(), writes: Vec::new() };
         self.sessions.entry(record.session).or_insert_with(new).end_us = None;
 
         match record.what {
             What::Connect { .. } | What::Missing(_) | What::Reply(..) => {}
             What::Disconnect => self.session(record.session).end_us = Some(record.at_us),
             What::Named(names) => self.assign_names(record.session, &names),
+            What::Failed(failure) => self.session(record.session).fail(failure),
             What::Request(op, parts) => self.add_request(record.session, record.at_us, &op, &parts),
         }
     }
 
     /// Appends a request to its session, or counts it as left out.
-    fn add_request(&mut self, session: u32, at_us: u64, request: &record::Op<'_>, parts: &[record::Op<'_>]) {
+    fn add_request(&mut self, number: u32, at_us: u64, request: &record::Op<'_>, parts: &[record::Op<'_>]) {
+        self.conditional_writes += usize::from(parts.iter().chain([request]).any(|op| op.version));
         let op = self.op(request);
         let parts: Option<Box<[Op]>> = parts.iter().map(|part| self.op(part)).collect();
-        let Some((op, parts)) = op.zip(parts) else {
+        let played = op.zip(parts);
+
+        let session = self.session(number);
+        let step = session.steps.len();
+        if is_write(request.code) {
+            let id = WriteId::after(session.writes.last().map(|(id, _)| *id), at_us);
+            session.writes.push((id, played.is_some().then_some(step)));
+        }
+
+        let Some((op, parts)) = played else {
             // The player sends its own pings.
             if request.code != OpCode::Ping.code() {
                 *self.left_out.entry(name(request.code)).or_default() += 1;
@@ -153,16 +200,11 @@ impl Reader {
             return;
         };
 
-        for part in &parts {
-            self.update_nodes(part);
-        }
-        self.update_nodes(&op);
-
-        let session = self.session(session);
         if parts.iter().any(is_sequential) || is_sequential(&op) {
-            session.unnamed.push_back(session.steps.len());
+            session.unnamed.push_back(step);
         }
         session.steps.push(Step { at_ns: at_us.saturating_mul(1_000), op, parts });
+        self.evidence.push(Evidence::Request { session: number, step });
     }
 
     fn session(&mut self, number: u32) -> &mut Session {
@@ -204,22 +246,26 @@ impl Reader {
 
         let size = op.size.map(|size| size.min(FRAME_MAX));
         self.sizes.extend(size);
-        Some(Op { code, path, size: size.unwrap_or(0), flags: op.flags, watch: op.watch })
+        Some(Op { code, path, size: size.unwrap_or(0), flags: op.flags, watch: op.watch, error: 0 })
     }
 
-    /// Records what an operation says about the nodes before the capture.
-    fn update_nodes(&mut self, op: &Op) {
-        match op.code {
-            _ if op.path.is_empty() => {}
-            _ if is_sequential(op) => self.nodes.parent_existed(&op.path),
-            code if is_create(code) => self.nodes.created(&op.path),
-            OpCode::SetData => self.nodes.changed(&op.path, Some(op.size)),
-            OpCode::Delete => self.nodes.deleted(&op.path),
-            OpCode::GetData => self.nodes.fetched(&op.path),
-            OpCode::GetChildren | OpCode::GetChildren2 => self.nodes.listed(&op.path),
-            OpCode::Check | OpCode::SetAcl => self.nodes.changed(&op.path, None),
-            _ => self.nodes.read(&op.path),
+    /// What the file says about the nodes before the capture. A write that has failed needs none of them.
+    fn nodes(&mut self) -> Nodes {
+        let mut nodes = Nodes::default();
+        for evidence in std::mem::take(&mut self.evidence) {
+            match evidence {
+                Evidence::Reply(path, observation) => nodes.observed(&path, observation),
+                Evidence::Request { session, step } => {
+                    let step = &self.sessions[&session].steps[step];
+                    if !step.has_failed() {
+                        for op in step.parts.iter().chain([&step.op]) {
+                            update_nodes(&mut nodes, op);
+                        }
+                    }
+                }
+            }
         }
+        nodes
     }
 
     /// Gives the session's oldest unnamed nodes the names that the server chose. They are created by these names,
@@ -231,10 +277,6 @@ impl Reader {
         }
 
         let names: Vec<Arc<str>> = names.iter().map(|name| self.path(name)).collect();
-        for name in &names {
-            self.nodes.created(name);
-        }
-
         let step = &mut self.session(session).steps[step];
         let creates = step.parts.iter_mut().chain([&mut step.op]).filter(|op| is_create(op.code));
         for (op, name) in creates.zip(names) {
@@ -248,7 +290,8 @@ impl Reader {
         }
     }
 
-    fn finish(self, tree: InitialTree, file: String, speed: f64, cut: Option<Cut>) -> Option<Recording> {
+    fn finish(self, tree: InitialTree, file: String, speed: f64, contents: Contents) -> Option<Recording> {
+        let Contents { has_outcomes, cut } = contents;
         let mut connections = assign_connections(self.sessions.into_values().collect());
 
         let mut times: Vec<u64> = connections.iter().flatten().map(|step| step.at_ns).collect();
@@ -261,6 +304,7 @@ impl Reader {
         }
 
         let pause_ns = scaled(times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0));
+        let commits = connections.iter().flatten().filter(|step| is_write(step.op.code.code()) && !step.has_failed());
         let facts = Facts {
             file,
             speed,
@@ -268,12 +312,44 @@ impl Reader {
             pause_ms: (pause_ns as f64 / 1e6).round(),
             left_out: self.left_out,
             missing: self.missing,
+            committed_writes: has_outcomes.then(|| commits.count() as u64),
         };
 
         let InitialTree { nodes, inexact_nodes } = tree;
         let largest = self.sizes.iter().chain(nodes.iter().map(|(_, size)| size)).max();
         let sizes = *self.sizes.iter().min().unwrap_or(&0)..=*largest.unwrap_or(&0);
-        Some(Recording { connections, nodes, inexact_nodes, length_ns: scaled(last - first), sizes, cut, facts })
+        let length_ns = scaled(last - first);
+        let unknown_outcomes = if has_outcomes { 0 } else { self.conditional_writes };
+        Some(Recording { connections, nodes, inexact_nodes, length_ns, sizes, unknown_outcomes, cut, facts })
+    }
+}
+
+impl Session {
+    /// Marks the write that has failed. The user may have filtered it out of the file.
+    fn fail(&mut self, Failure { write, part, code }: Failure) {
+        let Ok(at) = self.writes.binary_search_by_key(&write, |(id, _)| *id) else { return };
+        let Some(step) = self.writes[at].1 else { return };
+
+        let Step { op, parts, .. } = &mut self.steps[step];
+        let failed = if op.code == OpCode::Multi { parts.get_mut(part) } else { Some(op) };
+        if let Some(failed) = failed {
+            failed.error = code;
+        }
+    }
+}
+
+/// Records what an operation says about the nodes before the capture.
+fn update_nodes(nodes: &mut Nodes, op: &Op) {
+    match op.code {
+        _ if op.path.is_empty() => {}
+        _ if is_sequential(op) => nodes.parent_existed(&op.path),
+        code if is_create(code) => nodes.created(&op.path),
+        OpCode::SetData => nodes.changed(&op.path, Some(op.size)),
+        OpCode::Delete => nodes.deleted(&op.path),
+        OpCode::GetData => nodes.fetched(&op.path),
+        OpCode::GetChildren | OpCode::GetChildren2 => nodes.listed(&op.path),
+        OpCode::Check | OpCode::SetAcl => nodes.changed(&op.path, None),
+        _ => nodes.read(&op.path),
     }
 }
 
@@ -288,7 +364,7 @@ fn assign_connections(mut sessions: Vec<Session>) -> Vec<Vec<Step>> {
         let is_closed = session.steps.last().is_some_and(|step| step.op.code == OpCode::CloseSession);
         if !is_closed && let Some(end_us) = session.end_us {
             // The client vanished, and its session expired.
-            let op = Op { code: OpCode::CloseSession, path: Arc::from(""), size: 0, flags: 0, watch: false };
+            let op = Op { code: OpCode::CloseSession, path: Arc::from(""), size: 0, flags: 0, watch: false, error: 0 };
             session.steps.push(Step { at_ns: end_us.saturating_mul(1_000), op, parts: Box::new([]) });
         }
 

@@ -1,10 +1,11 @@
 //! Plays the recorded requests of one connection.
 //!
-//! **Invariants**: all paths are below the run's node. Every node is open to all, and every version matches.
+//! **Invariants**: all paths are below the run's node. Every node is open to all. A write that failed in the capture
+//! fails, however the sessions interleave, and the versions of all others match.
 //!
 //! **Not here**: which requests are played ([`super::Recording`]).
 
-use super::{Op, Recording, Step, is_sequential};
+use super::{Op, Recording, Step, is_create, is_sequential};
 use crate::load::workload::{Operation, Workload};
 use corral_proto::multi::{MultiReadRequest, ReadOp};
 use corral_proto::request::{AddWatchMode, CreateRequest, PathVersion, PathWatch, SetAclRequest, SetDataRequest};
@@ -12,6 +13,11 @@ use corral_proto::{AclList, ErrorCode, MultiOp, MultiRequest, OpCode, Request};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use std::sync::Arc;
+
+/// A node that is never created.
+const MISSING: &str = "/corral-bench-missing";
+/// A version that no node reaches during a replay.
+const WRONG_VERSION: i32 = i32::MAX;
 
 /// The requests of one connection.
 #[derive(Debug)]
@@ -81,6 +87,16 @@ fn below(root: &str, op: &Op, path: &mut String) {
     path.clear();
     path.push_str(root);
 
+    if op.error == ErrorCode::NoNode.code() {
+        path.push_str(MISSING);
+        path.push_str(MISSING);
+        return;
+    }
+    // Only an existing node makes any create fail.
+    if op.error != 0 && is_create(op.code) {
+        return;
+    }
+
     // These paths are prefixes. Without the slash, they would name siblings of the root.
     let is_prefix = is_sequential(op) || op.code == OpCode::GetEphemerals;
     if is_prefix || &*op.path != "/" {
@@ -112,11 +128,17 @@ fn operation(code: OpCode) -> Operation {
 fn create<'a>(op: &Op, path: &'a str, value: &'a [u8]) -> CreateRequest<'a> {
     // Not every server has nodes with a TTL. They are created without one.
     let flags = match (op.code, op.flags) {
+        // A sequential create would find a free name.
+        (code, _) if op.error != 0 && code != OpCode::CreateContainer => 0,
         (OpCode::CreateTtl, 6) => 2,
         (OpCode::CreateTtl, _) => 0,
         (_, flags) => flags,
     };
     CreateRequest { path, data: Some(value), acl: AclList::OPEN, flags }
+}
+
+fn version(op: &Op) -> i32 {
+    if op.error == 0 { -1 } else { WRONG_VERSION }
 }
 
 fn request<'a>(op: &Op, path: &'a str, value: &'a [u8]) -> Request<'a> {
@@ -125,9 +147,9 @@ fn request<'a>(op: &Op, path: &'a str, value: &'a [u8]) -> Request<'a> {
         OpCode::Create => Request::Create(create(op, path, value)),
         OpCode::Create2 | OpCode::CreateTtl => Request::Create2(create(op, path, value)),
         OpCode::CreateContainer => Request::CreateContainer(create(op, path, value)),
-        OpCode::Delete => Request::Delete(PathVersion { path, version: -1 }),
-        OpCode::SetData => Request::SetData(SetDataRequest { path, data: Some(value), version: -1 }),
-        OpCode::SetAcl => Request::SetAcl(SetAclRequest { path, acl: AclList::OPEN, version: -1 }),
+        OpCode::Delete => Request::Delete(PathVersion { path, version: version(op) }),
+        OpCode::SetData => Request::SetData(SetDataRequest { path, data: Some(value), version: version(op) }),
+        OpCode::SetAcl => Request::SetAcl(SetAclRequest { path, acl: AclList::OPEN, version: version(op) }),
         OpCode::GetData => Request::GetData(read),
         OpCode::GetChildren => Request::GetChildren(read),
         OpCode::GetChildren2 => Request::GetChildren2(read),
@@ -151,9 +173,9 @@ fn encode(op: &Op, path: &str, value: &[u8], multi: &mut Vec<u8>) {
         OpCode::Create => MultiOp::Create(create(op, path, value)),
         OpCode::Create2 | OpCode::CreateTtl => MultiOp::Create2(create(op, path, value)),
         OpCode::CreateContainer => MultiOp::CreateContainer(create(op, path, value)),
-        OpCode::Delete => MultiOp::Delete(PathVersion { path, version: -1 }),
-        OpCode::SetData => MultiOp::SetData(SetDataRequest { path, data: Some(value), version: -1 }),
-        _ => MultiOp::Check(PathVersion { path, version: -1 }),
+        OpCode::Delete => MultiOp::Delete(PathVersion { path, version: version(op) }),
+        OpCode::SetData => MultiOp::SetData(SetDataRequest { path, data: Some(value), version: version(op) }),
+        _ => MultiOp::Check(PathVersion { path, version: version(op) }),
     };
     part.encode_into(multi);
 }

@@ -1,11 +1,12 @@
 //! The file of a capture: a line of text for each record, after a first line with the version.
 //!
 //! ```text
-//! corral-capture 2
+//! corral-capture 3
 //! 1203 7 connect 30000 5f0c3a11
 //! 1790 7 create /lock/x- 12 flags=3 8e1d0b27
 //! 2104 7 named /lock/x-0000000004 0b94cc5e
 //! 2377 7 multi ; check /a version ; setData /a 100 version 77a01f3c
+//! 2498 7 failed 2377 0 0 -103 c19b20d4
 //! 2514 7 getChildren /jobs 41c7e0d2
 //! 2790 7 reply /jobs children 2000 28000 9b03a6e1
 //! 9120 7 disconnect 3d5510f8
@@ -14,7 +15,8 @@
 //! A line has the time in µs since the start, the number of the session, what happened, and the CRC-32C of the
 //! text before it. A request has its kind, then what applies of: path, size of the value, `flags=` of a create,
 //! `version` if it expects one, `watch` if it sets one. The parts of a multi follow after `;`. A `reply` line
-//! has a path and an [`Observation`]; version 1 has no such lines.
+//! has a path and an [`Observation`]; version 1 has no such lines. A `failed` line has the fields of a [`Failure`].
+//! From version 3 on, a write without one has succeeded, or was never answered.
 //!
 //! **Invariants**: a part of a line is never taken for a whole one. There are no values, identities or
 //! passwords.
@@ -33,7 +35,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 /// Version of the format. It grows when older readers would misunderstand a file.
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 const NAME: &str = "corral-capture ";
 /// Longer frames are not recorded.
 pub(crate) const FRAME_MAX: usize = 64 << 20;
@@ -73,6 +75,39 @@ pub(crate) enum What<'a> {
     Missing(u64),
     /// What a reply revealed about the node with this path.
     Reply(Cow<'a, str>, Observation),
+    /// An earlier write of the session has failed.
+    Failed(Failure),
+}
+
+/// Identifies a write of a session, also if other lines are missing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WriteId {
+    pub at_us: u64,
+    /// The number of the session's writes before it that have the same time.
+    pub nth: u32,
+}
+
+impl WriteId {
+    /// The id of a write at `at_us`, which follows the write `last`.
+    pub(crate) fn after(last: Option<WriteId>, at_us: u64) -> WriteId {
+        let nth = last.filter(|last| last.at_us == at_us).map_or(0, |last| last.nth.saturating_add(1));
+        WriteId { at_us, nth }
+    }
+}
+
+/// The outcome of a write that has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Failure {
+    pub write: WriteId,
+    /// The index of the part of a multi that has failed, or 0.
+    pub part: usize,
+    pub code: i32,
+}
+
+/// True if a request with this number on the wire changes nodes.
+pub(crate) fn is_write(code: i32) -> bool {
+    use OpCode::{Create, Create2, CreateContainer, CreateTtl, Delete, Multi, SetAcl, SetData};
+    [Create, Create2, CreateContainer, CreateTtl, Delete, SetData, SetAcl, Multi].iter().any(|op| op.code() == code)
 }
 
 /// What a reply reveals about a node.
@@ -84,7 +119,7 @@ pub(crate) enum Observation {
     Children { count: u32, bytes: u32 },
     /// A request failed with NoNode.
     Absent,
-    /// A create failed with NodeExists.
+    /// A create failed with NodeExists. Only version 2 has this.
     Duplicate,
 }
 
@@ -162,6 +197,9 @@ impl<'a> Record<'a> {
             What::Reply(path, observation) => {
                 write!(out, " reply {} {observation}", utf8_percent_encode(path, ESCAPED))?;
             }
+            What::Failed(Failure { write, part, code }) => {
+                write!(out, " failed {} {} {part} {code}", write.at_us, write.nth)?;
+            }
             What::Named(paths) => {
                 out.push_str(" named");
                 for path in paths {
@@ -197,6 +235,11 @@ impl<'a> Record<'a> {
             "disconnect" => What::Disconnect,
             "missing" => What::Missing(words.next()?.parse().ok()?),
             "reply" => What::Reply(path(words.next()?)?, Observation::parse(&words.collect::<Vec<_>>())?),
+            "failed" => What::Failed(Failure {
+                write: WriteId { at_us: words.next()?.parse().ok()?, nth: words.next()?.parse().ok()? },
+                part: words.next()?.parse().ok()?,
+                code: words.next()?.parse().ok()?,
+            }),
             "named" => What::Named(words.map(path).collect::<Option<_>>()?),
             _ => {
                 let op = Op::parse(first, &mut words)?;
@@ -266,11 +309,19 @@ pub struct Cut {
     pub offset: u64,
 }
 
+/// What is known about a file after reading it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Contents {
+    /// False for a version that does not record which writes have failed.
+    pub has_outcomes: bool,
+    pub cut: Option<Cut>,
+}
+
 /// Passes the records of a file to `each`, up to the first one that is corrupted or incomplete.
 ///
 /// # Errors
 /// One line: why this is not a capture that can be read.
-pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Option<Cut>, String> {
+pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Contents, String> {
     let failed = |error| format!("cannot read {}: {error}", file.display());
     let mut input = BufReader::new(File::open(file).map_err(failed)?);
     let mut line = Vec::new();
@@ -284,23 +335,23 @@ pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Opti
     while read_line(&mut line, 64)? > 0 && text::decode(&line).trim().is_empty() {
         offset += line.len() as u64;
     }
-    check_header(file, &line)?;
+    let has_outcomes = parse_header(file, &line)? >= 3;
     offset += line.len() as u64;
 
     let mut end = Cut { lines: 0, offset };
     while read_line(&mut line, LINE_MAX)? > 0 {
         offset += line.len() as u64;
         if !line.trim_ascii().is_empty() {
-            let Some(record) = Record::parse(&line) else { return Ok(Some(end)) };
+            let Some(record) = Record::parse(&line) else { return Ok(Contents { has_outcomes, cut: Some(end) }) };
             each(record);
             end = Cut { lines: end.lines + 1, offset };
         }
     }
-    Ok(None)
+    Ok(Contents { has_outcomes, cut: None })
 }
 
-/// Checks the encoding and the format version in the first line of `file`.
-fn check_header(file: &Path, line: &[u8]) -> Result<(), String> {
+/// Checks the encoding of the first line of `file`, and returns its format version.
+fn parse_header(file: &Path, line: &[u8]) -> Result<u32, String> {
     let file = file.display();
     let unreadable = |what: &str| Err(format!("{file} {what}: save it as UTF-8 with ordinary line ends"));
     if line.contains(&0) {
@@ -316,13 +367,9 @@ fn check_header(file: &Path, line: &[u8]) -> Result<(), String> {
     let Some(version) = header.strip_prefix(NAME).and_then(|rest| rest.strip_suffix('\n')) else {
         return Err(format!("{file} was not written by corral-bench capture"));
     };
-    let is_supported = version.trim().parse().is_ok_and(|version: u32| (1..=VERSION).contains(&version));
-    if !is_supported {
-        return Err(format!(
-            "{file} has version {version} of the capture format; this corral-bench reads versions 1 to {VERSION}"
-        ));
-    }
-    Ok(())
+    version.trim().parse().ok().filter(|version| (1..=VERSION).contains(version)).ok_or_else(|| {
+        format!("{file} has version {version} of the capture format; this corral-bench reads versions 1 to {VERSION}")
+    })
 }
 
 #[cfg(test)]
@@ -346,6 +393,11 @@ mod tests {
             any::<(u32, u32)>()
                 .prop_map(|(count, bytes)| What::Reply("/a b".into(), Observation::Children { count, bytes })),
             any::<u64>().prop_map(What::Missing),
+            any::<(u64, u32, usize, i32)>().prop_map(|(at_us, nth, part, code)| What::Failed(Failure {
+                write: WriteId { at_us, nth },
+                part,
+                code
+            })),
             prop::collection::vec("/[a-z ]{0,9}".prop_map(Cow::Owned), 0..3).prop_map(What::Named),
             (op(), prop::collection::vec(op(), 0..3)).prop_map(|(op, parts)| What::Request(op, parts)),
         ];
@@ -373,7 +425,7 @@ mod tests {
                     assert_eq!(record, records[found]);
                     found += 1;
                 });
-                cut.map(|cut| (found, cut))
+                cut.map(|contents| (found, contents.cut))
             };
             for size in ends[0]..=text.len() {
                 let whole = ends.iter().filter(|end| **end <= size).count() - 1;
@@ -401,7 +453,7 @@ mod tests {
         let count = |bytes: Vec<u8>| {
             fs::write(&path, bytes).unwrap();
             let mut count = 0;
-            read(&path, |_| count += 1).map(|cut| (count, cut))
+            read(&path, |_| count += 1).map(|contents| (count, contents.cut))
         };
         assert_eq!(count(text.replace('\n', " \n").into_bytes()), Ok((1, None)));
         for saved in editors::saved(&text) {

@@ -336,6 +336,11 @@ impl Workload {
         self.recording().is_some() || !path.rsplit('/').next().unwrap_or_default().contains('-')
     }
 
+    /// True if the nodes that the generator creates exist until it deletes them.
+    pub(crate) fn has_only_persistent_nodes(&self) -> bool {
+        !self.operations.iter().any(|spec| spec.ephemeral || spec.container || spec.ttl_ms.is_some())
+    }
+
     /// What the reads of the load watch.
     pub(crate) fn watched(&self) -> Watched {
         if let Some(recording) = self.recording() {

@@ -20,39 +20,65 @@ pub(crate) struct Role {
     pub rank: usize,
 }
 
-impl Workload {
-    /// The role of connection `index` of `connections`.
-    pub(crate) fn role(&self, index: usize, connections: usize) -> Role {
-        let mix = &self.operations;
-        let has_churn = mix.iter().any(|spec| spec.action == Action::Session);
-        let group_of = |spec: &OperationSpec| match spec.action {
-            Action::Session | Action::Lock => Some(spec.action),
-            // Ephemeral nodes are meant to end with those sessions.
-            Action::Create | Action::Delete if has_churn && mix.iter().any(|spec| spec.ephemeral) => {
-                Some(Action::Session)
-            }
-            _ => None,
-        };
+/// The kinds of connection, in the order in which connections get them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Group {
+    Requests,
+    Locks,
+    Sessions,
+}
 
-        let entries_of = |group| (0..mix.len() as u8).filter(|at| group_of(&mix[usize::from(*at)]) == group).collect();
-        let mut groups: Vec<Vec<u8>> = [None, Some(Action::Lock), Some(Action::Session)].map(entries_of).into();
-        groups.retain(|entries| !entries.is_empty());
+impl Workload {
+    /// The role of connection `index` of `connections`. The groups take turns.
+    pub(crate) fn role(&self, index: usize, connections: usize) -> Role {
+        let mut groups = self.entries_by_group();
+        let total_weight = self.weight_of(&groups.concat());
         if connections < groups.len() {
             groups = vec![groups.concat()];
         }
 
-        let count = groups.len();
-        let own = index % count;
-        let position = index / count;
-        let peers = |group: usize| (connections - group).div_ceil(count);
-        let weight = |entries: &[u8]| entries.iter().map(|entry| mix[usize::from(*entry)].weight).sum::<f64>();
+        let own = index % groups.len();
+        let position = index / groups.len();
+        let connections_of = |group: usize| (connections - group).div_ceil(groups.len());
+        let in_earlier_groups: usize = (0..own).map(connections_of).sum();
+
         Role {
-            share: weight(&groups[own]) / weight(&groups.concat()),
-            entries: groups.swap_remove(own),
-            peers: peers(own),
+            entries: groups[own].clone(),
+            share: self.weight_of(&groups[own]) / total_weight,
+            peers: connections_of(own),
             position,
-            rank: (0..own).map(peers).sum::<usize>() + position,
+            rank: in_earlier_groups + position,
         }
+    }
+
+    /// The entries of each group that has any.
+    fn entries_by_group(&self) -> Vec<Vec<u8>> {
+        let mut groups = Vec::new();
+        for group in [Group::Requests, Group::Locks, Group::Sessions] {
+            let own = self.operations.iter().enumerate().filter(|(_, spec)| self.group_of(spec) == group);
+            let entries: Vec<u8> = own.map(|(entry, _)| entry as u8).collect();
+            if !entries.is_empty() {
+                groups.push(entries);
+            }
+        }
+        groups
+    }
+
+    fn group_of(&self, spec: &OperationSpec) -> Group {
+        let has_churn = self.operations.iter().any(|spec| spec.action == Action::Session);
+        let has_ephemerals = self.operations.iter().any(|spec| spec.ephemeral);
+
+        match spec.action {
+            Action::Lock => Group::Locks,
+            Action::Session => Group::Sessions,
+            // Ephemeral nodes are meant to end with those sessions.
+            Action::Create | Action::Delete if has_churn && has_ephemerals => Group::Sessions,
+            _ => Group::Requests,
+        }
+    }
+
+    fn weight_of(&self, entries: &[u8]) -> f64 {
+        entries.iter().map(|entry| self.operations[usize::from(*entry)].weight).sum()
     }
 }
 

@@ -126,7 +126,8 @@ pub(crate) fn measure(
 
 /// What all loads in a scenario have in common.
 fn base_plan(options: &DisksOptions, scenario: Scenario) -> LoadPlan {
-    let mut plan = LoadPlan::default();
+    // The servers never restart, and reading the nodes would lengthen every round.
+    let mut plan = LoadPlan { checks_writes: false, ..LoadPlan::default() };
     plan.shape.mix = options.workload.into();
     plan.shape.values = options.value_size.into();
     plan.shape.measures_writes_only = true;

@@ -121,7 +121,7 @@ impl TargetDirs {
     pub(crate) fn new(cells: &[Cell], is_steady: bool) -> TargetDirs {
         // All floors have the same size, so that the disks can be compared.
         let blocks = cells.iter().filter(|cell| cell.server == Server::Corral).map(|cell| block_size(&cell.settings()));
-        let floor_block = blocks.max().unwrap_or(BlockSize::MAX);
+        let floor_block = blocks.max().unwrap_or(BlockSize::DEFAULT);
 
         let target_dirs =
             once(cells.iter().flat_map(Cell::dirs)).into_iter().map(|dir| TargetDir::new(dir, floor_block, is_steady));
@@ -275,7 +275,7 @@ mod tests {
         let parent = corral_testkit::temp_dir();
         let dir = parent.path().join("disk");
         fs::create_dir(&dir).unwrap();
-        let mut target_dir = TargetDir::new(&dir, BlockSize::MAX, false);
+        let mut target_dir = TargetDir::new(&dir, BlockSize::DEFAULT, false);
         assert_eq!(target_dir.why_replaced(), None);
         fs::remove_dir(&dir).unwrap();
         symlink("/proc", &dir).unwrap();
@@ -290,7 +290,7 @@ mod tests {
     fn an_error_discards_the_floor_of_the_earlier_rounds() {
         let dir = corral_testkit::temp_dir();
         let stop = AtomicBool::new(false);
-        let mut target_dir = TargetDir::new(dir.path(), BlockSize::MAX, false);
+        let mut target_dir = TargetDir::new(dir.path(), BlockSize::DEFAULT, false);
         target_dir.measure_floor(1, &stop);
         assert!(target_dir.dir_report.floor.is_some());
 

@@ -93,6 +93,7 @@ pub(super) fn run(
     drop(writer);
 
     let report = ProgramReport::new(&needs, measured, Machine::inspect().with_logs_in([dir]));
+    let report = ProgramReport { log: Storage::inspect(dir), ..report };
     output.write(&report.document().full_text(width()), &report)?;
     Ok(match report.fits {
         Some(fits) => u8::from(!fits),

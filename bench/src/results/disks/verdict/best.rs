@@ -32,6 +32,10 @@ pub(crate) struct Best<'a> {
     /// Why it cannot stand in a table with the results of others: the end of a sentence that begins with the name of
     /// the file.
     pub unlike_others: Option<String>,
+    /// Its load, its writes and its servers in words.
+    pub method: String,
+    /// The corrected p99.
+    pub tail_us: Option<f64>,
     pub p50: Percentile,
     pub p99: Percentile,
     pub p99_9: Percentile,
@@ -76,6 +80,8 @@ impl Best<'_> {
             mode: cell.picked.as_ref().unwrap_or(&cell.mode),
             load: table.load.clone(),
             unlike_others: unlike_others(disks, table),
+            method: method(disks, table),
+            tail_us: metrics.corrected_p99_us.or(metrics.p99_us),
             p50: Percentile { us: Some(metrics.p50_us), interval: metrics.p50_interval_us },
             p99: Percentile { us: metrics.p99_us, interval: metrics.p99_interval_us },
             p99_9: Percentile { us: metrics.p99_9_us, interval: metrics.p99_9_interval_us },
@@ -83,6 +89,20 @@ impl Best<'_> {
             version: &disks.environment.client_version,
         })
     }
+}
+
+fn method(disks: &DisksReport, table: &Table) -> String {
+    let mut method = format!("{} with {}", disks.parameters.writes_in_words(), table.title());
+    if !disks.hosts.is_empty() {
+        method += &format!(", on {} hosts", disks.hosts.len());
+    }
+    if !disks.time_series.is_empty() {
+        method += ", in one long run";
+    }
+    if disks.environment.build_profile == "debug" {
+        method += ", in a debug build";
+    }
+    method
 }
 
 fn unlike_others(disks: &DisksReport, table: &Table) -> Option<String> {

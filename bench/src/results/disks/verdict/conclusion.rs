@@ -1,16 +1,17 @@
 //! The result of a comparison in a few sentences: which configuration to use, why, and what speaks against it.
 //!
-//! **Invariants**: no I/O. If the median and the tail favour different disks, the headline has the numbers of both.
-//! With ZooKeeper as a peer, it has a ratio for every load, and all of them are those of the same Corral configuration.
+//! **Invariants**: no I/O. Each fact is stated once. If the median and the tail favour different disks, the headline
+//! has the numbers of both. With ZooKeeper as a peer, it has a ratio for every load, and all of them are those of the
+//! same Corral configuration.
 //!
 //! **Not here**: the decisions that it states ([`crate::results::disks::decision`]).
 
-use super::recommendation;
+use super::{devices, fitness, recommendation};
 use crate::numbers::{counted, factor, listed, time};
 use crate::results::disks::decision::Reservation;
 use crate::results::disks::noise::Noise;
 use crate::results::disks::plan::Criterion;
-use crate::results::disks::rule::{Evidence, Gap, MATERIAL, is_shown_as_fast, looks_slower, loses_on_speed};
+use crate::results::disks::rule::{Evidence, Gap, MATERIAL, looks_slower, loses_on_speed};
 use crate::results::disks::{DisksReport, Row, Table};
 use crate::results::load::describe_pauses;
 use corral_measure::messages::value_name;
@@ -44,7 +45,7 @@ impl Conclusion {
         if subject.is_none() {
             if report.has_metrics()
                 && report.hosts.is_empty()
-                && let Some(names) = recommendation::devices(report)
+                && let Some(names) = devices::devices(report)
             {
                 details.push(format!("The run measured {names}."));
             }
@@ -93,15 +94,25 @@ struct SnapshotPair<'a> {
     helps: bool,
 }
 
+impl SnapshotPair<'_> {
+    fn compares(&self, table: &Table, row: &Row) -> bool {
+        std::ptr::eq(self.table, table) && [self.shared.cell, self.separate.cell].contains(&row.cell)
+    }
+}
+
 impl Writer<'_> {
     fn conclusion(&self, main: &Table, row: &Row) -> Conclusion {
         let rival = self.rival(main, row);
-        let recommendation =
-            recommendation::sentence(self.report).or_else(|| recommendation::fitness(self.report, row.cell));
+        let recommendation = recommendation::sentence(self.report).or_else(|| fitness::sentence(self.report, row.cell));
 
-        let mut sentences = Vec::from_iter(self.snapshots(row.cell));
-        sentences.extend(self.main_load(main, row, rival, recommendation.is_some()));
-        let exceptions = self.report.deciding_tables().into_iter().filter_map(|table| self.exception(table, row.cell));
+        let pair = self.snapshot_pair(row.cell);
+        let mut sentences = Vec::from_iter(pair.as_ref().map(|pair| self.snapshots(pair, row.cell)));
+        if !pair.is_some_and(|pair| rival.is_some_and(|rival| pair.compares(main, rival))) {
+            sentences.extend(self.main_load(main, row, rival, recommendation.is_some()));
+        }
+
+        // The table has the other exceptions.
+        let exception = self.report.deciding_tables().into_iter().find_map(|table| self.exception(table, row.cell));
 
         let headline = match self.against_zookeeper() {
             Some(headline) => {
@@ -110,8 +121,8 @@ impl Writer<'_> {
             }
             None => sentences.remove(0),
         };
-        let details = sentences.into_iter().chain(exceptions).map(|sentence| sentence + ".").collect();
-        Conclusion { recommendation, headline, caveats: self.caveats(main, row), details }
+        let details = sentences.into_iter().chain(exception).map(|sentence| sentence + ".").collect();
+        Conclusion { recommendation, headline, caveats: self.caveats(main, row, rival), details }
     }
 
     /// How `row` does under the main load, in one or two sentences.
@@ -123,7 +134,7 @@ impl Writer<'_> {
             sentences.push(self.versus(main, row, rival));
         } else {
             let is_one_disk = main.rows.iter().all(|other| self.shares_dirs(other, row));
-            let subject = match recommendation::devices(self.report) {
+            let subject = match devices::devices(self.report) {
                 _ if !is_one_disk => self.name(row.cell),
                 Some(hosts) if !self.report.hosts.is_empty() => format!("This disk on {hosts}"),
                 Some(devices) if !has_recommendation => format!("This disk ({devices})"),
@@ -201,12 +212,13 @@ impl Writer<'_> {
 
     /// How the settings of `row` compare with those of `other` on the same disk.
     fn settings(&self, table: &Table, row: &Row, other: &Row) -> String {
-        let ratio = self.report.rule(table).ratio(row, other).filter(|ratio| !looks_slower(*ratio));
-        match (self.report.sufficient_default(row.cell), ratio) {
-            _ if self.report.has_too_few_rounds() => self.versus(table, row, other),
-            (Some(_), Some(ratio)) if is_shown_as_fast(ratio) => "The default settings are as fast as any".to_owned(),
-            (Some(_), Some(_)) => "No settings are significantly faster than the default".to_owned(),
-            _ => self.versus(table, row, other),
+        let is_as_fast = self.report.rule(table).ratio(row, other).is_some_and(|ratio| !looks_slower(ratio));
+        if self.report.has_too_few_rounds() || self.report.sufficient_default(row.cell).is_none() || !is_as_fast {
+            self.versus(table, row, other)
+        } else if self.report.choice_of_settings(row.cell).is_undecided() {
+            "No settings are significantly faster than the default".to_owned()
+        } else {
+            "The default settings are as fast as any".to_owned()
         }
     }
 
@@ -220,31 +232,34 @@ impl Writer<'_> {
         Some(format!("With {}, {}", table.title(), self.versus(table, winner, table.row(cell)?)))
     }
 
-    /// Whether snapshots need a disk of their own, if the run has measured the log of `cell` with and without one.
-    fn snapshots(&self, cell: usize) -> Option<String> {
-        let tables = self
-            .report
-            .tables
-            .iter()
-            .filter(|table| table.noise == value_name(Noise::Snapshots) && table.limit.is_none());
-        let pairs = tables.filter_map(|table| self.snapshot_pair(table, cell));
-        let SnapshotPair { table, shared, separate, helps } = pairs.min_by_key(|pair| !pair.helps)?;
+    /// Whether snapshots need a disk of their own.
+    fn snapshots(&self, pair: &SnapshotPair<'_>, cell: usize) -> String {
+        let SnapshotPair { table, shared, separate, helps } = *pair;
+        let start = if self.report.choice_of_dirs(cell).is_undecided() {
+            "During"
+        } else if helps {
+            "Snapshots need a separate disk: during"
+        } else {
+            "A separate disk for snapshots shows no clear benefit: during"
+        };
 
-        Some(format!(
-            "{}: during snapshots, the server {} if they are beside the log, and {} if they are in {}",
-            if helps {
-                "Snapshots need a separate disk"
-            } else {
-                "A separate disk for snapshots shows no clear benefit"
-            },
+        format!(
+            "{start} snapshots, the server {} if they are beside the log, against {} if they are in {}",
             self.commits(table, shared),
-            self.commits(table, separate),
+            table.speed(separate),
             self.report.cells[separate.cell].data_dir.display()
-        ))
+        )
+    }
+
+    /// `None` unless the run has measured the log of `cell` during snapshots, with and without a disk for them.
+    fn snapshot_pair(&self, cell: usize) -> Option<SnapshotPair<'_>> {
+        let has_snapshots = |table: &&Table| table.noise == value_name(Noise::Snapshots) && table.limit.is_none();
+        let tables = self.report.tables.iter().filter(has_snapshots);
+        tables.filter_map(|table| self.snapshot_pair_in(table, cell)).min_by_key(|pair| !pair.helps)
     }
 
     /// Pairs `cell` with a row that has the same log, and its snapshots elsewhere.
-    fn snapshot_pair<'t>(&'t self, table: &'t Table, cell: usize) -> Option<SnapshotPair<'t>> {
+    fn snapshot_pair_in<'t>(&'t self, table: &'t Table, cell: usize) -> Option<SnapshotPair<'t>> {
         let cells = &self.report.cells;
         let separation = self.separation(cell);
         let is_twin = |row: &&Row| {
@@ -325,13 +340,29 @@ impl Writer<'_> {
         }
     }
 
-    fn caveats(&self, main: &Table, row: &Row) -> Vec<String> {
+    fn caveats(&self, main: &Table, row: &Row, rival: Option<&Row>) -> Vec<String> {
         let report = self.report;
         let name = self.name(row.cell);
-        let reservations = report.reservations(row.cell).into_iter();
-        let mut caveats: Vec<String> = reservations.map(|reservation| self.reservation(&name, reservation)).collect();
+        // The first sentence then says that nothing is certain, and what to do.
+        let is_undecided = report.choice_of_dirs(row.cell).is_undecided();
+        let is_compared =
+            |table, other: &Row| std::ptr::eq(table, main) && rival.is_some_and(|it| it.cell == other.cell);
 
-        if report.cpu_contention().is_some() {
+        let mut caveats = Vec::new();
+        for reservation in report.reservations(row.cell) {
+            match reservation {
+                Reservation::Slower(table, other, _) if is_undecided && is_compared(table, other) => {}
+                // The comparison with the rival has both tail latencies.
+                Reservation::Stalls(table, other, _)
+                    if is_compared(table, other) && self.states_tail(main, row, other) =>
+                {
+                    caveats.push(format!("With {}, {name} stalled more.", table.title()));
+                }
+                _ => caveats.push(self.reservation(&name, reservation)),
+            }
+        }
+
+        if report.cpu_contention().is_some() && !is_undecided {
             caveats.push("Do not rely on this result: CPU contention may have caused it.".to_owned());
         }
         if let Some(pauses) = report.decisive_pauses() {
@@ -351,7 +382,7 @@ impl Writer<'_> {
                 caveats.push(format!("There is no verdict with {}, because {limit}.", table.title()));
             }
         }
-        if report.has_too_few_rounds() {
+        if report.has_too_few_rounds() && !is_undecided {
             caveats.push("There are too few rounds to test for significance.".to_owned());
         }
 
@@ -359,6 +390,12 @@ impl Writer<'_> {
             caveats.extend(self.worse_tail(main, row));
         }
         caveats
+    }
+
+    /// True if [`Writer::versus`] names the tail latencies of a faster `row` and of `other`.
+    fn states_tail(&self, table: &Table, row: &Row, other: &Row) -> bool {
+        let is_faster = self.report.rule(table).ratio(other, row).is_some_and(loses_on_speed);
+        is_faster && !self.shares_dirs(row, other) && self.snapshot_pair(row.cell).is_none()
     }
 
     /// What a cell achieves, as a predicate.

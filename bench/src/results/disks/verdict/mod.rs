@@ -2,6 +2,8 @@
 
 pub(crate) mod best;
 mod conclusion;
+mod devices;
+mod fitness;
 mod recommendation;
 
 #[cfg(test)]
@@ -30,7 +32,6 @@ pub(crate) struct DisksVerdict<'a> {
     pub failures: Vec<String>,
     /// The warnings about data loss. No presentation omits or shortens them.
     pub risks: Vec<String>,
-    pub warnings: Vec<String>,
 }
 
 impl DisksVerdict<'_> {
@@ -47,7 +48,6 @@ impl DisksVerdict<'_> {
             remarks: subject.map_or(Vec::new(), |(table, row)| remarks(report, table, row)),
             failures: failures(report),
             risks: risks(report),
-            warnings: report.warnings.clone(),
         }
     }
 }
@@ -94,10 +94,16 @@ fn risks(report: &DisksReport) -> Vec<String> {
 }
 
 fn zoo_cfg(report: &DisksReport, advice: &Advice, main: &Table) -> Vec<String> {
+    if report.choice_of_dirs(advice.cell).is_undecided() {
+        return Vec::new();
+    }
+
     let cell = &report.cells[advice.cell];
     let mut lines = advice.zoo_cfg.clone();
     if let Some(either) = advice.either() {
         lines.push(format!("# either {either}"));
+    } else if !cell.is_default && report.choice_of_settings(advice.cell).is_undecided() {
+        lines.push("# undecided: other settings may be better".to_owned());
     }
 
     if advice.zoo_cfg.is_empty() || report.sufficient_default(advice.cell).is_some() {

@@ -226,7 +226,7 @@ fn the_snapshot_comparison_states_its_result() {
     assert_concludes(with(200.0), Some(0), "A separate disk for snapshots shows no clear benefit: ");
 
     let tie = text(&with(200.0).concluded());
-    assert!(tie.contains(", and \"log in /a, snapshots in /b\" is not significantly different."), "{tie}");
+    assert_eq!(tie.matches("104 µs").count(), 2, "each median is stated once: {tie}");
 }
 
 #[test]
@@ -328,4 +328,22 @@ fn a_wide_confidence_interval_leaves_the_result_undecided() {
     assert!(tie.starts_with("No clear winner: the result between /a (on /dev/vd0) and /b (on /dev/vd1) is "), "{tie}");
     let report = report.concluded();
     assert_eq!(report.tables[0].standing(1, &report.cells).in_words(), "undecided");
+}
+
+/// Regression: one disk was recommended although two were perhaps twice as fast, in a verdict of 120 words.
+#[test]
+fn an_undecided_layout_is_not_recommended() {
+    let cells = [in_dir("/a"), Cell { data_dir: "/b".into(), ..in_dir("/a") }];
+    let calm = [(100.0, 200.0), (100.0, 50_000.0)];
+    let mut report = unranked(&cells, &[("1x1", &calm), ("1x1", &[(140.0, 900.0), (100.0, 900.0)])]);
+    report.tables[1].noise = value_name(Noise::Snapshots);
+    report.tables[1].rows[1].rounds.p50_us = [60.0, 260.0].repeat(5);
+
+    let report = report.concluded();
+    let document = report.document();
+    let verdict = format!("{}. {}", document.headline, document.lead);
+    assert!(verdict.starts_with("No clear winner: the result between one disk and two is undecided"), "{verdict}");
+    assert!(verdict.split(' ').count() <= 60, "{verdict}");
+    assert_eq!(document.summary.facts, []);
+    assert!(report.advice.unwrap().is_undecided);
 }

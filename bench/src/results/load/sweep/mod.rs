@@ -1,0 +1,318 @@
+//! The report of a sweep: the sustained rate, and the latency over the throughput.
+
+mod course;
+mod step;
+
+pub(crate) use course::next_rate;
+pub(crate) use step::Point;
+
+use super::members;
+use super::server::Server;
+use super::threshold::Objective;
+use super::{Environment, Status};
+use crate::cli::output::SCHEMA;
+use crate::numbers::{listed, rate, time};
+use crate::results::warnings::{Concern, Warnings};
+use serde::{Deserialize, Serialize};
+
+/// The result of a sweep.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct SweepReport {
+    /// Always `sweep`.
+    pub benchmark: String,
+    /// Version of this layout ([`crate::cli::output::SCHEMA`]).
+    pub schema: u64,
+    /// The command that repeats the run.
+    pub command: String,
+    /// Always `open`.
+    #[serde(rename = "loop")]
+    pub loop_kind: String,
+    /// The limit of `--p99`, if it was given.
+    pub p99_bound_us: Option<f64>,
+    /// The conditions of `--fail-if`.
+    #[serde(default)]
+    pub fail_if: Vec<String>,
+    /// The highest rate that held the bound; `None` if no rate did.
+    pub sustained_per_s: Option<f64>,
+    /// The lowest rate above it that broke the bound; `None` if the search found none.
+    pub broken_per_s: Option<f64>,
+    /// True if the load generator was the limit where the bound broke. The server may sustain more then.
+    pub generator_was_limit: bool,
+    pub interrupted: bool,
+    /// Why the search could not go on: the server or a worker is gone, the volume ran low on space, or a
+    /// step had too few samples.
+    #[serde(default)]
+    pub incomplete: Option<String>,
+    /// Says so if the search has ended because lower rates did not lower the latency.
+    #[serde(default)]
+    pub flat_latency: Option<String>,
+    /// Names an acknowledged write that the servers have lost, which ends the search.
+    #[serde(default)]
+    pub lost_write: Option<String>,
+    /// Conditions that make the metrics misleading.
+    #[serde(flatten)]
+    pub warnings: Warnings,
+    /// The servers, without the metrics of single steps. Empty in reports of versions that did not record them.
+    #[serde(default)]
+    pub servers: Vec<Server>,
+    /// All steps, in the order in which they ran.
+    pub points: Vec<Point>,
+    pub environment: Environment,
+}
+
+impl SweepReport {
+    /// The report of the steps `points`.
+    pub(crate) fn new(
+        objective: &Objective,
+        points: Vec<Point>,
+        interrupted: bool,
+        environment: Environment,
+    ) -> SweepReport {
+        let (sustained_per_s, broken_per_s) = course::bounds(&points);
+        let at_limit = |point: &&Point| Some(point.target_per_s) == broken_per_s && !point.held;
+        let mut report = SweepReport {
+            benchmark: "sweep".to_owned(),
+            schema: SCHEMA,
+            command: String::new(),
+            loop_kind: "open".to_owned(),
+            p99_bound_us: objective.p99.map(|limit| limit.as_secs_f64() * 1e6),
+            fail_if: objective.thresholds.iter().map(|threshold| threshold.text.clone()).collect(),
+            sustained_per_s,
+            broken_per_s,
+            generator_was_limit: points.iter().filter(at_limit).any(|point| point.generator_was_limit),
+            interrupted,
+            incomplete: course::why_undecided(&points),
+            flat_latency: course::flat_latency(&points),
+            lost_write: None,
+            warnings: Warnings::default(),
+            servers: Vec::new(),
+            points,
+            environment,
+        };
+        report.warnings = report.find_warnings();
+        report
+    }
+
+    /// The step that shows what limits the rate: the last failure at the lowest failing rate, or else the last step.
+    pub(crate) fn limiting_step(&self) -> Option<&Point> {
+        let failed = self.points.iter().rfind(|point| Some(point.target_per_s) == self.broken_per_s && !point.held);
+        failed.or(self.points.last())
+    }
+
+    /// The failures in all steps, and each kind of warning of the steps on which the result rests.
+    fn find_warnings(&self) -> Warnings {
+        let at_rate = |point: &Point, why: &String| format!("at {} requests/s, {why}", rate(point.target_per_s));
+
+        let mut warnings = Warnings::default();
+        self.environment.add_warnings(&mut warnings);
+        for point in &self.points {
+            warnings.add(Concern::Failure, point.failures.iter().map(|why| at_rate(point, why)));
+        }
+
+        let at_bound = |point: &&Point| [self.sustained_per_s, self.broken_per_s].contains(&Some(point.target_per_s));
+        for point in self.limiting_step().into_iter().chain(self.points.iter().filter(at_bound)) {
+            let earlier = warnings.clone();
+            for (concern, why) in point.warnings.iter().filter(|(concern, _)| !earlier.has(*concern)) {
+                warnings.add(concern, [at_rate(point, why)]);
+            }
+        }
+        warnings
+    }
+
+    /// What a rate had to meet, such as `set.p99 <= 5ms and errors <= 0.1%`.
+    fn objective(&self) -> String {
+        let p99 = self.p99_bound_us.map(|us| format!("p99 <= {}", time(us)));
+        listed(&Vec::from_iter(
+            p99.into_iter().chain(self.fail_if.iter().map(|condition| condition.replace('>', "<="))),
+        ))
+    }
+
+    /// Why the search has not found the limit of the server. `None` if its result is valid.
+    pub(crate) fn why_not_valid(&self) -> Option<String> {
+        if let Some(why) = &self.incomplete {
+            return Some(why.clone());
+        }
+        for point in &self.points {
+            if let Some(down) = members::down(&point.by_server) {
+                return Some(format!("{down} at {} requests/s", rate(point.target_per_s)));
+            }
+        }
+
+        let broken_per_s = self.broken_per_s?;
+        let mut failed = self.points.iter().filter(|point| point.target_per_s == broken_per_s && !point.held);
+        if let Some(limit) = failed.find_map(|point| point.limit.clone()) {
+            return Some(format!("at {} requests/s, {limit}", rate(broken_per_s)));
+        }
+
+        if !self.generator_was_limit {
+            return None;
+        }
+        Some(format!(
+            "the load generator was the bottleneck at {} requests/s (use more --threads, or --workers on other \
+             machines)",
+            rate(broken_per_s)
+        ))
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        if self.lost_write.is_some() {
+            Status::ServerFailed
+        } else if self.interrupted && self.incomplete.is_none() {
+            Status::Interrupted
+        } else if self.why_not_valid().is_some() {
+            Status::NotValid
+        } else if self.sustained_per_s.is_none() {
+            Status::ServerFailed
+        } else {
+            Status::Measured
+        }
+    }
+
+    /// False if a member was down, so that the steps did not measure the whole ensemble.
+    fn has_valid_lower_bound(&self) -> bool {
+        self.points.iter().filter(|point| point.held).all(|point| members::down(&point.by_server).is_none())
+    }
+
+    /// The result in one sentence.
+    pub(crate) fn headline(&self) -> String {
+        let subject = self.environment.subject();
+        let what = self.environment.parameters.operations();
+        let within = self.objective();
+        let fact = match (self.why_not_valid(), self.sustained_per_s.map(rate), self.broken_per_s.map(rate)) {
+            _ if let Some(loss) = &self.lost_write => loss.clone(),
+            (Some(why), Some(low), _) if self.has_valid_lower_bound() => {
+                format!("{subject} sustains at least {low} {what}/s at {within}, but its limit was not found: {why}")
+            }
+            (Some(why), ..) => format!("the limit of {subject} at {within} was not found: {why}"),
+            (_, Some(low), Some(high)) => format!("{subject} sustains {low} {what}/s at {within}, but not {high}"),
+            (_, Some(low), None) => format!("{subject} sustains at least {low} {what}/s at {within}"),
+            (_, None, _) => {
+                let why = self.flat_latency.as_ref().map_or(String::new(), |why| format!(": {why}"));
+                format!("no tested rate of {what} achieved {within} on {subject}{why}")
+            }
+        };
+        format!("{}{fact}", self.status().label())
+    }
+
+    /// True if the loads with the sustained rate were too short for the slow writes of a server that runs for long.
+    pub(crate) fn is_short(&self) -> bool {
+        let mut at_rate =
+            self.points.iter().filter(|point| Some(point.target_per_s) == self.sustained_per_s).peekable();
+        at_rate.peek().is_some() && at_rate.all(|point| point.log_segments == Some(0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::members::Member;
+    use super::super::tests::report;
+    use super::*;
+    use std::time::Duration;
+
+    /// A step of 1,000 requests with a p99 of 990 µs, and without problems.
+    fn step(rate: f64, objective: &Objective) -> Point {
+        let mut report = report(Some(500.0), |_| ());
+        report.problems.clear();
+        Point::new(report, rate, objective)
+    }
+
+    fn text(objective: &Objective, points: Vec<Point>) -> String {
+        let environment = report(Some(500.0), |_| ()).environment;
+        SweepReport::new(objective, points, false, environment).document().text(true, None, usize::MAX)
+    }
+
+    #[test]
+    fn a_search_that_the_generator_limited_states_a_lower_bound() {
+        let bound = &Objective::p99(Duration::from_millis(5));
+        for is_limited in [true, false] {
+            let outage = Point::new(report(Some(500.0), |_| ()), 520.0, bound);
+            let failed = Point { generator_was_limit: is_limited, ..outage };
+            let table = text(bound, vec![step(500.0, bound), failed.clone(), failed]);
+
+            assert_eq!(table.contains("NOT VALID"), is_limited, "{table}");
+            assert!(table.contains(if is_limited { "sustains at least 500 " } else { "sustains 500 " }), "{table}");
+            assert!(table.contains("  fail: no connection got a reply for "), "{table}");
+        }
+    }
+
+    #[test]
+    fn a_search_during_which_a_member_restarted_is_not_valid() {
+        let objective = Objective::p99(Duration::from_millis(5));
+        let mut points = vec![step(400.0, &objective), step(500.0, &objective)];
+        points[0].by_server = vec![Member { host: "b".into(), down_at_end: true, ..Member::default() }];
+
+        let sweep = SweepReport::new(&objective, points, false, report(None, |_| ()).environment);
+        let why = sweep.why_not_valid().unwrap();
+        assert!(why.starts_with("server b was not serving"), "{why}");
+    }
+
+    #[test]
+    fn a_search_with_short_loads_says_so() {
+        let bound = &Objective::p99(Duration::from_millis(5));
+        for (log_segments, is_short) in [(Some(0), true), (Some(1), false), (None, false)] {
+            let table = text(bound, vec![Point { log_segments, ..step(500.0, bound) }]);
+            assert_eq!(table.contains("a longer --duration may find a lower rate"), is_short, "{table}");
+        }
+    }
+
+    #[test]
+    fn conditions_are_the_objective_of_a_step() {
+        for (condition, verdict) in [
+            ("set.p99 > 5ms", "pass"),
+            ("get.p50 > 100us", "fail: get.p50 was 499 µs (limit 100 µs)"),
+            ("errors > 0.1%", "fail: errors was 0.299 % (limit 0.1 %)"),
+            ("set.p99.9 > 5ms", "undecided: set.p99.9 was not measured (limit 5 ms): 100 samples are too few"),
+            ("list.p50 > 1s", "undecided: list.p50 was not measured"),
+        ] {
+            let objective = Objective { p99: None, thresholds: vec![condition.parse().unwrap()] };
+            let found = step(500.0, &objective).verdict(None);
+            assert!(found.starts_with(verdict), "{condition}: {found}");
+        }
+    }
+
+    #[test]
+    fn too_few_samples_raise_the_first_rate_and_end_a_descent() {
+        let rare = Objective { p99: None, thresholds: vec!["list.p99 > 5ms".parse().unwrap()] };
+        assert_eq!(next_rate(&[step(10.0, &rare)], 10.0), Some(40.0));
+
+        let strict = Objective::p99(Duration::from_micros(500));
+        let points = vec![step(40.0, &strict), step(40.0, &strict), step(20.0, &rare)];
+        assert_eq!(next_rate(&points, 40.0), None);
+        let table = text(&strict, points);
+        assert!(table.starts_with("NOT VALID: the limit of ") && table.contains("use a longer --duration"), "{table}");
+    }
+
+    /// Regression: the search halved the rate until the few requests of a step missed the stalls.
+    #[test]
+    fn a_latency_that_does_not_fall_with_the_rate_ends_the_search() {
+        let strict = Objective::p99(Duration::from_micros(500));
+        let search = |first| {
+            let mut points = Vec::new();
+            while let Some(rate) = next_rate(&points, first) {
+                points.push(step(rate, &strict));
+            }
+            text(&strict, points)
+        };
+
+        let table = search(200.0);
+        assert!(table.starts_with("FAILED: no tested rate"), "{table}");
+        assert!(table.contains(": the p99 is 990 µs at every rate from 50 to 200 requests/s."), "{table}");
+        // At higher rates, the requests overlap and may wait for each other.
+        assert!(search(24_000.0).contains("from 750 to 3,000 requests/s"));
+    }
+
+    /// Regression: a sweep on a busy machine had no warnings.
+    #[test]
+    fn the_warnings_of_the_deciding_steps_appear_once() {
+        let bound = &Objective::p99(Duration::from_millis(5));
+        let busy = |rate| {
+            let mut point = step(rate, bound);
+            point.warnings.add(Concern::SharedCores, ["the CPUs were busy".to_owned()]);
+            point
+        };
+        let table = text(bound, vec![busy(250.0), busy(500.0), busy(500.0)]);
+        assert_eq!(table.matches("the CPUs were busy").count(), 1, "{table}");
+        assert!(table.contains("WARNING    at 500 requests/s, the CPUs were busy"), "{table}");
+    }
+}
