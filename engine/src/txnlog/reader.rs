@@ -12,13 +12,16 @@
 //! **Not here**: the order of the batches, and the end of the log ([`super::recovery`]).
 
 use super::compacted::{CHUNK, SegmentFile};
-use super::format::{Batch, BatchHeader, FIRST_BATCH, Position, RECORD_HEAD, SegmentHeader, batch_crc, u32_at};
+use super::format::{
+    Batch, BatchHeader, FIRST_BATCH, Position, RECORD_HEAD, SegmentHeader, batch_crc, first_batch, u32_at,
+};
 use super::segment::{self, SEGMENT_BYTES_MAX};
 use crate::disk::BlockSize;
 use crate::error::StorageError;
 use corral_proto::Zxid;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, fadvise};
+use std::cmp::Reverse;
 use std::fs::{self, File};
 use std::io;
 use std::ops::ControlFlow;
@@ -266,8 +269,8 @@ impl OpenSegment {
         if SegmentHeader::decode(&block).is_err() {
             if is_compacted {
                 segment.infer_header()?;
-            } else if segment.header.block == BlockSize::MIN {
-                segment.infer_large_block()?;
+            } else if SegmentHeader::recoverable_block(&block).is_none() {
+                segment.infer_block()?;
             }
         }
         Ok((segment, header_error))
@@ -294,18 +297,32 @@ impl OpenSegment {
         Ok(())
     }
 
-    /// Takes a large block size if all batches are aligned to it. The smallest size, which a corrupt header gets, finds
-    /// every batch, but not where the first one must be.
-    fn infer_large_block(&mut self) -> Result<(), StorageError> {
-        let mut offsets = 0;
-        self.headers_within(FIRST_BATCH, u64::MAX, &mut |at, _| {
-            offsets |= at | self.len as u32 | BlockSize::LARGEST.bytes() as u32;
+    /// Infers the block size with which the most batches begin where the one before them ends. Only a size to which all
+    /// are aligned can be right. If the batches leave a choice, the default is the most likely.
+    fn infer_block(&mut self) -> Result<(), StorageError> {
+        struct Candidate {
+            block: BlockSize,
+            next: u64,
+            links: u32,
+        }
+
+        let candidate = |block: &BlockSize| Candidate { block: *block, next: first_batch(*block).into(), links: 0 };
+        let mut candidates: Vec<Candidate> = BlockSize::SIZES.iter().map(candidate).collect();
+        self.headers_within(FIRST_BATCH, u64::MAX, &mut |at, header| {
+            candidates.retain(|candidate| (at as usize).is_multiple_of(candidate.block.bytes()));
+            for Candidate { block, next, links } in &mut candidates {
+                *links += u32::from(*next == u64::from(at));
+                *next = u64::from(at) + block.round_up(header.len as usize) as u64;
+            }
             ControlFlow::<()>::Continue(())
         })?;
 
-        let block = 1u32.checked_shl(offsets.trailing_zeros()).and_then(BlockSize::new);
-        if let Some(block) = block.filter(|block| *block > BlockSize::DEFAULT) {
-            self.header.block = block;
+        let likelihood = |Candidate { block, next, links }: &&Candidate| {
+            let ends_there = self.closed && *next == self.len;
+            (links + u32::from(ends_there), *block == BlockSize::DEFAULT, Reverse(*block))
+        };
+        if let Some(best) = candidates.iter().filter(|candidate| candidate.links > 0).max_by_key(likelihood) {
+            self.header.block = best.block;
         }
         Ok(())
     }

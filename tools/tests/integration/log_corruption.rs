@@ -194,23 +194,31 @@ fn a_damaged_segment_header_loses_nothing_if_its_salt_is_intact() {
     }
 }
 
-/// Regression: the first batch of that segment was sought at offset 4096, and the repair failed.
+/// Regression: the segment was read with the smallest blocks, so the repair failed, or stopped after one batch.
 #[test]
-fn a_log_with_large_blocks_is_repaired_if_a_header_has_lost_its_block_size() {
-    let dir = temp_dir();
-    let into = temp_dir();
-    let server = Server::start(dir.path(), &["log.blockBytes=65536", "preAllocSize=1024"]);
-    let mut client = server.client();
-    for nth in 0..40 {
-        create(&mut client, &format!("/{nth}"), b"").unwrap();
-    }
-    server.kill();
+fn a_repair_loses_nothing_if_a_header_has_lost_its_block_size() {
+    for (block_bytes, segment_kib) in [(512, 64), (2048, 64), (4096, 64), (8192, 132), (65_536, 1100)] {
+        let dir = temp_dir();
+        let server = Server::start(
+            dir.path(),
+            &[&format!("log.blockBytes={block_bytes}"), &format!("preAllocSize={segment_kib}"), "log.io=pwrite"],
+        );
+        let mut client = server.client();
+        for nth in 0..40 {
+            create(&mut client, &format!("/{nth}"), &vec![7; nth * 100]).unwrap();
+        }
+        server.kill();
 
-    let log = dir.path().join("corral-log");
-    let records = read_back(&log, 0);
-    overwrite(&file(&log, 2), 32, &[0; 8]);
-    let (new, _) = repair(&log, &into, &[]);
-    assert!(records.len() > 40 && read_back(&new, 0) == records);
+        let log = dir.path().join("corral-log");
+        let records = read_back(&log, 0);
+        assert!(records.len() > 40);
+        for number in [2, 1] {
+            let into = temp_dir();
+            overwrite(&file(&log, number), 32, &[0; 8]);
+            let (new, out) = repair(&log, &into, &[]);
+            assert!(read_back(&new, 0) == records, "blocks of {block_bytes} B, segment {number}: {out}");
+        }
+    }
 }
 
 #[test]

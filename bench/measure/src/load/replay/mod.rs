@@ -113,7 +113,8 @@ impl Recording {
             OpCode::Delete | OpCode::CreateContainer | OpCode::CreateTtl => true,
             _ => CreateMode::from_flags(op.flags).is_none_or(|mode| mode.lifetime != Lifetime::Persistent),
         };
-        let ops = self.connections.iter().flatten().flat_map(|step| step.parts.iter().chain([&step.op]));
+        let steps = self.connections.iter().flatten().filter(|step| !step.has_failed());
+        let ops = steps.flat_map(|step| step.parts.iter().chain([&step.op]));
         ops.filter(is_transient).map(|op| &*op.path).collect()
     }
 }
