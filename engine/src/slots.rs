@@ -12,6 +12,8 @@ use std::ops::{Index, IndexMut};
 
 /// Ends a free list.
 const END: u32 = u32::MAX;
+/// The first chunks take memory only as they fill, so that a huge one adds at most half to the slab.
+const SMALL_CHUNKS: usize = 2;
 
 #[derive(Clone, Copy, Debug)]
 enum Slot<T> {
@@ -101,7 +103,7 @@ impl<T> Slots<T> {
         }
 
         let part = &mut self.parts[number];
-        if part.used == 0 && number > 0 {
+        if part.used == 0 && number >= SMALL_CHUNKS {
             part.slots = self.spare.take().unwrap_or_else(Chunk::huge);
         }
         if part.free == END {
@@ -145,7 +147,7 @@ impl<T> Slots<T> {
             let mut empty = std::mem::replace(&mut part.slots, Chunk::small());
             empty.truncate(0);
             part.free = END;
-            self.spare = (number > 0).then_some(empty);
+            self.spare = (number >= SMALL_CHUNKS).then_some(empty);
 
             while self.parts.pop_if(|last| last.used == 0).is_some() {
                 self.vacant.remove(&self.parts.len());

@@ -95,8 +95,8 @@ struct Watcher {
     listed: u16,
 }
 
-// With a path of up to 23 bytes, a watch takes less than 100 bytes: these two structures, 32 bytes for the path, and
-// its entry in the index.
+// With a path of up to 23 bytes, a watch takes about 100 bytes: these two structures, 32 bytes for the path, and
+// its entries in the index and the filter.
 const _: () = assert!(Slots::<Watched>::SLOT_BYTES == 24 && Slots::<Watcher>::SLOT_BYTES == 28);
 
 impl Watcher {
