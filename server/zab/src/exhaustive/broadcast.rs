@@ -124,12 +124,17 @@ impl Scope {
 
     fn start(&self) -> State {
         let zero = Duration::ZERO;
-        let options = PeerOptions {
+        let mut options = PeerOptions {
             election_timeouts: ElectionTimeouts { finish: zero, repeat_min: zero, repeat_max: zero },
             newcomer: BootstrapPolicy::IsNew,
             reconfig: (!self.change.is_empty()).then_some(RECONFIG),
             ..PeerOptions::new(ServerId(0), TICK)
         };
+        if matches!(self.twist, Some(Twist::Transfer(_))) {
+            // Otherwise a ping is due when a step times out, and its replies multiply the states by ten or more. Forged
+            // elections carry no suspicions anyway.
+            options.suspicion_timeout = zero;
+        }
 
         let voters: Vec<i64> = (1..=self.voters).collect();
         let spares: Vec<i64> = self.change.iter().copied().filter(|id| *id > self.voters).collect();

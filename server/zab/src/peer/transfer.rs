@@ -472,7 +472,7 @@ mod tests {
         assert!(leader.accepts_proposals());
     }
 
-    /// Regression: the leader went on, and the target waited for followers in vain.
+    /// Regression: the leader went on, and the target waited for followers until its timeout.
     #[test]
     fn a_transfer_completes_if_a_reset_discards_the_targets_answer() {
         let cluster = &mut ensemble(&[]);
