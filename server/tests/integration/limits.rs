@@ -20,7 +20,7 @@ fn assert_closed_silently(server: &Server, last_zxid_seen: Zxid) {
 fn too_many_new_connections_are_closed_without_a_reply() {
     let dir = temp_dir();
     let tokens = ["connection_throttle_tokens=3", "connection_throttle_fill_time=1000000000"];
-    let server = Server::start(dir.path(), &[&tokens[..], &["maxClientCnxns=4", "coreThreads=2"]].concat());
+    let server = Server::start(dir.path(), &[&tokens[..], &["coreThreads=2"]].concat());
     let _clients = [(); 3].map(|()| server.client());
     assert_closed_silently(&server, Zxid::ZERO);
     assert_eq!(server.metric("zk_connection_rejected"), 1.0);

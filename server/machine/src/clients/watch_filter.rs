@@ -4,7 +4,7 @@
 //! It is a hash table of fingerprints, which all cores share. An entry has four bytes: a part of the path's hash, and
 //! the core. So one lookup answers for all cores, and the table grows with the watches. With a million entries, fewer
 //! than one lookup in 10,000 is a false positive, which costs a needless wake-up. The table is split into shards that
-//! are locked, and that grow, one at a time. A small [`Summary`] of each shard answers most lookups without a lock or a
+//! are locked, and that grow, one at a time. A small summary of each shard answers most lookups without a lock or a
 //! cache miss, unless there are very many watches.
 //!
 //! **Invariant**: there are no false negatives. `core-0` looks changes up under the tree's write lock. A core adds an
