@@ -10,6 +10,7 @@ use corral_engine::disk::simulated::SimulatedDisk;
 use corral_machine::clients::worker::Worker;
 use corral_machine::event_loop::CoreMachine;
 use corral_net::frame::Frames;
+use corral_proto::{ConnectResponse, SessionId};
 use rand::seq::IteratorRandom;
 use std::net::Ipv4Addr;
 use std::ops::ControlFlow;
@@ -307,8 +308,11 @@ impl World {
         });
         assert!(whole.is_ok(), "the worker writes valid frames");
         out.advance(count);
+
         let host = &mut self.clients[conn.client];
-        if count > 0 && host.conn == Some(id) {
+        let is_refused =
+            host.client.phase == Phase::ShakingHands && matches!(&frames[..], [Some(it)] if is_refusal(it));
+        if count > 0 && host.conn == Some(id) && !is_refused {
             host.answered = Some((id, self.now));
         }
         conn.is_backpressured = !out.rest().is_empty();
@@ -336,6 +340,11 @@ impl World {
         conn.to_client.extend(frames);
         self.transmit(Event::ToClient(id));
     }
+}
+
+/// True for the answer to a handshake that tells the client of the end of its session.
+fn is_refusal(frame: &[u8]) -> bool {
+    ConnectResponse::decode(frame).is_ok_and(|response| response.session_id == SessionId::NONE)
 }
 
 /// True for a reply to a request. It starts with the xid of the request, which is always positive here. The

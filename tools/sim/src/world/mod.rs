@@ -158,7 +158,7 @@ struct ClientHost {
     conn: Option<u64>,
     /// When it last received a frame, or began to wait for one.
     last_received: Duration,
-    /// The connection on which a server has last sent it something, and when.
+    /// The connection on which a server has last sent it something other than the refusal of its session, and when.
     answered: Option<(u64, Duration)>,
 }
 

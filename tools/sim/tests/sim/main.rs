@@ -122,6 +122,12 @@ fn a_deposed_leader_whose_writes_exceed_its_volume_serves_again() {
     assert_reaches("SmallVolumeClosesWindow", 4, plans::with_deposed_leaders_on_small_volumes);
 }
 
+/// Regression: the check of R7 took the refusal of a session, sent when its expiry was committed, for a sign of life.
+#[test]
+fn seed_4250_tells_a_resuming_client_of_its_expiry() {
+    run_seed(4250, scratch().path());
+}
+
 /// Regression: a leader that was cut off let its uncommitted writes take the space of the next snapshot. Once they were
 /// committed, its log could never be purged.
 #[test]
