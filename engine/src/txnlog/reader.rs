@@ -278,23 +278,13 @@ impl OpenSegment {
 
     /// Infers the salt and the block size from the batches after a corrupt first chunk, which had the header.
     fn infer_header(&mut self) -> Result<(), StorageError> {
-        let mut salt = None;
-        let mut offsets = BlockSize::LARGEST.bytes() as u32;
-        self.blocks(CHUNK as u32, u64::MAX, BlockSize::MIN, |at, block| {
-            if let Some(implied) = BatchHeader::implied_salt(block, self.position(at))
-                && *salt.get_or_insert(implied) == implied
-            {
-                offsets |= at;
-            }
-            ControlFlow::<()>::Continue(())
+        let salt = self.blocks(CHUNK as u32, u64::MAX, BlockSize::MIN, |at, block| {
+            BatchHeader::implied_salt(block, self.position(at)).map_or(ControlFlow::Continue(()), ControlFlow::Break)
         })?;
+        let Some(salt) = salt else { return Ok(()) };
 
-        if let Some(salt) = salt
-            && let Some(block) = BlockSize::new(1 << offsets.trailing_zeros())
-        {
-            self.header = SegmentHeader { salt, block, ..self.header };
-        }
-        Ok(())
+        self.header = SegmentHeader { salt, block: BlockSize::MIN, ..self.header };
+        self.infer_block()
     }
 
     /// Infers the block size with which the most batches begin where the one before them ends. Only a size to which all
