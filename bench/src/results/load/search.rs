@@ -2,7 +2,7 @@
 //!
 //! It doubles the rate until the bound breaks, then halves the distance between the highest rate that held and
 //! the lowest that broke. One disturbed step must not decide, so a rate counts as broken only after it broke
-//! twice, and the result must have held twice.
+//! twice. A step can also miss a server's stalls by luck, so the result must have held three times.
 //!
 //! **Invariants**: the next step depends only on the steps so far. The search ends.
 //!
@@ -10,6 +10,8 @@
 
 /// The result is precise when the rates that hold and break differ by this factor at most.
 const PRECISION: f64 = 1.05;
+/// How often the result must have held.
+const PASSES: usize = 3;
 /// Rates outside these limits are not tried.
 const RATES: std::ops::RangeInclusive<f64> = 1.0..=1e8;
 
@@ -43,7 +45,7 @@ pub(crate) fn next(steps: &[Step], first: f64) -> Option<f64> {
 
     let next = match bounds(steps) {
         (Some(low), Some(high)) if high / low > PRECISION => readable((low * high).sqrt()),
-        (Some(low), Some(_)) if times_held(steps, low) < 2 => return Some(low),
+        (Some(low), Some(_)) if times_held(steps, low) < PASSES => return Some(low),
         (Some(_), Some(_)) => return None,
         (Some(low), None) => low * 2.0,
         (None, high) => high? / 2.0,
@@ -92,6 +94,15 @@ mod tests {
             assert!(found.0.unwrap() <= 12_345.0, "{steps:?}");
             assert!(12_345.0 < found.1.unwrap(), "{steps:?}");
         }
+    }
+
+    #[test]
+    fn a_rate_that_held_twice_by_luck_is_not_the_result() {
+        let mut steps = vec![(1000.0, true), (1000.0, true), (1040.0, false), (1040.0, false)];
+        while let Some(rate) = next(&steps, 1000.0) {
+            steps.push((rate, false));
+        }
+        assert_eq!(bounds(&steps).0, None, "{steps:?}");
     }
 
     #[test]

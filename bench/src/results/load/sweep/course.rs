@@ -35,7 +35,9 @@ pub(super) fn bounds(points: &[Point]) -> (Option<f64>, Option<f64>) {
 pub(crate) fn next_rate(points: &[Point], first: f64) -> Option<f64> {
     let steps = steps(points);
     match points.last() {
-        Some(last) if steps.is_empty() => Some(last.target_per_s * GROWTH).filter(|rate| *rate <= RATE_MAX),
+        Some(last) if steps.is_empty() && last.lacks_samples => {
+            Some(last.target_per_s * GROWTH).filter(|rate| *rate <= RATE_MAX)
+        }
         Some(last) if last.undecided.is_some() || flat_latency(points).is_some() => None,
         _ => search::next(&steps, first),
     }
@@ -75,6 +77,10 @@ pub(super) fn flat_latency(points: &[Point]) -> Option<String> {
 
 /// Why the last step has ended the sweep without a result.
 pub(super) fn why_undecided(points: &[Point]) -> Option<String> {
-    let last = points.last().filter(|_| flat_latency(points).is_none())?;
+    if flat_latency(points).is_some() {
+        return None;
+    }
+
+    let last = points.last()?;
     Some(format!("at {} requests/s, {}", rate(last.target_per_s), last.undecided.as_ref()?))
 }

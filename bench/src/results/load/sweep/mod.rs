@@ -283,6 +283,14 @@ mod tests {
         assert!(table.starts_with("NOT VALID: the limit of ") && table.contains("use a longer --duration"), "{table}");
     }
 
+    /// Regression: the rate grew until the server was overloaded.
+    #[test]
+    fn a_first_step_whose_writes_could_not_be_checked_ends_the_search() {
+        let passed = step(10.0, &Objective::p99(Duration::from_millis(5)));
+        let unchecked = Point { held: false, undecided: Some("the writes were not checked".to_owned()), ..passed };
+        assert_eq!(next_rate(&[unchecked], 10.0), None);
+    }
+
     /// Regression: the search halved the rate until the few requests of a step missed the stalls.
     #[test]
     fn a_latency_that_does_not_fall_with_the_rate_ends_the_search() {

@@ -23,6 +23,9 @@ pub(crate) struct Point {
     /// Why the step can neither pass nor fail, for example because it has too few samples.
     #[serde(default)]
     pub undecided: Option<String>,
+    /// True if a higher rate could provide the samples that a condition lacks.
+    #[serde(skip)]
+    pub lacks_samples: bool,
     /// True if the load generator may have failed the step in place of the server.
     pub generator_was_limit: bool,
     /// A quota, an option or a delay on this machine that may have done so.
@@ -59,13 +62,17 @@ impl Point {
 
         let problems = report.problems_beyond(checks);
         let has_failed = report.fell_behind() || !problems.is_empty() || checks.iter().any(|check| check.holds);
-        let unmeasured = checks.iter().find(|check| check.value.is_none()).map(Check::describe);
+        let unmeasured = checks.iter().find(|check| check.value.is_none());
+        let undecided = if has_failed { None } else { unmeasured.map(Check::describe).or(report.why_unchecked()) };
 
         let breach = checks.iter().find(|check| check.fails());
-        let excused = checks.iter().filter(|check| check.holds).find_map(|check| check.undecided.clone());
+        let excused = match breach {
+            Some(_) => None,
+            None => checks.iter().filter(|check| check.holds).find_map(|check| check.undecided.clone()),
+        };
         let limit = match report.quota() {
             Some(quota) => Some(quota.why.clone()),
-            None => held_back(&report, rate, objective).or(excused.filter(|_| breach.is_none())),
+            None => held_back(&report, rate, objective).or(excused),
         };
         let is_generator_slow = report.problems.iter().any(|problem| problem.kind.is_generators());
 
@@ -82,7 +89,8 @@ impl Point {
             target_per_s: rate,
             ops_per_s: report.ops_per_s,
             held,
-            undecided: unmeasured.or(report.why_unchecked()).filter(|_| !has_failed),
+            undecided,
+            lacks_samples: unmeasured.is_some_and(|check| !check.counts_elections()),
             generator_was_limit: limit.is_some() || is_generator_slow && breach.is_none(),
             limit,
             latency_us: report.latency_us.clone(),
