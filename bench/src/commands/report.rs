@@ -79,8 +79,9 @@ fn show_best(options: &ReportOptions, file: &Path, saved: &Saved) -> Result<(), 
 
     // Neither a row nor a picture has space for them.
     let is_undecided = model.subject.is_some_and(|(_, row)| disks.choice_of_dirs(row.cell).is_undecided());
-    let doubt = model.conclusion.recommendation.iter().filter(|_| is_undecided);
-    for warning in doubt.chain(&model.conclusion.caveats).chain(&model.risks).chain(disks.warnings.texts()) {
+    let doubt = if is_undecided { model.conclusion.recommendation.as_ref() } else { None };
+    for warning in doubt.into_iter().chain(&model.conclusion.caveats).chain(&model.risks).chain(disks.warnings.texts())
+    {
         print_stderr(&format!("WARNING: {warning}"));
     }
 

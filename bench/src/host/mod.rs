@@ -100,7 +100,12 @@ impl Machine {
 
     /// Adds the findings for directories in which the run writes logs.
     pub(crate) fn with_logs_in<'a>(self, dirs: impl IntoIterator<Item = &'a Path>) -> Machine {
-        let mut findings = dirs.into_iter().flat_map(|dir| self.host.findings(&Storage::inspect(dir), None)).collect();
+        self.with_logs_on(&Vec::from_iter(dirs.into_iter().map(Storage::inspect)))
+    }
+
+    /// The same for directories that are already inspected.
+    pub(crate) fn with_logs_on<'a>(self, logs: impl IntoIterator<Item = &'a Storage>) -> Machine {
+        let mut findings = logs.into_iter().flat_map(|log| self.host.findings(log, None)).collect();
         finding::sort(&mut findings);
         Machine { findings, ..self }
     }

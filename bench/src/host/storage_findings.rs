@@ -57,7 +57,8 @@ pub(crate) fn durability(storage: &Storage) -> Vec<Finding> {
 
 /// Finds physical blocks that are larger than the block of the log.
 pub(crate) fn torn_writes(log: &Storage) -> Option<Finding> {
-    log.stack.torn_write_risk(log.log_block.max(Some(BlockSize::DEFAULT))?, None).map(risk_of_loss)
+    let block = log.log_block.unwrap_or(BlockSize::DEFAULT).max(BlockSize::DEFAULT);
+    log.stack.torn_write_risk(block, None).map(risk_of_loss)
 }
 
 fn risk_of_loss(risk: Risk) -> Finding {

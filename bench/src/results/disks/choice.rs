@@ -10,7 +10,7 @@ use super::ranking::{CellReport, Standing, Table};
 use super::report::DisksReport;
 
 /// The result of a rival against the chosen cell.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Lost,
     AsGood,

@@ -64,7 +64,11 @@ impl LoadReport {
 
     /// A warning if a replay has committed clearly more or fewer writes than its capture.
     pub(crate) fn commits_warning(&self) -> Option<String> {
-        let (replayed, captured) = self.commits().filter(|_| !self.interrupted)?;
+        if self.interrupted {
+            return None;
+        }
+
+        let (replayed, captured) = self.commits()?;
         let how = if replayed > captured { "more" } else { "fewer" };
         (replayed.abs_diff(captured) as f64 > COMMITS_TOLERANCE * captured as f64)
             .then(|| format!("{how} writes succeeded than in the capture, so the servers had other work to do"))

@@ -9,9 +9,7 @@ use crate::host::storage::Storage;
 use crate::results::disks::directory::DirReport;
 use crate::results::disks::plan::{Cell, Server, block_size, once};
 use crate::results::disks::ranking::CellReport;
-use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::free_bytes;
-use corral_engine::disk::stack::StorageStack;
 use corral_engine::disk::trial::Trial;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_measure::host::scratch::ScratchDir;
@@ -35,9 +33,7 @@ struct TargetDir {
     dir: PathBuf,
     /// What the report says about it.
     dir_report: DirReport,
-    /// What a power loss does there.
-    durability: Durability,
-    stack: StorageStack,
+    storage: Storage,
     /// The kernel's number of its file system.
     mounted: Option<u64>,
     rounds: FloorRounds,
@@ -46,17 +42,14 @@ struct TargetDir {
 }
 
 impl TargetDir {
-    /// Inspects `dir`. Measures nothing yet.
-    fn new(dir: &Path, floor_block: BlockSize, is_steady: bool) -> TargetDir {
-        let storage = Storage::inspect(dir);
-        let dir = dir.to_owned();
-        let durability = storage.durability.clone();
+    /// Inspects `dir`, whose logs have at least `log_block`. Measures nothing yet.
+    fn new(dir: &Path, log_block: Option<BlockSize>, floor_block: BlockSize, is_steady: bool) -> TargetDir {
+        let storage = Storage { log_block, ..Storage::inspect(dir) };
         TargetDir {
-            stack: storage.stack.clone(),
-            dir_report: DirReport { why_unusable: check(&dir, is_steady).err(), ..DirReport::new(&dir, storage) },
-            mounted: mounted(&dir),
-            dir,
-            durability,
+            dir_report: DirReport { why_unusable: check(dir, is_steady).err(), ..DirReport::new(dir, storage.clone()) },
+            mounted: mounted(dir),
+            dir: dir.to_owned(),
+            storage,
             rounds: FloorRounds::new(floor_block.bytes()),
             trials: RefCell::default(),
         }
@@ -121,11 +114,11 @@ impl TargetDirs {
     pub(crate) fn new(cells: &[Cell], is_steady: bool) -> TargetDirs {
         // All floors have the same size, so that the disks can be compared.
         let blocks = cells.iter().filter(|cell| cell.server == Server::Corral).map(|cell| block_size(&cell.settings()));
-        let floor_block = blocks.max().unwrap_or(BlockSize::DEFAULT);
+        let floor_block = blocks.clone().max().unwrap_or(BlockSize::DEFAULT);
+        let log_block = blocks.min();
 
-        let target_dirs =
-            once(cells.iter().flat_map(Cell::dirs)).into_iter().map(|dir| TargetDir::new(dir, floor_block, is_steady));
-        let target_dirs = target_dirs.collect();
+        let dirs = once(cells.iter().flat_map(Cell::dirs));
+        let target_dirs = dirs.into_iter().map(|dir| TargetDir::new(dir, log_block, floor_block, is_steady)).collect();
         TargetDirs { target_dirs, log_dirs: once(cells.iter().flat_map(Cell::log_dirs).cloned()) }
     }
 
@@ -136,7 +129,7 @@ impl TargetDirs {
 
     /// This machine, with its findings for these directories.
     pub(super) fn machine(&self) -> Machine {
-        Machine::inspect().with_logs_in(self.target_dirs.iter().map(|target_dir| target_dir.dir.as_path()))
+        Machine::inspect().with_logs_on(self.target_dirs.iter().map(|target_dir| &target_dir.storage))
     }
 
     /// Measures one round of the floor of each log directory.
@@ -185,7 +178,7 @@ impl TargetDirs {
         let sync = sync.or(picked.as_ref().map(|mode| mode.sync)).unwrap_or(LogSync::Fdatasync);
         let is_log = |target_dir: &&TargetDir| cell.log_dirs().contains(&target_dir.dir);
         let mut logs = self.of(cell).filter(is_log);
-        let why_lost = logs.find_map(|target_dir| target_dir.durability.why_lost(sync));
+        let why_lost = logs.find_map(|target_dir| target_dir.storage.durability.why_lost(sync));
         let why_volatile = || self.of(cell).find_map(|target_dir| target_dir.dir_report.why_volatile.clone());
 
         let picked = picked.map(|mode| format!("{}/{}", mode.io, mode.sync));
@@ -197,7 +190,7 @@ impl TargetDirs {
     /// What endangers the data of a cell whose log is written in `mode`.
     fn risks(&self, cell: &Cell, mode: Option<&WriteMode>) -> Vec<String> {
         let mut risks = Vec::new();
-        for TargetDir { dir, stack, .. } in self.of(cell) {
+        for TargetDir { dir, storage: Storage { stack, .. }, .. } in self.of(cell) {
             risks.extend(stack.risks());
             if let Some(mode) = mode
                 && cell.log_dirs().contains(dir)
@@ -275,7 +268,7 @@ mod tests {
         let parent = corral_testkit::temp_dir();
         let dir = parent.path().join("disk");
         fs::create_dir(&dir).unwrap();
-        let mut target_dir = TargetDir::new(&dir, BlockSize::DEFAULT, false);
+        let mut target_dir = TargetDir::new(&dir, None, BlockSize::DEFAULT, false);
         assert_eq!(target_dir.why_replaced(), None);
         fs::remove_dir(&dir).unwrap();
         symlink("/proc", &dir).unwrap();
@@ -290,7 +283,7 @@ mod tests {
     fn an_error_discards_the_floor_of_the_earlier_rounds() {
         let dir = corral_testkit::temp_dir();
         let stop = AtomicBool::new(false);
-        let mut target_dir = TargetDir::new(dir.path(), BlockSize::DEFAULT, false);
+        let mut target_dir = TargetDir::new(dir.path(), None, BlockSize::DEFAULT, false);
         target_dir.measure_floor(1, &stop);
         assert!(target_dir.dir_report.floor.is_some());
 

@@ -76,6 +76,7 @@ pub(super) fn run(
     let p99_max = limit.as_ref().map(|limit| limit.p99);
     let (latencies, cpu_contention) = cpu_usage::watch(|| measure(&mut writer, p99_max, length, &stop))?;
 
+    let log = Storage::inspect(dir);
     let measured = Measured {
         dir: &dir.display().to_string(),
         device: FileSystem::of(dir).map(|system| system.device),
@@ -86,14 +87,14 @@ pub(super) fn run(
         } else {
             quota.exhausted()
         },
-        why_volatile: Storage::inspect(dir).durability.volatile.map(|why| why.to_string()),
+        why_volatile: log.durability.volatile.as_ref().map(ToString::to_string),
         cpu_contention,
         limit,
     };
     drop(writer);
 
-    let report = ProgramReport::new(&needs, measured, Machine::inspect().with_logs_in([dir]));
-    let report = ProgramReport { log: Storage::inspect(dir), ..report };
+    let report = ProgramReport::new(&needs, measured, Machine::inspect().with_logs_on([&log]));
+    let report = ProgramReport { log, ..report };
     output.write(&report.document().full_text(width()), &report)?;
     Ok(match report.fits {
         Some(fits) => u8::from(!fits),
