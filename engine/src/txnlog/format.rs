@@ -177,19 +177,17 @@ impl SegmentHeader {
         if block.len() < SEGMENT_HEADER_LEN { 0 } else { u64_at(block, 16) }
     }
 
-    /// The block size of a header that is not valid, or the smallest size, with which every batch is found.
+    /// The block size of a header that is not valid: the one with which its checksum is right, or else the one in its
+    /// field, or else the smallest, with which every batch is found.
     #[doc(hidden)]
     pub fn block_as_it_is(block: &[u8]) -> BlockSize {
-        SegmentHeader::recoverable_block(block).unwrap_or(BlockSize::MIN)
-    }
-
-    /// The block size in the field of a header that is not valid, or else the one with which its checksum is right.
-    pub(super) fn recoverable_block(block: &[u8]) -> Option<BlockSize> {
-        let header = block.get(..SEGMENT_HEADER_LEN)?;
+        let Some(header) = block.get(..SEGMENT_HEADER_LEN) else { return BlockSize::MIN };
         let crc = crc32c::crc32c(&header[..32]);
         let matches_checksum =
             |size: &BlockSize| crc32c::crc32c_append(crc, &(size.bytes() as u32).to_be_bytes()) == u32_at(header, 36);
-        BlockSize::new(u32_at(header, 32)).or_else(|| BlockSize::SIZES.iter().copied().find(matches_checksum))
+
+        let checked = BlockSize::SIZES.iter().copied().find(matches_checksum);
+        checked.or(BlockSize::new(u32_at(header, 32))).unwrap_or(BlockSize::MIN)
     }
 }
 

@@ -24,6 +24,7 @@
 //! replica).
 
 pub mod allocator;
+mod block_inference;
 pub mod chain;
 pub(crate) mod compacted;
 pub mod format;

@@ -11,17 +11,15 @@
 //!
 //! **Not here**: the order of the batches, and the end of the log ([`super::recovery`]).
 
+use super::block_inference::BlockInference;
 use super::compacted::{CHUNK, SegmentFile};
-use super::format::{
-    Batch, BatchHeader, FIRST_BATCH, Position, RECORD_HEAD, SegmentHeader, batch_crc, first_batch, u32_at,
-};
+use super::format::{Batch, BatchHeader, FIRST_BATCH, Position, RECORD_HEAD, SegmentHeader, batch_crc, u32_at};
 use super::segment::{self, SEGMENT_BYTES_MAX};
 use crate::disk::BlockSize;
 use crate::error::StorageError;
 use corral_proto::Zxid;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, fadvise};
-use std::cmp::Reverse;
 use std::fs::{self, File};
 use std::io;
 use std::ops::ControlFlow;
@@ -268,52 +266,43 @@ impl OpenSegment {
         let mut segment = OpenSegment { path, file, header, closed: end.is_some(), len };
         if SegmentHeader::decode(&block).is_err() {
             if is_compacted {
-                segment.infer_header()?;
-            } else if SegmentHeader::recoverable_block(&block).is_none() {
-                segment.infer_block()?;
+                segment.infer_salt()?;
             }
+            segment.infer_block(&[])?;
         }
         Ok((segment, header_error))
     }
 
-    /// Infers the salt and the block size from the batches after a corrupt first chunk, which had the header.
-    fn infer_header(&mut self) -> Result<(), StorageError> {
+    /// Infers the salt from the batches after a corrupt first chunk, which had the header.
+    fn infer_salt(&mut self) -> Result<(), StorageError> {
         let salt = self.blocks(CHUNK as u32, u64::MAX, BlockSize::MIN, |at, block| {
             BatchHeader::implied_salt(block, self.position(at)).map_or(ControlFlow::Continue(()), ControlFlow::Break)
         })?;
-        let Some(salt) = salt else { return Ok(()) };
-
-        self.header = SegmentHeader { salt, block: BlockSize::MIN, ..self.header };
-        self.infer_block()
+        self.header.salt = salt.unwrap_or(self.header.salt);
+        Ok(())
     }
 
-    /// Infers the block size with which the most batches begin where the one before them ends. Only a size to which all
-    /// are aligned can be right. If the batches leave a choice, the default is the most likely.
-    fn infer_block(&mut self) -> Result<(), StorageError> {
-        struct Candidate {
-            block: BlockSize,
-            next: u64,
-            links: u32,
+    /// Infers the block size if the header is corrupt. Only a batch of a later segment can tell where the last one of
+    /// this segment ends, so a tool that has opened the whole log repeats this with their first batches.
+    ///
+    /// # Errors
+    /// When a system call fails.
+    #[doc(hidden)]
+    pub fn infer_block(&mut self, successors: &[BatchHeader]) -> Result<(), StorageError> {
+        let header = self.read(0, FIRST_BATCH as usize)?;
+        if SegmentHeader::decode(&header).is_ok() {
+            return Ok(());
         }
 
-        let candidate = |block: &BlockSize| Candidate { block: *block, next: first_batch(*block).into(), links: 0 };
-        let mut candidates: Vec<Candidate> = BlockSize::SIZES.iter().map(candidate).collect();
-        self.headers_within(FIRST_BATCH, u64::MAX, &mut |at, header| {
-            candidates.retain(|candidate| (at as usize).is_multiple_of(candidate.block.bytes()));
-            for Candidate { block, next, links } in &mut candidates {
-                *links += u32::from(*next == u64::from(at));
-                *next = u64::from(at) + block.round_up(header.len as usize) as u64;
+        let mut inference = BlockInference::new(self.header.number, successors);
+        self.blocks(FIRST_BATCH, u64::MAX, BlockSize::MIN, |at, block| {
+            if let Ok(batch) = BatchHeader::parse(block, self.header.salt, at) {
+                inference.add(at, &batch, batch_crc(block));
             }
             ControlFlow::<()>::Continue(())
         })?;
 
-        let likelihood = |Candidate { block, next, links }: &&Candidate| {
-            let ends_there = self.closed && *next == self.len;
-            (links + u32::from(ends_there), *block == BlockSize::DEFAULT, Reverse(*block))
-        };
-        if let Some(best) = candidates.iter().filter(|candidate| candidate.links > 0).max_by_key(likelihood) {
-            self.header.block = best.block;
-        }
+        self.header.block = inference.finish(SegmentHeader::block_as_it_is(&header));
         Ok(())
     }
 

@@ -169,6 +169,11 @@ fn report_losses(
     if let Some(why) = missing_end {
         // What looks like a torn tail was acknowledged.
         writeln!(out, "{why}")?;
+        for extent in analysis.leftovers.iter().filter(|extent| extent.records > 0) {
+            let count = counted(extent.records, "readable transaction");
+            let range = range(extent.first, extent.last);
+            writeln!(out, "not copied: {count} {range} at {}, after the end of the valid log", extent.at)?;
+        }
     } else {
         for extent in &analysis.leftovers {
             writeln!(out, "skipped: {}", verify::left_over(extent))?;

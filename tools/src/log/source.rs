@@ -61,7 +61,27 @@ pub fn open_all(dir: &Path) -> Result<Vec<Segment>, Failure> {
         open.close_file();
         segments.push(Segment { open, wrong });
     }
+
+    if segments.iter().any(|segment| segment.wrong.is_some()) {
+        infer_blocks(&mut segments)?;
+    }
     Ok(segments)
+}
+
+/// Infers the block sizes of the segments with a corrupt header again, now with the batches that follow them.
+fn infer_blocks(segments: &mut [Segment]) -> Result<(), Failure> {
+    let mut firsts = Vec::new();
+    for Segment { open, .. } in segments.iter() {
+        firsts.extend(open.headers(open.first_batch(), |_, header| ControlFlow::Break(*header))?);
+        open.close_file();
+    }
+
+    for Segment { open, .. } in segments.iter_mut().filter(|segment| segment.wrong.is_some()) {
+        let successors = firsts.iter().copied().filter(|first| first.prev.segment == open.header().number);
+        open.infer_block(&Vec::from_iter(successors))?;
+        open.close_file();
+    }
+    Ok(())
 }
 
 /// Opens one segment file, in any directory and under any name.

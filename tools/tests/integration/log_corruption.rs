@@ -221,6 +221,42 @@ fn a_repair_loses_nothing_if_a_header_has_lost_its_block_size() {
     }
 }
 
+/// Regression: a block size that was inferred too large let the only batch cover the place of a lost one. The salvage
+/// then took all later segments for those of another log, and did not mention them.
+#[test]
+fn a_salvage_keeps_the_later_segments_if_a_segment_has_lost_its_block_size_and_most_batches() {
+    for survivor in 0..15 {
+        let dir = temp_dir();
+        let into = temp_dir();
+        let records = sample(dir.path());
+        overwrite(&file(dir.path(), 1), 32, &[0; 8]);
+        for batch in (0..15).filter(|batch| *batch != survivor) {
+            overwrite(&file(dir.path(), 1), batch_at(batch), &[0; BLOCK]);
+        }
+
+        let (new, out) = repair(dir.path(), &into, &["--salvage"]);
+        let kept = [&records[5 * survivor as usize..][..5], &records[75..]].concat();
+        assert!(read_back(&new, 0) == kept, "batch {survivor}: {out}");
+    }
+}
+
+/// Regression: the field was trusted, so the repair skipped every second batch.
+#[test]
+fn a_repair_loses_nothing_if_a_header_names_another_block_size() {
+    for (block_bytes, is_checksum_lost) in [(8192_u32, false), (8192, true), (512, false), (512, true)] {
+        let dir = temp_dir();
+        let into = temp_dir();
+        let records = sample(dir.path());
+        overwrite(&file(dir.path(), 1), 32, &block_bytes.to_be_bytes());
+        if is_checksum_lost {
+            overwrite(&file(dir.path(), 1), 36, &[0; 4]);
+        }
+
+        let (new, out) = repair(dir.path(), &into, &[]);
+        assert!(read_back(&new, 0) == records, "{block_bytes} B: {out}");
+    }
+}
+
 #[test]
 fn repair_writes_only_into_an_empty_directory_outside_the_log() {
     let dir = temp_dir();
