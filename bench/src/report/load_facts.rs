@@ -24,7 +24,7 @@ impl LoadReport {
         let what = match (parameters.read_ratio, parameters.multi_size) {
             (Some(ratio), _) => format!("{} ({:.0} % get)", parameters.workload, ratio * 100.0),
             (_, Some(size)) => format!("{} ({size} operations each)", parameters.workload),
-            _ => parameters.workload_in_words().to_owned(),
+            _ => parameters.workload_in_words(),
         };
         let tree = parameters.tree_in_words();
         let choice = if parameters.distribution == "zipf" && parameters.keys > 0 { ", skewed (zipf)" } else { "" };

@@ -28,6 +28,7 @@ use crate::host::Machine;
 use crate::host::placement::Placement;
 use crate::host::quota::QuotaMeter;
 use crate::host::storage::Storage;
+use crate::numbers::counted;
 use crate::results::load::events::{Event, outliers};
 use crate::results::load::server::Server;
 use crate::results::load::{Environment, Measured, Outcome};
@@ -267,7 +268,7 @@ impl Prepared<'_> {
         let clients = share(&(0..plan.connections), index, workers);
         let threads = plan.threads.unwrap_or(self.machine.cores / 2).clamp(1, clients.len());
         progress.expect(1);
-        progress.phase("connect", format!("{} connections", clients.len()));
+        progress.phase("connect", counted(clients.len(), "connection", "connections"));
 
         let (intervals_in, intervals) = mpsc::channel();
         let ns = |time: Duration| time.as_nanos() as u64;

@@ -27,7 +27,7 @@ mod verdict;
 mod warnings;
 mod writes;
 
-use crate::numbers::grouped;
+use crate::numbers::{grouped, short};
 use corral_measure::host::origin::Origin;
 use corral_measure::host::pauses::Pauses;
 use corral_measure::load::latency::Latency;
@@ -174,9 +174,16 @@ pub(crate) struct Parameters {
 }
 
 impl Parameters {
-    /// The name of a built-in workload, or the operations of a file.
-    pub(crate) fn workload_in_words(&self) -> &str {
-        self.operations.as_deref().unwrap_or(&self.workload)
+    /// The name of a built-in workload, or the operations of a file. Their shares identify the mix, so the report
+    /// stores more digits than a reader needs.
+    pub(crate) fn workload_in_words(&self) -> String {
+        let Some(operations) = &self.operations else { return self.workload.clone() };
+        let rounded = |part: &str| {
+            let (percent, operation) = part.split_once(" % ")?;
+            Some(format!("{} % {operation}", short(percent.parse().ok()?)))
+        };
+        let parts = operations.split(", ").map(|part| rounded(part).unwrap_or_else(|| part.to_owned()));
+        Vec::from_iter(parts).join(", ")
     }
 
     /// Describes the tree, such as `a deep tree of 1,000,000 keys`.
@@ -656,5 +663,12 @@ pub(crate) mod tests {
         let quiet = serde_json::json!({"at_s": 1.0, "ops_per_s": 0.0, "errors": 3, "mean_us": null, "p50_us": null, "p99_us": null, "max_us": null});
         assert_eq!(json["intervals"][1], quiet);
         assert!(serde_json::to_value(report(None, |_| {})).unwrap()["latency_from_send_us"].is_null());
+    }
+
+    #[test]
+    fn the_shares_of_a_mix_are_shown_with_three_digits() {
+        let mut parameters = report(None, |_| ()).environment.parameters;
+        parameters.operations = Some("72.1649 % get (watch = 0.12345, sync = true), 27.8351 % set".to_owned());
+        assert_eq!(parameters.workload_in_words(), "72.2 % get (watch = 0.12345, sync = true), 27.8 % set");
     }
 }

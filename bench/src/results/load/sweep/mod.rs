@@ -177,16 +177,18 @@ impl SweepReport {
     /// The result in one sentence.
     pub(crate) fn headline(&self) -> String {
         let subject = self.environment.subject();
+        let is_plural = self.environment.storage.is_none() && self.environment.hosts.len() > 1;
+        let sustains = if is_plural { "sustain" } else { "sustains" };
         let what = self.environment.parameters.operations();
         let within = self.objective();
         let fact = match (self.why_not_valid(), self.sustained_per_s.map(rate), self.broken_per_s.map(rate)) {
             _ if let Some(loss) = &self.lost_write => loss.clone(),
             (Some(why), Some(low), _) if self.has_valid_lower_bound() => {
-                format!("{subject} sustains at least {low} {what}/s at {within}, but its limit was not found: {why}")
+                format!("{subject} {sustains} at least {low} {what}/s at {within}, but its limit was not found: {why}")
             }
             (Some(why), ..) => format!("the limit of {subject} at {within} was not found: {why}"),
-            (_, Some(low), Some(high)) => format!("{subject} sustains {low} {what}/s at {within}, but not {high}"),
-            (_, Some(low), None) => format!("{subject} sustains at least {low} {what}/s at {within}"),
+            (_, Some(low), Some(high)) => format!("{subject} {sustains} {low} {what}/s at {within}, but not {high}"),
+            (_, Some(low), None) => format!("{subject} {sustains} at least {low} {what}/s at {within}"),
             (_, None, _) => {
                 let why = self.flat_latency.as_ref().map_or(String::new(), |why| format!(": {why}"));
                 format!("no tested rate of {what} achieved {within} on {subject}{why}")
@@ -245,6 +247,17 @@ mod tests {
         let sweep = SweepReport::new(&objective, points, false, report(None, |_| ()).environment);
         let why = sweep.why_not_valid().unwrap();
         assert!(why.starts_with("server b was not serving"), "{why}");
+    }
+
+    #[test]
+    fn the_verb_agrees_with_several_servers() {
+        let objective = Objective::p99(Duration::from_millis(5));
+        let mut environment = report(None, |_| ()).environment;
+        environment.storage = None;
+        environment.hosts = vec!["a:1".to_owned(), "b:1".to_owned()];
+
+        let headline = SweepReport::new(&objective, vec![step(500.0, &objective)], false, environment).headline();
+        assert!(headline.starts_with("a:1 and b:1 sustain at least 500 "), "{headline}");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: a step passes only if a single run with the same conditions would pass.
 
-use crate::numbers::{rate, short, time};
+use crate::numbers::{counted, rate, short, time};
 use crate::results::load::checks::{Check, Unit};
 use crate::results::load::members::Member;
 use crate::results::load::threshold::Objective;
@@ -123,7 +123,7 @@ impl Point {
         } else if let Some(failure) = self.failures.first() {
             failure.clone()
         } else if self.errors > 0 {
-            format!("{} requests failed", self.errors)
+            format!("{} failed", counted(self.errors as usize, "request", "requests"))
         } else {
             format!("{} % of the rate was achieved", short(100.0 * self.ops_per_s / self.target_per_s))
         };
