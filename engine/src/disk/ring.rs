@@ -24,7 +24,7 @@
 //! write is reported only after the sync has succeeded; a sync that ran and failed is not repeated; a wait counts as
 //! I/O only while a write is in flight.
 //!
-//! **Not here**: `SQPOLL`, and linked or drained operations. Each was measured slower (`docs/internals/design.md`).
+//! **Not here**: `SQPOLL`, and linked or drained operations. Each was measured slower (`server/README.md`).
 
 #![expect(clippy::disallowed_methods, reason = "the time that the device takes is measured here")]
 

@@ -1,5 +1,5 @@
-//! Real clients that write to one member while the leader changes, on Corral and on ZooKeeper. The test prints the
-//! table of disconnections in `docs/reference/operations.md`. It needs root.
+//! Real clients that write to one member while the leader changes, on Corral and on ZooKeeper. The test prints a
+//! table of their disconnections. It needs root.
 //!
 //! Each client library runs in a process of its own. For each line on its standard input, it writes to its node, and
 //! answers with two numbers: the node's new version, or -1 if the write failed, and its disconnections so far.

@@ -1,5 +1,5 @@
 //! The time during which two clients hold one lock when the holder's member is cut off or frozen, on Corral and on
-//! ZooKeeper. The test prints the table of lock holders in `docs/reference/operations.md`. It needs root.
+//! ZooKeeper. The test prints a table, which `docs/internals/performance.md` summarizes. It needs root.
 //!
 //! The clients are in `LockRivals.java`. They use Curator's `LeaderLatch`, which gives up its lock as soon as its
 //! connection is suspended. Each knows only one member, because a holder that could move would keep its lock.

@@ -1,10 +1,11 @@
 //! A benchmark: the longest pause that a client sees while a member of an ensemble of three is replaced, under 1,000
 //! writes per second. Corral and Apache ZooKeeper take turns. It fails if an acknowledged write or a session is lost.
 //!
-//! `docs/internals/performance.md` has the command. Each round starts a new ensemble of each kind, and replaces first a
-//! follower and then the leader. A replacement starts the new server, waits until it follows, swaps the two with one
-//! `reconfig`, waits until every client writes again, and kills the old server. A pause is the time from sending a
-//! write until the client's next acknowledgement. Clients are connected to all members, and reconnect at once.
+//! Run it with `--profile release-test` and `--ignored --nocapture`. Each round starts a new ensemble of each kind, and
+//! replaces first a follower and then the leader. A replacement starts the new server, waits until it follows, swaps
+//! the two with one `reconfig`, waits until every client writes again, and kills the old server. A pause is the time
+//! from sending a write until the client's next acknowledgement. Clients are connected to all members, and reconnect at
+//! once.
 
 use corral_proto::request::ReconfigRequest;
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, rounds};

@@ -1,5 +1,5 @@
 //! The commands as a user calls them, on a real disk, and with wrong input. They also print the examples of
-//! `docs/internals/consensus-protocols.md`: `CORRAL_WRITE_DOCS=1 cargo test --workspace --test commands documentation`
+//! `tools/lab/README.md`: `CORRAL_WRITE_DOCS=1 cargo test --workspace --test commands documentation`
 //! writes them anew.
 
 #![expect(clippy::disallowed_methods, reason = "the environment says whether to write the documentation")]
@@ -101,7 +101,7 @@ fn committed_writes_are_in_the_logs_of_a_majority() {
 #[test]
 fn the_documentation_shows_what_the_commands_print() {
     const BEGIN: &str = "```console\n$ corral-tool lab ";
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/internals/consensus-protocols.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md");
     let old = std::fs::read_to_string(&file).unwrap();
     let mut parts = old.split(BEGIN);
     let mut new = parts.next().unwrap().to_owned();
@@ -114,5 +114,5 @@ fn the_documentation_shows_what_the_commands_print() {
     if std::env::var("CORRAL_WRITE_DOCS").is_ok() {
         std::fs::write(&file, &new).unwrap();
     }
-    assert!(new == old, "docs/internals/consensus-protocols.md is old: CORRAL_WRITE_DOCS=1 writes it anew");
+    assert!(new == old, "tools/lab/README.md is old: CORRAL_WRITE_DOCS=1 writes it anew");
 }

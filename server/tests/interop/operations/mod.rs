@@ -1,8 +1,16 @@
 //! Routine operations and common mistakes, each run on a Corral ensemble and on a ZooKeeper ensemble under load.
 //!
 //! In every row, Corral must keep the acknowledged writes and the sessions, and must not be unavailable for much longer
-//! than ZooKeeper. It may wait for the operator only if the row names the loss that this prevents. The test prints the
-//! table of `docs/reference/operations.md`. `CORRAL_OPERATIONS=grow,wipe` selects rows.
+//! than ZooKeeper. It may wait for the operator only if the row names the loss that this prevents.
+//! `CORRAL_OPERATIONS=grow,wipe` selects rows.
+//!
+//! Every server has a client that creates a node every 50 ms, and the test prints a table:
+//!
+//! - *Lost* counts the acknowledged nodes that any running member lacks at the end.
+//! - *Outage* is the longest time in which no server acknowledged a write. If Corral waits for the operator, it counts
+//!   from the operator's step.
+//! - *Closed* counts the connections that a running server closed, or left without a reply for 2 s.
+//! - *Expired* counts the sessions that one more client lost, which has a timeout of 10 s and moves among the servers.
 
 #![expect(clippy::disallowed_methods, reason = "the test measures outages, and the environment selects its rows")]
 
