@@ -1,17 +1,24 @@
 #!/bin/sh
-# Measures docs/sample-report.html and the README's sample again, in the current directory, as root. It compares the local disk with a
-# network block device that adds 1 ms to each write, like a cloud volume. It needs nbdkit, nbdfuse and an idle machine.
+# Measures docs/sample-report.html and the README's sample again, in the current directory, as root. It compares two network block
+# devices that add 1 ms and 3 ms to each write, like two classes of cloud volumes. It needs nbdkit, nbdfuse and an idle machine.
 set -e
-mkdir local network fuse
-truncate -s 3G image
-nbdkit --exit-with-parent -U socket --filter=delay file image delay-write=1ms &
-until [ -S socket ]; do kill -0 $!; sleep 1; done
-nbdfuse fuse/disk --unix socket &
-until [ -e fuse/disk ]; do kill -0 $!; sleep 1; done
-trap 'umount --lazy network fuse' EXIT
+trap 'umount --lazy fast fast.fuse slow slow.fuse' EXIT
 
-mkfs.ext4 -q -E nodiscard,lazy_journal_init=1 -T largefile4 fuse/disk
-device=$(losetup --find --show --direct-io=on fuse/disk)
-mount -o noinit_itable "$device" network
-losetup --detach "$device"
-corral-bench disks local network --html sample-report.html --json sample-report.json
+# usage: make_volume DIR DELAY
+make_volume() {
+  mkdir "$1" "$1.fuse"
+  truncate -s 3G "$1.image"
+  nbdkit --exit-with-parent -U "$1.socket" --filter=delay file "$1.image" delay-write="$2" &
+  until [ -S "$1.socket" ]; do kill -0 $!; sleep 1; done
+  nbdfuse "$1.fuse/disk" --unix "$1.socket" &
+  until [ -e "$1.fuse/disk" ]; do kill -0 $!; sleep 1; done
+
+  mkfs.ext4 -q -E nodiscard,lazy_journal_init=1 -T largefile4 "$1.fuse/disk"
+  device=$(losetup --find --show --direct-io=on "$1.fuse/disk")
+  mount -o noinit_itable "$device" "$1"
+  losetup --detach "$device"
+}
+
+make_volume fast 1ms
+make_volume slow 3ms
+corral-bench disks fast slow --html sample-report.html --json sample-report.json

@@ -4,8 +4,8 @@
 //! So the default ports are free, and nothing is left. One thing differs from a reader's terminal: `cargo` is the
 //! script below.
 //!
-//! **Not here**: `docs/reference/configuration.md` and `docs/internals/consensus-protocols.md`, which their own tests
-//! compare with the programs.
+//! **Not here**: `docs/reference/configuration.md` and `tools/lab/README.md`, which their own tests compare with the
+//! programs.
 
 use corral_testkit::pages::parse;
 use corral_testkit::sandbox::isolated;
@@ -37,25 +37,22 @@ fn the_sample_in_the_readme_is_like_a_real_comparison() {
     let (_, sample) = blocks.iter().find(|(language, _)| language == "text").expect("the README has a sample");
 
     let dir = temp_dir();
-    for disk in ["local", "network"] {
+    for disk in ["fast", "slow"] {
         fs::create_dir(dir.path().join(disk)).unwrap();
     }
-    let arguments = "disks local network --rounds 1 --duration 50ms --warmup 10ms";
+    let arguments = "disks fast slow --rounds 1 --duration 50ms --warmup 10ms";
     let output = succeed(Command::new(built("corral-bench")).args(arguments.split(' ')).current_dir(dir.path()));
 
     // Either directory may win here, and one round does not show by how much.
-    assert!(sample.starts_with("Use local (on "), "{sample}");
-    assert!(output.replace("network", "local").starts_with("Use local (on "), "{output}");
+    assert!(sample.starts_with("Use fast (on "), "{sample}");
+    assert!(output.replace("slow", "fast").starts_with("Use fast (on "), "{output}");
 
     let table = |text: &str| Vec::from_iter(text.split("\n\n").nth(1).unwrap().lines().take(5).map(str::to_owned));
     let loads = |text: &str| Vec::from_iter(table(text).iter().map(|row| row.split("  ").next().unwrap().to_owned()));
     assert_eq!(loads(sample), loads(&output));
     for row in [table(sample), table(&output)].iter().flat_map(|rows| &rows[1..]) {
         let cells: Vec<&str> = row.split("  ").skip(1).map(str::trim).filter(|cell| !cell.is_empty()).collect();
-        assert!(
-            matches!(cells[0], "local" | "network") && cells[1].ends_with('s') && cells[3].ends_with("/s"),
-            "{row}"
-        );
+        assert!(matches!(cells[0], "fast" | "slow") && cells[1].ends_with('s') && cells[3].ends_with("/s"), "{row}");
     }
     assert!(shape(&table(sample)[0]).starts_with(&shape(&table(&output)[0])), "{output}");
 }
