@@ -252,10 +252,13 @@ impl Analysis {
         let (BatchRef { at: end, .. }, after) = self.end();
         let first = segments.iter().position(|segment| segment.number() == end.segment).unwrap_or(0);
 
-        for Segment { open, .. } in &segments[first..] {
+        for Segment { open, wrong } in &segments[first..] {
             let at = if open.header().number == end.segment { end.offset } else { open.first_batch() };
             if open.closed_at().is_some_and(|closed| closed > at) {
                 let (offset, why) = match open.batch(at)? {
+                    Err(_) if wrong.is_some() && at > open.first_batch() && open.is_zero_at(at)? => {
+                        (u64::from(at), "without the header, it is unknown whether this is padding or a lost batch")
+                    }
                     Err(unreadable) => (unreadable.offset, unreadable.why),
                     Ok(_) => (u64::from(at), "the batch here does not follow the one before it"),
                 };

@@ -137,6 +137,11 @@ impl fmt::Display for Lost {
             Lost::Header { readable } => {
                 write!(f, "{} in this segment can still be read", counted(readable, "transaction"))
             }
+            Lost::Between { after, upto, .. } if upto < after => write!(
+                f,
+                "a truncation is lost, so the transactions after {upto} up to {after} are back although they were never \
+                 committed; give this member empty directories instead of a repaired log"
+            ),
             Lost::Between { after, upto, all } => {
                 let first = Zxid(after.0 + 1);
                 // Without a readable batch before the gap, it is unknown where the log began.
@@ -157,5 +162,17 @@ impl fmt::Display for Lost {
                 write!(f, "{lost} of {} lost in {}", counted(count, "transaction"), range(first, last))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression: the report called transactions lost that a repair copied, and did not mention the truncated ones.
+    #[test]
+    fn a_gap_that_leads_back_is_a_lost_truncation() {
+        let text = Lost::Between { after: Zxid(8), upto: Zxid(5), all: true }.to_string();
+        assert!(text.starts_with("a truncation is lost, so the transactions after 0x5 up to 0x8 are back"), "{text}");
     }
 }
