@@ -1,7 +1,7 @@
 //! The extensions of ClickHouse Keeper with real peers: ClickHouse itself, embedded in Python (chdb), and Apache's
 //! servers as members.
 //!
-//! There is also a benchmark of ClickHouse's requests and time, whose command is in `docs/reference/clickhouse.md`.
+//! There is also a benchmark of ClickHouse's requests and time, for `--profile release-test` and `--ignored`.
 //! Corral, Corral without the extensions and Apache ZooKeeper take turns, each time with a new ensemble of three.
 //!
 //! **Not here**: replication between ClickHouse servers, for which chdb has no port.

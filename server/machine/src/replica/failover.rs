@@ -1,5 +1,5 @@
 //! The requests that a change of leader interrupts. They are taken from the role that ends, matched with the new
-//! leader's history, and sent again if that lacks them. `docs/internals/failover.md` has the proof.
+//! leader's history, and sent again if that lacks them. `server/machine/README.md` has the proof.
 //!
 //! **Invariant**: requests are sent again only in a later epoch, in their original order, before any new write, and
 //! only for a connection that still has its session.

@@ -1,7 +1,7 @@
 //! What a member keeps while it holds its clients through a change of leader, and the decision when that ends.
 //!
 //! **Invariants**: [`Hold::decide`] is the only place that ends a hold. It resumes only in a later epoch, under a
-//! leader that lets one connection write for each session. `docs/internals/failover.md` has the proof.
+//! leader that lets one connection write for each session. `server/machine/README.md` has the proof.
 //!
 //! **Not here**: the transitions ([`super::service`]), matching and sending the requests again ([`super::failover`]),
 //! the silence of the workers and the timeout of each connection ([`crate::clients::worker`]).
