@@ -36,7 +36,7 @@ fn the_counters_of_zookeeper_confirm_a_mix_of_five_operations() {
     // Only getData uses the response cache.
     let counter = |name| metric(server.address, name);
     let gets = counter("zk_response_packet_cache_hits") + counter("zk_response_packet_cache_misses");
-    let exists = counter("zk_cnt_mix_read_per_namespace") - gets;
+    let mut exists = counter("zk_cnt_mix_read_per_namespace") - gets;
 
     // A node's version counts its sets, and its cversion counts the creates and deletes of its children.
     let mut client = connect(&[server.address]);
@@ -54,6 +54,9 @@ fn the_counters_of_zookeeper_confirm_a_mix_of_five_operations() {
         let parent = stat(format!("{root}/c00000"));
         creates += f64::from(parent.cversion + parent.num_children) / 2.0;
         deletes += f64::from(parent.cversion - parent.num_children) / 2.0;
+
+        // The check for lost writes reads each written node once. ZooKeeper counts those that exist.
+        exists -= f64::from(10 + parent.num_children);
     }
 
     for ((name, expected), count) in PERCENTAGES.into_iter().zip([gets, exists, sets, creates, deletes]) {
