@@ -140,8 +140,10 @@ pub(crate) fn put_rows(
 
         let [median, tail] = [Some(metrics.p50_us), metrics.corrected_p99_us.or(metrics.p99_us)].map(duration);
         let rate = format!("{}/s", short(metrics.ops_per_s));
-        let log_bytes = metrics.log_bytes_per_op.filter(|_| block_sizes.len() > 1);
-        let log_bytes = log_bytes.map_or(String::new(), |bytes| format!("{} B", short(bytes)));
+        let log_bytes = match metrics.log_bytes_per_op {
+            Some(bytes) if block_sizes.len() > 1 => format!("{} B", short(bytes)),
+            _ => String::new(),
+        };
         let values = [elided(&name(*cell), NAME_MAX), median, tail, rate, result, log_bytes];
         out.row(&if nth == 0 { load.title() } else { String::new() }, values);
     }

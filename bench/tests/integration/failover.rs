@@ -57,14 +57,18 @@ fn a_lost_write_fails_the_run_and_is_named() {
 
     let copies = temp_dir();
     let copy = |id: usize| copies.path().join(id.to_string());
-    (1..=3).for_each(|id| ensemble.kill(id));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
     for id in 1..=3 {
         succeed(Command::new("cp").arg("-a").arg(ensemble.dir(id)).arg(copy(id)));
     }
     ensemble.start_all(&Implementation::Corral);
     await_writes(&ensemble, 1);
 
-    (1..=3).for_each(|id| ensemble.kill(id));
+    for id in 1..=3 {
+        ensemble.kill(id);
+    }
     for id in 1..=3 {
         fs::remove_dir_all(ensemble.dir(id)).unwrap();
         succeed(Command::new("cp").arg("-a").arg(copy(id)).arg(ensemble.dir(id)));

@@ -15,7 +15,9 @@ const TROUBLESHOOTING: &str = "docs/troubleshooting.md";
 fn every_link_leads_somewhere() {
     assert_links(&manual(workspace()));
     assert_links(&["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "TESTING.md"].map(PathBuf::from));
-    assert_links(&["engine", "server", "server/machine", "server/zab", "tools/lab"].map(|dir| Path::new(dir).join("README.md")));
+    assert_links(
+        &["engine", "server", "server/machine", "server/zab", "tools/lab"].map(|dir| Path::new(dir).join("README.md")),
+    );
 }
 
 #[test]
