@@ -153,7 +153,7 @@ fn pip_installs_the_benchmark() {
     let program = dir.path().join("bin/corral-bench");
     let version = run(Command::new(&program).arg("--version")).expect_success();
     assert!(version.starts_with(concat!("corral-bench ", env!("CARGO_PKG_VERSION"), " (")), "{version}");
-    assert!(version.ends_with("log format 2, snapshot format 2)\n"), "{version}");
+    assert!(version.ends_with("log format 3, snapshot format 2)\n"), "{version}");
     pip(&["uninstall", "--yes", "corral-bench"]);
     assert!(!program.exists());
 }
