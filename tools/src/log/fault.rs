@@ -139,8 +139,8 @@ impl fmt::Display for Lost {
             }
             Lost::Between { after, upto, .. } if upto < after => write!(
                 f,
-                "a truncation is lost, so the transactions after {upto} up to {after} are back although they were never \
-                 committed; give this member empty directories instead of a repaired log"
+                "the next batch follows the earlier transaction {upto}: either it is from another log, or a truncation is \
+                 lost, and a repair would bring back the uncommitted transactions after {upto}; keep all files"
             ),
             Lost::Between { after, upto, all } => {
                 let first = Zxid(after.0 + 1);
@@ -171,8 +171,12 @@ mod tests {
 
     /// Regression: the report called transactions lost that a repair copied, and did not mention the truncated ones.
     #[test]
-    fn a_gap_that_leads_back_is_a_lost_truncation() {
+    fn a_gap_that_leads_back_names_both_of_its_causes() {
         let text = Lost::Between { after: Zxid(8), upto: Zxid(5), all: true }.to_string();
-        assert!(text.starts_with("a truncation is lost, so the transactions after 0x5 up to 0x8 are back"), "{text}");
+        assert_eq!(
+            text,
+            "the next batch follows the earlier transaction 0x5: either it is from another log, or a truncation is lost, \
+             and a repair would bring back the uncommitted transactions after 0x5; keep all files"
+        );
     }
 }
