@@ -3,7 +3,8 @@
 //! The block size tells where a batch ends. Its successor names that end, too, which rules out all sizes that disagree.
 //!
 //! **Invariant**: of the sizes that remain, the smallest is chosen, unless the corrupt header still names one of them.
-//! So a batch whose successor is lost may seem to end too early, but never covers the place of a lost one.
+//! So a batch whose successor is lost may seem to end too early. It covers the place of a lost one only if the
+//! corruption has made the header name a larger size, and no batch contradicts that size.
 
 use super::format::{BatchHeader, Position, first_batch};
 use crate::disk::BlockSize;
