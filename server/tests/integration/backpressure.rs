@@ -7,6 +7,7 @@ use corral_proto::request::{CreateRequest, Request, SetDataRequest};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::{WAIT_MAX, connect, create, eventually, get, metric, set};
+use std::io::{ErrorKind, Write};
 use std::net::SocketAddr;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -61,36 +62,34 @@ fn a_burst_of_large_writes_waits_and_closes_no_link() {
     }
 }
 
-/// Resumes a session, and sends a large write without waiting for its reply.
-fn retry(address: SocketAddr, session: Session, value: &[u8]) -> RawClient {
-    let mut client = RawClient::connect(address).unwrap();
-    client.handshake(&session.connect_request()).expect("a session is resumed while writes wait");
-    let write = Request::SetData(SetDataRequest { path: "/large", data: Some(value), version: -1 });
-    client.send([payload(1, &write)]).unwrap();
-    client
-}
-
 /// Regression: a write's charge ended with its connection, so every retry added its bytes again.
 #[test]
 #[ignore = "large; `.ci/full scale` runs it"]
-fn clients_that_reconnect_and_retry_do_not_use_up_the_memory() {
+fn the_writes_of_closed_connections_do_not_use_up_the_memory() {
     let ensemble = ensemble_with_long_timeouts();
     let leader = ensemble.address(3);
-    let session = client(leader).session();
     let mut reader = client(leader);
-    let value = vec![7; VALUE];
+
+    // Without a quorum, no session can be opened or resumed, so each write has a connection from before.
+    let writers: Vec<_> = (0..200).map(|_| RawClient::with_session(leader, 2 * WAIT_MAX)).collect();
     for id in [1, 2] {
         ensemble.pause(id);
     }
-    for _ in 0..200 {
-        let received = metric(leader, "zk_packets_received");
-        let _connection = retry(leader, session, &value);
-        eventually("the write is read", || (metric(leader, "zk_packets_received") > received).then_some(()));
+
+    let value = vec![7; VALUE];
+    let write = Request::SetData(SetDataRequest { path: "/large", data: Some(&value), version: -1 });
+    for mut writer in writers {
+        writer.send([payload(1, &write)]).unwrap();
+        // The length of an oversized frame makes the server close the connection while the write is in flight.
+        writer.stream.write_all(&i32::MAX.to_be_bytes()).unwrap();
+        let closed = writer.receive().expect_err("no write is answered without a quorum");
+        assert_eq!(closed.kind(), ErrorKind::UnexpectedEof);
     }
+
     await_full_window(leader);
     assert_eq!(get(&mut reader, "/large"), Some(Vec::new()), "reads go on");
     let high = ensemble.high_water_mib(3);
-    assert!(high < 90, "{high} MiB after 200 retries of 1 MB");
+    assert!(high < 90, "{high} MiB after 200 abandoned writes of 1 MB");
 }
 
 /// Creates `/n0`, `/n1` and so on. The requests are pipelined, so that they share their syncs.
