@@ -88,8 +88,9 @@ fn the_intervals_show_when_the_server_stalled() {
 fn a_sweep_finds_the_rate_that_the_server_sustains() {
     // One request at a time, each in 5 ms or a little more: at most 200 a second.
     let stub = Stub::start(&[(0, 1_000_000, Fault::Slow(Duration::from_millis(5)))]);
-    let (code, report, table) = measure(&[&stub], "--sweep --p99 500ms --rate 60 --duration 600ms --connections 4");
-    let [low, high] = ["sustained_per_s", "broken_per_s"].map(|name| report[name].as_f64().unwrap());
+    // Each step has the 100 requests that a p99 needs.
+    let (code, report, table) = measure(&[&stub], "--sweep --p99 500ms --rate 60 --duration 2s --connections 4");
+    let [low, high] = ["sustained_per_s", "broken_per_s"].map(|name| report[name].as_f64().expect(&table));
     assert!((110.0..=205.0).contains(&low), "{table}");
     assert!(high <= low * 1.06, "{table}");
     assert!(table.contains("/s at p99 <= 500 ms"), "{table}");
