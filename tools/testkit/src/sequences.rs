@@ -17,16 +17,23 @@ const SEQUENTIAL: i32 = 2;
 const CONTAINER: i32 = 4;
 const TTL: i32 = 5;
 
-/// Restores `path` from a backup or a data directory, with these further options.
-pub fn restore_path(from: &Path, path: &str, target: SocketAddr, options: &str) -> Run {
+/// The command that restores `path` from a backup or a data directory. The further options are split as by a shell.
+pub fn restore_command(from: &Path, path: &str, target: SocketAddr, options: &str) -> Command {
     let mut command = Command::new(built("corral-tool"));
     command.arg("restore").arg(from).args(["--path", path, "--hosts", &target.to_string()]);
+    command.args(shlex::split(options).expect("the quotes are closed"));
+    command
+}
+
+/// Runs [`restore_command`]. Unless the options name a directory for the saved state, it uses a temporary one.
+pub fn restore_path(from: &Path, path: &str, target: SocketAddr, options: &str) -> Run {
+    let mut command = restore_command(from, path, target, options);
 
     let save_dir = crate::temp_dir();
     if !options.contains("--save-dir") {
         command.arg("--save-dir").arg(save_dir.path());
     }
-    run(command.args(options.split_whitespace()))
+    run(&mut command)
 }
 
 /// Runs a command of the shell, in a session of its own.

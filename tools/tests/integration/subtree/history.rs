@@ -1,6 +1,7 @@
 //! The restore finds the deletion, in a backup or in the files of a server.
 
 use super::site::Site;
+use corral_engine::shell::quoted_path;
 use corral_engine::snapshot;
 use corral_proto::request::PathVersion;
 use corral_proto::{Request, Zxid};
@@ -191,7 +192,7 @@ fn the_files_of_a_running_or_stopped_member_are_read_across_epochs() {
     cli(target, "deleteall /queue");
 
     let restore = |ensemble: &Ensemble, options: &str| restore_path(ensemble.dir(1), "/queue", target, options);
-    let plan = restore(&ensemble, &format!("--log-dir {}", log_dir.path().display())).expect_success();
+    let plan = restore(&ensemble, &format!("--log-dir {}", quoted_path(log_dir.path()))).expect_success();
     assert!(plan.contains("deleted /queue (6 nodes)"), "{plan}");
     assert!(restore(&ensemble, "--zxid 0x1ffffffff").expect_success().contains("/queue as of transaction 0x1000000"));
     assert!(

@@ -1,13 +1,14 @@
 //! A restore from the files of a server is interrupted, and repeated.
 
 use super::site::Site;
+use corral_engine::shell::quoted_path;
 use corral_testkit::output::Run;
-use corral_testkit::sequences::{children, entry, restore_path};
-use corral_testkit::{Process, built, connect, get, temp_dir, wait_until};
+use corral_testkit::sequences::{children, entry, restore_command, restore_path};
+use corral_testkit::{Process, connect, get, temp_dir, wait_until};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 const MADE: u32 = 100_000;
 
@@ -20,15 +21,14 @@ fn deleted_queue() -> Site {
 
 /// The options for a restore that saves its state in `dir`.
 fn apply(dir: &Path, login: &str) -> String {
-    format!("--apply --save-dir {} {login}", dir.display())
+    format!("--apply --save-dir {} {login}", quoted_path(dir))
 }
 
 /// Kills a restore of `/queue` after its first write.
 fn interrupt(source: &Path, target: &Site, options: &str) {
-    let mut command = Command::new(built("corral-tool"));
-    command.arg("restore").arg(source).args(["--path", "/queue", "--hosts", &target.server.address.to_string()]);
+    let mut command = restore_command(source, "/queue", target.server.address, options);
     let mut client = connect(&[target.server.address]);
-    let _killed = Process::spawn(command.args(options.split_whitespace()).stdout(Stdio::null()));
+    let _killed = Process::spawn(command.stdout(Stdio::null()));
     wait_until("the directory exists", || get(&mut client, "/queue").is_some());
 }
 
