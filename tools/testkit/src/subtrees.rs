@@ -3,14 +3,14 @@
 use crate::backups::back_up;
 use crate::ensemble::{Ensemble, Implementation};
 use crate::output::{Run, run};
-use crate::{built, connect, create_many, temp_dir};
+use crate::sequences::restore_command;
+use crate::{connect, create_many, temp_dir};
 use corral_net::client::BlockingClient;
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::{CreateRequest, PathWatch};
 use corral_proto::response::Response;
 use corral_proto::{Acl, AclList, Request};
 use std::net::SocketAddr;
-use std::process::Command;
 use tempfile::TempDir;
 
 /// The credentials of the user who owns the protected nodes.
@@ -72,9 +72,7 @@ impl Sample {
 
     /// Runs the restore of `/apps/a` with these further options.
     pub fn restore(&self, target: SocketAddr, options: &str) -> Run {
-        let mut command = Command::new(built("corral-tool"));
-        command.arg("restore").arg(self.backup.path()).args(["--path", "/apps/a", "--hosts", &target.to_string()]);
-        run(command.args(options.split_whitespace()))
+        run(&mut restore_command(self.backup.path(), "/apps/a", target, options))
     }
 
     /// Checks that the target has the bytes and the ACLs of the source, and no other nodes of it.
