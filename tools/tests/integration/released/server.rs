@@ -11,6 +11,7 @@ use corral_testkit::pinned::{Names, assert_pinned, names_in};
 use corral_testkit::{
     Server, built, connect, create, create_many, eventually, get, http, metric, temp_dir, wait_until,
 };
+use serde_json::Value;
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
@@ -63,11 +64,14 @@ fn metrics_and_routes_are_pinned() {
         // The session and its ephemeral nodes fill the lists of connections, slow writes and digests.
         let mut client = connect(&[address]);
         if get(&mut client, "/app").is_none() {
-            create(&mut client, "/app", b"").unwrap();
+            create(&mut client, "/app", &vec![0; 1_000_000]).unwrap();
         }
         create_many(&mut client, &(0..300).map(|node| format!("/app/{number}-{node}")).collect::<Vec<_>>(), 1);
         // This error fills the lists of errors.
         get(&mut client, "/app/missing");
+        // A busy machine can cause a condition at any time. This large reply makes sure that there always is one.
+        get(&mut client, "/app").unwrap();
+
         mntr.extend(names_in(address, "mntr").into_iter().map(without_id));
         let (_, page) = http::get(admin, "/metrics");
         let samples = page.lines().filter(|line| !line.starts_with('#'));
@@ -78,8 +82,9 @@ fn metrics_and_routes_are_pinned() {
             if ACTIONS.contains(&route) || route == "system_properties" && address != standalone.address {
                 continue;
             }
-            let json = eventually("the tree has been walked", || {
-                Some(query(admin, route)).filter(|json| route != "top" || json["tree"].is_object())
+            let json = eventually("the tree has been walked, and the condition is reported", || {
+                let is_complete = |top: &Value| top["tree"].is_object() && top["reported"][0].is_object();
+                Some(query(admin, route)).filter(|json| route != "top" || is_complete(json))
             });
             let has_data_keys = |path: &str| path.contains("_to_") || path == "voting_view.current_config";
             route_fields.extend(fields(&json, route, &has_data_keys).into_iter().map(without_id));
