@@ -1,9 +1,9 @@
 //! Opens what earlier versions have stored. Everything is there, new writes work, and it opens again.
 //!
 //! `engine/tests/released` has a directory for the first version of each format and for recent releases, named by its
-//! commit or version. It has the files of a standalone server that was stopped, of one that was killed, of member 1 of
-//! three that were killed, and perhaps of a server with compacted segments. `nodes.json` in each archive has what
-//! clients of that server read below `/app`.
+//! commit. It has the files of a standalone server that was stopped, of one that was killed, of member 1 of three that
+//! were killed, and perhaps of servers with compacted segments and with large blocks. `nodes.json` in each archive has
+//! what clients of that server read below `/app`.
 
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::History;
@@ -88,8 +88,8 @@ fn assert_has(client: &mut BlockingClient, nodes: &BTreeMap<String, Value>, what
 #[test]
 fn the_files_of_a_server_open_whole() {
     for version in versions() {
-        let compacted = version.join("compacted.tar.gz").exists().then_some("compacted");
-        for how in ["stopped", "killed"].into_iter().chain(compacted) {
+        let exists = |how: &&str| version.join(format!("{how}.tar.gz")).exists();
+        for how in ["stopped", "killed"].into_iter().chain(["compacted", "large-blocks"].into_iter().filter(exists)) {
             let dir = temp_dir();
             let what = format!("{} {how}", version.display());
             let nodes = unpack(&version, how, dir.path());
