@@ -2,10 +2,10 @@
 //!
 //! As with Apache, the header `Authorization` has a scheme and its data, like `digest user:password`, or `x509` for the
 //! certificate of an HTTPS connection. The identity needs all permissions on the root node. By default everybody has
-//! them, so a sender that has proved nothing is subject to further rules.
+//! them, and any client can replace that ACL, so it proves nothing about the sender.
 //!
-//! **Invariants**: where [`Policy::trusts_open_acl`] is false, an open ACL authorizes only requests from this host. A
-//! web page on this host cannot send a protected command:
+//! **Invariants**: unless `admin.trustOpenAcl` is true, the ACL authorizes only requests from this host. A snapshot
+//! goes only to somebody who could read all of it as a client. A web page on this host cannot send a protected command:
 //!
 //! - A page of another origin needs a preflight request to set `Authorization`, and the server refuses `OPTIONS`.
 //! - DNS rebinding gives a page the server's origin. Browsers still add `Origin` to a `POST`, and every request names
@@ -19,6 +19,7 @@ use super::http::{Request, Response};
 use crate::config::Config;
 use corral_engine::Tree;
 use corral_machine::options::{AccessOptions, Scheme};
+use corral_machine::requests::acl::mask_hashes;
 use corral_machine::requests::identity::Identities;
 use corral_machine::requests::scheme::SUPER;
 use corral_proto::AclList;
@@ -31,15 +32,17 @@ const WEB_PAGE: &str = "a web page may not send this command; use a client that 
 const FOREIGN_NAME: &str = "the Host header does not name this server, so a web page may have sent the request; address \
                             the server as localhost or by its IP address, or restrict the ACL of / and send credentials";
 const ANY_NAME: &str = ", or set admin.trustOpenAcl=true";
-const OPEN_ACL: &str = "the ACL of / is open, which authorizes only requests from the server's own host; send the \
-                        command to localhost there, restrict that ACL and send credentials, or set admin.trustOpenAcl=true";
+const OTHER_HOST: &str = "only the superuser or a trusted certificate may send this command from another host; send it \
+                          to localhost on the server's host, or set admin.trustOpenAcl=true";
+pub(super) const UNREADABLE: &str = "a snapshot has all nodes and the password hashes in their ACLs, and this identity \
+                                     may not read them all; log in as the superuser, or use `corral-tool backup`";
 
 /// The settings that decide who may use the protected commands.
 pub(crate) struct Policy<'a> {
     config: &'a Config,
     /// Clients must authenticate, or sessions have a secret. An open admin server would bypass both.
     pub(crate) is_secured: bool,
-    /// An open ACL on `/` authorizes other hosts, too.
+    /// The ACL of `/` authorizes other hosts, too.
     pub(crate) trusts_open_acl: bool,
 }
 
@@ -73,7 +76,7 @@ impl Sender {
 impl<'a> Policy<'a> {
     pub(crate) fn new(config: &'a Config, has_session_secret: bool) -> Policy<'a> {
         let is_secured = has_session_secret || config.authenticates_clients();
-        Policy { config, is_secured, trusts_open_acl: config.trusts_open_acl().unwrap_or(!is_secured) }
+        Policy { config, is_secured, trusts_open_acl: config.is_on("admin.trustOpenAcl") }
     }
 
     /// Returns false if the command or the whole admin server is turned off.
@@ -119,16 +122,23 @@ impl<'a> Policy<'a> {
             return refused("503 Service Unavailable", &format!("{key} is false"));
         }
 
-        // An entry in an open ACL proves nothing, because any client can add one for itself.
         let is_superuser = identities.list().iter().any(|(scheme, _)| scheme == SUPER);
         let is_trusted = is_superuser || sender.subject.is_some();
-        if !is_trusted && !self.trusts_open_acl && !self.is_local(request, sender) && is_root_open(access, tree) {
-            return refused("403 Forbidden", OPEN_ACL);
+        if !is_trusted && !self.trusts_open_acl && !self.is_local(request, sender) {
+            return refused("403 Forbidden", OTHER_HOST);
         }
 
         if needs_no_credentials(&identities, sender, access, acl) && self.may_be_rebound(request, sender, host_name) {
             let remedy = if request.resembles_browser { "" } else { ANY_NAME };
             return refused("403 Forbidden", &format!("{FOREIGN_NAME}{remedy}"));
+        }
+
+        if command == Protected::Snapshot && Protected::wants_download(request) {
+            let may_connect = access.is_authenticated(&identities) && !self.config.needs_client_certificate();
+            let may_read_all = || is_superuser || tree.acl_lists().all(|acl| may_read(access, &identities, acl));
+            if !((is_trusted || may_connect) && may_read_all()) {
+                return refused("403 Forbidden", UNREADABLE);
+            }
         }
         Ok(identities)
     }
@@ -147,7 +157,7 @@ impl<'a> Policy<'a> {
     /// Returns true if a web page on this host may have sent a request by DNS rebinding.
     fn may_be_rebound(&self, request: &Request, sender: &Sender, host_name: &str) -> bool {
         // The name is stronger evidence than a browser's habits, so only an explicit setting waives its check.
-        if self.config.trusts_open_acl() == Some(true) && !request.resembles_browser {
+        if self.trusts_open_acl && !request.resembles_browser {
             return false;
         }
 
@@ -170,6 +180,12 @@ impl<'a> Policy<'a> {
         let mut names = ["localhost", host_name].into_iter().chain(configured.into_iter().flatten());
         host.parse::<IpAddr>().is_ok() || names.any(|name| name.eq_ignore_ascii_case(host))
     }
+}
+
+/// Returns true if a client could read a node with this `encoded` ACL, and the ACL itself with its password hashes.
+pub(crate) fn may_read(access: &AccessOptions, who: &Identities, encoded: &[u8]) -> bool {
+    let acl = AclList::from_encoded(encoded).expect("it is an ACL of the tree");
+    access.allows(who, acl, perms::READ) && (access.allows(who, acl, perms::ADMIN) || mask_hashes(acl) == encoded)
 }
 
 /// Returns true if the ACL of `/` gives all permissions to whoever connects.
@@ -214,9 +230,17 @@ mod tests {
 
     struct Rig {
         config: Config,
-        has_secret: bool,
         tree: Tree,
         subject: Option<String>,
+    }
+
+    fn set_acl(tree: &mut Tree, path: &str, entries: &[(&str, &str, i32)]) {
+        let entries = entries.iter().map(|&(scheme, id, perms)| Acl { perms, scheme: Some(scheme), id: Some(id) });
+        let acl = encode_acls(entries);
+        let header =
+            TxnHeader { session: SessionId(1), cxid: Xid(0), zxid: Zxid(tree.last_applied().0 + 1), time_ms: 0 };
+        let txn = Txn::SetAcl { path, acl: AclList::from_encoded(&acl).unwrap(), version: 1 };
+        tree.apply(&TxnEntry { header, txn, digest: None }, None);
     }
 
     impl Rig {
@@ -225,19 +249,24 @@ mod tests {
             let settings: Vec<String> = settings.split_whitespace().map(str::to_owned).collect();
             let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
 
-            let entries = root_acl.iter().map(|&(scheme, id, perms)| Acl { perms, scheme: Some(scheme), id: Some(id) });
-            let acl = encode_acls(entries);
-            let header = TxnHeader { session: SessionId(1), cxid: Xid(0), zxid: Zxid(1), time_ms: 0 };
-            let txn = Txn::SetAcl { path: "/", acl: AclList::from_encoded(&acl).unwrap(), version: 1 };
             let mut tree = Tree::new(1);
-            tree.apply(&TxnEntry { header, txn, digest: None }, None);
-            Rig { config, has_secret: false, tree, subject: None }
+            set_acl(&mut tree, "/", root_acl);
+            Rig { config, tree, subject: None }
         }
 
         /// The status for a request with these headers, which must be the same for all protected commands.
         fn status(&self, remote: &str, headers: &[&str]) -> u16 {
+            let status = |command| self.status_of(command, "/?streaming=false", remote, headers);
+            let mut statuses: Vec<u16> = COMMANDS.iter().filter_map(Command::protected).map(status).collect();
+            statuses.dedup();
+            assert_eq!(statuses.len(), 1, "{statuses:?}");
+            statuses[0]
+        }
+
+        fn status_of(&self, command: Protected, target: &str, remote: &str, headers: &[&str]) -> u16 {
             let headers: String = headers.iter().flat_map(|header| [*header, "\r\n"]).collect();
-            let request = Request::parse(format!("GET / HTTP/1.1\r\n{headers}\r\n").as_bytes()).unwrap().unwrap();
+            let request =
+                Request::parse(format!("GET {target} HTTP/1.1\r\n{headers}\r\n").as_bytes()).unwrap().unwrap();
             let sender = Sender {
                 remote: remote.parse().unwrap(),
                 // A wildcard listener reports its end in this form.
@@ -246,15 +275,10 @@ mod tests {
                 subject: self.subject.clone(),
             };
 
-            let policy = Policy::new(&self.config, self.has_secret);
-            let status = |command| match policy.authorize(command, &request, &sender, "zk1", &self.tree) {
+            match Policy::new(&self.config, false).authorize(command, &request, &sender, "zk1", &self.tree) {
                 Ok(_) => 200,
                 Err(response) => response.status[..3].parse().unwrap(),
-            };
-            let mut statuses: Vec<u16> = COMMANDS.iter().filter_map(Command::protected).map(status).collect();
-            statuses.dedup();
-            assert_eq!(statuses.len(), 1, "{statuses:?}");
-            statuses[0]
+            }
         }
     }
 
@@ -266,7 +290,7 @@ mod tests {
         for (header, expected) in
             [("Authorization: foo bar", 401), ("Authorization: digest", 401), (PASSWORD, 200), (IP, 200)]
         {
-            assert_eq!(open.status(OTHER, &[header]), expected, "{header}");
+            assert_eq!(open.status("127.0.0.1", &[header]), expected, "{header}");
         }
 
         let restricted = Rig::new("", &[("digest", DIGEST, perms::ALL), ("world", "anyone", perms::READ)]);
@@ -274,26 +298,45 @@ mod tests {
     }
 
     #[test]
-    fn an_open_acl_authorizes_only_this_host_of_a_secured_server() {
-        let certificates = "secureClientPort=1 ssl.keyStore.location=/k ssl.trustStore.location=/t";
-        let mut only_tls = Rig::new(certificates, &[ANYONE]);
-        only_tls.config.client_port = None;
-
+    fn the_acl_of_the_root_authorizes_only_this_host() {
         for rig in [
-            only_tls,
-            Rig::new(LOGINS, &[ANYONE]),
-            Rig::new(LOGINS, &[ANYONE, ("digest", DIGEST, perms::ALL)]),
-            Rig::new(LOGINS, &[("ip", "0.0.0.0/0", perms::ALL), ("ip", "::/0", perms::ALL)]),
-            Rig::new(&format!("{LOGINS} skipACL=yes"), &[("digest", "other:hash", perms::ALL)]),
-            Rig::new("admin.trustOpenAcl=false", &[ANYONE]),
-            Rig { has_secret: true, ..Rig::new("", &[ANYONE]) },
+            Rig::new("", &[ANYONE]),
+            Rig::new("", &[("ip", "0.0.0.0/0", perms::ALL), ("ip", "::/0", perms::ALL)]),
+            Rig::new("skipACL=yes", &[("digest", "other:hash", perms::ALL)]),
+            // Any client can give an open root this ACL.
+            Rig::new("", &[("digest", DIGEST, perms::ALL)]),
         ] {
             for (remote, expected) in
                 [(OTHER, 403), (OWN, 403), ("127.0.0.1", 200), ("::1", 200), ("::ffff:127.0.0.1", 200)]
             {
-                assert_eq!([IP, PASSWORD].map(|header| rig.status(remote, &[header])), [expected; 2], "{remote}");
+                assert_eq!(rig.status(remote, &[PASSWORD]), expected, "{remote}");
             }
-            assert_eq!(rig.status("127.0.0.1", &[IP, "X-Forwarded-For: 192.0.2.2"]), 403);
+            assert_eq!(rig.status("127.0.0.1", &[PASSWORD, "X-Forwarded-For: 192.0.2.2"]), 403);
+        }
+    }
+
+    /// Regression: an invented login got every protected value.
+    #[test]
+    fn a_snapshot_needs_the_permission_to_read_all_of_it() {
+        let super_user = format!("DigestAuthenticationProvider.superDigest={DIGEST}");
+        let sasl = "sasl.jaasFile=/j sessionRequireClientSASLAuth=true";
+        let other = ("digest", "other:hash", perms::ALL);
+        for (settings, acl, expected) in [
+            ("", &[("world", "anyone", perms::READ)][..], 200),
+            ("", &[("digest", DIGEST, perms::ALL), other], 200),
+            ("", &[other], 403),
+            ("", &[("world", "anyone", perms::READ), other], 403),
+            ("", &[("digest", DIGEST, perms::ADMIN)], 403),
+            (sasl, &[ANYONE], 403),
+            (&format!("{sasl} {super_user}"), &[other], 200),
+        ] {
+            let mut rig = Rig::new(settings, &[ANYONE]);
+            set_acl(&mut rig.tree, "/zookeeper", acl);
+            assert_eq!(
+                rig.status_of(Protected::Snapshot, "/", "127.0.0.1", &[PASSWORD]),
+                expected,
+                "{settings} {acl:?}"
+            );
         }
     }
 
@@ -320,11 +363,6 @@ mod tests {
     }
 
     #[test]
-    fn an_acl_that_is_open_only_to_ipv6_counts_as_open() {
-        assert_eq!(Rig::new(LOGINS, &[("ip", "::/0", perms::ALL)]).status("2001:db8::2", &[IP]), 403);
-    }
-
-    #[test]
     fn the_only_address_of_the_admin_server_counts_as_this_host() {
         let rig = Rig::new(&format!("{LOGINS} admin.serverAddress={OWN}"), &[ANYONE]);
         assert_eq!([OWN, OTHER].map(|remote| rig.status(remote, &[IP])), [200, 403]);
@@ -336,11 +374,6 @@ mod tests {
         for (rig, header) in [
             (Rig::new(&format!("{LOGINS} admin.trustOpenAcl=true"), &[ANYONE]), IP),
             (Rig::new(&super_user, &[ANYONE]), PASSWORD),
-            (
-                Rig::new(LOGINS, &[("world", "anyone", perms::ALL - perms::ADMIN), ("digest", DIGEST, perms::ADMIN)]),
-                PASSWORD,
-            ),
-            (Rig::new(LOGINS, &[("ip", OTHER, perms::ALL)]), IP),
             (Rig { subject: Some("CN=bob".to_owned()), ..Rig::new(LOGINS, &[ANYONE]) }, IP),
         ] {
             assert_eq!(rig.status(OTHER, &[header]), 200);
@@ -359,12 +392,12 @@ mod tests {
                 assert_eq!(rig.status("127.0.0.1", &[IP, header]), 200, "{header}");
             }
         }
-        assert_eq!(open.status(OTHER, &[IP, "Host: zk1.example"]), 200);
-        assert_eq!(open.status(OTHER, &[IP, "Host: zk1.example", "User-Agent: Mozilla/5.0"]), 200);
+        let trusting = Rig::new("admin.trustOpenAcl=true", &[ANYONE]);
+        assert_eq!(trusting.status(OTHER, &[IP, "Host: zk1.example", "User-Agent: Mozilla/5.0"]), 200);
 
         let restricted = Rig::new("", &[("digest", DIGEST, perms::ALL)]);
         assert_eq!(restricted.status("127.0.0.1", &[PASSWORD, "Host: zk1.example"]), 200);
-        assert_eq!(restricted.status(OTHER, &[PASSWORD, "Origin: http://zk1.example"]), 403);
+        assert_eq!(restricted.status("127.0.0.1", &[PASSWORD, "Origin: http://zk1.example"]), 403);
     }
 
     #[test]

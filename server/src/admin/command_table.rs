@@ -31,7 +31,7 @@ pub(crate) enum Access {
     Public,
     /// It affects clients or the ensemble.
     ChangesState(Protected),
-    /// It returns the data of nodes, whatever their ACLs. The container image turns such a command off by default.
+    /// It returns the data of all nodes. The container image turns such a command off by default.
     RevealsData {
         command: Protected,
         /// What the `access` line calls the data.

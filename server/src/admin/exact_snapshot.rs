@@ -12,6 +12,7 @@
 //!
 //! [`SnapshotEncoder`]: corral_machine::streaming::SnapshotEncoder
 
+use super::authorization::UNREADABLE;
 use corral_engine::Tree;
 use corral_engine::tree::digest::number;
 use corral_engine::tree::image::Builder;
@@ -39,14 +40,15 @@ pub struct Walk {
 }
 
 /// Writes the exact snapshot of `walk.end` to `out`. `image` is the result of the walk. `txns` are the encoded
-/// transactions after `walk.start`, up to `walk.end`.
+/// transactions after `walk.start`, up to `walk.end`. `may_read` judges each encoded ACL of the snapshot.
 ///
 /// # Errors
-/// One line: a file cannot be read or written, or the result is not exact.
+/// One line: a file cannot be read or written, an ACL forbids the download, or the result is not exact.
 pub fn write_exact(
     image: &mut (impl Read + Seek),
     walk: Walk,
     txns: &[Box<[u8]>],
+    may_read: impl Fn(&[u8]) -> bool,
     out: &mut dyn Write,
 ) -> Result<(), String> {
     let txns: Vec<TxnEntry<'_>> =
@@ -81,6 +83,11 @@ pub fn write_exact(
     for list in small.acl_lists().filter(|list| AclList::OPEN.encoded() != &list[..]) {
         let next = numbers.len() as i64 + 1;
         numbers.entry(&list[..]).or_insert(next);
+    }
+
+    // Every image has the placeholder, which the transactions have replaced by now.
+    if !numbers.keys().all(|acl| *acl == AclList::UNKNOWN.encoded() || may_read(acl)) {
+        return Err(UNREADABLE.to_owned());
     }
 
     let mut writer =
@@ -329,7 +336,7 @@ mod tests {
             }
             let walk = Walk { start, end: tree.last_applied(), digest: tree.digest() };
             let mut file = Vec::new();
-            write_exact(&mut Cursor::new(image), walk, &txns[start.0 as usize..], &mut file)
+            write_exact(&mut Cursor::new(image), walk, &txns[start.0 as usize..], |_| true, &mut file)
                 .unwrap_or_else(|why| panic!("seed {seed}: {why}"));
             let mut decoder = SnapshotDecoder::new(walk.end, 1 << 20, 2);
             decoder.take_nodes(&file[HEADER.len()..]).unwrap();
@@ -338,12 +345,14 @@ mod tests {
     }
 
     #[test]
-    fn an_image_with_a_wrong_node_is_refused() {
+    fn an_image_with_a_wrong_node_or_a_forbidden_acl_is_refused() {
         let tree = Tree::new(1);
         let mut image = Vec::new();
         SnapshotEncoder::new(&tree, Zxid::ZERO, &mut image).step(&tree, 100, 1 << 20, &mut image);
         let walk = Walk { start: Zxid::ZERO, end: Zxid::ZERO, digest: TreeDigest(1) };
-        let refused = write_exact(&mut Cursor::new(image), walk, &[], &mut Vec::new()).unwrap_err();
-        assert!(refused.contains("has the digest"), "{refused}");
+        for (may_read, why) in [(true, "has the digest"), (false, UNREADABLE)] {
+            let refused = write_exact(&mut Cursor::new(&image), walk, &[], |_| may_read, &mut Vec::new()).unwrap_err();
+            assert!(refused.contains(why), "{refused}");
+        }
     }
 }

@@ -48,12 +48,6 @@ impl Config {
         !self.access.enforced.is_empty() || self.needs_client_certificate()
     }
 
-    /// The value of `admin.trustOpenAcl`, if it is set.
-    pub(crate) fn trusts_open_acl(&self) -> Option<bool> {
-        let given = EffectiveSettings::new(self.settings.clone());
-        keys::parse_bool(&given.get("admin.trustOpenAcl")?.value)
-    }
-
     /// The value of a boolean key, or its default.
     pub(crate) fn is_on(&self, key: &str) -> bool {
         EffectiveSettings::new(self.settings.clone()).flag(key)

@@ -82,7 +82,9 @@ pub(super) fn access(config: &Config, passwords: &SessionPasswords, is_root_open
     let mut changing = Vec::new();
     for command in COMMANDS {
         match (command.access, policy.is_enabled(command)) {
-            (Access::RevealsData { what, .. }, true) => parts.push(format!("{what}: {operators}")),
+            (Access::RevealsData { what, .. }, true) => {
+                parts.push(format!("{what}: operators who may read every node"))
+            }
             (Access::RevealsData { what, .. }, false) => parts.push(format!("{what}: nobody")),
             (Access::ChangesState(_), true) => changing.push(command.name),
             (Access::ChangesState(_), false) | (Access::Public | Access::Unsupported(_), _) => {}
@@ -134,8 +136,7 @@ pub(super) fn open_commands(config: &Config, passwords: &SessionPasswords) -> Op
 
     let mut names = Vec::new();
     for command in COMMANDS {
-        if matches!(command.access, Access::ChangesState(_) | Access::RevealsData { .. }) && policy.is_enabled(command)
-        {
+        if matches!(command.access, Access::ChangesState(_)) && policy.is_enabled(command) {
             names.push(command.name);
         }
     }
@@ -230,26 +231,26 @@ mod tests {
             Case {
                 settings: "tickTime=1".to_owned(),
                 is_root_open: true,
-                expected: "clients: anyone; snapshots: anyone that reaches 127.0.0.1; CHANGES: anyone that reaches 127.0.0.1",
+                expected: "clients: anyone; snapshots: READERS; CHANGES: anyone that reaches 127.0.0.1",
                 is_warned: false,
             },
             Case {
                 settings: format!("{login}sasl"),
                 is_root_open: true,
-                expected: "clients: with a SASL login; snapshots: anyone that reaches 127.0.0.1; \
+                expected: "clients: with a SASL login; snapshots: READERS; \
                            CHANGES: anyone that reaches 127.0.0.1",
                 is_warned: true,
             },
             Case {
                 settings: format!("{login}sasl admin.serverAddress=0.0.0.0"),
                 is_root_open: true,
-                expected: "clients: with a SASL login; snapshots: anyone on this host; CHANGES: anyone on this host",
+                expected: "clients: with a SASL login; snapshots: READERS; CHANGES: anyone on this host",
                 is_warned: true,
             },
             Case {
                 settings: format!("{login}sasl admin.serverAddress=:: admin.trustOpenAcl=true"),
                 is_root_open: true,
-                expected: "clients: with a SASL login; snapshots: anyone that reaches ::; CHANGES: anyone that reaches ::",
+                expected: "clients: with a SASL login; snapshots: READERS; CHANGES: anyone that reaches ::",
                 is_warned: true,
             },
             Case {
@@ -261,7 +262,7 @@ mod tests {
             Case {
                 settings: format!("{login}sasl,digest"),
                 is_root_open: false,
-                expected: "clients: anyone; snapshots: identities with all permissions on /; \
+                expected: "clients: anyone; snapshots: READERS; \
                            CHANGES: identities with all permissions on /",
                 is_warned: true,
             },
@@ -278,6 +279,7 @@ mod tests {
             let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
             let line = access(&config, &SessionPasswords::default(), Some(is_root_open));
             let line = line.replace("close_connection, end_session, shed_connections, transfer_leadership", "CHANGES");
+            let line = line.replace("operators who may read every node", "READERS");
             let sessions = "; sessions: any client that knows the id (set sessionPassword.secrets)";
             assert_eq!(line.strip_suffix(sessions).unwrap_or(&line), expected);
             assert_eq!(line.ends_with(sessions), !config.access.enforced.is_empty());

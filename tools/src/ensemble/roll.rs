@@ -177,7 +177,7 @@ fn hand_over(
         Ok(Transferred { to, .. }) => format!("handed over to server {to}; by default, clients notice only a pause"),
         Err(NotTransferred::Unsupported(what)) => format!("{what}, so its restart causes an election"),
         Err(NotTransferred::Unreachable(what) | NotTransferred::Unauthorized(what)) => {
-            format!("is left to hand over on SIGTERM, as Corral does from 0.4.0 on, because it {what}")
+            format!("is left to hand over on SIGTERM, because it {what}")
         }
         Err(NotTransferred::InvalidTarget(what) | NotTransferred::Failed(what)) => {
             format!("has not handed over, so its restart may cause an election: it {what}")

@@ -508,8 +508,8 @@ fn begin_command(
     config: &HttpConfig,
     downloads: &mut Downloads,
 ) -> Result<State, Response> {
-    let is_sent = match command {
-        Protected::Snapshot => Protected::wants_download(request),
+    let recipient = match command {
+        Protected::Snapshot => Protected::wants_download(request).then_some(operator),
         Protected::ShedConnections => {
             let percentage = command.percentage(request)?;
             return Ok(State::Shedding(Shedding::new(shared, percentage)));
@@ -531,7 +531,7 @@ fn begin_command(
     };
 
     let is_head = request.method == Method::Head;
-    match downloads.start(shared, interval, is_sent) {
+    match downloads.start(shared, interval, recipient) {
         Some(Ok(download)) => Ok(State::Making { command, is_head, download }),
         Some(Err(why)) => Err(report_failure(shared, command, &why)),
         None => {

@@ -9,6 +9,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "this is where the thread waits")]
 
+use crate::admin::authorization::may_read;
 use crate::admin::exact_snapshot::{Walk, write_exact};
 use crate::admin::report::Extra;
 use crate::admin::storage::newest_snapshot;
@@ -17,6 +18,7 @@ use crate::process::state::ServerState;
 use corral_engine::disk::pace::Pace;
 use corral_engine::txnlog::LiveLogReader;
 use corral_engine::yielding::Yielder;
+use corral_machine::requests::identity::Identities;
 use corral_machine::streaming::SnapshotEncoder;
 use corral_proto::Zxid;
 use crossbeam::channel::{Receiver, bounded};
@@ -75,12 +77,13 @@ impl From<String> for DownloadError {
 }
 
 impl Downloads {
-    /// Starts to make a snapshot. `None` if it is too early for another one.
+    /// Starts to make a snapshot, which stays on the server unless it has a `recipient`. `None` if it is too early for
+    /// another one.
     pub(crate) fn start(
         &mut self,
         shared: &Arc<ServerState>,
         interval: Duration,
-        is_sent: bool,
+        recipient: Option<Identities>,
     ) -> Option<Result<Download, String>> {
         let now = shared.uptime();
         if self.current.strong_count() > 0 || self.last.is_some_and(|last| now < last + interval) {
@@ -96,7 +99,10 @@ impl Downloads {
         let wanted = self.current.clone();
         let thread = spawn("download", move || {
             let job = Job { shared: &shared, wanted };
-            let make = |served| if is_sent { job.exact(served) } else { job.ordinary() };
+            let make = |served| match &recipient {
+                Some(recipient) => job.exact(served, recipient),
+                None => job.ordinary(),
+            };
             let _ = outbox.send(job.serves().and_then(make));
             shared.wake_admin();
         });
@@ -159,7 +165,7 @@ impl Job<'_> {
     }
 
     /// Makes a snapshot that needs no log. `served` is what [`Job::serves`] has returned before.
-    fn exact(&self, served: ServingPeriod) -> Result<FinishedSnapshot, DownloadError> {
+    fn exact(&self, served: ServingPeriod, recipient: &Identities) -> Result<FinishedSnapshot, DownloadError> {
         let shared = self.shared;
         let dir = &shared.info().snapshot_dir;
         let mut image = PacedFile::create(dir, shared.config.snapshots.rate_limit)?;
@@ -198,7 +204,9 @@ impl Job<'_> {
 
         let mut out = PacedFile::create(dir, shared.config.snapshots.rate_limit)?;
         image.file.rewind().map_err(|error| write_error(dir, &error))?;
-        write_exact(&mut image.file, Walk { start, end, digest }, &changes, &mut out)?;
+        // A node may have been protected since the request was authorized.
+        let is_readable = |acl: &[u8]| may_read(&shared.config.access, recipient, acl);
+        write_exact(&mut image.file, Walk { start, end, digest }, &changes, is_readable, &mut out)?;
         out.file.rewind().map_err(|error| write_error(dir, &error))?;
         Ok(FinishedSnapshot { zxid: end, bytes: out.pace.bytes(), file: Some(out.file) })
     }
