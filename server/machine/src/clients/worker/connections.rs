@@ -292,8 +292,9 @@ impl Connections {
         header: ReplyHeader,
         body: &Response<'_>,
     ) {
-        self.slots[slot as usize].out.put_frame(|out| {
-            header.encode(out);
+        let conn = &mut self.slots[slot as usize];
+        conn.out.put_frame(|out| {
+            ReplyHeader { zxid: conn.withheld.shown(header.zxid), ..header }.encode(out);
             body.encode(out);
         });
 

@@ -293,7 +293,7 @@ impl LongLists {
         let headroom = conn.out.rest().len();
         let mut frame = vec![0; headroom];
         put_frame(&mut frame, |frame| {
-            ReplyHeader { xid, zxid, error: 0 }.encode(frame);
+            ReplyHeader { xid, zxid: conn.withheld.shown(zxid), error: 0 }.encode(frame);
             frame.extend(stat.num_children.to_be_bytes());
         });
 

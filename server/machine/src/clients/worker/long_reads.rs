@@ -74,7 +74,8 @@ impl Query {
         let (conn, spare_buffers) = conns.with_spare_buffers(slot);
         spare_buffers.lend(&mut conn.out, bytes);
         conn.out.put_frame(|out| {
-            ReplyHeader { error: error.map_or(0, ErrorCode::code), ..header }.encode(out);
+            let zxid = conn.withheld.shown(header.zxid);
+            ReplyHeader { xid: header.xid, zxid, error: error.map_or(0, ErrorCode::code) }.encode(out);
             out.reserve(bytes);
             match self {
                 Query::Multi(multi) => multi.encode(out),

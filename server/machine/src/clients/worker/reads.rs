@@ -132,7 +132,7 @@ pub(super) fn answer(
     };
     *error = response.as_ref().err().copied();
     spare_buffers.lend(out, bytes);
-    out.put_frame(|out| encode(&response, xid, zxid, out));
+    out.put_frame(|out| encode(&response, xid, withheld.shown(zxid), out));
     true
 }
 

@@ -6,6 +6,9 @@
 //! setWatches. A watch on a missing node is remembered only when a protected node appears there, so that it usually
 //! costs no more than any other watch.
 //!
+//! The connection may break before the login. The next one finds the change only if its client names the same zxid
+//! again, so no reply shows a later one while a watch waits for a change.
+//!
 //! **Invariants**: a watch is forgotten when its event is sent, so it fires once. What is set, charged or lost at the
 //! bound depends only on the requests, on whether a node exists and is readable, and on whether a watched node was
 //! created. `exists` and checkWatches reveal as much, so nothing discloses a change of a protected node
@@ -62,11 +65,22 @@ pub(super) struct WithheldWatches {
     budget: Budget,
     /// The connection has gained an identity since the last [`WithheldWatches::release`].
     is_due: bool,
+    /// The oldest zxid with which a watch was remembered, since there last was none.
+    seen: Option<Zxid>,
 }
 
 impl WithheldWatches {
     pub(super) fn new(bytes_max: usize) -> WithheldWatches {
-        WithheldWatches { watches: Default::default(), budget: Budget::new(bytes_max), is_due: false }
+        WithheldWatches { watches: Default::default(), budget: Budget::new(bytes_max), is_due: false, seen: None }
+    }
+
+    /// The zxid for the header of a reply that reflects the transaction `zxid`.
+    #[inline]
+    pub(super) fn shown(&self, zxid: Zxid) -> Zxid {
+        match self.seen {
+            Some(seen) if self.budget.charged() > 0 => zxid.min(seen),
+            _ => zxid,
+        }
     }
 
     #[inline]
@@ -89,6 +103,12 @@ impl WithheldWatches {
         }
 
         watches.insert(path.into(), awaited);
+        if self.budget.charged() == 0 {
+            self.seen = None;
+        }
+        if let Awaited::Data(seen) | Awaited::Children(seen) = awaited {
+            self.seen = Some(self.seen.map_or(seen, |oldest| oldest.min(seen)));
+        }
         self.budget.charge(WATCH_BYTES + path.len());
         true
     }

@@ -287,7 +287,7 @@ fn restore_watches(rig: &mut Rig, client: u32) {
     let none = StrList::EMPTY;
     let request = SetWatchesRequest { relative_zxid: Zxid(1), data, exist, child, persistent: none, recursive: none };
     rig.request(client, -8, Request::SetWatches(request));
-    assert_eq!(rig.received(client), [format!("-8: ok @{}", rig.zxid)]);
+    assert_eq!(rig.received(client), ["-8: ok @1"]);
 }
 
 /// Fires the watches of `restore_watches`.
@@ -313,9 +313,13 @@ fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity()
             change_secrets(&mut rig, &acl);
         }
 
+        // Regression: the client learned a later zxid, so it missed the events if this connection broke, too.
         rig.request(client, 1, Request::WhoAmI);
         rig.request(client, -4, auth("u:wrong"));
-        assert_eq!(rig.received(client), ["1: ok ip:10.1.2.3 @4", "-4: ok @0"]);
+        rig.request(client, 2, delete("/missing"));
+        rig.apply();
+        rig.hand_over();
+        assert_eq!(rig.received(client), ["1: ok ip:10.1.2.3 @1", "-4: ok @0", "2: NoNode @1"]);
 
         rig.request(client, -4, auth("u:p"));
         let mut received = rig.received(client);
@@ -324,7 +328,8 @@ fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity()
         assert_eq!(received, ["NodeChildrenChanged /a @-1", "NodeCreated /b @-1", "NodeDataChanged /a @-1"]);
 
         rig.request(client, -4, auth("v:p"));
-        assert_eq!(rig.received(client), ["-4: ok @0"]);
+        rig.request(client, 3, Request::Exists(PathWatch { path: "/missing", watch: false }));
+        assert_eq!(rig.received(client), ["-4: ok @0", "3: NoNode @5"]);
         assert!(rig.worker.budgets().all(|budget| budget.what != "withheld_watches" || budget.bytes == 0));
     }
 }
@@ -366,7 +371,7 @@ fn nothing_is_sent_for_a_removed_watch_or_for_a_protected_node_that_has_come_and
 
     rig.request(client, 1, Request::RemoveWatches("/a", WatcherType::Data));
     rig.request(client, -4, auth("u:p"));
-    assert_eq!(rig.received(client), ["1: ok @4", "-4: ok @0"]);
+    assert_eq!(rig.received(client), ["1: ok @1", "-4: ok @0"]);
 
     rig.elsewhere(secret("/b", &acl));
     rig.hand_over();
