@@ -47,7 +47,6 @@ const MOVES: &[(&str, &str)] = &[
     ("corral_machine::replica::hold", "corral_machine::replica::failover"),
     ("corral_machine::replica::hold", "corral_machine::replica::service"),
     ("corral_machine::replica", "corral_machine::replica::stats"),
-    ("corral_machine::replica::lost_writes", "corral_machine::replica::resumption"),
 ];
 
 /// The targets of the messages of `module`. The first one is shown, and all of them can be selected.

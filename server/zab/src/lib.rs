@@ -93,7 +93,7 @@ pub use cause::ElectionCause;
 pub use configuration::Configuration;
 pub use ensemble::Ensemble;
 pub use leadership::{LinkId, Round};
-pub use lineage::Loss;
+pub use lineage::{Loss, Restore};
 pub use membership::Membership;
 pub use peer::{
     LogState, Obstacle, PeerOptions, Phase, TransferError, TransferStatus, ZabPeer, half_tick, precedes_recovery,

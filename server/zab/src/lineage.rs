@@ -7,6 +7,9 @@
 //! **The epochs** tell a learner whether a leader's snapshot contains its own transactions. Zxids cannot, because a
 //! clone or a restored ensemble reuses them. No server is refused because of them.
 //!
+//! **A restore** is recorded here because the lineage travels with the history: an empty member learns of it from its
+//! leader, and a restored member forgets it when it joins an ensemble that has kept its data.
+//!
 //! **Invariants**: a learner takes its leader's lineage only with its history, and only then can its cluster id change.
 //! Only established epochs are recorded, so what a record says is true of every later history of the ensemble.
 //!
@@ -52,12 +55,34 @@ impl EpochStart {
     }
 }
 
+/// The restore of a backup with which a history began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Restore {
+    /// The last transaction of the backup.
+    pub upto: Zxid,
+    /// No transaction had followed it when the newest epoch began, or when a standalone server started.
+    pub is_fresh: bool,
+}
+
+impl Restore {
+    /// The restore of a history that now ends with `last`.
+    pub fn new(upto: Zxid, last: Zxid) -> Restore {
+        Restore { upto, is_fresh: last == upto }
+    }
+
+    fn parse(text: &str) -> Option<Restore> {
+        let (upto, is_fresh) = text.strip_prefix("restored:")?.split_once(':')?;
+        Some(Restore { upto: Zxid(i64::from_str_radix(upto, 16).ok()?), is_fresh: is_fresh == "1" })
+    }
+}
+
 /// The origin of one member's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Lineage {
     /// The confirmed id.
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) proposed_id: Option<ClusterId>,
+    pub(crate) restore: Option<Restore>,
     /// Oldest first, and without a gap. A ZooKeeper leader has none, so the record begins again after it.
     epochs: Vec<EpochStart>,
 }
@@ -67,8 +92,9 @@ impl Lineage {
     pub(crate) fn parse(cluster_id: Option<ClusterId>, text: &str) -> Lineage {
         let mut words = text.split(' ');
         let proposed_id = words.next().and_then(ClusterId::parse);
+        let restore = words.clone().next_back().and_then(Restore::parse);
         let epochs = words.take(EPOCHS_MAX).filter_map(EpochStart::parse).collect();
-        Lineage { cluster_id, proposed_id, epochs }
+        Lineage { cluster_id, proposed_id, restore, epochs }
     }
 
     /// Both cluster ids, if they differ.
@@ -78,6 +104,12 @@ impl Lineage {
 
     /// Records that this member has established `epoch`, with a history that ends with `previous`.
     pub(crate) fn establish(&mut self, epoch: u32, nonce: u64, previous: Zxid) {
+        // The history may end with the start of an epoch, which was judged when that epoch was established.
+        let is_recorded_start = previous.counter() == 0 && self.start_of(previous.epoch()).is_some();
+        if let Some(restore) = &mut self.restore {
+            restore.is_fresh &= previous == restore.upto || is_recorded_start && previous > restore.upto;
+        }
+
         // Epochs without transactions would displace the others during a series of elections.
         self.truncate(previous.epoch());
         // Nothing says where the recorded epochs have ended if an unknown one has followed them.
@@ -172,6 +204,9 @@ impl fmt::Display for Lineage {
         for EpochStart { epoch, nonce, previous } in &self.epochs {
             write!(f, " {epoch:x}:{nonce:x}:{:x}", previous.0)?;
         }
+        if let Some(Restore { upto, is_fresh }) = self.restore {
+            write!(f, " restored:{:x}:{}", upto.0, u8::from(is_fresh))?;
+        }
         Ok(())
     }
 }
@@ -238,6 +273,24 @@ mod tests {
         let loss = |leaders_end| own.loss(Zxid::ZERO, Zxid::new(2, 8), &Lineage::default(), leaders_end);
         assert_eq!(loss(Zxid::new(1, 4)), Loss::Committed);
         assert_eq!(loss(Zxid::new(1, 5)), Loss::Unknown);
+    }
+
+    #[test]
+    fn a_restore_is_fresh_until_an_epoch_begins_after_a_later_transaction() {
+        let upto = Zxid::new(2, 7);
+        for (ends, is_fresh) in [
+            (&[upto, upto][..], true),
+            (&[upto, Zxid::new(3, 0)], true),
+            (&[upto, Zxid::new(3, 1), Zxid::new(4, 0)], false),
+            (&[Zxid::new(2, 8)], false),
+        ] {
+            let mut lineage = Lineage::parse(None, &format!("{PRODUCTION} restored:200000007:1"));
+            for (epoch, previous) in (3..).zip(ends) {
+                lineage.establish(epoch, 7, *previous);
+            }
+            let stored = Lineage::parse(None, &lineage.to_string());
+            assert_eq!(stored.restore, Some(Restore { upto, is_fresh }), "{ends:?}");
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@
 
 use crate::ensemble::Ensemble;
 use crate::last_voters::{GENERATIONS_PER_EPOCH, LastVoters};
-use crate::lineage::Lineage;
+use crate::lineage::{Lineage, Restore};
 use corral_engine::StorageError;
 use corral_engine::history::cluster_id::{ClusterId, Origin};
 use corral_engine::history::epochs::Epochs;
@@ -331,6 +331,11 @@ impl Credentials {
         };
         let pairs = || self.roster.holders.keys().filter_map(|id| holder(self, *id).zip(holder(other, *id)));
         self.was_holder && other.was_holder && pairs().count() > 1 && pairs().all(|(own, theirs)| own != theirs)
+    }
+
+    /// Records that this server's history was restored from a backup.
+    pub fn set_restore(&mut self, restore: Restore) {
+        self.lineage.restore = Some(restore);
     }
 
     /// Records that this server has continued `epoch` as a standalone server.

@@ -151,6 +151,10 @@ fn into_directory(
     let last = tree.last_applied();
     writeln!(out, "{}: {}{time}", to.display(), summary(&tree))?;
 
+    if !tree.sessions().is_empty() {
+        writeln!(out, "these sessions end, and their ephemeral nodes are deleted, before the first client is served")?;
+    }
+
     // A standalone server also has a later epoch after its counter has wrapped.
     let is_of_ensemble = last.epoch() > 0 && !verifier.manifest.standalone;
     if let Some(end) = verifier.manifest.end_of(&base).or(is_of_ensemble.then(MemberEnd::default)) {

@@ -1,10 +1,12 @@
 //! Backups and restores with `corral-tool`, for tests that judge what a backup holds.
 
+use crate::ensemble::Ensemble;
 use crate::output::{Run, run};
-use crate::{built, temp_dir};
+use crate::{built, succeed, temp_dir};
 use corral_engine::history::restore;
 use corral_proto::Zxid;
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -13,6 +15,15 @@ pub const CAVEAT: &str = "the ensemble may have more than this copy, and its end
 
 pub fn back_up(data_dir: &Path, backup: &Path) -> Run {
     run(Command::new(built("corral-tool")).arg("backup").args([data_dir, backup]))
+}
+
+impl Ensemble {
+    /// Replaces the data of the stopped member `id` by the latest state of a `backup`.
+    pub fn restore(&self, id: usize, backup: &Path) {
+        fs::remove_dir_all(self.dir(id)).expect("the directory can be deleted");
+        succeed(Command::new(built("corral-tool")).arg("restore").args([backup, self.dir(id)]));
+        fs::write(self.dir(id).join("myid"), id.to_string()).expect("the directory is writable");
+    }
 }
 
 /// The result of a successful restore.

@@ -10,9 +10,8 @@ use corral_proto::{Request, Zxid};
 use corral_testkit::backups::back_up;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::output::{Run, run};
-use corral_testkit::{WAIT_MAX, connect, create, create_many, get, succeed, temp_dir, wait_until};
+use corral_testkit::{WAIT_MAX, connect, create, create_many, get, temp_dir, wait_until};
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -30,12 +29,6 @@ fn refusal(ensemble: &Ensemble, id: usize, options: &str) -> String {
     let run = recover(ensemble, id, options);
     assert!(run.code != Some(0) && run.err.lines().count() == 1, "{run:?}");
     run.err
-}
-
-fn restore(ensemble: &Ensemble, id: usize, backup: &Path) {
-    fs::remove_dir_all(ensemble.dir(id)).unwrap();
-    succeed(tool().arg("restore").arg(backup).arg(ensemble.dir(id)));
-    fs::write(ensemble.dir(id).join("myid"), id.to_string()).unwrap();
 }
 
 fn kill_all(ensemble: &mut Ensemble) {
@@ -68,12 +61,10 @@ fn assert_expires(ensemble: &Ensemble, id: usize, session: Session, path: &str) 
     wait_until("the session's node is deleted", || get(&mut other, path).is_none());
 }
 
-/// Returns the session after it has read `path`.
-fn assert_resumes(ensemble: &Ensemble, id: usize, session: Session, path: &str) -> Session {
+fn assert_resumes(ensemble: &Ensemble, id: usize, session: Session, path: &str) {
     synchronize(ensemble, id);
     let mut client = BlockingClient::connect(ensemble.address(id), session, WAIT_MAX).unwrap();
     assert!(get(&mut client, path).is_some());
-    client.session()
 }
 
 #[test]
@@ -299,59 +290,64 @@ fn a_session_expires_if_its_client_has_seen_a_write_that_the_survivors_lack() {
     assert_resumes(&ensemble, 4, unaffected, "/unaffected");
 }
 
-/// The restored ensemble uses the zxids of the epoch after the backup again.
+/// Regression: the ephemeral nodes of a backup came back, so that a former leader believed that it still led.
 #[test]
-fn a_session_expires_if_its_client_has_seen_a_later_epoch_than_the_restored_backup() {
+fn a_restore_ends_every_session() {
+    // The Helm chart restores one member, and empties the others.
+    for (count, restored) in [(1, 1), (3, 3), (3, 1)] {
+        let mut ensemble = Ensemble::new(count, 0);
+        if count == 1 {
+            ensemble.unset(1, &["server."]);
+        }
+        ensemble.set(&format!("maxSessionTimeout={}", 2 * WAIT_MAX.as_millis()));
+        ensemble.start_all(&CORRAL);
+        let idle = owner_of(&ensemble, 1, "/idle").session();
+        let mut holder = owner_of(&ensemble, 1, "/holder");
+        let backup = temp_dir();
+        back_up(ensemble.dir(1), backup.path()).expect_success();
+        create_many(&mut holder, &Vec::from_iter((0..100).map(|number| format!("/later-{number}"))), EPHEMERAL);
+        kill_all(&mut ensemble);
+
+        for id in 1..=count {
+            if id <= restored { ensemble.restore(id, backup.path()) } else { ensemble.wipe(id) }
+        }
+        ensemble.start_all(&CORRAL);
+        let new = owner_of(&ensemble, count, "/new").session();
+
+        // A restart ends no session of the new history.
+        for _ in 0..2 {
+            for id in 1..=count {
+                let mut client = connect(&[ensemble.address(id)]);
+                assert_eq!([get(&mut client, "/idle"), get(&mut client, "/holder")], [None, None]);
+                assert_expires(&ensemble, id, idle, "/idle");
+                assert_expires(&ensemble, id, holder.session(), "/holder");
+                assert_resumes(&ensemble, id, new, "/new");
+            }
+            kill_all(&mut ensemble);
+            ensemble.start_all(&CORRAL);
+        }
+    }
+}
+
+/// No transaction follows the backup, so only its leader can tell the member that the ensemble was not restored.
+#[test]
+fn a_restored_member_that_joins_a_running_ensemble_ends_no_session() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set(&format!("maxSessionTimeout={}", 2 * WAIT_MAX.as_millis()));
     ensemble.start_all(&CORRAL);
-    let leader = ensemble.leader();
-    let follower = leader % 3 + 1;
-    let unaffected = owner_of(&ensemble, follower, "/unaffected").session();
-    let holder = owner_of(&ensemble, follower, "/holder").session();
-    let dir = temp_dir();
-    let backup = dir.path().join("backup");
-    back_up(ensemble.dir(follower), &backup).expect_success();
+    let holder = owner_of(&ensemble, 1, "/holder").session();
+    let backup = temp_dir();
+    back_up(ensemble.dir(3), backup.path()).expect_success();
 
-    ensemble.kill(leader);
-    create(&mut connect(&[ensemble.address(follower)]), "/later", b"").unwrap();
-    let mut holder = BlockingClient::connect(ensemble.address(follower), holder, WAIT_MAX).unwrap();
-    create_many(&mut holder, &["/lock".to_owned()], EPHEMERAL);
-    kill_all(&mut ensemble);
+    ensemble.kill(3);
+    wait_until("the others elect a leader", || ensemble.mode(2).as_deref() == Some("leader"));
+    ensemble.restore(3, backup.path());
+    ensemble.start(3, &CORRAL);
+    ensemble.await_all();
 
-    for id in 1..=3 {
-        restore(&ensemble, id, &backup);
-    }
-    ensemble.start_all(&CORRAL);
-    let paths: Vec<String> = (0..20).map(|number| format!("/new-{number}")).collect();
-    create_many(&mut connect(&[ensemble.address(1)]), &paths, 0);
-
-    assert_expires(&ensemble, 1, holder.session(), "/holder");
-    let unaffected = assert_resumes(&ensemble, 2, unaffected, "/unaffected");
-    assert_resumes(&ensemble, 3, unaffected, "/unaffected");
-}
-
-#[test]
-fn a_session_expires_if_its_client_has_seen_more_than_a_restored_standalone_server() {
-    let mut ensemble = Ensemble::new(1, 0);
-    ensemble.unset(1, &["server."]);
-    ensemble.set(&format!("maxSessionTimeout={}", 2 * WAIT_MAX.as_millis()));
-    ensemble.start_all(&CORRAL);
-    let unaffected = owner_of(&ensemble, 1, "/unaffected").session();
-    let mut holder = owner_of(&ensemble, 1, "/holder");
-    let dir = temp_dir();
-    let backup = dir.path().join("backup");
-    back_up(ensemble.dir(1), &backup).expect_success();
-    create_many(&mut holder, &["/lock".to_owned()], EPHEMERAL);
-    ensemble.kill(1);
-
-    restore(&ensemble, 1, &backup);
-    ensemble.start_all(&CORRAL);
-    let paths: Vec<String> = (0..20).map(|number| format!("/new-{number}")).collect();
-    create_many(&mut connect(&[ensemble.address(1)]), &paths, 0);
-
-    assert_expires(&ensemble, 1, holder.session(), "/holder");
-    assert_resumes(&ensemble, 1, unaffected, "/unaffected");
+    ensemble.kill(2);
+    wait_until("the restored member leads", || ensemble.mode(3).as_deref() == Some("leader"));
+    assert_resumes(&ensemble, 3, holder, "/holder");
 }
 
 /// Regression: the recovered survivor adopted the old members from the other's vote, which undid its recovery.

@@ -1,11 +1,12 @@
-//! Applications with the recipes of kazoo and Curator go through the loss of all voters, and through
-//! `corral-tool ensemble recover` on the observers.
+//! Applications with the recipes of kazoo and Curator go through the loss of committed writes: `corral-tool ensemble
+//! recover` on the observers after the loss of all voters, and a full restore.
 
 use corral_proto::Request;
 use corral_testkit::applications::{Application, Library, items};
+use corral_testkit::backups::back_up;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::output::run;
-use corral_testkit::{built, connect, eventually, signal, wait_until};
+use corral_testkit::{built, connect, eventually, signal, temp_dir, wait_until};
 use std::process::Command;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -63,5 +64,51 @@ fn holders_of_lost_locks_lose_their_sessions_and_queues_keep_their_order() {
 
         holder.put(&items(20..30));
         assert_eq!(successor.drain(), items(15..30), "{library:?}");
+    }
+}
+
+#[test]
+fn a_lock_has_one_holder_after_a_restore_and_every_client_recovers() {
+    for restarts in [false, true] {
+        let mut ensemble = Ensemble::new(3, 0);
+        ensemble.set("maxSessionTimeout=60000");
+        ensemble.start_all(&CORRAL);
+        let start = |(library, path)| Application::start(library, &ensemble.addresses(), path);
+
+        // The backup has the sessions of the holders, but not those of their rivals. All have seen later writes.
+        let mut former = APPLICATIONS.map(start);
+        assert!(former.iter_mut().all(Application::try_acquire));
+        let backup = temp_dir();
+        back_up(ensemble.dir(1), backup.path()).expect_success();
+        let mut rivals = APPLICATIONS.map(start);
+        for application in former.iter_mut().chain(&mut rivals) {
+            application.put(&items(0..20));
+        }
+
+        for id in VOTERS {
+            ensemble.kill(id);
+        }
+        for id in VOTERS {
+            ensemble.restore(id, backup.path());
+        }
+        ensemble.start_all(&CORRAL);
+        if restarts {
+            for id in VOTERS {
+                ensemble.kill(id);
+            }
+            ensemble.start_all(&CORRAL);
+        }
+
+        for (holder, rival) in former.iter_mut().zip(&mut rivals) {
+            wait_until("both learn that their sessions are lost", || {
+                holder.lost_sessions() > 0 && rival.lost_sessions() > 0
+            });
+            rival.try_acquire();
+            wait_until("the lock has a holder", || holder.holds_lock() || rival.holds_lock());
+            assert_ne!(holder.holds_lock(), rival.holds_lock());
+
+            holder.put(&items(20..25));
+            assert_eq!(rival.drain(), items(20..25));
+        }
     }
 }

@@ -55,6 +55,8 @@ impl LocalClients {
             // The end of the session may have been applied before the leader's reply came.
             let has_ended = |id: &_| tree.sessions().get(id).is_none_or(|timeout| *timeout == CLOSING_TIMEOUT_MS);
             match renewal.session {
+                // The worker lets such a client pass only so that it can learn of an expiry (R2).
+                Some(session) if is_valid && renewal.seen > tree.last_applied() => self.close_attached(session),
                 Some(session) if is_valid && !(zxid > Zxid::ZERO && has_ended(&session)) => {
                     self.accept_global(renewal.conn, session, renewal.timeout_ms);
                 }

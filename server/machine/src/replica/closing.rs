@@ -20,6 +20,9 @@ use std::collections::VecDeque;
 /// its client resumes it first.
 pub(super) const CLOSING_TIMEOUT_MS: i32 = 0;
 
+/// After this many sessions of the queue, a leader waits until they are applied. That bounds what is in flight.
+const SESSIONS_PER_STEP: usize = 256;
+
 /// The sessions that a leader closes in steps, one after the other.
 #[derive(Default)]
 pub(super) struct Closings {
@@ -27,11 +30,24 @@ pub(super) struct Closings {
     queue: VecDeque<TxnSource>,
     /// The transaction of the last step.
     last_step: Zxid,
+    /// The queue has all sessions that exist.
+    has_all: bool,
 }
 
 impl Closings {
     pub(super) fn push(&mut self, source: TxnSource) {
         self.queue.push_back(source);
+    }
+
+    /// Replaces the queue by all `sessions` that exist.
+    pub(super) fn close_all(&mut self, sessions: impl Iterator<Item = SessionId>) {
+        self.queue = sessions.map(TxnSource::of_session).collect();
+        self.has_all = true;
+    }
+
+    /// Returns true until the last transaction of [`Closings::close_all`] is ordered.
+    pub(super) fn is_closing_all(&self) -> bool {
+        self.has_all
     }
 
     /// The clients of this member that wait for the end of their sessions.
@@ -53,7 +69,7 @@ impl Replica {
         }
 
         let before = log.last();
-        self.append_txn(log, now, TxnSource::of_session(session, TxnOrigin::Nobody), |leading, _, append| {
+        self.append_txn(log, now, TxnSource::of_session(session), |leading, _, append| {
             leading.sessions.start_closing(session);
             let txn = Txn::CreateSession { timeout_ms: CLOSING_TIMEOUT_MS };
             append(txn, leading.sequencer.digest(tree, &txn));
@@ -92,7 +108,7 @@ impl Replica {
     /// Returns true if [`Replica::continue_closing`] has something to do.
     pub fn can_continue_closing(&self) -> bool {
         let Role::Leading(leading) = &self.role else { return false };
-        let Closings { queue, last_step } = &leading.closings;
+        let Closings { queue, last_step, .. } = &leading.closings;
         !queue.is_empty() && self.can_propose() && self.proposals.front().is_none_or(|next| next.zxid > *last_step)
     }
 
@@ -145,6 +161,11 @@ impl Replica {
             && let Role::Leading(leading) = &mut self.role
             && let Some(source) = leading.closings.queue.remove(index)
         {
+            let closings = &mut leading.closings;
+            closings.has_all &= !closings.queue.is_empty();
+            if (closings.queue.len() + 1).is_multiple_of(SESSIONS_PER_STEP) {
+                closings.last_step = log.last();
+            }
             self.append_close(tree, log, now, source);
         }
     }

@@ -18,10 +18,12 @@ use corral_proto::OpCode;
 use std::time::Duration;
 
 impl Replica {
-    /// Returns true if writes must wait for admission, because the leader is changing.
+    /// Returns true if writes must wait for admission, because the leader is changing, or is ending the sessions of a
+    /// backup.
     pub fn defers_writes(&self) -> bool {
         let is_paused = || self.is_serving() && matches!(self.role, Role::Leading(_)) && !self.zab.accepts_proposals();
-        self.options.peer.has_failover() && (self.clients.is_holding() || is_paused())
+        let is_changing = self.options.peer.has_failover() && (self.clients.is_holding() || is_paused());
+        is_changing || self.leading().is_some_and(|leading| leading.closings.is_closing_all())
     }
 
     /// Returns true if only one connection can write for a session that has not been resumed in this epoch.

@@ -5,11 +5,11 @@
 //! **Not here**: how the order reaches the member that can carry it out ([`crate::event_loop`]).
 
 use super::following::request_packet;
-use super::{LeaderState, Now, Replica, Role};
+use super::{LeaderState, NO_REQUEST, Now, Replica, Role};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::peer::learner::ForwardedRequest;
-use corral_proto::{Jute, OpCode, ServerId, SessionId, Xid};
+use corral_proto::{Jute, OpCode, ServerId, SessionId};
 use corral_zab::TransferError;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -70,7 +70,7 @@ impl Replica {
         if let Role::Following(following) = &self.role
             && self.is_serving()
         {
-            let request = ForwardedRequest { session, xid: Xid(0), op: OpCode::CloseSession.code(), body: &[] };
+            let request = ForwardedRequest { session, xid: NO_REQUEST, op: OpCode::CloseSession.code(), body: &[] };
             self.actions.send(following.link(), request_packet(request.to_vec().into(), None));
         }
     }

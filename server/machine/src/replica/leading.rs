@@ -8,12 +8,11 @@
 use super::actions::ActionQueue;
 use super::closing::{CLOSING_TIMEOUT_MS, Closings};
 use super::expiry::ExpiryGuard;
-use super::lost_writes::LostWrites;
 use super::outbox::Outbox;
 use super::resumption::{Resumer, Resumption};
 use super::service::LocalClients;
 use super::unanswered::Unanswered;
-use super::{ReplicaOptions, TxnOrigin, TxnSource, WaitingSync, grace_period, millis};
+use super::{ReplicaOptions, TxnSource, WaitingSync, grace_period, millis};
 use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
 use crate::requests::reaper::Reaper;
@@ -46,7 +45,6 @@ pub struct LeaderState {
     pub(super) closings: Closings,
     pub(super) expiry: ExpiryGuard,
     pub(super) resumptions: VecDeque<Resumption>,
-    pub(super) lost_writes: LostWrites,
     pub(super) sequencer: Sequencer,
     pub(super) reaper: Reaper,
     /// The size in bytes of the newest, the smallest and the largest proposal.
@@ -76,7 +74,6 @@ impl LeaderState {
             closings: Closings::default(),
             expiry: ExpiryGuard::default(),
             resumptions: VecDeque::new(),
-            lost_writes: LostWrites::default(),
             sequencer,
             reaper: Reaper::new(options.reaping, now),
             was_stale: false,
@@ -94,7 +91,7 @@ impl LeaderState {
             self.sessions.open(*id, millis(*timeout_ms), None, now);
             if *timeout_ms == CLOSING_TIMEOUT_MS {
                 self.sessions.start_closing(*id);
-                self.closings.push(TxnSource::of_session(*id, TxnOrigin::Nobody));
+                self.closings.push(TxnSource::of_session(*id));
             }
         }
     }
@@ -119,7 +116,6 @@ impl LeaderState {
 
     /// A member has reported this global session as active.
     pub(super) fn on_active_session(&mut self, session: SessionId, now: Duration) {
-        self.lost_writes.forget(session);
         if !self.sessions.touch(session, now) {
             self.expiry.on_dead_session();
         }

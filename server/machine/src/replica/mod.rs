@@ -8,7 +8,7 @@
 //! - `protocol` drives ZAB and follows its changes of role, and `failover` carries requests from one role to the next;
 //! - `writes` sequences or forwards requests;
 //! - `sessions` opens and expires sessions, `resumption` moves them, `activity` keeps them alive, `closing` ends those
-//!   with many nodes, and `intervention` ends one for an operator.
+//!   with many nodes, `intervention` ends one for an operator, and `restore` ends those of a backup.
 //!
 //! They coordinate parts that own their state:
 //!
@@ -56,12 +56,12 @@ mod hold;
 mod intervention;
 mod keeper;
 mod leading;
-mod lost_writes;
 mod outbox;
 mod proposals;
 mod protocol;
 mod read_only;
 mod reconfig;
+mod restore;
 mod resumption;
 mod service;
 mod sessions;
@@ -109,7 +109,7 @@ use corral_proto::{ErrorCode, OpCode, SessionId, Txn, TxnEntry, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::MemberEpochs;
 use corral_zab::roster::Credentials;
-use corral_zab::{Action, Membership, PeerOptions, Round, ZabPeer};
+use corral_zab::{Action, Membership, PeerOptions, Restore, Round, ZabPeer};
 use following::{FollowerState, RequestNumbers, may_be_substituted};
 use proposals::{Proposal, Proposals};
 use sessions::SessionGate;
@@ -120,6 +120,10 @@ use verification::Verifier;
 /// What a write in flight is charged beside its own bytes: its entries in the queues of the replica, the sequencer and
 /// the links.
 const WRITE_OVERHEAD: usize = 256;
+
+/// A request number that no client sends. A ZooKeeper follower answers a client's write with the next transaction that
+/// has its session and its number, and some clients begin with 0.
+const NO_REQUEST: Xid = Xid(-1);
 
 /// The time of a step. The caller reads both clocks once per step.
 #[derive(Clone, Copy, Debug)]
@@ -197,6 +201,8 @@ pub struct Replica {
     /// See [`Replica::await_end`].
     awaited_end: Option<SessionId>,
     barrier: Option<Barrier>,
+    /// See [`Replica::set_restore`].
+    standalone_restore: Option<Restore>,
     request_numbers: RequestNumbers,
     /// See [`Replica::take_proposed`].
     proposed: Vec<(Xid, Zxid)>,
@@ -220,11 +226,12 @@ struct TxnSource {
 
 impl TxnSource {
     /// A transaction that a leader creates by itself, for no session.
-    const LEADER: TxnSource = TxnSource::of_session(SessionId::NONE, TxnOrigin::Nobody);
+    const LEADER: TxnSource =
+        TxnSource { session: SessionId::NONE, cxid: Xid(0), from: TxnOrigin::Nobody, reads: None };
 
-    /// A transaction that has no request number, such as the creation or the expiry of a session.
-    const fn of_session(session: SessionId, from: TxnOrigin) -> TxnSource {
-        TxnSource { session, cxid: Xid(0), from, reads: None }
+    /// A transaction about a session that is none of its client's requests, such as a resumption or an expiry.
+    const fn of_session(session: SessionId) -> TxnSource {
+        TxnSource { session, cxid: NO_REQUEST, ..TxnSource::LEADER }
     }
 }
 
@@ -298,6 +305,7 @@ impl Replica {
             requests: 0,
             awaited_end: None,
             barrier: None,
+            standalone_restore: None,
             request_numbers: RequestNumbers::new(options.peer.me, options.seed),
             proposed: Vec::new(),
             block: SharedBlock::default(),

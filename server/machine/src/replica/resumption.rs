@@ -11,7 +11,7 @@
 //! **Not here**: how a move is noticed ([`super::attachments`]), and new sessions ([`super::sessions`]).
 
 use super::attachments::SessionClient;
-use super::{Now, Replica, Role, TxnOrigin, TxnSource, millis};
+use super::{Now, Replica, Role, TxnSource, millis};
 use crate::mutation::{self, Mutation};
 use crate::requests::session::{Owner, Renewal};
 use corral_engine::Tree;
@@ -123,8 +123,8 @@ impl Replica {
         let Resumption { by, session, timeout_ms, seen } = resumption;
         let Role::Leading(leading) = &mut self.role else { return };
         let is_open = leading.sessions.timeout(session).is_some() && !leading.is_closing(session);
-        let has_seen_lost_write = leading.lost_writes.is_affected(&self.zab, session, seen);
-        let is_valid = is_open && !has_seen_lost_write;
+        // The lost write may be the creation of a lock. Only the leader knows where every earlier epoch has ended.
+        let is_valid = is_open && !self.zab.has_lost(seen);
 
         // This handshake may have waited in a socket, while a newer connection has a lease for a longer timeout.
         let kept = match leading.sessions.timeout(session) {
@@ -145,7 +145,7 @@ impl Replica {
 
         // Each of these transactions may be the last of the epoch.
         let is_logged = self.options.peer.has_failover() && !mutation::is_on(Mutation::MovesAreNotLogged);
-        let source = || TxnSource::of_session(session, TxnOrigin::Nobody);
+        let source = || TxnSource::of_session(session);
         if is_logged && has_longer_timeout {
             self.append_txn(log, now, source(), |leading, _, append| {
                 let txn = Txn::CreateSession { timeout_ms };

@@ -21,7 +21,6 @@
 
 use super::attachments::SessionClient;
 use super::following::create_session_packet;
-use super::lost_writes::LostWrites;
 use super::unanswered::Forwarded;
 use super::writes::Scope;
 use super::{Now, PendingClient, Replica, Reply, Role, TxnOrigin, TxnSource, charge, millis};
@@ -75,7 +74,9 @@ impl Replica {
     /// Opens a new session for a client.
     pub fn open_session(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, conn: ConnId, timeout_ms: i32) {
         let is_local = self.options.local_sessions != LocalSessions::Off || self.clients.is_read_only();
-        if !self.admits(false, (!is_local).then_some(timeout_ms), now.uptime) {
+        // A local session is not ordered behind the end of a backup's sessions, so it would see their nodes.
+        let is_too_early = is_local && self.has_restored_sessions(tree);
+        if is_too_early || !self.admits(false, (!is_local).then_some(timeout_ms), now.uptime) {
             return self.clients.output().close(conn);
         }
 
@@ -88,7 +89,7 @@ impl Replica {
         let client = PendingClient { conn, session, xid: Xid(0), op, reply: Reply::Result, order: self.requests };
         match &mut self.role {
             Role::Leading(_) => {
-                let source = TxnSource::of_session(session, TxnOrigin::Client(client));
+                let source = TxnSource { session, cxid: client.xid, from: TxnOrigin::Client(client), reads: None };
                 self.create_session(tree, log, now, source, timeout_ms, Owner::Client(conn));
             }
             Role::Following(following) => {
@@ -119,13 +120,6 @@ impl Replica {
             let txn = Txn::CreateSession { timeout_ms };
             append(txn, leading.sequencer.digest(tree, &txn));
         });
-    }
-
-    /// Tells a server that has just begun to serve that its history was restored from a backup.
-    pub fn declare_restored(&mut self, tree: &Tree) {
-        if let Role::Leading(leading) = &mut self.role {
-            leading.lost_writes = LostWrites::after_restore(tree, self.zab.epochs().last);
-        }
     }
 
     /// Returns true if a client may open a session here now, or resume its session (`is_resumed`). A global
@@ -195,7 +189,7 @@ impl Replica {
     }
 
     pub(super) fn order_expiry(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, session: SessionId) {
-        self.close_session(tree, log, now, TxnSource::of_session(session, TxnOrigin::Nobody));
+        self.close_session(tree, log, now, TxnSource::of_session(session));
         if let Role::Leading(leading) = &mut self.role {
             leading.expiry.on_expiry(log.last());
         }
@@ -242,7 +236,6 @@ impl Replica {
                     leading.closed_sessions.insert(session, now);
                 }
                 leading.sessions.close(session);
-                leading.lost_writes.forget(session);
             }
             Role::Following(following) => following.session_closed(session),
             Role::Idle => {}
@@ -332,7 +325,7 @@ impl Replica {
         if let Role::Following(following) = &self.role {
             self.actions.send(following.link(), create_session_packet(session, timeout_ms));
         } else {
-            let source = TxnSource::of_session(session, TxnOrigin::Nobody);
+            let source = TxnSource::of_session(session);
             self.create_session(tree, log, now, source, timeout_ms, Owner::Client(conn));
         }
     }

@@ -154,6 +154,7 @@ impl CoreZeroIo {
         driver.on_corruption(corruptions);
         // Other servers see this number, so it must not reveal the seed of the hash functions.
         driver.identify(rand::rngs::SmallRng::from_os_rng().random(), now.wall_ms);
+        driver.complete_restore(now);
         Ok((driver, CoreZeroIo { jobs, directory_monitor, heap_trimmer, peer_sockets, _locks: locks }))
     }
 

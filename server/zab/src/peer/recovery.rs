@@ -17,6 +17,7 @@ use crate::annex::VoteAnnex;
 use crate::configuration::Configuration;
 use crate::ensemble::list;
 use crate::fencing::REPORT_TICKS;
+use crate::lineage::Restore;
 use crate::membership::Membership;
 use crate::roster::RECOVERY_EPOCH_GAP;
 use corral_proto::peer::{Notification, PeerState};
@@ -43,6 +44,11 @@ impl ZabPeer {
     /// known. The answer is complete only on an established leader.
     pub fn has_lost(&self, seen: Zxid) -> bool {
         self.credentials.as_ref().is_some_and(|own| own.lineage.lacks(seen, SKIPPED_MIN))
+    }
+
+    /// The restore with which this member's history began, if there was one.
+    pub fn restore(&self) -> Option<Restore> {
+        self.credentials.as_ref()?.lineage.restore
     }
 
     /// The list with which this server was recovered, until it has had a leader.

@@ -37,8 +37,13 @@ impl Worker {
         }
 
         // A client that has seen a newer state than this server must not see the older one (R2). It waits, or tries
-        // another server.
-        if request.last_zxid_seen > tree.last_applied() && !mutation::is_on(Mutation::ClientsFromTheFutureAreServed) {
+        // another server. But if a restore has ended its session, no server has that state. This member may merely lag
+        // behind the creation of the session, so the leader decides.
+        let is_ahead = request.last_zxid_seen > tree.last_applied();
+        let may_have_ended = || {
+            is_renewal && port.is_restored() && !self.read_only && !tree.sessions().contains_key(&request.session_id)
+        };
+        if is_ahead && !may_have_ended() && !mutation::is_on(Mutation::ClientsFromTheFutureAreServed) {
             if port.await_txn(tree, id, request.last_zxid_seen) {
                 conn.phase = Phase::Opening { read_only: request.read_only, is_renewal };
                 return self.conns.enqueue(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
@@ -47,7 +52,7 @@ impl Worker {
             // If no server has that state, the client tries them all without end, and does not know why.
             tracing::info!(
                 "a client has seen {}, but this server has only {}, so the client must try another one. If all \
-                 servers were restored to an older state, restart the client",
+                 servers have lost that state, restart the client",
                 request.last_zxid_seen,
                 tree.last_applied()
             );

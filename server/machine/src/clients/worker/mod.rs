@@ -140,6 +140,10 @@ pub trait Port {
     fn sequences(&self) -> bool {
         true
     }
+    /// Returns true if the history began with the restore of a backup, so that no server has what clients saw after it.
+    fn is_restored(&self) -> bool {
+        false
+    }
     /// Returns true if the worker should stop reading for now, because it delays writes.
     fn should_yield(&self) -> bool {
         false

@@ -48,6 +48,8 @@ pub struct CoreExchange {
     lease_end: AtomicI64,
     /// Whether the member leads, so that it pays to prepare writes. No result depends on it.
     leads: AtomicBool,
+    /// The history that is being served began with a restore. It only lets the leader judge more handshakes.
+    is_restored: AtomicBool,
     /// Writes and new sessions.
     pub(super) inbox: Inbox,
     /// Requests that write nothing: resumed sessions and session activity.
@@ -98,6 +100,7 @@ impl CoreExchange {
             durable: AtomicI64::new(tree.last_applied().0).into(),
             lease_end: AtomicI64::new(i64::MAX),
             leads: AtomicBool::new(false),
+            is_restored: AtomicBool::new(false),
             tree: RwLock::new(tree).into(),
             reader_gate: CachePadded::default(),
             delivered: AtomicI64::new(DELIVERING).into(),
@@ -157,6 +160,14 @@ impl CoreExchange {
         if self.leads() != leads {
             self.leads.store(leads, Ordering::Relaxed);
         }
+    }
+
+    pub(in crate::event_loop) fn is_restored(&self) -> bool {
+        self.is_restored.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::event_loop) fn set_restored(&self, is_restored: bool) {
+        self.is_restored.store(is_restored, Ordering::Relaxed);
     }
 
     /// Wakes all cores.

@@ -64,6 +64,10 @@ impl Port for ReplicaPort<'_> {
         self.exchange.leads()
     }
 
+    fn is_restored(&self) -> bool {
+        self.exchange.is_restored()
+    }
+
     fn should_yield(&self) -> bool {
         let is_long = self.is_direct() && self.exchange.host.uptime().saturating_sub(self.timer.began) >= READ_RUN_MAX;
         is_long || self.exchange.host.injects_contention()

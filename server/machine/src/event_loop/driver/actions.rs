@@ -445,16 +445,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
         self.resync(environment).complete_snapshot()?;
 
-        if self.history.files.is_from_backup() {
-            self.replica.declare_restored(&self.exchange.tree.read());
-        }
-
         let epochs = self.replica.epochs();
         // The tree may be at the beginning of an epoch, which says nothing about the transactions before it. The log
         // does.
         if let Some(last) = self.history.files.take_from_backup()
             && self.replica.follows()
             && last != epochs.last
+            && self.replica.restore().is_none_or(|restore| restore.upto != last)
         {
             tracing::warn!(
                 "the data of this server was restored from a backup, up to {last}. It has now been synchronized with \
@@ -465,6 +462,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
         tracing::info!("serving in epoch {}, from {}", epochs.current, epochs.last);
         environment.observe(TurnEvent::Serves(&self.replica, &self.exchange.tree.read()));
+        self.complete_restore(environment.now());
         if let Some(hold) = hold {
             let log = &mut self.history.log_mut().group;
             self.replica.resume_clients(hold, &self.exchange.tree.read(), log, environment.now());

@@ -30,6 +30,7 @@ use corral_engine::txnlog::Log;
 use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
 use corral_proto::peer::PeerState;
+use corral_zab::Restore;
 use corral_zab::roster::Credentials;
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -76,9 +77,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             replica.check_restored(&exchange.tree.read(), exchange.host.uptime());
         }
 
-        // A member does this when it begins to serve.
-        if epochs.is_none() && history.restored_upto() == Some(replica.epochs().last) {
-            replica.declare_restored(&exchange.tree.read());
+        if let (None, Some(upto)) = (&epochs, history.restored_upto()) {
+            replica.set_restore(Restore::new(upto, replica.epochs().last));
         }
 
         let mut driver = ReplicaDriver {
@@ -111,6 +111,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         {
             credentials.fork(from.epoch());
         }
+        // After its first start, a member may have taken the history of a leader that was not restored.
+        if let (None, Some(upto)) = (epochs.credentials(), self.history.files.restored_upto()) {
+            credentials.set_restore(Restore::new(upto, self.replica.epochs().last));
+        }
         self.replica.on_zab_event(Duration::ZERO, |peer, _| peer.identify(credentials));
 
         if epochs.is_founding() {
@@ -122,6 +126,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         if self.history.files.initialize_files().next().is_some() {
             self.replica.on_zab_event(Duration::ZERO, |peer, _| peer.declare_seeded());
         }
+    }
+
+    /// Completes the restore of a backup, if there was one. A standalone server must call this before its first turn,
+    /// and a member does so when it begins to serve.
+    pub fn complete_restore(&mut self, now: Now) {
+        self.exchange.set_restored(self.replica.is_serving() && self.replica.restore().is_some());
+        self.replica.end_restored_sessions(&self.exchange.tree.read(), &mut self.history.log_mut().group, now);
     }
 
     /// What is on the disk, and where.

@@ -75,6 +75,42 @@ fn the_next_leader_finishes_an_interrupted_expiry_and_lets_nobody_resume_the_ses
 }
 
 #[test]
+fn the_sessions_of_a_backup_end_before_any_new_one_begins_wherever_the_server_crashes() {
+    let dir = dir();
+    let mut rig = Rig::new(&dir);
+    let sessions = [(1, 1), (2, 3 * CLOSE_STEP_NODES), (3, 1)].map(|(conn, nodes)| {
+        let session = rig.opened(conn);
+        create_ephemerals(&mut rig, conn, session, nodes);
+        session
+    });
+    let upto = Zxid(rig.logged());
+    let restart = |crashed: Rig| {
+        drop(crashed);
+        let mut rig = Rig::restarted(&dir, SessionId(0x200));
+        rig.replica.set_restore(Restore::new(upto, Zxid(rig.logged())));
+        rig.replica.end_restored_sessions(&rig.tree, &mut rig.log.group, rig.now);
+        rig
+    };
+
+    // The first start ends before it has written anything, and each later one after one step.
+    let mut rig = restart(restart(rig));
+    while !rig.tree.sessions().is_empty() {
+        assert!(rig.replica.defers_writes(), "new sessions wait");
+        rig.renew(9, Some(sessions[0]), TIMEOUT_MS);
+        assert_eq!(rig.settle(), ["9: no session"]);
+
+        rig.replica.continue_closing(&rig.tree, &mut rig.log.group, rig.now);
+        rig.settle();
+        rig = restart(rig);
+    }
+    assert_eq!(rig.tree.ephemeral_count(), 0);
+
+    rig.opened(4);
+    let rig = restart(rig);
+    assert_eq!((rig.replica.defers_writes(), rig.replica.sessions()), (false, 1));
+}
+
+#[test]
 fn sessions_that_expire_together_do_not_delete_all_their_nodes_in_one_turn() {
     let dir = dir();
     let mut rig = Rig::new(&dir);

@@ -77,6 +77,7 @@ fn a_leader_confirms_a_session_after_its_move_is_committed() {
     let moved = member.sent.last().expect("the move is proposed").clone();
     let entry = TxnEntry::decode(moved.bytes()).expect("it is a proposal");
     assert_eq!((entry.header.session, entry.txn), (SESSION, Txn::Error(ErrorCode::BadArguments.code())));
+    assert_eq!(entry.header.cxid, Xid(-1), "a ZooKeeper follower would take it for the result of a client's request");
 
     member.on_message(link, Message::about(PacketKind::Ack, moved.zxid));
     member.apply();

@@ -73,6 +73,7 @@ struct Script {
     is_contended: bool,
     /// The replica is a learner.
     forwards: bool,
+    is_restored: bool,
     logged: Zxid,
     writes: VecDeque<Sent>,
     opened: Vec<(ConnId, i32)>,
@@ -86,6 +87,10 @@ impl Port for Script {
 
     fn sequences(&self) -> bool {
         !self.forwards
+    }
+
+    fn is_restored(&self) -> bool {
+        self.is_restored
     }
 
     fn should_yield(&self) -> bool {

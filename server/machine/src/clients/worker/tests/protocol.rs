@@ -239,6 +239,19 @@ fn a_client_that_has_seen_a_newer_state_is_disconnected_without_a_reply() {
 }
 
 #[test]
+fn after_a_restore_the_leader_judges_a_client_that_is_ahead() {
+    for (session, is_judged) in [(SessionId(5), true), (SessionId::NONE, false)] {
+        let mut rig = Rig::new();
+        rig.port.is_restored = true;
+        let slot = rig.accept();
+        rig.raw(slot, &ConnectRequest { last_zxid_seen: Zxid(9), ..hello(session) }.to_vec());
+
+        assert_eq!((rig.is_closing(slot), rig.bytes(slot)), (!is_judged, vec![]), "the worker itself answers nothing");
+        assert_eq!((rig.port.renewed.len(), rig.port.opened.len()), (usize::from(is_judged), 0));
+    }
+}
+
+#[test]
 fn an_unreadable_handshake_gets_no_reply() {
     for len in [0, 4, 43] {
         let mut rig = Rig::new();
