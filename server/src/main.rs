@@ -20,7 +20,7 @@ use corral_server::membership_store::is_stored_file;
 use corral_server::os::host_defaults;
 use corral_server::process::memory_monitor::MemoryMonitor;
 use corral_server::process::security;
-use corral_server::process::start::{StartError, start_with};
+use corral_server::process::start::{StartError, start};
 use corral_server::storage::{self, risks};
 use crossbeam::channel::{Receiver, Sender, after, bounded, never, select, tick};
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit};
@@ -160,7 +160,7 @@ fn serve(
     launch.prepare(&mut config);
     let data_dir = config.data_dir.clone();
     let mut memory = MemoryMonitor::default();
-    let (mut server, banner) = match memory.during(|| start_with(config, launch.dropped_voters)) {
+    let (mut server, banner) = match memory.during(|| start(config)) {
         Ok(started) => started,
         Err(error @ StartError::Store(_)) => return fail(logger, EXIT_UNUSABLE_DATA, &error.to_string()),
         Err(error @ StartError::Ports(_)) => return fail(logger, EXIT_CANNOT_BIND, &error.to_string()),

@@ -420,10 +420,10 @@ pub const KEYS: &[Key] = &[
     supported("fsync.warningthresholdms", Kind::Int(0, i64::MAX), "1000",
         "milliseconds after which a log sync is reported as slow"),
     supported("datadir.autocreate", Kind::Bool, "true", "creates missing data directories"),
-    supported("datadir.fence", Kind::Bool, "false",
+    supported("datadir.fence", Kind::Bool, "true",
         "keeps ZooKeeper from starting empty on Corral's directories; imported directories are always fenced"),
     supported("datadir.allowStandalone", Kind::Bool, "false",
-        "lets a standalone server use the data of an ensemble's member; otherwise an import or a container refuses that, and any other start warns"),
+        "lets a standalone server use the data of an ensemble's member, if the other members are lost for good"),
     supported("snapCount", Kind::Int(0, i32::MAX as i64), "100000",
         "maximum number of transactions between snapshots; the actual number is random, at least half of this; if \
          it is not set, a large tree waits longer"),
@@ -680,9 +680,9 @@ pub const KEYS: &[Key] = &[
     supported("admin.idleTimeout", Kind::Int(1, I32), "30000",
         "milliseconds after which the admin server closes an idle connection"),
     supported("admin.snapshot.enabled", Kind::Bool, "true", "operators may download a snapshot from the admin server"),
-    supported("admin.trustOpenAcl", Kind::Bool, "(depends on the setup)",
-        "an open ACL on / lets other hosts use the protected admin commands; false by default if clients must \
-         authenticate, sessions have a secret, or the container image opens the port"),
+    supported("admin.trustOpenAcl", Kind::Bool, "false",
+        "the ACL of / also authorizes other hosts to use the protected admin commands, although any client can replace \
+         it while it is open"),
     supported("admin.rateLimiterIntervalInMS", COUNT, "300",
         "minimum interval between snapshot downloads, in milliseconds"),
     ignored("admin.restore.enabled", Kind::Bool, "no request replaces the data of a running server"),

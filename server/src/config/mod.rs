@@ -145,6 +145,8 @@ pub struct Config {
     pub is_log_dir_set: bool,
     /// ZooKeeper is kept from starting on these directories even if it has never used them (`datadir.fence`).
     pub fences_data_dir: bool,
+    /// When a member list that has lost too many voters stops the start.
+    pub voter_check: VoterCheck,
     /// Create missing directories. If false, the server refuses to start without them, because their disk may
     /// not be mounted.
     pub datadir_autocreate: bool,
@@ -262,6 +264,21 @@ impl Config {
         self.members.is_some()
             || effective::EffectiveSettings::new(self.settings.clone()).flag("datadir.allowStandalone")
     }
+}
+
+/// The evidence on which a start is refused if the configuration lacks voters that may have the only copies of
+/// acknowledged writes. Any other evidence causes a warning.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum VoterCheck {
+    /// Corral's own record of the voters.
+    #[default]
+    Recorded,
+    /// Also the list in imported data, which may be outdated. A container's list depends on variables, which are easily
+    /// lost.
+    RecordedOrImported,
+    /// None (`CORRAL_DROP_VOTERS`).
+    Waived,
 }
 
 /// The HTTP ports for operators.

@@ -142,6 +142,7 @@ fn validate(
         log_dir,
         is_log_dir_set: given.get("dataLogDir").is_some(),
         fences_data_dir: given.flag("datadir.fence"),
+        voter_check: super::VoterCheck::default(),
         datadir_autocreate: given.flag("datadir.autocreate"),
         db_autocreate: keys::parse_bool(given.text("db.autocreate")),
         accept_loss: keys::parse_history(given.text("log.acceptLoss")),

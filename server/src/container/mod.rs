@@ -17,12 +17,10 @@ mod volumes;
 
 use crate::admin::command_table::data_keys;
 use crate::cli::logging::warn_of_settings;
-use crate::config::{self, Config, Environment, IMAGE_VARIABLE};
+use crate::config::{self, Config, Environment, IMAGE_VARIABLE, VoterCheck};
 use crate::os::variables;
-use crate::storage::directories::{layout, real_path};
-use crate::storage::policy::{self, DroppedVoters};
+use crate::storage::directories::real_path;
 use command::Command;
-use corral_engine::history::Inventory;
 use layouts::bitnami;
 use layouts::plan::{FirstAcl, Layout, MyId, Plan, Source};
 use pravega::Script;
@@ -50,8 +48,7 @@ pub struct Launch {
     pub warnings: Vec<String>,
     /// Convert the data back to ZooKeeper's format, and then wait to be stopped.
     pub reverts: bool,
-    /// A container refuses them, because its member list is generated from variables.
-    pub dropped_voters: DroppedVoters,
+    voter_check: VoterCheck,
     is_in_container: bool,
     /// `None` outside a container, or if no such directory is writable.
     runtime_dir: Option<RuntimeDir>,
@@ -205,16 +202,10 @@ impl Launch {
     /// Enables the checks against a start on the wrong data, as far as the variables do not waive them.
     fn in_container(environment: Environment) -> Result<Launch, Failure> {
         let is_on = |name| layouts::is_on(&environment, name).map_err(invalid);
-        let remedy = "restore the member list or the number of replicas with which the ensemble last ran. If this is that \
-                      list, set CORRAL_DROP_VOTERS=true. If the other servers are lost, run `corral-tool ensemble recover`";
         Ok(Launch {
             is_in_container: true,
             may_start_empty: is_on(START_EMPTY)?,
-            dropped_voters: if is_on("CORRAL_DROP_VOTERS")? {
-                DroppedVoters::Warn
-            } else {
-                DroppedVoters::Refuse(remedy)
-            },
+            voter_check: if is_on("CORRAL_DROP_VOTERS")? { VoterCheck::Waived } else { VoterCheck::RecordedOrImported },
             environment,
             ..Launch::default()
         })
@@ -304,11 +295,6 @@ impl Launch {
             warnings.extend(directories.check_empty_start(&RealContainer).map_err(|refusal| refusal.to_string())?);
         }
 
-        // The start reports directories that cannot be read.
-        if let Ok(inventory) = Inventory::read(&layout(config)) {
-            policy::check_member_data(&inventory, config).map_err(|refusal| refusal.to_string())?;
-        }
-
         warnings.extend(directories.warnings(&RealContainer));
         if let Some(port) = config.client_port
             && self.environment.get(IMAGE_VARIABLE).is_some_and(|layout| layout == Layout::Bitnami.name())
@@ -325,9 +311,7 @@ impl Launch {
 
     /// Applies the image's defaults to the configuration.
     pub fn apply_defaults(&self, config: &mut Config) {
-        let is_set = |key| config.settings.iter().any(|setting| setting.key == key);
-        // Rolling an image back is one command, and it also reaches the members that were added since.
-        config.fences_data_dir |= self.environment.contains_key(IMAGE_VARIABLE) && !is_set("datadir.fence");
+        config.voter_check = self.voter_check;
         // The layout has put the log where ZooKeeper's image has it.
         config.is_log_dir_set |= self.is_generated;
 
@@ -336,7 +320,7 @@ impl Launch {
             && config.http.admin.is_some()
             && config.set_admin_default("admin.serverAddress", "0.0.0.0")
         {
-            for key in data_keys().chain(["admin.trustOpenAcl"]) {
+            for key in data_keys() {
                 config.set_admin_default(key, "false");
             }
         }
@@ -434,21 +418,18 @@ fn explain_write_error(dir: &Path, error: &io::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::authorization::Policy;
 
     #[test]
-    fn a_port_that_the_image_opens_does_not_trust_an_open_acl() {
-        for (setting, host, trusts_open_acl, has_snapshots) in [
-            ("tickTime=1", "0.0.0.0", false, false),
-            ("admin.snapshot.enabled=true", "0.0.0.0", false, true),
-            ("admin.trustOpenAcl=true", "0.0.0.0", true, false),
-            ("admin.serverAddress=::", "::", true, true),
+    fn a_port_that_the_image_opens_serves_no_snapshots() {
+        for (setting, host, has_snapshots) in [
+            ("tickTime=1", "0.0.0.0", false),
+            ("admin.snapshot.enabled=true", "0.0.0.0", true),
+            ("admin.serverAddress=::", "::", true),
         ] {
             let (mut config, _) = config::load(None, &[setting.to_owned()], &config::Defaults { cores: 1 }).unwrap();
             Launch { exposes_admin: true, ..Launch::default() }.apply_defaults(&mut config);
 
             assert_eq!(config.http.admin, Some((host.to_owned(), 8080)), "{setting}");
-            assert_eq!(Policy::new(&config, false).trusts_open_acl, trusts_open_acl, "{setting}");
             assert_eq!(config.http.snapshot_interval.is_some(), has_snapshots, "{setting}");
         }
     }

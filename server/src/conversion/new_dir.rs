@@ -6,7 +6,7 @@
 //!
 //! **Invariants**: an existing file is never touched; an error leaves nothing behind.
 
-use super::apache::directory::EpochPair;
+use super::apache::directory::{EpochPair, FENCE, LEVEL};
 use super::error::ConversionError;
 use super::log_writer::{self, Writer};
 use corral_engine::disk::files::{Files, RealFiles, real};
@@ -120,6 +120,7 @@ impl NewServer {
 
         let identity = Identity(rand::rngs::SmallRng::from_os_rng().random());
         for dir in &dirs {
+            replace_file(&RealFiles, &dir.path, LEVEL, FENCE.as_bytes())?;
             identity.write(&RealFiles, &dir.path)?;
         }
 

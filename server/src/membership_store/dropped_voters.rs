@@ -1,7 +1,7 @@
 //! Detects a member list that has lost voters without which acknowledged writes may be lost.
 //!
-//! Such an edit is how an operator recovers from the loss of a quorum. But it is also what a container gets if a
-//! variable is missing, or if it is installed on retained volumes with fewer replicas.
+//! A server gets such a list from a bad template, from a missing variable, or when a chart is installed on retained
+//! volumes with fewer replicas.
 //!
 //! **Not here**: a list that is stored in the data directory, which outranks such an edit (`source`).
 
@@ -35,20 +35,31 @@ pub enum MissingVoters {
     OnlyLocalhost,
 }
 
+/// The evidence of Corral's own record.
+const RECORD: &str = "the data";
+
+impl MissingVoters {
+    /// Returns true if Corral has recorded the former voters. A list in ZooKeeper's data may be outdated.
+    pub fn is_recorded(&self) -> bool {
+        matches!(self, MissingVoters::Dropped { evidence: RECORD, .. })
+    }
+}
+
 /// Compares the `configured` voters with those under which a member's data was written. `credentials` is the line in
-/// the epochs file, and `config_node` the restored content of `/zookeeper/config`.
+/// the epochs file, and `config_node` the content of `/zookeeper/config`, once the tree is loaded.
 pub(super) fn check_voters(
     configured: &Configuration,
     credentials: Option<&str>,
-    config_node: &[u8],
+    config_node: Option<&[u8]>,
 ) -> Result<(), MissingVoters> {
     let voters = configured.ensemble();
     // With a record of the former voters, a leader waits for a quorum of them, or for all of its own.
     if let Some(recorded) = Credentials::new(0, credentials).roster().former_voters(voters) {
-        return recorded.iter().try_for_each(|former| compare("the data", former, voters, voters.voters().len()));
+        return recorded.iter().try_for_each(|former| compare(RECORD, former, voters, voters.voters().len()));
     }
 
     // ZooKeeper and earlier releases keep no record, so any majority of the servers with data can elect it.
+    let Some(config_node) = config_node else { return Ok(()) };
     let published = Configuration::parse(&String::from_utf8_lossy(config_node)).ok();
     if let Some(published) = &published {
         if configured.version().counter() > 0 && configured.version() > published.version() {
@@ -106,7 +117,7 @@ mod tests {
         ] {
             let list = Configuration::parse(&configured.replace(' ', "\n")).unwrap();
             assert_eq!(
-                check_voters(&list, None, node.replace(' ', "\n").as_bytes()).is_ok(),
+                check_voters(&list, None, Some(node.replace(' ', "\n").as_bytes())).is_ok(),
                 passes,
                 "{node} to {configured}"
             );
@@ -130,8 +141,10 @@ mod tests {
         ] {
             let node = Configuration::without_addresses(&ensemble(former)).to_string();
             let record = format!("1.0 1 voters:1:{former}");
-            let passes = |record| {
-                check_voters(&Configuration::without_addresses(&ensemble(configured)), record, node.as_bytes()).is_ok()
+            let list = Configuration::without_addresses(&ensemble(configured));
+            let passes = |record: Option<&str>| {
+                let checked = check_voters(&list, record, Some(node.as_bytes()));
+                checked.inspect_err(|missing| assert_eq!(missing.is_recorded(), record.is_some())).is_ok()
             };
             assert_eq!([Some(&*record), None].map(passes), expected, "{former} to {configured}");
         }

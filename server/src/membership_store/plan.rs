@@ -114,12 +114,12 @@ impl MembershipPlan {
     }
 
     /// Compares the configured voters with those under which a member's data was written, unless a stored list has
-    /// already been compared with them. `credentials` is the line in the epochs file, and `config_node` the recovered
-    /// content of `/zookeeper/config`.
+    /// already been compared with them. `credentials` is the line in the epochs file, and `config_node` the content
+    /// of `/zookeeper/config`, once the tree is loaded.
     ///
     /// # Errors
     /// The difference. The caller decides whether to refuse, and adds its remedy.
-    pub fn check_voters(&self, credentials: Option<&str>, config_node: &[u8]) -> Result<(), MissingVoters> {
+    pub fn check_voters(&self, credentials: Option<&str>, config_node: Option<&[u8]>) -> Result<(), MissingVoters> {
         match (&self.members, &self.state) {
             (None, _) | (_, StoreState::Own { has_list: true, .. }) => Ok(()),
             (Some(members), _) => check_voters(members.membership.committed(), credentials, config_node),

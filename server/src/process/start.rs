@@ -44,9 +44,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-#[doc(inline)]
-pub use crate::storage::policy::DroppedVoters;
-
 /// Why a server did not start, as one line for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -72,21 +69,13 @@ pub enum StartError {
 ///
 /// # Errors
 /// See [`StartError`].
-pub fn start(config: Config) -> Result<(Server, String), StartError> {
-    start_with(config, DroppedVoters::Warn)
-}
-
-/// Like [`start`], with a policy for a configuration that has dropped voters.
-///
-/// # Errors
-/// See [`StartError`].
-pub fn start_with(mut config: Config, dropped_voters: DroppedVoters) -> Result<(Server, String), StartError> {
+pub fn start(mut config: Config) -> Result<(Server, String), StartError> {
     if let Some(user) = &mut config.access.audited_by {
         *user = user_name().into();
     }
     let user = config.access.audited_by.clone();
 
-    let started = start_threads(config, dropped_voters);
+    let started = start_threads(config);
     let result = if started.is_ok() { "success" } else { "failure" };
     if let Some(user) = user {
         log_server(&user, "serverStart", result);
@@ -94,13 +83,13 @@ pub fn start_with(mut config: Config, dropped_voters: DroppedVoters) -> Result<(
     started
 }
 
-fn start_threads(mut config: Config, dropped_voters: DroppedVoters) -> Result<(Server, String), StartError> {
+fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
     let seed = rand::rngs::SmallRng::from_os_rng().random();
     let credentials = Credentials::load(&config)?;
     config.host = dedicated::claim(&config.host, nearest_existing(&config.log_dir.join(LOG_DIR)));
 
     let responder = announce_to_backups(&config);
-    let prepared = Prepared::new(&config, dropped_voters, seed).map_err(StorageError::from)?;
+    let prepared = Prepared::new(&config, seed).map_err(StorageError::from)?;
     let sockets = Sockets::open(&config)?;
     credentials.check_replay_cache(&config)?;
 

@@ -64,11 +64,7 @@ pub fn decide(inventory: &Inventory, layout: &DataLayout, config: Option<&Config
             plan_import(&state, layout, config).map_err(|refusal| refusal.at(&layout.data_dir))?
         }
         (Conversion::Import, None) => (DataPlan::Import(None), None),
-        (Conversion::Nothing, _) => {
-            let plan = start_plan(inventory, layout, config)?;
-            let objection = config.and_then(|config| policy::check_member_data(inventory, config).err());
-            (DataPlan::Recover(Box::new(plan)), objection.map(|refusal| refusal.to_string()))
-        }
+        (Conversion::Nothing, _) => (DataPlan::Recover(Box::new(start_plan(inventory, layout, config)?)), None),
     };
 
     // This comes late, because a missing directory is more often a disk that is not mounted.
@@ -78,6 +74,11 @@ pub fn decide(inventory: &Inventory, layout: &DataLayout, config: Option<&Config
     }
 
     let membership = plan_membership(inventory, config)?;
+    if let (Some(config), Some(membership), DataPlan::Recover(_)) = (config, &membership, &data) {
+        policy::check_member_data(inventory, config)?;
+        // A start repeats this check with the tree, and logs its warning then.
+        policy::check_voters(membership, inventory, None, config)?;
+    }
     Ok(Decision::Start(Box::new(Plan { data, membership, warning })))
 }
 

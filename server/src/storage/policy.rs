@@ -7,11 +7,13 @@
 //! **Not here**: the order of the checks (`plan`, `prepared`); the messages ([`super::refusal`]).
 
 use super::refusal::{ImportRefusal, MemberData, Reason, StartRefusal};
-use crate::config::Config;
+use crate::config::{Config, VoterCheck};
 use crate::conversion::apache::directory::LEVEL;
 use crate::conversion::in_place::import::Source;
 use crate::conversion::in_place::{ConversionState, LateWrites};
-use corral_engine::history::{Inventory, epochs};
+use crate::membership_store::MembershipPlan;
+use corral_engine::Tree;
+use corral_engine::history::{Inventory, epochs, from_backup};
 use corral_proto::Zxid;
 use std::path::{Path, PathBuf};
 
@@ -141,9 +143,8 @@ pub(super) fn check_autocreate(inventory: &Inventory, config: &Config) -> Result
     Ok(())
 }
 
-/// Checks that a standalone server does not run on a member's data. Only a container enforces this, because earlier
-/// releases have allowed it.
-pub(crate) fn check_member_data(inventory: &Inventory, config: &Config) -> Result<(), StartRefusal> {
+/// Checks that a standalone server does not run on a member's data.
+pub(super) fn check_member_data(inventory: &Inventory, config: &Config) -> Result<(), StartRefusal> {
     if inventory.data_dir.names.contains(epochs::FILE) && !config.may_use_member_data() {
         return Err(Reason::MemberData(MemberData).at(&inventory.data_dir.path));
     }
@@ -160,25 +161,30 @@ pub(super) fn check_survivor_is_member(inventory: &Inventory, config: &Config) -
     Ok(())
 }
 
-/// What a start does if the configuration lacks voters that may have the only copies of acknowledged writes.
-#[derive(Clone, Copy, Debug, Default)]
-pub enum DroppedVoters {
-    /// It logs a warning. ZooKeeper starts, too.
-    #[default]
-    Warn,
-    /// It fails, and the error ends with this remedy.
-    Refuse(&'static str),
-}
+/// Checks that the configuration has not lost voters that may have the only copies of acknowledged writes. Without the
+/// `tree`, only the record in the epochs is consulted. May return a warning.
+pub(super) fn check_voters(
+    membership: &MembershipPlan,
+    inventory: &Inventory,
+    tree: Option<&Tree>,
+    config: &Config,
+) -> Result<Option<String>, StartRefusal> {
+    let Ok(epochs) = &inventory.epochs else { return Ok(None) };
+    let is_loss_accepted = inventory.data_dir.names.contains(from_backup::FILE) || !epochs.survivors().is_empty();
+    if epochs.promised().is_none_or(|promised| promised.current == 0) || is_loss_accepted {
+        return Ok(None);
+    }
 
-impl DroppedVoters {
-    /// Turns a difference between the former and the configured voters into a warning or a refusal.
-    pub(super) fn judge(self, data_dir: &Path, difference: String) -> Result<String, StartRefusal> {
-        match self {
-            DroppedVoters::Warn => {
-                Ok(format!("{}: {difference}; keep the dropped servers stopped", data_dir.display()))
-            }
-            DroppedVoters::Refuse(remedy) => Err(Reason::DroppedVoters { difference, remedy }.at(data_dir)),
+    let config_node = tree.map(|tree| tree.config().0);
+    let Err(missing) = membership.check_voters(epochs.credentials().as_deref(), config_node) else { return Ok(None) };
+
+    let data_dir = &config.data_dir;
+    match config.voter_check {
+        VoterCheck::RecordedOrImported => Err(Reason::DroppedVoters { missing, is_in_container: true }.at(data_dir)),
+        VoterCheck::Recorded if missing.is_recorded() => {
+            Err(Reason::DroppedVoters { missing, is_in_container: false }.at(data_dir))
         }
+        _ => Ok(Some(format!("{}: {missing}; keep the dropped servers stopped", data_dir.display()))),
     }
 }
 

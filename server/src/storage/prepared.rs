@@ -9,7 +9,7 @@
 
 use super::directories::{Directories, DirectoryLock, layout, nearest_existing, volumes};
 use super::plan::{self, DataPlan, Decision, Plan};
-use super::policy::DroppedVoters;
+use super::policy::check_voters;
 use super::refusal::{ImportRefusal, Reason, StartRefusal};
 use super::restore_progress;
 use crate::config::Config;
@@ -21,7 +21,7 @@ use corral_engine::disk::WriteMode;
 use corral_engine::disk::files::{self, RealFiles};
 use corral_engine::history::identity::Identity;
 use corral_engine::history::restore::{Progress, Restored};
-use corral_engine::history::{DataLayout, History, Inventory, Recovery, StartPlan, epochs, from_backup};
+use corral_engine::history::{DataLayout, History, Inventory, Recovery, StartPlan, epochs};
 use corral_proto::Zxid;
 use rand::{Rng, SeedableRng};
 use std::io::ErrorKind;
@@ -59,7 +59,7 @@ pub(crate) struct Applied {
 
 impl Prepared {
     /// Reads and checks the data of a server. `seed` is the hash seed of its tree.
-    pub(crate) fn new(config: &Config, dropped_voters: DroppedVoters, seed: u64) -> Result<Prepared, StartRefusal> {
+    pub(crate) fn new(config: &Config, seed: u64) -> Result<Prepared, StartRefusal> {
         let directories = Directories::lock(layout(config))?;
         let Plan { data, membership, warning } = make_plan(&directories, config)?;
         let membership = membership.expect(plan::CONFIGURED);
@@ -70,22 +70,21 @@ impl Prepared {
         directories.check_writable()?;
         check_write_mode(config, &directories.layout)?;
 
-        let (data, difference) = match data {
+        let (data, warning) = match data {
             DataPlan::Recover(plan) => {
                 let (recovery, times) = recover(*plan, seed)?;
                 let tree = recovery.data().map(|restored| &restored.tree);
-                let difference = missing_voters(&membership, recovery.plan().inventory(), tree);
-                (TreeSource::Recovered(Box::new(recovery), times), difference)
+                let warning = check_voters(&membership, recovery.plan().inventory(), tree, config)?;
+                (TreeSource::Recovered(Box::new(recovery), times), warning)
             }
             DataPlan::Import(source) => {
                 let (staged, tree) = stage(&source.expect(plan::CONFIGURED), &directories.layout, config)?;
                 let inventory = verify_staged(&staged, &directories.layout, config)?;
-                (TreeSource::Staged(staged), missing_voters(&membership, &inventory, Some(&tree)))
+                (TreeSource::Staged(staged), check_voters(&membership, &inventory, Some(&tree), config)?)
             }
         };
 
-        if let Some(difference) = difference {
-            let warning = dropped_voters.judge(&config.data_dir, difference)?;
+        if let Some(warning) = warning {
             tracing::warn!("{warning}");
         }
         Ok(Prepared { data, membership, seed, directories })
@@ -200,17 +199,4 @@ fn verify_staged(staged: &Staged, target: &DataLayout, config: &Config) -> Resul
 
     plan::start_plan(&inventory, &layout, Some(config))?.verify()?;
     Ok(inventory)
-}
-
-/// Describes the voters that wrote a member's data and are no longer configured, if writes may be lost without them.
-fn missing_voters(membership: &MembershipPlan, inventory: &Inventory, tree: Option<&Tree>) -> Option<String> {
-    let epochs = inventory.epochs.as_ref().ok()?;
-    let is_loss_accepted = from_backup::read(&inventory.data_dir.path).is_some() || !epochs.survivors().is_empty();
-    if epochs.promised()?.current == 0 || is_loss_accepted {
-        return None;
-    }
-
-    let config_node = tree.map(|tree| tree.config().0).unwrap_or_default();
-    let missing = membership.check_voters(epochs.credentials().as_deref(), config_node).err()?;
-    Some(missing.to_string())
 }

@@ -3,6 +3,7 @@
 //! **Not here**: when they apply ([`super::policy`]).
 
 use crate::conversion::error::ImportError;
+use crate::membership_store::MissingVoters;
 use corral_engine::disk::mode_error::ModeError;
 use corral_engine::{StorageError, history};
 use corral_proto::Zxid;
@@ -27,10 +28,6 @@ pub enum StartRefusal {
     #[error(transparent)]
     AcceptableLoss(StorageError),
 }
-
-/// The former name of [`StartRefusal`].
-#[deprecated(note = "renamed to `StartRefusal`")]
-pub type Refusal = StartRefusal;
 
 /// What a policy objects to.
 #[derive(Debug, thiserror::Error)]
@@ -94,8 +91,12 @@ pub enum Reason {
          and standaloneEnabled=false"
     )]
     StandaloneSurvivor,
-    #[error("{difference}; {remedy}")]
-    DroppedVoters { difference: String, remedy: &'static str },
+    #[error(
+        "{missing}; restore the server.N lines{}. Only if the other voters are lost for good, run `corral-tool ensemble \
+         recover`",
+        if *is_in_container { CONTAINER_MEMBERS } else { " with which the ensemble last ran" }
+    )]
+    DroppedVoters { missing: MissingVoters, is_in_container: bool },
 
     #[error(
         "an anonymous volume at {0} hides that part of the volume at {1}; mount that part at {0}, too, {START_EMPTY}",
@@ -113,13 +114,16 @@ pub enum Reason {
     UnsearchedVolume { why: String },
 }
 
+const CONTAINER_MEMBERS: &str = ", the variables or the number of replicas with which the ensemble last ran. If this is \
+                                 that list, set CORRAL_DROP_VOTERS=true";
 const START_EMPTY: &str = "or set CORRAL_START_EMPTY=true to start with an empty tree";
 
 /// A standalone server is configured on the data of an ensemble's member.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
-    "this is the data of an ensemble's member, and a standalone server would diverge from that ensemble; configure the \
-     members, or set datadir.allowStandalone=true if the ensemble no longer runs"
+    "this is the data of an ensemble's member, and a standalone server would diverge from that ensemble; restore the \
+     server.N lines. Only if the other members are lost for good, run `corral-tool ensemble recover`, or set \
+     datadir.allowStandalone=true"
 )]
 pub struct MemberData;
 

@@ -3,7 +3,6 @@
 //! **Not here**: locking and checking them (`prepared`); whether they stay in place (`directory_monitor`).
 
 use super::directories::DirectoryLock;
-use super::policy::DroppedVoters;
 use super::prepared::Prepared;
 use super::refusal::Reason;
 use super::volume_size;
@@ -41,7 +40,7 @@ impl Store {
     /// Checks and opens the directories as a start does, and discards the recovered tree.
     pub fn open(config: &Config) -> Result<Store, StorageError> {
         let seed = rand::rngs::SmallRng::from_os_rng().random();
-        let applied = Prepared::new(config, DroppedVoters::Warn, seed)?.apply(config)?;
+        let applied = Prepared::new(config, seed)?.apply(config)?;
         Store::new(config, applied.history, applied.locks)
     }
 

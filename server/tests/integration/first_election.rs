@@ -44,7 +44,8 @@ fn copy_the_first(ensemble: &Ensemble) {
 fn assert_the_first_refuses(ensemble: &mut Ensemble) {
     assert_eq!(eventually("server 1 exits", || ensemble.try_wait(1)).code(), Some(1));
     assert!(ensemble.log_text(1).contains("had its own data before it became a member"));
-    assert!(get(&mut Server::start(ensemble.dir(1), &SMALL_SEGMENTS).client(), "/late").is_some());
+    let standalone = Server::start(ensemble.dir(1), &[SMALL_SEGMENTS[0], "datadir.allowStandalone=true"]);
+    assert!(get(&mut standalone.client(), "/late").is_some());
 }
 
 /// Lets servers 2 and 3 begin without server 1. If it `writes`, their leader's log continues in a later epoch.

@@ -42,7 +42,7 @@ fn a_member_serves_only_once_the_acl_is_known_and_then_records_the_range() {
     let dir = ensemble.dir(1).to_owned();
     receive_snapshot(&dir);
     Epochs::open(real(), &dir, Zxid::ZERO).unwrap().set_incomplete(true).unwrap();
-    assert_refused(&dir, &[], 3, &["stopped before it had synchronized"]);
+    assert_refused(&dir, &["datadir.allowStandalone=true"], 3, &["stopped before it had synchronized"]);
     ensemble.start(1, &CORRAL);
     assert!(!eventually("the member exits", || ensemble.try_wait(1)).success());
     assert!(ensemble.log_text(1).contains("lacks the ACL of the node \"/secret\""));

@@ -97,12 +97,10 @@ fn imported_directories_do_not_start_empty() {
 }
 
 #[test]
-fn new_directories_are_fenced_on_request_and_can_be_given_to_zookeeper() {
+fn new_directories_are_fenced_and_can_be_given_to_zookeeper() {
     let dir = temp_dir();
     let theirs = dir.path().join("version-2");
     Server::start(dir.path(), &[]);
-    assert!(!theirs.exists());
-    Server::start(dir.path(), &["datadir.fence=true"]);
     assert!(theirs.is_file());
     // ZooKeeper may run as another member of the group.
     fs::set_permissions(dir.path().join("corral-snapshots"), Permissions::from_mode(0o2775)).unwrap();

@@ -43,6 +43,26 @@ fn revert(ensemble: &mut Ensemble, id: usize) {
     assert!(Command::new(&ensemble.corral).arg(ensemble.config(id)).arg("--revert").output().unwrap().status.success());
 }
 
+/// Regression: such members served, and after the correction their history could replace the majority's.
+#[test]
+fn a_member_does_not_start_without_the_other_voters() {
+    let mut ensemble = Ensemble::new(5, 0);
+    restart_all(&mut ensemble, 5);
+    ensemble.kill(1);
+
+    for (count, why) in
+        [(0, "data of an ensemble's member"), (1, "data of an ensemble's member"), (2, "voters 1, 2, 3")]
+    {
+        generate(&ensemble, 1, count);
+        assert_refused(&mut ensemble, 1, why);
+        assert!(ensemble.log_text(1).lines().last().unwrap().contains("; restore the server.N lines"));
+    }
+
+    generate(&ensemble, 1, 5);
+    ensemble.start(1, &CORRAL);
+    ensemble.await_all();
+}
+
 /// Regression: five servers showed a mode and three voted, or three ran and five voted.
 #[test]
 fn an_edit_takes_effect_when_all_members_restart() {

@@ -148,6 +148,7 @@ fn a_member_keeps_a_copy_of_what_it_has_written_as_a_standalone_server() {
 
     let config = fs::read(ensemble.config(1)).unwrap();
     ensemble.unset(1, &["server."]);
+    ensemble.set_for_member(1, "datadir.allowStandalone=true");
     ensemble.start(1, &CORRAL);
     create(&mut connect(&[ensemble.address(1)]), "/production", b"").unwrap();
     fs::write(ensemble.config(1), config).unwrap();

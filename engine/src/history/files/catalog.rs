@@ -190,7 +190,7 @@ pub const ENTRIES: &[Entry] = &[
         names: &[from_backup::FILE],
         locations: &[DataDir],
         class: Class::History,
-        purpose: "The last transaction and the cluster id of a restored backup, until the server first serves",
+        purpose: "The last transaction and the cluster id of a restored backup. A member deletes it when it first serves",
     },
     Entry {
         names: &["corral-imported"],
@@ -257,8 +257,8 @@ pub const ENTRIES: &[Entry] = &[
         names: &["version-2"],
         locations: HOMES,
         class: Class::State,
-        purpose: "As a directory, ZooKeeper's data. As a file, the fence that keeps ZooKeeper from starting with \
-                  outdated data",
+        purpose: "As a directory, ZooKeeper's data. As a file, the fence that keeps ZooKeeper from starting without \
+                  Corral's data",
     },
     Entry {
         names: &["corral-import-*", "version-2.export", "version-2.export-*"],

@@ -15,6 +15,13 @@ use std::path::{Path, PathBuf};
 /// The level below `dataDir` and `dataLogDir` that has the files.
 pub const LEVEL: &str = "version-2";
 
+/// The contents of the *fence*, a regular file with that name, which keeps ZooKeeper out of Corral's directories.
+pub(crate) const FENCE: &str = "\
+The data in this directory belongs to Corral. This file keeps Apache ZooKeeper from starting without that data.
+To return to ZooKeeper with all writes, run corral-server with its usual configuration and the option --revert.
+Do not delete this file. If there is a directory version-2.imported-N, it lacks every write since the import.
+";
+
 /// The files of a server.
 #[derive(Debug)]
 pub struct Directory {

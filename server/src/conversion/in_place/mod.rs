@@ -55,7 +55,7 @@ pub(crate) fn discard_staged(volumes: Volumes<'_>) -> Result<(), StorageError> {
     import::discard(volumes)
 }
 
-/// Puts up the fences that an operator has removed, or that the configuration requests. Corral has opened its data.
+/// Puts up the fences of a new server, and those that an operator has removed. Corral has opened its data.
 pub(crate) fn keep_fences(volumes: Volumes<'_>, config: &Config) {
     let was_imported = matches!(volumes.imported(), Ok(Some(_)));
     if was_imported && let Some(fence) = volumes.each().map(|dir| dir.join(LEVEL)).find(|fence| !fence.is_file()) {

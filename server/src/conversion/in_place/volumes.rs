@@ -3,7 +3,7 @@
 //!
 //! **Invariant**: each step is durable when it returns, and can be repeated after a crash.
 
-use crate::conversion::apache::directory::{LEVEL, is_data};
+use crate::conversion::apache::directory::{FENCE, LEVEL, is_data};
 use crate::conversion::error::ConversionError;
 use corral_engine::StorageError;
 use corral_engine::disk::files::{Files, RealFiles};
@@ -17,13 +17,6 @@ use std::path::{Path, PathBuf};
 
 /// The name of ZooKeeper's directory after an import, before its number.
 pub(super) const IMPORTED: &str = "version-2.imported-";
-
-/// The contents of the fence.
-const FENCE: &str = "\
-The data in this directory belongs to Corral. This file keeps Apache ZooKeeper from starting with outdated data.
-To return to ZooKeeper with all writes, run corral-server with its usual configuration and the option --revert.
-Do not delete this file. The directory version-2.imported-N lacks every write since the import.
-";
 
 /// `dataDir` and `dataLogDir`.
 #[derive(Clone, Copy, Debug)]
