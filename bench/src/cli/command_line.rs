@@ -6,12 +6,25 @@
 //! **Not here**: the options.
 
 use corral_engine::shell::quoted;
+use corral_server::config::{Origin, Setting};
 
 const SECRET_OPTIONS: [&str; 2] = ["--auth", "--coordinate-auth"];
 
 /// The command line of this process. `seed` is the one that the run used, if it used one.
 pub(crate) fn repeat(seed: Option<u64>) -> String {
     line(std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()), seed)
+}
+
+/// A `key=value` as `--check-config` shows it. An option may precede it, as in `--option=key=value`.
+pub(crate) fn without_secret(text: &str) -> String {
+    for (at, _) in text.match_indices('=') {
+        let (key, value) = (&text[..at], &text[at + 1..]);
+        let setting = Setting { key: key.trim().into(), value: value.into(), origin: Origin::CommandLine };
+        if setting.shown() != value {
+            return format!("{key}={}", setting.shown());
+        }
+    }
+    text.to_owned()
 }
 
 fn line(arguments: impl Iterator<Item = String>, seed: Option<u64>) -> String {
@@ -28,7 +41,7 @@ fn line(arguments: impl Iterator<Item = String>, seed: Option<u64>) -> String {
         {
             line.push(format!("{option}=USER:PASSWORD"));
         } else {
-            line.push(quoted(&argument));
+            line.push(quoted(&without_secret(&argument)));
         }
         is_secret = SECRET_OPTIONS.contains(&argument.as_str());
     }
@@ -50,5 +63,7 @@ mod tests {
             assert!(!line(secret).contains("secret"));
             assert!(line(secret).contains("USER:PASSWORD"));
         }
+        let settings = line(&["-o", "a.password =b=c", "--option=superDigest=d", "-oe=f"]);
+        assert_eq!(settings, "corral-bench -o 'a.password =(hidden)' '--option=superDigest=(hidden)' -oe=f --seed 7");
     }
 }

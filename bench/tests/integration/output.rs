@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
-use corral_testkit::bench::{interrupt, load, measure, relative, text};
+use corral_testkit::bench::{bench, interrupt, load, measure, relative, text};
 use corral_testkit::stub::{Fault, Stub};
 use corral_testkit::{Process, temp_root, wait_until};
 use hdrhistogram::Histogram;
@@ -116,4 +116,12 @@ fn the_histogram_files_have_the_latencies_of_the_report() {
     assert!(close(sum.value_at_quantile(0.9), &report["latency_us"]["p90"]));
     let percentiles = fs::read_to_string(hgrm.path()).unwrap();
     assert!(percentiles.contains("Total count    =          500]"), "{percentiles}");
+}
+
+#[test]
+fn the_report_of_a_load_hides_secret_settings() {
+    let output = bench("load --duration 50ms --warmup 0 --json - -o ssl.keyStore.password=hush").output().unwrap();
+    let report = text(&output.stdout);
+    assert!(report.contains("ssl.keyStore.password=(hidden)"), "{report}");
+    assert!(!report.contains("hush"), "{report}");
 }

@@ -14,8 +14,9 @@ fn every_combination_is_measured_or_reported_as_failed_and_nothing_is_left() {
     let log_dir = logs.path().to_str().unwrap();
     let data_dir = data.path().to_str().unwrap();
     let axes = ["--log-dir", log_dir, "--data-dir", data_dir, "--log-io", "pwrite", "--log-sync", "fdatasync,none"];
-    let (table, report) =
-        compare(data.path(), &[&axes[..], &["--load", "1x1", "--rounds", "2", "-o", &ports]].concat());
+    let more = ["--load", "1x1", "--rounds", "2", "-o", &ports, "-o", "ssl.keyStore.password=hush"];
+    let (table, report) = compare(data.path(), &[&axes[..], &more].concat());
+    assert!(!format!("{table}{report}").contains("hush"), "{table}{report}");
     assert_eq!((list(&report, "cells").len(), list(&report, "tables").len()), (4, 2));
     let failures = list(&report, "failures");
     assert_eq!(failures.len(), 2, "{failures:?}");

@@ -1,5 +1,6 @@
 //! What the load generator is asked to do, by the options of `load` or by another command.
 
+use crate::cli::command_line::without_secret;
 use crate::results::load::Parameters;
 use corral_measure::load::worker::OpenLoop;
 use corral_measure::load::workload::{Mix, Shape, Workload};
@@ -65,7 +66,7 @@ impl LoadPlan {
             session_timeout_ms: self.session_timeout.as_millis() as u64,
             seed: if is_replay { None } else { Some(self.shape.seed) },
             root: workload.root().to_owned(),
-            server_settings: self.server_settings.clone(),
+            server_settings: self.server_settings.iter().map(|setting| without_secret(setting)).collect(),
             replay: self.shape.recording.as_ref().map(|recording| recording.facts.clone()),
         }
     }

@@ -8,6 +8,7 @@
 
 use super::noise::Noise;
 use super::sampling::Sampling;
+use crate::cli::command_line::without_secret;
 use corral_engine::disk::BlockSize;
 use corral_measure::load::intensity::Load;
 use serde::{Deserialize, Serialize};
@@ -81,7 +82,7 @@ impl Cell {
         };
 
         let others = self.settings.iter().filter(|(key, _)| !["log.io", "log.sync"].contains(&key.as_str()));
-        others.fold(name, |name, (key, value)| format!("{name} {key}={value}"))
+        others.fold(name, |name, (key, value)| format!("{name} {}", without_secret(&format!("{key}={value}"))))
     }
 
     /// Its settings, as `key=value`.

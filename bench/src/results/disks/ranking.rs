@@ -10,6 +10,7 @@ use super::noise::{self, Noise};
 use super::plan::{Cell, Criterion, Scenario, Server, block_size};
 use super::rule::{Evidence, MATERIAL, Rule, is_shown_as_fast, looks_slower};
 use super::snapshots;
+use crate::cli::command_line::without_secret;
 use crate::cli::output::as_text;
 use crate::host::placement::Placement;
 use crate::numbers::{clients, grouped, rate, short, three_digits, time};
@@ -56,7 +57,7 @@ impl CellReport {
             mode: cell.mode(),
             log_dirs: cell.log_dirs().iter().map(|dir| as_text(dir)).collect(),
             data_dir: as_text(&cell.data_dir),
-            settings: cell.settings(),
+            settings: cell.settings().iter().map(|setting| without_secret(setting)).collect(),
             placements: Vec::new(),
             is_corral: cell.server == Server::Corral,
             picked,
