@@ -56,6 +56,7 @@ spec:
             > max by (namespace, cronjob) (kube_cronjob_status_last_successful_time{{ $cronJob }} or kube_cronjob_created{{ $cronJob }})
             unless on (namespace, cronjob) changes(kube_cronjob_status_last_successful_time{{ $cronJob }}[3m]) > 0
           for: 30m
+          labels: {severity: warning}
           annotations:
             summary: no job of the CronJob {{ include "corral.namespace" $ }}/{{ include "corral.cronJob" $ }} has succeeded since a backup was due
             runbook: docs/kubernetes.md#back-up

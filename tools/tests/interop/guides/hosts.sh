@@ -55,6 +55,7 @@ create_host() {
   done
   install -D -t "$root/opt/bin" "$here"/bin/*
   install -D -t "$root/usr/share/corral" "$packaging"/../../docs/{migrate-in-place,roll-back}.sh
+  install -D -m 644 -t "$root/usr/share/doc/corral-server/docs/monitoring" "$packaging/../../docs/monitoring/alerts.yml"
   install -D -m 644 "$packaging/zoo.cfg" "$root/etc/corral/zoo.cfg"
   install -m 644 "$packaging/debian/corral-server.corral.service" "$root/opt/corral.service"
   printf '%s\n' "127.0.0.1 localhost $HOSTNAME" '10.79.0.'{'1 zk1','2 zk2','3 zk3','4 zk4'} >"$root/etc/hosts"

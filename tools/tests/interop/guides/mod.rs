@@ -29,10 +29,11 @@ fn run(scenario: &str, covered: &[&str]) {
     fs::create_dir(dir.path().join("blocks")).unwrap();
     for guide in GUIDES {
         let (_, blocks) = parse(Path::new(&format!("docs/{guide}.md")));
-        for (number, (_, commands)) in blocks.into_iter().filter(|(language, _)| language == "sh").enumerate() {
-            let file = dir.path().join(format!("blocks/{guide}-{number}.sh"));
+        for (number, (language, commands)) in blocks.into_iter().enumerate() {
+            let file = dir.path().join(format!("blocks/{guide}-{number}.{language}"));
             fs::write(&file, &commands).unwrap();
-            expected.extend(covered.contains(&guide).then(|| (file.with_extension("done"), commands)));
+            let must_run = language == "sh" && covered.contains(&guide);
+            expected.extend(must_run.then(|| (file.with_extension("done"), commands)));
         }
     }
 
