@@ -103,7 +103,10 @@ usePasswordFiles: false
 
 auth:
   client:
+    # Clients must log in with SASL, unless extraEnvVars sets ALLOW_ANONYMOUS_LOGIN=yes. On claims whose clients needed no login so far,
+    # a pod starts only if you set that variable or ZOO_CFG_sessionRequireClientSASLAuth=true.
     enabled: false
+    # The hooks log in as this user, so it must be one of serverUsers.
     clientUser: ""
     clientPassword: ""
     serverUsers: ""

@@ -10,6 +10,7 @@
 mod command;
 mod first_acl;
 mod layouts;
+mod logins;
 mod pravega;
 mod probes;
 mod runtime_dir;
@@ -295,9 +296,10 @@ impl Launch {
             warnings.extend(directories.check_empty_start(&RealContainer).map_err(|refusal| refusal.to_string())?);
         }
 
+        logins::check(config)?;
         warnings.extend(directories.warnings(&RealContainer));
         if let Some(port) = config.client_port
-            && self.environment.get(IMAGE_VARIABLE).is_some_and(|layout| layout == Layout::Bitnami.name())
+            && self.is_bitnami()
             && self.is_generated
             && config.tls.as_ref().is_some_and(|tls| tls.port.is_some())
         {
@@ -307,6 +309,10 @@ impl Launch {
             ));
         }
         Ok(warnings)
+    }
+
+    fn is_bitnami(&self) -> bool {
+        self.environment.get(IMAGE_VARIABLE).is_some_and(|layout| layout == Layout::Bitnami.name())
     }
 
     /// Applies the image's defaults to the configuration.
@@ -339,6 +345,12 @@ impl Launch {
     pub fn prepare(&self, config: &mut Config) {
         self.warn_of_replaced_digest(config);
         self.apply_defaults(config);
+
+        if self.is_bitnami()
+            && let Err(error) = logins::record(config)
+        {
+            tracing::warn!("{}", explain_write_error(&config.data_dir, &error));
+        }
 
         if let Some(dir) = &self.runtime_dir
             && let Err(why) = probes::publish(dir, config)

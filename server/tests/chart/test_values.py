@@ -168,6 +168,22 @@ class Rendering(unittest.TestCase):
         one, other = objects(EVERYTHING), objects(EVERYTHING | dict.fromkeys(PASSWORDS, "other"))
         self.assertEqual({it["kind"] for name, it in one.items() if it != other[name]}, {"Secret"})
 
+    def test_with_logins_only_the_user_admits_anonymous_clients_and_every_hook_logs_in(self):
+        def variables(pod):
+            return {it["name"]: it.get("value") for it in pod["spec"]["containers"][0]["env"]}
+
+        found = objects(CLIENT_SASL)
+        self.assertNotIn("ALLOW_ANONYMOUS_LOGIN", variables(found["StatefulSet"]["spec"]["template"]))
+        for pod in (found["Job-pre-scale"]["spec"]["template"], found["Job-post-scale"]["spec"]["template"], found["Pod-test"]):
+            self.assertLessEqual({"ZOO_ENABLE_AUTH", "ZOO_CLIENT_USER", "ZOO_CLIENT_PASSWORD"}, set(variables(pod)))
+        found = objects(CLIENT_SASL | variable("ALLOW_ANONYMOUS_LOGIN", "yes"))
+        self.assertEqual(variables(found["StatefulSet"]["spec"]["template"])["ALLOW_ANONYMOUS_LOGIN"], "yes")
+
+    def test_every_alert_has_a_severity(self):
+        for group in objects(EVERYTHING)["PrometheusRule"]["spec"]["groups"]:
+            for rule in group["rules"]:
+                self.assertIn(rule["labels"]["severity"], ("critical", "warning"), rule["alert"])
+
     def test_image_policies_and_monitoring(self):
         found = objects(EVERYTHING)
         version = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
@@ -289,6 +305,7 @@ class Rendering(unittest.TestCase):
             (variable("ZOO_RECONFIG_ENABLED", "no"), "overrides the membership"),
             (variable("ZOO_PEER_TYPE", "observer"), "overrides the membership"),
             (variable("ZOO_SERVER_ID", "7"), "set minServerId"),
+            (variable("ZOO_ENABLE_AUTH", "yes"), "replace it by the values under auth.client"),
             (variable("ZOO_PORT_NUMBER", "2182"), "containerPorts.client is 2181"),
             (variable("ZOO_PORT_NUMBER", "off"), "block the port with service.disableBaseClientPort"),
             (variable("ZOO_CFG_clientPort", "2182"), "containerPorts.client is 2181"),

@@ -252,16 +252,21 @@ class Security(Case):
         def logged_in(ordinal, *command):
             return release.kubectl("exec", f"{NAME}-{ordinal}", "--", "zkCli.sh", *command)
 
+        def scale(replicas):
+            release.apply(replicas)
+            for ordinal in range(replicas):
+                self.assertEqual(logged_in(ordinal, "config").count(":participant"), replicas)
+
         release = self.release
         release.values |= SECURE | {"usePasswordFiles": True}
-        self.scale(2)
+        scale(2)
         eventually("the root is restricted", lambda: "'ann" in logged_in(0, "getAcl", "/"))
-        self.assertIsNone(shell(f"{release.pods()[0].address}:2181", "create", "/public"))
+        self.assertIsNone(shell(f"{release.pods()[0].address}:2181", "config"))
         self.refused("reject each other", 2, {"auth.quorum.learnerPassword": "new", "auth.quorum.serverPasswords": "new"})
         self.refused("does not trust the CA", 2, {"tls.quorum.existingSecret": f"{NAME}-client-crt"})
-        self.scale(1)
+        scale(1)
         logged_in(0, "create", "/private", "alone")
-        self.scale(3)
+        scale(3)
         self.assertIn("alone", logged_in(2, "get", "/private"))
 
     def test_quorum_tls_and_sasl_in_steps(self):

@@ -274,6 +274,12 @@ pub const ENTRIES: &[Entry] = &[
                   users",
     },
     Entry {
+        names: &["corral-logins-required"],
+        locations: &[DataDir],
+        class: Class::State,
+        purpose: "A marker that a container with Bitnami's layout has required logins at its last start",
+    },
+    Entry {
         names: &["conf", "zoo.cfg*"],
         locations: &[DataDir],
         class: Class::State,

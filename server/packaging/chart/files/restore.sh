@@ -39,11 +39,11 @@ if [ -n "${RESTORE:-}" ]; then
     ${RESTORE_TIME:+--time "$RESTORE_TIME"}
 fi
 
-# The entry point ignores data in a directory whose name begins with a dot.
+# The entry point ignores data in a directory whose name begins with a dot. Without its marker, it would refuse to require logins.
 for directory in "${directories[@]}"; do
   mkdir "$directory/$aside"
   find "$directory" -mindepth 1 -maxdepth 1 ! -name '.before-restore-*' ! -name .restoring ! -name .snapshot ! -name lost+found \
-    -exec mv -t "$directory/$aside" {} +
+    ! -name corral-logins-required -exec mv -t "$directory/$aside" {} +
   echo "the previous contents of $directory are in $aside"
 done
 

@@ -19,7 +19,7 @@
   "ZOO_AUTOPURGE_RETAIN_COUNT" .Values.autopurge.snapRetainCount
   "ZOO_LOG_LEVEL" .Values.logLevel
   "ZOO_ENABLE_AUTH" .Values.auth.client.enabled
-  "ALLOW_ANONYMOUS_LOGIN" (not .Values.auth.client.enabled)
+  "ALLOW_ANONYMOUS_LOGIN" (ternary "" true .Values.auth.client.enabled)
   "JVMFLAGS" .Values.jvmFlags
   "CORRAL_REVERT" .Values.revert }}
 {{- if include "corral.scales" . }}

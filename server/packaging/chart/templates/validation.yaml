@@ -41,6 +41,10 @@
 {{- if and $wanted.env.ZOO_SERVER_ID (ne (get $wanted.env "ZOO_SERVER_ID") (toString .Values.minServerId)) }}
 {{- fail "the extra environment variable ZOO_SERVER_ID has no effect; remove it, and set minServerId" }}
 {{- end }}
+{{- $hasForeignLogins := and (has (get $wanted.env "ZOO_ENABLE_AUTH" | lower) (list "true" "yes" "1")) (not .Values.auth.client.enabled) }}
+{{- if and $hasForeignLogins (not $wanted.hasFile) (not (hasKey $keys "sessionRequireClientSASLAuth")) }}
+{{- fail "the extra environment variable ZOO_ENABLE_AUTH would leave the pods open to clients without a login; replace it by the values under auth.client" }}
+{{- end }}
 {{- if eq (get $keys "clientPort") "off" }}
 {{- fail "the chart's hooks need the plaintext port in the member list; remove ZOO_PORT_NUMBER=off, and block the port with service.disableBaseClientPort and networkPolicy.enabled" }}
 {{- end }}

@@ -11,6 +11,9 @@ pub(super) const DATA: &str = "/bitnami/zookeeper/data";
 pub(super) const FILE: &str = "/opt/bitnami/zookeeper/conf/zoo.cfg";
 const CONF_DIR: &str = "/opt/bitnami/zookeeper/conf";
 const LAYOUT: &str = "the bitnami layout";
+/// The variable that enables logins, and the key that it sets unless the user has chosen.
+pub(crate) const ENABLE_AUTH: &str = "ZOO_ENABLE_AUTH";
+pub(crate) const REQUIRE_LOGIN: &str = "sessionRequireClientSASLAuth";
 
 /// The image's defaults for `preAllocSize` and `snapCount` are ZooKeeper's. They are not written, so that Corral adapts
 /// them to the volume and the tree.
@@ -51,7 +54,7 @@ pub(super) fn is_variable(name: &str) -> bool {
 pub(super) fn plan(variables: &mut Variables<'_>, container: &dyn Container) -> Result<Plan, String> {
     let id = variables.server_id("ZOO_SERVER_ID")?.unwrap_or(1);
     let allows_anonymous = variables.is_on("ALLOW_ANONYMOUS_LOGIN")? | variables.is_on("ALLOW_EMPTY_PASSWORD")?;
-    let has_logins = variables.is_on("ZOO_ENABLE_AUTH")?;
+    let has_logins = variables.is_on(ENABLE_AUTH)?;
     if !allows_anonymous && !has_logins {
         return Err("ZOO_ENABLE_AUTH is not set; set it to yes, or set ALLOW_ANONYMOUS_LOGIN=yes".into());
     }
@@ -98,8 +101,7 @@ fn generate_files(
 
     if let Some(users) = users {
         let provider = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
-        properties.set("authProvider.1", provider, "ZOO_ENABLE_AUTH");
-        properties.set("requireClientAuthScheme", "sasl", "ZOO_ENABLE_AUTH");
+        properties.set("authProvider.1", provider, ENABLE_AUTH);
         jaas += &accepting("Server", users);
         // Only the shell needs this login.
         client_login(variables)?;
@@ -117,6 +119,17 @@ fn generate_files(
         properties.set(&key, &variables.get_or(name, "")?, name);
     }
     servers(variables, &mut properties)?;
+
+    // `ALLOW_EMPTY_PASSWORD` is no choice: the generation of the image that has it requires logins regardless.
+    let flags = java_flags(variables)?;
+    let has_chosen = variables.is_on("ALLOW_ANONYMOUS_LOGIN")?
+        || properties.get(REQUIRE_LOGIN).is_some()
+        || properties.get("enforce.auth.enabled") == Some("true")
+        || flags.contains(&format!("-Dzookeeper.{REQUIRE_LOGIN}="))
+        || flags.contains("-Dzookeeper.enforce.auth.enabled=true");
+    if users.is_some() && !has_chosen {
+        properties.set(REQUIRE_LOGIN, "true", ENABLE_AUTH);
+    }
 
     // The generation of the image that has this variable closes the plaintext port of a standalone server.
     if variables.get("ALLOW_EMPTY_PASSWORD")?.is_some()
@@ -154,7 +167,7 @@ fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
     if variables.get("ZOO_ENABLE_ADMIN_SERVER")?.is_none()
         && properties.get("admin.serverAddress").is_none()
         && variables.names("ZOO_CFG_admin_").is_empty()
-        && !(variables.get_or("JVMFLAGS", "")? + &variables.get_or("SERVER_JVMFLAGS", "")?).contains("zookeeper.admin.")
+        && !java_flags(variables)?.contains("zookeeper.admin.")
         && properties.get("metricsProvider.httpPort") != Some(properties.get("admin.serverPort").unwrap_or("8080"))
     {
         properties.set("admin.enableServer", "true", LAYOUT);
@@ -179,6 +192,10 @@ fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
         stores(variables, "ZOO_TLS_QUORUM", "ssl.quorum", &mut properties)?;
     }
     Ok(properties)
+}
+
+fn java_flags(variables: &mut Variables<'_>) -> Result<String, String> {
+    Ok(variables.get_or("JVMFLAGS", "")? + &variables.get_or("SERVER_JVMFLAGS", "")?)
 }
 
 /// The key store and the trust store, whose variables begin with `side` and whose keys begin with `prefix`.
@@ -251,7 +268,7 @@ fn quorum_sections(variables: &mut Variables<'_>) -> Result<String, String> {
 /// A file with a variable's value cannot be read.
 pub(crate) fn client_jaas(environment: &Environment, container: &dyn Container) -> Result<Option<String>, String> {
     let mut variables = Variables::new(environment, container, Layout::Bitnami);
-    if variables.is_on("ZOO_ENABLE_AUTH")? { client_login(&mut variables) } else { Ok(None) }
+    if variables.is_on(ENABLE_AUTH)? { client_login(&mut variables) } else { Ok(None) }
 }
 
 fn client_login(variables: &mut Variables<'_>) -> Result<Option<String>, String> {

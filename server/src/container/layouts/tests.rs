@@ -74,6 +74,21 @@ fn bitnamis_variables() {
 }
 
 #[test]
+fn bitnamis_logins_are_required_unless_the_user_has_chosen() {
+    for (more, is_required) in [
+        ("ALLOW_ANONYMOUS_LOGIN=no", true),
+        ("ALLOW_EMPTY_PASSWORD=yes", true),
+        ("ALLOW_ANONYMOUS_LOGIN=yes", false),
+        ("ZOO_CFG_sessionRequireClientSASLAuth=false", false),
+        ("JVMFLAGS=-Dzookeeper.sessionRequireClientSASLAuth=false", false),
+        ("ZOO_CFG_enforce_auth_enabled=true|ZOO_CFG_enforce_auth_schemes=digest", false),
+    ] {
+        let settings = settings(&plan(&format!("ZOO_ENABLE_AUTH=yes|{more}"), &[]).unwrap());
+        assert_eq!(settings.contains(&"sessionRequireClientSASLAuth=true".to_owned()), is_required, "{more}");
+    }
+}
+
+#[test]
 fn one_of_bitnamis_servers_is_standalone_unless_that_is_disabled() {
     let has_line = |more: &str| {
         let plan = plan(&format!("ALLOW_ANONYMOUS_LOGIN=yes|ZOO_SERVERS=a:1:2::1|{more}"), &[]).unwrap();

@@ -4,6 +4,7 @@
 //! and the chart (`tests/cluster`).
 
 mod entry_point;
+mod logins;
 mod operator;
 mod runtime;
 mod volumes;
