@@ -59,11 +59,12 @@ impl Record {
             let before = self.acknowledged.lock().unwrap().clone();
             let run = back_up(data_dir, &backup);
 
-            let outcome = if run.code != Some(0) {
+            let outcome = if run.err.contains(CAVEAT) {
+                run.expect_exit(1);
+                Outcome::Unconfirmed
+            } else if run.code != Some(0) {
                 assert!(run.err.contains("has confirmed no commit point within"), "{run:#?}");
                 Outcome::Failed
-            } else if run.err.contains(CAVEAT) {
-                Outcome::Unconfirmed
             } else {
                 let restored = restore(&backup, &[]);
                 let missing = before.iter().find(|path| !restored.paths.contains(*path));

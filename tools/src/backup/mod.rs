@@ -6,8 +6,8 @@
 //!
 //! A run on a running member succeeds only if it ends at a commit point that the ensemble has confirmed after the run
 //! began. Any other run must copy everything that was durable on the server when it began, and a stopped server must be
-//! able to start with its data. For a member, that proves nothing about the ensemble, so the run warns, or fails with
-//! `--require-confirmed`.
+//! able to start with its data. For a member, that proves nothing about the ensemble, so the run then fails unless
+//! `--require-confirmed=false` accepts the copy.
 //!
 //! - [`base`] finds the parts of a backup.
 //! - `source` reads the server's data, and knows where it must end.
@@ -52,8 +52,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 /// Why the copy of a member does not end at a confirmed commit point.
-const UNCONFIRMED: &str =
-    "this member is stopped, or cannot be asked for a commit point, as with Corral 0.3.0 or earlier";
+const UNCONFIRMED: &str = "this member is stopped, or cannot be asked for a commit point";
 
 /// The server, and where its copy is.
 #[derive(Debug, clap::Args)]
@@ -67,10 +66,10 @@ pub struct Options {
     /// The server's dataLogDir, if it has one
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
-    /// Fail without copying anything if the server is a member of an ensemble and cannot confirm a commit point, for
-    /// example because it is stopped
-    #[arg(long)]
-    require_confirmed: bool,
+    /// What to do with a stopped member of an ensemble, which may lack committed writes: true copies nothing and fails,
+    /// and false accepts the copy. By default, the backup copies the data and fails
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    require_confirmed: Option<bool>,
 }
 
 /// Copies what is new, and reports it.
@@ -88,7 +87,7 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     refuse_inside(to, &server.files.log)?;
 
     let source = Source::new(&server.files)?;
-    if *require_confirmed && source.is_unconfirmed() {
+    if *require_confirmed == Some(true) && source.is_unconfirmed() {
         return Err(Failure::Failed(format!(
             "{}: {UNCONFIRMED}, so nothing was copied; start it, or back up another member",
             from.display()
@@ -108,10 +107,27 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     let copied = copy(&source, to, warn);
 
     // A running server has its data in memory, and its frequent incremental backups must read only the new log.
-    if source.member.is_some() || server.files.hold()?.is_none() {
-        return Ok(writeln!(out, "{}", copied?)?);
-    }
+    let is_running = source.member.is_some() || server.files.hold()?.is_none();
+    let summary = if is_running { copied? } else { check_start(&server, copied, to, out)? };
+    writeln!(out, "{summary}")?;
 
+    if source.is_unconfirmed() && require_confirmed.is_none() {
+        return Err(Failure::Failed(format!(
+            "{}: the copy may lack committed writes; start this member, back up another one, or accept the copy with \
+             --require-confirmed=false",
+            to.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Passes on the result of a copy if the stopped `server` could start with its data.
+fn check_start(
+    server: &Server,
+    copied: Result<String, Failure>,
+    to: &Path,
+    out: &mut dyn Write,
+) -> Result<String, Failure> {
     let prediction = server.predict(Depth::Checksums)?;
     let summary = copied.map_err(|failure| prediction.annotate(failure))?;
     if !prediction.keeps_data() {
@@ -121,7 +137,7 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     for warning in prediction.warnings() {
         writeln!(out, "warning: {warning}")?;
     }
-    Ok(writeln!(out, "{summary}")?)
+    Ok(summary)
 }
 
 /// Copies what is new, and then records it in the manifest. Returns a line that says where the copy ends.
@@ -137,8 +153,7 @@ fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<St
     let Outcome { base, last, added } = copy_history(source, to, &manifest, warn)?;
 
     let is_confirmed = source.member.is_some();
-    manifest.standalone = !is_confirmed && source.files.is_standalone();
-    let is_complete = is_confirmed || manifest.standalone;
+    manifest.standalone = source.is_standalone;
     if manifest.standalone {
         manifest.forget_end(&base);
     } else {
@@ -153,8 +168,8 @@ fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<St
     let dir = base.dir.display();
     Ok(match added {
         Some(added) => format!("{dir}: {} added, up to {last}", counted(added, "transaction")),
-        None if is_complete => format!("{dir}: a complete copy, up to transaction {last}"),
-        None => format!("{dir}: a copy of this member's data, up to transaction {last}"),
+        None if source.is_unconfirmed() => format!("{dir}: a copy of this member's data, up to transaction {last}"),
+        None => format!("{dir}: a complete copy, up to transaction {last}"),
     })
 }
 

@@ -50,6 +50,7 @@ pub(super) struct Source<'a> {
     pub(super) files: &'a StoredHistory,
     /// Only for a running member that confirms commit points.
     pub(super) member: Option<Requester>,
+    pub(super) is_standalone: bool,
 }
 
 /// How a reading of the log has ended.
@@ -101,14 +102,18 @@ impl Source<'_> {
     pub(super) fn new(files: &StoredHistory) -> Result<Source<'_>, Failure> {
         // On data that no member has used, the lock that reveals one belongs to another program.
         let data_dir = &files.layout().data_dir;
-        let may_be_member = !files.is_standalone() || data_dir.join(BACKUP_REPLY).exists();
-        let member = if may_be_member { Requester::find(data_dir)? } else { None };
-        Ok(Source { files, member })
+        let has_reply = data_dir.join(BACKUP_REPLY).exists();
+        let member = if has_reply || !files.is_standalone() { Requester::find(data_dir)? } else { None };
+
+        // Until its first write, the files of a standalone server with a `myid` are like those of a new member.
+        let is_new = !has_reply && matches!(files.promised(), Ok(None));
+        let is_standalone = member.is_none() && (files.is_standalone() || is_new && files.hold()?.is_none());
+        Ok(Source { files, member, is_standalone })
     }
 
     /// Returns true if the server belongs to an ensemble, but cannot say what that has committed.
     pub(super) fn is_unconfirmed(&self) -> bool {
-        self.member.is_none() && !self.files.is_standalone()
+        self.member.is_none() && !self.is_standalone
     }
 
     /// Gets a commit point that includes everything that the ensemble has committed so far. Returns `None` if the

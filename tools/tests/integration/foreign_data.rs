@@ -19,7 +19,7 @@ fn restore_member(ensemble: &mut Ensemble, id: usize, source: &Path, command: &[
     let scratch = temp_dir();
     let backup = scratch.path().join("backup");
     let restored = scratch.path().join("restored");
-    tool(&["backup"], source, &backup);
+    tool(&["backup", "--require-confirmed=false"], source, &backup);
     tool(command, &backup, &restored);
 
     ensemble.wipe(id);

@@ -85,14 +85,21 @@ fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it(
     });
 
     let stopped = back_up(&data, &backup);
-    assert!(stopped.expect_exit(0).contains(CAVEAT), "{}", stopped.err);
+    assert!(stopped.expect_exit(1).contains(CAVEAT), "{}", stopped.err);
     let restored = restore(&backup, &[]);
     assert!(restored.paths.contains("/lost-2"));
     assert!(restored.run.err.contains(CAVEAT), "{}", restored.run.err);
 
-    let first = back_up(&data, &dir.path().join("first"));
-    assert!(first.expect_exit(0).contains(CAVEAT), "{}", first.err);
-    assert!(!first.out.contains("complete"), "{}", first.out);
+    let first = |option: &str| {
+        let mut tool = Command::new(env!("CARGO_BIN_EXE_corral-tool"));
+        run(tool.args(["backup", option]).args([&data, &dir.path().join("first")]))
+    };
+    assert!(first("--require-confirmed").expect_exit(1).contains("this member is stopped"));
+    assert!(!dir.path().join("first").exists());
+
+    let accepted = first("--require-confirmed=false");
+    assert!(accepted.expect_exit(0).contains(CAVEAT), "{}", accepted.err);
+    assert!(!accepted.out.contains("complete"), "{}", accepted.out);
 
     for id in &others {
         ensemble.start(*id, &CORRAL);
@@ -115,29 +122,24 @@ fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it(
     // A member is not taken for a standalone server when it has no epochs, as after a restore.
     ensemble.kill(deposed);
     fs::remove_file(data.join("epochs")).unwrap();
-    assert!(back_up(&data, &dir.path().join("second")).err.contains(CAVEAT));
+    assert!(back_up(&data, &dir.path().join("second")).expect_exit(1).contains(CAVEAT));
 }
 
 #[test]
-fn a_confirmed_copy_can_be_required() {
+fn a_standalone_server_needs_no_confirmation() {
     let dir = temp_dir();
-    let back_up = |data: &Path, name: &str| {
-        let mut tool = Command::new(env!("CARGO_BIN_EXE_corral-tool"));
-        run(tool.args(["backup", "--require-confirmed"]).args([data, &dir.path().join(name)]))
-    };
+    let [data, backup] = ["data", "backup"].map(|name| dir.path().join(name));
+    let server = Server::start(&data, &[]);
+    back_up(&data, &backup).expect_success();
 
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
-    back_up(ensemble.dir(1), "running").expect_success();
+    // A container gives every server an id.
+    fs::write(data.join("myid"), "1").unwrap();
+    back_up(&data, &backup).expect_success();
 
-    ensemble.kill(1);
-    assert!(back_up(ensemble.dir(1), "stopped").expect_exit(1).contains("this member is stopped"));
-    assert!(!dir.path().join("stopped").exists());
-
-    // A standalone server has no ensemble that could have more.
-    let data = dir.path().join("data");
-    Server::start(&data, &[]).kill();
-    back_up(&data, "standalone").expect_success();
+    create(&mut server.client(), "/kept", b"").unwrap();
+    eventually("the server has recorded its role", || data.join("corral-log-end").exists().then_some(()));
+    server.kill();
+    back_up(&data, &backup).expect_success();
 }
 
 /// Regression: the backup waited for a reply, because the job's lock and the leftover file looked like a member.

@@ -19,7 +19,7 @@ const TOOLS: [&str; 5] = [
     "log verify DATA",
     "snapshot verify DATA --log LOG",
     "log repair DATA --to OTHER",
-    "backup DATA OTHER --log-dir LOG",
+    "backup DATA OTHER --log-dir LOG --require-confirmed=false",
     "export DATA OTHER --log-dir LOG",
 ];
 
