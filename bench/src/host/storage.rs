@@ -34,7 +34,7 @@ pub(crate) struct Storage {
     /// The stack from which the other fields are derived. It is empty in a saved report.
     #[serde(skip)]
     pub stack: StorageStack,
-    /// The block size of the log in this directory, if a server's configuration is known.
+    /// The configured block size of the log in this directory. `None` means `auto`.
     #[serde(skip)]
     pub log_block: Option<BlockSize>,
     /// What was chosen when the file system was made.

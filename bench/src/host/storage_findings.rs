@@ -57,7 +57,7 @@ pub(crate) fn durability(storage: &Storage) -> Vec<Finding> {
 
 /// Finds physical blocks that are larger than the block of the log.
 pub(crate) fn torn_writes(log: &Storage) -> Option<Finding> {
-    let block = log.log_block.unwrap_or(BlockSize::DEFAULT).max(BlockSize::DEFAULT);
+    let block = log.log_block.unwrap_or_else(|| log.stack.auto_block(None)).max(BlockSize::DEFAULT);
     log.stack.torn_write_risk(block, None).map(risk_of_loss)
 }
 

@@ -159,11 +159,11 @@ impl WriteMode {
         sync: Option<LogSync>,
         block: Option<BlockSize>,
     ) -> Result<WriteMode, String> {
-        WriteMode::choose_fastest(dir, io, sync, block, || None)
+        WriteMode::choose_fastest(dir, io, sync, block, |_| None)
     }
 
     /// The same, but if `sync` is `None` and several modes work, the one that a trial has found to be clearly faster.
-    /// `trial` is called only in that case.
+    /// `trial` is called only in that case, with the block size to measure.
     ///
     /// # Errors
     /// As for [`WriteMode::choose`].
@@ -172,7 +172,7 @@ impl WriteMode {
         io: Option<LogIo>,
         sync: Option<LogSync>,
         block: Option<BlockSize>,
-        trial: impl FnOnce() -> Option<Trial>,
+        trial: impl FnOnce(BlockSize) -> Option<Trial>,
     ) -> Result<WriteMode, String> {
         WriteMode::select(dir, io, sync, block, trial).map_err(|error| error.to_string())
     }
@@ -186,7 +186,7 @@ impl WriteMode {
         io: Option<LogIo>,
         sync: Option<LogSync>,
         block: Option<BlockSize>,
-        trial: impl FnOnce() -> Option<Trial>,
+        trial: impl FnOnce(BlockSize) -> Option<Trial>,
     ) -> Result<WriteMode, ModeError> {
         let support = Support::probe(dir, io);
         if let Some(io) = io
@@ -223,7 +223,7 @@ impl WriteMode {
         if let Some(sync) = sync {
             why.push_str(&format!(", log.sync={sync} as configured"));
         } else if preferred_sync == LogSync::Dsync
-            && let Some(trial) = trial()
+            && let Some(trial) = trial(block.unwrap_or_else(|| stack.auto_block(None)))
         {
             fastest = trial.fastest(if ring.is_ok() { configured_io } else { Some(LogIo::Pwrite) });
             if fastest != preferred {
@@ -235,7 +235,15 @@ impl WriteMode {
 
         let is_cached = direct.as_ref().is_ok_and(|alignment| stack.caches_direct_writes(*alignment));
         let alignment = if io == LogIo::UringDirect && !is_cached { direct.ok().flatten() } else { None };
-        let (block, why_block) = block_size::choose(block, alignment)?;
+        let why_block = match block {
+            Some(size) => format!("log.blockBytes={size} as configured"),
+            None => "the default for this storage".to_owned(),
+        };
+        let mode = WriteMode::on(&stack, io, sync, block);
+        let block = mode.block;
+        if let Some(needed) = alignment.filter(|needed| *needed > block.bytes() as u64) {
+            return Err(ModeError::BlockTooSmall { block_bytes: block.bytes(), needed });
+        }
         // The default block size was already tested above, and larger ones are multiples of it.
         if io == LogIo::UringDirect
             && block < BlockSize::DEFAULT
@@ -251,7 +259,13 @@ impl WriteMode {
         if let Some(unsynced) = durability.why_unsynced(sync) {
             let _ = write!(why, "; NOT DURABLE: {unsynced}, so a power loss loses acknowledged writes");
         }
-        Ok(WriteMode { io, sync, block, why })
+        Ok(WriteMode { why, ..mode })
+    }
+
+    /// These settings, untested. Without a `block`, it takes the one that they need on `stack`.
+    pub fn on(stack: &StorageStack, io: LogIo, sync: LogSync, block: Option<BlockSize>) -> WriteMode {
+        let mode = WriteMode { io, sync, block: BlockSize::DEFAULT, why: String::new() };
+        WriteMode { block: block.unwrap_or_else(|| stack.auto_block(mode.page_bytes())), ..mode }
     }
 
     /// What `io` needs but does not get in `dir`, with the reason, such as `io_uring, which is not available here (…)`.

@@ -337,19 +337,12 @@ pub struct LogConfig {
     /// Always false.
     #[deprecated(note = "the server does not react to CPU steal")]
     pub heeds_stolen_time: bool,
-    /// Block size of the log. `None` means the default.
+    /// Block size of the log. `None` means the one that the storage needs.
     pub block: Option<BlockSize>,
     /// Size of a segment. The log checks that it is a suitable multiple of the block size.
     pub segment_bytes: VolumeShare,
     /// Report a sync that takes this long or longer.
     pub slow_sync_ms: u64,
-}
-
-impl LogConfig {
-    /// The block size of new segments: the configured one, or else the default.
-    pub fn block_size(&self) -> BlockSize {
-        self.block.unwrap_or(BlockSize::DEFAULT)
-    }
 }
 
 /// When snapshots are taken, and how many are kept.

@@ -53,8 +53,6 @@ const FRAME_BYTES_MAX: u32 = (1 << 31) - (16 << 20);
 const SNAP_RETAIN_MIN: u32 = 3;
 /// The minimum number of txns between two snapshots, as in Apache.
 const SNAP_COUNT_MIN: u64 = 2;
-/// A smaller segment would hold too few batches.
-const SEGMENT_BLOCKS_MIN: u64 = 16;
 /// The minimum time without a quorum before read-only service begins, as in Apache.
 const READ_ONLY_AFTER_MS: u32 = 2000;
 
@@ -237,15 +235,6 @@ fn log(
         }
     }
 
-    let block = given.text("log.blockBytes").parse().ok().and_then(BlockSize::new);
-    let mut segment_bytes = share(given, "preAllocSize", 16);
-    let segment_bytes_min = block.map_or(0, |block| SEGMENT_BLOCKS_MIN * block.bytes() as u64);
-    if segment_bytes.bytes < segment_bytes_min {
-        let kib = segment_bytes_min >> 10;
-        warnings.push(format!("preAllocSize is corrected to {kib}, the minimum for this log.blockBytes"));
-        segment_bytes.bytes = segment_bytes_min;
-    }
-
     Ok(LogConfig {
         io: Choice::named(given.text("log.io"), &LogIo::ALL),
         sync,
@@ -254,8 +243,8 @@ fn log(
         group_commit_delay_us: given.int("log.groupCommitDelayUs"),
         #[expect(deprecated, reason = "released programs may read it")]
         heeds_stolen_time: false,
-        block,
-        segment_bytes,
+        block: given.text("log.blockBytes").parse().ok().and_then(BlockSize::new),
+        segment_bytes: share(given, "preAllocSize", 16),
         slow_sync_ms: given.int("fsync.warningthresholdms"),
     })
 }

@@ -146,7 +146,7 @@ fn check_write_mode(config: &Config, layout: &DataLayout) -> Result<(), StartRef
     }
 
     let log_dir = layout.log_dir();
-    match WriteMode::select(nearest_existing(&log_dir), log.io.only(), log.sync.only(), log.block, || None) {
+    match WriteMode::select(nearest_existing(&log_dir), log.io.only(), log.sync.only(), log.block, |_| None) {
         Ok(_) => Ok(()),
         Err(why) => Err(Reason::WriteMode(why).at(&log_dir)),
     }

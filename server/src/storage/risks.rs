@@ -5,7 +5,6 @@
 use super::directories::nearest_existing;
 use crate::cli::logging::warn_of_settings;
 use crate::config::Config;
-use corral_engine::disk::block_size::BlockSize;
 use corral_engine::disk::stack::{Risk, StorageStack};
 use corral_engine::disk::{LogIo, LogSync, WriteMode};
 use corral_engine::history::layout::{LOG_DIR, SNAPSHOT_DIR};
@@ -16,14 +15,14 @@ pub fn storage_warnings(config: &Config) -> Vec<String> {
     // `auto` is assumed to get direct I/O. A configured `pwrite` is buffered by default.
     let io = config.log.io.only().unwrap_or(LogIo::UringDirect);
     let sync = config.log.sync.only().unwrap_or(LogSync::Fdatasync);
-    let mode = WriteMode { io, sync, block: config.log.block_size(), why: String::new() };
-    warnings(&inspect(config), mode.block, mode.page_bytes())
+    let directories = inspect(config);
+    warnings(&directories, &WriteMode::on(&directories[0].stack, io, sync, config.log.block))
 }
 
 /// Logs the risks of a server that writes its log in `mode`.
 pub(crate) fn log(config: &Config, mode: &WriteMode) {
     let directories = inspect(config);
-    warn_of_settings(&warnings(&directories, mode.block, mode.page_bytes()));
+    warn_of_settings(&warnings(&directories, mode));
 
     for line in lines(&directories, StorageStack::uninspected) {
         tracing::info!("{line}");
@@ -43,11 +42,11 @@ fn inspect(config: &Config) -> [Directory; 3] {
     paths.map(|path| Directory { stack: StorageStack::of(nearest_existing(&path)), path })
 }
 
-fn warnings(directories: &[Directory; 3], block: BlockSize, page_bytes: Option<u64>) -> Vec<String> {
+fn warnings(directories: &[Directory; 3], mode: &WriteMode) -> Vec<String> {
     let mut warnings = lines(directories, StorageStack::risks);
 
     let [log, ..] = directories;
-    if let Some(risk) = log.stack.torn_write_risk(block, page_bytes) {
+    if let Some(risk) = log.stack.torn_write_risk(mode.block, mode.page_bytes()) {
         warnings.push(format!("{}: {risk}", log.path.display()));
     }
     warnings

@@ -19,6 +19,9 @@ use rand::{Rng, SeedableRng};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
+/// A smaller segment would hold too few batches.
+const SEGMENT_BLOCKS_MIN: u64 = 16;
+
 /// The opened and locked directories of a server.
 #[derive(Debug)]
 pub struct Store {
@@ -57,8 +60,8 @@ impl Store {
         let volume = volume_size::for_defaults(history.layout());
         Ok(Store {
             history,
+            segment_bytes: config.log.segment_bytes.of(volume).max(SEGMENT_BLOCKS_MIN * chosen.mode.block.bytes() as u64),
             mode: chosen.mode,
-            segment_bytes: config.log.segment_bytes.of(volume),
             snapshot_after_bytes: config.snapshots.log_bytes.of(volume),
             snapshot_after_bytes_max: config.snapshots.log_bytes.largest_of(volume),
             locks,
@@ -108,13 +111,13 @@ impl ChosenMode {
         let mut used = None;
         let mut is_new = false;
         let mut failed = None;
-        let trial = || {
+        let trial = |block| {
             if !log.measure {
                 return None;
             }
-            used = Trial::kept_with(log_home, dir, log.block_size());
+            used = Trial::kept_with(log_home, dir, block);
             if used.is_none() {
-                match Trial::run_with(dir, log.block_size()) {
+                match Trial::run_with(dir, block) {
                     Ok(trial) => {
                         used = Some(trial);
                         is_new = true;

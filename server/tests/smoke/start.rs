@@ -161,6 +161,13 @@ fn sigterm_keeps_acknowledged_writes_and_exits_with_0() {
     }
 }
 
+#[test]
+fn a_segment_has_at_least_sixteen_blocks() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &["log.blockBytes=65536", "preAllocSize=64"]);
+    assert!(server.banner.contains("segments  1 MiB"), "{}", server.banner);
+}
+
 /// Each run of the server logs less than the amount after which a snapshot is due. If only the current run
 /// counted, the log would grow forever.
 #[test]

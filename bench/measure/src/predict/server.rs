@@ -131,6 +131,7 @@ impl Server {
         };
 
         let mut options = driver_options(&config, &files, layout.log_dir(), layout.snapshot_dir(), seed);
+        options.log.mode.block = times.block_bytes.and_then(BlockSize::new).unwrap_or(BlockSize::DEFAULT);
         let is_member = layout.member.is_some();
         if is_member && times.uses_pwrite() {
             options.log.pipeline_depth = 1;

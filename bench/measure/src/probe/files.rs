@@ -123,8 +123,8 @@ impl<'a> Files<'a> {
 
     fn choose_log_mode(&self) -> Result<WriteMode, String> {
         let mut trial = Ok(None);
-        let mode = WriteMode::choose_fastest(self.dir(), None, None, None, || {
-            trial = find_trial(self.parent(), self.dir(), BlockSize::DEFAULT);
+        let mode = WriteMode::choose_fastest(self.dir(), None, None, None, |block| {
+            trial = find_trial(self.parent(), self.dir(), block);
             trial.clone().unwrap_or_default()
         });
 

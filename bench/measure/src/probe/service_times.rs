@@ -19,6 +19,8 @@ pub struct ServiceTimes {
     pub device: Option<String>,
     /// The mode of the server's log, such as `uring-direct/dsync`.
     pub mode: String,
+    /// The block size of that log. `None` means 4 KiB.
+    pub block_bytes: Option<u32>,
     /// A durable write of 4 KiB after a pause ([`PAUSE`]).
     pub paced_us: Distribution,
     /// The same after a long pause ([`REST`]).
@@ -95,6 +97,7 @@ impl ServiceTimes {
         ServiceTimes {
             device: None,
             mode: "uring-direct/dsync".to_owned(),
+            block_bytes: None,
             paced_us: Distribution::constant(write_us),
             rested_us: Distribution::constant(write_us),
             write_us: Distribution::constant(write_us),

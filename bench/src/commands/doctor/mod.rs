@@ -69,7 +69,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
     // The load of the machine is read first, because the measurement changes it.
     let mut host = Host::inspect();
     let before = Ticks::of_machine(&Root::real());
-    let log = Storage { log_block: Some(server.log.block_size()), ..Storage::inspect(log_dir) };
+    let log = Storage { log_block: server.log.block, ..Storage::inspect(log_dir) };
     let snapshots = (log_dir != snapshot_dir).then(|| Storage::inspect(snapshot_dir));
 
     // The files of a trial go with this directory.
@@ -77,9 +77,9 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
     let settings = &server.log;
     let mut trial = Ok(None);
     let mode =
-        WriteMode::choose_fastest(scratch.path(), settings.io.only(), settings.sync.only(), settings.block, || {
+        WriteMode::choose_fastest(scratch.path(), settings.io.only(), settings.sync.only(), settings.block, |block| {
             if settings.measure {
-                trial = find_trial(log_dir, scratch.path(), settings.block_size());
+                trial = find_trial(log_dir, scratch.path(), block);
             }
             trial.clone().unwrap_or_default()
         })?;
@@ -96,7 +96,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
     let is_shared = log.shared_disk(snapshots_or_log).is_some();
     let measured = Measured {
         diagnostics,
-        beside_snapshots_us: if is_shared { Some(beside_snapshots(server, stop)?) } else { None },
+        beside_snapshots_us: if is_shared { Some(beside_snapshots(server, &mode, stop)?) } else { None },
         log_mode: format!("{}/{}", mode.io, mode.sync),
         is_log_direct,
         other_writers,
@@ -130,9 +130,9 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
 }
 
 /// The p50 of a commit while the server's snapshots are written, and the p99 if there were enough commits, in µs.
-fn beside_snapshots(server: &Config, stop: &AtomicBool) -> Result<(f64, Option<f64>), String> {
+fn beside_snapshots(server: &Config, mode: &WriteMode, stop: &AtomicBool) -> Result<(f64, Option<f64>), String> {
     let writer = SnapshotWriter::start(server)?;
-    let mut rounds = FloorRounds::new(server.log.block_size().bytes());
+    let mut rounds = FloorRounds::new(mode.block.bytes());
     let measured = (0..ROUNDS).try_for_each(|round| rounds.add(&server.log_dir, round, stop));
     writer.stop()?;
     measured?;

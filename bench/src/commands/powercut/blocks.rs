@@ -8,9 +8,6 @@
 use super::progress::RunId;
 use corral_measure::random;
 
-/// Size of a block in bytes: that of a small commit in a server's log.
-pub(super) const BLOCK: usize = 4096;
-
 const MAGIC: [u8; 8] = *b"CorralPb";
 /// Magic, run and write. The checksum follows.
 const HEAD: usize = 24;
@@ -40,11 +37,10 @@ pub(super) fn fill(block: &mut [u8], run: RunId, write: u64) {
 
 /// Says what a block of a run is.
 pub(super) fn read(block: &[u8], run: RunId) -> Found {
-    if [0; BLOCK].starts_with(block) {
+    if block.iter().all(|byte| *byte == 0) {
         return Found::Nothing;
     }
-    let is_whole = block.len() == BLOCK
-        && block[..8] == MAGIC
+    let is_whole = block[..8] == MAGIC
         && block[8..16] == run.0.to_be_bytes()
         && block[HEAD..FILLER] == checksum(block).to_be_bytes();
     match block[16..HEAD].try_into() {
@@ -60,6 +56,8 @@ fn checksum(block: &[u8]) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const BLOCK: usize = 4096;
 
     #[test]
     fn a_block_is_recognized_only_as_a_whole() {

@@ -17,7 +17,7 @@ use corral_engine::disk::device::Device;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::trial::{Mode, Trial};
-use corral_engine::disk::{BlockSize, WriteMode};
+use corral_engine::disk::WriteMode;
 use corral_engine::shell::quoted;
 use corral_measure::messages::print_stderr;
 use rand::rngs::SmallRng;
@@ -123,8 +123,8 @@ impl Runs<'_> {
     /// Makes the files, and announces the run to the witness.
     fn begin(&self, run_dir: &RunDir, dir: &Path) -> Result<(Writer<Device>, Link), String> {
         let (io, sync) = self.load.mode.unzip();
-        let trial = || Trial::find(dir, run_dir.path());
-        let mode = WriteMode::choose_fastest(run_dir.path(), io, sync, Some(BlockSize::DEFAULT), trial)?;
+        let trial = |block| Trial::find_with(dir, run_dir.path(), block);
+        let mode = WriteMode::choose_fastest(run_dir.path(), io, sync, None, trial)?;
         if let Some(why) = Durability::of(dir).why_lost(mode.sync) {
             print_stderr(&format!("WARNING: {why}, so a power cut may lose writes in {}", dir.display()));
         }

@@ -8,10 +8,10 @@
 //!
 //! **Not here**: what must be in the blocks ([`super::verdict`]).
 
-use super::blocks::{self, BLOCK, Found};
+use super::blocks::{self, Found};
 use super::location::Location;
 use super::progress::RunId;
-use corral_engine::disk::WriteMode;
+use corral_engine::disk::{BlockSize, WriteMode};
 use corral_engine::disk::aligned::AlignedBuf;
 use corral_engine::disk::files::Files;
 use corral_engine::disk::replace_file::{make_dir, replace_file};
@@ -40,6 +40,8 @@ pub(super) struct Run {
     pub(super) run: RunId,
     /// How it writes, such as `uring-direct/dsync`.
     pub(super) mode: String,
+    /// The block size of a server's log on this disk. Earlier versions have none.
+    block_bytes: Option<u32>,
     /// Number of blocks in all files together. The write `n` goes to the block `n` modulo this number.
     pub(super) blocks: u64,
     /// The kernel's number for the time from one start of the machine to the next.
@@ -51,9 +53,14 @@ pub(super) struct Run {
 impl Run {
     /// A new run with files of this size together, a multiple of a MiB.
     pub(super) fn new(run: RunId, mode: &WriteMode, bytes: u64, location: Location) -> Run {
-        let blocks = bytes / BLOCK as u64 / FILES * FILES;
+        let blocks = bytes / mode.block.bytes() as u64 / FILES * FILES;
+        let block_bytes = Some(mode.block.bytes() as u32);
         let mode = format!("{}/{}", mode.io, mode.sync);
-        Run { version: VERSION, run, mode, blocks, boot: boot(), dir_hash: Some(location.dir) }
+        Run { version: VERSION, run, mode, block_bytes, blocks, boot: boot(), dir_hash: Some(location.dir) }
+    }
+
+    pub(super) fn block_bytes(&self) -> usize {
+        self.block_bytes.and_then(BlockSize::new).unwrap_or(BlockSize::DEFAULT).bytes()
     }
 
     /// Returns true if the kernel's boot ID proves a reboot since the run.
@@ -64,7 +71,7 @@ impl Run {
     /// The file and the offset of a write.
     pub(super) fn location(&self, write: u64) -> (usize, u64) {
         let block = write % self.blocks;
-        ((block % FILES) as usize, block / FILES * BLOCK as u64)
+        ((block % FILES) as usize, block / FILES * self.block_bytes() as u64)
     }
 }
 
@@ -207,7 +214,7 @@ impl RunDir {
     /// # Errors
     /// One line.
     pub(super) fn make(&self, files: &dyn Files, run: &Run, mode: &WriteMode) -> Result<Vec<Arc<File>>, String> {
-        let len = run.blocks / FILES * BLOCK as u64;
+        let len = run.blocks / FILES * run.block_bytes() as u64;
         let zeros = AlignedBuf::zeroed(CHUNK.min(len as usize));
         let fill = |path: &Path| {
             let file = files.create(path, false)?;
@@ -268,11 +275,11 @@ impl RunDir {
                 opened => Box::new(BufReader::with_capacity(CHUNK, opened.map_err(failed)?)),
             };
 
-            let mut block = Vec::with_capacity(BLOCK);
+            let mut block = Vec::with_capacity(run.block_bytes());
             for number in (at..run.blocks).step_by(FILES as usize) {
                 block.clear();
-                file.by_ref().take(BLOCK as u64).read_to_end(&mut block).map_err(failed)?;
-                block.resize(BLOCK, 0);
+                file.by_ref().take(run.block_bytes() as u64).read_to_end(&mut block).map_err(failed)?;
+                block.resize(run.block_bytes(), 0);
                 visit(number, blocks::read(&block, run.run));
             }
         }
@@ -289,7 +296,7 @@ impl RunDir {
 mod tests {
     use super::*;
     use corral_engine::disk::files::RealFiles;
-    use corral_engine::disk::{BlockSize, LogIo, LogSync};
+    use corral_engine::disk::{LogIo, LogSync};
 
     fn mode() -> WriteMode {
         WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::DEFAULT, why: String::new() }
@@ -304,7 +311,7 @@ mod tests {
         let _claim = run_dir.claim(&RealFiles).unwrap();
         let files = run_dir.make(&RealFiles, &run, &mode()).unwrap();
         assert_eq!((run_dir.run().unwrap(), run.blocks, run.has_rebooted()), (Some(run.clone()), 256, false));
-        let mut block = AlignedBuf::zeroed(BLOCK);
+        let mut block = AlignedBuf::zeroed(run.block_bytes());
         for write in [0, 1, 255, 256 + 3] {
             blocks::fill(block.as_mut_slice(), run.run, write);
             let (file, offset) = run.location(write);

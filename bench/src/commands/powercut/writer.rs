@@ -6,7 +6,7 @@
 //!
 //! **Not here**: waiting for the disk and the witness ([`super::run`]).
 
-use super::blocks::{self, BLOCK};
+use super::blocks;
 use super::progress::{AHEAD, Acknowledged, SPAN};
 use super::run_dir::Run;
 use corral_engine::disk::aligned::Pool;
@@ -41,7 +41,7 @@ impl<D: Disk> Writer<D> {
             next: 0,
             acknowledged: Acknowledged::default(),
             recorded: Acknowledged::default(),
-            pool: Pool::new(BLOCK),
+            pool: Pool::new(run.block_bytes()),
             done: Vec::new(),
         }
     }
@@ -51,7 +51,7 @@ impl<D: Disk> Writer<D> {
     pub(super) fn submit(&mut self) {
         let limit = (self.acknowledged.low + SPAN).min(self.recorded.low + AHEAD);
         while self.in_flight < self.depth && self.next < limit && !self.disk.has_completions() {
-            let mut block = self.pool.take(BLOCK);
+            let mut block = self.pool.take(self.run.block_bytes());
             blocks::fill(block.as_mut_slice(), self.run.run, self.next);
 
             let (file_index, offset) = self.run.location(self.next);

@@ -158,7 +158,7 @@ pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<
     if stop.load(Relaxed) {
         return Err("interrupted before everything was measured".into());
     }
-    let Some(mut times) = model_input::service_times(&results, auto.io, auto.sync) else {
+    let Some(mut times) = model_input::service_times(&results, &auto) else {
         return Err(why_no_floor(&results, dir));
     };
 
@@ -233,7 +233,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
 
     let between: Vec<_> = results.cells().into_iter().filter(|(cell, _)| finalists.contains(cell)).collect();
     let (best, ratios) = best(&between).ok_or_else(|| why_no_floor(&first, dir))?;
-    let service_times = if limit.is_none() { model_input::service_times(&results, auto.io, auto.sync) } else { None };
+    let service_times = if limit.is_none() { model_input::service_times(&results, &auto) } else { None };
     let survey = first.measured();
     let mut last = results.measured();
     last.retain(|Measured { cell, .. }| cell.bytes == FLOOR_BYTES && cell.depth == 1);
@@ -251,7 +251,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         engine: engine.as_ref(),
         flush: flush.as_ref(),
         echo: echo.as_ref(),
-        larger_write: if limit.is_none() { larger_write(&results, &sizes) } else { None },
+        larger_write: larger_write(&results, &sizes).filter(|larger| limit.is_none() && larger.bytes > auto.block.bytes()),
         stack: &stack,
         why_volatile: why_volatile.as_deref(),
         auto: &format!("{}/{}", auto.io, auto.sync),

@@ -2,7 +2,7 @@
 
 use super::rounds::Results;
 use crate::results::probe::metrics::Metrics;
-use corral_engine::disk::{LogIo, LogSync};
+use corral_engine::disk::{LogIo, LogSync, WriteMode};
 use corral_measure::probe::distribution::Time;
 use corral_measure::probe::plan::{Cell, FLOOR_BYTES, Item, LARGE_BYTES, NAP, REST, one_at_a_time};
 use corral_measure::probe::service_times::{REQUEST_US, ServiceTimes, TURN_US, WakeUp};
@@ -23,8 +23,8 @@ pub(super) fn items(io: LogIo, sync: LogSync) -> Vec<Item> {
 }
 
 /// Takes the times from the results of a plan with these items. `None` if one of them could not be measured.
-pub(super) fn service_times(results: &Results, io: LogIo, sync: LogSync) -> Option<ServiceTimes> {
-    let cell = one_at_a_time(io, sync, FLOOR_BYTES);
+pub(super) fn service_times(results: &Results, mode: &WriteMode) -> Option<ServiceTimes> {
+    let cell = one_at_a_time(mode.io, mode.sync, FLOOR_BYTES);
     let p50 = |item| results.metrics(item).map(|metrics| Time(metrics.p50_us));
     // Both threads wake up.
     let wake = |pause| Some(Time((p50(Item::EchoAfter(pause))?.0 - p50(Item::Echo)?.0).max(0.0) / 2.0));
@@ -36,6 +36,7 @@ pub(super) fn service_times(results: &Results, io: LogIo, sync: LogSync) -> Opti
         stalls: stalls.rounded(),
         device: None,
         mode: cell.mode(),
+        block_bytes: Some(mode.block.bytes() as u32),
         paced_us: results.distribution(Item::Paced(cell))?,
         rested_us: results.distribution(Item::Rested(cell))?,
         write_us: results.distribution(Item::Commits(cell))?,

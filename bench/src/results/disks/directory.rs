@@ -11,6 +11,7 @@ use crate::results::probe::metrics::Floor;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::statistics::tenths;
+use corral_engine::disk::BlockSize;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -39,6 +40,9 @@ pub(crate) struct DirReport {
     /// Settings of the device and of those below it.
     #[serde(default)]
     pub devices: Vec<DeviceSettings>,
+    /// What `log.blockBytes=auto` takes here. A saved report does not have it.
+    #[serde(skip)]
+    pub auto_block: Option<BlockSize>,
     /// Why a power loss deletes synced data.
     pub why_volatile: Option<String>,
     /// Why no server can use it.
@@ -61,6 +65,7 @@ impl DirReport {
             file_system,
             block_device,
             drives: stack.drives(),
+            auto_block: Some(stack.auto_block(None)),
             journal,
             format,
             space,

@@ -104,10 +104,10 @@ impl Cell {
     }
 }
 
-/// The block size of a log with these `key=value` settings.
-pub(crate) fn block_size(settings: &[String]) -> BlockSize {
+/// The block size in these `key=value` settings. `None` means `auto`.
+pub(crate) fn block_size(settings: &[String]) -> Option<BlockSize> {
     let configured = settings.iter().rev().find_map(|setting| setting.strip_prefix("log.blockBytes="));
-    configured.and_then(|bytes| BlockSize::new(bytes.parse().ok()?)).unwrap_or(BlockSize::DEFAULT)
+    BlockSize::new(configured?.parse().ok()?)
 }
 
 /// The values to combine.

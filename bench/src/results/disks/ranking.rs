@@ -17,6 +17,7 @@ use crate::numbers::{clients, grouped, rate, short, three_digits, time};
 use crate::results::probe::floors::{self, DiskFloor};
 use corral_measure::load::intensity::Load;
 use corral_measure::messages::value_name;
+use corral_engine::disk::BlockSize;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -83,7 +84,8 @@ impl CellReport {
         let [dir] = self.log_dirs.as_slice() else { return None };
         let dir_report = dir_reports.iter().find(|dir_report| dir_report.dir == *dir)?;
 
-        let has_smaller_blocks = block_size(&self.settings).bytes() < dir_report.floor.as_ref()?.bytes;
+        let block = block_size(&self.settings).or(dir_report.auto_block).unwrap_or(BlockSize::DEFAULT);
+        let has_smaller_blocks = block.bytes() < dir_report.floor.as_ref()?.bytes;
         if has_smaller_blocks { None } else { dir_report.expected_us() }
     }
 }

@@ -232,10 +232,26 @@ mod tests {
         let bigalloc = StorageStack { cluster_bytes: Some(16_384), ..plain.clone() };
         let remedy = |stack: &StorageStack, bytes| Some(stack.torn_write_risk(BlockSize::new(bytes)?, None)?.remedy);
 
-        assert_eq!(remedy(&bigalloc, 8192).unwrap(), "use log.blockBytes=16384");
+        assert_eq!(remedy(&bigalloc, 8192).unwrap(), "use log.blockBytes=auto");
         assert_eq!(remedy(&bigalloc, 16_384), None);
         assert!(remedy(&plain, 16_384).unwrap().contains("-O bigalloc -C 16384"));
         assert_eq!(remedy(&stack("xfs", 65_536), 65_536), None);
+    }
+
+    #[test]
+    fn auto_takes_the_largest_unit_of_any_layer() {
+        for (physical, kind, block_bytes, page_bytes, expected) in [
+            (512, "ext4", 1024, None, 4096),
+            (16_384, "ext4", 4096, None, 16_384),
+            (8192, "xfs", 32_768, None, 32_768),
+            (512, "ext4", 4096, Some(65_536), 65_536),
+            (512, "zfs", 131_072, Some(4096), 4096),
+            (131_072, "ext4", 4096, None, 65_536),
+        ] {
+            let disk = BlockDevice { physical_block_bytes: Some(physical), ..BlockDevice::default() };
+            let stack = StorageStack { members: vec![disk], ..stack(kind, block_bytes) };
+            assert_eq!(stack.auto_block(page_bytes).bytes(), expected, "{kind} on blocks of {physical} B");
+        }
     }
 
     #[test]

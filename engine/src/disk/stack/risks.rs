@@ -83,41 +83,51 @@ impl StorageStack {
         distinct
     }
 
+    /// The block size that `log.blockBytes=auto` takes: the smallest one from the default on that has no
+    /// [`StorageStack::torn_write_risk`] for its size. If even the largest has, it still shares a unit with the fewest
+    /// earlier writes.
+    pub fn auto_block(&self, page_bytes: Option<u64>) -> BlockSize {
+        let unit_bytes = self.write_unit(page_bytes).map_or(0, |(_, bytes)| bytes);
+        let covering = BlockSize::SIZES.iter().copied().find(|size| size.bytes() as u64 >= unit_bytes);
+        covering.unwrap_or(BlockSize::LARGEST).max(BlockSize::DEFAULT)
+    }
+
     /// The risk that a log write rewrites acknowledged data next to it, because the storage writes in units larger than
     /// `block`. `page_bytes` is the page size if the log is written through the page cache.
     pub fn torn_write_risk(&self, block: BlockSize, page_bytes: Option<u64>) -> Option<Risk> {
-        let block_bytes = block.bytes() as u64;
+        let (unit, unit_bytes) = self.write_unit(page_bytes)?;
+        if unit_bytes <= block.bytes() as u64 {
+            return self.physical_block().and_then(|(device, bytes)| self.misalignment_risk(device, bytes));
+        }
 
+        let remedy = if unit_bytes <= BlockSize::LARGEST.bytes() as u64 {
+            "use log.blockBytes=auto"
+        } else {
+            "use a disk with power-loss protection, or storage with smaller blocks"
+        };
+        Some(torn_write(format!("{unit} of {unit_bytes} B, but the log has blocks of {block} B"), remedy.to_owned()))
+    }
+
+    /// The largest unit that some layer rewrites as a whole, and its size in bytes.
+    fn write_unit(&self, page_bytes: Option<u64>) -> Option<(String, u64)> {
+        let cached = page_bytes.and_then(|bytes| self.writeback_unit(bytes));
+        // Once `cp` has made a reflink of a segment, even direct writes of less than a block are buffered.
+        let is_large_xfs = |bytes: &u64| self.storing_kind() == Some("xfs") && *bytes > BlockSize::DEFAULT.bytes() as u64;
+
+        let units = [
+            cached.map(|(name, bytes)| (format!("the page cache writes {name}"), bytes)),
+            self.storing().block_bytes.filter(is_large_xfs).map(|bytes| ("XFS writes file system blocks".into(), bytes)),
+            self.physical_block().map(|(device, bytes)| (format!("{} has physical blocks", device.name), bytes)),
+        ];
+        units.into_iter().flatten().max_by_key(|(_, bytes)| *bytes)
+    }
+
+    /// The disk with the largest physical blocks that a power loss can tear, and their size in bytes.
+    fn physical_block(&self) -> Option<(&BlockDevice, u64)> {
         // An NVMe drive reports no more than it writes atomically in a power loss.
         let may_tear = self.disks().into_iter().filter(|disk| !disk.name.starts_with("nvme"));
-        let largest = may_tear.max_by_key(|disk| disk.physical_block_bytes);
-
-        let physical = largest.and_then(|device| Some((device, device.physical_block_bytes?)));
-
-        let (unit, unit_bytes) = if let Some((device, bytes)) = physical
-            && bytes > block_bytes
-        {
-            (format!("{} has physical blocks", device.name), bytes)
-        } else if self.storing_kind() == Some("xfs")
-            && let Some(bytes) = self.storing().block_bytes
-            && bytes > block.max(BlockSize::DEFAULT).bytes() as u64
-        {
-            // Once `cp` has made a reflink of a segment, even direct writes of less than a block are buffered.
-            ("XFS writes file system blocks".to_owned(), bytes)
-        } else if let Some((name, bytes)) = page_bytes.and_then(|bytes| self.writeback_unit(bytes))
-            && bytes > block_bytes
-        {
-            (format!("the page cache writes {name}"), bytes)
-        } else {
-            return physical.and_then(|(device, bytes)| self.misalignment_risk(device, bytes));
-        };
-
-        let remedy = match u32::try_from(unit_bytes).ok().and_then(BlockSize::new) {
-            Some(size) if size <= BlockSize::DEFAULT => "use log.blockBytes=auto".to_owned(),
-            Some(size) => format!("use log.blockBytes={size}"),
-            None => "use a disk with power-loss protection, or storage with smaller blocks".to_owned(),
-        };
-        Some(torn_write(format!("{unit} of {unit_bytes} B, but the log has blocks of {block} B"), remedy))
+        let largest = may_tear.max_by_key(|disk| disk.physical_block_bytes)?;
+        Some((largest, largest.physical_block_bytes?))
     }
 
     /// The risk that the log's blocks are large enough for `device`, but straddle its physical blocks.

@@ -243,7 +243,6 @@ fn the_block_size_is_that_of_the_device_unless_it_is_set() {
         "log.blockBytes=131072",
         "zoo.cfg:3: log.blockBytes: \"131072\" is invalid; allowed: auto, 512, 1024, 2048, 4096, 8192, 16384, 32768, 65536",
     );
-    assert_eq!(ok("log.blockBytes=65536\npreAllocSize=64").log.segment_bytes.bytes, 1 << 20);
 }
 
 #[test]

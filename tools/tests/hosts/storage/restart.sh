@@ -12,7 +12,8 @@ main() {
 
     check "$stack counts as durable" lacks server.log 'not durable|write-through'
     if [ "$stack" = 16k ]; then
-      check "the server warns of the large physical blocks" grep -q 'WARN.*physical blocks of 16384 B' server.log
+      check "the log has the size of the physical blocks" grep -q 'blocks of 16384 B: the default' server.log
+      check "the server warns that ext4 does not align them" grep -q 'WARN.*16384 B, but the file system' server.log
     fi
 
     serve "/mnt/$stack/restart"

@@ -10,6 +10,7 @@ use crate::results::disks::directory::DirReport;
 use crate::results::disks::plan::{Cell, Server, block_size, once};
 use crate::results::disks::ranking::CellReport;
 use corral_engine::disk::filesystem::free_bytes;
+use corral_engine::disk::stack::StorageStack;
 use corral_engine::disk::trial::Trial;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_measure::host::scratch::ScratchDir;
@@ -42,7 +43,7 @@ struct TargetDir {
 }
 
 impl TargetDir {
-    /// Inspects `dir`, whose logs have at least `log_block`. Measures nothing yet.
+    /// Inspects `dir`, where `log_block` is the smallest configured block. Measures nothing yet.
     fn new(dir: &Path, log_block: Option<BlockSize>, floor_block: BlockSize, is_steady: bool) -> TargetDir {
         let storage = Storage { log_block, ..Storage::inspect(dir) };
         TargetDir {
@@ -58,13 +59,13 @@ impl TargetDir {
     /// How a server writes its log here, with these settings for the log, but this `io` and `sync`. For `None` it
     /// chooses, by the same trial in all calls.
     fn log_mode(&self, log: &LogConfig, io: Option<LogIo>, sync: Option<LogSync>) -> Option<WriteMode> {
-        let find = || {
+        let find = |block| {
             let Ok(dir) = ScratchDir::make(&self.dir, "") else { return Ok(None) };
-            find_trial(&self.dir, dir.path(), log.block_size())
+            find_trial(&self.dir, dir.path(), block)
         };
-        let trial = || {
+        let trial = |block| {
             if log.measure {
-                self.trials.borrow_mut().entry(log.block_size()).or_insert_with(find).clone().unwrap_or_default()
+                self.trials.borrow_mut().entry(block).or_insert_with(|| find(block)).clone().unwrap_or_default()
             } else {
                 None
             }
@@ -113,9 +114,11 @@ impl TargetDirs {
     /// Inspects the directories of `cells`. Measures nothing yet.
     pub(crate) fn new(cells: &[Cell], is_steady: bool) -> TargetDirs {
         // All floors have the same size, so that the disks can be compared.
-        let blocks = cells.iter().filter(|cell| cell.server == Server::Corral).map(|cell| block_size(&cell.settings()));
-        let floor_block = blocks.clone().max().unwrap_or(BlockSize::DEFAULT);
-        let log_block = blocks.min();
+        let corral_cells = cells.iter().filter(|cell| cell.server == Server::Corral);
+        let auto = |cell: &Cell| cell.log_dirs().iter().map(|dir| StorageStack::of(dir).auto_block(None)).max();
+        let blocks = corral_cells.clone().filter_map(|cell| block_size(&cell.settings()).or_else(|| auto(cell)));
+        let floor_block = blocks.max().unwrap_or(BlockSize::DEFAULT);
+        let log_block = corral_cells.filter_map(|cell| block_size(&cell.settings())).min();
 
         let dirs = once(cells.iter().flat_map(Cell::dirs));
         let target_dirs = dirs.into_iter().map(|dir| TargetDir::new(dir, log_block, floor_block, is_steady)).collect();
