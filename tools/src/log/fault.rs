@@ -137,11 +137,9 @@ impl fmt::Display for Lost {
             Lost::Header { readable } => {
                 write!(f, "{} in this segment can still be read", counted(readable, "transaction"))
             }
-            Lost::Between { after, upto, .. } if upto < after => write!(
-                f,
-                "the next batch follows the earlier transaction {upto}: either it is from another log, or a truncation is \
-                 lost, and a repair would bring back the uncommitted transactions after {upto}; keep all files"
-            ),
+            Lost::Between { after, upto, .. } if upto < after => {
+                write!(f, "the next batch follows the earlier transaction {upto}, as after a truncation or in another log")
+            }
             Lost::Between { after, upto, all } => {
                 let first = Zxid(after.0 + 1);
                 // Without a readable batch before the gap, it is unknown where the log began.
@@ -162,21 +160,5 @@ impl fmt::Display for Lost {
                 write!(f, "{lost} of {} lost in {}", counted(count, "transaction"), range(first, last))
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Regression: the report called transactions lost that a repair copied, and did not mention the truncated ones.
-    #[test]
-    fn a_gap_that_leads_back_names_both_of_its_causes() {
-        let text = Lost::Between { after: Zxid(8), upto: Zxid(5), all: true }.to_string();
-        assert_eq!(
-            text,
-            "the next batch follows the earlier transaction 0x5: either it is from another log, or a truncation is lost, \
-             and a repair would bring back the uncommitted transactions after 0x5; keep all files"
-        );
     }
 }

@@ -5,12 +5,12 @@
 //! then missing, and later ones that depend on them may have no effect. Either way, unacknowledged writes that a crash
 //! left behind are not copied; a server ignores them as well.
 //!
-//! **Invariants**: the original is only opened for reading; every dropped transaction is reported; the new
-//! log has been read back; each snapshot is read at most once.
+//! **Invariants**: the original is only opened for reading; what a truncation has discarded is not copied; every
+//! dropped transaction is reported; the new log has been read back; each snapshot is read at most once.
 
 use super::analysis::Analysis;
 use super::extent::Extent;
-use super::repair_plan::{Plan, snapshots_ahead};
+use super::repair_plan::{Plan, Truncations, snapshots_ahead};
 use super::source::Segment;
 use super::verify;
 use super::walk::{Walk, find_batch};
@@ -52,6 +52,7 @@ const SEGMENT_BYTES_MIN: u64 = 4 << 20;
 struct Dropped {
     lines: Vec<String>,
     readable: Ranges,
+    truncated: Ranges,
 }
 
 /// Ranges of zxids in ascending order, and the number of transactions in them.
@@ -108,7 +109,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
 
     let Plan { segments, analysis, is_empty } = plan;
     writer::prepare(&options.to)?;
-    let mut repair = Repair::new(&segments, &analysis, &options.to)?;
+    let mut repair = Repair::new(&segments, &analysis, server.as_ref(), &options.to)?;
     repair.copy(&analysis, options.salvage, is_empty)?;
     let Repair { writer, first, dropped, rewritten, .. } = repair;
     let written = writer.finish()?;
@@ -123,7 +124,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
         let rewritten = counted(rewritten, "transaction");
         writeln!(out, "changed: {rewritten} had extra bytes at the end, which are not copied")?;
     }
-    if !is_corrupt && analysis.covered.is_empty() {
+    if !is_corrupt && analysis.covered.is_empty() && dropped.truncated.count == 0 {
         writeln!(out, "no corruption was found; the new log is a copy")?;
     }
 
@@ -183,6 +184,9 @@ fn report_losses(
     for line in &dropped.lines {
         writeln!(out, "dropped: {line}")?;
     }
+    if dropped.truncated.count > 0 {
+        writeln!(out, "dropped: {}, which a truncation had discarded", dropped.truncated.describe())?;
+    }
     if dropped.readable.count > 0 {
         writeln!(
             out,
@@ -230,6 +234,7 @@ pub(crate) fn refuse_inside(to: &Path, dir: &Path) -> Result<(), Failure> {
 
 struct Repair<'a> {
     segments: &'a [Segment],
+    truncations: Truncations,
     writer: Writer,
     first: Option<Zxid>,
     last: Zxid,
@@ -239,13 +244,14 @@ struct Repair<'a> {
 
 impl<'a> Repair<'a> {
     /// Begins a new log in `to`.
-    fn new(segments: &'a [Segment], analysis: &Analysis, to: &Path) -> Result<Repair<'a>, Failure> {
+    fn new(segments: &'a [Segment], analysis: &Analysis, server: Option<&Server>, to: &Path) -> Result<Repair<'a>, Failure> {
         let sizes = segments.iter().filter(|segment| segment.wrong.is_none()).map(|segment| segment.open.header().size);
         let segment_bytes = sizes.min().unwrap_or(SEGMENT_BYTES).max(SEGMENT_BYTES_MIN);
         let writer = Writer::new(to, segment_bytes, analysis.begin.prev, analysis.begin.after)?;
 
         Ok(Repair {
             segments,
+            truncations: Truncations::find(analysis, server),
             writer,
             first: None,
             last: analysis.begin.after,
@@ -327,6 +333,10 @@ impl<'a> Repair<'a> {
 
     fn copy_record(&mut self, record: &super::walk::Record<'_>) -> Result<(), Failure> {
         let zxid = record.zxid();
+        if self.truncations.have_discarded(record) {
+            self.dropped.truncated.add(zxid, zxid, 1);
+            return Ok(());
+        }
         if zxid <= self.last {
             let line = format!("transaction {zxid} at {}, because it comes after {}", record.at, self.last);
             self.dropped.lines.push(line);

@@ -1,4 +1,4 @@
-//! Decides where a repaired log begins, and which snapshots fit it.
+//! Decides where a repaired log begins, what it leaves out, and which snapshots fit it.
 //!
 //! **Invariants**: corruption that a usable snapshot covers costs no transaction; the snapshot that the new log needs
 //! is never among those to move away.
@@ -7,10 +7,11 @@
 
 use super::analysis::Analysis;
 use super::source::{Segment, open_all};
-use super::walk::{LogStart, find_batch};
+use super::walk::{LogStart, Record, find_batch};
 use crate::failure::Failure;
 use crate::prediction::Server;
 use corral_engine::history::base_snapshot::{Snapshots, is_before};
+use corral_engine::txnlog::Position;
 use corral_proto::Zxid;
 use std::path::PathBuf;
 
@@ -100,6 +101,40 @@ impl Plan {
             last = extent.last;
         }
         Ok(last)
+    }
+}
+
+/// The evidence of truncations. A truncation overwrites nothing: it writes a batch that bypasses the discarded
+/// transactions. If that batch is corrupt, they look like a part of the log again.
+pub(super) struct Truncations {
+    /// Where the log continues from an earlier transaction than the last one before it, and that transaction.
+    in_log: Vec<(Position, Zxid)>,
+    /// The member's established epochs, each with the end of the history before it. They also show a truncation if
+    /// the batch after it is lost, too.
+    epoch_starts: Vec<(u32, Zxid)>,
+}
+
+impl Truncations {
+    pub(super) fn find(analysis: &Analysis, server: Option<&Server>) -> Truncations {
+        let mut in_log = Vec::new();
+        for (before, next) in analysis.history.iter().zip(analysis.history.iter().skip(1)) {
+            // A truncation is one batch, and a later epoch follows it. Anything else is a segment of another log.
+            let is_foreign = next.batches > 1 && next.last.epoch() <= before.last.epoch();
+            if next.prev != before.end && next.prev_last < before.last && !is_foreign {
+                in_log.push((next.at, next.prev_last));
+            }
+        }
+
+        // A standalone server may continue an epoch that has ended for its former ensemble.
+        let member = server.filter(|server| !server.files.is_standalone());
+        let origin = member.and_then(|member| member.files.origin().ok()).unwrap_or_default();
+        Truncations { in_log, epoch_starts: origin.epoch_starts().collect() }
+    }
+
+    pub(super) fn have_discarded(&self, record: &Record<'_>) -> bool {
+        let zxid = record.zxid();
+        self.in_log.iter().any(|(at, kept)| record.at < *at && zxid > *kept)
+            || self.epoch_starts.iter().any(|(epoch, kept)| zxid.epoch() < *epoch && zxid > *kept)
     }
 }
 

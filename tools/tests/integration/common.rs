@@ -41,6 +41,17 @@ pub(crate) fn mode() -> WriteMode {
     WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block: BlockSize::DEFAULT, why: String::new() }
 }
 
+pub(crate) fn log_options(dir: &Path) -> LogOptions {
+    LogOptions {
+        files: corral_engine::disk::files::real(),
+        dir: dir.to_owned(),
+        mode: mode(),
+        segment_bytes: SEGMENT,
+        pipeline_depth: 1,
+        group_commit_delay: Duration::ZERO,
+    }
+}
+
 /// An encoded transaction.
 pub(crate) fn txn(zxid: i64, txn: Txn<'_>) -> Vec<u8> {
     let header = TxnHeader { session: SESSION, cxid: Xid(zxid as i32), zxid: Zxid(zxid), time_ms: EPOCH_MS + zxid };
@@ -111,14 +122,7 @@ impl<D: Disk> Life<D> {
     pub(crate) fn start_in(dir: &Path, disk: D, block: BlockSize, depth: usize, from: i64) -> Life<D> {
         let recovered = recover_after(dir, Zxid(from), |_| ()).unwrap();
         let (wake, ready) = channel();
-        let options = LogOptions {
-            files: corral_engine::disk::files::real(),
-            dir: dir.to_owned(),
-            mode: WriteMode { block, ..mode() },
-            segment_bytes: SEGMENT,
-            pipeline_depth: depth,
-            group_commit_delay: Duration::ZERO,
-        };
+        let options = LogOptions { mode: WriteMode { block, ..mode() }, pipeline_depth: depth, ..log_options(dir) };
         // The receiver may be gone when the last segment of a dropped log becomes ready.
         let wake = Arc::new(move || wake.send(()).unwrap_or(()));
         Life { log: Log::open(&options, disk, &recovered, wake).unwrap(), depth, ready }

@@ -5,8 +5,12 @@
 use crate::common::*;
 use corral_engine::disk::BlockSize;
 use corral_engine::disk::device::Device;
+use corral_engine::disk::files::real;
+use corral_engine::history::cluster_id::Origin;
+use corral_engine::history::epochs::Epochs;
+use corral_engine::history::truncation::truncate;
 use corral_engine::snapshot;
-use corral_engine::txnlog::{Released, recover, recover_after};
+use corral_engine::txnlog::{Released, recover, recover_after, segment};
 use corral_proto::Zxid;
 use corral_testkit::{Server, built, create, succeed, temp_dir};
 use corral_tools::log::analysis::Analysis;
@@ -159,6 +163,38 @@ fn a_destroyed_batch_is_reported_as_lost_transactions() {
         assert!(out.contains(&expected), "{out}");
         let (new, _) = repair(dir.path(), &all, &["--salvage"]);
         assert_eq!(read_back(&new, 0), [&records[..lost], &records[next..]].concat());
+    }
+}
+
+#[test]
+fn a_repair_does_not_revive_what_a_lost_truncation_had_discarded() {
+    let write = |epoch, counter| set(Zxid::new(epoch, counter).0, 10);
+    let old = Vec::from_iter((1..=8).map(|counter| vec![write(1, counter)]));
+    let new = Vec::from_iter((1..=3).map(|counter| vec![write(2, counter)]));
+
+    // If the first batch of the new epoch is lost as well, only the member's epochs show where the old one has ended.
+    for (lost_batches, lineage) in [(0, "-"), (1, "- 2:a:100000005")] {
+        let dir = temp_dir();
+        let [log, snapshots] = ["corral-log", "corral-snapshots"].map(|name| dir.path().join(name));
+        fs::create_dir(&log).unwrap();
+        fs::create_dir(&snapshots).unwrap();
+        write_log(&log, &old);
+        truncate(&snapshots, &log_options(&log), Zxid::new(1, 5)).unwrap();
+        write_log(&log, &new);
+        let origin = Origin { cluster_id: None, lineage: lineage.to_owned() };
+        Epochs::open(real(), dir.path(), Zxid::new(2, 3)).unwrap().set_origin(origin).unwrap();
+
+        let mut written = segment::list(&log).unwrap().into_iter().filter(|(_, path)| has_batches(path)).skip(1);
+        for (_, path) in written.by_ref().take(1 + lost_batches) {
+            overwrite(&path, batch_at(0), &[0; BLOCK]);
+        }
+
+        for (options, salvaged) in [(&[][..], &[][..]), (&["--salvage"], &new[lost_batches..])] {
+            let into = temp_dir();
+            let (repaired, out) = repair(dir.path(), &into, options);
+            assert!(read_back(&repaired, 0) == [&old[..5], salvaged].concat().concat(), "{out}");
+            assert!(out.contains("dropped: 0x100000006..0x100000008, which a truncation had discarded"), "{out}");
+        }
     }
 }
 

@@ -38,23 +38,25 @@ impl ClusterId {
 pub struct Origin {
     /// The id of the ensemble, once its voters have agreed on one.
     pub cluster_id: Option<ClusterId>,
-    /// The recent epochs of the history, as a line of the protocol. See [`Origin::committed_before`] for its entries.
+    /// The recent epochs of the history, as a line of the protocol, with an entry "epoch:nonce:zxid" in hexadecimal for
+    /// each of the [`Origin::epoch_starts`].
     pub lineage: String,
 }
 
 impl Origin {
-    /// The last transaction that was committed by establishing `epoch` or an earlier one. The lineage has an entry
-    /// "epoch:nonce:zxid" in hexadecimal for each established epoch, with the end of the history before it.
+    /// The last transaction that was committed by establishing `epoch` or an earlier one.
     pub fn committed_before(&self, epoch: u32) -> Option<Zxid> {
-        let committed = |entry: &str| {
-            let mut numbers = entry.split(':').map(|digits| i64::from_str_radix(digits, 16).ok());
-            let established = numbers.next()??;
-            let previous = Zxid(numbers.nth(1)??);
+        // An epoch without transactions ends with counter 0, which no log holds.
+        let starts = self.epoch_starts().filter(|(established, previous)| *established <= epoch && previous.counter() > 0);
+        starts.map(|(_, previous)| previous).max()
+    }
 
-            // An epoch without transactions ends with counter 0, which no log holds.
-            (established <= i64::from(epoch) && previous.counter() > 0).then_some(previous)
-        };
-        self.lineage.split(' ').filter_map(committed).max()
+    /// Each established epoch, with the end of the history before it.
+    pub fn epoch_starts(&self) -> impl Iterator<Item = (u32, Zxid)> {
+        self.lineage.split(' ').filter_map(|entry| {
+            let mut numbers = entry.split(':').map(|digits| i64::from_str_radix(digits, 16).ok());
+            Some((numbers.next()??.try_into().ok()?, Zxid(numbers.nth(1)??)))
+        })
     }
 
     /// Reads the origin of the backup in `dir`. It is empty if the backup has none.
