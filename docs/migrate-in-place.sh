@@ -12,8 +12,8 @@ cd /etc/zookeeper/conf
 if [ -d /var/lib/zookeeper/version-2 ]; then
   sed -E 's,/var/lib/zookeeper(/|\s*$),/var/lib/corral\1,' zoo.cfg >/etc/corral/zoo.cfg
   cp environment /etc/corral/environment
+  chmod o= /etc/corral/environment
   if [ -f /etc/default/zookeeper ]; then
-    chmod o= /etc/corral/environment
     (echo; cat /etc/default/zookeeper) >>/etc/corral/environment
   fi
   chgrp corral /etc/corral/environment

@@ -77,6 +77,7 @@ fn main() -> ExitCode {
     if let Some(code) = manuals::write_if_requested(Options::command) {
         return code;
     }
+    corral_server::cli::hide_new_files_from_others();
 
     let mut launch = match container::enter() {
         ControlFlow::Continue(launch) => launch,

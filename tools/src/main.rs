@@ -57,6 +57,8 @@ fn main() -> ExitCode {
     if let Some(code) = manuals::write_if_requested(Cli::command) {
         return code;
     }
+    corral_server::cli::hide_new_files_from_others();
+
     let tool = match Cli::try_parse() {
         Ok(cli) => cli.tool,
         Err(error) => return usage::explain("corral-tool", &error),

@@ -15,9 +15,9 @@ use super::{WriteMode, filesystem, in_place, lease};
 use rustix::fs::{CWD, FallocateFlags, RenameFlags, fallocate, renameat_with, syncfs};
 use rustix::io::Errno;
 use std::fmt;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -84,7 +84,8 @@ pub trait Files: fmt::Debug + Send + Sync {
     }
 }
 
-/// The real file system.
+/// The real file system. It gives others no permissions, also where Corral's umask does not apply: in another program,
+/// or below a default ACL.
 #[derive(Debug)]
 pub struct RealFiles;
 
@@ -96,7 +97,7 @@ pub fn real() -> Arc<dyn Files> {
 impl Files for RealFiles {
     fn create(&self, path: &Path, is_direct: bool) -> io::Result<File> {
         let mut open = OpenOptions::new();
-        open.write(true).create(true).truncate(true);
+        open.write(true).create(true).truncate(true).mode(0o660);
         if is_direct {
             open.custom_flags(libc::O_DIRECT);
         }
@@ -154,7 +155,7 @@ impl Files for RealFiles {
     }
 
     fn make_dir(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir(path)
+        DirBuilder::new().mode(0o770).create(path)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

@@ -39,11 +39,12 @@ fn refused(path: &Path, why: &str) -> StorageError {
     StorageError::Refused { path: path.to_owned(), why: why.to_owned() }
 }
 
-/// Makes the file name `dynamic_file` instead of its members. `own` is this server's line in that.
+/// Writes `members` to `dynamic_file`, and makes the file name that instead of its own. `own` is this server's line.
 pub(super) fn point_to(
     files: &dyn Files,
     path: &Path,
     dynamic_file: &Path,
+    members: &str,
     own: &ServerSpec,
 ) -> Result<(), StorageError> {
     let Original { real_path, bytes, metadata, settings } = Original::read(path)?;
@@ -52,6 +53,8 @@ pub(super) fn point_to(
     }
     let name = dynamic_file.to_str().ok_or_else(|| refused(path, "its path is not UTF-8"))?;
 
+    // After a rollback, ZooKeeper reads both files, possibly as another user.
+    replace(files, dynamic_file, members.as_bytes(), Some(&metadata))?;
     if settings.iter().any(|setting| is_member_key(&setting.key)) {
         replace(files, &with_suffix(path, ".bak"), &bytes, Some(&metadata))?;
     }

@@ -217,8 +217,7 @@ impl MembershipStore {
         let committed = members.membership.committed();
         if committed.version() > named {
             let dynamic_file = with_suffix(config_file, &format!(".dynamic.{:x}", committed.version().0));
-            self.replace(&dynamic_file, sorted_lines(committed).as_bytes())?;
-            config_file::point_to(&*self.files, config_file, &dynamic_file, &members.own)?;
+            config_file::point_to(&*self.files, config_file, &dynamic_file, &sorted_lines(committed), &members.own)?;
         }
         self.store_pending(&pending_beside(config_file), members.membership.pending().map(|pending| &**pending))
     }

@@ -60,7 +60,11 @@ impl Store {
         let volume = volume_size::for_defaults(history.layout());
         Ok(Store {
             history,
-            segment_bytes: config.log.segment_bytes.of(volume).max(SEGMENT_BLOCKS_MIN * chosen.mode.block.bytes() as u64),
+            segment_bytes: config
+                .log
+                .segment_bytes
+                .of(volume)
+                .max(SEGMENT_BLOCKS_MIN * chosen.mode.block.bytes() as u64),
             mode: chosen.mode,
             snapshot_after_bytes: config.snapshots.log_bytes.of(volume),
             snapshot_after_bytes_max: config.snapshots.log_bytes.largest_of(volume),

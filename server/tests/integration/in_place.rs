@@ -106,7 +106,7 @@ fn new_directories_are_fenced_and_can_be_given_to_zookeeper() {
     fs::set_permissions(dir.path().join("corral-snapshots"), Permissions::from_mode(0o2775)).unwrap();
     assert!(command(dir.path(), &[]).arg("--revert").output().unwrap().status.success());
     let modes = [theirs.join("snapshot.0"), theirs].map(|path| path.metadata().unwrap().permissions().mode() & 0o777);
-    assert_eq!(modes, [0o664, 0o775]);
+    assert_eq!(modes, [0o660, 0o770]);
 }
 
 #[test]

@@ -8,6 +8,8 @@ fn main() -> ExitCode {
     if let Some(code) = manuals::write_if_requested(corral_tools::shell::manual::command) {
         return code;
     }
+    corral_server::cli::hide_new_files_from_others();
+
     let words: Result<Vec<String>, _> = std::env::args_os().skip(1).map(std::ffi::OsString::into_string).collect();
     match words {
         Ok(words) => ExitCode::from(corral_tools::shell::run(words.into_iter())),

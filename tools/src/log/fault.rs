@@ -138,7 +138,10 @@ impl fmt::Display for Lost {
                 write!(f, "{} in this segment can still be read", counted(readable, "transaction"))
             }
             Lost::Between { after, upto, .. } if upto < after => {
-                write!(f, "the next batch follows the earlier transaction {upto}, as after a truncation or in another log")
+                write!(
+                    f,
+                    "the next batch follows the earlier transaction {upto}, as after a truncation or in another log"
+                )
             }
             Lost::Between { after, upto, all } => {
                 let first = Zxid(after.0 + 1);

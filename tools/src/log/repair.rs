@@ -244,7 +244,12 @@ struct Repair<'a> {
 
 impl<'a> Repair<'a> {
     /// Begins a new log in `to`.
-    fn new(segments: &'a [Segment], analysis: &Analysis, server: Option<&Server>, to: &Path) -> Result<Repair<'a>, Failure> {
+    fn new(
+        segments: &'a [Segment],
+        analysis: &Analysis,
+        server: Option<&Server>,
+        to: &Path,
+    ) -> Result<Repair<'a>, Failure> {
         let sizes = segments.iter().filter(|segment| segment.wrong.is_none()).map(|segment| segment.open.header().size);
         let segment_bytes = sizes.min().unwrap_or(SEGMENT_BYTES).max(SEGMENT_BYTES_MIN);
         let writer = Writer::new(to, segment_bytes, analysis.begin.prev, analysis.begin.after)?;

@@ -182,7 +182,7 @@ fn a_repair_does_not_revive_what_a_lost_truncation_had_discarded() {
         truncate(&snapshots, &log_options(&log), Zxid::new(1, 5)).unwrap();
         write_log(&log, &new);
         let origin = Origin { cluster_id: None, lineage: lineage.to_owned() };
-        Epochs::open(real(), dir.path(), Zxid::new(2, 3)).unwrap().set_origin(origin).unwrap();
+        Epochs::open(real(), dir.path(), Zxid::new(2, 3)).unwrap().set_identity("", origin).unwrap();
 
         let mut written = segment::list(&log).unwrap().into_iter().filter(|(_, path)| has_batches(path)).skip(1);
         for (_, path) in written.by_ref().take(1 + lost_batches) {

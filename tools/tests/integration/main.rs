@@ -21,6 +21,7 @@ mod members;
 mod migrate;
 mod move_leader;
 mod notices;
+mod permissions;
 mod reconfigured;
 mod released;
 mod releases;

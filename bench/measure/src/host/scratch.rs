@@ -9,6 +9,7 @@ use crate::messages::print_stderr;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use tempfile::TempDir;
@@ -36,7 +37,10 @@ impl ScratchDir {
             }
         }
 
-        let made = tempfile::Builder::new().prefix(&format!("{PREFIX}{purpose}")).tempdir_in(parent);
+        // The settings of the measured servers may have passwords.
+        let private = std::fs::Permissions::from_mode(0o770);
+        let made =
+            tempfile::Builder::new().prefix(&format!("{PREFIX}{purpose}")).permissions(private).tempdir_in(parent);
         let dir = made.map_err(|error| format!("cannot create a directory in {}: {error}", parent.display()))?;
         Ok(ScratchDir { _lock: lock(dir.path()).ok(), dir })
     }

@@ -11,10 +11,10 @@
 use super::blocks::{self, Found};
 use super::location::Location;
 use super::progress::RunId;
-use corral_engine::disk::{BlockSize, WriteMode};
 use corral_engine::disk::aligned::AlignedBuf;
 use corral_engine::disk::files::Files;
 use corral_engine::disk::replace_file::{make_dir, replace_file};
+use corral_engine::disk::{BlockSize, WriteMode};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufReader, ErrorKind, Read};

@@ -251,7 +251,8 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         engine: engine.as_ref(),
         flush: flush.as_ref(),
         echo: echo.as_ref(),
-        larger_write: larger_write(&results, &sizes).filter(|larger| limit.is_none() && larger.bytes > auto.block.bytes()),
+        larger_write: larger_write(&results, &sizes)
+            .filter(|larger| limit.is_none() && larger.bytes > auto.block.bytes()),
         stack: &stack,
         why_volatile: why_volatile.as_deref(),
         auto: &format!("{}/{}", auto.io, auto.sync),

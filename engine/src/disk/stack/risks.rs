@@ -112,11 +112,15 @@ impl StorageStack {
     fn write_unit(&self, page_bytes: Option<u64>) -> Option<(String, u64)> {
         let cached = page_bytes.and_then(|bytes| self.writeback_unit(bytes));
         // Once `cp` has made a reflink of a segment, even direct writes of less than a block are buffered.
-        let is_large_xfs = |bytes: &u64| self.storing_kind() == Some("xfs") && *bytes > BlockSize::DEFAULT.bytes() as u64;
+        let is_large_xfs =
+            |bytes: &u64| self.storing_kind() == Some("xfs") && *bytes > BlockSize::DEFAULT.bytes() as u64;
 
         let units = [
             cached.map(|(name, bytes)| (format!("the page cache writes {name}"), bytes)),
-            self.storing().block_bytes.filter(is_large_xfs).map(|bytes| ("XFS writes file system blocks".into(), bytes)),
+            self.storing()
+                .block_bytes
+                .filter(is_large_xfs)
+                .map(|bytes| ("XFS writes file system blocks".into(), bytes)),
             self.physical_block().map(|(device, bytes)| (format!("{} has physical blocks", device.name), bytes)),
         ];
         units.into_iter().flatten().max_by_key(|(_, bytes)| *bytes)

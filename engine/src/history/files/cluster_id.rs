@@ -47,7 +47,8 @@ impl Origin {
     /// The last transaction that was committed by establishing `epoch` or an earlier one.
     pub fn committed_before(&self, epoch: u32) -> Option<Zxid> {
         // An epoch without transactions ends with counter 0, which no log holds.
-        let starts = self.epoch_starts().filter(|(established, previous)| *established <= epoch && previous.counter() > 0);
+        let starts =
+            self.epoch_starts().filter(|(established, previous)| *established <= epoch && previous.counter() > 0);
         starts.map(|(_, previous)| previous).max()
     }
 

@@ -4,6 +4,7 @@
 #
 # It deletes none of the member's data, and changes nothing before the backup has been restored and verified.
 set -euo pipefail
+umask o=
 refuse() { echo "$1" >&2; exit 1; }
 directories=("$DATA_DIR" ${LOG_DIR:+"$LOG_DIR"})
 aside=.before-restore-$(date -u +%Y%m%dT%H%M%SZ)

@@ -2,6 +2,7 @@
 # stores.sh SIDE KEY_STORE TRUST_STORE...: turns the secret of each side into the files keystore and truststore.
 # The server detects their format, and reads a PEM key and its certificate from one file.
 set -euo pipefail
+umask o=
 while [ $# -gt 0 ]; do
   from=/certs/$1 to=/stores/$1
   if [ -f "$from/tls.key" ] && [ -f "$from/tls.crt" ] && [ -f "$from/ca.crt" ]; then

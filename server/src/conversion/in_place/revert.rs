@@ -121,15 +121,15 @@ pub(super) fn discard(volumes: Volumes<'_>) -> Result<(), StorageError> {
 }
 
 /// Gives the exported files in `home` the owner and the permissions of ZooKeeper's earlier directory, or else of
-/// Corral's. The conversion may run as root, while ZooKeeper runs as another user.
+/// Corral's, except those of others. The conversion may run as root, while ZooKeeper runs as another user.
 fn inherit_ownership(home: &Path) -> Result<(), StorageError> {
     let imported = numbered(home, IMPORTED)?.map(|number| path_of(home, IMPORTED, number));
     let mut models = imported.into_iter().chain([SNAPSHOT_DIR, LOG_DIR].map(|name| home.join(name)));
     let Some(model) = models.find_map(|dir| metadata(&dir).ok().flatten()) else { return Ok(()) };
 
     let dir = home.join(STAGED);
-    let files = names(&dir)?.into_iter().map(|name| (dir.join(name), 0o666));
-    for (path, bits) in files.chain([(dir.clone(), 0o7777)]) {
+    let files = names(&dir)?.into_iter().map(|name| (dir.join(name), 0o660));
+    for (path, bits) in files.chain([(dir.clone(), 0o7770)]) {
         let mut changed = fs::set_permissions(&path, Permissions::from_mode(model.mode() & bits | 0o600));
         if rustix::process::geteuid().is_root() {
             changed = changed.and(chown(&path, Some(model.uid()), Some(model.gid())));
