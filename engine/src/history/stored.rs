@@ -232,14 +232,13 @@ impl StoredHistory {
     pub fn is_standalone(&self) -> bool {
         let data_dir = &self.layout.data_dir;
         let is_marked = HighWaterMark::is_standalone(data_dir);
+        let may_be_member = ["myid", catalog::BACKUP_REPLY].iter().any(|name| data_dir.join(name).exists());
         match &self.inventory.epochs {
             // A member has no epochs before its first start, or after a restore. Images give any server a `myid`.
-            Ok(epochs) if epochs.promised().is_none() => {
-                is_marked || !["myid", catalog::BACKUP_REPLY].iter().any(|name| data_dir.join(name).exists())
-            }
+            Ok(epochs) if epochs.promised().is_none() => is_marked || !may_be_member,
             // Each of these two records alone can outlive the time as a standalone server.
             Ok(epochs) => is_marked && epochs.standalone_from().is_some(),
-            Err(_) => false,
+            Err(_) => !may_be_member,
         }
     }
 

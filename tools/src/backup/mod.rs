@@ -108,40 +108,35 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
 
     // A running server has its data in memory, and its frequent incremental backups must read only the new log.
     let is_running = source.member.is_some() || server.files.hold()?.is_none();
-    let summary = if is_running { copied? } else { check_start(&server, copied, to, out)? };
+    let prediction = if is_running { None } else { Some(server.predict(Depth::Checksums)?) };
+    let (summary, caveat) = match &prediction {
+        Some(prediction) => copied.map_err(|failure| prediction.annotate(failure))?,
+        None => copied?,
+    };
+
+    if let Some(prediction) = prediction {
+        if !prediction.keeps_data() {
+            return Err(Failure::Failed(format!("{}: the readable data was copied, but {prediction}", to.display())));
+        }
+        for warning in prediction.warnings() {
+            writeln!(out, "warning: {warning}")?;
+        }
+    }
     writeln!(out, "{summary}")?;
 
-    if source.is_unconfirmed() && require_confirmed.is_none() {
-        return Err(Failure::Failed(format!(
-            "{}: the copy may lack committed writes; start this member, back up another one, or accept the copy with \
-             --require-confirmed=false",
-            to.display()
-        )));
+    let Some(caveat) = caveat else { return Ok(()) };
+    let why = format!("{}: {UNCONFIRMED}, so {caveat}", from.display());
+    if *require_confirmed != Some(false) {
+        let remedy = "start it, back up another member, or accept the copy with --require-confirmed=false";
+        return Err(Failure::Failed(format!("{why}; {remedy}")));
     }
+    warn(&why);
     Ok(())
 }
 
-/// Passes on the result of a copy if the stopped `server` could start with its data.
-fn check_start(
-    server: &Server,
-    copied: Result<String, Failure>,
-    to: &Path,
-    out: &mut dyn Write,
-) -> Result<String, Failure> {
-    let prediction = server.predict(Depth::Checksums)?;
-    let summary = copied.map_err(|failure| prediction.annotate(failure))?;
-    if !prediction.keeps_data() {
-        return Err(Failure::Failed(format!("{}: the readable data was copied, but {prediction}", to.display())));
-    }
-
-    for warning in prediction.warnings() {
-        writeln!(out, "warning: {warning}")?;
-    }
-    Ok(summary)
-}
-
-/// Copies what is new, and then records it in the manifest. Returns a line that says where the copy ends.
-fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<String, Failure> {
+/// Copies what is new, and then records it in the manifest. Returns a line that says where the copy ends, and what is
+/// uncertain about an unconfirmed one.
+fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<(String, Option<String>), Failure> {
     let mut manifest = Manifest::begin(to, warn)?;
     copy_cluster_id(source, to, warn)?;
 
@@ -153,24 +148,24 @@ fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<St
     let Outcome { base, last, added } = copy_history(source, to, &manifest, warn)?;
 
     let is_confirmed = source.member.is_some();
+    let mut caveat = None;
     manifest.standalone = source.is_standalone;
     if manifest.standalone {
         manifest.forget_end(&base);
     } else {
         let committed = if is_confirmed { last } else { committed.min(last) };
         let end = manifest.set_end(&base, MemberEnd::new(is_confirmed, committed));
-        if !is_confirmed {
-            warn(&format!("{UNCONFIRMED}: {}", end.caveat(last)));
-        }
+        caveat = (!is_confirmed).then(|| end.caveat(last));
     }
     manifest.commit(to)?;
 
     let dir = base.dir.display();
-    Ok(match added {
+    let summary = match added {
         Some(added) => format!("{dir}: {} added, up to {last}", counted(added, "transaction")),
         None if source.is_unconfirmed() => format!("{dir}: a copy of this member's data, up to transaction {last}"),
         None => format!("{dir}: a complete copy, up to transaction {last}"),
-    })
+    };
+    Ok((summary, caveat))
 }
 
 /// Where a successful run has ended.

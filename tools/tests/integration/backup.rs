@@ -350,7 +350,7 @@ fn a_leaders_snapshot_is_copied_only_when_it_is_whole() {
         epochs.set_incomplete(false).unwrap();
         let run = tool(&[what], &[&data, &new]);
         if what == "backup" {
-            assert!(run.expect_exit(0).contains(CAVEAT), "{run:?}");
+            assert!(run.expect_exit(1).contains(CAVEAT), "{run:?}");
         } else {
             run.expect_success();
         }

@@ -123,7 +123,7 @@ impl Runs<'_> {
     /// Makes the files, and announces the run to the witness.
     fn begin(&self, run_dir: &RunDir, dir: &Path) -> Result<(Writer<Device>, Link), String> {
         let (io, sync) = self.load.mode.unzip();
-        let trial = |block| Trial::find_with(dir, run_dir.path(), block);
+        let trial = |block| Trial::find(dir, run_dir.path(), block);
         let mode = WriteMode::choose_fastest(run_dir.path(), io, sync, None, trial)?;
         if let Some(why) = Durability::of(dir).why_lost(mode.sync) {
             print_stderr(&format!("WARNING: {why}, so a power cut may lose writes in {}", dir.display()));

@@ -96,13 +96,7 @@ impl Trial {
     }
 
     /// The trial that is kept in `home` for the disk of `dir`, or else a new one. `None` if that fails.
-    pub fn find(home: &Path, dir: &Path) -> Option<Trial> {
-        Trial::find_with(home, dir, BlockSize::DEFAULT)
-    }
-
-    /// Like [`Trial::find`], for a log with this block size.
-    #[doc(hidden)]
-    pub fn find_with(home: &Path, dir: &Path, block: BlockSize) -> Option<Trial> {
+    pub fn find(home: &Path, dir: &Path, block: BlockSize) -> Option<Trial> {
         Trial::kept_with(home, dir, block).or_else(|| Trial::run_with(dir, block).ok())
     }
 
