@@ -53,7 +53,8 @@ pub(crate) struct PowercutOptions {
     #[arg(long, value_name = "N", default_value = "4", value_parser = parse_count::<32>)]
     pub(super) depth: usize,
 
-    /// Size of the files in each directory, in MiB. Only the most recent writes that fit in them can be verified
+    /// Size of the files in each directory, in MiB, but at least 2048 blocks of the log. Only the most recent writes
+    /// that fit in them can be verified
     #[arg(long, value_name = "MIB", default_value = "64", value_parser = parse_size)]
     pub(super) size: u64,
 }

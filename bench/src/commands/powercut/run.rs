@@ -8,7 +8,7 @@
 
 use super::link::Link;
 use super::location::Location;
-use super::progress::RunId;
+use super::progress::{AHEAD, RunId};
 use super::run_dir::{Claim, Run, RunDir};
 use super::writer::Writer;
 use crate::cli::progress::PeriodicLines;
@@ -130,7 +130,9 @@ impl Runs<'_> {
         }
 
         let location = Location::of(dir);
-        let run = Run::new(RunId(SmallRng::from_os_rng().random()), &mode, self.load.bytes, location);
+        // The writes that the witness has not recorded yet must not replace all those that it has.
+        let bytes = self.load.bytes.max(2 * AHEAD * mode.block.bytes() as u64);
+        let run = Run::new(RunId(SmallRng::from_os_rng().random()), &mode, bytes, location);
         let files = run_dir.make(&RealFiles, &run, &mode)?;
         let device = Device::open(&mode).map_err(|error| format!("cannot open the disk: {error}"))?;
 
