@@ -4,10 +4,11 @@
 
 use super::RealContainer;
 use super::layouts::bitnami::{ENABLE_AUTH, REQUIRE_LOGIN};
+use super::layouts::is_on;
 use super::probes::{TIMEOUT, any, resolve};
 use super::runtime_dir::write_durably;
 use super::volumes::Container;
-use crate::config::Config;
+use crate::config::{Config, Environment};
 use corral_net::ClientSecurity;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::Request;
@@ -40,6 +41,21 @@ pub(super) fn check(config: &Config) -> Result<(), String> {
     ))
 }
 
+/// Fails if the variables ask for logins, but a mounted `zoo.cfg`, which replaces them, does not say who is served.
+pub(super) fn check_own_file(environment: &Environment, config: &Config) -> Result<(), String> {
+    let has_chosen = config.authenticates_clients()
+        || config.settings.iter().any(|setting| setting.key == REQUIRE_LOGIN)
+        || is_on(environment, "ALLOW_ANONYMOUS_LOGIN") == Ok(true);
+    if has_chosen || is_on(environment, ENABLE_AUTH) != Ok(true) {
+        return Ok(());
+    }
+
+    Err(format!(
+        "{ENABLE_AUTH} is set, but the mounted zoo.cfg serves clients without a login; set sasl.jaasFile and \
+         {REQUIRE_LOGIN}=true there to refuse them, or set ALLOW_ANONYMOUS_LOGIN=yes to serve them"
+    ))
+}
+
 fn serves_anonymous_client(peer: Endpoint) -> Result<Endpoint, String> {
     any(resolve(&peer.to_string(), &ClientSecurity::default())?, |address| {
         let client = BlockingClient::connect(address, Session::new(TIMEOUT), TIMEOUT);
@@ -58,5 +74,25 @@ pub(super) fn record(config: &Config) -> io::Result<()> {
         (true, true) => fs::remove_file(marker),
         (false, false) => fs::create_dir_all(&config.data_dir).and_then(|()| write_durably(&marker, "")),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Defaults, load};
+
+    #[test]
+    fn a_mounted_file_must_say_whether_logins_are_required() {
+        for (variables, setting, starts) in [
+            (&[ENABLE_AUTH][..], "tickTime=1", false),
+            (&[ENABLE_AUTH], "sessionRequireClientSASLAuth=false", true),
+            (&[ENABLE_AUTH, "ALLOW_ANONYMOUS_LOGIN"], "tickTime=1", true),
+            (&["ALLOW_EMPTY_PASSWORD"], "tickTime=1", true),
+        ] {
+            let environment = variables.iter().map(|name| (name.to_string(), "yes".to_owned())).collect();
+            let (config, _) = load(None, &[setting.to_owned()], &Defaults { cores: 1 }).unwrap();
+            assert_eq!(check_own_file(&environment, &config).is_ok(), starts, "{variables:?} {setting}");
+        }
     }
 }

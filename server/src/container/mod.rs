@@ -296,6 +296,9 @@ impl Launch {
             warnings.extend(directories.check_empty_start(&RealContainer).map_err(|refusal| refusal.to_string())?);
         }
 
+        if self.is_bitnami() && !self.is_generated {
+            logins::check_own_file(&self.environment, config)?;
+        }
         logins::check(config)?;
         warnings.extend(directories.warnings(&RealContainer));
         if let Some(port) = config.client_port

@@ -179,6 +179,11 @@ class Rendering(unittest.TestCase):
         found = objects(CLIENT_SASL | variable("ALLOW_ANONYMOUS_LOGIN", "yes"))
         self.assertEqual(variables(found["StatefulSet"]["spec"]["template"])["ALLOW_ANONYMOUS_LOGIN"], "yes")
 
+    def test_generated_certificates_authenticate_the_members(self):
+        variables = objects(QUORUM_TLS)["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["env"]
+        self.assertIn({"name": "ZOO_TLS_QUORUM_CLIENT_AUTH", "value": "need"}, variables)
+        self.assertIn("accept any peer", notes({"tls.quorum.enabled": True, "tls.quorum.existingSecret": "own"}))
+
     def test_every_alert_has_a_severity(self):
         for group in objects(EVERYTHING)["PrometheusRule"]["spec"]["groups"]:
             for rule in group["rules"]:

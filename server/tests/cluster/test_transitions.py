@@ -263,6 +263,7 @@ class Security(Case):
         eventually("the root is restricted", lambda: "'ann" in logged_in(0, "getAcl", "/"))
         self.assertIsNone(shell(f"{release.pods()[0].address}:2181", "config"))
         self.refused("reject each other", 2, {"auth.quorum.learnerPassword": "new", "auth.quorum.serverPasswords": "new"})
+        self.refused("has logins, which these values would disable", 2, {"auth.client.enabled": False})
         self.refused("does not trust the CA", 2, {"tls.quorum.existingSecret": f"{NAME}-client-crt"})
         scale(1)
         logged_in(0, "create", "/private", "alone")

@@ -36,6 +36,11 @@ paused or broken release can always be corrected.
     {{- $old := include "corral.settings" (list $ $container (ne $file "") $file $servers) | fromJson }}
     {{- $hasPeers := gt (max (len $old.members) (len $new.members)) 1 }}
 
+    {{- $true := list "true" "yes" "1" }}
+    {{- $endsLogins := and (has (get $old.env "ZOO_ENABLE_AUTH" | lower) $true) (not (has (get $new.env "ZOO_ENABLE_AUTH" | lower) $true)) }}
+    {{- if and $endsLogins (not (contains "ALLOW_ANONYMOUS_LOGIN" (toJson $.Values.extraEnvVars))) }}
+      {{- fail (printf "%s has logins, which these values would disable; pass your values or --reuse-values, or confirm it with ALLOW_ANONYMOUS_LOGIN=yes in extraEnvVars" $where) }}
+    {{- end }}
     {{- if and $old.reconfigures (not $new.reconfigures) }}
       {{- fail (printf "%s stores its members, so reconfiguration cannot be disabled; keep scaling.enabled=true, or reconfigEnabled=true in your zoo.cfg" $where) }}
     {{- end }}
