@@ -21,6 +21,17 @@ if [ -e /var/lib/corral/version-2 ] || [ -e /var/lib/corral/corral-snapshots ]; 
   fail "both /var/lib/corral and /var/lib/zookeeper have data, and each may have writes that the other lacks, so ZooKeeper was not started"
 fi
 ls /var/lib/zookeeper/version-2/snapshot.*     # stops here unless the data is in place
+
+# ZooKeeper does not read Corral's copy of the members, and outdated voters could elect a second leader.
+stored=/var/lib/zookeeper/membership/zoo.cfg.dynamic
+config=/etc/zookeeper/conf/zoo.cfg
+voters() { sed -En '/:observer/d; s/^\s*server\.([0-9]+)\b.*/\1/p' "$@" | sort -u; }
+if [ -f $stored ]; then
+  dynamic=$(sed -n 's/^dynamicConfigFile=//p' $config)
+  [ "$(voters $stored)" = "$(voters $config ${dynamic:+"$dynamic"})" ] ||
+    fail "$config has other voters than the ensemble; replace its server.N lines by those in $stored, and run this again"
+fi
+
 chown -R zookeeper: /var/lib/zookeeper
 systemctl enable zookeeper
 systemctl start zookeeper

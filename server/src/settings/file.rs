@@ -130,7 +130,11 @@ pub(crate) fn parse_override(argument: &str) -> Result<Setting, ConfigError> {
     let origin = Origin::CommandLine;
     match argument.split_once('=').map(|(key, value)| (key.trim(), value.trim())) {
         Some((key, value)) if !key.is_empty() => Ok(Setting { key: key.into(), value: value.into(), origin }),
-        _ => Err(ConfigError::Syntax { origin, why: format!("{argument:?} is not of the form key=value") }),
+        _ => {
+            // The rest may be a password.
+            let key = argument.split([':', ' ', '=']).next().unwrap_or_default();
+            Err(ConfigError::Syntax { origin, why: format!("{key:?} is not of the form key=value") })
+        }
     }
 }
 
@@ -286,9 +290,9 @@ mod tests {
         let setting = parse_override(" dataDir = C:\\x=y ").unwrap();
         assert_eq!((setting.key.as_str(), setting.value.as_str()), ("dataDir", "C:\\x=y"));
         assert_eq!(parse_override("a=").unwrap().value, "");
-        for bad in ["a", "=a", ""] {
+        for (bad, shown) in [("a", "a"), ("a:secret", "a"), ("=a", ""), ("", "")] {
             let error = parse_override(bad).unwrap_err().to_string();
-            assert_eq!(error, format!("-o: {bad:?} is not of the form key=value"));
+            assert_eq!(error, format!("-o: {shown:?} is not of the form key=value"));
         }
     }
 

@@ -39,6 +39,9 @@ pub struct Manifest {
     /// How the last run on each base has ended, by its name. Corral 0.3.0 neither records nor keeps this.
     #[serde(default)]
     ends: BTreeMap<String, MemberEnd>,
+    /// When the last complete run began, in ms since 1970. Corral 0.5.0 does not record this.
+    #[serde(default)]
+    pub(super) complete_at_ms: Option<i64>,
 }
 
 /// What is known about the end of a member's base.

@@ -137,6 +137,7 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
 /// Copies what is new, and then records it in the manifest. Returns a line that says where the copy ends, and what is
 /// uncertain about an unconfirmed one.
 fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<(String, Option<String>), Failure> {
+    let began_ms = jiff::Timestamp::now().as_millisecond();
     let mut manifest = Manifest::begin(to, warn)?;
     copy_cluster_id(source, to, warn)?;
 
@@ -156,6 +157,9 @@ fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<(S
         let committed = if is_confirmed { last } else { committed.min(last) };
         let end = manifest.set_end(&base, MemberEnd::new(is_confirmed, committed));
         caveat = (!is_confirmed).then(|| end.caveat(last));
+    }
+    if !source.is_unconfirmed() {
+        manifest.complete_at_ms = Some(began_ms);
     }
     manifest.commit(to)?;
 

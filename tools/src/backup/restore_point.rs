@@ -126,7 +126,8 @@ pub(super) fn check_tree(
 ) -> Result<(), Failure> {
     tree.is_whole().map_err(|why| Failure::Failed(format!("{}: {why}", base.dir.display())))?;
     if let Some(difference) = tree.difference() {
-        warn(&format!("{difference}: some data was corrupted before or after it was copied"));
+        verifier
+            .report_damage(&format!("{difference}: some data was corrupted before or after it was copied"), warn)?;
     }
     verifier.check_end(base, warn)
 }
@@ -223,6 +224,13 @@ fn find_time(
                         format_ms(passed_ms),
                         format_ms(next_ms)
                     )));
+                }
+                if upto == scan.last
+                    && let Some(end_ms) = verifier.manifest.complete_at_ms.map(|at_ms| at_ms.max(passed_ms))
+                    && time_ms > end_ms
+                {
+                    let remedy = "use a later backup, or leave out --time to restore the latest state of this one";
+                    return Ok(Err(format!("the backup ends at {}; {remedy}", format_ms(end_ms))));
                 }
                 found = Some((RestorePoint { base, tree: scan.tree, replay: scan.replay, upto, others }, passed_ms));
             }

@@ -62,7 +62,7 @@ pub struct Options {
 /// Prints the selected transactions.
 ///
 /// # Errors
-/// See [`Failure`]. Corruption in a log directory is an error.
+/// See [`Failure`]. Corruption is an error, after all that is readable was printed.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     match &options.paths[..] {
         [dir] if dir.is_dir() => {
@@ -74,8 +74,19 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
         }
         paths => {
             let segments = paths.iter().map(|path| source::open_file(path)).collect::<Result<Vec<_>, _>>()?;
+            let mut faults = 0;
             for segment in &segments {
-                dump_segment(segment, options, out, warn)?;
+                let tail = dump_segment(segment, options, out, &mut |fault| {
+                    faults += 1;
+                    warn(fault);
+                })?;
+                if let Some(tail) = tail {
+                    warn(&tail);
+                }
+            }
+
+            if faults > 0 {
+                return Err(Failure::Failed("the dump may lack transactions, because the log is corrupt".to_owned()));
             }
             Ok(())
         }
@@ -226,12 +237,13 @@ fn inspect_tail(walk: &Walk<'_>, last: Zxid) -> Result<Tail, Failure> {
     Ok(tail)
 }
 
+/// Passes corruption to `warn`. Returns a description of an unreadable end, which may be a torn tail.
 fn dump_segment(
     segment: &Segment,
     options: &Options,
     out: &mut dyn Write,
     warn: &mut dyn FnMut(&str),
-) -> Result<(), Failure> {
+) -> Result<Option<String>, Failure> {
     let name = file_name(segment.open.path());
     if let Some(why) = &segment.wrong {
         warn(&format!("{name}: {why}; dumping the readable part"));
@@ -250,9 +262,9 @@ fn dump_segment(
     if let Some((at, why)) = scan.skipped
         && segment.open.trace(at, last)? == TailKind::Something
     {
-        warn(&format!("{name} offset {at}: {why}; no batch follows"));
+        return Ok(Some(format!("{name} offset {at}: {why}; no batch follows")));
     }
-    Ok(())
+    Ok(None)
 }
 
 fn dump_batch(

@@ -163,6 +163,8 @@ fn check(path: &Path, log: Option<&Path>) -> Result<String, StorageError> {
     let last = replay_and_find_end(&mut tree, log, None)?;
     let is_complete = if log_ends_before(footer.start, last, footer.start) {
         Err(format!("the log ends with transaction {last}, before the snapshot"))
+    } else if tree.differences() > 0 {
+        Err("the log's digests differ, so it was salvaged, or belongs to another snapshot".to_owned())
     } else {
         tree.is_whole()
     };
@@ -172,8 +174,5 @@ fn check(path: &Path, log: Option<&Path>) -> Result<String, StorageError> {
         why: format!("{why}; the log in {} does not complete this snapshot", log.display()),
     })?;
 
-    if tree.differences() > 0 {
-        text.push_str("; WARNING: the log's digests differ, so it was salvaged, or belongs to another snapshot");
-    }
     Ok(format!("{text}; with the log a server restores {} nodes up to {}", tree.len(), tree.last_applied()))
 }

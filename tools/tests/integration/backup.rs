@@ -147,6 +147,8 @@ fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time(
     }
     let late = tool(&["restore", "--zxid", "0xfffffff"], &[&backup, &dir.path().join("late")]);
     assert!(late.expect_exit(1).contains("the backup ends with transaction"));
+    let late = tool(&["restore", "--time", "2999-01-01"], &[&backup, &dir.path().join("late")]);
+    assert!(late.expect_exit(1).contains("the backup ends at"));
 
     let new = dir.path().join("new");
     tool(&["restore"], &[&backup, &new]).expect_success();

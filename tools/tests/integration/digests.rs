@@ -122,6 +122,25 @@ fn a_revert_follows_the_setting_that_accepts_mixed_data() {
     assert!(revert.err.contains(MIXED), "{revert:#?}");
 }
 
+/// Regression: both commands only warned of a tree that they had found to be wrong.
+#[test]
+fn a_tree_with_another_digest_fails_a_restore_and_a_verification() {
+    let [dir, backup, new] = [(); 3].map(|()| temp_dir());
+    write(dir.path(), &[], "first", 3);
+    let snapshot = take_snapshot(dir.path(), true);
+    write(dir.path(), &[], "second", 9);
+    salvage_without(dir.path(), "/second-4");
+    let tool = || Command::new(built("corral-tool"));
+
+    let verified = run(tool().args(["snapshot", "verify", "--log"]).arg(dir.path()).arg(snapshot));
+    assert!(verified.code == Some(1) && verified.out.contains("the log's digests differ"), "{verified:?}");
+
+    succeed(tool().arg("backup").args([dir.path(), backup.path()]));
+    let restore = |options: &[&str]| run(tool().arg("restore").args([backup.path(), new.path()]).args(options));
+    assert!(restore(&[]).expect_exit(1).contains("some data was corrupted"));
+    assert_eq!(restore(&["--allow-incomplete"]).code, Some(0));
+}
+
 /// Regression: the digests then differ on both sides of the snapshot, which was taken for a foreign one.
 #[test]
 fn a_log_can_be_salvaged_twice() {

@@ -248,13 +248,15 @@ fn an_exported_directory_is_complete_until_apaches_server_has_used_it() {
     fs::remove_dir_all(&again).unwrap();
 
     let refused = || {
-        let run = tool(&["import"], &back, &again);
-        let stderr = run.expect_exit(2);
-        assert!(
-            ["--log-dir", "--without-log", "after 0x100000010"].iter().all(|words| stderr.contains(words)),
-            "{stderr}"
-        );
-        assert!(!again.exists());
+        // Regression: the empty mount point of a log disk counted as a log.
+        let unmounted = temp_dir();
+        for command in [&["import"][..], &["import", "--log-dir", unmounted.path().to_str().unwrap()]] {
+            let run = tool(command, &back, &again);
+            let stderr = run.expect_exit(2);
+            let words = ["--log-dir", "--without-log", "after 0x100000010"];
+            assert!(words.iter().all(|word| stderr.contains(word)), "{stderr}");
+            assert!(!again.exists());
+        }
     };
     fs::write(back.join("version-2/acceptedEpoch"), "3").unwrap();
     refused();

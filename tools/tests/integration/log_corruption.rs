@@ -113,6 +113,7 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
     let run = run_on_dir("dump", dir.path(), &[]);
     assert_eq!(run.out.lines().count(), 20, "the same as recovery would replay");
     assert!(run.expect_exit(1).contains("the last transaction before it is 0x14"), "{run:?}");
+    assert!(run_on_dir("dump", &file, &[]).expect_exit(1).contains("the dump may lack transactions"));
 
     let (new, out) = repair(dir.path(), &into, &[]);
     assert_eq!(read_back(&new, 0), records[..22], "exactly the transactions before the damage");

@@ -112,8 +112,9 @@ pub(super) fn import_newest(
         && let Some((named, _)) = source.snapshots.first()
     {
         return Err(ConversionError::Usage(format!(
-            "{}: there are snapshots but no log; specify the server's dataLogDir with --log-dir. If the log is lost, \
-             --without-log imports the newest snapshot, without the writes after {named}",
+            "{}: there are snapshots but no log; specify the server's dataLogDir with --log-dir, and check that its \
+             disk is mounted. If the log is lost, --without-log imports the newest snapshot, without the writes after \
+             {named}",
             source.path.display()
         )));
     }

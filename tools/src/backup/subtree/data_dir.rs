@@ -183,7 +183,8 @@ impl History for DataDir<'_> {
 
         tree.is_whole().map_err(|why| self.failure(&why))?;
         if let Some(difference) = tree.difference() {
-            warn(&format!("{difference}: some of this server's data is corrupt, so try another member"));
+            let remedy = "try another member, or restore from a backup of this server with --allow-incomplete";
+            return Err(self.failure(&format!("{difference}: some of this server's data is corrupt; {remedy}")));
         }
         Ok(State { tree, time: time_ms.map_or(String::new(), |time_ms| format!(" of {}", format_ms(time_ms))) })
     }
