@@ -1,9 +1,9 @@
 //! Opens what earlier versions have stored. Everything is there, new writes work, and it opens again.
 //!
 //! `engine/tests/released` has a directory for the first version of each format and for recent releases, named by its
-//! commit. It has the files of a standalone server that was stopped, of one that was killed, of member 1 of three that
-//! were killed, and perhaps of servers with compacted segments and with large blocks. `nodes.json` in each archive has
-//! what clients of that server read below `/app`.
+//! commit or version. It has the files of a standalone server that was stopped, of one that was killed, of member 1 of
+//! three that were killed, and perhaps of servers with compacted segments and with large blocks. `nodes.json` in each
+//! archive has what clients of that server read below `/app`.
 
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::History;
