@@ -32,7 +32,7 @@ use crate::requests::{ReadsWithWrite, WriteRequest, creates_ephemeral};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::response::Response;
-use corral_proto::{OpCode, SessionId, Txn, Xid, Zxid};
+use corral_proto::{ErrorCode, OpCode, SessionId, Txn, Xid, Zxid};
 use std::time::Duration;
 
 /// How many expired sessions are closed in one step. Many may expire at once, and other requests must not
@@ -114,6 +114,11 @@ impl Replica {
         timeout_ms: i32,
         owner: Owner,
     ) {
+        // A handshake that was held through a change of leader has not waited for admission. Its client tries again.
+        if self.leading().is_some_and(|leading| leading.closings.is_closing_all()) {
+            return self.append_error(log, now, source, ErrorCode::SessionExpired);
+        }
+
         let session = source.session;
         self.append_txn(log, now, source, |leading, _, append| {
             leading.sessions.open(session, millis(timeout_ms), Some(owner), now.uptime);

@@ -292,11 +292,15 @@ impl ZabPeer {
 
                 let keeps_id = following.keeps_cluster_id();
                 let has_leaders_history = following.exchange.has_leaders_history;
+                let is_empty = self.epochs.last == Zxid::ZERO;
                 self.change_credentials(out, |own| match notice {
                     Notice::Credentials(leaders) => {
                         own.roster.merge(&leaders.roster);
                         if has_leaders_history {
                             own.lineage.adopt(&leaders.lineage, keeps_id);
+                        } else if is_empty {
+                            // After a crash, this member could lead with restored data that it has received in full.
+                            own.lineage.restore = leaders.lineage.restore;
                         }
                     }
                     // It remembers that it was a holder, because it may be a host that was replaced.

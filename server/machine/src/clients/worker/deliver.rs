@@ -27,9 +27,6 @@ use corral_proto::acl::perms;
 use corral_proto::{AclList, EventType, Jute, OpCode, ReplyHeader, SessionId, WatcherEvent, Xid, Zxid};
 use std::time::Duration;
 
-/// The position of the zxid in the frame of a reply, after the length and the xid.
-const ZXID_OFFSET: usize = 8;
-
 /// An [`Item::Reply`] with its bytes.
 struct Reply<'a> {
     xid: Xid,
@@ -168,7 +165,7 @@ impl Worker {
             return self.on_misplaced_reply(slot, xid, reply.xid);
         }
 
-        let start = conn.out.rest().len();
+        conn.withheld.on_write();
         if let Some(write) = extended {
             let Some(translated) = write.translate(reply.payload()) else {
                 return self.on_misplaced_reply(slot, xid, reply.xid);
@@ -178,11 +175,6 @@ impl Worker {
         } else {
             spare_buffers.lend(&mut conn.out, reply.frame.len());
             conn.out.extend(reply.frame);
-        }
-
-        let shown = conn.withheld.shown(reply.zxid);
-        if shown != reply.zxid {
-            conn.out.overwrite(start + ZXID_OFFSET, &shown.0.to_be_bytes());
         }
 
         if reply.is_last {

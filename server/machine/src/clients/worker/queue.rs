@@ -47,11 +47,6 @@ impl ByteQueue {
         *self = ByteQueue { bytes, consumed };
     }
 
-    /// Replaces the bytes at this `offset` of [`ByteQueue::rest`].
-    pub(super) fn overwrite(&mut self, offset: usize, bytes: &[u8]) {
-        self.bytes[self.consumed + offset..][..bytes.len()].copy_from_slice(bytes);
-    }
-
     /// A queue may never become empty, so the place of its removed bytes is used again.
     fn compact(&mut self) {
         if self.consumed >= KEEP && self.rest().len() <= self.consumed.min(MOVED_MAX) {

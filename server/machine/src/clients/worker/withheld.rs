@@ -7,7 +7,8 @@
 //! costs no more than any other watch.
 //!
 //! The connection may break before the login. The next one finds the change only if its client names the same zxid
-//! again, so no reply shows a later one while a watch waits for a change.
+//! again, so no reply shows a later one while a watch waits for a change. A write or a `sync` ends that, because the
+//! zxid is also the only evidence that a client has seen a write which a recovery has lost, such as that of its lock.
 //!
 //! **Invariants**: a watch is forgotten when its event is sent, so it fires once. What is set, charged or lost at the
 //! bound depends only on the requests, on whether a node exists and is readable, and on whether a watched node was
@@ -65,13 +66,19 @@ pub(super) struct WithheldWatches {
     budget: Budget,
     /// The connection has gained an identity since the last [`WithheldWatches::release`].
     is_due: bool,
-    /// The oldest zxid with which a watch was remembered, since there last was none.
+    /// The oldest zxid with which a watch was remembered, since there last was none, or a write.
     seen: Option<Zxid>,
 }
 
 impl WithheldWatches {
     pub(super) fn new(bytes_max: usize) -> WithheldWatches {
         WithheldWatches { watches: Default::default(), budget: Budget::new(bytes_max), is_due: false, seen: None }
+    }
+
+    /// The replica has answered a request, and that reply shows its own zxid.
+    #[inline]
+    pub(super) fn on_write(&mut self) {
+        self.seen = None;
     }
 
     /// The zxid for the header of a reply that reflects the transaction `zxid`.

@@ -98,6 +98,8 @@ fn the_sessions_of_a_backup_end_before_any_new_one_begins_wherever_the_server_cr
         assert!(rig.replica.defers_writes(), "new sessions wait");
         rig.renew(9, Some(sessions[0]), TIMEOUT_MS);
         assert_eq!(rig.settle(), ["9: no session"]);
+        rig.open(8, TIMEOUT_MS);
+        assert_eq!(rig.settle(), ["8: close"], "also if they have bypassed admission");
 
         rig.replica.continue_closing(&rig.tree, &mut rig.log.group, rig.now);
         rig.settle();

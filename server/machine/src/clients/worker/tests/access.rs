@@ -316,10 +316,14 @@ fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity()
         // Regression: the client learned a later zxid, so it missed the events if this connection broke, too.
         rig.request(client, 1, Request::WhoAmI);
         rig.request(client, -4, auth("u:wrong"));
+        assert_eq!(rig.received(client), ["1: ok ip:10.1.2.3 @1", "-4: ok @0"]);
+
+        // After a recovery, the zxid of a write tells whether it was lost.
         rig.request(client, 2, delete("/missing"));
         rig.apply();
         rig.hand_over();
-        assert_eq!(rig.received(client), ["1: ok ip:10.1.2.3 @1", "-4: ok @0", "2: NoNode @1"]);
+        rig.request(client, 3, Request::WhoAmI);
+        assert_eq!(rig.received(client), ["2: NoNode @5", "3: ok ip:10.1.2.3 digest:u @5"]);
 
         rig.request(client, -4, auth("u:p"));
         let mut received = rig.received(client);
@@ -328,8 +332,7 @@ fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity()
         assert_eq!(received, ["NodeChildrenChanged /a @-1", "NodeCreated /b @-1", "NodeDataChanged /a @-1"]);
 
         rig.request(client, -4, auth("v:p"));
-        rig.request(client, 3, Request::Exists(PathWatch { path: "/missing", watch: false }));
-        assert_eq!(rig.received(client), ["-4: ok @0", "3: NoNode @5"]);
+        assert_eq!(rig.received(client), ["-4: ok @0"]);
         assert!(rig.worker.budgets().all(|budget| budget.what != "withheld_watches" || budget.bytes == 0));
     }
 }
