@@ -22,14 +22,16 @@ if [ -e /var/lib/corral/version-2 ] || [ -e /var/lib/corral/corral-snapshots ]; 
 fi
 ls /var/lib/zookeeper/version-2/snapshot.*     # stops here unless the data is in place
 
-# ZooKeeper does not read Corral's copy of the members, and outdated voters could elect a second leader.
-stored=/var/lib/zookeeper/membership/zoo.cfg.dynamic
-config=/etc/zookeeper/conf/zoo.cfg
-voters() { sed -En '/:observer/d; s/^\s*server\.([0-9]+)\b.*/\1/p' "$@" | sort -u; }
-if [ -f $stored ]; then
-  dynamic=$(sed -n 's/^dynamicConfigFile=//p' $config)
-  [ "$(voters $stored)" = "$(voters $config ${dynamic:+"$dynamic"})" ] ||
-    fail "$config has other voters than the ensemble; replace its server.N lines by those in $stored, and run this again"
+# ZooKeeper does not read Corral's member list, and outdated voters could elect a second leader.
+members_file() { sed -En 's/^\s*dynamicConfigFile\s*=\s*(\S+).*/\1/p' "$1" | grep . || echo "$1"; }
+voters() { sed -En '/:observer/d; s/^\s*server\.([0-9]+)\s*=\s*(\[[^]]*\]|[^:]*).*/\1 \2/p' "$@" | sort -u; }
+ids() { cut -d ' ' -f 1; }
+current=/var/lib/zookeeper/membership/zoo.cfg.dynamic
+[ -f $current ] || current=$(members_file /etc/corral/zoo.cfg)
+former=$(members_file /etc/zookeeper/conf/zoo.cfg)
+moved=$(voters "$current" "$former" | sed -E '/ (0\.0\.0\.0|\[::\])$/d' | ids | uniq -d)
+if [ -n "$moved" ] || [ "$(voters "$current" | ids)" != "$(voters "$former" | ids)" ]; then
+  fail "$former has other voters than the ensemble; replace its server.N lines by those in $current, and run this again"
 fi
 
 chown -R zookeeper: /var/lib/zookeeper

@@ -102,6 +102,11 @@ impl StoredHistory {
     /// The directory is not a server's, or cannot be read.
     pub fn locate_unchecked(data: &Path, named: Option<&Path>) -> Result<StoredHistory, LocateError> {
         if !StoredHistory::is_data_dir(data) {
+            if let Err(error) = data.join(LOG_DIR).try_exists()
+                && error.kind() == std::io::ErrorKind::PermissionDenied
+            {
+                return Err(StorageError::io("read", data)(error).into());
+            }
             return Err(LocateError::NotDataDir { dir: data.to_owned() });
         }
 

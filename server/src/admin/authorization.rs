@@ -34,6 +34,8 @@ const FOREIGN_NAME: &str = "the Host header does not name this server, so a web 
 const ANY_NAME: &str = ", or set admin.trustOpenAcl=true";
 const OTHER_HOST: &str = "only the superuser or a trusted certificate may send this command from another host; send it \
                           to localhost on the server's host, or set admin.trustOpenAcl=true";
+const NO_LOGIN: &str = "clients of this server must authenticate to read its nodes; log in as the superuser, show a \
+                        trusted certificate, or use `corral-tool backup`";
 pub(super) const UNREADABLE: &str = "a snapshot has all nodes and the password hashes in their ACLs, and this identity \
                                      may not read them all; log in as the superuser, or use `corral-tool backup`";
 
@@ -134,9 +136,10 @@ impl<'a> Policy<'a> {
         }
 
         if command == Protected::Snapshot && Protected::wants_download(request) {
-            let may_connect = access.is_authenticated(&identities) && !self.config.needs_client_certificate();
-            let may_read_all = || is_superuser || tree.acl_lists().all(|acl| may_read(access, &identities, acl));
-            if !((is_trusted || may_connect) && may_read_all()) {
+            if !is_trusted && (!access.is_authenticated(&identities) || self.config.needs_client_certificate()) {
+                return refused("403 Forbidden", NO_LOGIN);
+            }
+            if !is_superuser && !tree.acl_lists().all(|acl| may_read(access, &identities, acl)) {
                 return refused("403 Forbidden", UNREADABLE);
             }
         }

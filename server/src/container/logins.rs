@@ -1,6 +1,6 @@
 //! Keeps the logins that `ZOO_ENABLE_AUTH` requires by default from locking out the clients of an existing ensemble.
 //!
-//! **Invariant**: the marker exists while the server requires logins, and is written before the first data.
+//! **Invariant**: the marker exists while the server requires SASL logins, and is written before the first data.
 
 use super::RealContainer;
 use super::layouts::bitnami::{ENABLE_AUTH, REQUIRE_LOGIN};
@@ -9,6 +9,8 @@ use super::probes::{TIMEOUT, any, resolve};
 use super::runtime_dir::write_durably;
 use super::volumes::Container;
 use crate::config::{Config, Environment};
+use crate::conversion::apache::directory::LEVEL;
+use corral_machine::options::Scheme;
 use corral_net::ClientSecurity;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::Request;
@@ -21,7 +23,9 @@ const MARKER: &str = "corral-logins-required";
 pub(super) fn check(config: &Config) -> Result<(), String> {
     let setting = config.settings.iter().rfind(|setting| setting.key == REQUIRE_LOGIN);
     let is_default = setting.is_some_and(|setting| setting.origin.to_string() == ENABLE_AUTH);
-    if !is_default || config.data_dir.join(MARKER).exists() {
+    // After a revert, ZooKeeper may have served anybody.
+    let is_marked = config.data_dir.join(MARKER).exists() && !config.data_dir.join(LEVEL).is_dir();
+    if !is_default || is_marked {
         return Ok(());
     }
 
@@ -70,7 +74,7 @@ fn serves_anonymous_client(peer: Endpoint) -> Result<Endpoint, String> {
 /// Records whether this start requires logins.
 pub(super) fn record(config: &Config) -> io::Result<()> {
     let marker = config.data_dir.join(MARKER);
-    match (config.access.enforced.is_empty(), marker.exists()) {
+    match (config.access.enforced != [Scheme::Sasl], marker.exists()) {
         (true, true) => fs::remove_file(marker),
         (false, false) => fs::create_dir_all(&config.data_dir).and_then(|()| write_durably(&marker, "")),
         _ => Ok(()),

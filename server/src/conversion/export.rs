@@ -80,6 +80,10 @@ impl Export {
     /// # Errors
     /// When a file cannot be written.
     pub fn write(&self, dir: &Path) -> Result<(), StorageError> {
+        self.write_snapshot(dir, true)
+    }
+
+    fn write_snapshot(&self, dir: &Path, is_complete: bool) -> Result<(), StorageError> {
         make_dir(&RealFiles, dir)?;
         if let Some(Promised { accepted, current, .. }) = self.promised {
             for (name, epoch) in [("acceptedEpoch", accepted), ("currentEpoch", current)] {
@@ -88,7 +92,7 @@ impl Export {
         }
 
         let accepted = self.promised.map_or(0, |promised| promised.accepted);
-        snapshot::write(&RealFiles, dir, &self.tree, accepted)?;
+        snapshot::write(&RealFiles, dir, &self.tree, is_complete.then_some(accepted))?;
         Ok(())
     }
 
@@ -119,6 +123,7 @@ impl Export {
         }
 
         let exact_from = self.tree.exact_from();
+        let last = self.tree.last_applied();
         // Free the restored tree first, so that only one tree is in memory at a time.
         self.tree = Tree::new(0);
         if let Some(path) = &self.snapshot {
@@ -134,7 +139,7 @@ impl Export {
                 base = record.entry.header.zxid;
             }
         })?;
-        self.write(dir)?;
+        self.write_snapshot(dir, base == last)?;
 
         let mut log = begin_log(log_dir, base)?;
         let mut written = Ok(());

@@ -122,6 +122,8 @@ impl MembershipPlan {
     pub fn check_voters(&self, credentials: Option<&str>, config_node: Option<&[u8]>) -> Result<(), MissingVoters> {
         match (&self.members, &self.state) {
             (None, _) | (_, StoreState::Own { has_list: true, .. }) => Ok(()),
+            // An observer elects nobody.
+            (Some(members), _) if !members.membership.is_voter(members.me) => Ok(()),
             (Some(members), _) => check_voters(members.membership.committed(), credentials, config_node),
         }
     }

@@ -13,7 +13,8 @@ use crate::conversion::in_place::import::Source;
 use crate::conversion::in_place::{ConversionState, LateWrites};
 use crate::membership_store::MembershipPlan;
 use corral_engine::Tree;
-use corral_engine::history::{Inventory, epochs, from_backup};
+use corral_engine::history::epochs::{self, StoredEpochs};
+use corral_engine::history::{Inventory, from_backup};
 use corral_proto::Zxid;
 use std::path::{Path, PathBuf};
 
@@ -145,7 +146,10 @@ pub(super) fn check_autocreate(inventory: &Inventory, config: &Config) -> Result
 
 /// Checks that a standalone server does not run on a member's data.
 pub(super) fn check_member_data(inventory: &Inventory, config: &Config) -> Result<(), StartRefusal> {
-    if inventory.data_dir.names.contains(epochs::FILE) && !config.may_use_member_data() {
+    // An operator may give up growing a standalone server. In a container, that looks like a lost variable.
+    let is_undone = config.voter_check == VoterCheck::Recorded
+        && inventory.epochs.as_ref().is_ok_and(StoredEpochs::is_standalone_without_promise);
+    if inventory.data_dir.names.contains(epochs::FILE) && !is_undone && !config.may_use_member_data() {
         return Err(Reason::MemberData(MemberData).at(&inventory.data_dir.path));
     }
     Ok(())

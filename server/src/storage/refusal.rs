@@ -92,8 +92,8 @@ pub enum Reason {
     )]
     StandaloneSurvivor,
     #[error(
-        "{missing}; restore the server.N lines{}. Only if the other voters are lost for good, run `corral-tool ensemble \
-         recover`",
+        "{missing}; restore the server.N lines{}. If the ensemble serves with the configured list, give this member \
+         empty directories. Only if it has lost its quorum for good, run `corral-tool ensemble recover`",
         if *is_in_container { CONTAINER_MEMBERS } else { " with which the ensemble last ran" }
     )]
     DroppedVoters { missing: MissingVoters, is_in_container: bool },
@@ -122,8 +122,8 @@ const START_EMPTY: &str = "or set CORRAL_START_EMPTY=true to start with an empty
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
     "this is the data of an ensemble's member, and a standalone server would diverge from that ensemble; restore the \
-     server.N lines. Only if the other members are lost for good, run `corral-tool ensemble recover`, or set \
-     datadir.allowStandalone=true"
+     server.N lines. Only if the other members are lost for good, then run `corral-tool ensemble recover`, or \
+     instead set datadir.allowStandalone=true"
 )]
 pub struct MemberData;
 

@@ -177,7 +177,7 @@ impl Recovery {
         let data_dir = &self.directories.layout.data_dir;
         let kept = data_dir.join(UNFINISHED);
         DirBuilder::new().recursive(true).mode(0o700).create(&kept).map_err(StorageError::io("create", &kept))?;
-        give_to_owner_of(data_dir, &kept)?;
+        self.give_to_server(&kept)?;
 
         for file in files.iter().filter(|file| file.exists()) {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
@@ -186,7 +186,7 @@ impl Recovery {
                 let bytes = fs::read(file).map_err(StorageError::io("read", file))?;
                 replace_file(&RealFiles, &kept, &name, &bytes)?;
             }
-            give_to_owner_of(data_dir, &copy)?;
+            self.give_to_server(&copy)?;
         }
         sync_dir(&RealFiles, data_dir)?;
         Ok(kept)
@@ -209,20 +209,21 @@ impl Recovery {
 
         for dir in [&layout.data_dir, &layout.log_home] {
             for name in [epochs::FILE.to_owned(), format!("{}.spare", epochs::FILE)] {
-                give_to_owner_of(dir, &dir.join(name))?;
+                self.give_to_server(&dir.join(name))?;
             }
         }
         Ok(())
     }
-}
 
-/// The operator is usually root, and the server is not.
-fn give_to_owner_of(dir: &Path, path: &Path) -> Result<(), StorageError> {
-    let owner = dir.metadata().map_err(StorageError::io("read", dir))?;
-    match path.metadata() {
-        Ok(own) if own.uid() != owner.uid() && rustix::process::geteuid().is_root() => {
-            chown(path, Some(owner.uid()), Some(owner.gid())).map_err(StorageError::io("change the owner of", path))
+    /// The operator is usually root, and the server is not. It need not own `dataDir`, but has created its log.
+    fn give_to_server(&self, path: &Path) -> Result<(), StorageError> {
+        let log = self.directories.layout.log_dir();
+        let owner = log.metadata().map_err(StorageError::io("read", &log))?;
+        match path.metadata() {
+            Ok(own) if own.uid() != owner.uid() && rustix::process::geteuid().is_root() => {
+                chown(path, Some(owner.uid()), Some(owner.gid())).map_err(StorageError::io("change the owner of", path))
+            }
+            _ => Ok(()),
         }
-        _ => Ok(()),
     }
 }

@@ -7,7 +7,7 @@ use corral_engine::history::epochs::Epochs;
 use corral_engine::txnlog::recover;
 use corral_proto::Zxid;
 use corral_testkit::ensemble::{Ensemble, Implementation};
-use corral_testkit::{Server, connect, create, eventually, external, get, succeed};
+use corral_testkit::{Server, connect, create, eventually, external, get, succeed, wait_until};
 use std::fs;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -23,6 +23,16 @@ fn run_standalone(ensemble: &Ensemble, id: usize, sessions: usize, paths: &[&str
         create(&mut server.client(), path, b"").unwrap();
     }
     assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0));
+}
+
+#[test]
+fn a_server_runs_standalone_again_if_its_ensemble_never_formed() {
+    let mut ensemble = Ensemble::new(3, 0);
+    run_standalone(&ensemble, 1, 0, &["/early"]);
+    ensemble.start(1, &CORRAL);
+    wait_until("it has become a member", || ensemble.dir(1).join("epochs").exists());
+    ensemble.kill(1);
+    run_standalone(&ensemble, 1, 0, &["/early/later"]);
 }
 
 /// Servers 2 and 3 have a copy of the data of server 1 that lacks `/late`.

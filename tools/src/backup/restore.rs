@@ -86,8 +86,9 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
 
     let _lock = lock_shared(from, warn)?;
     let verifier = Verifier::open(from, *allow_incomplete, warn)?;
+    let origin = if options.new_cluster_id { Origin::default() } else { read_origin(from, &verifier, warn)? };
     let point = find(from, target, &verifier, warn)?;
-    into_directory(options, to, point, &verifier, out, warn)
+    into_directory(options, to, point, &origin, &verifier, out, warn)
 }
 
 fn into_ensemble(
@@ -128,12 +129,12 @@ fn into_directory(
     options: &Options,
     to: &Path,
     RestorePoint { base, tree, replay, upto, .. }: RestorePoint,
+    origin: &Origin,
     verifier: &Verifier,
     out: &mut dyn Write,
     warn: &mut dyn FnMut(&str),
 ) -> Result<(), Failure> {
-    let Options { from, log_dir, new_cluster_id, allow_incomplete, .. } = options;
-    let origin = if *new_cluster_id { Origin::default() } else { read_origin(from, verifier, warn)? };
+    let Options { log_dir, new_cluster_id, allow_incomplete, .. } = options;
     let mut server = NewServer::create(to, log_dir.as_deref(), SEGMENT_BYTES, tree)?;
     let time =
         apply_log(&base, replay, server.tree.last_applied(), upto, |entry| Ok(server.apply(entry).map(drop)?))?;
@@ -145,7 +146,7 @@ fn into_directory(
     }
 
     // Without the marker, a server could take a reconfiguration in this history for a pending one of its own ensemble.
-    from_backup::write(&RealFiles, to, server.tree.last_applied(), &origin)?;
+    from_backup::write(&RealFiles, to, server.tree.last_applied(), origin)?;
     let tree = server.finish(None, None)?;
 
     let last = tree.last_applied();

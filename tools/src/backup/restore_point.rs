@@ -225,10 +225,8 @@ fn find_time(
                         format_ms(next_ms)
                     )));
                 }
-                if upto == scan.last
-                    && let Some(end_ms) = verifier.manifest.complete_at_ms.map(|at_ms| at_ms.max(passed_ms))
-                    && time_ms > end_ms
-                {
+                let end_ms = verifier.manifest.complete_at_ms.unwrap_or_default().max(passed_ms);
+                if upto == scan.last && time_ms > end_ms && !verifier.allow_incomplete {
                     let remedy = "use a later backup, or leave out --time to restore the latest state of this one";
                     return Ok(Err(format!("the backup ends at {}; {remedy}", format_ms(end_ms))));
                 }

@@ -12,7 +12,7 @@ use std::path::Path;
 pub(super) struct Verifier {
     /// It is empty if the backup has no usable one.
     pub(super) manifest: Manifest,
-    allow_incomplete: bool,
+    pub(super) allow_incomplete: bool,
 }
 
 impl Verifier {

@@ -30,7 +30,8 @@ pub(crate) struct AdminOptions {
     /// 'ssh -W localhost:8080 {host}'. By default, the admin server listens only on localhost
     #[arg(long, value_name = "COMMAND", conflicts_with = "admin_port")]
     admin_via: Option<String>,
-    /// Credentials of the superuser, or of a user to whom the ACL of the root node grants all permissions
+    /// Credentials of the superuser, or on the server's own host of a user to whom the ACL of the root node grants all
+    /// permissions
     #[arg(long, value_name = "USER:PASSWORD")]
     pub(crate) auth: Option<String>,
 }
@@ -98,7 +99,11 @@ pub(crate) fn search(
     for address in own.iter().copied().chain(tries_loopback.then_some(loopback)) {
         let is_named = named_port.is_some() && own.contains(&address);
         match member.check(address, is_named) {
-            Ok(()) => return Ok(address),
+            // A server that listens on all addresses recognizes its own host only on loopback.
+            Ok(settings) if tries_loopback && member.check(loopback, true).is_ok_and(|other| other == settings) => {
+                return Ok(loopback);
+            }
+            Ok(_) => return Ok(address),
             Err(why) => errors.push(why),
         }
     }
@@ -127,13 +132,14 @@ struct Member {
 
 impl Member {
     /// Checks that an admin server answers at `address`, and unless that `is_named`, that it can be this member's.
-    fn check(&self, address: SocketAddr, is_named: bool) -> Result<(), String> {
+    /// Returns its settings.
+    fn check(&self, address: SocketAddr, is_named: bool) -> Result<Value, String> {
         let route = Route::Direct(address);
         let get =
             |command| route.send(&format!("GET /commands/{command}"), &[("Host", &address.to_string())], "", TIMEOUT);
         let response = get("configuration")?;
         if is_named {
-            return Ok(());
+            return Ok(response.fields);
         }
         if response.fields["command"].is_null() {
             return Err(format!("{address}: another service answers {:?}", printable(&response.status_line)));
@@ -144,7 +150,7 @@ impl Member {
         if self.is_other(&response.fields, initial["initial_configuration"].as_str().unwrap_or_default()) {
             return Err(format!("{address}: this is the admin server of another server"));
         }
-        Ok(())
+        Ok(response.fields)
     }
 
     /// Returns true if an admin server with these settings and this configuration file belongs to another server.

@@ -74,21 +74,18 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
         }
         paths => {
             let segments = paths.iter().map(|path| source::open_file(path)).collect::<Result<Vec<_>, _>>()?;
-            let mut faults = 0;
+            let mut faults = Vec::new();
             for segment in &segments {
-                let tail = dump_segment(segment, options, out, &mut |fault| {
-                    faults += 1;
-                    warn(fault);
-                })?;
-                if let Some(tail) = tail {
+                if let Some(tail) = dump_segment(segment, options, out, &mut |fault| faults.push(fault.to_owned()))? {
                     warn(&tail);
                 }
             }
 
-            if faults > 0 {
-                return Err(Failure::Failed("the dump may lack transactions, because the log is corrupt".to_owned()));
+            let Some(last) = faults.pop() else { return Ok(()) };
+            for fault in &faults {
+                warn(fault);
             }
-            Ok(())
+            Err(Failure::Failed(last))
         }
     }
 }

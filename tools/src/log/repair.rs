@@ -109,7 +109,8 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
 
     let Plan { segments, analysis, is_empty } = plan;
     writer::prepare(&options.to)?;
-    let mut repair = Repair::new(&segments, &analysis, server.as_ref(), &options.to)?;
+    let truncations = Truncations::find(&analysis, &dir, server.as_ref());
+    let mut repair = Repair::new(&segments, &analysis, truncations, &options.to)?;
     repair.copy(&analysis, options.salvage, is_empty)?;
     let Repair { writer, first, dropped, rewritten, .. } = repair;
     let written = writer.finish()?;
@@ -247,7 +248,7 @@ impl<'a> Repair<'a> {
     fn new(
         segments: &'a [Segment],
         analysis: &Analysis,
-        server: Option<&Server>,
+        truncations: Truncations,
         to: &Path,
     ) -> Result<Repair<'a>, Failure> {
         let sizes = segments.iter().filter(|segment| segment.wrong.is_none()).map(|segment| segment.open.header().size);
@@ -256,7 +257,7 @@ impl<'a> Repair<'a> {
 
         Ok(Repair {
             segments,
-            truncations: Truncations::find(analysis, server),
+            truncations,
             writer,
             first: None,
             last: analysis.begin.after,

@@ -11,9 +11,10 @@ use super::walk::{LogStart, Record, find_batch};
 use crate::failure::Failure;
 use crate::prediction::Server;
 use corral_engine::history::base_snapshot::{Snapshots, is_before};
+use corral_engine::history::epochs::Epochs;
 use corral_engine::txnlog::Position;
 use corral_proto::Zxid;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The part of a log that a repair copies.
 pub(super) struct Plan {
@@ -115,7 +116,8 @@ pub(super) struct Truncations {
 }
 
 impl Truncations {
-    pub(super) fn find(analysis: &Analysis, server: Option<&Server>) -> Truncations {
+    /// `dir` has the segments of the log.
+    pub(super) fn find(analysis: &Analysis, dir: &Path, server: Option<&Server>) -> Truncations {
         let mut in_log = Vec::new();
         for (before, next) in analysis.history.iter().zip(analysis.history.iter().skip(1)) {
             // A truncation is one batch, and a later epoch follows it. Anything else is a segment of another log.
@@ -125,10 +127,15 @@ impl Truncations {
             }
         }
 
-        // A standalone server may continue an epoch that has ended for its former ensemble.
-        let member = server.filter(|server| !server.files.is_standalone());
-        let origin = member.and_then(|member| member.files.origin().ok()).unwrap_or_default();
-        Truncations { in_log, epoch_starts: origin.epoch_starts().collect() }
+        // A member quarantines its corrupt log beside its epochs. Other copies may be of another history.
+        let real = dir.canonicalize().unwrap_or_default();
+        let is_quarantined = real.file_name().is_some_and(|name| name.to_string_lossy().contains(".damaged-"));
+        let epoch_starts = match (server.map(|server| server.files.layout()), real.parent()) {
+            (Some(layout), _) => Epochs::peek_starts(&layout.data_dir, &layout.log_home),
+            (None, Some(home)) if is_quarantined => Epochs::peek_starts(home, home),
+            (None, _) => Vec::new(),
+        };
+        Truncations { in_log, epoch_starts }
     }
 
     pub(super) fn have_discarded(&self, record: &Record<'_>) -> bool {

@@ -106,6 +106,12 @@ fn an_imported_member_keeps_its_id_and_its_epochs_and_can_be_exported_again() {
     for file in ["myid", "version-2/acceptedEpoch", "version-2/currentEpoch"] {
         assert_eq!(fs::read(back.join(file)).unwrap().trim_ascii(), fs::read(old.join(file)).unwrap().trim_ascii());
     }
+
+    // Regression: the snapshot of a member's export counted as complete, although its log had the later writes.
+    for log in common::contents(&back.join("version-2")).into_keys().filter(|path| path.file_stem().unwrap() == "log") {
+        fs::remove_file(log).unwrap();
+    }
+    assert!(tool(&["import"], &back, &dir.path().join("again")).expect_exit(2).contains("snapshots but no log"));
 }
 
 /// Some transactions of the log, each after an `edit`.

@@ -263,8 +263,8 @@ fn dump_prints_single_segment_files() {
     // Transactions after a broken place are printed as well, and a note says where that place is.
     flip(&two, 4096 * 3 + 10);
     let run = run_on_dir("dump", &two, &["--json"]);
-    assert_eq!((run.code, run.out.lines().count()), (Some(0), 13));
-    assert!(run.expect_exit(0).contains("log-0000000002 offset 12288: the checksum of the batch header is wrong"));
+    assert_eq!((run.code, run.out.lines().count()), (Some(1), 13));
+    assert!(run.expect_exit(1).contains("log-0000000002 offset 12288: the checksum of the batch header is wrong"));
 }
 
 #[test]

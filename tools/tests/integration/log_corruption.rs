@@ -113,7 +113,6 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
     let run = run_on_dir("dump", dir.path(), &[]);
     assert_eq!(run.out.lines().count(), 20, "the same as recovery would replay");
     assert!(run.expect_exit(1).contains("the last transaction before it is 0x14"), "{run:?}");
-    assert!(run_on_dir("dump", &file, &[]).expect_exit(1).contains("the dump may lack transactions"));
 
     let (new, out) = repair(dir.path(), &into, &[]);
     assert_eq!(read_back(&new, 0), records[..22], "exactly the transactions before the damage");
@@ -174,7 +173,10 @@ fn a_repair_does_not_revive_what_a_lost_truncation_had_discarded() {
     let new = Vec::from_iter((1..=3).map(|counter| vec![write(2, counter)]));
 
     // If the first batch of the new epoch is lost as well, only the member's epochs show where the old one has ended.
-    for (lost_batches, lineage) in [(0, "-"), (1, "- 2:a:100000005")] {
+    let ended = "- 2:a:100000005";
+    for (lost_batches, lineage, afterwards) in
+        [(0, "-", ""), (1, ended, ""), (1, ended, "standalone"), (1, ended, "quarantine")]
+    {
         let dir = temp_dir();
         let [log, snapshots] = ["corral-log", "corral-snapshots"].map(|name| dir.path().join(name));
         fs::create_dir(&log).unwrap();
@@ -183,16 +185,25 @@ fn a_repair_does_not_revive_what_a_lost_truncation_had_discarded() {
         truncate(&snapshots, &log_options(&log), Zxid::new(1, 5)).unwrap();
         write_log(&log, &new);
         let origin = Origin { cluster_id: None, lineage: lineage.to_owned() };
-        Epochs::open(real(), dir.path(), Zxid::new(2, 3)).unwrap().set_identity("", origin).unwrap();
+        let mut epochs = Epochs::open(real(), dir.path(), Zxid::new(2, 3)).unwrap();
+        epochs.set_identity("", origin).unwrap();
 
         let mut written = segment::list(&log).unwrap().into_iter().filter(|(_, path)| has_batches(path)).skip(1);
         for (_, path) in written.by_ref().take(1 + lost_batches) {
             overwrite(&path, batch_at(0), &[0; BLOCK]);
         }
 
+        let mut source = dir.path().to_owned();
+        if afterwards == "standalone" {
+            epochs.mark_standalone(Zxid::new(2, 3)).unwrap();
+        } else if afterwards == "quarantine" {
+            source = log.with_extension("damaged-1");
+            fs::rename(&log, &source).unwrap();
+        }
+
         for (options, salvaged) in [(&[][..], &[][..]), (&["--salvage"], &new[lost_batches..])] {
             let into = temp_dir();
-            let (repaired, out) = repair(dir.path(), &into, options);
+            let (repaired, out) = repair(&source, &into, options);
             assert!(read_back(&repaired, 0) == [&old[..5], salvaged].concat().concat(), "{out}");
             assert!(out.contains("dropped: 0x100000006..0x100000008, which a truncation had discarded"), "{out}");
         }

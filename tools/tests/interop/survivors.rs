@@ -4,6 +4,7 @@
 
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
 use corral_testkit::{built, connect, create, get, succeed, wait_until};
+use std::os::unix::fs::{MetadataExt, chown};
 use std::process::Command;
 
 /// Regression: the first two survivors elected a leader, and the third gave up an acknowledged write.
@@ -22,10 +23,14 @@ fn the_first_election_waits_for_the_survivor_with_the_latest_history() {
         ensemble.kill(id);
     }
 
+    // A server need not own its `dataDir`, and others cannot read what root writes there.
+    chown(ensemble.dir(3).join("corral-log"), Some(1001), None).unwrap();
     for id in 3..=5 {
         let arguments = ["ensemble", "recover", "--survivors", "3,4,5", "--apply", "--config"];
         succeed(Command::new(built("corral-tool")).args(arguments).arg(ensemble.config(id)));
     }
+    assert_eq!(ensemble.dir(3).join("epochs").metadata().unwrap().uid(), 1001);
+
     for id in [4, 5] {
         ensemble.start(id, &Implementation::Corral);
     }

@@ -45,6 +45,16 @@ fn the_leader_is_moved_from_its_own_host() {
 }
 
 #[test]
+fn an_admin_server_on_all_addresses_takes_commands_only_from_its_own_host() {
+    let ensemble = start("admin.serverAddress=0.0.0.0");
+    let leader = ensemble.leader();
+    let words = ["move-leader", "--hosts", &[1, 2, 3].map(|id| ensemble.address(id).to_string()).join(",")];
+
+    assert!(on_host(&ensemble, leader % 3 + 1, &words).expect_exit(1).contains("from another host"));
+    on_host(&ensemble, leader, &words).expect_success();
+}
+
+#[test]
 fn the_status_lists_the_members_with_and_without_hosts() {
     let mut ensemble = start("");
     let hosts = [1, 2, 3].map(|id| ensemble.address(id).to_string()).join(",");

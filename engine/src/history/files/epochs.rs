@@ -281,6 +281,17 @@ impl Epochs {
         }
     }
 
+    /// The [`Origin::epoch_starts`] that hold for the log of the member whose file is in `dir`. Changes nothing.
+    pub fn peek_starts(dir: &Path, copy_dir: &Path) -> Vec<(u32, Zxid)> {
+        let Ok(Some(record)) = StoredEpochs::read(dir, copy_dir).map(|stored| stored.newest()) else {
+            return Vec::new();
+        };
+
+        // A standalone server continues the last epoch of its log, even if that has ended for its former ensemble.
+        let newest = record.standalone_from.map_or(u32::MAX, Zxid::epoch);
+        record.origin.epoch_starts().filter(|(epoch, _)| *epoch <= newest).collect()
+    }
+
     /// Stores the [credentials](Epochs::credentials) and the [origin](Epochs::origin) atomically.
     ///
     /// # Errors
@@ -492,6 +503,11 @@ impl StoredEpochs {
             promised.current = 0;
         }
         Some(promised)
+    }
+
+    /// Returns true if the member has the data of a standalone server, and has promised nothing to any leader.
+    pub fn is_standalone_without_promise(&self) -> bool {
+        self.newest().is_some_and(|record| record.founding == Some(true) && record.accepted <= FIRST_AS_MEMBER)
     }
 
     /// The member that made the promises, if the file names it.

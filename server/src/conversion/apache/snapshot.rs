@@ -257,12 +257,12 @@ impl<R: Read> Read for Snappy<R> {
     }
 }
 
-/// Writes `tree` as a snapshot into `dir` and makes it durable. It is everything that its server has, which has
-/// promised epoch `accepted`. Returns its path.
+/// Writes `tree` as a snapshot into `dir` and makes it durable. If it is everything that its server has, `complete_in`
+/// is the epoch that the server has promised. Returns its path.
 ///
 /// # Errors
 /// [`StorageError::Io`] and [`StorageError::Full`].
-pub fn write(files: &dyn Files, dir: &Path, tree: &Tree, accepted: u32) -> Result<PathBuf, StorageError> {
+pub fn write(files: &dyn Files, dir: &Path, tree: &Tree, complete_in: Option<u32>) -> Result<PathBuf, StorageError> {
     let path = dir.join(format!("snapshot.{:x}", tree.last_applied().0));
     let io = StorageError::io("write the snapshot", &path);
     let file = files.create(&path, false).map_err(io)?;
@@ -279,7 +279,7 @@ pub fn write(files: &dyn Files, dir: &Path, tree: &Tree, accepted: u32) -> Resul
         Ok::<_, StorageError>(())
     };
 
-    let mut out = [&HEADER[..8], COMPLETE, &accepted.to_be_bytes()].concat();
+    let mut out = complete_in.map_or(HEADER.to_vec(), |epoch| [&HEADER[..8], COMPLETE, &epoch.to_be_bytes()].concat());
     let mut sum = FileSum::default();
     let mut nodes = SnapshotEncoder::new(tree, tree.last_applied(), &mut out);
     while nodes.step(tree, usize::MAX, CHUNK, &mut out) {

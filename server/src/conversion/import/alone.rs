@@ -113,8 +113,8 @@ pub(super) fn import_newest(
     {
         return Err(ConversionError::Usage(format!(
             "{}: there are snapshots but no log; specify the server's dataLogDir with --log-dir, and check that its \
-             disk is mounted. If the log is lost, --without-log imports the newest snapshot, without the writes after \
-             {named}",
+             disk is mounted. If the log is lost or empty, --without-log imports the newest snapshot, without the \
+             writes after {named}",
             source.path.display()
         )));
     }

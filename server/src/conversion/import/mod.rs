@@ -13,7 +13,7 @@
 mod alone;
 
 use super::apache;
-use super::apache::directory::{Directory, EpochPair, LEVEL};
+use super::apache::directory::{Directory, EpochPair};
 use super::apache::log::{self, Progress};
 use super::apache::snapshot::{self, Image};
 use super::error::{ConversionError, ImportError};
@@ -65,12 +65,7 @@ pub fn run(from: Source<'_>, to: Target<'_>, warn: &mut dyn FnMut(&str)) -> Resu
         alone::import_file(from, to)?
     } else {
         let source = Directory::open(from.path, from.log)?;
-        // A server has no log before its first transaction, and after a snapshot from its leader. ZooKeeper has then
-        // still created the log's directory, which a disk that is not mounted lacks.
-        let is_new = source.snapshots.first().is_some_and(|(start, _)| *start == Zxid::ZERO);
-        let is_log_dir = |dir: &Path| dir.ends_with(LEVEL) || dir.join(LEVEL).is_dir();
-        let may_have_no_log = from.log.is_some_and(is_log_dir) && (is_new || source.epochs.accepted.is_some());
-        if from.without_log || source.logs.is_empty() && !may_have_no_log {
+        if from.without_log || source.logs.is_empty() {
             alone::import_newest(&source, from.without_log, to, warn)?
         } else {
             import_with_log(&source, to, warn).map_err(with_tool_remedy)?
