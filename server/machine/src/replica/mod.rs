@@ -123,7 +123,7 @@ const WRITE_OVERHEAD: usize = 256;
 
 /// A request number that no client sends. A ZooKeeper follower answers a client's write with the next transaction that
 /// has its session and its number, and some clients begin with 0.
-const NO_REQUEST: Xid = Xid(-1);
+pub const NO_REQUEST: Xid = Xid(-1);
 
 /// The time of a step. The caller reads both clocks once per step.
 #[derive(Clone, Copy, Debug)]

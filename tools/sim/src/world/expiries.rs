@@ -13,8 +13,9 @@
 use super::super::history::Entry;
 use super::super::member::CLOCK_DRIFT_MAX;
 use super::*;
+use corral_machine::replica::NO_REQUEST;
 use corral_machine::replica::Replica;
-use corral_proto::{ServerId, SessionId, Txn, TxnEntry, Xid};
+use corral_proto::{ServerId, SessionId, Txn, TxnEntry};
 use std::collections::BTreeSet;
 
 /// What a transaction does to its session.
@@ -44,7 +45,7 @@ impl Expiries {
         let Ok(TxnEntry { header, txn, .. }) = TxnEntry::decode(record) else { return };
         let effect = match txn {
             Txn::CreateSession { timeout_ms: 1.. } => Effect::Opens,
-            Txn::CloseSession { .. } if header.cxid == Xid(0) => Effect::Expires,
+            Txn::CloseSession { .. } if header.cxid == NO_REQUEST => Effect::Expires,
             Txn::CreateSession { .. } | Txn::CloseSession { .. } => Effect::Closes,
             _ => return,
         };

@@ -10,7 +10,8 @@ use super::*;
 use corral_engine::txnlog::format::FIRST_BATCH;
 use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::segment;
-use corral_proto::{Txn, TxnEntry, Xid};
+use corral_machine::replica::NO_REQUEST;
+use corral_proto::{Txn, TxnEntry};
 use std::path::PathBuf;
 
 impl World {
@@ -85,12 +86,12 @@ fn written_segments(log_dir: &Path) -> Vec<u32> {
     segments.into_iter().filter(is_written).map(|(number, _)| number).collect()
 }
 
-/// Checks a transaction that a leader proposes during its shutdown. Only the leader itself closes a session with the
-/// cxid 0.
+/// Checks a transaction that a leader proposes during its shutdown. Only the leader itself closes a session without a
+/// request number.
 pub(super) fn check_proposal(record: &[u8]) {
     let TxnEntry { header, txn, .. } = TxnEntry::decode(record).expect("a leader encodes valid transactions");
     assert!(
-        !matches!(txn, Txn::CloseSession { .. }) || header.cxid != Xid(0),
+        !matches!(txn, Txn::CloseSession { .. }) || header.cxid != NO_REQUEST,
         "shutdown: session {} expires while its leader does not read from clients",
         header.session
     );
