@@ -123,7 +123,6 @@ impl Export {
         }
 
         let exact_from = self.tree.exact_from();
-        let last = self.tree.last_applied();
         // Free the restored tree first, so that only one tree is in memory at a time.
         self.tree = Tree::new(0);
         if let Some(path) = &self.snapshot {
@@ -139,7 +138,8 @@ impl Export {
                 base = record.entry.header.zxid;
             }
         })?;
-        self.write_snapshot(dir, base == last)?;
+        // Even if the log stays empty here, a follower continues it without touching the snapshot or its epochs.
+        self.write_snapshot(dir, false)?;
 
         let mut log = begin_log(log_dir, base)?;
         let mut written = Ok(());

@@ -146,8 +146,10 @@ pub(super) fn check_autocreate(inventory: &Inventory, config: &Config) -> Result
 
 /// Checks that a standalone server does not run on a member's data.
 pub(super) fn check_member_data(inventory: &Inventory, config: &Config) -> Result<(), StartRefusal> {
-    // An operator may give up growing a standalone server. In a container, that looks like a lost variable.
+    // An operator may give up growing a standalone server. In a container, that looks like a lost variable, and
+    // restored data has copies on the other members.
     let is_undone = config.voter_check == VoterCheck::Recorded
+        && !inventory.data_dir.names.contains(from_backup::FILE)
         && inventory.epochs.as_ref().is_ok_and(StoredEpochs::is_standalone_without_promise);
     if inventory.data_dir.names.contains(epochs::FILE) && !is_undone && !config.may_use_member_data() {
         return Err(Reason::MemberData(MemberData).at(&inventory.data_dir.path));

@@ -226,9 +226,12 @@ fn find_time(
                     )));
                 }
                 let end_ms = verifier.manifest.complete_at_ms.unwrap_or_default().max(passed_ms);
-                if upto == scan.last && time_ms > end_ms && !verifier.allow_incomplete {
-                    let remedy = "use a later backup, or leave out --time to restore the latest state of this one";
-                    return Ok(Err(format!("the backup ends at {}; {remedy}", format_ms(end_ms))));
+                if upto == scan.last && time_ms > end_ms {
+                    let why = format!("the backup ends at {}", format_ms(end_ms));
+                    if !verifier.allow_incomplete {
+                        return Ok(Err(format!("{why}; use a later one, or leave out --time to get its latest state")));
+                    }
+                    warn(&why);
                 }
                 found = Some((RestorePoint { base, tree: scan.tree, replay: scan.replay, upto, others }, passed_ms));
             }

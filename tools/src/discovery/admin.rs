@@ -95,14 +95,16 @@ pub(crate) fn search(
     let loopback = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
     let tries_loopback = !own.contains(&loopback) && own.iter().any(|address| is_this_machine(address.ip()));
 
+    let is_on_loopback = |settings: &Value| {
+        settings["data_dir"].is_string() && member.check(loopback, true).is_ok_and(|other| other == *settings)
+    };
+
     let mut errors = Vec::new();
     for address in own.iter().copied().chain(tries_loopback.then_some(loopback)) {
         let is_named = named_port.is_some() && own.contains(&address);
         match member.check(address, is_named) {
             // A server that listens on all addresses recognizes its own host only on loopback.
-            Ok(settings) if tries_loopback && member.check(loopback, true).is_ok_and(|other| other == settings) => {
-                return Ok(loopback);
-            }
+            Ok(settings) if tries_loopback && is_on_loopback(&settings) => return Ok(loopback),
             Ok(_) => return Ok(address),
             Err(why) => errors.push(why),
         }

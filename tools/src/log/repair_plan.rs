@@ -127,12 +127,16 @@ impl Truncations {
             }
         }
 
-        // A member quarantines its corrupt log beside its epochs. Other copies may be of another history.
+        // A member quarantines its corrupt log beside its epochs. It may have joined a history since that has lost
+        // acknowledged writes of this log, so later epochs prove nothing. Other copies may be of any history.
+        let newest = analysis.history.iter().map(|run| run.last.epoch()).max().unwrap_or_default();
         let real = dir.canonicalize().unwrap_or_default();
         let is_quarantined = real.file_name().is_some_and(|name| name.to_string_lossy().contains(".damaged-"));
         let epoch_starts = match (server.map(|server| server.files.layout()), real.parent()) {
             (Some(layout), _) => Epochs::peek_starts(&layout.data_dir, &layout.log_home),
-            (None, Some(home)) if is_quarantined => Epochs::peek_starts(home, home),
+            (None, Some(home)) if is_quarantined => {
+                Epochs::peek_starts(home, home).into_iter().filter(|(epoch, _)| *epoch <= newest).collect()
+            }
             (None, _) => Vec::new(),
         };
         Truncations { in_log, epoch_starts }

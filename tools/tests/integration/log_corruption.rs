@@ -174,8 +174,10 @@ fn a_repair_does_not_revive_what_a_lost_truncation_had_discarded() {
 
     // If the first batch of the new epoch is lost as well, only the member's epochs show where the old one has ended.
     let ended = "- 2:a:100000005";
+    // The member has joined a history without epoch 2, whose only copy is the quarantined log.
+    let rejoined = "- 2:a:100000005 3:b:100000005";
     for (lost_batches, lineage, afterwards) in
-        [(0, "-", ""), (1, ended, ""), (1, ended, "standalone"), (1, ended, "quarantine")]
+        [(0, "-", ""), (1, ended, ""), (1, ended, "standalone"), (1, rejoined, "quarantine")]
     {
         let dir = temp_dir();
         let [log, snapshots] = ["corral-log", "corral-snapshots"].map(|name| dir.path().join(name));
