@@ -18,7 +18,8 @@ pub(crate) fn repeat(seed: Option<u64>) -> String {
 /// A `key=value` as `--check-config` shows it. An option may precede it, as in `--option=key=value`.
 pub(crate) fn without_secret(text: &str) -> String {
     for (at, _) in text.match_indices('=') {
-        let (key, value) = (&text[..at], &text[at + 1..]);
+        let key = &text[..at];
+        let value = &text[at + 1..];
         let setting = Setting { key: key.trim().into(), value: value.into(), origin: Origin::CommandLine };
         if setting.shown() != value {
             return format!("{key}={}", setting.shown());
