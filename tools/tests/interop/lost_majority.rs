@@ -76,13 +76,16 @@ fn a_lock_has_one_holder_after_a_restore_and_every_client_recovers() {
         let start = |(library, path)| Application::start(library, &ensemble.addresses(), path);
 
         // The backup has the sessions of the holders, but not those of their rivals. All have seen later writes.
-        let mut former = APPLICATIONS.map(start);
-        assert!(former.iter_mut().all(Application::try_acquire));
+        let mut holders = APPLICATIONS.map(start);
+        for holder in &mut holders {
+            assert!(holder.try_acquire());
+            holder.put(&items(0..5));
+        }
         let backup = temp_dir();
         back_up(ensemble.dir(1), backup.path()).expect_success();
         let mut rivals = APPLICATIONS.map(start);
-        for application in former.iter_mut().chain(&mut rivals) {
-            application.put(&items(0..20));
+        for application in holders.iter_mut().chain(&mut rivals) {
+            application.put(&items(5..20));
         }
 
         for id in VOTERS {
@@ -99,7 +102,7 @@ fn a_lock_has_one_holder_after_a_restore_and_every_client_recovers() {
             ensemble.start_all(&CORRAL);
         }
 
-        for (holder, rival) in former.iter_mut().zip(&mut rivals) {
+        for (holder, rival) in holders.iter_mut().zip(&mut rivals) {
             wait_until("both learn that their sessions are lost", || {
                 holder.lost_sessions() > 0 && rival.lost_sessions() > 0
             });
@@ -108,7 +111,7 @@ fn a_lock_has_one_holder_after_a_restore_and_every_client_recovers() {
             assert_ne!(holder.holds_lock(), rival.holds_lock());
 
             holder.put(&items(20..25));
-            assert_eq!(rival.drain(), items(20..25));
+            assert_eq!(rival.drain(), [items(0..5), items(20..25)].concat());
         }
     }
 }
