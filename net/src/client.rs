@@ -44,7 +44,6 @@ const REPLY_LIMIT: usize = 1 << 28;
 /// Why a connection cannot be used any more, or why one request failed (only [`ClientError::Refused`]). Each
 /// message is one line.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages explain the fields")]
 pub enum ClientError {
     #[error("{host}: no such host: {why}")]
     Resolve { host: String, why: String },

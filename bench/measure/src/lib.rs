@@ -18,7 +18,6 @@
 //! assert_eq!(trend.level_shifts, [30]);
 //! ```
 
-#![expect(missing_docs, reason = "items are public only because the program is a separate crate")]
 #![expect(clippy::len_without_is_empty, reason = "the program needs no `is_empty`, and nothing else uses this crate")]
 #![expect(
     rustdoc::private_intra_doc_links,

@@ -132,7 +132,6 @@ pub(crate) fn warn_if_debug() {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-#[allow(missing_docs, reason = "the types say it")]
 pub(crate) struct Host {
     pub cpu: Cpu,
     pub cgroup: Cgroup,

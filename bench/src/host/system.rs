@@ -43,7 +43,6 @@ pub(crate) struct System {
 /// What processes wait for, as in `/proc/pressure`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Waited {
     pub cpu: Option<f64>,
     pub disk: Option<f64>,

@@ -25,7 +25,6 @@ pub struct Change {
 
 /// A [`Change`] that borrows its data.
 #[derive(Clone, Copy, Debug)]
-#[allow(missing_docs, reason = "the fields are those of `Change`")]
 pub struct ChangeRef<'a> {
     pub zxid: Zxid,
     pub kind: EventType,

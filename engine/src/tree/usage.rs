@@ -11,7 +11,6 @@ use corral_proto::Zxid;
 
 /// A number of nodes, and the bytes of their names and data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct Size {
     pub nodes: u64,
     pub bytes: u64,

@@ -239,7 +239,6 @@ pub enum AddWatchMode {
 /// The type of the watches to check or remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i32)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum WatcherType {
     Children = 1,
     Data = 2,

@@ -4,7 +4,6 @@
 /// A protocol error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i32)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum ErrorCode {
     RuntimeInconsistency = -2,
     MarshallingError = -5,

@@ -6,7 +6,6 @@ use bytes::BufMut;
 /// The events that a server sends. Clients create other events themselves (session state, removed watches).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i32)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum EventType {
     NodeCreated = 1,
     NodeDeleted = 2,

@@ -35,7 +35,6 @@ pub const REMOVE_RECURSIVE: i32 = 503;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Features(pub u64);
 
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 impl Features {
     pub const NONE: Features = Features(0);
     pub const FILTERED_LIST: Features = Features::flag(0);
@@ -95,7 +94,6 @@ pub enum ListFilter {
 
 /// What a [`Read`] returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum ReadKind {
     Exists,
     GetData,

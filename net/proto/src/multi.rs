@@ -35,7 +35,6 @@ impl MultiHeader {
 
 /// One operation of a multi.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum MultiOp<'a> {
     Create(CreateRequest<'a>),
     Create2(CreateRequest<'a>),
@@ -182,7 +181,6 @@ pub struct MultiReadRequest<'a> {
 
 /// One read of a multiRead. Its watch flag is ignored, as in Apache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum ReadOp<'a> {
     GetData(&'a str),
     GetChildren(&'a str),
@@ -254,7 +252,6 @@ impl Jute for MultiReadRequest<'_> {
 
 /// The result of one operation of a multi or multiRead.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum MultiResult<'a> {
     Create {
         path: &'a str,

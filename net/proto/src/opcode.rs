@@ -4,7 +4,6 @@
 /// An operation or a txn type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i32)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum OpCode {
     Create = 1,
     Delete = 2,

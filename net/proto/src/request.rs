@@ -47,7 +47,6 @@ impl Jute for RequestHeader {
 
 /// A request without its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum Request<'a> {
     Create(CreateRequest<'a>),
     Create2(CreateRequest<'a>),

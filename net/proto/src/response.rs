@@ -47,7 +47,6 @@ impl Jute for ReplyHeader {
 
 /// The body of a reply without an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum Response<'a> {
     /// delete, ping, setWatches, auth, closeSession.
     Empty,

@@ -44,7 +44,6 @@ impl TxnHeader {
 /// The change that a txn makes. The leader has already decided everything: sequential names have their
 /// numbers, and versions are the new ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum Txn<'a> {
     Create(CreateTxn<'a>),
     /// The same change as [`Txn::Create`]. Only the reply to the client differs.

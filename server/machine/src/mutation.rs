@@ -10,7 +10,6 @@ macro_rules! mutations {
     (zab: [$($zab:ident,)*] engine: [$($engine:ident,)*] server: [$($name:ident,)*]) => {
         /// A deliberate bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[allow(missing_docs, reason = "the names describe the bugs")]
         pub enum Mutation {
             $($zab,)* $($engine,)* $($name,)*
         }

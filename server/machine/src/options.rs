@@ -64,7 +64,6 @@ impl Scheme {
 
 /// The hash function of `digest` (`DigestAuthenticationProvider.digestAlg`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the algorithms' own")]
 pub enum Hash {
     #[default]
     Sha1,

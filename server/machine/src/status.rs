@@ -20,7 +20,6 @@ pub const READ_ONLY: &str = "read-only";
 /// What a member does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[expect(missing_docs, reason = "most are ZooKeeper's roles")]
 pub enum Role {
     Standalone,
     Leader,

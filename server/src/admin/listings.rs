@@ -43,7 +43,6 @@ impl Listing {
 
 /// How much data is watched. Child watches are not included in any listing, as in Apache.
 #[derive(Clone, Copy, Debug, Default)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct WatchSummary {
     pub connections: usize,
     pub paths: usize,

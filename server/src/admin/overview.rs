@@ -66,7 +66,6 @@ pub struct Overview {
 }
 
 /// A heading with a sentence and some tables.
-#[expect(missing_docs, reason = "the names say it")]
 pub struct Section {
     pub title: &'static str,
     pub about: String,
@@ -74,7 +73,6 @@ pub struct Section {
 }
 
 /// The first column has names, and the others numbers.
-#[expect(missing_docs, reason = "the names say it")]
 pub struct Table {
     pub columns: &'static [&'static str],
     pub rows: Vec<Row>,

@@ -42,7 +42,6 @@ pub struct Subtree {
 
 /// A change of the size of a subtree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct Growth {
     pub nodes: i64,
     pub bytes: i64,
@@ -50,7 +49,6 @@ pub struct Growth {
 
 /// The subtrees that an operator should know about.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct TreeUsage {
     /// The time since its walk began.
     pub age_seconds: u64,

@@ -75,7 +75,6 @@ impl Reply {
 
 /// Why a running member has confirmed no commit point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum Unconfirmed {
     #[error("it does not respond; it may be starting or paused, or its disk may be full or hung")]
     NoResponse,

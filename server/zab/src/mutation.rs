@@ -7,7 +7,6 @@
 
 /// A deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names describe the bugs")]
 pub enum Mutation {
     ProposalsAreAcknowledgedBeforeTheyAreDurable,
     HistoryIsAcknowledgedBeforeItIsDurable,

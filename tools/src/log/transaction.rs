@@ -16,7 +16,6 @@ use std::fmt;
 
 /// The kinds of transactions, as Apache ZooKeeper names them. `--op` takes all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 #[serde(rename_all = "camelCase")]
 #[value(rename_all = "camelCase")]
 pub enum Op {

@@ -34,7 +34,6 @@
 //! ```
 
 #![expect(clippy::disallowed_methods, reason = "tests need clocks, threads and the environment")]
-#![allow(missing_docs, reason = "only this workspace's tests use the crate, and accessors need no comment")]
 
 mod addresses;
 mod client;

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 /// A program with a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-#[allow(missing_docs, reason = "the names say it")]
 pub enum Program {
     Corral,
     Etcd,
@@ -70,7 +69,6 @@ pub enum Segment {
 
 /// The calls that make a file durable.
 #[derive(Clone, Copy, Debug)]
-#[allow(missing_docs, reason = "the names are those of the calls")]
 pub enum SyncCall {
     Fdatasync,
     Fsync,

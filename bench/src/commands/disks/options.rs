@@ -205,7 +205,6 @@ pub(crate) struct DisksOptions {
 
 /// What follows `--steady`: a time, or already the first directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) enum Steady {
     Time(Duration),
     Dir(PathBuf),

@@ -21,7 +21,6 @@ const LABEL_HEIGHT: u32 = 14;
 
 /// Median, lowest and highest value over the rounds.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Spread {
     pub middle: f64,
     pub low: f64,

@@ -14,7 +14,6 @@ const WIDE: f64 = 20.0;
 
 /// A point of a curve.
 #[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Point {
     pub ops_per_s: f64,
     pub p50_us: f64,

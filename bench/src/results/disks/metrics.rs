@@ -318,7 +318,6 @@ pub(crate) struct Row {
 /// The metrics of a cell under one load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct CellMetrics {
     pub p50_us: f64,
     pub p99_us: Option<f64>,

@@ -190,7 +190,6 @@ pub(crate) enum Criterion {
 
 /// Everything that a comparison measures: each cell in each scenario, under each load.
 #[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Plan {
     pub cells: Vec<Cell>,
     pub scenarios: Vec<Scenario>,

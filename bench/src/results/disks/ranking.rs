@@ -25,7 +25,6 @@ use std::path::PathBuf;
 /// A cell in the report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct CellReport {
     pub mode: String,
     /// The directory of the log; in an ensemble, that of each server.

@@ -49,7 +49,6 @@ impl Failure {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Parameters {
     /// Number of complete rounds.
     pub rounds: usize,

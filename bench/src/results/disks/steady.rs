@@ -59,7 +59,6 @@ pub(crate) struct TimeSeries {
 /// A part of a run. Times are in seconds since the start of the measured time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Phase {
     pub from_s: f64,
     pub until_s: f64,

@@ -14,7 +14,6 @@ use serde::{Deserialize, Serialize};
 /// A part of the mean latency.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Part {
     pub part: String,
     pub us: f64,

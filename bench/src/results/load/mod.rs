@@ -73,7 +73,6 @@ use tail::Stalls;
 /// Errors by kind.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Errors {
     pub total: u64,
     pub by_kind: Kinds,
@@ -142,7 +141,6 @@ impl Generator {
 /// The options of the run, with the words of the command line.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "they are the options")]
 pub(crate) struct Parameters {
     /// The operations of a workload file, with their shares and settings.
     pub operations: Option<String>,

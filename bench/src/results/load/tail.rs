@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 /// The number of separate stalls behind each percentile; `None` if there is no such percentile.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names are those of the percentiles")]
 pub(crate) struct Stalls {
     pub p99: Option<u64>,
     pub p99_9: Option<u64>,

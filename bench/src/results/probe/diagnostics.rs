@@ -38,7 +38,6 @@ pub(crate) struct Diagnostics {
 /// Commits in one mode, such as `uring-direct/dsync`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct ModeStats {
     pub mode: String,
     pub p50_us: f64,

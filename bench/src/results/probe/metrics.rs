@@ -82,7 +82,6 @@ impl Repeats {
 /// The metrics of one cell over all repeats.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Metrics {
     pub commits: u64,
     pub p50_us: f64,

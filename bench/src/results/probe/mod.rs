@@ -31,7 +31,6 @@ use write_size::LargerWrite;
 /// A cell by its names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct CellName {
     pub mode: String,
     pub io: String,
@@ -107,7 +106,6 @@ impl Refused {
 /// The options of the run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Parameters {
     pub extent: String,
     pub rounds: usize,

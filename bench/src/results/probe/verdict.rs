@@ -18,7 +18,6 @@ pub(crate) const QUIET: f64 = 1.5;
 
 /// The results to interpret.
 #[derive(Debug)]
-#[allow(missing_docs, reason = "the names say it")]
 pub(crate) struct Facts<'a> {
     /// All cells.
     pub survey: &'a [Measured],

@@ -37,7 +37,6 @@ pub(crate) struct Saved {
 
 /// The report of a command.
 #[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "the names are those of the commands")]
 pub(crate) enum ReportBody {
     Disks(Box<disks::DisksReport>),
     Load(Box<LoadReport>),

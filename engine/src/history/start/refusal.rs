@@ -29,7 +29,6 @@ pub enum Refusal {
 /// How the parts of a history contradict each other.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum Reason {
     #[error("{loss}")]
     Loss {

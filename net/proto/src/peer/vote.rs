@@ -10,7 +10,6 @@ use std::cmp::Ordering;
 /// The state of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i32)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum PeerState {
     Looking = 0,
     Following = 1,

@@ -38,7 +38,6 @@ use std::time::Duration;
 
 /// The stages of a write, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "described in the table above")]
 pub enum Stage {
     Decode,
     Queue,

@@ -179,7 +179,6 @@ impl Namespaces {
 
 /// The quotas of each namespace. The sums of the tallies count.
 #[derive(Clone, Debug, Default)]
-#[expect(missing_docs, reason = "the names say it")]
 pub struct QuotaTotals {
     pub count_limits: Namespaces,
     pub bytes_limits: Namespaces,

@@ -57,7 +57,6 @@ impl Measure {
 /// Each [`Measure`] per second, and what is a part of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "the measures describe them")]
 pub struct Rates {
     pub reads: f64,
     pub writes: f64,

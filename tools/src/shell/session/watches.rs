@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 
 /// How a watch was set. This decides which events it gets, and whether it stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "the names are the protocol's own")]
 pub enum Kind {
     Data,
     Exist,

@@ -137,7 +137,6 @@ const ZIPF_EXPONENT: f64 = 0.99;
 
 /// The options of a workload.
 #[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "they are the options")]
 pub struct Shape {
     pub mix: Definition,
     pub read_ratio: f64,

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 /// The type of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
-#[allow(missing_docs, reason = "the names say it")]
 pub enum Operation {
     Set,
     Get,
