@@ -175,7 +175,7 @@ impl<T> IndexMut<u32> for Slots<T> {
 mod tests {
     use super::*;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// A large value, so that a few hundred fill several chunks.
     type Value = [u64; 2000];

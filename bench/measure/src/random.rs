@@ -1,7 +1,7 @@
 //! Incompressible data for the writes that the program itself makes.
 
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 /// Fills `bytes` with pseudorandom data. The generator's own methods would be compiled in the unoptimized caller.
 #[inline(never)]

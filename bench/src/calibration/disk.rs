@@ -3,7 +3,7 @@
 //! **Invariant**: the truth is computed without the code under test.
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_distr::{Exp1, StandardNormal};
 
 /// How the latency of a commit behaves.

@@ -15,7 +15,7 @@ use crate::results::saved::{ReportBody, Saved};
 use corral_measure::statistics::histogram::histogram;
 use disk::{Model, truth};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use simulation::Simulation;
 use std::collections::BTreeMap;

@@ -19,7 +19,7 @@ use crate::{Cli, Command};
 use clap::Parser;
 use hdrhistogram::Histogram;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 

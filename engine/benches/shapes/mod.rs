@@ -9,7 +9,7 @@ use corral_engine::Tree;
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use rand::rngs::SmallRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 use std::hint::black_box;
 
 const REPLICAS: usize = 10;

@@ -25,7 +25,7 @@ use super::metered::UnmeteredMutex;
 use super::thresholds::Thresholds;
 use super::{BlockSize, Completion, Disk, Write, WriteMode, WriteTimes};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fmt;

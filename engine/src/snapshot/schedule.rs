@@ -10,7 +10,7 @@
 //! **Not here**: whether a snapshot is still running. If the next one is due by then, it starts right
 //! afterwards.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use std::time::Duration;

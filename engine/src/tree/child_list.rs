@@ -151,7 +151,7 @@ mod tests {
     use corral_proto::jute::StrList;
     use corral_proto::{Txn, TxnEntry};
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     fn sorted(count: u32, names: &[u8]) -> Vec<&str> {
         let mut names: Vec<&str> = StrList::from_encoded(count, names).iter().collect();

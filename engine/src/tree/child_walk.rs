@@ -75,7 +75,7 @@ mod tests {
     use corral_proto::Txn;
     use rand::rngs::SmallRng;
     use rand::seq::IteratorRandom;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     use std::collections::BTreeSet;
 
     #[test]

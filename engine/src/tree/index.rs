@@ -174,7 +174,7 @@ impl Index {
 mod tests {
     use super::*;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// Regression test: the search for any node of a part began in the same 256th of its slots.
     #[test]

@@ -261,7 +261,7 @@ mod tests {
     use corral_proto::Txn;
     use corral_proto::jute::put_string;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// Creates the node, or deletes it if it exists.
     fn toggle(tree: &mut Tree, path: &str) {

@@ -306,7 +306,7 @@ mod tests {
     use corral_proto::{AclList, Txn};
     use rand::rngs::SmallRng;
     use rand::seq::IndexedRandom;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     fn with_data<'a>(path: &'a str, data: &'a [u8]) -> Txn<'a> {
         Txn::Create(CreateTxn { path, data: Some(data), acl: AclList::OPEN, ephemeral: false, parent_cversion: -1 })

@@ -217,7 +217,7 @@ mod tests {
     use corral_proto::{AclList, Jute, SubTxns};
     use rand::rngs::SmallRng;
     use rand::seq::IndexedRandom;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// Many of them do not fit the tree, as during a replay over a fuzzy snapshot.
     fn any_txn(random: &mut SmallRng, tree: &Tree) -> Txn<'static> {

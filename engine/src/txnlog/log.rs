@@ -35,8 +35,6 @@ use crate::disk::{Completion, Disk, LogIo, LogSync, Write};
 use crate::error::StorageError;
 use crate::histogram::Histogram;
 use corral_proto::Zxid;
-use rand::SeedableRng;
-use rand::rngs::SmallRng;
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -206,7 +204,7 @@ impl<D: Disk> Log<D> {
     /// that the log waits for is ready.
     pub fn open(options: &LogOptions, disk: D, recovered: &Recovered, wake: Wake) -> Result<Log<D>, StorageError> {
         let mut recovered = recovered.clone();
-        let mut factory = SegmentFactory::new(options, SmallRng::from_os_rng());
+        let mut factory = SegmentFactory::new(options, rand::make_rng());
         factory.resume(&mut recovered)?;
         let allocator =
             SegmentAllocator::start(factory, &options.dir, options.segment_bytes, recovered.next_segment, wake)?;

@@ -24,7 +24,7 @@ use crate::disk::replace_file::{replace_file, sync_dir};
 use crate::disk::{BlockSize, WriteMode, corrupt_files, in_place, round_up};
 use crate::error::StorageError;
 use crate::mutation::{self, Mutation};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::collections::VecDeque;
 use std::fs::{self, File};

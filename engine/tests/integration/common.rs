@@ -23,7 +23,7 @@ use corral_engine::txnlog::format::{Batch, BatchHeader, FIRST_BATCH, SegmentHead
 use corral_engine::txnlog::{Durable, GroupCommit, Log, LogOptions, Position, Recovered, recover_after, segment};
 use corral_proto::{Jute, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use rand::rngs::SmallRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;

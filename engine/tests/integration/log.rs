@@ -18,7 +18,7 @@ use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{LiveLogReader, Log, LogOptions, Position, Released, segment};
 use corral_proto::Zxid;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::fs;
 use std::io;
 use std::os::fd::AsRawFd;

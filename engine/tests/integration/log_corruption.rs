@@ -13,7 +13,7 @@ use corral_engine::disk::device::Device;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::txnlog::format::{BatchHeader, SegmentHeader};
 use corral_engine::txnlog::segment::{self, file_name};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::fs;
 use std::path::Path;

@@ -12,7 +12,7 @@ use corral_engine::snapshot::format::{BlockHeader, Compression, Footer, Header};
 use corral_engine::snapshot::reader;
 use parking_lot::RwLock;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use snapshot_files::{Originals, repair_checksums, snapshot, tree};
 use std::fs;
 use std::path::Path;

@@ -45,7 +45,7 @@ impl fmt::Display for Zxid {
 
 /// A sum of hashes over all nodes of a tree, as Apache ZooKeeper computes it (version 2 of its digest). Trees
 /// with different digests differ.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TreeDigest(pub u64);
 
 impl TreeDigest {

@@ -2,8 +2,8 @@
 //!
 //! **Not here**: their use. The exchange itself gets them passed in.
 
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 
 /// A number that nobody can guess. The length is that of Java's.
 pub type Nonce = [u8; 30];
@@ -14,6 +14,6 @@ pub type Nonce = [u8; 30];
 /// The operating system has no random numbers.
 pub fn fresh_nonce() -> Nonce {
     let mut nonce = Nonce::default();
-    OsRng.try_fill_bytes(&mut nonce).expect("the operating system has random numbers");
+    SysRng.try_fill_bytes(&mut nonce).expect("the operating system has random numbers");
     nonce
 }

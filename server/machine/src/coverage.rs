@@ -82,7 +82,7 @@ corral_engine::probes! {
     /// A connection was closed, because no report of its session was confirmed.
     ReleasedWithoutContact,
     /// A new leader has delayed an expiry, because a member without session leases could still be serving.
-    ExpiryWaitsForOlderMembers,
+    ExpiryWaitsForZooKeeper,
     /// A hold has timed out for a connection.
     ReleasedAfterTimeout,
     /// A connection was closed because its member reached no quorum.

@@ -161,7 +161,7 @@ mutations! {
         SyncsAskNoQuorum,
         ExpiriesAreToldEarly,
         SessionsExpireWithoutAQuorum,
-        OlderMembersAreIgnored,
+        ZooKeeperMembersAreIgnored,
         ReportsAreConfirmedAtOnce,
         ExpiredSessionsAreConfirmed,
         SessionLeasesNeverEnd,

@@ -33,8 +33,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow::Break;
 use std::path::Path;
 
-/// The path of the node whose `mzxid` is the end of the fuzzy range. No client can create it, and Corral 0.2.0 skips it
-/// because of its `czxid`.
+/// The path of the node whose `mzxid` is the end of the fuzzy range. No client can create it.
 const FUZZY_END: &str = "fuzzy-end";
 
 /// Received nodes are inserted in batches of this many, so that their cache misses overlap.

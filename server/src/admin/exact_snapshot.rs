@@ -254,7 +254,7 @@ mod tests {
     use corral_proto::txn::CreateTxn;
     use corral_proto::{SessionId, SubTxns, TxnHeader, Xid};
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     use std::io::Cursor;
 
     /// All nodes and sessions.

@@ -12,8 +12,6 @@ use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{Log, LogOptions, LogRecord, Recovered, recover_after};
 use corral_proto::{Jute, TxnEntry, Zxid};
-use rand::SeedableRng;
-use rand::rngs::SmallRng;
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::ErrorKind;
@@ -177,7 +175,7 @@ impl Writer {
         // An empty log keeps its segment. Without any, a server takes the log for missing.
         if written.records > 0 {
             // Later corruption at the end of a closed segment cannot be taken for a torn write.
-            SegmentFactory::new(&options, SmallRng::from_os_rng()).finish(&mut recovered)?;
+            SegmentFactory::new(&options, rand::make_rng()).finish(&mut recovered)?;
         }
         Ok(written)
     }

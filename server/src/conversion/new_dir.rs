@@ -23,7 +23,7 @@ use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::{StorageError, Tree};
 use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use parking_lot::RwLock;
-use rand::{Rng, SeedableRng};
+use rand::RngExt;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
@@ -118,7 +118,7 @@ impl NewServer {
             dirs.push(NewDir::create(log)?);
         }
 
-        let identity = Identity(rand::rngs::SmallRng::from_os_rng().random());
+        let identity = Identity(rand::make_rng::<rand::rngs::SmallRng>().random());
         for dir in &dirs {
             replace_file(&RealFiles, &dir.path, LEVEL, FENCE.as_bytes())?;
             identity.write(&RealFiles, &dir.path)?;

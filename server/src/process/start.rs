@@ -38,7 +38,7 @@ use corral_machine::clients::session_passwords::SessionPasswords;
 use corral_machine::clients::worker::LoginOptions;
 use corral_machine::requests::audit::log_server;
 use corral_net::tls::{PeerOptions, ServerOptions, TlsError};
-use rand::{Rng, SeedableRng};
+use rand::RngExt;
 use rustix::thread::sched_getaffinity;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ pub fn start(mut config: Config) -> Result<(Server, String), StartError> {
 }
 
 fn start_threads(mut config: Config) -> Result<(Server, String), StartError> {
-    let seed = rand::rngs::SmallRng::from_os_rng().random();
+    let seed = rand::make_rng::<rand::rngs::SmallRng>().random();
     let credentials = Credentials::load(&config)?;
     config.host = dedicated::claim(&config.host, nearest_existing(&config.log_dir.join(LOG_DIR)));
 

@@ -23,7 +23,7 @@ use corral_engine::history::identity::Identity;
 use corral_engine::history::restore::{Progress, Restored};
 use corral_engine::history::{DataLayout, History, Inventory, Recovery, StartPlan, epochs};
 use corral_proto::Zxid;
-use rand::{Rng, SeedableRng};
+use rand::RngExt;
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -121,7 +121,7 @@ impl Prepared {
             }
         };
 
-        let new = Identity(rand::rngs::SmallRng::from_os_rng().random());
+        let new = Identity(rand::make_rng::<rand::rngs::SmallRng>().random());
         let (history, restored) = recovery.apply(files::real(), new, self.seed)?;
         in_place::keep_fences(volumes(layout), config);
 

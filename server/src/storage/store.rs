@@ -15,7 +15,7 @@ use corral_engine::disk::removal;
 use corral_engine::disk::trial::Trial;
 use corral_engine::disk::{LogIo, WriteMode};
 use corral_engine::history::History;
-use rand::{Rng, SeedableRng};
+use rand::RngExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
@@ -42,7 +42,7 @@ pub struct Store {
 impl Store {
     /// Checks and opens the directories as a start does, and discards the recovered tree.
     pub fn open(config: &Config) -> Result<Store, StorageError> {
-        let seed = rand::rngs::SmallRng::from_os_rng().random();
+        let seed = rand::make_rng::<rand::rngs::SmallRng>().random();
         let applied = Prepared::new(config, seed)?.apply(config)?;
         Store::new(config, applied.history, applied.locks)
     }

@@ -6,7 +6,7 @@ use corral_proto::Zxid;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::{Server, connect, create, eventually, get, segments, set, temp_dir};
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 /// The bytes that ZooKeeper logs for the creation of a node with 100 bytes, at least.
 const APACHE_BYTES: u64 = 171;

@@ -8,7 +8,7 @@ use corral_proto::request::{PathWatch, Request, SetDataRequest};
 use corral_testkit::raw::RawClient;
 use corral_testkit::{Server, WAIT_MAX, create, eventually, get, overwrite, segments, set, temp_dir};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -19,7 +19,7 @@ use corral_proto::response::Response;
 use corral_proto::{MultiOp, MultiRequest, MultiResult};
 use corral_testkit::{Server, create, temp_dir};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::time::{Duration, Instant};
 
 const KEYS: [&str; 3] = ["/a", "/b", "/c"];

@@ -10,7 +10,7 @@ use corral_proto::request::{CreateRequest, PathVersion, PathWatch, Request, SetD
 use corral_proto::response::Response;
 use corral_proto::stat::Stat;
 use corral_proto::{ErrorCode, MultiOp, MultiRequest, SessionId, Zxid};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::collections::BTreeMap;
 

@@ -13,7 +13,7 @@ use corral_engine::history::restore::restore;
 use corral_net::client::{BlockingClient, ClientError, Session};
 use corral_testkit::{Server, WAIT_MAX, create, temp_dir, wait_until};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -5,6 +5,7 @@
 
 use crate::annex::Suspicion;
 use crate::cause::ElectionCause;
+use crate::dialect::Greeting;
 use crate::leadership::LinkId;
 use crate::log_range::LogRange;
 use crate::membership::Membership;
@@ -36,7 +37,7 @@ pub enum Action {
     Dial(ServerId, PeerPort),
     /// Close all links that were accepted, and accept learners on this port from now on, or on none.
     Listen(Option<PeerPort>),
-    /// Send this packet over a link.
+    /// Send this packet over a link, [completed](Message::completed_by) with the driver's state.
     Send(LinkId, Message),
     /// Send `SNAP` and a snapshot of the tree over a link. The tree must have this transaction, and may have later
     /// ones. Then call [`ZabPeer::streamed`](crate::ZabPeer::streamed).
@@ -77,6 +78,20 @@ pub enum Action {
     Deliver(LinkId, Message),
     /// The role of the peer has changed.
     Transition(Transition),
+    /// Another member has said something on which sessions or digests depend.
+    Learn(PeerNews),
+}
+
+/// What a peer has learned about the kinds of other members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerNews {
+    /// Its leader or observer master in this epoch has ended the synchronization with this greeting.
+    Greeted(u32, Greeting),
+    /// Its leader's heartbeat says whether it [excludes](crate::dialect::DriverState::excludes_zookeeper) that a
+    /// ZooKeeper member is serving.
+    ZooKeeperExcluded(bool),
+    /// It has synchronized a ZooKeeper member, which is about to serve.
+    ZooKeeperLearner,
 }
 
 /// A change of a peer's role.

@@ -1,5 +1,5 @@
-//! What Corral members append to a vote, as lines of `name=value`. ZooKeeper and earlier releases ignore the bytes
-//! after the configuration, so this needs no negotiation.
+//! What Corral members append to a vote, as lines of `name=value`. ZooKeeper ignores the bytes after
+//! the configuration, so this needs no negotiation.
 //!
 //! **Invariant**: a reader ignores the lines that it does not understand.
 
@@ -13,7 +13,6 @@ use std::net::IpAddr;
 
 /// The annex of a vote. It is empty if the sender has appended nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct VoteAnnex {
     /// The sender's credentials.
     pub credentials: Option<Credentials>,

@@ -53,7 +53,7 @@ corral_engine::probes! {
     StaleLearnerKeepsItsLink,
     /// Several transactions were sent in one packet.
     RunSent,
-    /// They were sent one by one, because the learner runs an earlier release or is being synchronized.
+    /// They were sent one by one, because the learner is ZooKeeper or is being synchronized.
     RunExpanded,
     /// A leader has sent the proposals that it had queued behind a reconfiguration.
     QueuedProposalsSent,

@@ -31,17 +31,15 @@ pub use rounds::Round;
 pub use sending::{LogReach, SyncLimits};
 
 use super::committed_log::CommittedLog;
-use super::framing::Framing;
 use super::learner::{crc_in, epoch_in};
 use super::log_range::LogRange;
 use super::membership::Membership;
-use super::message::{
-    CHECKS_TRUNC, EARLY_COMMIT, EPOCH_MAX, Extension, MemberEpochs, Message, SUSPECTS, TAKES_TRANSFERS,
-};
+use super::message::{EPOCH_MAX, MemberEpochs, Message};
 use super::queues::RunQueue;
 use super::quorum::AckTracker;
 use crate::cause::ElectionCause;
 use crate::coverage::Probe;
+use crate::dialect::{Acceptance, Dialect, Promise};
 use crate::mutation::{self, Mutation};
 use corral_engine::txnlog::Durable;
 use corral_proto::peer::PacketKind;
@@ -119,13 +117,10 @@ struct LearnerHandler {
     /// Its acknowledgements count. (A follower that is not in the configuration gets all packets, but does
     /// not vote.)
     votes: bool,
-    /// It takes no part in reconfigurations.
-    has_static_members: bool,
-    /// It is synchronized, and has requested the acknowledgements of a leader that offers them.
-    commits_early: bool,
-    /// It is synchronized, and follows a designation of the next leader.
-    takes_transfers: bool,
-    framing: Framing,
+    /// The default until it has promised the epoch.
+    promise: Promise,
+    /// The default until it is synchronized. It commits early only if this leader offers that.
+    acceptance: Acceptance,
     stage: Stage,
     /// Its last transaction, including what it was sent by streams.
     have: Zxid,
@@ -133,10 +128,6 @@ struct LearnerHandler {
     streams_to: Option<Zxid>,
     /// The CRC-32C of transaction `have`. `None` if the learner did not send it.
     have_crc: Option<u32>,
-    /// It verifies a checked `TRUNC`.
-    checks_trunc: bool,
-    /// It holds clients, so it is sent the log instead of a snapshot even if that is longer.
-    holds_clients: bool,
     /// It was sent a part of the history, so it can only be sent what follows.
     has_begun: bool,
     /// It is synchronized with a snapshot, not with transactions.
@@ -347,6 +338,11 @@ impl Leadership {
         self.learners.get(&link).is_some_and(|learner| learner.stage == Stage::Synchronized)
     }
 
+    /// The dialect of the learner on `link`. `None` until it is synchronized.
+    pub fn dialect(&self, link: LinkId) -> Option<Dialect> {
+        self.is_synchronized(link).then(|| self.learners[&link].acceptance.dialect)
+    }
+
     /// Returns true if the learner on `link` takes the leader's history, and its acknowledgements count.
     #[doc(hidden)]
     pub fn may_acknowledge(&self, link: LinkId) -> bool {
@@ -460,16 +456,12 @@ impl Leadership {
             sid: ServerId(-1),
             is_observer: true,
             votes: false,
-            has_static_members: false,
-            commits_early: false,
-            takes_transfers: false,
-            framing: Framing::Single,
+            promise: Promise::default(),
+            acceptance: Acceptance::default(),
             stage: Stage::New,
             have: Zxid::ZERO,
             streams_to: None,
             have_crc: None,
-            checks_trunc: false,
-            holds_clients: false,
             has_begun: false,
             gets_snapshot: false,
             history_end: Zxid::ZERO,
@@ -602,17 +594,15 @@ impl Leadership {
         let learner = self.learners.get_mut(&link).expect("the learner is connected");
         learner.have = message.zxid;
         learner.have_crc = crc_in(message);
-        learner.checks_trunc = message.field(CHECKS_TRUNC).is_some();
-        learner.holds_clients = message.extension(Extension::HoldsClients).is_some();
+        learner.promise = Promise::of(message);
         learner.stage = Stage::Promised;
-        let sid = learner.sid;
+        let LearnerHandler { sid, promise, .. } = *learner;
 
         let current_epoch = epoch_in(message.bytes())?;
         match self.phase {
             Phase::Promising => {
                 if let Some(current) = current_epoch {
-                    let last = message.extension(Extension::LogEnd).map_or(message.zxid, |last| Zxid(last as i64));
-                    self.count_promise(link, current, last)?;
+                    self.count_promise(link, current, promise.log_end.unwrap_or(message.zxid))?;
                 }
                 self.synchronize(out);
             }
@@ -620,7 +610,7 @@ impl Leadership {
             Phase::Relaying if message.zxid > self.committed => {
                 return Err(format!("server {sid} is ahead of this observer master"));
             }
-            _ => self.send_or_defer_history(link, message, out),
+            _ => self.send_or_defer_history(link, out),
         }
         Ok(())
     }
@@ -653,14 +643,12 @@ impl Leadership {
     fn on_new_leader_ack(&mut self, link: LinkId, message: &Message, out: &mut Vec<LeaderAction>) {
         let learner = self.learners.get_mut(&link).expect("the learner is connected");
         learner.stage = Stage::Synchronized;
-        learner.has_static_members = message.extension(Extension::StaticMembers).is_some();
-        learner.commits_early = self.offers_early_commit && message.field(EARLY_COMMIT).is_some();
-        learner.framing = Framing::of(message);
-        learner.takes_transfers = message.field(TAKES_TRANSFERS).is_some();
+        learner.acceptance = Acceptance::of(message);
+        learner.acceptance.commits_early &= self.offers_early_commit;
         if learner.votes {
             self.synchronized.insert(learner.sid);
             self.quorum.ack(learner.sid, learner.history_end);
-            if message.field(SUSPECTS).is_some() {
+            if learner.acceptance.suspects {
                 self.never_suspecting.remove(&learner.sid);
             } else {
                 self.never_suspecting.insert(learner.sid);

@@ -27,11 +27,9 @@
 
 mod invariants;
 
-use super::message::{
-    CHECKS_TRUNC, EARLY_COMMIT, EPOCH_MAX, Extension, INTACT_LOG, MemberEpochs, Message, PREFIX_CRC, SERVE_FROM,
-};
+use super::message::{EPOCH_MAX, MemberEpochs, Message};
 use crate::coverage::Probe;
-use crate::framing::{Framing, TAKES_RUNS};
+use crate::dialect::{Acceptance, Dialect, Greeting, Promise};
 use crate::mutation::{self, Mutation};
 use crate::queues::{RunQueue, ZxidQueue};
 use bytes::Bytes;
@@ -66,6 +64,8 @@ pub(crate) enum LearnerAction {
     /// Everything up to here is in the log, and is the beginning of the leader's history. It may be applied while no
     /// clients are served. If the leader's epoch is never established, it may be truncated later.
     CatchUp(Zxid),
+    /// `NEWLEADER` has come with this greeting.
+    Greeted(Greeting),
     /// `NEWLEADER` has come with the text of this configuration.
     Configuration(Bytes),
     /// The leader's epoch is established.
@@ -124,9 +124,10 @@ pub struct Learner {
     /// promised.
     epoch: u32,
     phase: Phase,
-    /// It accepts a leader's offer of [`Framing::Runs`].
-    pub(crate) takes_runs: bool,
-    framing: Framing,
+    /// See [`crate::PeerOptions::dialect`].
+    pub(crate) own_dialect: Dialect,
+    /// That of its link.
+    dialect: Dialect,
     /// The proposals that are not in the log yet, and the newest one that is.
     unlogged: RunQueue,
     logged: Zxid,
@@ -153,7 +154,7 @@ pub struct Learner {
     /// The last transaction that must be durable before `NEWLEADER` is acknowledged.
     history_end: Zxid,
     /// The last transaction committed before `NEWLEADER` and the leader's digest after it, until they are compared.
-    leaders_digest: Option<(Zxid, u64)>,
+    leaders_digest: Option<(Zxid, TreeDigest)>,
 }
 
 impl Learner {
@@ -173,8 +174,8 @@ impl Learner {
             epochs,
             epoch: epochs.accepted,
             phase: Phase::Discovery,
-            takes_runs: false,
-            framing: Framing::Single,
+            own_dialect: Dialect::Corral,
+            dialect: Dialect::ZooKeeper,
             unlogged: RunQueue::default(),
             logged: last,
             unacknowledged: ZxidQueue::default(),
@@ -244,6 +245,16 @@ impl Learner {
         self.epoch
     }
 
+    /// The dialect of its link.
+    pub fn dialect(&self) -> Dialect {
+        self.dialect
+    }
+
+    /// What it accepts of its leader's greeting, as far as its own state decides that.
+    pub(crate) fn acceptance(&self) -> Acceptance {
+        Acceptance { dialect: self.dialect, commits_early: self.leaders_ack.is_some(), ..Acceptance::default() }
+    }
+
     /// Returns true if this leader is not the one that can complete the learner's snapshot.
     pub(crate) fn needs_replacement(&self) -> bool {
         self.completing_epoch.is_some_and(|completing| completing != self.epoch)
@@ -303,7 +314,7 @@ impl Learner {
                 self.phase = Phase::Collecting;
             }
             (Phase::Choosing, PacketKind::Trunc) => {
-                self.prefix_crc = message.number(PREFIX_CRC);
+                self.prefix_crc = message.prefix_crc();
                 out.push(LearnerAction::Truncate(zxid));
                 self.begin_at(zxid.min(self.epochs.last));
             }
@@ -330,10 +341,10 @@ impl Learner {
             }
             (Phase::Broadcast, PacketKind::Ack) if self.leaders_ack.is_some() => self.on_leaders_ack(zxid, out)?,
             (Phase::Collecting, PacketKind::NewLeader) => self.on_new_leader(message, out)?,
-            // A Corral leader waits for the `ACK` of `NEWLEADER`, so this one has no `SERVE_FROM`.
+            // A Corral leader waits for the `ACK` of `NEWLEADER`, so this one names no proposal to wait for.
             (Phase::Flushing | Phase::Verifying, PacketKind::UpToDate) => self.is_up_to_date = true,
             (Phase::Waiting, PacketKind::UpToDate) => {
-                self.serves_from = message.number(SERVE_FROM).map(|zxid| Zxid(zxid as i64));
+                self.serves_from = message.serve_from();
                 self.begin_broadcast(out);
             }
             (Phase::Broadcast, PacketKind::Ping | PacketKind::Revalidate | PacketKind::Sync) => {
@@ -387,10 +398,11 @@ impl Learner {
 
         self.phase = Phase::Flushing;
         self.repeated_upto = None;
-        if self.takes_runs {
-            self.framing = Framing::of(&message);
-        }
-        self.leaders_digest = message.extension(Extension::TreeDigest).map(|digest| (self.committed, digest));
+
+        let greeting = if self.own_dialect == Dialect::Corral { Greeting::of(&message) } else { Greeting::ZooKeeper };
+        self.dialect = greeting.dialect();
+        self.leaders_digest = greeting.digest().map(|digest| (self.committed, digest));
+        out.push(LearnerAction::Greeted(greeting));
 
         // Apache's leaders still count acknowledgements from an earlier link for proposals that are
         // not committed yet. A member that has lost these proposals must log them again before it
@@ -495,17 +507,14 @@ impl Learner {
             data.extend(crc.to_be_bytes());
         }
 
-        let resumes_early_commits = self.leaders_ack.is_some() && self.has_history && current == epoch;
-        let ack = if self.wants_all {
-            let end = self.rank.unwrap_or(last);
-            Message::with(PacketKind::AckEpoch, Zxid::ZERO, data).with_extension(Extension::LogEnd, end.0 as u64)
-        } else if resumes_early_commits {
-            Message::with(PacketKind::AckEpoch, last, data).with_field(INTACT_LOG, "1")
-        } else {
-            Message::with(PacketKind::AckEpoch, last, data)
+        let promise = Promise {
+            log_end: self.wants_all.then_some(self.rank.unwrap_or(last)),
+            has_intact_log: self.leaders_ack.is_some() && self.has_history && current == epoch && !self.wants_all,
+            checks_trunc: self.checks_trunc && self.has_history,
+            ..Promise::default()
         };
-        let ack = if self.checks_trunc && self.has_history { ack.with_field(CHECKS_TRUNC, "1") } else { ack };
-        out.push(LearnerAction::Send(ack));
+        let reported_end = if self.wants_all { Zxid::ZERO } else { last };
+        out.push(LearnerAction::Send(promise.attach(Message::with(PacketKind::AckEpoch, reported_end, data))));
         self.phase = Phase::Choosing;
         Ok(())
     }
@@ -525,7 +534,7 @@ impl Learner {
 
     fn propose(&mut self, message: Message) -> Result<(), String> {
         let is_committed = message.kind == PacketKind::Inform;
-        let run = self.framing.records_in(message)?;
+        let run = self.dialect.records_in(message)?;
         let (first, last) = (run.first(), run.last());
         if self.repeated_upto.is_some_and(|upto| last <= upto) {
             return Ok(());
@@ -554,7 +563,7 @@ impl Learner {
 
     fn commit(&mut self, zxid: Zxid) -> Result<(), String> {
         let next = self.uncommitted.first();
-        let is_expected = next == Some(zxid) || self.framing == Framing::Runs && self.uncommitted.contains(zxid);
+        let is_expected = next == Some(zxid) || self.dialect == Dialect::Corral && self.uncommitted.contains(zxid);
         if zxid > self.committed && !is_expected {
             return Err(format!("the leader commits {zxid}, but the next proposal is {next:?}"));
         }
@@ -610,7 +619,7 @@ impl Learner {
         }
         if let Some((upto, digest)) = self.leaders_digest.take() {
             self.phase = Phase::Verifying;
-            out.push(LearnerAction::Verify(upto, TreeDigest(digest)));
+            out.push(LearnerAction::Verify(upto, digest));
             return;
         }
 
@@ -618,14 +627,7 @@ impl Learner {
         out.push(LearnerAction::AdoptEpoch(epoch));
         self.epochs.current = epoch;
 
-        let mut ack = Message::about(PacketKind::Ack, Zxid::new(epoch, 0));
-        if self.leaders_ack.is_some() {
-            ack = ack.with_field(EARLY_COMMIT, "1");
-        }
-        if self.framing == Framing::Runs {
-            ack = ack.with_field(TAKES_RUNS, "1");
-        }
-        out.push(LearnerAction::Send(ack));
+        out.push(LearnerAction::Send(Message::about(PacketKind::Ack, Zxid::new(epoch, 0))));
 
         self.phase = Phase::Waiting;
         if self.is_up_to_date {
@@ -654,7 +656,7 @@ impl Learner {
         let skips_flush = mutation::is_on(Mutation::ProposalsAreAcknowledgedBeforeTheyAreDurable);
         let upto = if skips_flush { self.logged } else { self.logged.min(self.durable) };
         while let Some(zxids) = self.unacknowledged.pop_upto(upto) {
-            self.framing.send_zxids(PacketKind::Ack, zxids, |ack| out.push(LearnerAction::Send(ack)));
+            self.dialect.send_zxids(PacketKind::Ack, zxids, |ack| out.push(LearnerAction::Send(ack)));
         }
     }
 

@@ -15,13 +15,7 @@
 //!
 //! [`membership`] says who the members are and what a quorum is, also while they change. A standalone server is its own
 //! quorum: it leads without an election, and its writes take the same path. [`roster`] says which server holds each id.
-//!
-//! # Stability
-//!
-//! This crate is internal to Corral, and its API may change in any release. Only the types that `corral_server::config`
-//! exposes are stable, as a part of `corral-server`: [`election::ElectionTimeouts`], [`leadership::SyncLimits`],
-//! [`reconfig::ReconfigRules`], [`Membership`], [`Configuration`], [`Ensemble`] and [`server_spec::ServerSpec`], with
-//! the types in their fields and methods.
+//! [`dialect`] tells ZooKeeper peers from Corral ones, and has all that Corral adds to the packets.
 //!
 //! # Example
 //!
@@ -69,8 +63,8 @@ pub mod server_spec;
 
 mod candidates;
 pub mod committed_log;
+pub mod dialect;
 pub mod election;
-mod framing;
 mod last_voters;
 pub mod leadership;
 pub mod learner;
@@ -87,11 +81,12 @@ mod cause;
 mod fencing;
 mod peer;
 
-pub use action::{Action, PeerPort, Transition};
+pub use action::{Action, PeerNews, PeerPort, Transition};
 pub use annex::{Suspicion, VoteAnnex};
 pub use cause::ElectionCause;
 pub use configuration::Configuration;
 pub use ensemble::Ensemble;
+pub use fencing::UNKNOWN_ADDRESS;
 pub use leadership::{LinkId, Round};
 pub use lineage::{Loss, Restore};
 pub use membership::Membership;

@@ -42,7 +42,7 @@ pub struct Incarnation {
 }
 
 impl Incarnation {
-    /// Stands for a ZooKeeper server or an earlier release, which have no incarnation.
+    /// Stands for a ZooKeeper server, which has no incarnation.
     pub const NONE: Incarnation = Incarnation { random: 0, renewal: 0 };
 
     pub(crate) fn parse(text: &str) -> Option<Incarnation> {

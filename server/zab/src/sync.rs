@@ -27,7 +27,7 @@
 //!
 //! **Not here**: where the available transactions come from (memory or the log on disk), and sending them.
 
-use crate::message::{Message, PREFIX_CRC};
+use crate::message::Message;
 use crate::mutation::{self, Mutation};
 use corral_proto::Zxid;
 use corral_proto::peer::PacketKind;
@@ -97,7 +97,7 @@ pub fn decide(have: Zxid, available: impl DoubleEndedIterator<Item = Zxid> + Clo
 /// last transaction before it, and `crc` the checksum of that record.
 pub(crate) fn checked_trunc(have: Zxid, before: Zxid, crc: u32) -> Option<Message> {
     let is_uncommitted_tail = before < have && have.counter() > 0 && before.epoch() > 0;
-    is_uncommitted_tail.then(|| Message::about(PacketKind::Trunc, before).with_number(PREFIX_CRC, crc.into()))
+    is_uncommitted_tail.then(|| Message::about(PacketKind::Trunc, before).with_prefix_crc(crc))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "the environment sets the number of seeds")]
 
+use crate::dialect::Dialect;
 use crate::election::{BootstrapPolicy, ElectionTimeouts};
 use crate::harness::{Cluster, End, Member, RECONFIG, Run, Step, TICK, configuration, designated, text};
 use crate::{Action, PeerOptions, PeerPort, Transition};
@@ -15,7 +16,7 @@ use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -51,15 +52,13 @@ impl Simulation {
         let spares = &rest[..options.reconfig.map_or(0, |_| random.random_range(0..=rest.len()))];
         let mut cluster = Cluster::new(voters, observers, spares, options);
 
-        // In some ensembles, a part of the servers runs ZooKeeper or an earlier release.
+        // In some ensembles, a part of the servers runs ZooKeeper.
         let share = [0.0, 0.5, 1.0, 1.0][seed as usize % 4];
         for id in Vec::from_iter(cluster.members.keys().copied()) {
             if random.random_bool(share) {
                 cluster.identify(id);
             } else {
-                cluster.member(id).commits_early = false;
-                cluster.member(id).checks_trunc = false;
-                cluster.member(id).options.like_older_release = true;
+                cluster.member(id).options.dialect = Dialect::ZooKeeper;
             }
         }
 
@@ -464,7 +463,7 @@ fn rejoins_by_truncation(leaders_memory: usize, prepare: impl FnOnce(&mut Member
 fn a_tail_is_truncated_across_epochs_only_if_the_learner_verifies_the_common_prefix() {
     for leaders_memory in [9, 1, 0] {
         assert!(rejoins_by_truncation(leaders_memory, |_| ()));
-        assert!(!rejoins_by_truncation(leaders_memory, |member| member.checks_trunc = false));
+        assert!(!rejoins_by_truncation(leaders_memory, |member| member.options.dialect = Dialect::ZooKeeper));
         assert!(!rejoins_by_truncation(leaders_memory, |member| member.disk.log[0].1 = member.disk.log[1].1.clone()));
         assert!(!rejoins_by_truncation(leaders_memory, |member| {
             member.disk.log.remove(0);

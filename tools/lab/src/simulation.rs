@@ -12,7 +12,7 @@
 use crate::member::{Answer, Decision, Id, Input, Instance, MemberConfig, Output, OutputOf, Protocol, Write};
 use crate::safety::History;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The size and the speed of a simulation.

@@ -21,7 +21,7 @@ use corral_proto::{Jute, ServerId, SessionId, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::election::{BootstrapPolicy, ElectionTimeouts};
 use corral_zab::message::{MemberEpochs, Message as Packet};
-use corral_zab::{Action, Ensemble, LinkId, Membership, PeerOptions, Phase, ZabPeer};
+use corral_zab::{Action, Ensemble, LinkId, Membership, PeerOptions, Phase, UNKNOWN_ADDRESS, VoteAnnex, ZabPeer};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
@@ -259,9 +259,9 @@ impl Protocol for Zab {
 
     fn message(&mut self, from: Id, message: Message, out: &mut Out) {
         match message {
-            Message::Vote(vote) => {
-                self.call(out, |peer, now, actions| peer.notified(now, server(from), &vote, actions))
-            }
+            Message::Vote(vote) => self.call(out, |peer, now, actions| {
+                peer.on_notification(now, server(from), UNKNOWN_ADDRESS, &vote, &VoteAnnex::default(), actions)
+            }),
             Message::Packet(_, 0, _) if self.peer.phase() == Phase::Election => {
                 self.backlog.insert(from, message);
             }
@@ -306,7 +306,7 @@ impl Zab {
         if is_new && self.peer.leadership().is_some() && link.0 >> 56 == u64::from(from.0) {
             self.newest.insert(from, link.0);
             self.links.insert(link, Link::new(from));
-            self.call(out, |peer, now, actions| peer.accepted(now, link, actions));
+            self.call(out, |peer, now, actions| peer.accepted(now, link, UNKNOWN_ADDRESS, actions));
         }
 
         let Some(open) = self.links.get_mut(&link) else {
@@ -399,7 +399,7 @@ impl Zab {
             Action::SendLogRange(..) | Action::Verify(..) | Action::StoreMembership(_) => {
                 unreachable!("these members offer no log on the disk, have no tree, and never change")
             }
-            Action::ShowSuspicion(_) | Action::Deliver(..) | Action::Transition(_) => {}
+            Action::ShowSuspicion(_) | Action::Deliver(..) | Action::Transition(_) | Action::Learn(_) => {}
         }
     }
 

@@ -9,7 +9,7 @@
 //! ([`super::enumeration`]).
 
 use super::settings::pick;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::time::Duration;
 

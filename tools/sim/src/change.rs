@@ -13,7 +13,7 @@ use corral_proto::ServerId;
 use corral_proto::request::ReconfigRequest;
 use corral_zab::Configuration;
 use corral_zab::server_spec::{Endpoint, ServerSpec};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use std::collections::BTreeMap;

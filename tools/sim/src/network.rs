@@ -19,7 +19,7 @@ use corral_machine::event_loop::{PeerPort, PeerStream};
 use corral_proto::Zxid;
 use corral_proto::peer::{Packet, PacketKind, Parsed};
 use corral_zab::LinkId;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -35,7 +35,7 @@ use super::change::Change;
 use super::settings::{Drill, Failover, Reconfig, Settings, pick};
 use corral_zab::PeerPort;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::fmt;
 use std::time::Duration;
 
@@ -359,87 +359,36 @@ impl Plan {
             return Plan::with_gray_failures(seed, size);
         }
 
-        let random = &mut SmallRng::seed_from_u64(seed ^ 0x686f_6c64);
-        let mut plan = Plan::without_failover(seed, size);
-        if seed.is_multiple_of(10) {
-            plan.add_stale_names();
-        }
-        if random.random_ratio(1, 8) {
-            return plan;
+        let random = &mut SmallRng::seed_from_u64(seed ^ 0x706c_616e);
+        let mut settings = Settings::draw(seed, random);
+        let kinds = draw_kinds(&mut settings, random);
+        draw_features(&mut settings, size, random);
+        settings.drill = draw_drill(seed, &settings, random);
+
+        let members = size.servers + size.observers + settings.reconfig.map_or(0, |reconfig| reconfig.spares);
+        let mut faults = draw_faults(&kinds, members, random);
+        vary_faults(&mut faults, seed, size, members, random);
+        if let Some(reconfig) = settings.reconfig
+            && settings.drill != Some(Drill::Edit)
+        {
+            add_changes(&mut faults, reconfig, members, random);
         }
 
-        plan.settings.failover = Some(Failover::draw(random));
-        plan.settings.has_fallbacks = true;
-        // Only a session that is shorter than `syncLimit` can expire while a member without contact still serves.
-        if seed % 3 == 2 {
-            plan.settings.session_ticks = 3;
-        }
-        let share = pick(random, &[0, 1, 1, 4]);
-        for fault in &mut plan.faults {
-            if !matches!(fault.kind, Kind::Reconfigure(..)) && random.random_ratio(share, 8) {
-                fault.kind = Kind::Transfer(random.random_range(0..size.servers + size.observers));
-            }
-        }
-        plan
+        let grows = random.random_ratio(1, 8) && settings.reconfig.is_none();
+        Plan { seed, size, grows, settings, faults }
     }
 
     /// A plan with the defaults of production and at least three voters, in which only [`Drill::GrayFailures`] happens.
     pub fn with_gray_failures(seed: u64, size: Size) -> Plan {
         let settings = Settings {
-            failover: Some(Failover { suspicion_timeout: Duration::from_micros(12_500), ..Failover::PLAIN }),
+            failover: Failover { suspicion_timeout: Duration::from_micros(12_500), ..Failover::PLAIN },
             drill: Some(Drill::GrayFailures),
-            has_fallbacks: true,
             has_equal_voters: true,
             has_observer_masters: seed.is_multiple_of(3),
             ..Settings::PLAIN
         };
         let size = Size { steps: size.steps.min(2000), ..size };
         Plan { seed, size, grows: false, settings, faults: Vec::new() }.with_production_timeouts()
-    }
-
-    /// Turns some of the faults into stale names.
-    fn add_stale_names(&mut self) {
-        use StaleAnswer::*;
-        let random = &mut SmallRng::seed_from_u64(self.seed ^ 0x6e61_6d65);
-        let members = self.size.servers + self.size.observers;
-        let share = pick(random, &[1, 2, 6]);
-
-        self.settings.has_fallbacks = true;
-        for fault in &mut self.faults {
-            if !matches!(fault.kind, Kind::Reconfigure(..)) && random.random_ratio(share, 8) {
-                let answers = [Negative, Silent, Refusing, Reused(random.random_range(0..members))];
-                fault.kind = Kind::StaleName(random.random_range(0..members), pick(random, &answers));
-            }
-        }
-    }
-
-    /// The same plan for members that close all connections at a change of leader.
-    pub fn without_failover(seed: u64, size: Size) -> Plan {
-        let random = &mut SmallRng::seed_from_u64(seed ^ 0x706c_616e);
-        let mut settings = Settings::draw(seed, random);
-        let kinds = draw_kinds(&mut settings, random);
-
-        // The features have their own random numbers, so that they do not change the runs that lack them.
-        let features = &mut SmallRng::seed_from_u64(seed ^ 0x7265_636f);
-        draw_features(&mut settings, size, features);
-        let hosts = &mut SmallRng::seed_from_u64(seed ^ 0x686f_7374);
-        settings.drill = draw_drill(seed, &settings, hosts);
-
-        let members = size.servers + size.observers + settings.reconfig.map_or(0, |reconfig| reconfig.spares);
-        let mut faults = draw_faults(&kinds, members, random);
-        for fault in &mut faults {
-            if matches!(fault.kind, Kind::OneWay(..) | Kind::Partition(_)) && hosts.random_ratio(1, 4) {
-                fault.kind = Kind::Firewall(Firewall::draw(hosts.random_range(0..members), members, hosts));
-            }
-        }
-        if let Some(reconfig) = settings.reconfig
-            && settings.drill != Some(Drill::Edit)
-        {
-            add_changes(&mut faults, reconfig, members, features);
-        }
-
-        let grows = random.random_ratio(1, 8) && settings.reconfig.is_none();
-        Plan { seed, size, grows, settings, faults }
     }
 
     /// The same plan with the default timeouts of production. Faults and clients slow down with the ticks; disks and
@@ -532,6 +481,25 @@ fn draw_faults(kinds: &[Draw], members: usize, random: &mut SmallRng) -> Vec<Fau
         faults.push(Fault { number, at, kind, lasts });
     }
     faults
+}
+
+/// Turns some of the faults into firewalls, transfers of the leadership and, for every tenth seed, stale names.
+fn vary_faults(faults: &mut [Fault], seed: u64, size: Size, members: usize, random: &mut SmallRng) {
+    use StaleAnswer::*;
+    let listed = size.servers + size.observers;
+    let stale_share = if seed.is_multiple_of(10) { pick(random, &[1, 2, 6]) } else { 0 };
+    let transfer_share = pick(random, &[0, 1, 1, 4]);
+
+    for fault in faults {
+        if random.random_ratio(transfer_share, 8) {
+            fault.kind = Kind::Transfer(random.random_range(0..listed));
+        } else if random.random_ratio(stale_share, 8) {
+            let answers = [Negative, Silent, Refusing, Reused(random.random_range(0..listed))];
+            fault.kind = Kind::StaleName(random.random_range(0..listed), pick(random, &answers));
+        } else if matches!(fault.kind, Kind::OneWay(..) | Kind::Partition(_)) && random.random_ratio(1, 4) {
+            fault.kind = Kind::Firewall(Firewall::draw(random.random_range(0..members), members, random));
+        }
+    }
 }
 
 /// Adds changes of the members to the faults of a run, and crashes and lost disks that aim at some of them.

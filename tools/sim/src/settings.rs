@@ -9,12 +9,11 @@
 
 use corral_engine::disk::thresholds::Thresholds;
 use corral_machine::budget::Bounds;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::time::Duration;
 
-/// The first seed with the extensions of ClickHouse Keeper. They have a range of their own, so that lower seeds keep
-/// their runs.
+/// The first seed with the extensions of ClickHouse Keeper. They have a range of their own.
 pub const KEEPER_SEEDS: u64 = 1_000_000_000;
 
 /// The limits, sizes and workload of a run.
@@ -76,15 +75,15 @@ pub struct Settings {
     pub names_fuzzy_ends: bool,
     /// The sizes from which snapshots are recycled, read by several threads, and written while they arrive.
     pub thresholds: Thresholds,
-    /// With `None`, members neither hold their clients nor transfer their leadership, like those of release 0.3.0.
-    pub failover: Option<Failover>,
-    /// Members also dial each other at the addresses where they were seen, unlike those of release 0.3.0.
-    pub has_fallbacks: bool,
+    pub failover: Failover,
+    /// Now and then a member restarts as ZooKeeper, as in a migration. It then has no batches, early commits, leases,
+    /// holds, transfers or early elections.
+    pub has_zookeeper_members: bool,
     /// The voters never have groups or weights, so any majority is a quorum.
     pub has_equal_voters: bool,
 }
 
-/// The settings of a run in which members hold their clients through a change of leader.
+/// The settings for a change of leader.
 #[derive(Clone, Copy, Debug)]
 pub struct Failover {
     /// `failover.holdTimeoutMs`, for short ticks.
@@ -93,24 +92,20 @@ pub struct Failover {
     pub suspicion_timeout: Duration,
     /// The bound on the changes that a hold withholds.
     pub changes_bytes_max: usize,
-    /// Now and then a member restarts without the feature, as in a rolling upgrade.
-    pub has_mixed_releases: bool,
 }
 
 impl Failover {
-    /// A hold that only the timeouts of the sessions limit, and no early election.
+    /// A hold that only the timeouts of the sessions limit, and the shortest suspicion timeout that needs a fault.
     pub const PLAIN: Failover = Failover {
         hold_timeout: Duration::from_secs(1),
-        suspicion_timeout: Duration::ZERO,
+        suspicion_timeout: Duration::from_millis(50),
         changes_bytes_max: 1 << 20,
-        has_mixed_releases: false,
     };
 
-    pub(super) fn draw(random: &mut SmallRng) -> Failover {
+    fn draw(random: &mut SmallRng) -> Failover {
         Failover {
             hold_timeout: Duration::from_millis(pick(random, &[0, 25, 100, 100, 400, 400, 1000, 1000])),
             changes_bytes_max: pick(random, &[300, 1 << 20, 1 << 20, 1 << 20]),
-            has_mixed_releases: random.random_ratio(1, 5),
             // Without any fault, a delivery can take 20 ms.
             suspicion_timeout: Duration::from_millis(pick(random, &[0, 50, 50, 50, 100])),
         }
@@ -201,8 +196,8 @@ impl Settings {
         drill: None,
         names_fuzzy_ends: true,
         thresholds: Thresholds::PRODUCTION,
-        failover: None,
-        has_fallbacks: false,
+        failover: Failover::PLAIN,
+        has_zookeeper_members: false,
         has_equal_voters: false,
     };
 
@@ -220,10 +215,10 @@ impl Settings {
         self.tick() * self.session_ticks
     }
 
-    /// Returns true if R7, R8 and the rules of resumption hold: all members have the newest release, and no committed
-    /// transaction is lost.
+    /// Returns true if R7, R8 and the rules of resumption hold: no member is ZooKeeper, and no committed transaction is
+    /// lost.
     pub(super) fn has_session_guarantees(&self) -> bool {
-        self.failover.is_some_and(|failover| !failover.has_mixed_releases) && self.drill != Some(Drill::PowerCuts)
+        !self.has_zookeeper_members && self.drill != Some(Drill::PowerCuts)
     }
 
     /// `initLimit`, in ticks.
@@ -261,6 +256,9 @@ impl Settings {
             client_timeout: Duration::from_millis(pick(random, &[15, 60, 400])),
             client_moves: pick(random, &[40, 200, 1000]),
             client_retries: random.random(),
+            failover: Failover::draw(random),
+            // Only a session that is shorter than `syncLimit` can expire while a member without contact still serves.
+            session_ticks: if seed % 3 == 2 { 3 } else { Settings::PLAIN.session_ticks },
             has_slow_snapshots: seed % 20 == 13,
             is_contended: matches!(seed % 8, 0 | 7),
             has_keeper_extensions: seed >= KEEPER_SEEDS,

@@ -59,7 +59,6 @@ impl VoteThread {
             observer_master_port: settings.has_observer_masters.then_some(OBSERVER_MASTER_PORT),
             retry: settings.scaled(RETRY),
             connect_timeout: settings.scaled(CONNECT_TIMEOUT),
-            has_fallbacks: settings.has_fallbacks,
         };
         VoteThread {
             conns: VoteConns::new(options, &members.membership, &members.own),

@@ -20,8 +20,8 @@ use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{GroupCommit, LogOptions, LogRecord, Position, SealedBatch, recover_after, segment};
 use corral_proto::Zxid;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use rustix::fs::{Advice, fadvise};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -180,7 +180,8 @@ impl CopiedLog {
     fn begin_segment(&mut self, batch_len: usize) -> Result<(), Failure> {
         let number = self.tail.as_ref().map_or(1, |tail| tail.header.number + 1);
         let size = SEGMENT_BYTES.max(u64::from(FIRST_BATCH) + batch_len as u64);
-        let header = SegmentHeader { number, salt: SmallRng::from_os_rng().random(), size, block: BlockSize::DEFAULT };
+        let header =
+            SegmentHeader { number, salt: rand::make_rng::<SmallRng>().random(), size, block: BlockSize::DEFAULT };
 
         let path = self.dir.join(segment::file_name(number)).with_extension("new");
         let file = RealFiles.create(&path, false).map_err(StorageError::io("create", &path))?;
@@ -266,7 +267,7 @@ fn close(dir: &Path, start: Zxid) -> Result<(), StorageError> {
     };
 
     let mut recovered = recover_after(dir, start, |_| ())?;
-    SegmentFactory::new(&options, SmallRng::from_os_rng()).finish(&mut recovered)
+    SegmentFactory::new(&options, rand::make_rng()).finish(&mut recovered)
 }
 
 #[cfg(test)]

@@ -44,8 +44,8 @@ use corral_engine::history::identity::{self, Identity};
 use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
 use manifest::{Manifest, MemberEnd};
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use source::{End, Extended, Source};
 use std::fs::{File, TryLockError};
 use std::io::Write;
@@ -99,7 +99,7 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
         Some(identity) => identity,
         None => {
             warn(&format!("{}: this data has no identity, so the next backup needs a new directory", from.display()));
-            Identity(SmallRng::from_os_rng().random())
+            Identity(rand::make_rng::<SmallRng>().random())
         }
     };
     let _lock = claim(to, identity)?;

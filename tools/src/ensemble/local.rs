@@ -15,7 +15,7 @@ use corral_net::srvr::Srvr;
 use corral_proto::ServerId;
 use corral_zab::configuration::{Configuration, parse_version};
 use corral_zab::server_spec::ServerSpec;
-use rand::TryRngCore;
+use rand::TryRng;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -284,7 +284,7 @@ pub(super) fn create(dir: &Path, servers: u8, first: u16, options: &[String]) ->
 
 /// Generates the credentials of the superuser, and stores them in `dir`.
 fn create_super_user(dir: &Path) -> std::io::Result<String> {
-    let random = || rand::rngs::OsRng.try_next_u64().map_err(std::io::Error::other);
+    let random = || rand::rngs::SysRng.try_next_u64().map_err(std::io::Error::other);
     let auth = format!("super:{:016x}{:016x}", random()?, random()?);
 
     let path = dir.join(SUPER_USER);

@@ -11,7 +11,7 @@ use corral_proto::{TxnEntry, Zxid};
 use corral_testkit::temp_dir;
 use corral_tools::log::analysis::Analysis;
 use rand::rngs::SmallRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -15,7 +15,7 @@
 
 use clap::ValueEnum;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const SECOND_NS: f64 = 1e9;
 

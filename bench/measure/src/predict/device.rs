@@ -8,7 +8,7 @@
 //! **Not here**: what is written.
 
 use crate::probe::service_times::ServiceTimes;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::rc::Rc;
 

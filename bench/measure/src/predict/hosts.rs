@@ -11,7 +11,7 @@ use super::wire::{Costs, OneWayDelay};
 use crate::probe::link::Link;
 use crate::probe::service_times::ServiceTimes;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::rc::Rc;
 use std::time::Duration;
 

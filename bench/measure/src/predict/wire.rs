@@ -9,7 +9,7 @@ use crate::probe::link::Link;
 use crate::probe::service_times::WakeUp;
 use corral_machine::event_loop::Host;
 use corral_zab::LinkId;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

@@ -19,7 +19,7 @@ use corral_proto::peer::PeerState;
 use corral_zab::Ensemble;
 use hdrhistogram::Histogram;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 

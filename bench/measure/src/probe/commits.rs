@@ -20,7 +20,7 @@ use corral_engine::disk::aligned::Pool;
 use corral_engine::disk::device::Device;
 use corral_engine::disk::{Completion, Disk, Write};
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use rustix::time::{ClockId, clock_gettime};
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -24,7 +24,7 @@ use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::disk::{BlockSize, WriteMode, bulk, in_place};
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 use std::cell::OnceCell;
 use std::collections::BTreeMap;

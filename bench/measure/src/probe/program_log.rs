@@ -16,7 +16,7 @@ use crate::probe::plan::one_at_a_time;
 use crate::statistics::histogram::histogram;
 use hdrhistogram::Histogram;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use std::fs::{self, File};

@@ -66,7 +66,7 @@ fn ranks_to_skip(before: usize, after: usize, deviations: f64) -> Option<usize> 
 mod tests {
     use super::*;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     #[test]
     fn the_critical_values_are_those_of_printed_tables() {

@@ -197,7 +197,7 @@ pub fn ranks(values: &[f64]) -> Vec<f64> {
 mod tests {
     use super::*;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// Values around a level. One in ten is disturbed, and up to five times as high.
     fn noisy(level: f64, count: usize, random: &mut SmallRng) -> Vec<f64> {

@@ -283,7 +283,7 @@ mod tests {
     use super::*;
     use crate::statistics::histogram::histogram;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// A round of requests with these latencies in µs, each with its number.
     fn round(latencies_us: &[(u64, u64)]) -> Histogram<u64> {

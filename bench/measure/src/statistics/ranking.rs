@@ -167,7 +167,7 @@ fn ranks_to_skip(rounds: usize, error: f64) -> Option<usize> {
 mod tests {
     use super::*;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     fn candidate<'a>((may_win, rounds): &(bool, &'a [f64])) -> Candidate<'a> {
         Candidate { may_win: *may_win, time: median(rounds.to_vec()), rounds }

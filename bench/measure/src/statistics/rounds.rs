@@ -7,11 +7,11 @@
 
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// The given seed, or a random one that is short enough to type.
 pub fn seed(given: Option<u64>) -> u64 {
-    given.unwrap_or_else(|| SmallRng::from_os_rng().random::<u32>().into())
+    given.unwrap_or_else(|| rand::make_rng::<SmallRng>().random::<u32>().into())
 }
 
 /// The items in the order of each round.

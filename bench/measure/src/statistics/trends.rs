@@ -115,7 +115,7 @@ pub fn slowest(intervals: &[Throughput]) -> Option<Throughput> {
 mod tests {
     use super::*;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     #[test]
     fn an_even_decline_is_found_and_noise_is_not() {

@@ -27,8 +27,8 @@ use corral_net::listener::listen;
 use corral_net::tls::{ClientConfig, ServerConfig};
 use corral_server::auth::certificates;
 use corral_server::cli::client_options::ClientOptions;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -121,7 +121,7 @@ pub(crate) fn run(options: &CaptureOptions, certificates: Certificates) -> Resul
     let log = Log::create(&options.file, (options.max_size as u64) << 20)?;
     let mut key = options.hash_paths.then_some([0; 32]);
     if let Some(key) = &mut key {
-        OsRng.try_fill_bytes(key).map_err(|error| format!("cannot generate a key for the path hashes: {error}"))?;
+        SysRng.try_fill_bytes(key).map_err(|error| format!("cannot generate a key for the path hashes: {error}"))?;
     }
     let recorder = Recorder {
         log,

@@ -20,8 +20,8 @@ use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::trial::{Mode, Trial};
 use corral_engine::shell::quoted;
 use corral_measure::messages::print_stderr;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
@@ -132,7 +132,7 @@ impl Runs<'_> {
         let location = Location::of(dir);
         // The writes that the witness has not recorded yet must not replace all those that it has.
         let bytes = self.load.bytes.max(2 * AHEAD * mode.block.bytes() as u64);
-        let run = Run::new(RunId(SmallRng::from_os_rng().random()), &mode, bytes, location);
+        let run = Run::new(RunId(rand::make_rng::<SmallRng>().random()), &mode, bytes, location);
         let files = run_dir.make(&RealFiles, &run, &mode)?;
         let device = Device::open(&mode).map_err(|error| format!("cannot open the disk: {error}"))?;
 

@@ -328,7 +328,7 @@ pub(crate) fn clock(seconds: f64) -> String {
 mod tests {
     use super::*;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// Intervals of 10 s with these metrics: writes per second, and p99. Both have noise.
     fn run(metrics: impl IntoIterator<Item = (f64, f64)>) -> (Vec<Phase>, Vec<IntervalSample>) {

@@ -157,7 +157,7 @@ fn advice(ratio: f64, warm_up_option: &str) -> String {
 mod tests {
     use super::*;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// A run with these mean latencies, one for each second.
     fn of(means_us: impl IntoIterator<Item = f64>) -> Option<Steadiness> {

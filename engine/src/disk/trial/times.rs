@@ -126,7 +126,7 @@ fn median(times: &[u32]) -> Option<u32> {
 mod tests {
     use super::*;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     const DSYNC: Mode = MODES[0];
     const FLUSH: Mode = MODES[1];

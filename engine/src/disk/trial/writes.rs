@@ -12,7 +12,7 @@ use super::super::{BlockSize, Completion, Disk, Write, WriteMode, bulk};
 use super::times::{Mode, TimedDisk};
 use bytes::Bytes;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};

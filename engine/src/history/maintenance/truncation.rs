@@ -40,8 +40,6 @@ use crate::txnlog::segment_factory::SegmentFactory;
 use crate::txnlog::{GroupCommit, LogOptions, Position, Recovered, recover_after, segment};
 use corral_proto::Zxid;
 use parking_lot::RwLock;
-use rand::SeedableRng;
-use rand::rngs::SmallRng;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -142,7 +140,7 @@ pub fn truncate_preserving(
         }
     } else {
         // The same holds for the batch that has cut off the rest.
-        SegmentFactory::new(options, SmallRng::from_os_rng()).adopt(&Recovered { unused: Vec::new(), ..recovered })?;
+        SegmentFactory::new(options, rand::make_rng()).adopt(&Recovered { unused: Vec::new(), ..recovered })?;
     }
     Ok(Truncated { records: beyond, snapshots: dropped, base })
 }
@@ -258,7 +256,7 @@ fn select_base(snapshots: &Path, upto: Zxid) -> Result<(Zxid, Vec<PathBuf>), Sto
 /// write is durable.
 fn rewrite_kept_records(options: &LogOptions, recovered: &Recovered, cut: TruncatedBatch) -> Result<(), StorageError> {
     Probe::TruncatedWithinLog.hit();
-    let mut factory = SegmentFactory::new(options, SmallRng::from_os_rng());
+    let mut factory = SegmentFactory::new(options, rand::make_rng());
     // The new segment continues the recovered log, so that must be durable first.
     factory.adopt(&Recovered { unused: Vec::new(), ..recovered.clone() })?;
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::tree::digest::number;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// What ZooKeeper's `PrepRequestProcessor` does with the digest.
 struct Leader {

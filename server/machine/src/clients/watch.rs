@@ -574,7 +574,7 @@ fn add_new<Slot: Copy + Ord>(notified: &mut SmallVec<[Slot; 2]>, slots: &[Slot])
 mod tests {
     use super::*;
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     #[test]
     fn a_watch_fires_once_and_a_deletion_gives_one_event() {

@@ -311,7 +311,7 @@ mod tests {
     use corral_proto::request::WatcherType;
     use rand::rngs::SmallRng;
     use rand::seq::IndexedRandom;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     fn watches_of(filter: &Arc<WatchFilter>, core: usize) -> Watches {
         let mut watches = Watches::new(1);

@@ -5,7 +5,7 @@
 //! only for a connection that still has its session.
 //!
 //! **Not here**: whether the clients are held ([`super::service`], [`super::hold`]), and how a move of a session is
-//! noticed ([`super::attachments`]).
+//! noticed ([`super::sessions::attachments`]).
 
 use super::hold::{Event, FormerRole, Hold};
 use super::unanswered::{Resend, UnansweredSync};
@@ -15,6 +15,7 @@ use crate::coverage::Probe;
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::OpCode;
+use corral_zab::dialect::Dialect;
 use std::time::Duration;
 
 impl Replica {
@@ -24,14 +25,6 @@ impl Replica {
         let is_paused = || self.is_serving() && matches!(self.role, Role::Leading(_)) && !self.zab.accepts_proposals();
         let is_changing = self.options.peer.has_failover() && (self.clients.is_holding() || is_paused());
         is_changing || self.leading().is_some_and(|leading| leading.closings.is_closing_all())
-    }
-
-    /// Returns true if only one connection can write for a session that has not been resumed in this epoch.
-    pub(super) fn fences_sessions(&self) -> bool {
-        match &self.role {
-            Role::Following(following) if !following.is_fenced => false,
-            _ => self.options.peer.has_failover(),
-        }
     }
 
     /// Ends the role in which this member has served.
@@ -86,7 +79,8 @@ impl Replica {
         let event = Event::Serves {
             epoch: self.epochs().current,
             is_stale: self.zab.is_stale(),
-            can_continue: self.fences_sessions() && self.takes_clients(),
+            // ZooKeeper lets any connection write for a session that has not been resumed in this epoch.
+            can_continue: self.zab.dialect() == Dialect::Corral && self.takes_clients(),
             features: self.offered_features(),
         };
         let Some(unanswered) = self.clients.resume(hold, event, tree, &mut self.proposals, now.uptime) else { return };

@@ -30,7 +30,8 @@ use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, ForwardedRequest, Revalidated};
 use corral_proto::request::PathVersion;
 use corral_proto::{ErrorCode, Jute, OpCode, Request, ServerId, SessionId, Txn, Xid, Zxid};
-use corral_zab::message::{Extension, Message};
+use corral_zab::dialect::SessionNotice;
+use corral_zab::message::Message;
 use corral_zab::{LinkId, PeerOptions, Round};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -59,10 +60,6 @@ pub(super) struct FollowerState {
     link: LinkId,
     /// The leader and the round of its election, unless this member is an observer.
     pub(super) leader: Option<(ServerId, i64)>,
-    /// The other end of the link has sent [`Extension::FencesSessions`].
-    pub(super) is_fenced: bool,
-    /// It has sent [`Extension::SessionLeases`].
-    pub(super) has_session_leases: bool,
     pub(super) writes: ForwardedWrites,
     /// The sum of the charges for `syncs`.
     syncs_charge: usize,
@@ -89,8 +86,6 @@ impl FollowerState {
         FollowerState {
             link,
             leader,
-            is_fenced: false,
-            has_session_leases: false,
             writes: ForwardedWrites::default(),
             syncs_charge: 0,
             renewals: BTreeMap::new(),
@@ -151,8 +146,8 @@ impl FollowerState {
 
     /// Reports these sessions now, and asks for a confirmation.
     pub(super) fn send_report(&mut self, actions: &mut ActionQueue) {
-        let mut pings = self.with_active_sessions(&Message::about(PacketKind::Ping, Message::NO_HEARTBEAT));
-        let last = pings.pop().expect("there is at least one").with_extension(Extension::Report, 1);
+        let mut pings = self.with_active_sessions(&Message::NOTICE);
+        let last = SessionNotice::Report.attach(pings.pop().expect("there is at least one"));
         for ping in pings.into_iter().chain([last]) {
             actions.send(self.link, ping);
         }
@@ -348,7 +343,7 @@ impl FollowerState {
         if request.op == OpCode::Sync.code() {
             self.syncs.push_back(Requester::Observer(link));
         } else if !self.claim(tree, request.session, link) {
-            actions.send(link, Message::notice(Extension::SessionMoved, request.session.0 as u64));
+            actions.send(link, SessionNotice::Moved(request.session).to_message());
 
             let failing = failing_substitute(request);
             message = Message { auth: message.auth, ..Message::with(PacketKind::Request, message.zxid, failing) };

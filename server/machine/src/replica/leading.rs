@@ -6,11 +6,11 @@
 //! **Not here**: when transactions are committed ([`corral_zab`]), requests of clients ([`super::writes`]).
 
 use super::actions::ActionQueue;
-use super::closing::{CLOSING_TIMEOUT_MS, Closings};
-use super::expiry::ExpiryGuard;
 use super::outbox::Outbox;
-use super::resumption::{Resumer, Resumption};
 use super::service::LocalClients;
+use super::sessions::closing::{CLOSING_TIMEOUT_MS, Closings};
+use super::sessions::expiry::ExpiryGuard;
+use super::sessions::resumption::{Resumer, Resumption};
 use super::unanswered::Unanswered;
 use super::{ReplicaOptions, TxnSource, WaitingSync, grace_period, millis};
 use crate::clients::hold::ReleaseReason;
@@ -21,6 +21,7 @@ use crate::requests::session::{ConnId, Owner, Sessions};
 use crate::traffic::namespaces::{Names, Namespaces};
 use corral_engine::Tree;
 use corral_proto::{SessionId, Zxid};
+use corral_zab::dialect::Dialect;
 use corral_zab::message::Message;
 use corral_zab::{LinkId, PeerOptions};
 use std::collections::{BTreeSet, VecDeque};
@@ -56,7 +57,7 @@ pub struct LeaderState {
     /// it overtook an earlier request of the session, Apache's learners would take that for a request of the new
     /// connection.
     renewals: VecDeque<WaitingRenewal>,
-    /// Connections whose handshake waits until the zxid is applied ([`super::sessions`]).
+    /// Connections whose handshake waits until the zxid is applied ([`super::sessions::life_cycle`]).
     handshakes: Vec<(Zxid, ConnId)>,
     /// It has refused clients, so their sessions get their full timeout again before any expires.
     pub(super) was_stale: bool,
@@ -67,7 +68,8 @@ impl LeaderState {
         let mut sequencer = Sequencer::new(options.access.clone(), options.rules);
         sequencer.share_namespaces(namespaces.clone());
 
-        let grace = if options.peer.like_older_release { Duration::ZERO } else { grace_period(options.peer.tick) };
+        let grace =
+            if options.peer.dialect == Dialect::Corral { grace_period(options.peer.tick) } else { Duration::ZERO };
         LeaderState {
             sessions: Sessions::new(options.peer.tick).with_grace(grace),
             closed_sessions: ClosedSessions::new(&options.peer),

@@ -7,15 +7,12 @@
 //!
 //! - `protocol` drives ZAB and follows its changes of role, and `failover` carries requests from one role to the next;
 //! - `writes` sequences or forwards requests;
-//! - `sessions` opens and expires sessions, `resumption` moves them, `activity` keeps them alive, `closing` ends those
-//!   with many nodes, `intervention` ends one for an operator, and `restore` ends those of a backup.
+//! - `sessions` opens, moves, keeps and ends sessions.
 //!
 //! They coordinate parts that own their state:
 //!
 //! - `service`: whether clients are served. `hold` and `read_only` decide when that changes;
-//! - `client_sessions`, `attachments`: the sessions of its own clients;
 //! - `leading`, `following`, `unanswered`: what a leader or a learner keeps for clients, until its role ends;
-//! - `expiry`: when a leader may expire sessions;
 //! - `proposals`: the transactions that are logged but not applied;
 //! - `verification`: the checks that the tree is what the member claims;
 //! - `outbox`, `actions`: the output for the workers and for the caller;
@@ -44,16 +41,10 @@
 //! ([`crate::clients::worker`]) and of members (`corral_server::process`).
 
 mod actions;
-mod activity;
-mod attachments;
 mod barrier;
-mod client_sessions;
-mod closing;
-mod expiry;
 mod failover;
 mod following;
 mod hold;
-mod intervention;
 mod keeper;
 mod leading;
 mod outbox;
@@ -61,8 +52,6 @@ mod proposals;
 mod protocol;
 mod read_only;
 mod reconfig;
-mod restore;
-mod resumption;
 mod service;
 mod sessions;
 mod stats;
@@ -75,11 +64,11 @@ pub use crate::options::LocalSessions;
 pub use barrier::Confirmation;
 pub use following::failing_substitute;
 pub use hold::Hold;
-pub use intervention::Intervention;
 pub use leading::LeaderState;
 pub use outbox::Outbox;
 pub use reconfig::with_logged_change;
 pub use service::LocalClients;
+pub use sessions::intervention::Intervention;
 pub use stats::{ElectionCounters, ReplicaCounters, StatsRecorder};
 pub use txn_ages::TxnTimes;
 
@@ -96,10 +85,7 @@ use crate::requests::shared_block::SharedBlock;
 use crate::requests::throttle::{Throttle, ThrottleOptions};
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use actions::ActionQueue;
-use activity::Reports;
-use attachments::ends_connection;
 use barrier::Barrier;
-use closing::{CLOSING_TIMEOUT_MS, audit_deletions};
 use corral_engine::Tree;
 use corral_engine::tree::{Applied, OnChange};
 use corral_engine::txnlog::GroupCommit;
@@ -112,7 +98,10 @@ use corral_zab::roster::Credentials;
 use corral_zab::{Action, Membership, PeerOptions, Restore, Round, ZabPeer};
 use following::{FollowerState, RequestNumbers, may_be_substituted};
 use proposals::{Proposal, Proposals};
-use sessions::SessionGate;
+use sessions::activity::Reports;
+use sessions::attachments::ends_connection;
+use sessions::closing::{CLOSING_TIMEOUT_MS, audit_deletions};
+use sessions::life_cycle::SessionGate;
 use std::sync::Arc;
 use std::time::Duration;
 use verification::Verifier;
@@ -194,8 +183,8 @@ pub struct Replica {
     clients: LocalClients,
     session_gate: SessionGate,
     reports: Reports,
-    /// All members that have served in the last epoch are known to have session leases.
-    had_only_leases: bool,
+    /// No ZooKeeper member can have served in the last epoch.
+    was_zookeeper_excluded: bool,
     /// The number of requests that its clients have sent.
     requests: u64,
     /// See [`Replica::await_end`].
@@ -301,7 +290,7 @@ impl Replica {
             role: Role::Idle,
             session_gate: SessionGate::new(options.first_session, throttle),
             reports: Reports::default(),
-            had_only_leases: false,
+            was_zookeeper_excluded: false,
             requests: 0,
             awaited_end: None,
             barrier: None,
@@ -460,7 +449,7 @@ impl Replica {
         match &mut self.role {
             Role::Leading(leading) => {
                 leading.serve(tree, now);
-                leading.expiry.begin(&self.options.peer, self.had_only_leases, now);
+                leading.expiry.begin(&self.options.peer, self.was_zookeeper_excluded, now);
                 leading.expiry.tick(&self.zab, now);
             }
             Role::Following(_) => {}

@@ -6,23 +6,25 @@
 //!
 //! **Not here**: the protocol, its roles and its timeouts ([`corral_zab`]); requests of clients ([`super::writes`]).
 
-use super::activity::Reports;
 use super::following::FollowerState;
 use super::hold::{Event, OBSTACLE_TIMEOUT};
-use super::keeper::{self, leaders_features};
+use super::keeper;
 use super::leading::LeaderState;
 use super::reconfig::reconfigured;
+use super::sessions::activity::Reports;
 use super::{Now, Replica, Reply, Role, TxnOrigin};
 use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
+use crate::requests::keeper::WRITE_FEATURES;
 use corral_engine::Tree;
 use corral_engine::snapshot::fuzzy_range::FuzzyRange;
 use corral_engine::txnlog::{Durable, GroupCommit};
 use corral_proto::keeper::Features;
 use corral_proto::peer::{PacketKind, PeerState};
-use corral_proto::{OpCode, ServerId, SessionId, TxnHeader, Zxid};
-use corral_zab::message::{Extension, Message};
-use corral_zab::{Action, ElectionCause, LinkId, LogState, Transition, ZabPeer};
+use corral_proto::{OpCode, ServerId, TreeDigest, TxnHeader, Zxid};
+use corral_zab::dialect::{Dialect, DriverState, Greeting, SessionNotice};
+use corral_zab::message::Message;
+use corral_zab::{Action, ElectionCause, LinkId, LogState, PeerNews, Transition, ZabPeer};
 use std::time::Duration;
 
 impl Replica {
@@ -75,6 +77,7 @@ impl Replica {
             Action::Commit(_) => {}
             Action::Deliver(link, message) => self.actions.set_delivered(link, message),
             Action::Transition(transition) => self.transition(now, transition),
+            Action::Learn(news) => self.learn(now, news),
             Action::Send(link, message) => self.send(link, message),
             Action::Serve => {
                 // A leader that is a quorum by itself gets here without any packet.
@@ -110,51 +113,35 @@ impl Replica {
         }
     }
 
-    /// Queues a packet of the peer. Adds the active sessions to a heartbeat for the leader, and the extensions that
-    /// concern clients.
-    fn send(&mut self, link: LinkId, mut message: Message) {
-        if message.is_heartbeat()
-            && let Role::Following(following) = &mut self.role
-            && following.link() == link
-        {
-            for ping in following.with_active_sessions(&message) {
-                self.actions.send(link, ping);
+    /// Queues a packet of the peer. A heartbeat for the leader reports the active sessions, as ZooKeeper's does.
+    fn send(&mut self, link: LinkId, message: Message) {
+        match &mut self.role {
+            Role::Following(following) if message.is_heartbeat() && following.link() == link => {
+                for ping in following.with_active_sessions(&message) {
+                    self.actions.send(link, ping);
+                }
             }
-            return;
+            _ => {
+                let message = message.completed_by(self);
+                self.actions.send(link, message);
+            }
         }
+    }
 
-        let has_leases = !self.options.peer.like_older_release;
-        let tick_ms = self.options.peer.tick.as_millis() as u64;
-        if message.is_heartbeat()
-            && has_leases
-            && self.is_serving()
-            && self.leading().is_some_and(|it| it.expiry.has_only_leases())
-        {
-            message = message.with_extension(Extension::OnlySessionLeases, 1);
-        }
-        if ends_synchronization(&message) && has_leases && self.follows() {
-            message = message.with_extension(Extension::SessionLeases, tick_ms);
-        }
-
-        if message.kind == PacketKind::AckEpoch && self.clients.is_holding() {
-            message = message.with_extension(Extension::HoldsClients, 1);
-        }
-
-        if message.kind == PacketKind::NewLeader {
-            if has_leases && !matches!(&self.role, Role::Following(following) if !following.has_session_leases) {
-                message = message.with_extension(Extension::SessionLeases, tick_ms);
+    fn learn(&mut self, now: Duration, news: PeerNews) {
+        match news {
+            PeerNews::Greeted(epoch, greeting) => {
+                self.verifier.on_greeting(epoch, greeting);
+                if let Greeting::Corral { tick, keeper_features, .. } = greeting
+                    && let Role::Following(following) = &mut self.role
+                {
+                    following.leaders_features = keeper_features;
+                    warn_of_another_tick(self.options.peer.tick, tick);
+                }
             }
-            if self.options.rules.digests {
-                message = self.verifier.with_digest(message, &self.zab, &self.proposals);
-            }
-            if self.options.rules.keeper_extensions {
-                message = keeper::with_features(message, &self.role, &self.clients);
-            }
-            if self.fences_sessions() {
-                message = message.with_extension(Extension::FencesSessions, 1);
-            }
+            PeerNews::ZooKeeperExcluded(is_excluded) => self.was_zookeeper_excluded = is_excluded,
+            PeerNews::ZooKeeperLearner => self.on_zookeeper_learner(now),
         }
-        self.actions.send(link, message);
     }
 
     fn transition(&mut self, now: Duration, transition: Transition) {
@@ -167,7 +154,7 @@ impl Replica {
             }
             Transition::Elected(leader, state) => self.elected(now, leader, state),
             Transition::Connected(link) => {
-                self.had_only_leases = false;
+                self.was_zookeeper_excluded = false;
                 let election = self.zab.election();
                 let leader =
                     (election.state() == PeerState::Following).then(|| (election.vote().leader, election.round()));
@@ -186,7 +173,8 @@ impl Replica {
         self.barrier = None;
         self.reports = Reports::default();
         if self.is_serving() {
-            self.had_only_leases = self.leading().map_or(self.had_only_leases, |it| it.expiry.has_only_leases());
+            self.was_zookeeper_excluded =
+                self.leading().map_or(self.was_zookeeper_excluded, |it| it.expiry.excludes_zookeeper());
             self.stop_serving(now);
             self.stats.on_unavailable(now);
         } else {
@@ -302,26 +290,10 @@ impl Replica {
     /// Handles a packet that arrived on a link.
     pub fn on_message(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
         self.prepare_for_packet(link, message.kind, message.bytes());
-        let is_from_leader = matches!(&self.role, Role::Following(following) if following.link() == link);
-        let is_from_older =
-            !is_from_leader && ends_synchronization(&message) && message.extension(Extension::SessionLeases).is_none();
         match (message.kind, &mut self.role) {
-            (PacketKind::Ping, _) if is_from_leader && message.is_heartbeat() => {
-                self.had_only_leases = message.extension(Extension::OnlySessionLeases).is_some();
-            }
             (PacketKind::Ack, _) => self.stats.on_acknowledged(&self.zab, link, message.zxid, now),
-            (PacketKind::LeaderInfo, Role::Following(following)) if is_from_leader => {
+            (PacketKind::LeaderInfo, Role::Following(following)) if following.link() == link => {
                 following.synchronizes_since = Some(now.uptime);
-            }
-            (PacketKind::NewLeader, Role::Following(following))
-                if following.link() == link && !self.clients.is_serving() =>
-            {
-                self.verifier.on_new_leader(&message);
-                following.leaders_features = leaders_features(&message);
-                following.is_fenced = message.extension(Extension::FencesSessions).is_some();
-                following.has_session_leases =
-                    message.extension(Extension::SessionLeases).is_some() && !self.options.peer.like_older_release;
-                warn_of_another_tick(&message, self.options.peer.tick);
             }
             _ => {}
         }
@@ -330,23 +302,20 @@ impl Replica {
         if let Some((link, message)) = self.actions.take_delivered() {
             self.on_delivered(tree, log, now, link, message);
         }
-        if is_from_older {
-            self.on_older_learner(now.uptime);
-        }
         self.answer_waiting(tree);
     }
 
-    /// A member without session leases is about to serve. The voters must know that before it can get a session.
-    fn on_older_learner(&mut self, now: Duration) {
+    /// A ZooKeeper member is about to serve. The voters must know that before it can get a session.
+    fn on_zookeeper_learner(&mut self, now: Duration) {
         match &mut self.role {
-            Role::Leading(leading) if !leading.expiry.has_older_learner => {
-                leading.expiry.has_older_learner = true;
+            Role::Leading(leading) if !leading.expiry.has_zookeeper_learner => {
+                leading.expiry.has_zookeeper_learner = true;
                 if self.clients.is_serving() {
                     self.step(now, |zab, out| zab.ping_followers(now, out));
                 }
             }
-            Role::Following(following) if following.has_session_leases => {
-                self.actions.send(following.link(), Message::notice(Extension::OlderObserver, 1));
+            Role::Following(following) if self.zab.dialect() == Dialect::Corral => {
+                self.actions.send(following.link(), SessionNotice::ZooKeeperObserver.to_message());
             }
             _ => {}
         }
@@ -354,22 +323,19 @@ impl Replica {
 
     /// Handles a packet about sessions or requests, which the peer leaves to the replica.
     fn on_delivered(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
-        let is_notice = message.kind == PacketKind::Ping && !message.is_heartbeat();
-        let notice = |extension| if is_notice { message.extension(extension) } else { None };
-        let is_report = notice(Extension::Report).is_some();
-
+        let notice = SessionNotice::of(&message);
         match &mut self.role {
-            Role::Leading(_) if notice(Extension::OlderObserver).is_some() => self.on_older_learner(now.uptime),
+            Role::Leading(_) if notice == Some(SessionNotice::ZooKeeperObserver) => {
+                self.on_zookeeper_learner(now.uptime)
+            }
             Role::Leading(_) => self.on_learner_request(tree, log, now, link, &message),
             Role::Following(following) if following.link() == link => {
-                if let Some(session) = notice(Extension::SessionMoved) {
-                    self.clients.on_session_moved(SessionId(session as i64));
-                } else if let Some(barrier) = notice(Extension::Confirmation) {
-                    self.reports.on_confirmation(Zxid(barrier as i64));
-                } else if message.kind == PacketKind::Sync {
-                    self.on_synced(now.uptime);
-                } else if message.kind == PacketKind::Revalidate {
-                    self.on_revalidated(&message);
+                match (notice, message.kind) {
+                    (Some(SessionNotice::Moved(session)), _) => self.clients.on_session_moved(session),
+                    (Some(SessionNotice::Confirmation(barrier)), _) => self.reports.on_confirmation(barrier),
+                    (_, PacketKind::Sync) => self.on_synced(now.uptime),
+                    (_, PacketKind::Revalidate) => self.on_revalidated(&message),
+                    _ => {}
                 }
                 return;
             }
@@ -382,7 +348,7 @@ impl Replica {
             Role::Idle => {}
         }
 
-        if is_report {
+        if notice == Some(SessionNotice::Report) {
             self.on_learner_report(link, now.uptime);
         }
     }
@@ -483,15 +449,33 @@ impl Replica {
     }
 }
 
-/// Returns true for the `ACK` of an epoch.
-fn ends_synchronization(message: &Message) -> bool {
-    message.kind == PacketKind::Ack && message.zxid.counter() == 0
+impl DriverState for Replica {
+    fn holds_clients(&self) -> bool {
+        self.clients.is_holding()
+    }
+
+    fn excludes_zookeeper(&self) -> bool {
+        self.options.peer.has_failover()
+            && self.is_serving()
+            && self.leading().is_some_and(|leading| leading.expiry.excludes_zookeeper())
+    }
+
+    fn committed_digest(&self, epoch: u32) -> Option<TreeDigest> {
+        if !self.options.rules.digests || self.verifier.is_zookeepers(epoch) {
+            return None;
+        }
+        self.verifier.digest_after(self.zab.learner_master()?.committed(), &self.proposals)
+    }
+
+    fn keeper_features(&self) -> Features {
+        self.offered_features().intersection(WRITE_FEATURES)
+    }
 }
 
 /// The lease of a session depends on its member's tick, and the time for which it is kept on the leader's.
-fn warn_of_another_tick(new_leader: &Message, tick: Duration) {
-    let own = tick.as_millis() as u64;
-    if let Some(theirs) = new_leader.extension(Extension::SessionLeases).filter(|theirs| *theirs != own) {
+fn warn_of_another_tick(own: Duration, theirs: Duration) {
+    let [own, theirs] = [own, theirs].map(|tick| tick.as_millis());
+    if own != theirs {
         tracing::warn!(
             "tickTime is {own} here and {theirs} on the leader or observer master, so a session may expire while its \
              client is connected; give all members the same tickTime"

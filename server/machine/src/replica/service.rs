@@ -16,11 +16,11 @@
 //! **Not here**: how long a hold lasts ([`super::hold`]), when read-only service begins ([`super::read_only`]), and
 //! the requests that a change of leader interrupts ([`super::failover`]).
 
-use super::attachments::Attachments;
 use super::hold::{Decision, Event, FormerRole, Hold};
 use super::outbox::Outbox;
 use super::proposals::Proposals;
 use super::read_only::ReadOnlyTimer;
+use super::sessions::attachments::Attachments;
 use super::unanswered::Unanswered;
 use super::{CLOSING_TIMEOUT_MS, ReplicaOptions, lease_slack};
 use crate::clients::changes::Changes;
@@ -34,6 +34,7 @@ use corral_engine::tree::Generation;
 use corral_proto::keeper::Features;
 use corral_proto::{SessionId, Zxid};
 use corral_zab::ZabPeer;
+use corral_zab::dialect::Dialect;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -61,7 +62,7 @@ pub struct LocalClients {
     pub(super) local_sessions: Sessions,
     /// The handshakes that are answered when this transaction is applied, and whether they succeed.
     pub(super) resuming: VecDeque<(Zxid, Renewal, bool)>,
-    /// `None` for a member that imitates an older release.
+    /// `None` for a member that imitates ZooKeeper.
     pub(super) lease_slack: Option<Duration>,
     tick: Duration,
 }
@@ -78,7 +79,7 @@ impl LocalClients {
             attachments: Attachments::default(),
             local_sessions: Sessions::new(options.peer.tick),
             resuming: VecDeque::new(),
-            lease_slack: (!options.peer.like_older_release).then(|| lease_slack(options.peer.tick)),
+            lease_slack: (options.peer.dialect == Dialect::Corral).then(|| lease_slack(options.peer.tick)),
             tick: options.peer.tick,
         }
     }
@@ -231,7 +232,7 @@ impl LocalClients {
                 // Its worker has closed the connection, and its client may have given up its writes long ago.
                 Some(_) if limits.end_for(attachment.client.timeout_ms) <= now => ReleaseReason::Timeout,
                 Some(_) if has_moved => ReleaseReason::SessionMoved,
-                // An older leader does not log a timeout that was negotiated at a resumption.
+                // A ZooKeeper leader does not log a timeout that was negotiated at a resumption.
                 Some(timeout_ms) if *timeout_ms < attachment.client.timeout_ms => ReleaseReason::Incompatible,
                 Some(_) => continue,
             };

@@ -16,7 +16,7 @@ use corral_engine::Tree;
 use corral_engine::tree::digest::Difference;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::{TreeDigest, Txn, TxnEntry, Zxid};
-use corral_zab::message::{Extension, Message};
+use corral_zab::dialect::Greeting;
 use corral_zab::{LinkId, ZabPeer};
 use std::time::Duration;
 
@@ -59,15 +59,18 @@ impl Verifier {
         self.resynced_in_epoch = Some(epoch);
     }
 
-    /// Records the `NEWLEADER` of this member's leader. Only Corral adds extensions to it.
-    pub(super) fn on_new_leader(&mut self, new_leader: &Message) {
-        let epoch = Some(new_leader.zxid.epoch());
-        if new_leader.auth.is_none() {
-            self.zookeepers_epoch = epoch;
+    /// Records the greeting of this member's leader in `epoch`.
+    pub(super) fn on_greeting(&mut self, epoch: u32, greeting: Greeting) {
+        if greeting == Greeting::ZooKeeper {
+            self.zookeepers_epoch = Some(epoch);
         }
-        if new_leader.extension(Extension::TreeDigest).is_none() {
-            self.unverified_epoch = epoch;
+        if greeting.digest().is_none() {
+            self.unverified_epoch = Some(epoch);
         }
+    }
+
+    pub(super) fn is_zookeepers(&self, epoch: u32) -> bool {
+        self.zookeepers_epoch == Some(epoch)
     }
 
     fn has_resynced_in(&self, epoch: u32) -> bool {
@@ -102,24 +105,12 @@ impl Verifier {
         self.applied_digest = tree.digest();
     }
 
-    /// Adds to `NEWLEADER` the digest that this leader's tree has after everything committed, if that is known.
-    pub(super) fn with_digest(&self, new_leader: Message, zab: &ZabPeer, proposals: &Proposals) -> Message {
-        if let Some(leadership) = zab.learner_master()
-            && self.zookeepers_epoch != Some(new_leader.zxid.epoch())
-            && let Some(digest) = self.digest_after(leadership.committed(), proposals)
-        {
-            return new_leader.with_extension(Extension::TreeDigest, digest.0);
-        }
-        new_leader
-    }
-
     /// The digest that the tree has when all proposals up to `zxid` are applied, if that is known.
     pub(super) fn digest_after(&self, zxid: Zxid, proposals: &Proposals) -> Option<TreeDigest> {
         for proposal in proposals.iter().rev().filter(|proposal| proposal.zxid <= zxid) {
             let entry = TxnEntry::decode(&proposal.record).expect("it was checked or encoded here");
             if !matches!(entry.txn, Txn::Error(_)) {
-                let is_exact = self.zookeepers_epoch != Some(proposal.zxid.epoch());
-                return if is_exact { entry.digest } else { None };
+                return if self.is_zookeepers(proposal.zxid.epoch()) { None } else { entry.digest };
             }
         }
         Some(self.applied_digest)

@@ -6,7 +6,7 @@
 //! forward requests without decoding them, so nothing that a client chooses closes a link.
 //!
 //! **Not here**: how a request becomes a transaction ([`crate::requests::sequencer`]), the life cycle of sessions
-//! ([`super::sessions`]), connections ([`crate::clients::worker`]).
+//! ([`super::sessions::life_cycle`]), connections ([`crate::clients::worker`]).
 
 use super::following::{FAILING_DELETE, request_packet};
 use super::leading::LeaderState;
@@ -74,8 +74,8 @@ impl Replica {
             return;
         }
 
-        // An older leader has not logged the move. A client relies on a `sync` to learn the fate of its old writes, so
-        // the member that may still have them must find it in the history by then.
+        // A ZooKeeper leader has not logged the move. A client relies on a `sync` to learn the fate of its old writes,
+        // so the member that may still have them must find it in the history by then.
         if op == OpCode::Sync
             && self.options.peer.has_failover()
             && self.clients.attachments.take_unlogged_move(session)

@@ -119,7 +119,7 @@ mod tests {
     use corral_proto::acl::encode_acls;
     use rand::rngs::SmallRng;
     use rand::seq::IndexedRandom;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// The model knows only `world`, `digest` and whole addresses, and remembers nothing.
     #[test]
@@ -133,12 +133,12 @@ mod tests {
 
         for step in 0..20_000 {
             if step % 2 == 0 && random.random_bool(0.5) {
-                let chosen: Vec<_> = ids.choose_multiple(random, 1 + step % 3).collect();
+                let chosen: Vec<_> = ids.sample(random, 1 + step % 3).collect();
                 let entry =
                     |&(scheme, id)| Acl { perms: random.random_range(0..8), scheme: Some(scheme), id: Some(id) };
                 entries = chosen.into_iter().map(entry).collect();
             } else if random.random_bool(0.3) {
-                own = ids[1..4].choose_multiple(random, step % 3).copied().collect();
+                own = ids[1..4].sample(random, step % 3).copied().collect();
             }
             let who = Identities::NOBODY.with(&own).unwrap();
             let encoded = encode_acls(entries.iter().copied());

@@ -13,7 +13,7 @@
 
 pub use crate::options::{RandomRefusals, ThrottleOptions};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::time::Duration;
 
 /// The state of a throttle, for the metrics.

@@ -177,7 +177,7 @@ pub struct Busy<K> {
     /// What it does now. `None` for a path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub now: Option<Doing>,
-    /// Its errors, the most frequent one first. `None` if its members do not report errors, as up to release 0.4.0.
+    /// Its errors, the most frequent one first.
     pub errors: Option<Vec<ErrorRate>>,
 }
 
@@ -229,7 +229,6 @@ pub struct Load {
     pub seconds: f64,
     /// The whole load.
     pub per_second: Rates,
-    /// `None` if a member does not report it, as up to release 0.4.0.
     pub recent: Option<RecentLoad>,
     /// By session.
     pub sessions: Vec<Busy<Client>>,

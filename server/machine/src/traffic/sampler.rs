@@ -12,7 +12,7 @@ use crate::stages::client::Client;
 use corral_proto::{ErrorCode, OpCode};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;

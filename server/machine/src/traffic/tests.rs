@@ -7,7 +7,7 @@ use super::sampler::{Operation, PATH_BYTES_MAX, Sampler, Samples};
 use crate::stages::client::Client;
 use corral_proto::{ErrorCode, OpCode, SessionId};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -53,7 +53,7 @@ use corral_zab::roster::Credentials;
 use corral_zab::{Ensemble, Membership, PeerOptions, PeerPort, Suspicion};
 use crossbeam::channel::Sender;
 use mio::{Interest, Registry, Token};
-use rand::{Rng, SeedableRng};
+use rand::RngExt;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
@@ -153,7 +153,7 @@ impl CoreZeroIo {
         let mut driver = ReplicaDriver::new(shared.exchange.clone(), options, replica, log, history, epochs)?;
         driver.on_corruption(corruptions);
         // Other servers see this number, so it must not reveal the seed of the hash functions.
-        driver.identify(rand::rngs::SmallRng::from_os_rng().random(), now.wall_ms);
+        driver.identify(rand::make_rng::<rand::rngs::SmallRng>().random(), now.wall_ms);
         driver.complete_restore(now);
         Ok((driver, CoreZeroIo { jobs, directory_monitor, heap_trimmer, peer_sockets, _locks: locks }))
     }

@@ -117,7 +117,6 @@ impl ElectionHandle {
             observer_master_port: shared.config.observer_master_port,
             retry: RETRY,
             connect_timeout: shared.config.peer_connect_timeout,
-            has_fallbacks: true,
         };
         let election = ElectionThread {
             shared: shared.clone(),

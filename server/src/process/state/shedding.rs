@@ -14,7 +14,6 @@ use super::ServerState;
 use super::reports::Wanted;
 use crate::admin::protected::Refused;
 use corral_proto::peer::PeerState;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use std::collections::VecDeque;
@@ -167,7 +166,7 @@ impl Part {
     /// `slots` are all connections of this core.
     pub(crate) fn new(order: Arc<Order>, core: usize, mut slots: Vec<u32>, now: Duration) -> Part {
         // Slots are used again, so their order is that of age. The clients that go must be a sample of all.
-        slots.shuffle(&mut SmallRng::from_os_rng());
+        slots.shuffle(&mut rand::make_rng::<SmallRng>());
         let left = order.parts[core];
         Part { order, left, slots: slots.into(), began: now, next: now, last_closed: now }
     }

@@ -13,7 +13,7 @@ use corral_proto::multi::{MultiReadRequest, ReadOp};
 use corral_proto::request::{CreateRequest, PathVersion, RequestHeader, SetDataRequest};
 use corral_proto::{AclList, Jute, MultiOp, MultiRequest, OpCode, SessionId};
 use corral_testkit::zookeeper::Release;
-use rand::Rng;
+use rand::RngExt;
 use std::collections::VecDeque;
 
 /// Number of sessions in a script.

@@ -5,7 +5,7 @@ use corral_proto::acl::encode_acls;
 use corral_proto::{Acl, AclList};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Draws values for one script.
 pub(crate) struct Values {

@@ -5,7 +5,7 @@ use super::*;
 use crate::ensemble::{Ensemble, Voter};
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 
 const NOW: Duration = Duration::from_secs(1);

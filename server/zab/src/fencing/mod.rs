@@ -13,21 +13,20 @@
 //! **Invariant**: no voter is admitted while the leader, or a voter that it counts, is not the confirmed holder of its
 //! id. So a member that knows of a reassignment never completes a quorum with the old server.
 //!
-//! **Not here**: the packets (`packets`), edited voters (`edits`), servers with foreign data (`foreign`), and the
+//! **Not here**: the packets ([`crate::dialect`]), edited voters (`edits`), servers with foreign data (`foreign`), and the
 //! learner's side (`crate::peer`).
 
 mod edits;
 mod foreign;
-mod packets;
 
 pub(crate) use foreign::Foreign;
-pub(crate) use packets::{Claim, Notice, Sighting};
 
 use crate::coverage::Probe;
+use crate::dialect::{Claim, Notice, Promise, Sighting};
 use crate::ensemble::{Ensemble, list};
 use crate::leadership::{Leadership, LinkId};
 use crate::membership::Membership;
-use crate::message::{Extension, Message};
+use crate::message::Message;
 use crate::mutation::{self, Mutation};
 use crate::roster::{Credentials, History, IDS_MAX, Incarnation, Renewal, Roster};
 use corral_proto::{ServerId, Zxid};
@@ -37,7 +36,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 /// The address of a peer whose driver has not told it.
-pub(crate) const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+pub const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// A duplicate, or an observer that does not hold its id, is reported again after this many ticks.
 pub(crate) const REPORT_TICKS: u32 = 30;
@@ -129,7 +128,7 @@ enum State {
 struct Applicant {
     id: ServerId,
     address: SocketAddr,
-    /// `None` for ZooKeeper and earlier releases.
+    /// `None` for ZooKeeper.
     claim: Option<Claim>,
     /// The history in its claim, or else in its last vote.
     history: Option<History>,
@@ -224,7 +223,6 @@ impl Fencing {
     pub(crate) fn apply(&mut self, context: &mut Context<'_>, link: LinkId, id: ServerId, first: Message) {
         let Some(address) = self.addresses.remove(&link) else { return };
         let claim = Claim::of(&first);
-        let can_reset = Notice::can_reset(&first);
         let history = claim.as_ref().map(|claim| claim.history).or(self.voted_histories.remove(&id));
         let state = State::Waiting(first, Some(context.now + context.tick));
         let mut new = Applicant {
@@ -260,9 +258,9 @@ impl Fencing {
         if let Some(claim) = &new.claim
             && new.state != State::Refused
         {
-            if context.has_foreign_roster(claim) && (can_reset || context.membership.is_voter(id)) {
+            if context.has_foreign_roster(claim) {
                 new.refuse(context, Foreign::Roster);
-                new.needs_reset = can_reset;
+                new.needs_reset = true;
             } else {
                 context.merge(id, &claim.credentials);
             }
@@ -307,7 +305,7 @@ impl Fencing {
             return true;
         };
 
-        let last = ack.extension(Extension::LogEnd).map_or(ack.zxid, |last| Zxid(last as i64));
+        let last = Promise::of(ack).log_end.unwrap_or(ack.zxid);
         if context.membership.is_voter(*id) && context.roster().is_predecessor(*id, last) {
             tracing::error!(
                 "server {id} at {address} is refused: its data ends with {last}, which is from before server {id} was replaced. \

@@ -15,10 +15,11 @@ pub(crate) mod text;
 
 use crate::VoteAnnex;
 use crate::committed_log::{BYTES_MAX, CommittedLog};
+use crate::dialect::{Designation, Dialect, Promise};
 use crate::ensemble::Voter;
 use crate::fencing::UNKNOWN_ADDRESS;
 use crate::log_range::{LogRange, LogRangeWalk};
-use crate::message::{CHECKS_TRUNC, Extension, MemberEpochs, Message};
+use crate::message::{MemberEpochs, Message};
 use crate::reconfig::{ReconfigRules, Refusal};
 use crate::roster::Credentials;
 use crate::{
@@ -30,7 +31,7 @@ use corral_engine::txnlog::{Durable, RecordRun};
 use corral_proto::peer::vote::VERSION;
 use corral_proto::peer::{Notification, PacketKind, PeerState, Vote};
 use corral_proto::request::ReconfigRequest;
-use corral_proto::{IdList, Jute, ServerId, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_proto::{Jute, ServerId, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,8 +85,6 @@ impl Disk {
 pub(crate) struct Member {
     pub(crate) options: PeerOptions,
     pub(crate) commits_early: bool,
-    /// False for a server that offers no checked `TRUNC`, such as ZooKeeper. Its packets then lose the offer.
-    pub(crate) checks_trunc: bool,
     pub(crate) disk: Disk,
     /// `None` while the member is down.
     pub(crate) peer: Option<ZabPeer>,
@@ -220,7 +219,7 @@ pub(crate) fn proposed_configuration(record: &[u8]) -> Option<Configuration> {
 
 /// The next leader that a packet of a transfer names. `None` for any other packet.
 pub(crate) fn designated(message: &Message) -> Option<ServerId> {
-    message.extension(Extension::Successor).map(|id| ServerId(id as i64))
+    Designation::of(message).map(|named| named.successor)
 }
 
 impl Cluster {
@@ -240,16 +239,8 @@ impl Cluster {
                 credentials: None,
             };
             let options = PeerOptions { me: ServerId(*id), ..options };
-            let member = Member {
-                options,
-                commits_early: true,
-                checks_trunc: true,
-                disk,
-                peer: None,
-                suspicion: None,
-                listens: None,
-                dials: None,
-            };
+            let member =
+                Member { options, commits_early: true, disk, peer: None, suspicion: None, listens: None, dials: None };
             (options.me, Arc::new(member))
         };
 
@@ -517,7 +508,7 @@ impl Cluster {
         self.links.insert(link, Arc::new(Link { ends, snapshot: None, stream: None }));
 
         let now = self.now;
-        self.call(master, run, |peer, out| peer.accepted(now, link, out));
+        self.call(master, run, |peer, out| peer.accepted(now, link, UNKNOWN_ADDRESS, out));
         link
     }
 
@@ -619,8 +610,11 @@ impl Cluster {
                 member.listens = port;
                 self.close_all(id, End::Master);
             }
-            Action::Send(link, message) if !member.checks_trunc && message.field(CHECKS_TRUNC).is_some() => {
-                self.send(id, link, without_field(message, CHECKS_TRUNC));
+            Action::Send(link, ack)
+                if ack.kind == PacketKind::AckEpoch && member.options.dialect == Dialect::ZooKeeper =>
+            {
+                let promise = Promise { checks_trunc: false, ..Promise::of(&ack) };
+                self.send(id, link, promise.attach(Message { auth: None, ..ack }));
             }
             Action::Send(link, message) => self.send(id, link, message),
             Action::Drop(link, _) => self.close(id, link),
@@ -680,7 +674,7 @@ impl Cluster {
             Action::Serve => peer.applied(now, peer.committed(), out),
             Action::Commit(upto) => peer.applied(now, upto, out),
             Action::Verify(..) => unreachable!("these leaders have no tree, and send no digest"),
-            Action::Deliver(..) | Action::Transition(_) => {}
+            Action::Deliver(..) | Action::Transition(_) | Action::Learn(_) => {}
         }
     }
 
@@ -720,12 +714,6 @@ impl Cluster {
 
 pub(crate) fn is_transferring(peer: &ZabPeer) -> bool {
     peer.transfer_status() == TransferStatus::Running
-}
-
-fn without_field(message: Message, removed: &str) -> Message {
-    let fields = IdList::from_encoded(message.auth.as_deref().expect("it has the field")).unwrap();
-    let kept = fields.iter().filter(|(name, _)| *name != removed);
-    kept.fold(Message { auth: None, ..message.clone() }, |message, (name, value)| message.with_field(name, value))
 }
 
 /// Appends the packets for a range of `log` to `packets`.

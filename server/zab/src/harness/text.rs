@@ -82,6 +82,7 @@ pub(crate) fn action(id: ServerId, action: &Action) -> Option<String> {
         | Action::Listen(_)
         | Action::Verify(..)
         | Action::Deliver(..)
+        | Action::Learn(_)
         | Action::Transition(_) => return None,
     };
     Some(format!("{id} {what}"))

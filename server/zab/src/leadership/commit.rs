@@ -6,7 +6,7 @@
 //!
 //! Commits are announced in ranges. A range ends where a `sync` is answered, and a reconfiguration is announced alone.
 //!
-//! **Not here**: counting acknowledgements (`quorum`), the packets for a range (`framing`), and the rules that make a
+//! **Not here**: counting acknowledgements (`quorum`), the packets for a range ([`crate::dialect`]), and the rules that make a
 //! change safe ([`crate::membership`]).
 
 use super::{LeaderAction, Leadership, LearnerHandler, LinkId, Phase, Stage};
@@ -66,7 +66,7 @@ impl Leadership {
 
     /// The connected learners that have `reconfigEnabled=false`.
     pub(crate) fn static_learners(&self) -> impl Iterator<Item = ServerId> {
-        self.learners.values().filter(|learner| learner.has_static_members).map(|learner| learner.sid)
+        self.learners.values().filter(|learner| learner.acceptance.has_static_members).map(|learner| learner.sid)
     }
 
     /// The newest proposal that the followers were sent.
@@ -104,7 +104,7 @@ impl Leadership {
         debug_assert!(run.last() <= self.proposed(), "no proposal overtakes a pending reconfiguration");
 
         for (link, follower) in self.receivers().filter(|(_, learner)| !learner.is_observer) {
-            follower.framing.send_records(PacketKind::Proposal, run, |message| send(link, message));
+            follower.acceptance.dialect.send_records(PacketKind::Proposal, run, |message| send(link, message));
         }
     }
 
@@ -244,13 +244,13 @@ impl Leadership {
     fn announce_range(&mut self, first: Zxid, last: Zxid, out: &mut Vec<LeaderAction>) {
         for (link, follower) in self.receivers().filter(|(_, learner)| !learner.is_observer) {
             let send = |message| out.push(LeaderAction::Send(link, message));
-            follower.framing.send_zxids(PacketKind::Commit, first..=last, send);
+            follower.acceptance.dialect.send_zxids(PacketKind::Commit, first..=last, send);
         }
 
         while let Some(run) = self.outstanding.pop_upto(last) {
             for (link, observer) in self.receivers().filter(|(_, learner)| learner.is_observer) {
                 let send = |message| out.push(LeaderAction::Send(link, message));
-                observer.framing.send_records(PacketKind::Inform, &run, send);
+                observer.acceptance.dialect.send_records(PacketKind::Inform, &run, send);
             }
             self.history.extend(&run);
         }

@@ -18,7 +18,7 @@
 use super::{LeaderAction, Leadership, LearnerHandler, LinkId, Phase, Stage, UP_TO_DATE};
 use crate::cause::ElectionCause;
 use crate::coverage::Probe;
-use crate::message::{INTACT_LOG, Message, SERVE_FROM};
+use crate::message::Message;
 use crate::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -41,7 +41,7 @@ impl Leadership {
             return;
         }
 
-        for (link, learner) in self.learners.iter().filter(|(_, learner)| learner.commits_early && learner.votes) {
+        for (link, learner) in self.learners.iter().filter(|(_, it)| it.acceptance.commits_early && it.votes) {
             // A client's write must not be answered before its earlier `sync`.
             let pending_sync = self.syncs.iter().find(|sync| sync.link == *link);
             let upto = match pending_sync {
@@ -73,13 +73,13 @@ impl Leadership {
 
     /// The `UPTODATE` for a learner that joins an established epoch.
     pub(super) fn up_to_date(&self) -> Message {
-        self.possibly_committed().map_or(UP_TO_DATE, |zxid| UP_TO_DATE.with_number(SERVE_FROM, zxid.0 as u64))
+        UP_TO_DATE.with_serve_from(self.possibly_committed())
     }
 
     /// Synchronizes a learner that has promised the epoch, unless that could undo an early commit.
-    pub(super) fn send_or_defer_history(&mut self, link: LinkId, promise: &Message, out: &mut Vec<LeaderAction>) {
-        let LearnerHandler { sid, have, .. } = self.learners[&link];
-        if promise.field(INTACT_LOG).is_some() && !mutation::is_on(Mutation::EarlyCommitsAreTruncated) {
+    pub(super) fn send_or_defer_history(&mut self, link: LinkId, out: &mut Vec<LeaderAction>) {
+        let LearnerHandler { sid, have, promise, .. } = self.learners[&link];
+        if promise.has_intact_log && !mutation::is_on(Mutation::EarlyCommitsAreTruncated) {
             self.acknowledge_log(sid, have, out);
         }
 

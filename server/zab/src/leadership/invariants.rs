@@ -76,7 +76,7 @@ impl Leadership {
             let links = self.learners.values().filter(|other| other.sid == sid).count();
             assert_eq!(links, 1, "server {sid} has one link");
         }
-        if learner.commits_early {
+        if learner.acceptance.commits_early {
             assert_eq!(stage, Stage::Synchronized, "server {sid} commits early only after its synchronization");
         }
 

@@ -1,6 +1,6 @@
 //! Rounds of pings, with which a leader proves that it still leads, and the `sync` requests that wait for that proof.
 //!
-//! A learner returns the zxid of a ping, so that field has the number of the round. ZooKeeper and all releases do so. A
+//! A learner returns the zxid of a ping, so that field has the number of the round. ZooKeeper does so, too. A
 //! round is *confirmed* when a quorum has answered it, or a later one. A follower answers only while it has promised no
 //! later epoch, so no other leader can have committed anything when that round began.
 //!

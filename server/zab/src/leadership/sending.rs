@@ -149,13 +149,13 @@ impl Leadership {
 
     /// Returns true if the learner on `link` may be sent a checked `TRUNC` ([`crate::sync`]).
     pub fn checks_trunc(&self, link: LinkId) -> bool {
-        self.learners.get(&link).is_some_and(|learner| learner.checks_trunc)
+        self.learners.get(&link).is_some_and(|learner| learner.promise.checks_trunc)
     }
 
     /// The checked `TRUNC` that spares a learner the snapshot, if its tail begins among the transactions in memory.
     fn checked_trunc_from_memory(&self, link: LinkId) -> Option<Message> {
-        let LearnerHandler { have, checks_trunc, .. } = self.learners[&link];
-        if !checks_trunc {
+        let LearnerHandler { have, promise, .. } = self.learners[&link];
+        if !promise.checks_trunc {
             return None;
         }
 
@@ -373,7 +373,8 @@ impl Leadership {
 
         // A snapshot would disconnect its clients. So it gets a log of any length, and may have to wait for the disk.
         let learner = self.learners.values().find(|learner| learner.sid == sid);
-        let holds_clients = learner.is_some_and(|learner| learner.holds_clients) && have.epoch() < self.epochs.accepted;
+        let holds_clients =
+            learner.is_some_and(|learner| learner.promise.holds_clients) && have.epoch() < self.epochs.accepted;
         if holds_clients {
             reach = self.reach.whole;
             upto = upto.min(self.newest_on_disk());

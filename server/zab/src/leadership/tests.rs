@@ -354,7 +354,7 @@ fn a_learner_that_holds_clients_gets_the_whole_log_although_the_leaders_disk_lag
         }
     };
 
-    let holding = || ack_epoch(early, 1).with_extension(Extension::HoldsClients, 1);
+    let holding = || crate::dialect::Promise { holds_clients: true, ..Default::default() }.attach(ack_epoch(early, 1));
     assert_eq!(first_range(ack_epoch(early, 1), false), None);
     assert_eq!(first_range(holding(), false), Some(Zxid::new(2, 1)));
     assert_eq!(first_range(holding(), true), Some(Zxid::new(2, 3)));

@@ -3,10 +3,16 @@
 //! **Not here**: its steps and timeouts (`crate::peer`).
 
 use super::{Leadership, LinkId};
+use crate::dialect::Dialect;
+use crate::membership::Membership;
 use crate::mutation::{self, Mutation};
 use corral_proto::{ServerId, Zxid};
 
 impl Leadership {
+    pub(crate) fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
     /// Returns true if this leader has ordered a reconfiguration that ends its leadership.
     pub fn is_resigning(&self) -> bool {
         self.is_resigning
@@ -23,20 +29,13 @@ impl Leadership {
             && (acknowledged >= self.ordered || mutation::is_on(Mutation::TransfersIgnoreTheTargetsLog))
     }
 
-    /// Returns true if the learner on `link` is synchronized, and runs Corral 0.4.0 or later. It shows that by offering
-    /// to follow a designation, which ZooKeeper and earlier releases do not.
-    pub fn is_corral_0_4_or_later(&self, link: LinkId) -> bool {
-        self.transfer_learners().any(|other| other == link)
-    }
-
     /// The links to the learners that follow a designation.
     pub(crate) fn transfer_learners(&self) -> impl Iterator<Item = LinkId> {
-        self.learners.iter().filter(|(_, learner)| learner.takes_transfers).map(|(link, _)| *link)
+        self.learners.keys().copied().filter(|link| self.dialect(*link) == Some(Dialect::Corral))
     }
 
     /// The voters among them.
     pub(crate) fn transfer_followers(&self) -> impl Iterator<Item = (ServerId, LinkId)> {
-        let followers = self.learners.iter().filter(|(_, learner)| learner.takes_transfers && learner.votes);
-        followers.map(|(link, learner)| (learner.sid, *link))
+        self.transfer_learners().filter(|link| self.learners[link].votes).map(|link| (self.learners[&link].sid, link))
     }
 }

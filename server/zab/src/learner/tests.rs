@@ -3,9 +3,10 @@
 
 use super::LearnerAction::*;
 use super::*;
-use crate::framing::run_of;
+use crate::dialect::run_of;
 use corral_proto::peer::{Packet, Parsed};
 use serde_json::Value;
+use std::time::Duration;
 
 const EPOCH: u32 = 5;
 
@@ -45,6 +46,7 @@ impl Rig {
     fn on_message(&mut self, message: Message) -> Vec<LearnerAction> {
         let mut out = vec![];
         self.0.on_message(message, &mut out);
+        out.retain(|action| !matches!(action, Greeted(_)));
         out
     }
 
@@ -104,7 +106,9 @@ fn a_learner_does_not_begin_to_serve_between_the_activation_of_a_change_and_its_
 #[test]
 fn newleader_is_acknowledged_only_after_the_digests_were_compared() {
     let mut rig = with_history();
-    assert_eq!(rig.on_message(about(PacketKind::NewLeader, z(0)).with_extension(Extension::TreeDigest, u64::MAX)), []);
+    let digest = Some(TreeDigest(u64::MAX));
+    let greeting = Greeting::Corral { tick: Duration::ZERO, digest, keeper_features: Default::default() };
+    assert_eq!(rig.on_message(greeting.attach(about(PacketKind::NewLeader, z(0)))), []);
     assert_eq!(rig.durable(z(1)), [Verify(z(1), TreeDigest(u64::MAX))]);
     let mut out = vec![];
     rig.0.verified(&mut out);
@@ -469,12 +473,12 @@ fn parse(message: &Value) -> (bool, Message) {
 /// A follower that serves, after a `NEWLEADER` with or without the offer of runs.
 fn serving_with_offer(is_offered: bool) -> Rig {
     let mut rig = Rig::new(false);
-    rig.0.takes_runs = true;
     rig.on_message(about(PacketKind::Diff, Zxid::new(4, 9)));
 
-    let with_offer = |message: Message| if is_offered { message.with_field(TAKES_RUNS, "1") } else { message };
-    let actions = rig.on_message(with_offer(about(PacketKind::NewLeader, z(0))));
-    assert_eq!(actions, [AdoptEpoch(EPOCH), Send(with_offer(about(PacketKind::Ack, z(0))))]);
+    let greeting = if is_offered { Greeting::corral(Duration::ZERO) } else { Greeting::ZooKeeper };
+    let actions = rig.on_message(greeting.attach(about(PacketKind::NewLeader, z(0))));
+    assert_eq!(actions, [AdoptEpoch(EPOCH), ack(z(0))]);
+    assert_eq!(rig.0.acceptance().dialect, greeting.dialect());
     rig.on_message(about(PacketKind::UpToDate, Zxid(-1)));
     rig
 }
@@ -484,7 +488,7 @@ fn a_run_is_appended_acknowledged_and_committed_as_one() {
     let mut rig = serving_with_offer(true);
     let run = run_of(z(1), ["a", "b", "c", "d"].map(Bytes::from));
     let mut packets = Vec::new();
-    Framing::Runs.send_records(PacketKind::Proposal, &run, |packet| packets.push(packet));
+    Dialect::Corral.send_records(PacketKind::Proposal, &run, |packet| packets.push(packet));
     let [packet] = packets.try_into().unwrap();
 
     assert_eq!(rig.on_message(packet.clone()), [Append(run)]);

@@ -8,16 +8,18 @@
 use super::fuzzy_snapshot::FuzzySnapshot;
 use super::identity::Exchange;
 use super::leading::Leading;
-use super::liveness::{LeaderLiveness, Timing, stamp};
+use super::liveness::{LeaderLiveness, Timing};
 use super::reconfiguration::Handover;
+use super::repetition::newcomer_hint;
 use super::{PeerOptions, Role, ZabPeer};
-use crate::action::{Action, PeerPort, Transition};
+use crate::action::{Action, PeerNews, PeerPort, Transition};
 use crate::cause::ElectionCause;
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
+use crate::dialect::{Acceptance, Heartbeat};
 use crate::leadership::LinkId;
 use crate::learner::{Learner, LearnerAction};
-use crate::message::{Extension, Message, SUSPECTS, TAKES_TRANSFERS};
+use crate::message::Message;
 use crate::mutation::{self, Mutation};
 use bytes::Bytes;
 use corral_engine::txnlog::RecordRun;
@@ -64,7 +66,7 @@ impl Following {
         options: &PeerOptions,
         now: Duration,
     ) -> Following {
-        learner.takes_runs = !options.like_older_release;
+        learner.own_dialect = options.dialect;
         Following {
             learner,
             link,
@@ -103,14 +105,18 @@ impl Following {
 
     /// Renews the lease with the stamps in the leader's ping, and replies with a heartbeat.
     fn on_ping(&mut self, ping: &Message, now: Duration, out: &mut Vec<Action>) {
-        self.liveness.on_ping(ping, self.learner.committed(), now);
+        let heartbeat = Heartbeat::of(ping);
+        out.push(Action::Learn(PeerNews::ZooKeeperExcluded(heartbeat.excludes_zookeeper)));
+
+        self.liveness.on_ping(heartbeat, self.learner.committed(), now);
         self.liveness.lease.advance(self.learner.applicable());
         self.heartbeat(ping.zxid, now, out);
     }
 
     /// Sends a stamped ping. The server adds the sessions that were active.
     fn heartbeat(&self, zxid: Zxid, now: Duration, out: &mut Vec<Action>) {
-        out.push(Action::Send(self.link, stamp(Message::with(PacketKind::Ping, zxid, Bytes::new()), now)));
+        let heartbeat = Heartbeat { stamp: Some(now), takes_notices: true, ..Heartbeat::default() };
+        out.push(Action::Send(self.link, heartbeat.attach(Message::with(PacketKind::Ping, zxid, Bytes::new()))));
     }
 }
 
@@ -139,17 +145,14 @@ impl ZabPeer {
         match action {
             // The `ACK` of `NEWLEADER` carries the learner's timestamp, which the leader echoes in its pings for the
             // lease.
-            LearnerAction::Send(mut message) if message.kind == PacketKind::Ack && message.zxid.counter() == 0 => {
-                if following.ignores_configuration {
-                    message = message.with_extension(Extension::StaticMembers, 1);
-                }
-                if self.options.has_failover() {
-                    message = message.with_field(TAKES_TRANSFERS, "1");
-                }
-                if self.options.has_early_election() {
-                    message = message.with_field(SUSPECTS, "1");
-                }
-                out.push(Action::Send(link, stamp(message, now)));
+            LearnerAction::Send(ack) if ack.acknowledges_epoch() => {
+                let acceptance = Acceptance {
+                    suspects: self.options.has_early_election(),
+                    has_static_members: following.ignores_configuration,
+                    ..following.learner.acceptance()
+                };
+                let stamp = Heartbeat { stamp: Some(now), ..Heartbeat::default() };
+                out.push(Action::Send(link, stamp.attach(acceptance.attach(ack))));
             }
             LearnerAction::Send(message) => out.push(Action::Send(link, message)),
             LearnerAction::Promise(epoch) => self.promise(epoch, out),
@@ -177,6 +180,9 @@ impl ZabPeer {
                 out.push(Action::Commit(upto));
             }
             LearnerAction::CatchUp(upto) => self.catch_up_limit = upto,
+            LearnerAction::Greeted(greeting) => {
+                out.push(Action::Learn(PeerNews::Greeted(following.learner.epoch(), greeting)));
+            }
             LearnerAction::Configuration(text) => self.leaders_configuration(&text, out)?,
             LearnerAction::UpToDate => self.activate_leaders_configuration(now, out),
             LearnerAction::Activate(zxid, designated) => self.reconfiguration_committed(now, zxid, designated, out)?,
@@ -231,7 +237,7 @@ impl ZabPeer {
             let hint = if !self.serving && following.learner.is_in_discovery() && self.epochs.current > 0 {
                 NOT_ADMITTED_HINT
             } else if !self.serving && !self.election.may_count() {
-                &self.newcomer_hint()
+                &newcomer_hint(&self.election)
             } else {
                 ""
             };

@@ -6,14 +6,14 @@
 //! diverged. So it votes for no older history than its own, which another member may still complete, and that quorum
 //! can elect a leader without it.
 //!
-//! ZooKeeper and Corral 0.2.0 name no end, so this member cannot tell whether it has reached it. It leaves the lead to
+//! ZooKeeper names no end, so this member cannot tell whether it has reached it. It leaves the lead to
 //! the others whenever they must have all of its history, and asks the leader of a later epoch for a new snapshot.
 //!
 //! | Its history ends with | In an election it |
 //! |---|---|
-//! | no transaction of that leader | ranks below all members in that leader's epoch. If a quorum has none of them,
-//! nothing was committed in it | | one that was committed without this member | is no candidate | | a proposal that is
-//! not known to be committed | takes part as usual, because no other member may be able to lead |
+//! | no transaction of that leader | ranks below all members in that epoch, which committed nothing if a quorum has none |
+//! | one that was committed without this member | is no candidate |
+//! | a proposal that is not known to be committed | takes part as usual, because no other member may be able to lead |
 //!
 //! Where a refusal could stop an ensemble that has lost nothing, it serves as a ZooKeeper server would.
 //!
@@ -21,8 +21,9 @@
 //!
 //! **Not here**: how the end is sent and stored (the server).
 
-use super::{Role, ZabPeer};
+use super::ZabPeer;
 use crate::leadership::LinkId;
+use crate::message::MemberEpochs;
 use corral_engine::snapshot::fuzzy_range::{FuzzyEnd, FuzzyRange};
 use corral_proto::Zxid;
 
@@ -45,6 +46,41 @@ impl FuzzySnapshot {
     pub(super) fn successor(&self) -> FuzzySnapshot {
         FuzzySnapshot { has_requested_replacement: self.has_requested_replacement, ..FuzzySnapshot::default() }
     }
+
+    /// The named ends that a log which ends with `last` lacks.
+    fn missing_ends(&self, last: Zxid) -> impl Iterator<Item = Zxid> {
+        self.ranges.iter().filter_map(FuzzyRange::named_end).filter(move |end| *end > last)
+    }
+
+    fn epoch_of_unnamed_end(&self, epochs: MemberEpochs) -> Option<u32> {
+        let unnamed = self.ranges.iter().filter_map(|range| match range.end {
+            FuzzyEnd::InEpoch(epoch) if epoch >= epochs.current => Some(epoch),
+            _ => None,
+        });
+        unnamed.min()
+    }
+
+    /// The only epoch whose leader can complete the snapshot. `None` if any can.
+    pub(super) fn completing_epoch(&self, epochs: MemberEpochs) -> Option<u32> {
+        if self.has_requested_replacement { None } else { self.epoch_of_unnamed_end(epochs) }
+    }
+
+    /// Returns true if the leader that has named no end has committed the end of the log without this member.
+    pub(super) fn may_be_partial(&self, epochs: MemberEpochs) -> bool {
+        !self.has_uncommitted_tail
+            && self.epoch_of_unnamed_end(epochs).is_some_and(|epoch| epochs.last > Zxid::new(epoch, 0))
+    }
+
+    /// The epoch and the zxid with which the member's history ranks in an election.
+    pub(super) fn rank(&self, epochs: MemberEpochs) -> (u32, Zxid) {
+        let MemberEpochs { current, last, .. } = epochs;
+        // In epoch 0 it would also rank below a standalone server's history, which may vote in epoch 1.
+        if self.epoch_of_unnamed_end(epochs) == Some(current) && current > 1 && last <= Zxid::new(current, 0) {
+            (current - 1, Zxid::new(current, 0))
+        } else {
+            (current, last)
+        }
+    }
 }
 
 impl ZabPeer {
@@ -64,48 +100,18 @@ impl ZabPeer {
         self.fuzzy.has_uncommitted_tail = true;
     }
 
-    /// The only epoch whose leader can complete this member's snapshot. `None` if any can.
-    pub(super) fn completing_epoch(&self) -> Option<u32> {
-        if self.fuzzy.has_requested_replacement { None } else { self.epoch_of_unnamed_end() }
-    }
-
     /// The ranges of the snapshots that this member may have.
     pub fn fuzzy_ranges(&self) -> &[FuzzyRange] {
         &self.fuzzy.ranges
     }
 
-    fn missing_fuzzy_ends(&self) -> impl Iterator<Item = Zxid> {
-        self.fuzzy.ranges.iter().filter_map(FuzzyRange::named_end).filter(|end| *end > self.epochs.last)
-    }
-
     /// The epoch of a leader that has named no end, until this member has synchronized with a later one.
     pub fn epoch_of_unnamed_end(&self) -> Option<u32> {
-        let epochs = self.fuzzy.ranges.iter().filter_map(|range| match range.end {
-            FuzzyEnd::InEpoch(epoch) if epoch >= self.epochs.current => Some(epoch),
-            _ => None,
-        });
-        epochs.min()
-    }
-
-    /// Returns true if the leader that has named no end has committed the end of this log without this member.
-    pub(super) fn may_have_partial_tree(&self) -> bool {
-        !self.fuzzy.has_uncommitted_tail
-            && self.epoch_of_unnamed_end().is_some_and(|epoch| self.epochs.last > Zxid::new(epoch, 0))
-    }
-
-    /// The epoch and the zxid with which this member's history ranks in an election.
-    pub(super) fn rank(&self) -> (u32, Zxid) {
-        let current = self.epochs.current;
-        // In epoch 0 it would also rank below a standalone server's history, which may vote in epoch 1.
-        if self.epoch_of_unnamed_end() == Some(current) && current > 1 && self.epochs.last <= Zxid::new(current, 0) {
-            (current - 1, Zxid::new(current, 0))
-        } else {
-            (current, self.epochs.last)
-        }
+        self.fuzzy.epoch_of_unnamed_end(self.epochs)
     }
 
     pub(super) fn warn_of_partial_tree(&self) {
-        if self.may_have_partial_tree() && self.has_rivals() {
+        if self.fuzzy.may_be_partial(self.epochs) && self.has_rivals() {
             tracing::warn!(
                 "this server is no candidate, because its synchronization was interrupted and its snapshot may hold \
                  parts of later transactions. If no leader is elected, start all other voters. {WITHOUT_A_VOTER}"
@@ -115,17 +121,12 @@ impl ZabPeer {
 
     /// Returns true if the learner on `link` has shown credentials, so that it is no ZooKeeper server.
     pub fn is_identified(&self, link: LinkId) -> bool {
-        let leading = match &self.role {
-            Role::Leading(leading) => Some(leading),
-            Role::Following(following) => following.observers.as_ref(),
-            _ => None,
-        };
-        leading.is_some_and(|leading| leading.fencing.has_claim(link))
+        self.role.leading().is_some_and(|leading| leading.fencing.has_claim(link))
     }
 
     /// Checks that a history which continues this log with `next`, or ends here, does not skip the end of the range.
     pub(super) fn check_fuzzy_end(&mut self, next: Option<Zxid>) -> Result<(), String> {
-        let Some(end) = self.missing_fuzzy_ends().min() else { return Ok(()) };
+        let Some(end) = self.fuzzy.missing_ends(self.epochs.last).min() else { return Ok(()) };
         if next.is_some_and(|next| next <= end) {
             return Ok(());
         }
@@ -138,7 +139,7 @@ impl ZabPeer {
 
     /// Checks that this member may accept its election.
     pub(super) fn check_fuzzy_end_as_leader(&mut self) -> Result<(), String> {
-        let end = self.missing_fuzzy_ends().fold(self.fuzzy.newest_write, Zxid::max);
+        let end = self.fuzzy.missing_ends(self.epochs.last).fold(self.fuzzy.newest_write, Zxid::max);
         if end > self.epochs.last && self.has_rivals() { Err(self.reject_partial_tree(end)) } else { Ok(()) }
     }
 

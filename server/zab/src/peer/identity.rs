@@ -11,8 +11,9 @@ use super::{Role, ZabPeer};
 use crate::action::{Action, PeerPort};
 use crate::cause::ElectionCause;
 use crate::coverage::Probe;
+use crate::dialect::{Claim, Notice, Sighting};
 use crate::election::BootstrapPolicy;
-use crate::fencing::{Claim, Context, Decision, Fencing, Foreign, Notice, REPORT_TICKS, Sighting};
+use crate::fencing::{Context, Decision, Fencing, Foreign, REPORT_TICKS};
 use crate::leadership::LinkId;
 use crate::lineage::{Lineage, Loss};
 use crate::message::Message;
@@ -266,7 +267,7 @@ impl ZabPeer {
         match message.kind {
             PacketKind::FollowerInfo | PacketKind::ObserverInfo if !self.is_link_to_leader(link) => {
                 let Ok(LearnerInfo { sid, .. }) = LearnerInfo::decode(message.bytes()) else { return Some(message) };
-                if self.leading()?.fencing.is_new(link) {
+                if self.role.leading_mut()?.fencing.is_new(link) {
                     self.fence(now, out, |fencing, context| fencing.apply(context, link, sid, message));
                 } else {
                     self.drop_learner(now, link, "it has repeated its first packet".to_owned(), out);
@@ -337,7 +338,7 @@ impl ZabPeer {
         let me = self.options.me;
         let tick = self.options.tick;
         let is_leader = self.leadership().is_some();
-        let Leading { leadership, timeouts, fencing, .. } = self.leading()?;
+        let Leading { leadership, timeouts, fencing, .. } = self.role.leading_mut()?;
         let mut context = Context {
             me,
             own: &mut own,
@@ -379,7 +380,7 @@ impl ZabPeer {
                 Decision::Close(link, why) => self.drop_learner(now, link, why, out),
                 Decision::Foreign(seen, evidence) => self.report_foreign(seen, evidence),
                 Decision::Yield(why) => {
-                    if self.leading().is_some_and(|leading| leading.timeouts.is_connect_grace_over(now)) {
+                    if self.role.leading_mut().is_some_and(|leading| leading.timeouts.is_connect_grace_over(now)) {
                         self.candidates.failed(self.options.me, true);
                         self.start_election(now, ElectionCause::NotEstablished, &why, out);
                         break;

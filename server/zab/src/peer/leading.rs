@@ -10,8 +10,8 @@ use super::timeouts::{LeaderStatus, LearnerTimeouts};
 use super::transfer::Transfers;
 use super::{PeerOptions, Role, ZabPeer};
 use crate::action::{Action, PeerPort, Transition};
+use crate::dialect::{Dialect, Greeting};
 use crate::fencing::Fencing;
-use crate::framing::TAKES_RUNS;
 use crate::leadership::{LeaderAction, Leadership, LinkId, Round};
 use crate::membership::Membership;
 use corral_engine::txnlog::RecordRun;
@@ -32,7 +32,7 @@ pub(super) struct Leading {
 impl Leading {
     pub(super) fn new(leadership: Leadership, options: &PeerOptions, now: Duration) -> Leading {
         let timeouts = LearnerTimeouts::new(options, now);
-        Leading { leadership, timeouts, fencing: Fencing::default(), transfers: Transfers::default() }
+        Leading { leadership, timeouts, fencing: Fencing::default(), transfers: Transfers::new(options) }
     }
 
     pub(super) fn connected(&mut self, link: LinkId, address: SocketAddr, now: Duration) {
@@ -53,15 +53,6 @@ impl Leading {
 }
 
 impl ZabPeer {
-    /// The learners of this peer, if it serves any.
-    pub(super) fn leading(&mut self) -> Option<&mut Leading> {
-        match &mut self.role {
-            Role::Leading(leading) => Some(leading),
-            Role::Following(following) => following.observers.as_deref_mut(),
-            _ => None,
-        }
-    }
-
     /// Runs a `step` of the leader's state machine, if there is one, and acts on the result.
     pub(super) fn lead(
         &mut self,
@@ -70,7 +61,7 @@ impl ZabPeer {
         step: impl FnOnce(&mut Leading, &mut Vec<LeaderAction>),
     ) {
         let mut actions = Vec::new();
-        if let Some(leading) = self.leading() {
+        if let Some(leading) = self.role.leading_mut() {
             step(leading, &mut actions);
         }
 
@@ -86,8 +77,8 @@ impl ZabPeer {
         for action in actions {
             match action {
                 LeaderAction::Send(link, mut message) => {
-                    if message.kind == PacketKind::NewLeader && !self.options.like_older_release {
-                        message = message.with_field(TAKES_RUNS, "1");
+                    if message.kind == PacketKind::NewLeader && self.dialect() == Dialect::Corral {
+                        message = Greeting::corral(self.options.tick).attach(message);
                     }
                     if message.kind == PacketKind::UpToDate
                         && self.options.has_early_election()
@@ -109,7 +100,7 @@ impl ZabPeer {
                     self.record_established(epoch, out);
                     self.committed = self.epochs.last;
                     self.serving = true;
-                    if let Some(leading) = self.leading() {
+                    if let Some(leading) = self.role.leading_mut() {
                         leading.timeouts.established(now);
                     }
                     out.push(Action::Serve);
@@ -130,7 +121,7 @@ impl ZabPeer {
                     out.push(Action::Drop(link, why));
 
                     let mut more = Vec::new();
-                    if let Some(leading) = self.leading() {
+                    if let Some(leading) = self.role.leading_mut() {
                         leading.disconnected(link, &mut more);
                     }
                     let gives_up = more.iter().any(|action| matches!(action, LeaderAction::GiveUp(..)));
@@ -147,7 +138,7 @@ impl ZabPeer {
     pub(super) fn tick_learners(&mut self, now: Duration, out: &mut Vec<Action>) {
         let needs_followers = !self.membership.is_quorum_alone(self.options.me);
         let leader = self.leadership().is_some().then_some(LeaderStatus { log: self.log_state, needs_followers });
-        let is_due = self.leading().is_some_and(|leading| leading.deadline() <= now);
+        let is_due = self.role.leading_mut().is_some_and(|leading| leading.deadline() <= now);
         let was_stale = self.is_stale();
 
         self.lead(now, out, |leading, actions| {

@@ -4,14 +4,15 @@
 //! **Not here**: the roles ([`super::leading`], [`super::following`]).
 
 use super::ZabPeer;
-use crate::action::Action;
+use super::repetition::newcomer_hint;
+use crate::action::{Action, PeerNews};
 use crate::cause::ElectionCause;
-use crate::fencing::UNKNOWN_ADDRESS;
+use crate::dialect::{Designation, Dialect};
 use crate::leadership::{LeaderAction, LinkId, LogReach};
 use crate::learner::epoch_in;
-use crate::message::{Extension, Message, SUCCESSOR_TIMEOUT};
+use crate::message::Message;
+use corral_proto::Zxid;
 use corral_proto::peer::PacketKind;
-use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -20,14 +21,9 @@ impl ZabPeer {
         self.learner().is_some_and(|(own, _)| own == link)
     }
 
-    /// A learner has connected.
-    pub fn accepted(&mut self, now: Duration, link: LinkId, out: &mut Vec<Action>) {
-        self.accepted_from(now, link, UNKNOWN_ADDRESS, out);
-    }
-
     /// A learner has connected from this address.
-    pub fn accepted_from(&mut self, now: Duration, link: LinkId, address: SocketAddr, out: &mut Vec<Action>) {
-        match self.leading() {
+    pub fn accepted(&mut self, now: Duration, link: LinkId, address: SocketAddr, out: &mut Vec<Action>) {
+        match self.role.leading_mut() {
             Some(leading) => leading.connected(link, address, now),
             None => out.push(Action::Drop(link, "this member does not lead".to_owned())),
         }
@@ -48,17 +44,14 @@ impl ZabPeer {
     pub fn on_message(&mut self, now: Duration, link: LinkId, message: Message, out: &mut Vec<Action>) {
         self.progress(now, link);
         let Some(message) = self.screen(now, link, message, out) else { return };
-        if message.kind == PacketKind::Ping
-            && let Some(successor) = message.extension(Extension::Successor)
-        {
-            let timeout = message.duration(SUCCESSOR_TIMEOUT);
-            return self.on_designation(now, link, ServerId(successor as i64), timeout, out);
+        if let Some(designation) = Designation::of(&message) {
+            return self.on_designation(now, link, designation, out);
         }
         if self.is_link_to_leader(link) {
             return self.follow(now, out, |learner, actions| learner.on_message(message, actions));
         }
 
-        let ends_synchronization = message.kind == PacketKind::Ack && message.zxid.counter() == 0;
+        let ends_synchronization = message.acknowledges_epoch();
         self.lead(now, out, |leading, actions| {
             if matches!(message.kind, PacketKind::Ping | PacketKind::Ack) {
                 // The leader echoes the learner's timestamp in its next ping, which renews the learner's lease.
@@ -70,13 +63,18 @@ impl ZabPeer {
             self.review_applicants(now, out);
         }
         self.repeat_election_if_due(now, out);
+
+        if ends_synchronization && self.learner_master().is_some_and(|it| it.dialect(link) == Some(Dialect::ZooKeeper))
+        {
+            out.push(Action::Learn(PeerNews::ZooKeeperLearner));
+        }
     }
 
     /// A part of a larger packet or snapshot has arrived on a link. This restarts its timeout.
     pub fn progress(&mut self, now: Duration, link: LinkId) {
         if self.is_link_to_leader(link) {
             self.reset_leader_timeout(now);
-        } else if let Some(leading) = self.leading() {
+        } else if let Some(leading) = self.role.leading_mut() {
             leading.timeouts.record_activity(&leading.leadership, link, now);
         }
     }
@@ -84,14 +82,14 @@ impl ZabPeer {
     /// The other side of a link has read some of the data that was waiting for it. If it has read all of it, `total`
     /// has the bytes that it has read since the link was opened.
     pub fn sent(&mut self, now: Duration, link: LinkId, total: Option<u64>) {
-        if let Some(leading) = self.leading() {
+        if let Some(leading) = self.role.leading_mut() {
             leading.timeouts.sent(&leading.leadership, link, now, total);
         }
     }
 
     /// A stream has ended on a link, after `total` bytes on it. The learner may read nothing until it has stored them.
     pub fn allow_for_storing(&mut self, now: Duration, link: LinkId, total: u64) {
-        if let Some(leading) = self.leading() {
+        if let Some(leading) = self.role.leading_mut() {
             leading.timeouts.allow_for_storing(&leading.leadership, link, now, total);
         }
     }
@@ -114,7 +112,7 @@ impl ZabPeer {
         let hint = if self.serving {
             ""
         } else if !self.election.may_count() {
-            &self.newcomer_hint()
+            &newcomer_hint(&self.election)
         } else {
             " before this member was synchronized; if it was too slow, a larger initLimit gives it more time"
         };
@@ -145,7 +143,7 @@ impl ZabPeer {
 
     /// Sets how much of the log on disk may be sent to learners. Call this before an `ACKEPOCH` is handled.
     pub fn set_log_reach(&mut self, reach: impl Into<LogReach>) {
-        if let Some(leading) = self.leading() {
+        if let Some(leading) = self.role.leading_mut() {
             leading.leadership.set_log_reach(reach);
         }
     }
@@ -166,7 +164,7 @@ impl ZabPeer {
 
     /// The stream from the log failed after something was sent, and the link is closed.
     pub fn log_failed(&mut self, now: Duration, link: LinkId, why: &str, out: &mut Vec<Action>) {
-        if let Some(leading) = self.leading() {
+        if let Some(leading) = self.role.leading_mut() {
             leading.leadership.log_failed(link);
         }
         self.lost(now, link, why, out);

@@ -22,8 +22,8 @@
 //! disks, acknowledgements and the synchronization of learners ([`super::timeouts`]).
 
 use super::{PeerOptions, Role, ZabPeer, half_tick};
+use crate::dialect::Heartbeat;
 use crate::leadership::Round;
-use crate::message::{CONDITIONAL_STAMP, Extension, Message, SERVE_FROM, SUSPICION_TIMEOUT, UNHEARD};
 use crate::mutation::{self, Mutation};
 use corral_proto::Zxid;
 use std::collections::{BTreeMap, VecDeque};
@@ -181,21 +181,18 @@ impl LeaderLiveness {
     }
 
     /// Takes the stamps of a ping that has arrived behind the commits up to `committed`.
-    pub(super) fn on_ping(&mut self, ping: &Message, committed: Zxid, now: Duration) {
-        let time_of = |stamp| Duration::from_micros(stamp).min(now);
-        let returned = ping.extension(Extension::Stamp).map(time_of);
+    pub(super) fn on_ping(&mut self, ping: Heartbeat, committed: Zxid, now: Duration) {
+        let returned = ping.stamp.map(|stamp| stamp.min(now));
         self.lease.renewals.push_back(PendingRenewal { committed, sent: returned.unwrap_or(now), arrived: now });
-        if let Some(proposal) = ping.number(SERVE_FROM)
-            && let Some(stamp) = ping.number(CONDITIONAL_STAMP)
-        {
-            self.lease.conditional.insert(Zxid(proposal as i64), time_of(stamp));
+        if let Some((proposal, stamp)) = ping.conditional_stamp {
+            self.lease.conditional.insert(proposal, stamp.min(now));
         }
         self.next_heartbeat = returned.map(|_| now + self.timing.heartbeat_interval);
 
-        if let Some(timeout) = ping.duration(SUSPICION_TIMEOUT) {
+        if let Some(timeout) = ping.suspicion_timeout {
             self.suspicion_timeout = timeout.min(self.timing.silence_timeout);
             if !mutation::is_on(Mutation::DeafLeadersAreNotSuspected) {
-                self.unheard_since = ping.duration(UNHEARD).map(|unheard| now.saturating_sub(unheard));
+                self.unheard_since = ping.unheard.map(|unheard| now.saturating_sub(unheard));
             }
         }
     }
@@ -277,11 +274,6 @@ impl QuorumContact {
     }
 }
 
-/// Adds a learner's clock to its packet.
-pub(super) fn stamp(message: Message, now: Duration) -> Message {
-    message.with_extension(Extension::Stamp, now.as_micros() as u64)
-}
-
 /// A learner's lease. All times are on its own clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Lease {
@@ -343,15 +335,15 @@ impl Lease {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Stamps {
     /// The newest stamp that renews the lease without a condition.
-    pub(super) newest: Option<u64>,
+    pub(super) newest: Option<Duration>,
     /// Newer stamps, by what a follower may have committed early when they arrived. Until the leader has committed
-    /// that, a ping returns the stamp only with that condition, in fields that earlier releases ignore.
-    conditional: BTreeMap<Zxid, u64>,
+    /// that, a ping returns the stamp only with that condition.
+    conditional: BTreeMap<Zxid, Duration>,
 }
 
 impl Stamps {
     /// A stamp has arrived at a time when no member had committed anything after `upto`.
-    pub(super) fn record(&mut self, stamp: u64, upto: Zxid) {
+    pub(super) fn record(&mut self, stamp: Duration, upto: Zxid) {
         self.newest.get_or_insert(stamp);
         self.conditional.insert(upto, stamp);
     }
@@ -363,14 +355,10 @@ impl Stamps {
         }
     }
 
-    pub(super) fn add_to(&self, mut ping: Message) -> Message {
-        if let Some(stamp) = self.newest {
-            ping = ping.with_extension(Extension::Stamp, stamp);
-        }
-        match self.conditional.last_key_value() {
-            Some((zxid, stamp)) => ping.with_number(CONDITIONAL_STAMP, *stamp).with_number(SERVE_FROM, zxid.0 as u64),
-            None => ping,
-        }
+    /// The heartbeat that returns them.
+    pub(super) fn heartbeat(&self) -> Heartbeat {
+        let conditional_stamp = self.conditional.last_key_value().map(|(zxid, stamp)| (*zxid, *stamp));
+        Heartbeat { stamp: self.newest, conditional_stamp, ..Heartbeat::default() }
     }
 }
 
@@ -437,7 +425,6 @@ impl ZabPeer {
 mod tests {
     use super::*;
     use corral_proto::ServerId;
-    use corral_proto::peer::PacketKind;
 
     fn s(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
@@ -449,8 +436,8 @@ mod tests {
     }
 
     /// A ping that returns a stamp of the time `sent`.
-    fn ping(sent: Duration) -> Message {
-        stamp(Message::about(PacketKind::Ping, Zxid::ZERO), sent)
+    fn ping(sent: Duration) -> Heartbeat {
+        Heartbeat { stamp: Some(sent), ..Heartbeat::default() }
     }
 
     #[test]
@@ -460,7 +447,7 @@ mod tests {
             for silence_timeout in [timing().silence_timeout, Duration::from_millis(500)] {
                 let mut liveness = LeaderLiveness::new(Timing { silence_timeout, ..timing() }, s(0));
                 liveness.heard(s(30), true);
-                liveness.on_ping(&ping(sent), Zxid::ZERO, s(30));
+                liveness.on_ping(ping(sent), Zxid::ZERO, s(30));
                 liveness.lease.advance(Zxid::ZERO);
 
                 assert_eq!(liveness.silent_from(), s(30) + silence_timeout);
@@ -486,7 +473,7 @@ mod tests {
         let mut liveness = LeaderLiveness::new(timing(), s(0));
         liveness.lease.acknowledged(s(1));
         liveness.lease.begin(s(3));
-        liveness.on_ping(&ping(s(4)), Zxid(8), s(9));
+        liveness.on_ping(ping(s(4)), Zxid(8), s(9));
 
         let mut lease = liveness.lease;
         lease.advance(Zxid(7));

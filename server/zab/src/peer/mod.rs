@@ -2,7 +2,7 @@
 //!
 //! A peer looks for a leader, then leads (`leading`) or follows (`following`), and looks again when that ends
 //! (`transitions`). It owns the [`Membership`], which only `reconfiguration` changes. A *link* is a connection between
-//! a leader and a learner.
+//! a leader and a learner. `failover` acts on what `suspicion` and `transfer` decide.
 //!
 //! **Invariants**: a peer votes only when everything in its log is durable, because its vote states the end of its log.
 //! It serves clients only as a leader whose epoch is established, or as a learner that has caught up with it. What is
@@ -11,6 +11,7 @@
 //! **Not here**: what a transaction means, sessions, and any I/O.
 
 mod checked_trunc;
+mod failover;
 mod following;
 mod fuzzy_snapshot;
 mod identity;
@@ -29,10 +30,11 @@ pub use recovery::precedes_recovery;
 pub use transfer::{TransferError, TransferStatus};
 pub use transitions::Obstacle;
 
-use crate::action::Action;
+use crate::action::{Action, PeerPort};
 use crate::candidates::Candidates;
 use crate::cause::ElectionCause;
 use crate::committed_log::CommittedLog;
+use crate::dialect::Dialect;
 use crate::election::{BootstrapPolicy, Election, ElectionTimeouts};
 use crate::leadership::{Leadership, LinkId, SyncLimits};
 use crate::learner::Learner;
@@ -52,6 +54,7 @@ use reconfiguration::Handover;
 use repetition::Backoff;
 use std::time::Duration;
 use suspicion::Suspicions;
+use transfer::Succession;
 use transitions::Connecting;
 
 /// The default of [`PeerOptions::suspicion_timeout`].
@@ -98,10 +101,9 @@ pub struct PeerOptions {
     pub reconfig: Option<ReconfigRules>,
     /// Followers serve observers, and observers connect to followers (`observerMasterPort`).
     pub has_observer_masters: bool,
-    /// The member behaves like a release before 0.4.0: it takes no part in leadership transfers, takes one
-    /// transaction per packet, and records no [last contact](ZabPeer::last_contact). Only the simulator and tests
-    /// set this.
-    pub like_older_release: bool,
+    /// Only the simulator and tests set [`Dialect::ZooKeeper`]. The member then speaks that dialect on all links,
+    /// suspects nobody, and records no [last contact](ZabPeer::last_contact).
+    pub dialect: Dialect,
 }
 
 impl PeerOptions {
@@ -123,13 +125,13 @@ impl PeerOptions {
             epoch_max: u32::MAX,
             reconfig: None,
             has_observer_masters: false,
-            like_older_release: false,
+            dialect: Dialect::Corral,
         }
     }
 
     /// Returns true if the member takes part in leadership transfers, and may hold its clients during a failover.
     pub fn has_failover(&self) -> bool {
-        !self.is_standalone && !self.like_older_release
+        !self.is_standalone && self.dialect == Dialect::Corral
     }
 
     /// Returns true if the member takes part in early elections.
@@ -140,7 +142,7 @@ impl PeerOptions {
     /// How often a leader pings its learners: five times in the suspicion timeout, and at least twice a tick.
     pub fn ping_interval(&self) -> Duration {
         let timeout = if self.has_early_election() { self.suspicion_timeout } else { SUSPICION_TIMEOUT };
-        let interval = if self.like_older_release { self.tick } else { timeout.min(SUSPICION_TIMEOUT) / 5 };
+        let interval = if self.dialect == Dialect::Corral { timeout.min(SUSPICION_TIMEOUT) / 5 } else { self.tick };
         interval.max(Duration::from_millis(1)).min(self.tick / 2)
     }
 }
@@ -181,6 +183,36 @@ enum Role {
     Leading(Box<Leading>),
 }
 
+impl Role {
+    /// The learners that it serves, as their leader or as an observer master.
+    fn leading(&self) -> Option<&Leading> {
+        match self {
+            Role::Leading(leading) => Some(leading),
+            Role::Following(following) => following.observers.as_deref(),
+            _ => None,
+        }
+    }
+
+    fn leading_mut(&mut self) -> Option<&mut Leading> {
+        match self {
+            Role::Leading(leading) => Some(leading),
+            Role::Following(following) => following.observers.as_deref_mut(),
+            _ => None,
+        }
+    }
+
+    /// Since when it has waited for the leader that it has chosen to name its epoch.
+    fn awaits_leader_since(&self) -> Option<Duration> {
+        match self {
+            Role::Connecting(Connecting { target: (_, PeerPort::Quorum), since, .. }) => Some(*since),
+            Role::Following(following) if following.port == PeerPort::Quorum && following.learner.is_in_discovery() => {
+                Some(following.liveness.last_heard)
+            }
+            _ => None,
+        }
+    }
+}
+
 /// The state machine of a member. Each method that takes `out` appends the actions that the driver must carry out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ZabPeer {
@@ -218,13 +250,9 @@ pub struct ZabPeer {
     fuzzy: FuzzySnapshot,
     log_state: LogState,
     commits_early: bool,
-    /// Its next leader was named by a transfer, and has not been established yet. It must answer within this time.
-    successor_timeout: Option<Duration>,
-    /// The target of a transfer, during the election that its failure has begun.
-    failed_successor: Option<ServerId>,
+    succession: Succession,
     /// The leader under which it has last served, until it is synchronized again.
     former_leader: Option<ServerId>,
-    is_stopping: bool,
     /// See [`ZabPeer::last_contact`].
     last_contact: Option<Duration>,
     /// The newest applied transactions. While this member serves learners, its leadership has them instead.
@@ -266,7 +294,7 @@ impl ZabPeer {
             election,
             candidates: Candidates::default(),
             backoff: Backoff::default(),
-            suspicions: Suspicions::default(),
+            suspicions: Suspicions::new(&options),
             cause: ElectionCause::Start,
             epochs,
             role: Role::AwaitingLog(None),
@@ -278,10 +306,8 @@ impl ZabPeer {
             fuzzy: FuzzySnapshot::default(),
             log_state: LogState::default(),
             commits_early: false,
-            successor_timeout: None,
-            failed_successor: None,
+            succession: Succession::default(),
             former_leader: None,
-            is_stopping: false,
             last_contact: None,
             history,
             unapplied: RunQueue::default(),
@@ -350,7 +376,9 @@ impl ZabPeer {
             Role::Looking | Role::Connecting(_) => {}
         }
         self.hand_over_if_due(now, out);
-        self.continue_transfer(now, out);
+        if let Role::Leading(leading) = &mut self.role {
+            leading.transfers.advance(now, &mut leading.leadership, &leading.timeouts, out);
+        }
     }
 
     /// The driver has applied everything up to `upto`.
@@ -451,15 +479,17 @@ impl ZabPeer {
 
     /// The state of the learners that this peer serves, as their leader or as an observer master.
     pub fn learner_master(&self) -> Option<&Leadership> {
-        match &self.role {
-            Role::Following(following) => following.observers.as_ref().map(|observers| &observers.leadership),
-            _ => self.leadership(),
-        }
+        self.role.leading().map(|leading| &leading.leadership)
     }
 
     /// The link to the leader, with this peer's side of the protocol. `None` unless it is connected to a leader.
     pub fn learner(&self) -> Option<(LinkId, &Learner)> {
         if let Role::Following(following) = &self.role { Some((following.link, &following.learner)) } else { None }
+    }
+
+    /// The dialect of the link to its leader or observer master, or its own if it has no such link.
+    pub fn dialect(&self) -> Dialect {
+        self.learner().map_or(self.options.dialect, |(_, learner)| learner.dialect())
     }
 
     /// Returns true if the member has lost its history and has not taken over another yet.
@@ -489,14 +519,15 @@ impl ZabPeer {
     /// Sets `currentEpoch`. Leaders and learners both do this during synchronization.
     fn adopt_epoch(&mut self, epoch: u32, out: &mut Vec<Action>) {
         self.epochs.current = epoch;
-        self.successor_timeout = None;
-        self.failed_successor = None;
+        self.succession.on_established();
         self.former_leader = None;
         self.needs_snapshot_from = None;
         self.is_lost = false;
         self.is_seeded = false;
         self.election.end_founding();
-        self.end_recovery(out);
+        if self.survivors().is_some() {
+            self.change_credentials(out, |own| own.survivors.clear());
+        }
         if !mutation::is_on(Mutation::CurrentEpochIsNotStored) {
             out.push(Action::AdoptEpoch(epoch));
         }

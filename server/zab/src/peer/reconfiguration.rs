@@ -90,7 +90,7 @@ impl ZabPeer {
 
     /// Changes the membership, and tells the learners' state machine.
     fn set_membership(&mut self, membership: Membership, out: &mut Vec<Action>) {
-        if let Some(leading) = self.leading() {
+        if let Some(leading) = self.role.leading_mut() {
             leading.leadership.set_membership(membership.clone());
         }
         self.store_membership(membership, out);
@@ -230,7 +230,7 @@ impl ZabPeer {
     }
 
     /// The committed configuration as clients see it. A learner has its leader's text, because each member stores its
-    /// own hosts in place of the wildcards that ZooKeeper and earlier releases publish.
+    /// own hosts in place of the wildcards that ZooKeeper publishes.
     pub fn published_configuration(&self) -> &Arc<Configuration> {
         if let Role::Following(following) = &self.role
             && let Some(received) = &following.received
@@ -437,7 +437,7 @@ impl ZabPeer {
     }
 
     pub(super) fn hand_over(&mut self, now: Duration, designated: ServerId, out: &mut Vec<Action>) {
-        let cause = if self.successor_timeout.is_some() {
+        let cause = if self.succession.timeout.is_some() {
             "the leadership is transferred"
         } else {
             "a reconfiguration has changed the roles"

@@ -12,7 +12,6 @@
 //! **Not here**: storing the list (the server), and expiring the sessions of those clients (the replica).
 
 use super::{Role, ZabPeer};
-use crate::action::Action;
 use crate::annex::VoteAnnex;
 use crate::configuration::Configuration;
 use crate::ensemble::list;
@@ -37,7 +36,7 @@ impl ZabPeer {
     /// Tells a new peer that was recovered the time since 1970, from which it chooses its epoch if it leads.
     pub fn set_recovery_time(&mut self, wall_ms: i64) {
         let clock_epochs = (wall_ms / 1000).rem_euclid(CLOCK_CYCLE_SECONDS.into()) as u32;
-        self.least_epoch = self.first_epoch_after_recovery().saturating_add(clock_epochs);
+        self.least_epoch = first_epoch_after(self.epochs.current).saturating_add(clock_epochs);
     }
 
     /// Returns true if a client that has `seen` this zxid has seen a state that this history lacks, as far as that is
@@ -56,11 +55,6 @@ impl ZabPeer {
         self.credentials.as_ref().map(|own| &own.survivors).filter(|survivors| !survivors.is_empty())
     }
 
-    /// Every leader of the survivors has at least this epoch, and no earlier leader has.
-    fn first_epoch_after_recovery(&self) -> u32 {
-        self.epochs.current.saturating_add(RECOVERY_EPOCH_GAP)
-    }
-
     /// Applies the list of survivors in the credentials that this peer has just got, if they have one.
     pub(super) fn begin_recovery(&mut self) {
         let Some(survivors) = self.survivors() else { return };
@@ -76,14 +70,7 @@ impl ZabPeer {
         } else {
             tracing::info!("this server was recovered, so the first election needs all of {survivors}");
         }
-        self.election.require_all_before(self.first_epoch_after_recovery().into());
-    }
-
-    /// This peer has adopted the epoch of a leader.
-    pub(super) fn end_recovery(&mut self, out: &mut Vec<Action>) {
-        if self.survivors().is_some() {
-            self.change_credentials(out, |own| own.survivors.clear());
-        }
+        self.election.require_all_before(first_epoch_after(self.epochs.current).into());
     }
 
     /// Returns true if this server was recovered, and its configuration was not changed to match.
@@ -125,7 +112,7 @@ impl ZabPeer {
         annex: &VoteAnnex,
     ) -> Option<String> {
         let theirs = notification.config.and_then(|text| Configuration::parse(text).ok());
-        let has_had_leader = notification.vote.epoch >= self.first_epoch_after_recovery().into();
+        let has_had_leader = notification.vote.epoch >= first_epoch_after(self.epochs.current).into();
         let has_same_list = annex.credentials.as_ref().is_some_and(|theirs| theirs.survivors == *survivors);
 
         let difference = match theirs {
@@ -153,7 +140,12 @@ impl ZabPeer {
 /// recovery. They must not be used, because a later version of the lost voters would replace them.
 pub fn precedes_recovery(membership: &Membership, current: u32) -> bool {
     let version = membership.version();
-    version > Zxid::ZERO && version.epoch() < current.saturating_add(RECOVERY_EPOCH_GAP)
+    version > Zxid::ZERO && version.epoch() < first_epoch_after(current)
+}
+
+/// Every leader of survivors whose history has the epoch `current` has at least this epoch, and no earlier leader has.
+fn first_epoch_after(current: u32) -> u32 {
+    current.saturating_add(RECOVERY_EPOCH_GAP)
 }
 
 fn has_voters(configuration: &Configuration, voters: &BTreeSet<ServerId>) -> bool {

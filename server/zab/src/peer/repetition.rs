@@ -12,6 +12,7 @@
 use super::{PeerOptions, Role, ZabPeer};
 use crate::action::Action;
 use crate::cause::ElectionCause;
+use crate::election::Election;
 use crate::ensemble::list;
 use crate::leadership::Leadership;
 use std::time::Duration;
@@ -58,22 +59,22 @@ impl ZabPeer {
             _ => false,
         }
     }
+}
 
-    /// Explains in the log why this member, which has no data, does not count for its leader's quorum.
-    pub(super) fn newcomer_hint(&self) -> String {
-        let cause = if self.election.was_complete() {
-            "All voters took part in the election, but not all have shown that; see their logs".to_owned()
-        } else {
-            let unheard = list(self.election.unheard_voters(), " or server ");
-            format!(
-                "It has not heard from server {unheard} in the election; if this recurs, check that it runs, and that \
-                 the two can reach each other's election ports"
-            )
-        };
+/// Explains in the log why a member without data does not count for its leader's quorum.
+pub(super) fn newcomer_hint(election: &Election) -> String {
+    let cause = if election.was_complete() {
+        "All voters took part in the election, but not all have shown that; see their logs".to_owned()
+    } else {
+        let unheard = list(election.unheard_voters(), " or server ");
         format!(
-            ". This server has no data, and its disk may have been replaced, so it does not count for a quorum until \
-             all voters have shown it that they have no newer data than the leader. {cause}. If a voter is permanently \
-             lost, create a file named initialize in dataDir, and restart this server"
+            "It has not heard from server {unheard} in the election; if this recurs, check that it runs, and that \
+             the two can reach each other's election ports"
         )
-    }
+    };
+    format!(
+        ". This server has no data, and its disk may have been replaced, so it does not count for a quorum until \
+         all voters have shown it that they have no newer data than the leader. {cause}. If a voter is permanently \
+         lost, create a file named initialize in dataDir, and restart this server"
+    )
 }

@@ -15,18 +15,18 @@
 //! **Invariant**: an epoch is deposed only after a quorum of every configuration that may be active has suspected its
 //! leader or been without one. Safety does not depend on that, only availability.
 //!
-//! **Not here**: when a member suspects its leader ([`super::liveness`]), and the election itself.
+//! **Not here**: the silence on a link ([`super::liveness`]), leaving a role ([`super::failover`]), and the election.
 
-use super::{Role, ZabPeer};
-use crate::action::{Action, PeerPort};
+use super::{LogState, PeerOptions};
+use crate::action::Action;
 use crate::annex::Suspicion;
 use crate::cause::ElectionCause;
 use crate::coverage::Probe;
-use crate::election::Outbox;
 use crate::ensemble::list;
+use crate::membership::Membership;
 use crate::mutation::{self, Mutation};
 use corral_proto::ServerId;
-use corral_proto::peer::{Notification, PeerState};
+use corral_proto::peer::{Notification, PeerState, Vote};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -43,9 +43,39 @@ const CALM_TICKS: u32 = 30;
 /// that loses packets is silent for each follower again and again, but seldom for a quorum at the same time.
 const RECURRENCE_TICKS: u32 = 5;
 
+/// The state of a member, as far as its suspicions depend on it.
+pub(super) struct Situation {
+    pub(super) state: PeerState,
+    pub(super) serving: bool,
+    /// It has a link to the leader that it has chosen.
+    pub(super) is_connected: bool,
+    /// The epoch of its history.
+    pub(super) epoch: u32,
+    /// The result and the round of its last election.
+    pub(super) chosen: Vote,
+    pub(super) round: i64,
+    pub(super) log: LogState,
+    /// Since when it has had no contact with its leader or its quorum, and the timeout that the leader has announced
+    /// for that. `None` if it suspects nobody.
+    pub(super) silence: Option<(Duration, Duration)>,
+}
+
+/// What a member does because of a suspicion.
+pub(super) enum Step {
+    /// It sends its vote to the voters other than its leader.
+    TellVoters,
+    /// It leaves its role, for this reason.
+    Leave(ElectionCause, String),
+}
+
 /// What a member knows about suspicions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Suspicions {
+    me: ServerId,
+    /// See [`PeerOptions::suspicion_timeout`].
+    timeout: Duration,
+    tick: Duration,
+    ping_interval: Duration,
     /// The mark on its own votes.
     shown: Option<Suspicion>,
     /// While it suspects its leader: when it says so again.
@@ -72,6 +102,11 @@ pub(super) struct Suspicions {
 }
 
 impl Suspicions {
+    pub(super) fn new(options: &PeerOptions) -> Suspicions {
+        let PeerOptions { me, suspicion_timeout: timeout, tick, .. } = *options;
+        Suspicions { me, timeout, tick, ping_interval: options.ping_interval(), ..Suspicions::default() }
+    }
+
     fn show(&mut self, suspicion: Option<Suspicion>, out: &mut Vec<Action>) {
         if std::mem::replace(&mut self.shown, suspicion) != suspicion {
             out.push(Action::ShowSuspicion(suspicion));
@@ -110,241 +145,195 @@ impl Suspicions {
             && notification.state != PeerState::Looking
             && self.abandoned == Some(notification.vote.leader)
     }
-}
-
-impl ZabPeer {
-    /// Returns true if this member counts for an early election. One without a history does not while a voter is
-    /// missing.
-    pub(super) fn can_elect_early(&self) -> bool {
-        self.options.has_early_election() && !self.is_lost && self.epochs.current > 0
-    }
-
-    /// From when this member suspects the leader, which may be itself. `None` if there is no early election.
-    fn suspects_from(&self) -> Option<Duration> {
-        if !self.options.has_early_election() {
-            return None;
-        }
-        if !self.serving {
-            return self.suspects_new_leader_from();
-        }
-
-        let (contact, timeout) = self.contact_and_timeout()?;
-        Some(contact + timeout.max(self.options.suspicion_timeout) * (1 << self.suspicions.doublings))
-    }
-
-    /// The last contact between this member and its leader or its quorum, and the leader's timeout for that.
-    fn contact_and_timeout(&self) -> Option<(Duration, Duration)> {
-        match &self.role {
-            Role::Following(following) if following.port == PeerPort::Quorum => following.liveness.suspicion(),
-            Role::Leading(leading) => leading.timeouts.suspicion(&leading.leadership),
-            _ => None,
-        }
-    }
 
     /// Keeps the timeout of the leader under which this member has served, for the election that follows.
-    pub(super) fn remember_suspicion_timeout(&mut self) {
-        self.suspicions.announced = self.contact_and_timeout().map_or(Duration::ZERO, |(_, timeout)| timeout);
+    pub(super) fn remember_timeout(&mut self, member: &Situation) {
+        self.announced = member.silence.map_or(Duration::ZERO, |(_, timeout)| timeout);
     }
 
     /// How long the other followers would take to suspect the leader that this member has left.
-    pub(super) fn last_suspicion_timeout(&self) -> Duration {
-        self.suspicions.announced * (1 << self.suspicions.doublings)
+    pub(super) fn last_timeout(&self) -> Duration {
+        self.announced * (1 << self.doublings)
     }
 
-    fn suspects_new_leader_from(&self) -> Option<Duration> {
-        let since = match &self.role {
-            _ if !self.can_elect_early() => return None,
-            Role::Leading(leading) => leading.timeouts.awaits_followers_since(&leading.leadership)?,
-            _ => self.awaits_leader_since()?,
-        };
-        Some(since + self.options.suspicion_timeout.max(self.suspicions.announced) * (1 << self.suspicions.attempts))
+    /// From when this member suspects the leader, which may be itself. `None` if there is no early election.
+    fn suspects_from(&self, member: &Situation) -> Option<Duration> {
+        if self.timeout.is_zero() {
+            return None;
+        }
+
+        let (since, announced) = member.silence?;
+        if member.serving {
+            Some(since + self.timeout.max(announced) * (1 << self.doublings))
+        } else {
+            Some(since + self.timeout.max(self.announced) * (1 << self.attempts))
+        }
     }
 
     /// Returns true if the leader that this member has just chosen may be at work, however many members wait for it.
-    fn may_new_leader_be_slow(&self, now: Duration) -> bool {
+    fn may_new_leader_be_slow(&self, now: Duration, member: &Situation) -> bool {
         // A leader names its epoch only after it has written that to its disk, and ZooKeeper first loads its data.
-        let is_connected = matches!(self.role, Role::Following(_));
-        let is_early = |since| now < since + self.options.tick * (1 << self.suspicions.attempts);
-        is_connected && self.awaits_leader_since().is_none_or(is_early)
-            || !self.suspicions.supporters.contains(&self.election.vote().leader)
+        let is_early = |(since, _)| now < since + self.tick * (1 << self.attempts);
+        member.is_connected && member.silence.is_none_or(is_early) || !self.supporters.contains(&member.chosen.leader)
     }
 
-    /// When [`ZabPeer::tick_suspicion`] has something to do.
-    pub(super) fn suspicion_deadline(&self) -> Option<Duration> {
-        if self.suspicions.repeat_at.is_some() {
-            return self.suspicions.repeat_at;
+    /// When [`Suspicions::tick`] has something to do.
+    pub(super) fn deadline(&self, member: &Situation) -> Option<Duration> {
+        if self.repeat_at.is_some() {
+            return self.repeat_at;
         }
 
         // A member that cannot vote now looks again with its next heartbeat.
-        let can_vote = !self.log_state.is_full && self.log_state.waits_since.is_none();
-        if can_vote { self.suspects_from() } else { None }
+        let can_vote = !member.log.is_full && member.log.waits_since.is_none();
+        if can_vote { self.suspects_from(member) } else { None }
     }
 
     /// Begins, repeats or withdraws this member's suspicion. The caller has read all that has arrived on the links.
-    pub(super) fn tick_suspicion(&mut self, now: Duration, out: &mut Vec<Action>) {
-        if self.serving {
-            self.suspicions.attempts = 0;
+    pub(super) fn tick(
+        &mut self,
+        now: Duration,
+        member: &Situation,
+        membership: &Membership,
+        out: &mut Vec<Action>,
+    ) -> Option<Step> {
+        if member.serving {
+            self.attempts = 0;
         }
-        if self.suspicions.doublings > 0 && now >= self.suspicions.halves_at {
-            self.suspicions.doublings -= 1;
-            self.suspicions.halves_at = now + self.options.tick * CALM_TICKS;
+        if self.doublings > 0 && now >= self.halves_at {
+            self.doublings -= 1;
+            self.halves_at = now + self.tick * CALM_TICKS;
         }
 
         // Nobody could be elected with the vote of a member whose disk takes no writes.
-        let is_stalled = |since| now >= since + self.options.suspicion_timeout;
-        let suspects = self.suspects_from().is_some_and(|from| now >= from || now < self.suspicions.lasts_until)
-            && !self.log_state.is_full
-            && !self.log_state.waits_since.is_some_and(is_stalled);
+        let is_stalled = |since| now >= since + self.timeout;
+        let suspects = self.suspects_from(member).is_some_and(|from| now >= from || now < self.lasts_until)
+            && !member.log.is_full
+            && !member.log.waits_since.is_some_and(is_stalled);
 
-        match self.suspicions.repeat_at {
-            None if suspects => self.begin_suspicion(now, out),
-            Some(at) if suspects && at <= now => self.announce_suspicion(now, out),
-            Some(_) if !suspects => self.withdraw_suspicion(now, out),
-            _ => {}
+        match self.repeat_at {
+            None if suspects => self.begin(now, member.chosen.leader, out),
+            Some(at) if suspects && at <= now => {}
+            Some(_) if !suspects => return self.withdraw(now, member, out),
+            _ => return None,
         }
+        self.repeat_at = Some(now + self.ping_interval);
+        Some(self.depose_if_agreed(now, member, membership).unwrap_or(Step::TellVoters))
     }
 
-    fn begin_suspicion(&mut self, now: Duration, out: &mut Vec<Action>) {
+    fn begin(&mut self, now: Duration, leader: ServerId, out: &mut Vec<Action>) {
         Probe::LeaderSuspected.hit();
-        match self.election.vote().leader {
-            me if me == self.options.me => tracing::warn!("this leader hears from no quorum"),
-            leader => {
-                tracing::warn!("server {leader}, the leader, is suspected: it is silent, or hears nothing from here")
-            }
+        if leader == self.me {
+            tracing::warn!("this leader hears from no quorum");
+        } else {
+            tracing::warn!("server {leader}, the leader, is suspected: it is silent, or hears nothing from here");
         }
 
         // The pings that have queued up in one silence can withdraw a suspicion and begin it again.
-        let recurrence = self.options.suspicion_timeout / 2..self.options.tick * RECURRENCE_TICKS;
-        if self.suspicions.withdrawn_at.is_some_and(|at| recurrence.contains(&now.saturating_sub(at))) {
-            self.suspicions.lasts_until = now + self.options.tick;
+        let recurrence = self.timeout / 2..self.tick * RECURRENCE_TICKS;
+        if self.withdrawn_at.is_some_and(|at| recurrence.contains(&now.saturating_sub(at))) {
+            self.lasts_until = now + self.tick;
         }
-        self.suspicions.show(Some(Suspicion::Suspects), out);
-        self.announce_suspicion(now, out);
+        self.show(Some(Suspicion::Suspects), out);
     }
 
-    fn announce_suspicion(&mut self, now: Duration, out: &mut Vec<Action>) {
-        self.suspicions.repeat_at = Some(now + self.options.ping_interval());
-        if !self.depose_if_agreed(now, out) {
-            self.tell_voters(out);
-        }
-    }
-
-    fn withdraw_suspicion(&mut self, now: Duration, out: &mut Vec<Action>) {
+    fn withdraw(&mut self, now: Duration, member: &Situation, out: &mut Vec<Action>) -> Option<Step> {
         Probe::SuspicionWithdrawn.hit();
         tracing::info!("the leader is no longer suspected");
-        self.suspicions.repeat_at = None;
-        self.suspicions.lasts_until = Duration::ZERO;
-        self.suspicions.show(None, out);
-        if self.state() != PeerState::Leading {
-            self.suspicions.withdrawn_at = self.serving.then_some(now);
-            self.tell_voters(out);
+        self.repeat_at = None;
+        self.lasts_until = Duration::ZERO;
+        self.show(None, out);
+        if member.state == PeerState::Leading {
+            return None;
         }
+
+        self.withdrawn_at = member.serving.then_some(now);
+        Some(Step::TellVoters)
     }
 
-    fn tell_voters(&self, out: &mut Vec<Action>) {
-        let notification = self.election.notification();
-        let voters = self.membership.voters().filter(|id| ![self.options.me, notification.vote.leader].contains(id));
-        out.extend(voters.map(|voter| Action::Notify(voter, notification)));
-    }
-
-    /// Takes the `suspicion` in a voter's notification, or its absence. This member may leave its role.
-    pub(super) fn on_suspicion(
+    /// Takes the `suspicion` in a voter's notification, or its absence.
+    pub(super) fn on_notification(
         &mut self,
         now: Duration,
+        member: &Situation,
+        membership: &Membership,
         from: ServerId,
         notification: &Notification<'_>,
         suspicion: Option<Suspicion>,
-        out: &mut Vec<Action>,
-    ) {
+    ) -> Option<Step> {
         let is_looking = notification.state == PeerState::Looking;
         if is_looking && suspicion.is_some() {
-            self.suspicions.supporters.insert(from);
+            self.supporters.insert(from);
         } else if is_looking {
-            self.suspicions.supporters.remove(&from);
+            self.supporters.remove(&from);
         }
 
-        let is_suspecting = self.suspicions.repeat_at.is_some();
-        if !(self.serving || is_suspecting) || !self.options.has_failover() {
-            return;
+        let Situation { serving, epoch, chosen, .. } = *member;
+        let is_suspecting = self.repeat_at.is_some();
+        if !serving && !is_suspecting {
+            return None;
         }
 
-        let epoch = self.epochs.current;
-        if self.serving
-            && suspicion == Some(Suspicion::Deposed(epoch))
-            && !mutation::is_on(Mutation::DepositionsAreIgnored)
+        if serving && suspicion == Some(Suspicion::Deposed(epoch)) && !mutation::is_on(Mutation::DepositionsAreIgnored)
         {
-            return self.depose(now, &format!("a quorum has suspected the leader, as server {from} reports"), out);
+            return Some(self.depose(
+                now,
+                member,
+                format!("a quorum has suspected the leader, as server {from} reports"),
+            ));
         }
 
-        let chosen = self.election.vote();
         let has_moved_on = !is_looking
             && notification.vote.epoch > chosen.epoch.max(epoch.into())
-            && (self.serving || notification.vote.leader != chosen.leader);
+            && (serving || notification.vote.leader != chosen.leader);
         if is_suspecting && has_moved_on && !mutation::is_on(Mutation::LaterEpochsAreIgnored) {
             Probe::LaterEpochSeen.hit();
             let why = format!("server {from} is in epoch {}, which has another leader", notification.vote.epoch);
-            return self.start_election(now, ElectionCause::LaterEpoch, &why, out);
+            return Some(Step::Leave(ElectionCause::LaterEpoch, why));
         }
 
         let has_same_leader = notification.state != PeerState::Leading
             && notification.vote.leader == chosen.leader
-            && (self.serving || !self.may_new_leader_be_slow(now));
-        let is_still_electing = !self.serving
-            && notification.round <= self.election.round()
-            && [from, notification.vote.leader].contains(&chosen.leader);
+            && (serving || !self.may_new_leader_be_slow(now, member));
+        let is_still_electing =
+            !serving && notification.round <= member.round && [from, notification.vote.leader].contains(&chosen.leader);
         let agrees = if is_looking { !is_still_electing } else { has_same_leader };
-        if suspicion.is_some() && agrees {
-            let lapse = if mutation::is_on(Mutation::SuspicionsNeverLapse) { 10_000 } else { 1 };
-            self.suspicions.others.insert(from, now + self.options.suspicion_timeout * lapse);
-            self.depose_if_agreed(now, out);
-        } else {
-            self.suspicions.others.remove(&from);
+        if suspicion.is_none() || !agrees {
+            self.others.remove(&from);
+            return None;
         }
+
+        let lapse = if mutation::is_on(Mutation::SuspicionsNeverLapse) { 10_000 } else { 1 };
+        self.others.insert(from, now + self.timeout * lapse);
+        self.depose_if_agreed(now, member, membership)
     }
 
-    /// Answers a member that suspects its leader, if this one has none, or has a later one.
-    pub(super) fn answer_suspicion(
-        &mut self,
-        now: Duration,
-        from: ServerId,
-        theirs: &Notification<'_>,
-        out: &mut Outbox,
-    ) {
-        let has_news = matches!(self.role, Role::Looking) || self.election.vote().epoch > theirs.vote.epoch;
-        if theirs.state != PeerState::Looking && has_news {
-            self.election.answer(now, from, out);
+    /// Makes a follower leave if a quorum suspects its leader.
+    fn depose_if_agreed(&mut self, now: Duration, member: &Situation, membership: &Membership) -> Option<Step> {
+        if self.repeat_at.is_none() || member.state != PeerState::Following {
+            return None;
         }
+
+        let agrees = |voter| voter == self.me || self.others.get(&voter).is_some_and(|until| now < *until);
+        if !membership.is_quorum(agrees) && !mutation::is_on(Mutation::OneSuspicionDeposes) {
+            return None;
+        }
+
+        let voters = list(membership.voters().filter(|voter| agrees(*voter)), ", ");
+        Some(self.depose(now, member, format!("a quorum suspects the leader or has none: servers {voters}")))
     }
 
-    /// Returns true if this follower has left, because a quorum suspects its leader.
-    fn depose_if_agreed(&mut self, now: Duration, out: &mut Vec<Action>) -> bool {
-        if self.suspicions.repeat_at.is_none() || self.state() != PeerState::Following {
-            return false;
-        }
-
-        let others = &self.suspicions.others;
-        let agrees = |voter| voter == self.options.me || others.get(&voter).is_some_and(|until| now < *until);
-        if !self.membership.is_quorum(agrees) && !mutation::is_on(Mutation::OneSuspicionDeposes) {
-            return false;
-        }
-
-        let voters = list(self.membership.voters().filter(|voter| agrees(*voter)), ", ");
-        self.depose(now, &format!("a quorum suspects the leader or has none: servers {voters}"), out);
-        true
-    }
-
-    fn depose(&mut self, now: Duration, why: &str, out: &mut Vec<Action>) {
-        self.suspicions.leaves = Some((self.election.vote().leader, self.serving.then_some(self.epochs.current)));
-        if !self.serving {
+    fn depose(&mut self, now: Duration, member: &Situation, why: String) -> Step {
+        self.leaves = Some((member.chosen.leader, member.serving.then_some(member.epoch)));
+        if !member.serving {
             Probe::NewLeaderGivenUp.hit();
-            self.suspicions.attempts = ATTEMPTS_MAX.min(self.suspicions.attempts + 1);
-            return self.start_election(now, ElectionCause::NotEstablished, why, out);
+            self.attempts = ATTEMPTS_MAX.min(self.attempts + 1);
+            return Step::Leave(ElectionCause::NotEstablished, why);
         }
 
         Probe::LeaderDeposed.hit();
-        self.suspicions.doublings = DOUBLINGS_MAX.min(self.suspicions.doublings + 1);
-        self.suspicions.halves_at = now + self.options.tick * CALM_TICKS;
-        self.start_election(now, ElectionCause::LeaderSuspected, why, out);
+        self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
+        self.halves_at = now + self.tick * CALM_TICKS;
+        Step::Leave(ElectionCause::LeaderSuspected, why)
     }
 }
 

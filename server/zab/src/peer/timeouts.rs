@@ -19,9 +19,10 @@ use super::liveness::{QuorumContact, RoundTrip, Stamps, Timing};
 use super::{LogState, PeerOptions};
 use crate::cause::ElectionCause;
 use crate::coverage::Probe;
+use crate::dialect::Heartbeat;
 use crate::fencing::Fencing;
 use crate::leadership::{LeaderAction, Leadership, LinkId};
-use crate::message::{Extension, Message, SUSPICION_TIMEOUT, UNHEARD};
+use crate::message::Message;
 use crate::mutation::{self, Mutation};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -241,7 +242,7 @@ impl LearnerTimeouts {
             timeouts.round_trip.on_reply(message.zxid, now);
         }
 
-        if let Some(stamp) = message.extension(Extension::Stamp)
+        if let Some(stamp) = Heartbeat::of(message).stamp
             && let Some(timeouts) = self.links.get_mut(&link)
             && (!self.is_stale || self.has_observer_masters || timeouts.stamps.newest.is_none())
         {
@@ -316,20 +317,18 @@ impl LearnerTimeouts {
 
         let announces = leads && !self.timing.suspicion_timeout.is_zero();
         for link in leadership.served() {
-            let mut ping = self.ping(leadership, link);
+            let mut heartbeat = Heartbeat::default();
             if let Some(timeouts) = self.links.get_mut(&link) {
                 timeouts.round_trip.on_ping(round, now);
                 if announces && leadership.allows_early_election() {
-                    ping = ping.with_duration(SUSPICION_TIMEOUT, self.timing.suspects_after(&timeouts.round_trip));
                     let unheard = now.saturating_sub(timeouts.last_seen);
-                    if unheard > 2 * self.timing.ping_interval {
-                        ping = ping.with_duration(UNHEARD, unheard);
-                    }
+                    heartbeat.suspicion_timeout = Some(self.timing.suspects_after(&timeouts.round_trip));
+                    heartbeat.unheard = (unheard > 2 * self.timing.ping_interval).then_some(unheard);
                 } else if announces {
-                    ping = ping.with_duration(SUSPICION_TIMEOUT, Duration::ZERO);
+                    heartbeat.suspicion_timeout = Some(Duration::ZERO);
                 }
             }
-            out.push(LeaderAction::Send(link, ping));
+            out.push(LeaderAction::Send(link, heartbeat.attach(self.ping(leadership, link))));
         }
     }
 
@@ -425,7 +424,7 @@ impl LearnerTimeouts {
     pub(super) fn ping(&self, leadership: &Leadership, link: LinkId) -> Message {
         let ping = Message::about(PacketKind::Ping, leadership.current_round().zxid());
         match self.links.get(&link) {
-            Some(timeouts) => timeouts.stamps.add_to(ping),
+            Some(timeouts) => timeouts.stamps.heartbeat().attach(ping),
             None => ping,
         }
     }

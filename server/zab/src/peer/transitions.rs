@@ -13,9 +13,9 @@ use crate::annex::VoteAnnex;
 use crate::candidates::Candidates;
 use crate::cause::ElectionCause;
 use crate::coverage::Probe;
+use crate::dialect::Sighting;
 use crate::election::{Elected, LOST_HISTORY, Outbox};
 use crate::ensemble::list;
-use crate::fencing::{Sighting, UNKNOWN_ADDRESS};
 use crate::leadership::{Leadership, LinkId};
 use crate::learner::Learner;
 use crate::mutation::{self, Mutation};
@@ -51,10 +51,10 @@ pub enum Obstacle {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Connecting {
     /// The member and the port of the current attempt.
-    target: (ServerId, PeerPort),
+    pub(super) target: (ServerId, PeerPort),
     tries: u32,
     again_at: Option<Duration>,
-    since: Duration,
+    pub(super) since: Duration,
     by: Duration,
 }
 
@@ -77,10 +77,10 @@ impl ZabPeer {
             && self.state() != PeerState::Observing
             && !self.expects_repetition()
         {
-            let is_lasting = matches!(self.role, Role::Connecting(_)) || self.successor_timeout.is_some();
+            let is_lasting = matches!(self.role, Role::Connecting(_)) || self.succession.timeout.is_some();
             self.candidates.failed(leader, is_lasting);
         }
-        self.failed_successor = self.successor_timeout.and(self.leader());
+        self.succession.on_failure(self.leader());
         self.cause = cause;
         self.leave(now, None, why, out);
     }
@@ -90,14 +90,14 @@ impl ZabPeer {
         if self.serving && self.options.has_failover() {
             self.last_contact = self.contact(now);
             self.former_leader = Some(self.election.vote().leader);
-            self.remember_suspicion_timeout();
+            self.suspicions.remember_timeout(&self.situation());
         }
         self.suspicions.on_leave(out);
 
         let learner_master = match std::mem::replace(&mut self.role, Role::AwaitingLog(designated)) {
             Role::Leading(leading) => Some(leading),
             Role::Following(following) => {
-                if self.may_have_partial_tree() && following.learner.committed() < self.epochs.last {
+                if self.fuzzy.may_be_partial(self.epochs) && following.learner.committed() < self.epochs.last {
                     self.assume_uncommitted_tail();
                 }
                 out.push(Action::Drop(following.link, why.to_owned()));
@@ -143,18 +143,7 @@ impl ZabPeer {
             }
             Role::Looking if !self.membership.is_quorum(has_answered) => Some(Obstacle::QuorumSilent),
             Role::Looking if !self.membership.is_quorum(has_left) => {
-                Some(Obstacle::LeaderStays(self.last_suspicion_timeout()))
-            }
-            _ => None,
-        }
-    }
-
-    /// Since when this member has waited for the leader that it has chosen to name its epoch.
-    pub(super) fn awaits_leader_since(&self) -> Option<Duration> {
-        match &self.role {
-            Role::Connecting(Connecting { target: (_, PeerPort::Quorum), since, .. }) => Some(*since),
-            Role::Following(following) if following.port == PeerPort::Quorum && following.learner.is_in_discovery() => {
-                Some(following.liveness.last_heard)
+                Some(Obstacle::LeaderStays(self.suspicions.last_timeout()))
             }
             _ => None,
         }
@@ -166,8 +155,8 @@ impl ZabPeer {
             return;
         }
 
-        let is_exact = !self.is_diverged && !self.may_have_partial_tree();
-        let is_candidate = is_exact && !self.is_stopping || !self.has_rivals();
+        let is_exact = !self.is_diverged && !self.fuzzy.may_be_partial(self.epochs);
+        let is_candidate = is_exact && !self.succession.is_stopping || !self.has_rivals();
         if let Role::AwaitingLog(Some(leader)) = self.role
             && (leader != self.options.me || is_candidate && !self.is_lost)
         {
@@ -184,7 +173,7 @@ impl ZabPeer {
     /// Enters the `LOOKING` state, and sends the first votes of a new round.
     fn start_looking(&mut self, now: Duration, is_candidate: bool, out: &mut Vec<Action>) {
         self.role = Role::Looking;
-        self.successor_timeout = None;
+        self.succession.timeout = None;
         out.push(Action::Transition(Transition::Looking(std::mem::take(&mut self.cause))));
 
         let deposed = self.suspicions.on_looking(self.can_elect_early(), out);
@@ -209,7 +198,8 @@ impl ZabPeer {
         self.election.set_candidate(is_candidate && !passed_over.contains(&self.options.me));
         self.election.pass_over(passed_over);
 
-        let (epoch, last) = if self.is_lost { (self.epochs.current, LOST_HISTORY) } else { self.rank() };
+        let (epoch, last) =
+            if self.is_lost { (self.epochs.current, LOST_HISTORY) } else { self.fuzzy.rank(self.epochs) };
         let mut votes = Outbox::new();
         self.election.start(now, last, epoch.into(), &mut votes);
         self.log_election_start();
@@ -278,11 +268,6 @@ impl ZabPeer {
         }
     }
 
-    /// Handles a notification without an annex ([`ZabPeer::on_notification`]).
-    pub fn notified(&mut self, now: Duration, from: ServerId, notification: &Notification<'_>, out: &mut Vec<Action>) {
-        self.on_notification(now, from, UNKNOWN_ADDRESS, notification, &VoteAnnex::default(), out);
-    }
-
     /// Handles a notification that arrived on the election port.
     ///
     /// A prospective leader gives up if a voter without which it has no quorum has started a later election round or
@@ -323,7 +308,8 @@ impl ZabPeer {
         if let Some(credentials) = &annex.credentials {
             // A server that is no voter may be left over from an earlier ensemble. But an adopted configuration needs
             // its roster.
-            let is_trusted = is_voter && !self.may_be_refused(notification) || self.membership.version() > version;
+            let is_trusted = is_voter && !may_be_refused(notification, self.serving, self.epochs.current)
+                || self.membership.version() > version;
             if is_trusted && !self.credentials.as_ref().is_some_and(|own| own.contradicts(credentials)) {
                 self.learn_roster(now, credentials, out);
             }
@@ -360,11 +346,7 @@ impl ZabPeer {
         }
 
         if is_voter && !is_outsider {
-            self.on_suspicion(now, from, notification, annex.suspicion, out);
-            self.on_vote_of_target(now, from, notification, out);
-            if is_looking && self.awaits_successor(from) {
-                self.give_up_successor(now, "is looking for a leader again", out);
-            }
+            self.on_voters_notification(now, from, notification, annex.suspicion, out);
         }
 
         // It does not vote yet, and what it would reply may be out of date.
@@ -373,11 +355,13 @@ impl ZabPeer {
         }
 
         let mut votes = Outbox::new();
-        if annex.suspicion.is_some() {
-            self.answer_suspicion(now, from, notification, &mut votes);
+        // A member that suspects its leader is answered if this one has none, or has a later one.
+        let has_news = matches!(self.role, Role::Looking) || self.election.vote().epoch > notification.vote.epoch;
+        if annex.suspicion.is_some() && !is_looking && has_news {
+            self.election.answer(now, from, &mut votes);
         }
         if self.suspicions.is_about_to_leave(notification, annex.suspicion)
-            || self.is_for_failed_successor(notification)
+            || self.succession.is_for_failed_target(notification, self.epochs.current)
         {
             return notify(votes, out);
         }
@@ -400,16 +384,6 @@ impl ZabPeer {
         }
     }
 
-    /// Returns true if the sender of a vote may be a forked clone that a leader has yet to check. Its
-    /// roster could displace the members, so it only counts once a leader has accepted it.
-    fn may_be_refused(&self, notification: &Notification<'_>) -> bool {
-        match notification.state {
-            PeerState::Leading => false,
-            PeerState::Looking => self.serving || notification.vote.epoch > i64::from(self.epochs.current),
-            PeerState::Following | PeerState::Observing => true,
-        }
-    }
-
     /// The process of another member has ended.
     pub fn has_gone(&mut self, now: Duration, member: ServerId) {
         self.election.has_gone(now, member);
@@ -421,7 +395,7 @@ impl ZabPeer {
             Role::AwaitingLog(_) => {}
             Role::Looking => self.tick_election(now, out),
             Role::Connecting(Connecting { target: (to, port), again_at, by, .. }) => {
-                if now >= *by && self.successor_timeout.is_some() && *port == PeerPort::Quorum {
+                if now >= *by && self.succession.timeout.is_some() && *port == PeerPort::Quorum {
                     self.give_up_successor(now, "cannot be reached on its quorum port", out);
                 } else if now >= *by {
                     let leader = self.election.vote().leader;
@@ -438,11 +412,12 @@ impl ZabPeer {
             Role::Leading(_) => {
                 self.tick_learners(now, out);
                 self.repeat_election_if_due(now, out);
-                self.transfer_before_exhaustion(now, out);
-                self.continue_transfer(now, out);
+                self.tick_transfer(now, out);
             }
         }
-        self.tick_suspicion(now, out);
+
+        let step = self.suspicions.tick(now, &self.situation(), &self.membership, out);
+        self.act_on_suspicion(now, step, out);
     }
 
     fn tick_election(&mut self, now: Duration, out: &mut Vec<Action>) {
@@ -483,11 +458,7 @@ impl ZabPeer {
 
     /// The earliest time at which [`ZabPeer::tick`] has something to do. `None` if no timer is running.
     pub fn deadline(&self) -> Option<Duration> {
-        self.role_deadline().into_iter().chain(self.suspicion_deadline()).min()
-    }
-
-    fn role_deadline(&self) -> Option<Duration> {
-        match &self.role {
+        let of_role = match &self.role {
             Role::AwaitingLog(_) => None,
             Role::Looking => self.election.deadline().into_iter().chain(self.candidates.deadline()).min(),
             Role::Connecting(connecting) => Some(connecting.deadline()),
@@ -495,7 +466,8 @@ impl ZabPeer {
             Role::Leading(_) if self.options.is_standalone => None,
             Role::Leading(leading) if leading.leadership.is_round_due() => Some(Duration::ZERO),
             Role::Leading(leading) => Some(leading.deadline().min(self.repetition_deadline().unwrap_or(Duration::MAX))),
-        }
+        };
+        of_role.into_iter().chain(self.suspicions.deadline(&self.situation())).min()
     }
 
     fn elected(&mut self, now: Duration, Elected { state, vote }: Elected, out: &mut Vec<Action>) {
@@ -515,7 +487,7 @@ impl ZabPeer {
 
     fn start_connecting(&mut self, now: Duration, out: &mut Vec<Action>) {
         let (member, port) = self.target(0);
-        let by = match self.successor_timeout {
+        let by = match self.succession.timeout {
             Some(timeout) if port == PeerPort::Quorum => now + timeout,
             _ => now + self.options.tick * self.options.connect_limit,
         };
@@ -537,7 +509,7 @@ impl ZabPeer {
         }
 
         let mut leading = Leading::new(leadership, &self.options, now);
-        if let Some(timeout) = self.successor_timeout {
+        if let Some(timeout) = self.succession.timeout {
             // The old leader may have given up on the transfer, and then nobody connects.
             leading.timeouts.expect_followers(now + timeout, now + timeout.max(self.options.tick));
         }
@@ -583,7 +555,7 @@ impl ZabPeer {
 
         let Connecting { target: (_, port), since, by, .. } = *connecting;
         let tries = connecting.tries + 1;
-        let is_to_successor = self.successor_timeout.is_some() && port == PeerPort::Quorum;
+        let is_to_successor = self.succession.timeout.is_some() && port == PeerPort::Quorum;
         let tries_max = if is_to_successor { TRIES_AFTER_TRANSFER } else { TRIES };
         match link {
             Some(link) => self.start_following(now, link, port, is_to_successor.then_some(by), out),
@@ -610,8 +582,8 @@ impl ZabPeer {
         let is_observer = self.election.state() == PeerState::Observing;
         Probe::PromotedObserverFollows.hit_if(!is_observer && self.membership.is_observer(me));
         let mut learner = Learner::new(is_observer, self.epochs);
-        (learner.voted_epoch, _) = self.rank();
-        learner.completing_epoch = self.completing_epoch();
+        (learner.voted_epoch, _) = self.fuzzy.rank(self.epochs);
+        learner.completing_epoch = self.fuzzy.completing_epoch(self.epochs);
         learner.checks_trunc = self.offers_checked_trunc();
         if self.commits_early {
             learner.enable_early_commit();
@@ -658,6 +630,16 @@ impl ZabPeer {
         self.is_diverged = true;
         let why = "it needs a snapshot, because its tree differs from the leader's";
         self.start_election(now, ElectionCause::History, why, out);
+    }
+}
+
+/// Returns true if the sender of a vote may be a forked clone that a leader has yet to check. Its roster could displace
+/// the members, so it only counts once a leader has accepted it. `serving` and `epoch` describe the receiver.
+fn may_be_refused(notification: &Notification<'_>, serving: bool, epoch: u32) -> bool {
+    match notification.state {
+        PeerState::Leading => false,
+        PeerState::Looking => serving || notification.vote.epoch > i64::from(epoch),
+        PeerState::Following | PeerState::Observing => true,
     }
 }
 

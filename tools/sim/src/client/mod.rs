@@ -46,7 +46,7 @@ use corral_proto::{ConnectRequest, Jute, OpCode, Request, SessionId, Xid, Zxid};
 use corral_zab::Configuration;
 use keeper::Extended;
 use lock::{LockState, LockStep};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;

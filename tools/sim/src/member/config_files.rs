@@ -17,7 +17,7 @@ use corral_proto::{ServerId, Zxid};
 use corral_server::config::{self, Config, ConfigError, Defaults, Members};
 use corral_zab::server_spec::ServerSpec;
 use corral_zab::{Configuration, Membership};
-use rand::Rng;
+use rand::RngExt;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;

@@ -16,7 +16,7 @@ use corral_engine::txnlog::format::FIRST_BATCH;
 use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::segment;
 use corral_zab::election::BootstrapPolicy;
-use rand::Rng;
+use rand::RngExt;
 use std::fs;
 
 impl SimulatedMember {

@@ -54,6 +54,7 @@ use corral_proto::peer::PeerState;
 use corral_proto::{Jute, ServerId, SessionId};
 use corral_server::membership_store::{Members, MembershipStore};
 use corral_zab::committed_log::CommittedLog as Newest;
+use corral_zab::dialect::Dialect;
 use corral_zab::election::{BootstrapPolicy, ElectionTimeouts};
 use corral_zab::leadership::SyncLimits;
 use corral_zab::message::MemberEpochs;
@@ -61,7 +62,7 @@ use corral_zab::reconfig::ReconfigRules;
 use corral_zab::{Configuration, Membership, PeerOptions};
 use process::{Shared, WakeUps};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -518,15 +519,18 @@ impl SimulatedMember {
             repeat_min: Duration::from_millis(20),
             repeat_max: self.repeat_max,
         };
+        let failover = self.settings.failover;
+        let mut hold = HoldOptions::new(self.settings.scaled(failover.hold_timeout));
+        hold.changes_bytes_max = failover.changes_bytes_max;
+
+        let is_zookeeper = self.settings.has_zookeeper_members && (self.lives + self.id.0 as u64).is_multiple_of(3);
         let is_strict = self.lives % 2 == 1;
         let peer = PeerOptions {
             is_standalone: reconfig.is_none() && membership.ensemble().is_alone(self.id),
             init_limit: self.settings.init_limit(),
             connect_limit: self.settings.init_limit(),
             sync_limit: self.settings.sync_limit,
-            suspicion_timeout: self
-                .settings
-                .scaled(self.settings.failover.map(|it| it.suspicion_timeout).unwrap_or_default()),
+            suspicion_timeout: self.settings.scaled(failover.suspicion_timeout),
             election_timeouts: if self.settings.has_production_timeouts {
                 ElectionTimeouts::default()
             } else {
@@ -540,7 +544,7 @@ impl SimulatedMember {
             epoch_max: self.settings.epoch_max,
             reconfig,
             has_observer_masters: self.settings.has_observer_masters,
-            like_older_release: self.hold_options().is_none(),
+            dialect: if is_zookeeper { Dialect::ZooKeeper } else { Dialect::Corral },
             ..PeerOptions::new(self.id, self.settings.tick())
         };
 
@@ -548,10 +552,10 @@ impl SimulatedMember {
             peer,
             membership,
             leader_serves: true,
-            // Now and then a member restarts without it, as in a rolling downgrade.
+            // Now and then a member restarts with this setting off.
             early_commit: !(self.lives + self.id.0 as u64).is_multiple_of(7),
             read_only_after: self.read_only_after,
-            hold: self.hold_options().unwrap_or(HoldOptions::new(Duration::ZERO)),
+            hold,
             local_sessions: if self.settings.has_local_sessions {
                 LocalSessions::WithUpgrade
             } else {
@@ -570,18 +574,6 @@ impl SimulatedMember {
             throttle: None,
             cores,
         }
-    }
-
-    /// `None` if this life has a release without the hold.
-    fn hold_options(&self) -> Option<HoldOptions> {
-        let failover = self.settings.failover?;
-        if failover.has_mixed_releases && (self.lives + self.id.0 as u64).is_multiple_of(3) {
-            return None;
-        }
-
-        let mut options = HoldOptions::new(self.settings.scaled(failover.hold_timeout));
-        options.changes_bytes_max = failover.changes_bytes_max;
-        Some(options)
     }
 
     fn factory(&mut self, options: &LogOptions) -> SegmentFactory {

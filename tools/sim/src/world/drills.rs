@@ -302,7 +302,7 @@ impl World {
         }
 
         let count = self.random.random_range(2..=self.members.len());
-        let voters = self.members.choose_multiple(&mut self.random, count);
+        let voters = self.members.sample(&mut self.random, count);
         let lines = voters.map(|voter| (voter.id, with_role(&voter.config.own, false)));
         let edit = Configuration::new(lines.collect(), BTreeMap::new(), BTreeMap::new()).expect("it has voters");
         let old = self.configurations.current().ensemble();

@@ -335,10 +335,9 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                         world.check_logged(index, zxid, record, leads);
                     }
                     let entry = (zxid, fingerprint(record));
-                    if leads {
-                        world.own_writes.proposes(entry, record);
-                        world.expiries.proposes(entry, record);
-                    }
+                    // A leader whose epoch has run out logs its last batch when it no longer leads.
+                    world.own_writes.proposes(entry, record);
+                    world.expiries.proposes(entry, record);
                     world.logged(index, entry, leads);
                 }
             }

@@ -1,12 +1,12 @@
 //! Checks the end of sessions against what their clients believe.
 //!
-//! **Invariants** that are checked, if all members have the newest release:
+//! **Invariants** that are checked, if no member is ZooKeeper:
 //! - R7: a session expires only when its client has given up its connection, or has been sent nothing for two thirds of
 //!   its timeout. No two clients hold the lock at once.
 //! - A leader expires a session only if it has heard from a quorum since the session's deadline.
 //! - No client is told of an expiry that is not committed.
 //!
-//! With older members, a new leader expires no session that one of them serves under an earlier leader.
+//! With ZooKeeper members, a new leader expires no session that one of them serves under an earlier leader.
 //!
 //! **Not here**: that active sessions stay alive (`sessions`).
 
@@ -16,6 +16,7 @@ use super::*;
 use corral_machine::replica::NO_REQUEST;
 use corral_machine::replica::Replica;
 use corral_proto::{ServerId, SessionId, Txn, TxnEntry};
+use corral_zab::dialect::Dialect;
 use std::collections::BTreeSet;
 
 /// What a transaction does to its session.
@@ -127,11 +128,11 @@ impl World {
                 "expiry: server {} expires {session}, but has not heard from a quorum since its deadline",
                 index + 1
             );
-            self.check_older_members(replica, *session);
+            self.check_zookeeper_members(replica, *session);
         }
     }
 
-    fn check_older_members(&self, leader: &Replica, session: SessionId) {
+    fn check_zookeeper_members(&self, leader: &Replica, session: SessionId) {
         let Settings { sync_limit, .. } = self.plan.settings;
         let epoch = leader.epochs().current;
         let is_new = |began: &Duration| self.now < *began + self.plan.settings.tick() * sync_limit;
@@ -144,8 +145,8 @@ impl World {
             let is_left_behind = replica.is_serving() && replica.epochs().current + 1 == epoch;
             let has_session = replica.clients().last_connection(session).is_some();
             assert!(
-                !(replica.zab().options().like_older_release && is_left_behind && has_session),
-                "expiry: {session} expires while server {}, of an older release, serves it under the last leader",
+                !(replica.zab().options().dialect == Dialect::ZooKeeper && is_left_behind && has_session),
+                "expiry: {session} expires while ZooKeeper member {} serves it under the last leader",
                 member.id
             );
         }

@@ -65,7 +65,7 @@ use corral_zab::{Configuration, Ensemble};
 use crashes::{Chain, Crashes};
 use operator::Operator;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use sessions::LiveSessions;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::ErrorKind;

@@ -3,7 +3,6 @@
 use crate::plans::{SIZE, with_changes_of_leader, with_gray_failures, with_short_sessions};
 use crate::{number, scratch, threads};
 use corral_sim::plan::Size;
-use corral_sim::settings::Failover;
 use corral_sim::{in_parallel, simulate};
 
 /// A client that times out and reconnects would hide a request that its member has forgotten.
@@ -31,17 +30,18 @@ fn every_request_of_a_held_connection_is_answered() {
     assert!(coverage.unreached().contains(&"ReleasedAsIncompatible"), "all members have the same settings");
 }
 
-/// R7, R8 and the rules of expiry, where they are hardest to keep. Every third run has members of an older release.
+/// R7, R8 and the rules of expiry, where they are hardest to keep. Every third run has ZooKeeper members.
 #[test]
 fn a_lock_has_one_holder_although_members_without_contact_still_serve() {
     let scratch = scratch();
     let run = |seed: u64| {
-        let failover = Failover { has_mixed_releases: seed.is_multiple_of(3), ..Failover::PLAIN };
-        simulate(with_short_sessions(seed, failover), scratch.path(), false)
+        let mut plan = with_short_sessions(seed);
+        plan.settings.has_zookeeper_members = seed.is_multiple_of(3);
+        simulate(plan, scratch.path(), false)
     };
 
     let (_, coverage) = in_parallel(0..number("CORRAL_SIM_SEEDS", 36), threads(), run);
-    for probe in ["OutputWaitsForLease", "ReleasedWithoutContact", "ExpiryWaitsForOlderMembers"] {
+    for probe in ["OutputWaitsForLease", "ReleasedWithoutContact", "ExpiryWaitsForZooKeeper"] {
         assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
     }
 }

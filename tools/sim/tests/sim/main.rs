@@ -16,7 +16,7 @@ mod probes;
 
 use corral_engine::disk::metered::Metered;
 use corral_sim::plan::Plan;
-use corral_sim::settings::{Drill, Failover, KEEPER_SEEDS};
+use corral_sim::settings::{Drill, KEEPER_SEEDS};
 use corral_sim::{Counts, enumeration, in_parallel, journal, simulate};
 use plans::{AT_ONCE, HAND_OVER, SIZE, after_an_outage, default_plan, with_small_volumes, without_a_disk};
 use std::panic::catch_unwind;
@@ -60,16 +60,14 @@ fn ensembles_with_the_extensions_of_clickhouse_keeper_survive_random_faults() {
     assert!(counts.extended_answers > 50 * seeds, "only {} replies in {seeds} seeds", counts.extended_answers);
 }
 
-/// Members of an older release take one transaction per packet, and the others take runs.
+/// ZooKeeper members take one transaction per packet, and the others take runs.
 #[test]
 fn ensembles_with_both_kinds_of_link_survive_random_faults() {
     let scratch = scratch();
     let run = |seed| {
         let mut plan = default_plan(seed);
-        let failover = plan.settings.failover.unwrap_or(Failover::PLAIN);
-        // That drill checks how soon members suspect their leader, which older releases do not do.
-        let has_mixed_releases = plan.settings.drill != Some(Drill::GrayFailures);
-        plan.settings.failover = Some(Failover { has_mixed_releases, ..failover });
+        // That drill checks how soon members suspect their leader, which ZooKeeper does not do.
+        plan.settings.has_zookeeper_members = plan.settings.drill != Some(Drill::GrayFailures);
         simulate(plan, scratch.path(), false)
     };
 

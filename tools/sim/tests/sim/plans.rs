@@ -6,7 +6,7 @@ use corral_sim::DEFAULT_STEPS;
 use corral_sim::aim::{Crash, Operation, Restart, Step, Trigger, Victims};
 use corral_sim::change::{Change, Who};
 use corral_sim::plan::{Fault, Kind, Loss, Plan, Size, StaleAnswer};
-use corral_sim::settings::{Drill, Failover, Reconfig, Settings};
+use corral_sim::settings::{Drill, Reconfig, Settings};
 use std::time::Duration;
 
 pub(crate) const SIZE: Size = Size { servers: 3, observers: 0, clients: 3, steps: DEFAULT_STEPS };
@@ -17,11 +17,6 @@ const LARGE_NODES: usize = 3;
 /// The plan that `corral-tool sim --seed` runs.
 pub(crate) fn default_plan(seed: u64) -> Plan {
     Plan::new(seed, Size::draw(seed, DEFAULT_STEPS))
-}
-
-/// The same without the hold, so that changes to that keep the pinned seeds of other mutations valid.
-fn base_plan(seed: u64) -> Plan {
-    Plan::without_failover(seed, Size::draw(seed, DEFAULT_STEPS))
 }
 
 /// One of three servers has a full or hung disk for much longer than `syncLimit`. There are no other faults.
@@ -149,7 +144,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         | Mutation::SessionsExpireWithoutAQuorum
         | Mutation::ReportsAreConfirmedAtOnce
         | Mutation::ExpiredSessionsAreConfirmed
-        | Mutation::SessionLeasesNeverEnd => with_short_sessions(seed, Failover::PLAIN),
+        | Mutation::SessionLeasesNeverEnd => with_short_sessions(seed),
         Mutation::OneSuspicionDeposes
         | Mutation::SuspicionsNeverLapse
         | Mutation::DepositionsAreIgnored
@@ -161,14 +156,14 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         | Mutation::ObserversDialTheFormerLeader => with_gray_failures(seed),
         Mutation::SyncsAskNoQuorum => with_readers_on_a_deposed_leader(seed),
         Mutation::ExpiriesAreToldEarly => with_expiries_on_slow_disks(seed),
-        Mutation::OlderMembersAreIgnored => with_an_older_member_left_behind(seed),
+        Mutation::ZooKeeperMembersAreIgnored => with_zookeeper_left_behind(seed),
         Mutation::MovedSessionsAreResumed => with_clients_that_leave_a_slow_member(seed, 0),
         Mutation::MovesAreNotLogged => with_clients_that_leave_a_slow_member(seed, 60),
         Mutation::OnlyNamesAreDialed | Mutation::MisdirectedVotesAreCounted => with_stale_names(seed),
         Mutation::TheReserveIgnoresWaitingWrites => with_large_writes_on_small_volumes(seed),
         Mutation::UncommittedWritesTakeTheReserve => with_deposed_leaders_on_small_volumes(seed),
         Mutation::SnapshotsEndWithAnEpoch => with_slow_snapshots(seed),
-        _ => plan_without_failover(mutation, seed),
+        _ => plan_for_core(mutation, seed),
     }
 }
 
@@ -189,8 +184,7 @@ pub(crate) fn with_stale_names(seed: u64) -> Plan {
         let answer = [StaleAnswer::Silent, reused, StaleAnswer::Refusing, StaleAnswer::Negative][seed_index / 6 % 4];
         Fault { number, at: ms(1000 + 300 * number as u64), kind: Kind::StaleName(member, answer), lasts: ms(2000) }
     };
-    let settings =
-        Settings { failover: Some(Failover::PLAIN), has_fallbacks: true, has_equal_voters: true, ..Settings::PLAIN };
+    let settings = Settings { has_equal_voters: true, ..Settings::PLAIN };
     Plan { seed, size: Size { steps: 40_000, ..SIZE }, grows: false, settings, faults: (0..3).map(restart).collect() }
 }
 
@@ -203,18 +197,13 @@ pub(crate) fn with_changes_of_leader(seed: u64, size: Size) -> Plan {
         let kind = [Kind::Death, Kind::Transfer, Kind::Death, Kind::Shutdown][count % 4];
         vec![(Kind::Burst(8), 0), (kind((seed as usize + count * 7 / 3) % size.servers), 40)]
     };
-    let settings = Settings {
-        failover: Some(Failover::PLAIN),
-        client_timeout: Duration::from_secs(1),
-        client_moves: u32::MAX,
-        ..Settings::PLAIN
-    };
+    let settings = Settings { client_timeout: Duration::from_secs(1), client_moves: u32::MAX, ..Settings::PLAIN };
     Plan { settings, ..in_rounds(seed, Size { clients: 6, ..size }, 90, round) }
 }
 
 /// Sessions are much shorter than `syncLimit`, and their clients stay with a member that is cut off in one direction or
 /// both, is paused, or has a slow disk. Broken connections make the others notice some of that at once.
-pub(crate) fn with_short_sessions(seed: u64, failover: Failover) -> Plan {
+pub(crate) fn with_short_sessions(seed: u64) -> Plan {
     let size = Size { observers: seed as usize % 2, clients: 6, steps: 20_000, ..SIZE };
     let members = size.servers + size.observers;
     let round = |count: usize| {
@@ -232,7 +221,6 @@ pub(crate) fn with_short_sessions(seed: u64, failover: Failover) -> Plan {
         }
     };
     let settings = Settings {
-        failover: Some(failover),
         sync_limit: 8,
         session_ticks: 2 + seed as u32 % 2,
         client_timeout: Duration::from_millis([100, 400][seed as usize / 4 % 2]),
@@ -251,7 +239,6 @@ fn isolating(member: usize) -> Kind {
 fn with_readers_on_a_deposed_leader(seed: u64) -> Plan {
     let round = |count: usize| vec![(isolating((seed as usize + count) % 3), 400)];
     let settings = Settings {
-        failover: Some(Failover::PLAIN),
         session_ticks: 60,
         reads_first: u32::MAX,
         client_timeout: Duration::from_secs(1),
@@ -267,19 +254,18 @@ fn with_expiries_on_slow_disks(seed: u64) -> Plan {
         let member = (seed as usize + count) % 3;
         vec![(Kind::Pause(member), 350), (Kind::HungDisk((member + 1 + count / 3 % 2) % 3), 350)]
     };
-    let settings =
-        Settings { client_timeout: Duration::from_millis(250), ..with_short_sessions(seed, Failover::PLAIN).settings };
+    let settings = Settings { client_timeout: Duration::from_millis(250), ..with_short_sessions(seed).settings };
     Plan { settings, ..in_rounds(seed, Size { clients: 6, steps: 20_000, ..SIZE }, 600, round) }
 }
 
 /// A member is cut off and goes on serving its readers, while the others change their leader.
-fn with_an_older_member_left_behind(seed: u64) -> Plan {
+fn with_zookeeper_left_behind(seed: u64) -> Plan {
     let round = |count: usize| {
         let member = (seed as usize + count) % 3;
         vec![(isolating(member), 500), (Kind::Death((member + 1 + count / 3 % 2) % 3), 20)]
     };
-    let failover = Failover { has_mixed_releases: true, ..Failover::PLAIN };
-    let settings = Settings { reads_first: u32::MAX, ..with_short_sessions(seed, failover).settings };
+    let settings =
+        Settings { reads_first: u32::MAX, has_zookeeper_members: true, ..with_short_sessions(seed).settings };
     Plan { settings, ..in_rounds(seed, Size { clients: 6, steps: 20_000, ..SIZE }, 600, round) }
 }
 
@@ -294,13 +280,13 @@ fn with_clients_that_leave_a_slow_member(seed: u64, reads_first: u32) -> Plan {
         }
     };
     let client_timeout = Duration::from_millis(15);
-    let settings = Settings { failover: Some(Failover::PLAIN), client_timeout, reads_first, ..Settings::PLAIN };
+    let settings = Settings { client_timeout, reads_first, ..Settings::PLAIN };
     Plan { settings, ..in_rounds(seed, Size { clients: 6, ..SIZE }, 70, round) }
 }
 
-/// The plan for a mutation that has nothing to do with the hold.
+/// The plan for a mutation of the protocol, the storage or the clients' requests.
 #[expect(clippy::too_many_lines, reason = "it is a table with one arm for each mutation")]
-fn plan_without_failover(mutation: Mutation, seed: u64) -> Plan {
+fn plan_for_core(mutation: Mutation, seed: u64) -> Plan {
     let member = |offset: usize| (seed as usize + offset) % 3;
     let crash = |step, restart| Crash {
         trigger: Trigger::After(step),
@@ -367,6 +353,10 @@ fn plan_without_failover(mutation: Mutation, seed: u64) -> Plan {
                 3 => vec![(Kind::LostHistory(member(1), loss), 5), (Kind::Death(member(2)), 60_000)],
                 _ => Vec::new(),
             })
+        }
+        // The only member with data is cut off when the others join it.
+        Mutation::NewcomersElectEachOther => {
+            Plan { grows: true, ..in_rounds(seed, SIZE, 100 + 50 * (seed % 6), |_| vec![(isolating(0), 400)]) }
         }
         Mutation::WritesPileUpOnAFullDisk => {
             let settings =
@@ -444,10 +434,10 @@ fn plan_without_failover(mutation: Mutation, seed: u64) -> Plan {
             with_changes(seed, &[Change::ReplaceAll], |count| vec![(Kind::SlowDisk((seed as usize + count) % 6), 100)])
         }
         Mutation::EveryChangeClosesTheLinks => with_changes(seed, &[Change::Nothing], |_| Vec::new()),
-        // A change is among the last transactions of an epoch.
+        // A change is among the last transactions of an epoch, which is too short for a transfer of the leadership.
         Mutation::ChangesEndWithTheirEpoch => {
             let plan = with_changes(seed, &[Change::Nothing], |_| vec![(Kind::Burst(16), 0)]);
-            Plan { settings: Settings { epoch_max: 20 + seed as u32 % 20, ..plan.settings }, ..plan }
+            Plan { settings: Settings { epoch_max: 5 + seed as u32 % 10, ..plan.settings }, ..plan }
         }
         Mutation::ProposalsOvertakeAChange => with_changes(seed, &[Change::Nothing], |_| vec![(Kind::Burst(16), 0)]),
         // A process is killed between a rename and the sync of its directory, and its successor loses power.
@@ -507,21 +497,18 @@ fn plan_without_failover(mutation: Mutation, seed: u64) -> Plan {
         }
         Mutation::LeadersWithoutADiskStay => without_a_disk(seed),
         Mutation::LostVotesAreNotSentAgain => after_an_outage(seed),
-        _ => base_plan(seed),
+        _ => default_plan(seed),
     }
 }
 
 /// A plan with the faults that a probe needs, if hundreds of default plans miss that probe.
 pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
     match probe {
+        "ExpiryWaitsForZooKeeper" => Some(with_zookeeper_left_behind(seed)),
         "ReleasedAsIncompatible" => {
             let mut plan = with_changes_of_leader(seed, SIZE);
-            plan.settings.failover = Some(Failover { has_mixed_releases: true, ..Failover::PLAIN });
+            plan.settings.has_zookeeper_members = true;
             Some(plan)
-        }
-        // These are rare, and have nothing to do with the hold.
-        "TruncatedWholeLog" | "InterruptedTruncationCompleted" | "LogEndMissing" | "WipedServerHasOldMembers" => {
-            Some(base_plan(seed))
         }
         // A new leader loses power right after its promise, several times in a row.
         "LaterEpochPromised" => {

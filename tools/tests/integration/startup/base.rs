@@ -7,7 +7,7 @@ use corral_proto::response::Response;
 use corral_testkit::ensemble::three_members;
 use corral_testkit::{connect, create, eventually, wait_until};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::path::Path;
 use std::{fmt, fs};
 

@@ -3,7 +3,7 @@
 use super::base::Base;
 use super::image::{Image, find};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::path::{Path, PathBuf};
 
 /// Replaces some paths by those of another image, which may lack them.

@@ -17,7 +17,7 @@ use corral_proto::request::{
 };
 use corral_proto::{MultiOp, MultiRequest, Request};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::io::Write;
 use std::ops::Range;
 

@@ -29,7 +29,7 @@ use layout::{Layout, Paths};
 use model::{Action, KeyChoice, OperationSpec};
 use payload::Payloads;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_distr::{Distribution, Zipf};
 use std::fs::File;
 use std::sync::Arc;

@@ -8,7 +8,7 @@
 //! **Not here**: the sizes of values ([`super::values`]).
 
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 const WORD_BYTES: usize = size_of::<u64>();
 

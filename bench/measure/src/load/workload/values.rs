@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: there is at least one size, and all shares are positive.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::fmt;
 use std::str::FromStr;

@@ -15,8 +15,8 @@ use crate::results::load::Outcome;
 use corral_measure::host::idle::Disks;
 use corral_net::client::four_letter_word;
 use corral_net::srvr::Srvr;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::atomic::AtomicBool;
@@ -225,7 +225,7 @@ fn local_seats(count: u8) -> Result<Vec<Seat>, String> {
 /// Finds a loopback network that no other server uses, so that all can use the same ports. Returns the address of each
 /// member.
 fn free_network() -> Result<impl Fn(u8) -> Ipv4Addr, String> {
-    let mut random = SmallRng::from_os_rng();
+    let mut random = rand::make_rng::<SmallRng>();
     for _ in 0..100 {
         let second: u8 = random.random_range(1..=254);
         let third: u8 = random.random_range(1..=254);

@@ -119,13 +119,6 @@ impl CoreExchange {
         self.queues.len()
     }
 
-    /// Returns true if `core-0` waits for the tree's write lock. The caller holds the read lock.
-    ///
-    /// A writer marks the lock as exclusive before it waits for the readers, which also keeps new readers out.
-    pub(super) fn has_waiting_writer(&self) -> bool {
-        self.tree.is_locked_exclusive()
-    }
-
     /// Returns true if the on-disk log has everything that the tree had applied up to `upto`. A zxid with
     /// counter 0 begins an epoch and is never logged, so it counts as durable.
     pub fn is_durable(&self, upto: Zxid) -> bool {

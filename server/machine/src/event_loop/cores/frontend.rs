@@ -116,7 +116,7 @@ impl Clients {
         let Some(tree) = self.exchange.tree.try_read() else { return };
 
         Probe::ClientsCoreFindsNodes.hit();
-        while prepared.without_nodes() > 0 && !self.exchange.has_waiting_writer() {
+        while prepared.without_nodes() > 0 && !self.exchange.tree.has_waiting_writer() {
             prepared.find_nodes(&tree);
         }
     }

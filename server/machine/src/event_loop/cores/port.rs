@@ -74,7 +74,7 @@ impl Port for ReplicaPort<'_> {
     }
 
     fn blocks_writer(&self) -> bool {
-        !self.is_direct() && self.exchange.has_waiting_writer()
+        !self.is_direct() && self.exchange.tree.has_waiting_writer()
     }
 
     fn hand_over(&mut self, tree: Option<&Tree>, request: &WriteRequest<'_>) {

@@ -95,7 +95,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 continue;
             }
             if let Ok(link) = links.accepted(stream, remote, &mut |stream, link| environment.watch(stream, link)) {
-                self.replica.on_zab_event(now.uptime, |peer, out| peer.accepted_from(now.uptime, link, remote, out));
+                self.replica.on_zab_event(now.uptime, |peer, out| peer.accepted(now.uptime, link, remote, out));
             }
         }
     }
@@ -331,7 +331,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     ) -> Result<(), TurnError> {
         match action {
             Action::Send(link, ping) if ping.is_heartbeat() => {
-                for message in self.notices.with_heartbeat(&self.replica, link, ping) {
+                self.send_on(link, ping);
+                for message in self.notices.after_heartbeat(&self.replica, link) {
                     self.send_on(link, message);
                 }
             }
@@ -394,7 +395,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             }
             Action::Truncate(upto) => self.resync(environment).truncate(upto, now)?,
             Action::Serve => self.serve(environment)?,
-            Action::Append(..) | Action::Commit(_) | Action::Deliver(..) | Action::Transition(_) => {
+            Action::Append(..) | Action::Commit(_) | Action::Deliver(..) | Action::Transition(_) | Action::Learn(_) => {
                 unreachable!("the replica carries out {action:?}")
             }
         }

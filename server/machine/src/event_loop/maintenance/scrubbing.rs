@@ -30,7 +30,7 @@ use corral_engine::snapshot;
 use corral_engine::txnlog::{Log, Released};
 use corral_proto::Zxid;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

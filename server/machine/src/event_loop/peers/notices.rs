@@ -4,7 +4,7 @@
 //! its table of all members flows back. An order and its confirmation go to everybody.
 //!
 //! A learner's heartbeats say that it understands notices, and it sends none before it has received one. So ZooKeeper
-//! and earlier releases never get any.
+//! never gets any.
 //!
 //! **Invariants**: ZAB never sees a notice. Status is sent only beside a heartbeat, so it keeps no link alive. A packet
 //! fits into the smallest `jute.maxbuffer`. Only configured members have a status.
@@ -17,18 +17,15 @@ use crate::replica::{Intervention, Replica};
 use crate::requests::session::ConnId;
 use crate::status::{MemberStatus, Role};
 use corral_engine::histogram::Histogram;
-use corral_proto::peer::{PacketKind, PeerState};
+use corral_proto::peer::PeerState;
 use corral_proto::{ServerId, SessionId};
+use corral_zab::dialect::Heartbeat;
 use corral_zab::message::Message;
 use corral_zab::{LinkId, LogState};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The field in the heartbeats of a learner that understands notices.
-const TAKES_NOTICES: &str = "corral-takes-notices";
-/// The field of a `PING` that is a notice.
-const NOTICE: &str = "corral-notice";
 const MEMBERS_PER_NOTICE: usize = 3;
 /// Below this time, neither a pending log write nor a missing heartbeat is reported.
 const STALL_MIN: Duration = Duration::from_secs(1);
@@ -42,8 +39,7 @@ enum Notice {
 
 impl Notice {
     fn message(&self) -> Message {
-        let text = serde_json::to_string(self).expect("it has no map");
-        Message::about(PacketKind::Ping, Message::NO_HEARTBEAT).with_field(NOTICE, &text)
+        Message::for_operators(&serde_json::to_string(self).expect("it has no map"))
     }
 }
 
@@ -149,24 +145,13 @@ impl Notices {
         self.neighbours.get(&link).is_some_and(|neighbour| neighbour.takes_notices)
     }
 
-    /// A heartbeat, and the status of the members that follows it.
-    pub(in crate::event_loop) fn with_heartbeat(
-        &mut self,
-        replica: &Replica,
-        link: LinkId,
-        ping: Message,
-    ) -> Vec<Message> {
-        let is_upstream = upstream(replica) == Some(link);
-        let offers = is_upstream && self.clients.is_some();
-        let mut messages = vec![if offers { ping.with_field(TAKES_NOTICES, "1") } else { ping }];
-
-        if let Some(neighbour) = self.neighbours.get_mut(&link)
-            && neighbour.takes_notices
-            && !std::mem::replace(&mut neighbour.has_status, true)
-        {
-            messages.extend_from_slice(if is_upstream { &self.for_leader } else { &self.for_learners });
+    /// The status of the members that follows a heartbeat on `link`.
+    pub(in crate::event_loop) fn after_heartbeat(&mut self, replica: &Replica, link: LinkId) -> Vec<Message> {
+        match self.neighbours.get_mut(&link) {
+            Some(neighbour) if neighbour.takes_notices && !neighbour.has_status => neighbour.has_status = true,
+            _ => return Vec::new(),
         }
-        messages
+        if upstream(replica) == Some(link) { self.for_leader.clone() } else { self.for_learners.clone() }
     }
 
     /// Looks at a `PING` before ZAB does. Returns true if it was a notice. An unknown one is ignored.
@@ -178,8 +163,8 @@ impl Notices {
         let now = intake.now.uptime;
         let neighbour = self.neighbours.entry(link).or_default();
         neighbour.heard_at = now;
-        neighbour.takes_notices |= ping.field(TAKES_NOTICES).or(ping.field(NOTICE)).is_some();
-        let Some(text) = ping.field(NOTICE) else { return false };
+        neighbour.takes_notices |= Heartbeat::of(ping).takes_notices || ping.operator_notice().is_some();
+        let Some(text) = ping.operator_notice() else { return false };
 
         match serde_json::from_str(text) {
             Ok(Notice::Status(members)) => {

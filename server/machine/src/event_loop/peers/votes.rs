@@ -110,9 +110,6 @@ pub struct VoteOptions {
     pub retry: Duration,
     /// How long a connection may take to open (`cnxTimeout`).
     pub connect_timeout: Duration,
-    /// Members are also dialled at fallback addresses, and votes name their sender and its peers. Only the simulator
-    /// turns this off, for members like those of release 0.3.0.
-    pub has_fallbacks: bool,
 }
 
 /// The state of a connection.
@@ -222,7 +219,7 @@ impl<S: PeerStream> VoteConns<S> {
             unreached: Unreached::new(),
             events: Vec::new(),
         };
-        conns.annex.sender = conns.options.has_fallbacks.then_some(conns.options.me);
+        conns.annex.sender = Some(conns.options.me);
         conns.set_membership(membership, own);
         conns
     }
@@ -285,12 +282,12 @@ impl<S: PeerStream> VoteConns<S> {
     /// The same for all members for which it is a fallback address.
     fn peers(&self) -> Vec<(ServerId, IpAddr)> {
         let all = self.open.keys().filter_map(|id| Some((*id, self.connected_at(*id)?)));
-        all.filter(|(id, address)| self.options.has_fallbacks && self.addresses.is_fallback(*id, *address)).collect()
+        all.filter(|(id, address)| self.addresses.is_fallback(*id, *address)).collect()
     }
 
     /// Where a port of a member is dialled beside its name.
     fn fallback_addresses(&self, to: ServerId, port: PeerPort) -> Vec<IpAddr> {
-        if !self.options.has_fallbacks || mutation::is_on(Mutation::OnlyNamesAreDialed) {
+        if mutation::is_on(Mutation::OnlyNamesAreDialed) {
             return Vec::new();
         }
 
@@ -866,7 +863,7 @@ impl<S: PeerStream> VoteConns<S> {
         Ok(())
     }
 
-    /// Checks that the `sender` of a vote is server `sid`. ZooKeeper and earlier releases name no sender, and are
+    /// Checks that the `sender` of a vote is server `sid`. ZooKeeper names no sender, and is
     /// believed except at a fallback address. An error is the reason to close the connection.
     fn verify(&mut self, now: Duration, slot: usize, sid: ServerId, sender: Option<ServerId>) -> Result<(), String> {
         if sender.is_some() {

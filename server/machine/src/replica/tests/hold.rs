@@ -5,14 +5,14 @@ use super::*;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ForwardedRequest, Revalidated};
 use corral_proto::{TxnEntry, TxnHeader};
-use corral_zab::message::Extension;
+use corral_zab::dialect::{Designation, Greeting};
 
 /// The session in the tree of a [`TestMember`].
 const SESSION: SessionId = SessionId(7);
 const SESSION_TIMEOUT_MS: i32 = 4000;
 
 fn new_leader(epoch: u32) -> Message {
-    Message::about(PacketKind::NewLeader, Zxid::new(epoch, 0)).with_extension(Extension::FencesSessions, 1)
+    Greeting::corral(Duration::from_millis(TICK_MS)).attach(Message::about(PacketKind::NewLeader, Zxid::new(epoch, 0)))
 }
 
 /// Follows the leader of `epoch` until this member serves. That leader's history has these further transactions.
@@ -168,8 +168,8 @@ fn clients_are_released_at_once_if_the_other_voters_are_down() {
     }
 }
 
-fn designation(successor: u64) -> Message {
-    Message::about(PacketKind::Ping, Message::NO_HEARTBEAT).with_extension(Extension::Successor, successor)
+fn designation(successor: i64, timeout: Option<Duration>) -> Message {
+    Designation { successor: ServerId(successor), timeout }.to_message()
 }
 
 /// Regression: it took over and exited, and the others tried to reach it for two seconds.
@@ -177,8 +177,8 @@ fn designation(successor: u64) -> Message {
 fn a_member_that_is_stopping_declines_the_leadership() {
     let (mut member, link) = with_client();
     member.replica.on_zab_event(member.now, |peer, _| peer.begin_shutdown());
-    member.on_message(link, designation(1));
-    assert_eq!(member.sent.last(), Some(&designation(3)));
+    member.on_message(link, designation(1, Some(Duration::from_millis(TICK_MS))));
+    assert_eq!(member.sent.last(), Some(&designation(3, None)));
     assert!(member.replica.is_serving());
 }
 
@@ -186,8 +186,8 @@ fn a_member_that_is_stopping_declines_the_leadership() {
 #[test]
 fn a_designated_leader_to_which_nobody_comes_starts_an_election_after_a_tick() {
     let (mut member, link) = with_client();
-    member.on_message(link, designation(1));
-    assert_eq!(member.sent.last(), Some(&designation(1)));
+    member.on_message(link, designation(1, Some(Duration::from_millis(TICK_MS))));
+    assert_eq!(member.sent.last(), Some(&designation(1, None)));
     assert!(member.replica.zab().leadership().is_some());
 
     member.pass(Duration::from_millis(TICK_MS));
@@ -198,7 +198,7 @@ fn a_designated_leader_to_which_nobody_comes_starts_an_election_after_a_tick() {
 #[test]
 fn clients_stay_if_the_target_is_gone_and_the_old_leader_is_elected_again() {
     let (mut member, link) = with_client();
-    member.on_message(link, designation(2));
+    member.on_message(link, designation(2, Some(Duration::from_millis(TICK_MS))));
     assert_eq!(delivered(&mut member), ["hold"]);
 
     let began = member.now;

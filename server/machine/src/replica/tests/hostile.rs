@@ -9,7 +9,7 @@ use super::*;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ForwardedRequest, LearnerInfo, PROTOCOL};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const EPOCH: Zxid = Zxid::new(2, 0);
 

@@ -9,9 +9,9 @@ use corral_engine::txnlog::{Durable, GroupCommit, Position};
 use corral_proto::peer::vote::VERSION;
 use corral_proto::peer::{Notification, PacketKind, PeerState, Vote};
 use corral_proto::{TreeDigest, TxnEntry, TxnHeader};
+use corral_zab::dialect::{Greeting, Heartbeat};
 use corral_zab::election::BootstrapPolicy;
-use corral_zab::message::Extension;
-use corral_zab::{Ensemble, LogState, PeerPort};
+use corral_zab::{Ensemble, LogState, PeerPort, UNKNOWN_ADDRESS, VoteAnnex};
 use std::collections::BTreeSet;
 
 const ME: ServerId = ServerId(1);
@@ -90,7 +90,16 @@ impl TestMember {
         let vote = Vote { leader, zxid, epoch: epoch.into() };
         for other in [2, 3] {
             let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
-            self.replica.on_zab_event(self.now, |zab, out| zab.notified(self.now, ServerId(other), &notification, out));
+            self.replica.on_zab_event(self.now, |zab, out| {
+                zab.on_notification(
+                    self.now,
+                    ServerId(other),
+                    UNKNOWN_ADDRESS,
+                    &notification,
+                    &VoteAnnex::default(),
+                    out,
+                )
+            });
         }
 
         self.now += Duration::from_millis(200);
@@ -130,7 +139,7 @@ impl TestMember {
     /// Another member connects to this one, as to a leader.
     pub(super) fn connected(&mut self) -> LinkId {
         let link = self.link();
-        self.replica.on_zab_event(self.now, |zab, out| zab.accepted(self.now, link, out));
+        self.replica.on_zab_event(self.now, |zab, out| zab.accepted(self.now, link, UNKNOWN_ADDRESS, out));
         link
     }
 
@@ -402,7 +411,7 @@ fn a_new_leader_passes_on_the_digest_of_an_unapplied_proposal_only_if_corral_has
         let link = member.follow(2, Message::about(PacketKind::Diff, START));
         let mut new_leader = Message::about(PacketKind::NewLeader, Zxid::new(2, 0));
         if is_corral {
-            new_leader = new_leader.with_extension(Extension::FencesSessions, 1);
+            new_leader = Greeting::corral(Duration::from_millis(TICK_MS)).attach(new_leader);
         }
         member.on_message(link, new_leader);
         member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
@@ -427,7 +436,9 @@ fn a_tree_from_zookeepers_snapshot_may_begin_with_a_skew_unlike_one_from_corral(
         let new_leader = Message::about(PacketKind::NewLeader, Zxid::new(2, 0));
         if is_corral {
             let digest = member.tree.digest();
-            member.on_message(link, new_leader.with_extension(Extension::TreeDigest, digest.0));
+            let tick = Duration::from_millis(TICK_MS);
+            let greeting = Greeting::Corral { tick, digest: Some(digest), keeper_features: Default::default() };
+            member.on_message(link, greeting.attach(new_leader));
             member.replica.verify(&mut member.tree, &mut member.log, member.now, link, start, digest);
         } else {
             member.on_message(link, new_leader);
@@ -543,7 +554,9 @@ fn a_member_whose_log_is_full_does_not_vote() {
     member.replica.on_log_state(member.now, full);
     let vote = Vote { leader: ServerId(1), zxid: START, epoch: 1 };
     let notification = Notification { state: PeerState::Looking, vote, round: 1, version: VERSION, config: None };
-    member.replica.on_zab_event(member.now, |zab, out| zab.notified(member.now, ServerId(2), &notification, out));
+    member.replica.on_zab_event(member.now, |zab, out| {
+        zab.on_notification(member.now, ServerId(2), UNKNOWN_ADDRESS, &notification, &VoteAnnex::default(), out)
+    });
     member.replica.tick(member.now + Duration::from_secs(60));
     assert_eq!(member.replica.take_actions(), []);
     member.replica.on_log_state(member.now, LogState::default());
@@ -567,6 +580,10 @@ fn a_member_that_waits_for_its_own_disk_does_not_take_its_leader_for_silent() {
     }
 }
 
+fn ping_returning(stamp: Duration) -> Message {
+    Heartbeat { stamp: Some(stamp), ..Heartbeat::default() }.attach(Message::about(PacketKind::Ping, START))
+}
+
 /// Regression: an observer that went on hearing from its leader served an old tree for as long as its link lagged.
 #[test]
 fn a_learner_whose_pings_are_late_stops_serving_until_it_has_caught_up() {
@@ -577,14 +594,10 @@ fn a_learner_whose_pings_are_late_stops_serving_until_it_has_caught_up() {
         for ticks in 1..=12 {
             member.pass(tick);
             let sent = began + (tick - lag_per_tick) * ticks;
-            member.on_message(
-                link,
-                Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, sent.as_micros() as u64),
-            );
+            member.on_message(link, ping_returning(sent));
         }
         assert_eq!(member.replica.takes_clients(), lag_per_tick.is_zero());
-        let sent = member.now.as_micros() as u64;
-        member.on_message(link, Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, sent));
+        member.on_message(link, ping_returning(member.now));
         member.pass(tick);
         assert!(member.replica.takes_clients(), "it has kept its link, and has caught up");
     }
@@ -595,12 +608,11 @@ fn a_learner_whose_pings_are_late_stops_serving_until_it_has_caught_up() {
 #[test]
 fn a_learner_sends_stamps_while_no_ping_arrives() {
     let (mut member, link) = hostile::follows(9);
-    let returned = member.now.as_micros() as u64;
-    member.on_message(link, Message::about(PacketKind::Ping, START).with_extension(Extension::Stamp, returned));
+    member.on_message(link, ping_returning(member.now));
     for _ in 0..4 {
         member.pass(Duration::from_millis(TICK_MS / 2));
-        let newest = member.sent.last().and_then(|message| message.extension(Extension::Stamp));
-        assert_eq!(newest, Some(member.now.as_micros() as u64));
+        let newest = member.sent.last().and_then(|message| Heartbeat::of(message).stamp);
+        assert_eq!(newest, Some(member.now));
     }
 }
 
@@ -742,9 +754,9 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
         member.now += Duration::from_millis(ms);
         let vote = Vote { leader: ServerId(from), zxid: START, epoch: 1 };
         let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
-        member
-            .replica
-            .on_zab_event(member.now, |zab, out| zab.notified(member.now, ServerId(from), &notification, out));
+        member.replica.on_zab_event(member.now, |zab, out| {
+            zab.on_notification(member.now, ServerId(from), UNKNOWN_ADDRESS, &notification, &VoteAnnex::default(), out)
+        });
         matches!(member.replica.role, Role::Leading(_))
     };
     assert!(leads_after(900, 2, round + 1));
@@ -758,7 +770,9 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
     let round = member.replica.zab().election().round() + 1;
     let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
     for leads in [true, false] {
-        member.replica.on_zab_event(member.now, |zab, out| zab.notified(member.now, ServerId(2), &notification, out));
+        member.replica.on_zab_event(member.now, |zab, out| {
+            zab.on_notification(member.now, ServerId(2), UNKNOWN_ADDRESS, &notification, &VoteAnnex::default(), out)
+        });
         assert_eq!(matches!(member.replica.role, Role::Leading(_)), leads, "by default it waits for half a tick");
         member.now += Duration::from_millis(TICK_MS / 2);
     }

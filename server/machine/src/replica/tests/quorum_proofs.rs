@@ -2,17 +2,17 @@
 
 use super::one_of_three::{START, TestMember};
 use super::*;
-use crate::replica::activity::REPORTS_MAX;
+use crate::replica::sessions::activity::REPORTS_MAX;
 use corral_proto::TxnEntry;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::{ActiveSession, Revalidated};
-use corral_zab::message::Extension;
+use corral_zab::dialect::SessionNotice;
 
 /// The session that is in the history of every [`TestMember`], with a timeout of two ticks.
 const SESSION: SessionId = SessionId(7);
 const HALF_A_TICK: Duration = Duration::from_millis(TICK_MS / 2);
 
-/// Synchronizes a learner of an older release.
+/// Synchronizes a ZooKeeper learner.
 fn join(leader: &mut TestMember, info: Message) -> LinkId {
     let link = leader.connected();
     for packet in [info].into_iter().chain(hostile::follower().into_iter().skip(1)) {
@@ -132,10 +132,9 @@ fn nobody_is_told_of_an_expiry_before_it_is_committed() {
 
     // A member that has not applied the expiry yet must not renew the lease of that session.
     let active = ActiveSession { session: SESSION, timeout_ms: 4000 }.to_vec();
-    let report = Message::with(PacketKind::Ping, Message::NO_HEARTBEAT, active).with_extension(Extension::Report, 1);
+    let report = SessionNotice::Report.attach(Message { data: Some(active.into()), ..Message::NOTICE });
     leader.on_message(follower, report);
-    let barrier = leader.sent.last().and_then(|message| message.extension(Extension::Confirmation));
-    assert_eq!(barrier, Some(expiry.0 as u64));
+    assert_eq!(leader.sent.last().and_then(SessionNotice::of), Some(SessionNotice::Confirmation(expiry)));
 }
 
 /// The next leader takes the timeout from the history, and must keep the session for as long as its lease assumes.
@@ -172,7 +171,7 @@ fn sessions_expire_although_the_quorum_keeps_stalling() {
 fn a_member_without_contact_refuses_handshakes_only_while_sessions_can_move() {
     let (mut leader, _) = hostile::leads(4);
     let observer = observer(&mut leader);
-    let report = Message::with(PacketKind::Ping, Message::NO_HEARTBEAT, vec![]).with_extension(Extension::Report, 1);
+    let report = SessionNotice::Report.to_message();
     leader.on_message(observer, report);
 
     let admits = |ms| leader.replica.admits(true, Some(6000), leader.now + Duration::from_millis(ms));
@@ -183,7 +182,7 @@ fn a_member_without_contact_refuses_handshakes_only_while_sessions_can_move() {
 fn a_learner_cannot_queue_reports_without_a_bound() {
     let (mut leader, _) = hostile::leads(4);
     let observer = observer(&mut leader);
-    let report = Message::with(PacketKind::Ping, Message::NO_HEARTBEAT, vec![]).with_extension(Extension::Report, 1);
+    let report = SessionNotice::Report.to_message();
     let is_linked = |leader: &TestMember| leader.replica.zab().leadership().unwrap().learner(observer).is_some();
 
     for _ in 0..REPORTS_MAX {

@@ -12,7 +12,7 @@ use crate::{Configuration, Ensemble, Membership, PeerOptions};
 use corral_proto::ServerId;
 use corral_proto::peer::PacketKind;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::cell::Cell;
 
 /// The host that has the id of server 1, and its data from before the write.

@@ -1,7 +1,7 @@
 //! A leader with learners that take runs of transactions, and one that does not.
 
 use super::*;
-use crate::framing::{TAKES_RUNS, run_of};
+use crate::dialect::run_of;
 use PacketKind::{Ack, Inform, Proposal};
 
 const OBSERVER: LinkId = LinkId(9);
@@ -10,13 +10,17 @@ fn z(counter: u32) -> Zxid {
     Zxid::new(3, counter)
 }
 
+fn corrals_ack() -> Message {
+    Acceptance { dialect: Dialect::Corral, ..Acceptance::default() }.attach(about(Ack, z(0)))
+}
+
 /// The follower on link A takes single packets. The one on B and the observer take runs.
 fn mixed() -> Rig {
     let mut rig = Rig::established();
     for (link, kind, sid) in [(B, PacketKind::FollowerInfo, 2), (OBSERVER, PacketKind::ObserverInfo, 9)] {
         rig.comes(link, kind, sid, 2);
         rig.on_message(link, ack_epoch(Zxid::new(2, 3), 2));
-        rig.on_message(link, about(Ack, z(0)).with_field(TAKES_RUNS, "1"));
+        rig.on_message(link, corrals_ack());
     }
     rig
 }
@@ -38,7 +42,7 @@ fn propose(rig: &mut Rig, count: u32) -> Vec<LeaderAction> {
 fn sent_to(link: LinkId, actions: &[LeaderAction]) -> String {
     let describe = |message: &Message| match message.kind {
         Proposal | Inform => {
-            let run = Framing::Runs.records_in(message.clone()).unwrap();
+            let run = Dialect::Corral.records_in(message.clone()).unwrap();
             assert!(run.records().all(|(zxid, record)| record == bytes(zxid)));
             format!("{:?} {}-{}", message.kind, run.first().counter(), run.last().counter())
         }
@@ -101,7 +105,7 @@ fn an_observer_master_relays_a_reconfiguration_inside_a_run_alone() {
     let mut rig = Rig(Leadership::relaying(ME, membership, 3, z(0), CommittedLog::new()));
     rig.comes(OBSERVER, PacketKind::ObserverInfo, 9, 3);
     rig.on_message(OBSERVER, ack_epoch(z(0), 3));
-    rig.on_message(OBSERVER, about(Ack, z(0)).with_field(TAKES_RUNS, "1"));
+    rig.on_message(OBSERVER, corrals_ack());
 
     let mut actions = vec![];
     rig.0.relay(run_of(z(1), (1..=5).map(z).map(bytes)), &[(z(3), ServerId(1))], &mut actions);

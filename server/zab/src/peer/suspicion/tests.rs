@@ -1,5 +1,6 @@
 //! Ensembles with the manual's tick, in which members stop hearing each other.
 
+use crate::dialect::Dialect;
 use crate::harness::{Cluster, End, Run, Step};
 use crate::{Action, ElectionCause, LogState, Obstacle, PeerOptions, Transition, ZabPeer};
 use corral_proto::ServerId;
@@ -290,9 +291,9 @@ fn followers_under_backpressure_do_not_suspect_the_leader() {
 #[test]
 fn one_voter_without_the_early_election_turns_it_off_for_all() {
     let turned_off: fn(&mut PeerOptions) = |options| options.suspicion_timeout = Duration::ZERO;
-    let older: fn(&mut PeerOptions) = |options| options.like_older_release = true;
+    let zookeeper: fn(&mut PeerOptions) = |options| options.dialect = Dialect::ZooKeeper;
 
-    for (member, change) in [(1, turned_off), (1, older), (5, turned_off), (5, older)] {
+    for (member, change) in [(1, turned_off), (1, zookeeper), (5, turned_off), (5, zookeeper)] {
         let mut rig = Rig::new(&[1, 2, 3, 4, 5], &[], |options| {
             if options.me == ServerId(member) {
                 change(options);
@@ -305,7 +306,11 @@ fn one_voter_without_the_early_election_turns_it_off_for_all() {
 
 #[test]
 fn an_observer_without_the_early_election_turns_nothing_off() {
-    let mut rig = Rig::new(&[1, 2, 3], &[4], |options| options.like_older_release = options.me == ServerId(4));
+    let mut rig = Rig::new(&[1, 2, 3], &[4], |options| {
+        if options.me == ServerId(4) {
+            options.dialect = Dialect::ZooKeeper;
+        }
+    });
     rig.run(ms(500), isolates(3));
     assert_eq!(rig.leaders([1, 2]), [2, 2]);
 }

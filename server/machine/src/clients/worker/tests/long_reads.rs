@@ -2,7 +2,7 @@
 
 use super::*;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 fn rig_with(paths: &[&str], limits: SliceLimits) -> Rig {
     let mut rig = Rig::new();

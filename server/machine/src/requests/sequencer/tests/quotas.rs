@@ -3,7 +3,7 @@
 use super::*;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 fn with_data<'a>(path: &'a str, data: &'a [u8], flags: i32) -> Request<'a> {
     Request::Create(CreateRequest { data: Some(data), ..creation(path, AclList::OPEN, flags) })

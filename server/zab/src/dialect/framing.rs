@@ -1,15 +1,15 @@
 //! How ranges of transactions travel on a link. The state machines propose, acknowledge and commit ranges. Between
-//! Corral members a range is one packet, and for ZooKeeper and earlier releases it is expanded here.
-//!
-//! The leader offers [`TAKES_RUNS`] in `NEWLEADER`, and the learner accepts in its `ACK` of that packet. From then on:
+//! Corral members a range is one packet, and for ZooKeeper it is expanded here. In [`Dialect::Corral`]:
 //!
 //! - An `ACK` or a `COMMIT` covers everything up to its zxid.
-//! - A proposal or an `INFORM` with the field `corral-run` has a [`RecordRun`], and the zxid of its first record.
+//! - A proposal or an `INFORM` with the field [`RUN`] has a [`RecordRun`], and the zxid of its first record.
 //!
 //! **Invariant**: the packets for a single transaction are the same on all links.
 //!
 //! **Not here**: where a range ends ([`crate::leadership`]).
 
+use super::Dialect;
+use super::fields::{RUN, RUN_FIELDS};
 use crate::coverage::Probe;
 use crate::message::Message;
 use bytes::Bytes;
@@ -18,34 +18,12 @@ use corral_proto::Zxid;
 use corral_proto::peer::PacketKind;
 use std::ops::RangeInclusive;
 
-/// The field with which both ends of a link agree on [`Framing::Runs`].
-pub(crate) const TAKES_RUNS: &str = "corral-takes-runs";
-
-/// The field of a packet with several transactions.
-const RUN: &str = "corral-run";
-/// Its encoding is a constant, so that sending it allocates nothing.
-const RUN_FIELDS: &[u8] = b"\0\0\0\x01\0\0\0\x0acorral-run\0\0\0\x011";
-
-/// What the other end of a link understands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Framing {
-    /// Each packet is about one transaction.
-    Single,
-    /// A packet may be about many.
-    Runs,
-}
-
-impl Framing {
-    /// What a `NEWLEADER` offers, or what its `ACK` accepts.
-    pub(crate) fn of(message: &Message) -> Framing {
-        if message.field(TAKES_RUNS).is_some() { Framing::Runs } else { Framing::Single }
-    }
-
+impl Dialect {
     /// Makes the proposals or `INFORM` packets for a run.
     pub(crate) fn send_records(self, kind: PacketKind, run: &RecordRun, mut send: impl FnMut(Message)) {
         if run.is_single() {
             send(Message::carrying(kind, run));
-        } else if self == Framing::Runs {
+        } else if self == Dialect::Corral {
             Probe::RunSent.hit();
             send(Message { auth: Some(Bytes::from_static(RUN_FIELDS)), ..Message::carrying(kind, run) });
         } else {
@@ -59,7 +37,7 @@ impl Framing {
     /// Makes the `ACK` or `COMMIT` packets for consecutive zxids.
     pub(crate) fn send_zxids(self, kind: PacketKind, zxids: RangeInclusive<Zxid>, mut send: impl FnMut(Message)) {
         let (first, last) = zxids.into_inner();
-        let first = if self == Framing::Runs { last } else { first };
+        let first = if self == Dialect::Corral { last } else { first };
         for zxid in first.0..=last.0 {
             send(Message::about(kind, Zxid(zxid)));
         }
@@ -67,7 +45,7 @@ impl Framing {
 
     /// The transactions in a proposal or an `INFORM`.
     pub(crate) fn records_in(self, message: Message) -> Result<RecordRun, String> {
-        let is_run = self == Framing::Runs && message.field(RUN).is_some();
+        let is_run = self == Dialect::Corral && message.flag(RUN);
         let (zxid, data) = (message.zxid, message.data.unwrap_or_default());
         if !is_run {
             return Ok(RecordRun::single(zxid, data));
@@ -88,10 +66,10 @@ pub(crate) fn run_of(first: Zxid, records: impl IntoIterator<Item = Bytes>) -> R
 mod tests {
     use super::*;
 
-    fn packets(framing: Framing, run: &RecordRun) -> Vec<Message> {
+    fn packets(dialect: Dialect, run: &RecordRun) -> Vec<Message> {
         let mut packets = Vec::new();
-        framing.send_records(PacketKind::Proposal, run, |packet| packets.push(packet));
-        framing.send_zxids(PacketKind::Commit, run.first()..=run.last(), |packet| packets.push(packet));
+        dialect.send_records(PacketKind::Proposal, run, |packet| packets.push(packet));
+        dialect.send_zxids(PacketKind::Commit, run.first()..=run.last(), |packet| packets.push(packet));
         packets
     }
 
@@ -99,17 +77,17 @@ mod tests {
     #[test]
     fn a_run_is_one_proposal_and_one_commit() {
         let run = run_of(Zxid(7), ["a", "bc"].map(Bytes::from));
-        let [proposal, commit] = packets(Framing::Runs, &run).try_into().unwrap();
+        let [proposal, commit] = packets(Dialect::Corral, &run).try_into().unwrap();
 
         assert_eq!(proposal.bytes(), b"\0\0\0\x01\xc1\xd0\x43\x30a\0\0\0\x02\x24\x2e\x02\xacbc");
         assert_eq!((proposal.zxid, proposal.field("corral-run")), (Zxid(7), Some("1")));
-        assert_eq!(Framing::Runs.records_in(proposal.with_field("of-a-later-release", "1")), Ok(run));
+        assert_eq!(Dialect::Corral.records_in(proposal.with_field("of-a-later-release", "1")), Ok(run));
         assert_eq!(commit, Message::about(PacketKind::Commit, Zxid(8)));
     }
 
     #[test]
     fn other_peers_get_a_packet_for_each_transaction() {
-        let packets = packets(Framing::Single, &run_of(Zxid(7), ["a", "bc"].map(Bytes::from)));
+        let packets = packets(Dialect::ZooKeeper, &run_of(Zxid(7), ["a", "bc"].map(Bytes::from)));
         let seen: Vec<_> = packets.iter().map(|it| (it.kind, it.zxid.0, it.bytes(), it.auth.is_some())).collect();
 
         let (proposal, commit) = (PacketKind::Proposal, PacketKind::Commit);

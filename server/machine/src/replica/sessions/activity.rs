@@ -2,25 +2,25 @@
 //!
 //! A worker reports to its replica, a learner to its leader, and an observer to its master. The leader restarts the
 //! timeouts of these sessions, and confirms the report when a quorum has followed it since. Any later leader begins
-//! after that, with full timeouts. A leader of an older release confirms nothing, so its learners do it at once.
+//! after that, with full timeouts. A ZooKeeper leader confirms nothing, so its learners do it at once.
 //!
 //! **Invariants**: reports are confirmed in order, and only in the role in which they were made. If a report names a
 //! session that has expired, its connection is closed before the confirmation arrives.
 //!
 //! **Not here**: the leases ([`crate::clients::worker`]), and the expiry ([`super::expiry`]).
 
-use super::{Replica, Role};
 use crate::clients::delivery::ReportNumber;
 use crate::clients::worker::ActiveSessions;
 use crate::mutation::{self, Mutation};
+use crate::replica::{Replica, Role};
 use corral_proto::{SessionId, Zxid};
-use corral_zab::message::{Extension, Message};
+use corral_zab::dialect::{Dialect, SessionNotice};
 use corral_zab::{LinkId, Round};
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// A learner whose report would exceed this many unconfirmed ones is dropped. They take 16 MiB.
-pub(super) const REPORTS_MAX: usize = (16 << 20) / size_of::<Report>();
+pub(in crate::replica) const REPORTS_MAX: usize = (16 << 20) / size_of::<Report>();
 
 #[derive(Clone, Copy)]
 enum Reporter {
@@ -45,7 +45,7 @@ struct Report {
 /// The reports that are not confirmed yet. Those of the cores need no bound, because a connection is in at most one
 /// urgent report at a time, and is closed if that takes long.
 #[derive(Default)]
-pub(super) struct Reports {
+pub(in crate::replica) struct Reports {
     /// Oldest first.
     queue: VecDeque<Report>,
     /// This many of the oldest are known not to wait for the leader.
@@ -53,20 +53,20 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::replica) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
     /// Returns true while the clients with this timeout lose their connections here for lack of contact, and can still
     /// keep their sessions on another member. A handshake is then refused, because its client might wait for all of its
     /// timeout. Later ones wait, so that a client's backoff stays short while no member has a leader.
-    pub(super) fn sends_clients_away(&self, timeout: Duration, now: Duration) -> bool {
+    pub(in crate::replica) fn sends_clients_away(&self, timeout: Duration, now: Duration) -> bool {
         let silence = self.queue.front().map(|oldest| now.saturating_sub(oldest.since));
         silence.is_some_and(|silence| (timeout / 3..timeout).contains(&silence))
     }
 
     /// The leader has confirmed the oldest report that it was sent, for a tree that has applied `barrier`.
-    pub(super) fn on_confirmation(&mut self, barrier: Zxid) {
+    pub(in crate::replica) fn on_confirmation(&mut self, barrier: Zxid) {
         for report in self.queue.range_mut(self.searched..) {
             self.searched += 1;
             if report.awaits == Awaited::Leader {
@@ -107,7 +107,7 @@ impl Replica {
     }
 
     /// Takes the end of a learner's report.
-    pub(super) fn on_learner_report(&mut self, link: LinkId, now: Duration) {
+    pub(in crate::replica) fn on_learner_report(&mut self, link: LinkId, now: Duration) {
         if self.unconfirmed_reports() < REPORTS_MAX {
             self.take_report(Reporter::Learner(link), true, now);
         } else {
@@ -126,7 +126,7 @@ impl Replica {
             _ if !has_global || mutation::is_on(Mutation::ReportsAreConfirmedAtOnce) => Awaited::Applied(Zxid::ZERO),
             (Role::Leading(_), Reporter::Core(..)) => Awaited::Round(self.zab.request_round(None)),
             (Role::Leading(_), Reporter::Learner(link)) => Awaited::Round(self.zab.request_round(Some(link))),
-            (Role::Following(following), _) if following.has_session_leases => {
+            (Role::Following(following), _) if self.zab.dialect() == Dialect::Corral => {
                 following.send_report(&mut self.actions);
                 Awaited::Leader
             }
@@ -137,7 +137,7 @@ impl Replica {
     }
 
     /// Confirms the reports that wait for nothing more.
-    pub(super) fn confirm_reports(&mut self) {
+    pub(in crate::replica) fn confirm_reports(&mut self) {
         while let Some(report) = self.reports.queue.front_mut() {
             if let (Awaited::Round(round), Role::Leading(leading)) = (report.awaits, &self.role)
                 && self.zab.is_confirmed(round)
@@ -151,9 +151,7 @@ impl Replica {
 
             match report.from {
                 Reporter::Core(core, number) => self.clients.output().confirm_report(core, number),
-                Reporter::Learner(link) => {
-                    self.actions.send(link, Message::notice(Extension::Confirmation, barrier.0 as u64));
-                }
+                Reporter::Learner(link) => self.actions.send(link, SessionNotice::Confirmation(barrier).to_message()),
             }
             self.reports.queue.pop_front();
             self.reports.searched = self.reports.searched.saturating_sub(1);

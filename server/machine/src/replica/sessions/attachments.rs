@@ -14,33 +14,33 @@ use std::collections::BTreeMap;
 
 /// The connection of a session's client, and the timeout that it has negotiated.
 #[derive(Clone, Copy)]
-pub(super) struct SessionClient {
-    pub(super) conn: ConnId,
-    pub(super) timeout_ms: i32,
+pub(in crate::replica) struct SessionClient {
+    pub(in crate::replica) conn: ConnId,
+    pub(in crate::replica) timeout_ms: i32,
 }
 
-pub(super) struct Attachment {
-    pub(super) client: SessionClient,
+pub(in crate::replica) struct Attachment {
+    pub(in crate::replica) client: SessionClient,
     /// Transactions up to here may be from the client's earlier connections.
     since: Zxid,
     /// The session has been used elsewhere since.
-    pub(super) has_moved: bool,
-    /// It was resumed here under an older leader, and the history may not show that yet.
+    pub(in crate::replica) has_moved: bool,
+    /// It was resumed here under a ZooKeeper leader, and the history may not show that yet.
     is_move_unlogged: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Attachments(BTreeMap<SessionId, Attachment>);
+pub(in crate::replica) struct Attachments(BTreeMap<SessionId, Attachment>);
 
 impl Attachments {
     /// Attaches a session that is created here, unless it was resumed before its transaction was applied.
-    pub(super) fn open(&mut self, session: SessionId, client: SessionClient) {
+    pub(in crate::replica) fn open(&mut self, session: SessionId, client: SessionClient) {
         let attachment = Attachment { client, since: Zxid::ZERO, has_moved: false, is_move_unlogged: false };
         self.0.entry(session).or_insert(attachment);
     }
 
     /// Attaches a session that was resumed when the log ended with `since`. Returns its former connection.
-    pub(super) fn resume(
+    pub(in crate::replica) fn resume(
         &mut self,
         session: SessionId,
         client: SessionClient,
@@ -52,33 +52,33 @@ impl Attachments {
     }
 
     /// Takes a session from its connection, and returns that.
-    pub(super) fn detach(&mut self, session: SessionId) -> Option<ConnId> {
+    pub(in crate::replica) fn detach(&mut self, session: SessionId) -> Option<ConnId> {
         self.0.remove(&session).map(|former| former.client.conn)
     }
 
-    pub(super) fn client(&self, session: SessionId) -> Option<SessionClient> {
+    pub(in crate::replica) fn client(&self, session: SessionId) -> Option<SessionClient> {
         self.0.get(&session).map(|attachment| attachment.client)
     }
 
-    pub(super) fn connection(&self, session: SessionId) -> Option<ConnId> {
+    pub(in crate::replica) fn connection(&self, session: SessionId) -> Option<ConnId> {
         self.client(session).map(|client| client.conn)
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::replica) fn len(&self) -> usize {
         self.0.len()
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (SessionId, &mut Attachment)> {
+    pub(in crate::replica) fn iter_mut(&mut self) -> impl Iterator<Item = (SessionId, &mut Attachment)> {
         self.0.iter_mut().map(|(session, attachment)| (*session, attachment))
     }
 
     /// Returns true once for each such resumption. The caller then puts the move into the history.
-    pub(super) fn take_unlogged_move(&mut self, session: SessionId) -> bool {
+    pub(in crate::replica) fn take_unlogged_move(&mut self, session: SessionId) -> bool {
         self.0.get_mut(&session).is_some_and(|attachment| std::mem::take(&mut attachment.is_move_unlogged))
     }
 
     /// Looks at an applied transaction that no client of this member has requested.
-    pub(super) fn on_remote_txn(&mut self, entry: &TxnEntry<'_>) {
+    pub(in crate::replica) fn on_remote_txn(&mut self, entry: &TxnEntry<'_>) {
         let Some(attachment) = self.0.get_mut(&entry.header.session) else { return };
         let is_from_owner = match entry.txn {
             // The upgrade of a local session has no reply, and a new timeout is followed by its move.
@@ -92,6 +92,6 @@ impl Attachments {
 
 /// Returns true for errors after which the connection is closed without a reply: its session has moved to
 /// another connection or is gone.
-pub(super) fn ends_connection(code: i32) -> bool {
+pub(in crate::replica) fn ends_connection(code: i32) -> bool {
     matches!(ErrorCode::from_code(code), Some(ErrorCode::SessionMoved | ErrorCode::SessionExpired))
 }

@@ -10,21 +10,21 @@
 //! Local sessions (`localSessionsEnabled`) are known only to this member, and cost no transaction.
 //! A local session reads, watches and writes like any other. It cannot move to another member, and it ends when a
 //! change of leader closes its connection. Its first ephemeral node makes it global (`localSessionsUpgradingEnabled`),
-//! or is refused. The sessions of read-only clients are local, too ([`super::read_only`]).
+//! or is refused. The sessions of read-only clients are local, too ([`crate::replica::read_only`]).
 //!
 //! **Invariants**: a local session owns no node. The leader takes a session that it does not know for a learner's local
 //! one, but never one that it has closed, so an expired global session cannot write. (Apache's leaders let it.)
 //!
 //! **Not here**: the handshake on the connection ([`crate::clients::worker`]), the table of sessions
-//! ([`crate::requests::session`]), requests ([`super::writes`]), moves ([`super::resumption`]), activity
+//! ([`crate::requests::session`]), requests ([`crate::replica::writes`]), moves ([`super::resumption`]), activity
 //! ([`super::activity`]).
 
 use super::attachments::SessionClient;
-use super::following::create_session_packet;
-use super::unanswered::Forwarded;
-use super::writes::Scope;
-use super::{Now, PendingClient, Replica, Reply, Role, TxnOrigin, TxnSource, charge, millis};
 use crate::options::LocalSessions;
+use crate::replica::following::create_session_packet;
+use crate::replica::unanswered::Forwarded;
+use crate::replica::writes::Scope;
+use crate::replica::{Now, PendingClient, Replica, Reply, Role, TxnOrigin, TxnSource, charge, millis};
 use crate::requests::sequencer::CLOSE_STEP_NODES;
 use crate::requests::session::{ConnId, Owner, SessionIds};
 use crate::requests::throttle::{Throttle, ThrottleState};
@@ -42,13 +42,13 @@ const EXPIRE_STEP: usize = 256;
 const CLOSING_MAX: usize = 2048;
 
 /// Limits the rate of handshakes, and assigns the ids of new sessions. Both outlast changes of role.
-pub(super) struct SessionGate {
+pub(in crate::replica) struct SessionGate {
     ids: SessionIds,
     throttle: Option<Throttle>,
 }
 
 impl SessionGate {
-    pub(super) fn new(first_id: SessionId, throttle: Option<Throttle>) -> SessionGate {
+    pub(in crate::replica) fn new(first_id: SessionId, throttle: Option<Throttle>) -> SessionGate {
         SessionGate { ids: SessionIds::new(first_id), throttle }
     }
 
@@ -61,11 +61,11 @@ impl SessionGate {
     }
 
     /// Returns an id that no session in `tree` has.
-    pub(super) fn next_id(&mut self, tree: &Tree) -> SessionId {
+    pub(in crate::replica) fn next_id(&mut self, tree: &Tree) -> SessionId {
         self.ids.next(|id| tree.sessions().contains_key(&id))
     }
 
-    pub(super) fn throttle_state(&self) -> ThrottleState {
+    pub(in crate::replica) fn throttle_state(&self) -> ThrottleState {
         self.throttle.as_ref().map(Throttle::state).unwrap_or_default()
     }
 }
@@ -105,7 +105,7 @@ impl Replica {
     /// Creates a session. The leader knows it from now on, before the transaction is applied here (as
     /// Apache's leader does). A learner may apply the transaction earlier and forward the client's next
     /// request.
-    pub(super) fn create_session(
+    pub(in crate::replica) fn create_session(
         &mut self,
         tree: &Tree,
         log: &mut GroupCommit,
@@ -129,7 +129,12 @@ impl Replica {
 
     /// Returns true if a client may open a session here now, or resume its session (`is_resumed`). A global
     /// session has a `global_timeout_ms`.
-    pub(super) fn admits(&mut self, is_resumed: bool, global_timeout_ms: Option<i32>, now: Duration) -> bool {
+    pub(in crate::replica) fn admits(
+        &mut self,
+        is_resumed: bool,
+        global_timeout_ms: Option<i32>,
+        now: Duration,
+    ) -> bool {
         let must_move = global_timeout_ms.is_some_and(|ms| self.reports.sends_clients_away(millis(ms), now));
         if !self.takes_clients() || must_move {
             self.stats.count_refused_client();
@@ -193,7 +198,13 @@ impl Replica {
         [local, expired].concat()
     }
 
-    pub(super) fn order_expiry(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, session: SessionId) {
+    pub(in crate::replica) fn order_expiry(
+        &mut self,
+        tree: &Tree,
+        log: &mut GroupCommit,
+        now: Now,
+        session: SessionId,
+    ) {
         self.close_session(tree, log, now, TxnSource::of_session(session));
         if let Role::Leading(leading) = &mut self.role {
             leading.expiry.on_expiry(log.last());
@@ -220,7 +231,13 @@ impl Replica {
     }
 
     /// The transaction that creates a session was applied.
-    pub(super) fn session_opened(&mut self, session: SessionId, timeout_ms: i32, from: TxnOrigin, now: Duration) {
+    pub(in crate::replica) fn session_opened(
+        &mut self,
+        session: SessionId,
+        timeout_ms: i32,
+        from: TxnOrigin,
+        now: Duration,
+    ) {
         // The session was opened when its transaction was ordered. Its timeout starts now.
         if let Role::Leading(leading) = &mut self.role {
             leading.sessions.touch(session, now);
@@ -232,7 +249,7 @@ impl Replica {
 
     /// The transaction that closes a session was applied. Returns the local connection that owned the
     /// session.
-    pub(super) fn session_closed(&mut self, session: SessionId, now: Duration) -> Option<ConnId> {
+    pub(in crate::replica) fn session_closed(&mut self, session: SessionId, now: Duration) -> Option<ConnId> {
         self.awaited_end.take_if(|awaited| *awaited == session);
         self.clients.local_sessions.close(session);
         match &mut self.role {
@@ -252,7 +269,7 @@ impl Replica {
 /// Local sessions.
 impl Replica {
     /// Does what a request needs if its session is local. Returns `None` if nothing is left to do.
-    pub(super) fn scope_of(
+    pub(in crate::replica) fn scope_of(
         &mut self,
         tree: &Tree,
         log: &mut GroupCommit,
@@ -287,7 +304,7 @@ impl Replica {
         Some(Scope::Global)
     }
 
-    pub(super) fn has_unanswered(&self, conn: ConnId, session: SessionId) -> bool {
+    pub(in crate::replica) fn has_unanswered(&self, conn: ConnId, session: SessionId) -> bool {
         if self.proposals.has_request_of(conn) {
             return true;
         }
@@ -300,7 +317,7 @@ impl Replica {
     }
 
     /// Replies to a request without a transaction. A `closeSession` ends the session.
-    pub(super) fn answer_locally(&mut self, tree: &Tree, request: &WriteRequest<'_>, error: i32) {
+    pub(in crate::replica) fn answer_locally(&mut self, tree: &Tree, request: &WriteRequest<'_>, error: i32) {
         let closes_session = request.op == OpCode::CloseSession;
         if closes_session {
             self.clients.local_sessions.close(request.session);

@@ -10,7 +10,7 @@
 //! **Not here**: the steps of closing ([`super::closing`]), and the clients that have seen more than the backup
 //! ([`crate::clients::worker`]).
 
-use super::{Now, Replica, Role, TxnSource};
+use crate::replica::{Now, Replica, Role, TxnSource};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::Txn;
@@ -31,7 +31,7 @@ impl Replica {
     }
 
     /// Returns true if the sessions in the `tree` are those of a backup.
-    pub(super) fn has_restored_sessions(&self, tree: &Tree) -> bool {
+    pub(in crate::replica) fn has_restored_sessions(&self, tree: &Tree) -> bool {
         let Some((_, timeout_ms)) = tree.sessions().first_key_value() else { return false };
         let last = tree.last_applied();
         let is_untouched = |restore: Restore| restore.is_fresh && (last == restore.upto || last.counter() == 0);

@@ -1,7 +1,7 @@
 //! When a leader may expire the sessions whose timeouts have passed.
 //!
 //! **Invariants**: a session expires only if a quorum has followed this leader since its deadline. None expires while a
-//! member without session leases may still serve under an earlier leader.
+//! ZooKeeper member, which has no session leases, may still serve under an earlier leader.
 //!
 //! To know that, a leader says in its heartbeats whether it has synchronized such a member, and says so at once when it
 //! does. A member gets a global session only through a transaction behind that heartbeat, and the next leader has all
@@ -16,11 +16,11 @@ use corral_zab::{PeerOptions, Round, ZabPeer};
 use std::time::Duration;
 
 #[derive(Default)]
-pub(super) struct ExpiryGuard {
-    /// Until when a member without session leases may serve under an earlier leader.
-    older_serve_until: Option<Duration>,
+pub(in crate::replica) struct ExpiryGuard {
+    /// Until when a ZooKeeper member may serve under an earlier leader.
+    zookeeper_serves_until: Option<Duration>,
     /// Such a member has been synchronized in this epoch.
-    pub(super) has_older_learner: bool,
+    pub(in crate::replica) has_zookeeper_learner: bool,
     /// The round that was requested because a deadline had passed, and when that was.
     request: Option<(Round, Duration)>,
     /// A quorum has followed this leader at this time or later.
@@ -30,15 +30,16 @@ pub(super) struct ExpiryGuard {
 }
 
 impl ExpiryGuard {
-    /// The leader begins to serve. `had_only_leases` is what it knows of the last epoch.
-    pub(super) fn begin(&mut self, options: &PeerOptions, had_only_leases: bool, now: Duration) {
-        let waits = options.has_failover() && !had_only_leases && !mutation::is_on(Mutation::OlderMembersAreIgnored);
-        self.older_serve_until = waits.then_some(now + options.tick * (options.sync_limit + 1));
+    /// The leader begins to serve. `was_zookeeper_excluded` is what it knows of the last epoch.
+    pub(in crate::replica) fn begin(&mut self, options: &PeerOptions, was_zookeeper_excluded: bool, now: Duration) {
+        let waits =
+            options.has_failover() && !was_zookeeper_excluded && !mutation::is_on(Mutation::ZooKeeperMembersAreIgnored);
+        self.zookeeper_serves_until = waits.then_some(now + options.tick * (options.sync_limit + 1));
     }
 
-    /// Ends the wait for older members if its time is over, or if no member is left with an earlier leader.
-    pub(super) fn tick(&mut self, zab: &ZabPeer, now: Duration) {
-        let Some(until) = self.older_serve_until else { return };
+    /// Ends the wait for ZooKeeper members if its time is over, or if no member is left with an earlier leader.
+    pub(in crate::replica) fn tick(&mut self, zab: &ZabPeer, now: Duration) {
+        let Some(until) = self.zookeeper_serves_until else { return };
 
         let has_joined = |id| {
             let mut learners = zab.leadership().into_iter().flat_map(|leadership| leadership.learners());
@@ -46,22 +47,22 @@ impl ExpiryGuard {
         };
         let mut members = zab.membership().configurations().flat_map(|it| it.servers().keys().copied());
         if now >= until || members.all(has_joined) {
-            self.older_serve_until = None;
+            self.zookeeper_serves_until = None;
         }
     }
 
-    /// Returns true if all members that may be serving have session leases.
-    pub(super) fn has_only_leases(&self) -> bool {
-        self.older_serve_until.is_none() && !self.has_older_learner
+    /// Returns true if no ZooKeeper member can be serving.
+    pub(in crate::replica) fn excludes_zookeeper(&self) -> bool {
+        self.zookeeper_serves_until.is_none() && !self.has_zookeeper_learner
     }
 
     fn not_before(&self, zab: &ZabPeer) -> Duration {
-        zab.links_recover_by().max(self.older_serve_until.unwrap_or_default())
+        zab.links_recover_by().max(self.zookeeper_serves_until.unwrap_or_default())
     }
 
     /// When [`ExpiryGuard::confirmed_upto`] must be called for the earliest `deadline` of a session. `None` while a
     /// quorum has yet to answer.
-    pub(super) fn due_at(&self, zab: &ZabPeer, deadline: Duration) -> Option<Duration> {
+    pub(in crate::replica) fn due_at(&self, zab: &ZabPeer, deadline: Duration) -> Option<Duration> {
         match self.request {
             Some((round, _)) if !zab.is_confirmed(round) => None,
             _ => Some(deadline.max(self.not_before(zab))),
@@ -69,7 +70,12 @@ impl ExpiryGuard {
     }
 
     /// Returns the time up to which deadlines count. Asks a quorum if the earliest `deadline` is later, and has passed.
-    pub(super) fn confirmed_upto(&mut self, zab: &mut ZabPeer, deadline: Duration, now: Duration) -> Duration {
+    pub(in crate::replica) fn confirmed_upto(
+        &mut self,
+        zab: &mut ZabPeer,
+        deadline: Duration,
+        now: Duration,
+    ) -> Duration {
         let not_before = self.not_before(zab);
         if let Some((_, at)) = self.request.take_if(|(round, _)| zab.is_confirmed(*round))
             && at >= not_before
@@ -77,7 +83,7 @@ impl ExpiryGuard {
             self.confirmed_at = at;
         }
 
-        Probe::ExpiryWaitsForOlderMembers.hit_if(self.older_serve_until.is_some() && deadline < not_before);
+        Probe::ExpiryWaitsForZooKeeper.hit_if(self.zookeeper_serves_until.is_some() && deadline < not_before);
         if self.request.is_none() && self.confirmed_at < deadline && deadline.max(not_before) <= now {
             let round = zab.request_round(None);
             if zab.is_confirmed(round) || mutation::is_on(Mutation::SessionsExpireWithoutAQuorum) {
@@ -90,19 +96,19 @@ impl ExpiryGuard {
     }
 
     /// This transaction ends a session whose client has not asked for that.
-    pub(super) fn on_expiry(&mut self, zxid: Zxid) {
+    pub(in crate::replica) fn on_expiry(&mut self, zxid: Zxid) {
         self.newest_expiry = zxid;
     }
 
     /// A member has reported a session that this leader does not keep.
-    pub(super) fn on_dead_session(&mut self) {
+    pub(in crate::replica) fn on_dead_session(&mut self) {
         if !mutation::is_on(Mutation::ExpiredSessionsAreConfirmed) {
             self.barrier = self.newest_expiry;
         }
     }
 
     /// What a member must have applied before a confirmation counts.
-    pub(super) fn barrier(&self) -> Zxid {
+    pub(in crate::replica) fn barrier(&self) -> Zxid {
         self.barrier
     }
 }

@@ -8,50 +8,51 @@
 //!
 //! **Not here**: which nodes go into which transaction ([`crate::requests::sequencer`]).
 
-use super::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource};
+use crate::replica::{Now, PendingClient, Replica, Role, TxnOrigin, TxnSource};
 use crate::requests::audit::log_ephemeral;
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::{OpCode, SessionId, SubTxns, Txn, TxnEntry, Zxid};
 use corral_zab::LinkId;
+use corral_zab::dialect::Dialect;
 use std::collections::VecDeque;
 
-/// The timeout that marks a session as closing. ZooKeeper and release 0.3.0 let it expire at their next tick, unless
-/// its client resumes it first.
-pub(super) const CLOSING_TIMEOUT_MS: i32 = 0;
+/// The timeout that marks a session as closing. ZooKeeper lets it expire at its next tick, unless its client resumes it
+/// first.
+pub(in crate::replica) const CLOSING_TIMEOUT_MS: i32 = 0;
 
 /// After this many sessions of the queue, a leader waits until they are applied. That bounds what is in flight.
 const SESSIONS_PER_STEP: usize = 256;
 
 /// The sessions that a leader closes in steps, one after the other.
 #[derive(Default)]
-pub(super) struct Closings {
+pub(in crate::replica) struct Closings {
     /// The sources of their `closeSession` transactions.
     queue: VecDeque<TxnSource>,
     /// The transaction of the last step.
     last_step: Zxid,
     /// The queue has all sessions that exist.
-    has_all: bool,
+    is_closing_all: bool,
 }
 
 impl Closings {
-    pub(super) fn push(&mut self, source: TxnSource) {
+    pub(in crate::replica) fn push(&mut self, source: TxnSource) {
         self.queue.push_back(source);
     }
 
     /// Replaces the queue by all `sessions` that exist.
-    pub(super) fn close_all(&mut self, sessions: impl Iterator<Item = SessionId>) {
+    pub(in crate::replica) fn close_all(&mut self, sessions: impl Iterator<Item = SessionId>) {
         self.queue = sessions.map(TxnSource::of_session).collect();
-        self.has_all = true;
+        self.is_closing_all = true;
     }
 
     /// Returns true until the last transaction of [`Closings::close_all`] is ordered.
-    pub(super) fn is_closing_all(&self) -> bool {
-        self.has_all
+    pub(in crate::replica) fn is_closing_all(&self) -> bool {
+        self.is_closing_all
     }
 
     /// The clients of this member that wait for the end of their sessions.
-    pub(super) fn clients(&self) -> impl Iterator<Item = PendingClient> {
+    pub(in crate::replica) fn clients(&self) -> impl Iterator<Item = PendingClient> {
         self.queue.iter().filter_map(|source| match source.from {
             TxnOrigin::Client(client) => Some(client),
             TxnOrigin::Nobody => None,
@@ -61,7 +62,13 @@ impl Closings {
 
 impl Replica {
     /// Orders the end of a session, or its first step.
-    pub(super) fn close_session(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, source: TxnSource) {
+    pub(in crate::replica) fn close_session(
+        &mut self,
+        tree: &Tree,
+        log: &mut GroupCommit,
+        now: Now,
+        source: TxnSource,
+    ) {
         let session = source.session;
         let Role::Leading(leading) = &self.role else { return self.drop_write(source.from) };
         if leading.sequencer.closes_at_once(tree, session) {
@@ -89,7 +96,7 @@ impl Replica {
     }
 
     /// Disconnects the client of a session that is about to lose its nodes, unless it waits for the reply to its close.
-    pub(super) fn on_marked_as_closing(&mut self, session: SessionId) {
+    pub(in crate::replica) fn on_marked_as_closing(&mut self, session: SessionId) {
         let Some(conn) = self.clients.attachments.connection(session) else { return };
         let is_own_close = |client: PendingClient| client.conn == conn && client.op == OpCode::CloseSession;
 
@@ -122,7 +129,7 @@ impl Replica {
     /// Takes all steps for the session that the learner on `link` has just asked to close, unless its later requests
     /// may overtake that one. Apache's learners need their transactions in the order of their requests, also if they
     /// are observers behind a follower.
-    pub(super) fn keep_order_of_close(
+    pub(in crate::replica) fn keep_order_of_close(
         &mut self,
         tree: &Tree,
         log: &mut GroupCommit,
@@ -131,7 +138,7 @@ impl Replica {
         session: SessionId,
     ) {
         let Role::Leading(leading) = &self.role else { return };
-        let is_corral = self.zab.leadership().is_some_and(|leadership| leadership.is_corral_0_4_or_later(link));
+        let is_corral = self.zab.leadership().and_then(|leadership| leadership.dialect(link)) == Some(Dialect::Corral);
         if (!is_corral || self.options.peer.has_observer_masters)
             && let Some(index) = leading.closings.queue.iter().rposition(|source| source.session == session)
         {
@@ -162,7 +169,7 @@ impl Replica {
             && let Some(source) = leading.closings.queue.remove(index)
         {
             let closings = &mut leading.closings;
-            closings.has_all &= !closings.queue.is_empty();
+            closings.is_closing_all &= !closings.queue.is_empty();
             if (closings.queue.len() + 1).is_multiple_of(SESSIONS_PER_STEP) {
                 closings.last_step = log.last();
             }
@@ -172,7 +179,7 @@ impl Replica {
 }
 
 /// Writes the audit log's lines for the ephemeral nodes that a transaction is about to delete with their session.
-pub(super) fn audit_deletions(user: &str, tree: &Tree, entry: &TxnEntry<'_>, parts: &[Txn<'_>]) {
+pub(in crate::replica) fn audit_deletions(user: &str, tree: &Tree, entry: &TxnEntry<'_>, parts: &[Txn<'_>]) {
     let session = entry.header.session;
     if matches!(entry.txn, Txn::CloseSession { .. }) {
         for path in tree.ephemerals(session) {

@@ -1,25 +1,15 @@
-//! How credentials travel over a link. Like an [`Extension`](crate::message::Extension), they are in a packet's list of
-//! identities.
+//! How credentials travel over a link.
 //!
 //! **Invariant**: a [`Notice`] is sent only to a peer that has shown credentials on that link, because others would
 //! take it for a heartbeat.
 
+use super::fields::{CLUSTER_ID, CREDENTIALS, HISTORY, LINEAGE, OBSERVER, RENEW, RESET, SIGHTING};
 use crate::lineage::Lineage;
 use crate::message::Message;
 use crate::roster::{Credentials, Incarnation, Renewal, Roster, hex};
 use corral_engine::history::cluster_id::ClusterId;
-use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
-
-const CLUSTER_ID: &str = "corral-cluster-id";
-const CREDENTIALS: &str = "corral-credentials";
-const HISTORY: &str = "corral-history";
-const LINEAGE: &str = "corral-lineage";
-const OBSERVER: &str = "corral-observer";
-const RENEW: &str = "corral-renew";
-const RESET: &str = "corral-reset";
-const SIGHTING: &str = "corral-sighting";
 
 fn with_credentials(message: Message, credentials: &Credentials) -> Message {
     let message =
@@ -33,7 +23,7 @@ fn with_credentials(message: Message, credentials: &Credentials) -> Message {
 fn credentials_in(message: &Message) -> Option<Credentials> {
     let credentials = Credentials::parse(message.field(CREDENTIALS)?)?;
     let cluster_id = message.field(CLUSTER_ID).and_then(ClusterId::parse);
-    let lineage = Lineage::parse(cluster_id, message.field(LINEAGE).unwrap_or_default());
+    let lineage = Lineage::parse(cluster_id, message.field(LINEAGE)?);
     Some(Credentials { lineage, ..credentials })
 }
 
@@ -50,7 +40,7 @@ pub(crate) struct Claim {
 
 impl Claim {
     /// Returns true if this server has everything that was acknowledged under `id`, as far as `roster` shows.
-    pub(super) fn has_history_of(&self, id: ServerId, roster: &Roster) -> bool {
+    pub(crate) fn has_history_of(&self, id: ServerId, roster: &Roster) -> bool {
         let is_successor = roster.has_unfenced_predecessor(id, self.credentials.incarnation);
         self.is_declared_new || self.history.0 > 0 && !is_successor && roster.covers_predecessors(id, self.history)
     }
@@ -60,7 +50,7 @@ impl Claim {
         with_credentials(message, &self.credentials).with_field(HISTORY, &history)
     }
 
-    pub(super) fn of(message: &Message) -> Option<Claim> {
+    pub(crate) fn of(message: &Message) -> Option<Claim> {
         let mut numbers = message.field(HISTORY)?.split(' ').map(hex);
         Some(Claim {
             credentials: credentials_in(message)?,
@@ -115,13 +105,8 @@ pub(crate) enum Notice {
 }
 
 impl Notice {
-    /// Returns true if the learner that has sent this first packet understands [`Notice::Reset`].
-    pub(super) fn can_reset(first: &Message) -> bool {
-        first.field(LINEAGE).is_some()
-    }
-
     pub(crate) fn to_message(&self) -> Message {
-        let ping = Message::about(PacketKind::Ping, Message::NO_HEARTBEAT);
+        let ping = Message::NOTICE;
         match self {
             Notice::Credentials(credentials) => with_credentials(ping, credentials),
             Notice::Observer(id, claim) => claim.attach(ping).with_field(OBSERVER, &id.to_string()),
@@ -135,11 +120,11 @@ impl Notice {
     }
 
     pub(crate) fn of(message: &Message) -> Option<Notice> {
-        if message.kind != PacketKind::Ping || message.zxid != Message::NO_HEARTBEAT {
+        if !message.is_notice() {
             return None;
         }
 
-        if message.field(RESET).is_some() {
+        if message.flag(RESET) {
             return Some(Notice::Reset);
         }
         if let Some(id) = message.field(OBSERVER) {

@@ -6,13 +6,13 @@
 //! timeout. Each link gets its replies in the order of its requests.
 //!
 //! A standalone server has no other epochs, so it logs nothing, and only waits for the writes that it has ordered. A
-//! leader of an older release logs nothing either.
+//! ZooKeeper leader logs nothing either.
 //!
-//! **Not here**: how a move is noticed ([`super::attachments`]), and new sessions ([`super::sessions`]).
+//! **Not here**: how a move is noticed ([`super::attachments`]), and new sessions ([`super::life_cycle`]).
 
 use super::attachments::SessionClient;
-use super::{Now, Replica, Role, TxnSource, millis};
 use crate::mutation::{self, Mutation};
+use crate::replica::{Now, Replica, Role, TxnSource, millis};
 use crate::requests::session::{Owner, Renewal};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
@@ -29,8 +29,8 @@ const LOGGED_MAX: usize = 4096;
 const WAITING_MAX: usize = 1 << 18;
 
 /// A resumption that the leader has yet to decide.
-pub(super) struct Resumption {
-    pub(super) by: Resumer,
+pub(in crate::replica) struct Resumption {
+    pub(in crate::replica) by: Resumer,
     session: SessionId,
     timeout_ms: i32,
     /// The newest zxid that the client has seen.
@@ -38,7 +38,7 @@ pub(super) struct Resumption {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Resumer {
+pub(in crate::replica) enum Resumer {
     Client(Renewal),
     Learner(LinkId),
 }
@@ -78,7 +78,7 @@ impl Replica {
     }
 
     /// On a leader: takes the `request` of the learner on `link` to resume a session.
-    pub(super) fn revalidate(&mut self, now: Duration, link: LinkId, request: &Message) {
+    pub(in crate::replica) fn revalidate(&mut self, now: Duration, link: LinkId, request: &Message) {
         let Ok(ActiveSession { session, timeout_ms }) = ActiveSession::decode(request.bytes()) else {
             return self.refuse(now, link, "a REVALIDATE that cannot be decoded");
         };
@@ -181,7 +181,7 @@ impl Replica {
     }
 
     /// On a learner: handles the leader's reply to a revalidation. Its zxid is that of the move, if that was logged.
-    pub(super) fn on_revalidated(&mut self, reply: &Message) {
+    pub(in crate::replica) fn on_revalidated(&mut self, reply: &Message) {
         let Role::Following(following) = &mut self.role else { return };
         let Some((session, renewal)) = following.on_revalidated(reply, &mut self.actions, self.clients.output()) else {
             return;

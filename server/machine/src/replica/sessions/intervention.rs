@@ -4,8 +4,8 @@
 //!
 //! **Not here**: how the order reaches the member that can carry it out ([`crate::event_loop`]).
 
-use super::following::request_packet;
-use super::{LeaderState, NO_REQUEST, Now, Replica, Role};
+use crate::replica::following::request_packet;
+use crate::replica::{LeaderState, NO_REQUEST, Now, Replica, Role};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::peer::learner::ForwardedRequest;
@@ -58,14 +58,13 @@ impl Replica {
         self.step(now, |zab, out| zab.transfer_leadership(now, target, out))
     }
 
-    /// Asks the leader to transfer its leadership to this member. Returns false unless this is a follower that serves,
-    /// and its leader knows transfers.
+    /// Asks the leader to transfer its leadership to this member. Returns false unless this is a follower that serves
+    /// under a Corral leader.
     pub fn request_leadership(&mut self, now: Duration) -> bool {
-        self.fences_sessions() && self.step(now, |zab, out| zab.request_leadership(out))
+        self.step(now, |zab, out| zab.request_leadership(out))
     }
 
-    /// Asks a leader without this feature to end a global session. ZooKeeper does that for any learner, and Corral
-    /// 0.2.0 for the one to which the client is connected.
+    /// Asks a ZooKeeper leader to end a global session, which it does for any learner.
     pub fn forward_end_of_session(&mut self, session: SessionId) {
         if let Role::Following(following) = &self.role
             && self.is_serving()
