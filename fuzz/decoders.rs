@@ -7,7 +7,7 @@
 //! **Not here**: how much memory the decoders allocate (`net/proto/tests/properties` counts that), complete
 //! files (`engine/tests/integration/log_corruption.rs`).
 
-use corral_engine::snapshot::format::{NodeRecord, get_record, put_acl, put_node};
+use corral_engine::snapshot::format::{NodeRecord, decode_record, put_acl, put_node};
 use corral_net::Frames;
 use corral_net::sasl::{Acceptors, Jaas, NameRules, Names, Nonce, directives, is_principal};
 use corral_net::tls::{Certificate, distinguished_name};
@@ -115,7 +115,7 @@ fn login(bytes: &[u8]) {
     let jaas = Jaas::parse(Path::new("jaas.conf"), &text, &|name| (name.len() == 1).then(|| "value".to_owned()));
     let users = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a=b; };";
     let users = jaas.or_else(|_| Jaas::parse(Path::new("jaas.conf"), users, &|_| None)).expect("a valid file");
-    if let Some(Ok(acceptors)) = users.section("Server").map(|login| Acceptors::new(login, Names::CLIENTS)) {
+    if let Some(Ok(acceptors)) = users.section("Server").map(|login| Acceptors::new(login, Names::CLIENTS, None)) {
         let mut acceptor = acceptors.begin(Nonce::default());
         acceptor.step(bytes).expect("the first token does not matter");
         assert!(acceptor.step(bytes).is_err());
@@ -242,11 +242,11 @@ fn records(bytes: &[u8]) {
     let mut decoder = Decoder::new(bytes);
     while !decoder.is_empty() {
         let mut again = Vec::new();
-        match get_record(&mut decoder) {
+        match decode_record(&mut decoder) {
             Ok(NodeRecord::Acl(acl)) => put_acl(&mut again, acl),
             Ok(NodeRecord::Node { path, image, acl }) => put_node(&mut again, path, &image, acl),
             Err(_) => return,
         }
-        get_record(&mut Decoder::new(&again)).expect("an encoded record can be decoded");
+        decode_record(&mut Decoder::new(&again)).expect("an encoded record can be decoded");
     }
 }

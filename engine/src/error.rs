@@ -8,9 +8,6 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The former name of [`Corruption`].
-pub use Corruption as Damage;
-
 /// A place in a file that does not hold what was written there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Corruption {

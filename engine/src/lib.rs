@@ -62,16 +62,12 @@ pub mod coverage;
 pub mod error;
 pub mod histogram;
 pub mod mutation;
-#[doc(hidden)]
 pub mod shell;
-#[doc(hidden)]
 pub mod yielding;
 
 mod chunk;
 mod compressor;
-mod deprecated;
 pub mod disk;
-#[doc(hidden)]
 pub mod slots;
 pub mod txnlog;
 
@@ -83,9 +79,6 @@ pub mod history;
 
 pub use error::{Corruption, StorageError};
 pub use tree::Tree;
-
-/// The former name of [`Corruption`].
-pub use error::Corruption as Damage;
 
 /// A directory for a unit test. It is beside the build, because `/tmp` may be in memory, which has no direct I/O.
 #[cfg(test)]

@@ -5,7 +5,6 @@
 //! **Not here**: the list of all mutations. The server has it, and switches these on by the same names.
 
 /// A deliberate bug.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
     /// A truncation deletes snapshots without proving that the rest reaches its target.

@@ -31,7 +31,6 @@
 pub mod frame;
 pub mod listener;
 pub mod names;
-#[doc(hidden)]
 pub mod retransmission;
 
 mod sync;

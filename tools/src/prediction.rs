@@ -10,6 +10,7 @@
 //! **Not here**: the rules and their order ([`plan::decide`]).
 
 use crate::failure::{Failure, KEEP_RUNNING};
+use corral_engine::disk::thresholds::Thresholds;
 use corral_engine::history::base_snapshot::Snapshots;
 use corral_engine::history::start_plan::{Effect, Step};
 use corral_engine::history::{DataLayout, Inventory, LocateError, Recovery, StoredHistory, epochs, log_location};
@@ -278,7 +279,7 @@ impl Outcome {
         Ok(match depth {
             Depth::Metadata => Outcome::Starts(Start::default()),
             Depth::Checksums => Outcome::of_recovery(&plan.verify()?, |data| Some(data.selection.start())),
-            Depth::Tree => Outcome::of_recovery(&plan.recover(0, |_| ())?, |data| {
+            Depth::Tree => Outcome::of_recovery(&plan.recover(Thresholds::PRODUCTION, 0, |_| ())?, |data| {
                 let (path, _) = data.snapshot.as_ref()?;
                 corral_engine::snapshot::start(path)
             }),

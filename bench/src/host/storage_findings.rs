@@ -11,8 +11,8 @@ use super::storage::Storage;
 use super::zfs::SYNC_DISABLED;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::block_size::BlockSize;
-use corral_engine::disk::durability::Volatile;
 use corral_engine::disk::stack::Risk;
+use corral_engine::disk::stack::Volatile;
 
 /// A server needs this much free space for its log and snapshots, in bytes.
 const FREE_BYTES: u64 = 1 << 30;

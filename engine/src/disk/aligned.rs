@@ -181,7 +181,6 @@ impl Region {
     ///
     /// # Panics
     /// If the part is shared.
-    #[doc(hidden)]
     pub fn slice_mut(&mut self, part: Range<usize>) -> &mut [u8] {
         assert!(part.start <= part.end && part.end <= self.len, "{part:?} lies in a region of {} bytes", self.len);
         let is_free = self.shared.is_empty() || part.end <= self.shared.start || part.start >= self.shared.end;

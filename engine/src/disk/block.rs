@@ -91,7 +91,6 @@ impl BlockDevice {
     }
 
     /// Whether this device and all below it have FUA. md always claims it, even if its members need a flush.
-    #[doc(hidden)]
     pub fn passes_fua(&self) -> Option<bool> {
         let levels: Option<Vec<bool>> = self.with_those_below().iter().map(|device| device.fua).collect();
         Some(!levels?.contains(&false))
@@ -107,7 +106,6 @@ impl BlockDevice {
 
     /// The largest physical block of this device and all devices below it, in bytes. `None` if it is unknown,
     /// for example for a loop device whose file lies on an unknown device.
-    #[doc(hidden)]
     pub fn largest_physical_block(&self) -> Option<u64> {
         if self.file.is_some() && self.below.is_empty() {
             return None;
@@ -118,7 +116,6 @@ impl BlockDevice {
 
     /// Names for this device and all devices below it. They stay the same when the machine starts again and finds its
     /// disks in another order.
-    #[doc(hidden)]
     pub fn lasting_names(&self) -> Vec<String> {
         let own = self.id.as_ref().or(self.file.as_ref()).unwrap_or(&self.name);
         let below = self.below.iter().flat_map(BlockDevice::lasting_names);

@@ -8,10 +8,8 @@
 use super::LogSync;
 use super::block::BlockDevice;
 use super::filesystem::FileSystem;
-use super::stack::StorageStack;
+use super::stack::{StorageStack, Volatile};
 use std::path::Path;
-
-pub use super::stack::Volatile;
 
 /// What a power loss does to the files of a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

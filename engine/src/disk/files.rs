@@ -78,7 +78,6 @@ pub trait Files: fmt::Debug + Send + Sync {
     }
 
     /// The sizes from which snapshots on this disk are recycled, read by several threads, and so on.
-    #[doc(hidden)]
     fn thresholds(&self) -> Thresholds {
         Thresholds::PRODUCTION
     }

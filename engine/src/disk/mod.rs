@@ -11,18 +11,6 @@
 
 #![expect(unsafe_code, reason = "the ring and aligned memory need it; each block says why it is sound")]
 
-/// The former name of [`opened_dir`].
-#[deprecated(note = "renamed to `opened_dir`")]
-pub mod place {
-    pub use super::opened_dir::*;
-}
-
-/// The former name of [`corrupt_files`].
-#[deprecated(note = "renamed to `corrupt_files`")]
-pub mod damaged_files {
-    pub use super::corrupt_files::{delete_all as make_room, *};
-}
-
 use bytes::Bytes;
 use durability::Durability;
 use mode_error::ModeError;
@@ -66,7 +54,6 @@ pub mod ring_support;
 #[cfg(feature = "simulated-disk")]
 pub mod simulated;
 pub mod stack;
-#[doc(hidden)]
 pub mod thresholds;
 pub mod trial;
 

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 /// A setting of the log that does not work in its directory.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ModeError {
     #[error("log.io={io} needs {feature}; use log.io=pwrite")]
     MissingFeature { io: String, feature: String },

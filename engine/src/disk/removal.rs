@@ -19,7 +19,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Bytes that are freed at a time.
-#[doc(hidden)]
 pub const PIECE: u64 = 8 << 20;
 
 /// After each piece comes a pause that is this many times as long as the piece took.
@@ -137,15 +136,8 @@ pub fn remove_gently(files: &dyn Files, path: &Path, hurry: &AtomicBool) -> io::
 }
 
 /// How long the disk is left to others after a piece that took this long.
-#[doc(hidden)]
 pub fn pause_after(piece: Duration) -> Duration {
     (piece * REST).min(REST_MAX)
-}
-
-/// The former name of [`truncate`].
-#[deprecated(note = "renamed to `truncate`")]
-pub fn cut(files: &dyn Files, path: &Path, end: u64) -> io::Result<()> {
-    truncate(files, path, end)
 }
 
 #[cfg(test)]

@@ -68,7 +68,6 @@ fn create_synced(files: &dyn Files, path: &Path, bytes: &[u8]) -> io::Result<()>
 ///
 /// # Errors
 /// As for [`replace_file`], if there was no usable spare.
-#[doc(hidden)]
 pub fn replace_in_turn(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
     let spare = dir.join(spare_name(name));
     if overwrite_spare(files, &spare, bytes).is_ok() && files.exchange(&spare, &dir.join(name)).is_ok() {
@@ -93,7 +92,6 @@ fn overwrite_spare(files: &dyn Files, spare: &Path, bytes: &[u8]) -> io::Result<
 }
 
 /// Makes a spare for the file `name`, unless it has one. On a full disk it gets none.
-#[doc(hidden)]
 pub fn keep_spare(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) {
     let spare = spare_name(name);
     // A copy of the directory that was made with hard links has the same files. Their contents must stay.

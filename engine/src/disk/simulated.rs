@@ -440,7 +440,6 @@ impl SimulatedDisk {
     }
 
     /// Sets what [`Files::thresholds`] returns.
-    #[doc(hidden)]
     pub fn set_thresholds(&self, thresholds: Thresholds) {
         self.0.lock().thresholds = thresholds;
     }

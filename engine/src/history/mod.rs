@@ -36,36 +36,6 @@ pub use start::apply::check_usable;
 pub use start_plan::StartPlan;
 pub use stored::{Hold, LocateError, StoredHistory, find_log};
 
-/// The former name of [`DataLayout`].
-#[deprecated(note = "renamed to `DataLayout`")]
-pub type Places = DataLayout;
-
-/// The former name of [`high_water_mark`].
-#[deprecated(note = "renamed to `high_water_mark`")]
-pub mod known_end {
-    pub use super::high_water_mark::{HighWaterMark as KnownEnd, *};
-}
-
-/// The former name of [`quarantine`].
-#[deprecated(note = "renamed to `quarantine`")]
-pub mod set_aside {
-    pub use super::quarantine::{diverged as given_up, *};
-}
-
-/// The former name of [`layout`].
-#[deprecated(note = "renamed to `layout`")]
-pub mod places {
-    #[expect(deprecated)]
-    pub use super::Places;
-    pub use super::layout::*;
-}
-
-/// The former name of [`log_location`].
-#[deprecated(note = "renamed to `log_location`")]
-pub mod log_place {
-    pub use super::log_location::*;
-}
-
 use crate::disk::files::Files;
 use crate::disk::opened_dir::OpenedDir;
 use crate::error::StorageError;
@@ -193,14 +163,6 @@ impl History {
     /// Returns the high-water mark for a log that has reached `logged`, without persisting it.
     pub fn high_water_mark(&self, logged: Zxid) -> HighWaterMark {
         HighWaterMark { history: self.identity, logged }
-    }
-
-    /// Persists `logged` as the log's high-water mark, in `corral-log-end`.
-    ///
-    /// # Errors
-    /// As for [`SnapshotDir::store_high_water_mark`].
-    pub fn record_high_water_mark(&self, logged: Zxid) -> Result<(), StorageError> {
-        self.snapshots.store_high_water_mark(&*self.files, self.high_water_mark(logged))
     }
 
     /// How much of the log was committed at its last high-water mark. Zero if that is not known.

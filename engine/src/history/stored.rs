@@ -45,7 +45,6 @@ pub struct StoredHistory {
 
 /// Why a server's files were not found. It displays the problem, and each program adds the remedy for its own options.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum LocateError {
     #[error("{}: this is not the dataDir of a Corral server", dir.display())]
     NotDataDir { dir: PathBuf },

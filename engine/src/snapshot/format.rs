@@ -42,7 +42,6 @@ impl Compression {
 
 /// Why bytes are not a valid snapshot header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum HeaderError {
     /// There are too few bytes.
     #[error("the file ends inside its header")]
@@ -96,17 +95,11 @@ impl Header {
 
     /// The format version, if it is unknown here and the header's checksum is valid. `None` otherwise. The
     /// checksum has the same place in every version.
-    #[doc(hidden)]
     pub fn other_version(bytes: &[u8]) -> Option<u32> {
         let bytes = bytes.get(..Header::LEN).filter(|bytes| &bytes[..8] == MAGIC)?;
         let version = u32_at(bytes, 8);
         let is_intact = u32_at(bytes, 32) == crc32c::crc32c(&bytes[..32]);
         (is_intact && !FORMAT_VERSIONS.contains(&version)).then_some(version)
-    }
-
-    /// Like [`Header::decode`], with the error as text.
-    pub fn parse(bytes: &[u8]) -> Result<(Header, u32), String> {
-        Header::decode(bytes).map_err(|error| error.to_string())
     }
 
     /// Decodes a header. Also returns its checksum, with which the chain begins.
@@ -162,12 +155,10 @@ pub struct BlockHeader {
 pub(super) const BLOCK_MAGIC: u32 = u32::from_be_bytes(*b"CoSb");
 
 /// A block is written at the latest when its payload has this many bytes.
-#[doc(hidden)]
 pub const BLOCK_BYTES: usize = 1 << 20;
 
 /// Upper bound for a block in bytes: a full payload and one more record. A node has at most 2 GiB, like every value in
 /// jute, and data that cannot be compressed grows a little.
-#[doc(hidden)]
 pub const BLOCK_BYTES_MAX: u32 = (1 << 31) + (1 << 26);
 
 impl BlockHeader {
@@ -267,7 +258,6 @@ pub fn put_node(out: &mut Vec<u8>, path: &str, image: &NodeImage<'_>, acl: u32) 
 
 /// Why bytes are not a valid record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RecordError {
     /// A field cannot be decoded.
     #[error("a record cannot be read: {0}")]
@@ -277,13 +267,7 @@ pub enum RecordError {
     NullAcl,
 }
 
-/// Like [`decode_record`], with the error as text.
-pub fn get_record<'a>(d: &mut Decoder<'a>) -> Result<NodeRecord<'a>, String> {
-    decode_record(d).map_err(|error| error.to_string())
-}
-
 /// Decodes one record.
-#[doc(hidden)]
 pub fn decode_record<'a>(d: &mut Decoder<'a>) -> Result<NodeRecord<'a>, RecordError> {
     if !d.bool()? {
         let bytes = d.buffer()?.ok_or(RecordError::NullAcl)?;

@@ -84,19 +84,9 @@ fn key(header: &Header) -> String {
     format!("{:016x}-{}", header.start.0, header.wall_ms)
 }
 
-/// Records that the newest snapshot in `dir` may hold parts of the transactions up to `end`.
-///
-/// # Errors
-/// When a file cannot be read or written.
-pub fn record(files: &dyn Files, dir: &Path, end: Zxid) -> Result<(), StorageError> {
-    record_received(files, dir, end, false)
-}
-
-/// The same for a snapshot from a leader whose digests may have a skew.
-///
-/// # Errors
-/// As [`record`].
-pub fn record_received(files: &dyn Files, dir: &Path, end: Zxid, may_have_skew: bool) -> Result<(), StorageError> {
+/// Records that the newest snapshot in `dir` may hold parts of the transactions up to `end`, and whether it comes from a
+/// leader whose digests may have a skew.
+pub fn record(files: &dyn Files, dir: &Path, end: Zxid, may_have_skew: bool) -> Result<(), StorageError> {
     let snapshots = super::list(dir)?;
     let Some((start, path)) = snapshots.first() else { return Ok(()) };
     if end <= *start && !may_have_skew {

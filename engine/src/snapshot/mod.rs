@@ -17,7 +17,6 @@
 
 mod block_writer;
 mod blocks;
-#[doc(hidden)]
 pub mod coverage;
 pub mod format;
 pub mod fuzzy_range;

@@ -3,13 +3,14 @@
 use super::blocks::Blocks;
 use super::format::{BLOCK_BYTES, BLOCK_BYTES_MAX, BlockHeader, Compression, Kind};
 use super::received::ReceivedSnapshot;
-use super::writer::{SnapshotOptions, take, write_when_durable};
+use super::writer::{LogDependency, SnapshotOptions, take, write_after_log};
 use super::{file_name, fuzzy_range, list, reader, spare};
 use crate::disk::lease;
 use crate::error::StorageError;
 use crate::history::retention::take_snapshot;
 use crate::tree::Tree;
 use crate::tree::image::SiblingWalk;
+use crate::txnlog::SyncBarrier;
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use parking_lot::RwLock;
@@ -184,7 +185,8 @@ fn a_snapshot_gets_its_name_after_the_log_is_durable() {
         polls.set(polls.get() + 1);
         polls.get() == 3
     };
-    assert!(write_when_durable(&options, &tree, 1, &cancel, is_durable).unwrap().is_some());
+    let log = LogDependency { is_durable, barrier: SyncBarrier::default() };
+    assert!(write_after_log(&options, &tree, 1, &cancel, log).unwrap().is_some());
     assert_eq!((polls.get(), list(dir.path()).unwrap().len()), (3, 1));
     let never = crate::temp_dir();
     let options = SnapshotOptions { dir: never.path().to_owned(), ..options };
@@ -192,7 +194,8 @@ fn a_snapshot_gets_its_name_after_the_log_is_durable() {
         cancel.store(true, std::sync::atomic::Ordering::Relaxed);
         false
     };
-    assert!(write_when_durable(&options, &tree, 1, &cancel, stops).unwrap().is_none());
+    let log = LogDependency { is_durable: stops, barrier: SyncBarrier::default() };
+    assert!(write_after_log(&options, &tree, 1, &cancel, log).unwrap().is_none());
     assert_eq!(fs::read_dir(never.path()).unwrap().count(), 0, "nothing is left behind");
 }
 
@@ -386,7 +389,7 @@ fn only_a_snapshot_that_is_recorded_so_may_begin_with_a_skew() {
         apply(&mut tree, 5, Txn::Error(-101));
         let path = take(&options, &tree.into(), 0, &false.into()).unwrap().unwrap().path;
 
-        fuzzy_range::record_received(&*options.files, &options.dir, Zxid(end), may_have_skew).unwrap();
+        fuzzy_range::record(&*options.files, &options.dir, Zxid(end), may_have_skew).unwrap();
         let (tree, summary) = reader::load(&path, 1, |_| ()).unwrap();
         assert_eq!((tree.skew().is_some(), summary.footer.end), (may_have_skew, Zxid(end)));
     }

@@ -63,7 +63,6 @@ pub struct LogDependency<F> {
 }
 
 /// What a snapshot reads from the tree before its walk.
-#[doc(hidden)]
 pub struct Beginning {
     start: Zxid,
     sessions: BTreeMap<SessionId, i32>,
@@ -100,26 +99,12 @@ pub fn take(
     wall_ms: i64,
     cancel: &AtomicBool,
 ) -> Result<Option<Taken>, StorageError> {
-    write_when_durable(options, tree, wall_ms, cancel, |_| true)
+    let log = LogDependency { is_durable: |_| true, barrier: SyncBarrier::default() };
+    write_after_log(options, tree, wall_ms, cancel, log)
 }
 
-/// Like [`take`], but the file gets its final name only when `is_durable` says that the log is durable up to
-/// the last transaction in the snapshot. Without that log the snapshot could not be restored.
-///
-/// # Errors
-/// As [`take`].
-#[doc(hidden)]
-pub fn write_when_durable(
-    options: &SnapshotOptions,
-    tree: &RwLock<Tree>,
-    wall_ms: i64,
-    cancel: &AtomicBool,
-    is_durable: impl Fn(Zxid) -> bool,
-) -> Result<Option<Taken>, StorageError> {
-    write_after_log(options, tree, wall_ms, cancel, LogDependency { is_durable, barrier: SyncBarrier::default() })
-}
-
-/// Like [`write_when_durable`], and passes the log's barrier before the file gets its name.
+/// Like [`take`], but the file gets its final name only when the log is durable up to the last transaction in the
+/// snapshot, and its barrier is passed. Without that log the snapshot could not be restored.
 pub(crate) fn write_after_log(
     options: &SnapshotOptions,
     tree: &RwLock<Tree>,
@@ -135,7 +120,6 @@ pub(crate) fn write_after_log(
 ///
 /// # Errors
 /// As [`take`].
-#[doc(hidden)]
 pub fn write_from(
     Beginning { start, sessions }: Beginning,
     options: &SnapshotOptions,

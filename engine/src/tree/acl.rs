@@ -24,7 +24,6 @@ impl AclId {
 
 /// All access control lists in use.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct AclTable {
     ids: BTreeMap<Arc<[u8]>, AclId>,
     lists: Vec<Option<Shared>>,
@@ -39,7 +38,6 @@ struct Shared {
 
 impl AclTable {
     /// Returns the number of `acl` and adds one user.
-    #[doc(hidden)]
     pub fn intern(&mut self, acl: AclList<'_>) -> AclId {
         if let Some(id) = self.ids.get(acl.encoded()) {
             self.lists[id.slot()].as_mut().expect("has users").users += 1;

@@ -62,12 +62,6 @@ impl Tree {
         self.apply_planned(entry, &parts, std::iter::empty(), changes)
     }
 
-    /// The same as [`Tree::apply`].
-    #[doc(hidden)]
-    pub fn apply_own(&mut self, entry: &TxnEntry<'_>, changes: Option<&mut Vec<Change>>) -> Applied {
-        self.apply(entry, changes)
-    }
-
     /// Like [`Tree::apply`], with the `parts` that [`TxnEntry::decode_with_parts`] has found. The `plan` has all steps
     /// of the transaction in order, or none.
     pub fn apply_planned(

@@ -26,7 +26,6 @@ pub use super::node::NodeImage;
 
 /// Why a replay has not completed a fuzzy image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum PartialTree {
     /// The log ends inside the image's fuzzy range.
     #[error("the snapshot holds parts of transactions up to {needed}, but the log ends at {last}")]
@@ -78,15 +77,8 @@ impl Tree {
         NodeImage { data: self.nodes.data(id), acl: self.acl(id), stat: self.nodes.persisted(id) }
     }
 
-    /// The newest zxid in the stat of any node. It takes a pass over all nodes.
-    #[doc(hidden)]
-    pub fn newest_zxid(&self) -> Zxid {
-        let stats = self.nodes.ids_within(0, u32::MAX).map(|id| self.nodes.persisted(id));
-        stats.map(|stat| stat.mzxid.max(stat.pzxid)).max().unwrap_or(Zxid::ZERO)
-    }
-
-    /// The same without `/zookeeper/config`, which each member writes without a transaction. An image holds a part of
-    /// this one.
+    /// The newest zxid in the stat of any node but `/zookeeper/config`, which each member writes without a transaction.
+    /// An image holds a part of this one. It takes a pass over all nodes.
     pub fn newest_write(&self) -> Zxid {
         let config = self.find(CONFIG);
         let stats =

@@ -30,7 +30,6 @@ const EXISTS: &str = "a node's number is used only while the node exists";
 
 /// What an operation accesses in a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Access {
     /// Only its stat.
     Stat,

@@ -49,7 +49,6 @@ impl Prefetch<'_> {
     }
 
     /// Adds a node that will be created or deleted, and its parent.
-    #[doc(hidden)]
     pub fn node_and_parent(&mut self, path: &[u8]) {
         self.add(path, Access::Siblings);
         self.add(parent(path), Access::Parent);

@@ -25,7 +25,6 @@ impl Size {
 
 /// A node with all its descendants.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct SubtreeUsage {
     /// All of them.
     pub total: Size,

@@ -290,7 +290,6 @@ impl SegmentAllocator {
 
     /// Has the next segment prepared at full speed, whatever the log uses. For measurements that need a quiet disk
     /// afterwards.
-    #[doc(hidden)]
     pub fn hurry(&mut self) {
         self.used = Share::ALL;
         self.report_usage();
@@ -298,7 +297,6 @@ impl SegmentAllocator {
 
     /// The log waits for a segment of `size` bytes. It gets one as soon as there is space for that, even if it is
     /// shorter than the others.
-    #[doc(hidden)]
     pub fn await_one(&mut self, size: u64) {
         self.used = Share::ALL;
         if let Some(order) = &mut self.order
@@ -358,7 +356,6 @@ impl SegmentAllocator {
     }
 
     /// Takes the error of a failed order and stops the retries. For callers that do not wait for disk space.
-    #[doc(hidden)]
     pub fn take_failure(&mut self) -> Option<StorageError> {
         self.shortage.take().map(|shortage| shortage.error)
     }
@@ -419,7 +416,6 @@ impl SegmentAllocator {
     }
 
     /// Orders another segment if a different program has deleted the one that is ready.
-    #[doc(hidden)]
     pub fn replace_missing(&mut self) {
         let is_gone = |made: &mut Segment| matches!(made.path.try_exists(), Ok(false));
         if let Some(made) = self.made.take_if(is_gone) {
@@ -482,7 +478,7 @@ mod tests {
         assert!(five.header.salt != seven.header.salt);
         let bytes = fs::read(&five.path).unwrap();
         assert_eq!(bytes.len(), round_up(100_000));
-        assert_eq!(SegmentHeader::parse(&bytes), Ok(five.header));
+        assert_eq!(SegmentHeader::decode(&bytes), Ok(five.header));
         assert!(bytes[FIRST_BATCH as usize..].iter().all(|byte| *byte == 0));
         let names: Vec<_> = list(dir.path()).unwrap().into_iter().map(|(number, _)| number).collect();
         assert!(names.starts_with(&[5, 7]), "the segment that was too small is reused: {names:?}");

@@ -57,7 +57,6 @@ pub const FIRST_BATCH: u32 = BlockSize::DEFAULT.bytes() as u32;
 
 /// Why a block is not a valid segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum SegmentHeaderError {
     /// There are too few bytes.
     #[error("the file ends inside the segment header")]
@@ -135,7 +134,6 @@ impl SegmentHeader {
 
     /// The format version, if it is unknown here and the header's checksum is valid. `None` otherwise. The
     /// checksum has the same place in every version.
-    #[doc(hidden)]
     pub fn other_version(block: &[u8]) -> Option<u32> {
         let header = block.get(..SEGMENT_HEADER_LEN).filter(|header| &header[..8] == SEGMENT_MAGIC)?;
         let is_intact = crc32c::crc32c(&header[..36]) == u32_at(header, 36);
@@ -165,21 +163,14 @@ impl SegmentHeader {
         }
     }
 
-    /// Like [`SegmentHeader::decode`], with the error as text.
-    pub fn parse(block: &[u8]) -> Result<SegmentHeader, String> {
-        SegmentHeader::decode(block).map_err(|error| error.to_string())
-    }
-
     /// The salt of a header that is not valid, as it stands there. A batch that is valid with this salt proves
     /// it right.
-    #[doc(hidden)]
     pub fn salt_as_it_is(block: &[u8]) -> u64 {
         if block.len() < SEGMENT_HEADER_LEN { 0 } else { u64_at(block, 16) }
     }
 
     /// The block size of a header that is not valid: the one with which its checksum is right, or else the one in its
     /// field, or else the smallest, with which every batch is found.
-    #[doc(hidden)]
     pub fn block_as_it_is(block: &[u8]) -> BlockSize {
         let Some(header) = block.get(..SEGMENT_HEADER_LEN) else { return BlockSize::MIN };
         let crc = crc32c::crc32c(&header[..32]);
@@ -302,7 +293,6 @@ impl BatchHeader {
 
     /// The last zxid in something that looks like a batch header, valid or not. `None` if it does not even look
     /// like one.
-    #[doc(hidden)]
     pub fn last_as_it_is(bytes: &[u8]) -> Option<Zxid> {
         let header = bytes.get(..BatchHeader::LEN).filter(|header| u32_at(header, 0) == BATCH_MAGIC)?;
         Some(Zxid(u64_at(header, 24) as i64))
@@ -434,11 +424,11 @@ mod tests {
         for &block in BlockSize::SIZES {
             let header = SegmentHeader { number: 7, salt: 0xfeed, size: 1 << 26, block };
             let bytes = header.encode();
-            assert_eq!(SegmentHeader::parse(&bytes), Ok(header));
+            assert_eq!(SegmentHeader::decode(&bytes), Ok(header));
             for bit in 0..SEGMENT_HEADER_LEN * 8 {
                 let mut broken = bytes;
                 broken[bit / 8] ^= 1 << (bit % 8);
-                assert!(SegmentHeader::parse(&broken).is_err(), "bit {bit}");
+                assert!(SegmentHeader::decode(&broken).is_err(), "bit {bit}");
                 assert_eq!(SegmentHeader::block_as_it_is(&broken), block, "bit {bit}");
             }
         }
@@ -462,7 +452,7 @@ mod tests {
             header[32..36].copy_from_slice(&bytes.to_be_bytes());
             let crc = crc32c::crc32c(&header[..36]);
             header[36..SEGMENT_HEADER_LEN].copy_from_slice(&crc.to_be_bytes());
-            let wrong = SegmentHeader::parse(&header).unwrap_err();
+            let wrong = SegmentHeader::decode(&header).unwrap_err().to_string();
             assert_eq!(wrong, format!("format version 1 with blocks of {bytes} bytes is not supported"));
         }
     }
@@ -487,7 +477,7 @@ mod tests {
         #[test]
         fn arbitrary_bytes_never_panic(bytes: Vec<u8>, salt: u64, offset: u32) {
             let _ = Batch::parse(&bytes, salt, offset);
-            let _ = SegmentHeader::parse(&bytes);
+            let _ = SegmentHeader::decode(&bytes);
             let _ = SegmentHeader::block_as_it_is(&bytes);
         }
     }

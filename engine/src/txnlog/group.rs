@@ -39,7 +39,7 @@ pub struct GroupCommit {
     /// The unused rest of the chunk that holds the newest sealed batch.
     rest: Option<Region>,
     block: BlockSize,
-    pub(crate) delay: Duration,
+    delay: Duration,
     open: Option<OpenBatch>,
     sealed: VecDeque<SealedBatch>,
     /// The padded size of all sealed batches.
@@ -79,17 +79,6 @@ struct Record {
     start: usize,
     end: usize,
     held: usize,
-}
-
-/// A transaction as a slice of the memory that is written to the disk.
-#[derive(Clone, Debug)]
-pub struct RecordSlice {
-    /// Its zxid.
-    pub zxid: Zxid,
-    /// The encoded transaction.
-    pub bytes: Bytes,
-    /// See [`RecordRun::held`].
-    pub held: usize,
 }
 
 impl Records {

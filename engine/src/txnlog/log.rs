@@ -548,7 +548,6 @@ impl<D: Disk> Log<D> {
     }
 
     /// The same without the last ones, which [`Log::release`] keeps because no durable batch follows them.
-    #[doc(hidden)]
     pub fn releasable_segment_sizes(&self) -> Vec<(Zxid, u64)> {
         let mut sizes = self.full.sizes();
         sizes.truncate(self.full.numbers().take_while(|number| *number < self.durable_to.segment).count());
@@ -567,7 +566,6 @@ impl<D: Disk> Log<D> {
     }
 
     /// Tries at once to create a segment that has lacked space.
-    #[doc(hidden)]
     pub fn retry_allocation(&mut self) {
         self.allocator.retry_soon();
     }
@@ -578,7 +576,6 @@ impl<D: Disk> Log<D> {
     }
 
     /// The used bytes of the current segment, if it holds a transaction after `after`. Otherwise 0.
-    #[doc(hidden)]
     pub fn current_bytes_after(&self, after: Zxid) -> u64 {
         self.current.as_ref().filter(|_| self.placed > after).map_or(0, |current| current.at.into())
     }

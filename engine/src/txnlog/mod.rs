@@ -55,9 +55,3 @@ pub use sync_barrier::SyncBarrier;
 
 /// The newest version of the log format, which only segments with large blocks have.
 pub const NEWEST_FORMAT: u32 = format::LARGE_BLOCKS_VERSION;
-
-/// The former name of [`sync_horizon`].
-#[deprecated(note = "renamed to `sync_horizon`")]
-pub mod reach {
-    pub use super::sync_horizon::{SyncHorizon as Reach, *};
-}

@@ -167,7 +167,6 @@ impl OpenSegment {
     ///
     /// # Errors
     /// As [`OpenSegment::open_unchecked`].
-    #[doc(hidden)]
     pub fn open_in_use(number: u32, path: PathBuf) -> Result<(OpenSegment, Option<String>), StorageError> {
         let file = File::open(&path).map_err(StorageError::io("open", &path))?;
         // If the file system ignores the advice, the kernel only reads some blocks in vain.
@@ -176,7 +175,6 @@ impl OpenSegment {
     }
 
     /// Turns read-ahead on, for a segment that is no longer written to.
-    #[doc(hidden)]
     pub fn read_ahead(&self) {
         if let Some(file) = &*self.file.lock() {
             let _ = fadvise(file.file(), 0, None, Advice::Sequential);
@@ -201,7 +199,6 @@ impl OpenSegment {
     ///
     /// # Errors
     /// When a system call fails.
-    #[doc(hidden)]
     pub fn is_reused(&self) -> Result<bool, StorageError> {
         Ok(SegmentHeader::salt_as_it_is(&self.read(0, FIRST_BATCH as usize)?) != self.header.salt)
     }
@@ -287,7 +284,6 @@ impl OpenSegment {
     ///
     /// # Errors
     /// When a system call fails.
-    #[doc(hidden)]
     pub fn infer_block(&mut self, successors: &[BatchHeader]) -> Result<(), StorageError> {
         let header = self.read(0, FIRST_BATCH as usize)?;
         if SegmentHeader::decode(&header).is_ok() {
@@ -446,7 +442,6 @@ impl OpenSegment {
     ///
     /// # Errors
     /// When a system call fails.
-    #[doc(hidden)]
     pub fn find_durable_within(&self, from: u32, len: u64, end: Position) -> Result<Option<Position>, StorageError> {
         self.headers_within(from, len, &mut |at, header| {
             if header.durable > end { ControlFlow::Break(self.position(at)) } else { ControlFlow::Continue(()) }
@@ -489,7 +484,6 @@ impl OpenSegment {
     ///
     /// # Errors
     /// When a system call fails.
-    #[doc(hidden)]
     pub fn is_zero_at(&self, at: u32) -> Result<bool, StorageError> {
         Ok(self.read(at, self.header.block.bytes())?.iter().all(|byte| *byte == 0))
     }

@@ -37,7 +37,6 @@ pub struct Segment {
 }
 
 /// Upper bound for the size of a segment in bytes. Every offset in a segment, rounded up, fits into 32 bits.
-#[doc(hidden)]
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 31;
 
 /// File name of a segment.

@@ -303,7 +303,6 @@ impl SegmentFactory {
     }
 
     /// Returns true if there is something to do for [`SegmentFactory::chore`].
-    #[doc(hidden)]
     pub fn has_chores(&self) -> bool {
         self.shrinking.is_some() || !self.chores.is_empty() || self.spares.len() > self.spares_max
     }

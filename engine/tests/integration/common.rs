@@ -374,7 +374,7 @@ pub(crate) fn batches(dir: &Path) -> Vec<FoundBatch> {
     let mut found = Vec::new();
     for (number, path) in segment::list(dir).unwrap() {
         let bytes = fs::read(&path).unwrap();
-        let header @ SegmentHeader { salt, block, .. } = SegmentHeader::parse(&bytes).unwrap();
+        let header @ SegmentHeader { salt, block, .. } = SegmentHeader::decode(&bytes).unwrap();
         for at in (header.first_batch() as usize..bytes.len()).step_by(block.bytes()) {
             if let Ok(batch) = Batch::parse(&bytes[at..], salt, at as u32) {
                 let heads = batch.entries().map(|(head, entry)| (head, entry.len())).collect();

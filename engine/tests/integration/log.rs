@@ -294,7 +294,7 @@ fn batches_from_an_earlier_use_of_a_segment_are_ignored() {
     drop(log);
     let (_, recovered) = read_back(dir.path()).unwrap();
     let path = dir.path().join(file_name(recovered.end.segment));
-    let salt = SegmentHeader::parse(&fs::read(&path).unwrap()).unwrap().salt;
+    let salt = SegmentHeader::decode(&fs::read(&path).unwrap()).unwrap().salt;
     let end = recovered.end;
     let next = wanted.len() as i64 + 1;
     let further = |blocks: usize| Position { offset: end.offset + (blocks * BLOCK) as u32, ..end };
@@ -471,7 +471,7 @@ fn a_new_segment_has_its_header_before_the_first_batch() {
         drop(LogRun::<Device>::on_device(dir.path(), &mode, SMALL + 1, 1));
         let (number, path) = segment::list(dir.path()).unwrap().remove(0);
         let bytes = fs::read(&path).unwrap();
-        let header = SegmentHeader::parse(&bytes).unwrap();
+        let header = SegmentHeader::decode(&bytes).unwrap();
         assert_eq!((number, header.number, header.size), (1, 1, round_up(SMALL as usize + 1) as u64));
         assert_eq!(bytes.len() as u64, header.size);
         assert!(bytes[BLOCK..].iter().all(|byte| *byte == 0));

@@ -361,7 +361,7 @@ fn batches_with_another_salt_than_their_segment_are_corruption() {
     let (dir, _) = sample(rng, BlockSize::DEFAULT, &[100]);
     let found = batches(dir.path());
     let salted = found[0].path.clone();
-    let header = SegmentHeader::parse(&fs::read(&salted).unwrap()).unwrap();
+    let header = SegmentHeader::decode(&fs::read(&salted).unwrap()).unwrap();
     assert_eq!(salted, dir.path().join(file_name(header.number)));
     overwrite(&salted, 0, &SegmentHeader { salt: header.salt ^ 1, ..header }.encode());
     check_corrupt(dir.path(), &salted, BLOCK as u64..SEGMENT, "another salt");

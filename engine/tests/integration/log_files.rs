@@ -53,7 +53,7 @@ fn a_released_file_becomes_a_segment_of_any_size() {
         let made = factory.make(number, size).unwrap().path;
         assert_eq!(named(dir.path(), ""), [made.as_path()]);
         let bytes = fs::read(&made).unwrap();
-        assert_eq!((SegmentHeader::parse(&bytes).unwrap().size, bytes.len() as u64), (size, size));
+        assert_eq!((SegmentHeader::decode(&bytes).unwrap().size, bytes.len() as u64), (size, size));
         assert_eq!(bytes[BLOCK..4 * BLOCK], [7; 3 * BLOCK], "what was written before stays");
         assert!(bytes[4 * BLOCK..].iter().all(|byte| *byte == 0));
         factory.release(vec![made], Vec::new());

@@ -41,7 +41,7 @@ fn layout(home: &Path) -> DataLayout {
 /// Starts a member. Returns its last transaction, and whether it has lost its history.
 fn start(files: Arc<dyn Files>, layout: DataLayout) -> Result<(Zxid, bool), StorageError> {
     let plan = StartPlan::new(Inventory::read(&layout)?, layout)?;
-    let (history, restored) = plan.recover(1, |_| ())?.apply(files, Identity(7), 1)?;
+    let (history, restored) = plan.recover(files.thresholds(), 1, |_| ())?.apply(files, Identity(7), 1)?;
 
     let last = restored.recovered.last;
     Ok((last, history.epochs(last)?.is_lost()))

@@ -145,7 +145,6 @@ impl<'a> Decoder<'a> {
     /// Reads a string with its length in front. `None` is null. A string that is not UTF-8 is read as
     /// [`INVALID_UTF8`].
     #[inline]
-    #[doc(hidden)]
     pub fn ustring(&mut self) -> Result<Option<&'a str>, JuteError> {
         Ok(self.buffer()?.map(|bytes| simdutf8::basic::from_utf8(bytes).unwrap_or(INVALID_UTF8)))
     }
@@ -170,7 +169,6 @@ impl<'a> Decoder<'a> {
 /// The result of reading a string that is not UTF-8: a path that no node can have. Apache reads such a string
 /// with replacement characters, which are not allowed in a path either. So the request gets a normal error
 /// reply, as with Apache, and is not rejected as undecodable.
-#[doc(hidden)]
 pub const INVALID_UTF8: &str = "/\u{fffd}";
 
 /// The encoded length of a buffer or string, in bytes.
@@ -206,7 +204,6 @@ pub fn put_string<B: BufMut>(out: &mut B, value: &str) {
 }
 
 /// Encodes a string that may be null.
-#[doc(hidden)]
 pub fn put_ustring<B: BufMut>(out: &mut B, value: Option<&str>) {
     put_buffer(out, value.map(str::as_bytes));
 }

@@ -105,7 +105,8 @@ mod tests {
     fn tokens_go_to_and_fro_until_both_are_content() {
         let text = "S { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=x; };";
         let jaas = Jaas::parse(Path::new("j"), text, &|_| None).unwrap();
-        let mut acceptor = Acceptors::new(jaas.section("S").unwrap(), Names::CLIENTS).unwrap().begin(Nonce::default());
+        let mut acceptor =
+            Acceptors::new(jaas.section("S").unwrap(), Names::CLIENTS, None).unwrap().begin(Nonce::default());
         let mut out = Vec::new();
         let mut login = begin(&mut out);
         assert_eq!(out, b"\0\0\0\x0c\0\0\0\x01\0\0\0\x66\0\0\0\0");

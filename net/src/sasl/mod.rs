@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! let jaas = Jaas::parse(path, &text, &|_| None)?;
-//! let acceptors = Acceptors::new(jaas.section("QuorumServer")?, Names::MEMBERS)?;      // at the start
+//! let acceptors = Acceptors::new(jaas.section("QuorumServer")?, Names::MEMBERS, None)?;      // at the start
 //! let mut acceptor = acceptors.begin(fresh_nonce());                                   // for each connection
 //! match acceptor.step(&token)? { Step::Continue(reply) => …, Step::Done { reply, name } => … }
 //! ```
@@ -106,18 +106,9 @@ enum Mechanism<D, G> {
 impl Acceptors {
     /// Prepares to accept those whom the section allows. With Kerberos this loads the library and reads the key tab.
     ///
-    /// # Errors
-    /// The section is not for this side, or its files cannot be used.
-    pub fn new(login: &Login, names: Names) -> Result<Acceptors, SaslError> {
-        Acceptors::with_replay_cache(login, names, None)
-    }
-
-    /// The same with a file in which Kerberos remembers the tickets that it has seen. It is opened at each login, not
-    /// now. `None` leaves the choice to the library.
-    ///
-    /// # Errors
-    /// As for [`Acceptors::new`].
-    pub fn with_replay_cache(login: &Login, names: Names, cache: Option<&Path>) -> Result<Acceptors, SaslError> {
+    /// Kerberos remembers the tickets that it has seen in the file `cache`, which it opens at each login, not now. `None`
+    /// leaves the choice to the library.
+    pub fn new(login: &Login, names: Names, cache: Option<&Path>) -> Result<Acceptors, SaslError> {
         let mechanism = if login.is_kerberos()? {
             Mechanism::Kerberos(gssapi::KeyTab::new(login, cache)?)
         } else {

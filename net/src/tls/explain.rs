@@ -7,7 +7,6 @@ use std::io;
 
 /// The kind of port on which a connection has failed. It selects the settings that a remedy names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PortKind {
     /// A port for clients.
     Client,
@@ -88,14 +87,6 @@ fn explain(error: &Error, port: PortKind) -> String {
         other => return other.to_string(),
     };
     text.into()
-}
-
-/// Rewrites the keys that an explanation advises for the ports of members, whose keys begin with `ssl.quorum.`.
-#[deprecated(note = "use `PortKind::explain`")]
-pub fn with_quorum_keys(explanation: &str) -> String {
-    let keys = ["clientAuth", "ciphersuites", "enabledProtocols"];
-    keys.iter()
-        .fold(explanation.to_owned(), |text, key| text.replace(&format!("ssl.{key}"), &format!("ssl.quorum.{key}")))
 }
 
 /// An error of the TLS library as one of a stream.

@@ -38,8 +38,6 @@ mod samples;
 pub use certificate::{Certificate, date};
 pub use client::ClientOptions;
 pub use explain::PortKind;
-#[expect(deprecated)]
-pub use explain::with_quorum_keys;
 pub use first_bytes::begins_tls;
 pub use hosts::Hosts;
 pub use loaded::{Loaded, Stores};

@@ -46,7 +46,7 @@ pub(crate) fn load(config: &Config, warnings: &mut Vec<String>) -> Result<Option
     }
     warnings.extend(login.idle_users());
 
-    let acceptors = Acceptors::with_replay_cache(&login, Names::CLIENTS, Some(&replay_cache(config)));
+    let acceptors = Acceptors::new(&login, Names::CLIENTS, Some(&replay_cache(config)));
     let acceptors = acceptors.map_err(|error| error.to_string())?;
     Ok(Some(LoginOptions {
         may_block: acceptors.uses_files(),

@@ -334,9 +334,6 @@ pub struct LogConfig {
     pub pipeline_depth: u32,
     /// How long a log write waits for more txns to join its batch. 0 means not at all.
     pub group_commit_delay_us: u32,
-    /// Always false.
-    #[deprecated(note = "the server does not react to CPU steal")]
-    pub heeds_stolen_time: bool,
     /// Block size of the log. `None` means the one that the storage needs.
     pub block: Option<BlockSize>,
     /// Size of a segment. The log checks that it is a suitable multiple of the block size.

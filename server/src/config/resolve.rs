@@ -241,8 +241,6 @@ fn log(
         measure: given.flag("log.measure"),
         pipeline_depth: given.int("log.pipelineDepth"),
         group_commit_delay_us: given.int("log.groupCommitDelayUs"),
-        #[expect(deprecated, reason = "released programs may read it")]
-        heeds_stolen_time: false,
         block: given.text("log.blockBytes").parse().ok().and_then(BlockSize::new),
         segment_bytes: share(given, "preAllocSize", 16),
         slow_sync_ms: given.int("fsync.warningthresholdms"),

@@ -11,6 +11,7 @@ use super::apache::snapshot;
 use super::error::ConversionError;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::{make_dir, replace_file};
+use corral_engine::disk::thresholds::Thresholds;
 use corral_engine::history::epochs::Promised;
 use corral_engine::history::restore::Progress;
 use corral_engine::history::start_plan::Effect;
@@ -43,7 +44,7 @@ impl Export {
         warn: &mut dyn FnMut(&str),
     ) -> Result<Export, ConversionError> {
         let epochs = plan.inventory().epochs.clone().unwrap_or_default();
-        let recovery = plan.recover(0, progress).map_err(StorageError::from)?;
+        let recovery = plan.recover(Thresholds::PRODUCTION, 0, progress).map_err(StorageError::from)?;
         for step in recovery.steps() {
             match step.effect() {
                 Effect::LosesData | Effect::NeedsLeader => return Err(unsynchronized(files)),

@@ -207,7 +207,7 @@ impl NewServer {
         log.finish()?;
         // The log may be empty. Without the mark, a server whose snapshot is then lost would start with an empty tree.
         HighWaterMark { history: identity, logged: tree.last_applied() }.write(&RealFiles, data)?;
-        fuzzy_range::record(&RealFiles, &data.join(SNAPSHOT_DIR), tree.exact_from())?;
+        fuzzy_range::record(&RealFiles, &data.join(SNAPSHOT_DIR), tree.exact_from(), false)?;
 
         let log_dir = &dirs[dirs.len() - 1].path;
         let final_path = log_dir.join(LOG_DIR);

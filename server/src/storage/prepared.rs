@@ -19,6 +19,7 @@ use crate::membership_store::MembershipPlan;
 use corral_engine::Tree;
 use corral_engine::disk::WriteMode;
 use corral_engine::disk::files::{self, RealFiles};
+use corral_engine::disk::thresholds::Thresholds;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::restore::{Progress, Restored};
 use corral_engine::history::{DataLayout, History, Inventory, Recovery, StartPlan, epochs};
@@ -157,7 +158,7 @@ fn recover(plan: StartPlan, seed: u64) -> Result<(Recovery, RecoveryTimes), Star
     let mut snapshot = Duration::ZERO;
     let mut log_progress = restore_progress::logger(plan.layout().log_dir());
 
-    let recovery = plan.recover(seed, |progress| {
+    let recovery = plan.recover(Thresholds::PRODUCTION, seed, |progress| {
         if matches!(progress, Progress::Snapshot(..)) {
             snapshot = started.elapsed();
         }

@@ -119,9 +119,9 @@ impl ChosenMode {
             if !log.measure {
                 return None;
             }
-            used = Trial::kept_with(log_home, dir, block);
+            used = Trial::kept(log_home, dir, block);
             if used.is_none() {
-                match Trial::run_with(dir, block) {
+                match Trial::run(dir, block) {
                     Ok(trial) => {
                         used = Some(trial);
                         is_new = true;

@@ -13,11 +13,11 @@ use std::path::Path;
 /// # Errors
 /// One line: the I/O error of a failing disk.
 pub fn find_trial(home: &Path, dir: &Path, block: BlockSize) -> Result<Option<Trial>, String> {
-    if let Some(stored) = Trial::kept_with(home, dir, block) {
+    if let Some(stored) = Trial::kept(home, dir, block) {
         return Ok(Some(stored));
     }
 
-    match Trial::run_with(dir, block).map_err(|error| ProbeError::of("comparing the write modes", &error)) {
+    match Trial::run(dir, block).map_err(|error| ProbeError::of("comparing the write modes", &error)) {
         Ok(trial) => Ok(Some(trial)),
         Err(ProbeError::Refused(_)) => Ok(None),
         Err(ProbeError::DiskFailed(why)) => Err(failure_message(home, &why)),

@@ -41,7 +41,6 @@ pub struct StorageStack {
 
 /// What sysfs reports about a device in addition to its [`BlockDevice`].
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct DeviceState {
     /// The cache mode that a SCSI or virtio drive reports. [`BlockDevice::write_cache`] is the kernel's view, which
     /// root can override.

@@ -11,7 +11,6 @@ use std::fmt;
 
 /// A property of the storage that endangers data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Risk {
     /// A stable name for scripts, such as `degraded-raid`.
     pub id: &'static str,

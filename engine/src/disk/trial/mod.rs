@@ -56,35 +56,19 @@ pub struct Trial {
 
 impl Trial {
     /// Tries the disk of `dir` for at most about a second. Direct writes must work there.
-    ///
-    /// # Errors
-    /// The I/O error.
-    pub fn run(dir: &Path) -> io::Result<Trial> {
-        Trial::run_with(dir, BlockSize::DEFAULT)
-    }
-
-    /// Like [`Trial::run`], for a log with this block size.
-    ///
-    /// # Errors
-    /// The I/O error.
-    pub fn run_with(dir: &Path, block: BlockSize) -> io::Result<Trial> {
+    pub fn run(dir: &Path, block: BlockSize) -> io::Result<Trial> {
         let modes = modes();
         let times = Times::measure(&mut Writes::open(dir, modes, block)?, modes)?;
         Ok(Trial { location: location(dir), block, times })
     }
 
-    /// The trial that is kept in `home`, if `dir` is still on the same device and the same modes are available.
-    pub fn kept(home: &Path, dir: &Path) -> Option<Trial> {
-        Trial::kept_with(home, dir, BlockSize::DEFAULT)
-    }
-
-    /// Like [`Trial::kept`], for a log with this block size.
-    pub fn kept_with(home: &Path, dir: &Path, block: BlockSize) -> Option<Trial> {
+    /// The trial that is kept in `home`, if `dir` is still on the same device, and the modes and `block` are the same.
+    pub fn kept(home: &Path, dir: &Path, block: BlockSize) -> Option<Trial> {
         let file = MetadataFile::read(home, FILE).ok()??;
         let text = |name: &str| file.required(name, |text| Some(text.to_owned())).ok();
         let times = |mode| text(&name(mode))?.split(',').map(|us| us.parse().ok()).collect::<Option<Vec<u32>>>();
 
-        // Earlier releases always measured the largest block, and did not record it.
+        // The default block size is not recorded.
         if text("block").unwrap_or_else(|| BlockSize::DEFAULT.to_string()) != block.to_string() {
             return None;
         }
@@ -97,7 +81,7 @@ impl Trial {
 
     /// The trial that is kept in `home` for the disk of `dir`, or else a new one. `None` if that fails.
     pub fn find(home: &Path, dir: &Path, block: BlockSize) -> Option<Trial> {
-        Trial::kept_with(home, dir, block).or_else(|| Trial::run_with(dir, block).ok())
+        Trial::kept(home, dir, block).or_else(|| Trial::run(dir, block).ok())
     }
 
     /// Keeps the times in `home`, the directory above the log.
@@ -175,21 +159,21 @@ mod tests {
         let dir = crate::temp_dir();
         let dir = dir.path();
         let file = dir.join(FILE);
-        assert_eq!(Trial::kept(dir, dir), None);
+        assert_eq!(Trial::kept(dir, dir, BlockSize::DEFAULT), None);
         let trial = trial(dir, modes());
         trial.keep(&RealFiles, dir).unwrap();
-        assert_eq!(Trial::kept(dir, dir), Some(trial.clone()));
-        assert_eq!(Trial::kept(dir, Path::new("/proc")), None, "the log is elsewhere now");
+        assert_eq!(Trial::kept(dir, dir, BlockSize::DEFAULT), Some(trial.clone()));
+        assert_eq!(Trial::kept(dir, Path::new("/proc"), BlockSize::DEFAULT), None, "the log is elsewhere now");
 
         let good = fs::read(&file).unwrap();
         for at in 0..good.len() {
             fs::write(&file, &good[..at]).unwrap();
-            assert_eq!(Trial::kept(dir, dir), None, "cut off at {at}");
+            assert_eq!(Trial::kept(dir, dir, BlockSize::DEFAULT), None, "cut off at {at}");
         }
         for (what, other) in [("version=1", "version=2"), ("=4000,", "=x,"), ("pwrite/fdatasync", "pwrite/dsync")] {
             let lines = String::from_utf8(good.clone()).unwrap().replace(what, other);
             MetadataFile::write(&RealFiles, dir, FILE, &lines[..lines.find("crc32c=").unwrap()]).unwrap();
-            assert_eq!(Trial::kept(dir, dir), None, "{other}");
+            assert_eq!(Trial::kept(dir, dir, BlockSize::DEFAULT), None, "{other}");
         }
     }
 
@@ -206,11 +190,11 @@ mod tests {
     #[ignore = "needs io_uring and direct I/O; .ci/run runs it"]
     fn a_trial_measures_all_modes_and_leaves_nothing() {
         let dir = crate::temp_dir();
-        let trial = Trial::run(dir.path()).unwrap();
+        let trial = Trial::run(dir.path(), BlockSize::DEFAULT).unwrap();
         assert!(MODES.iter().all(|mode| trial.times.median_us(*mode) > Some(0)), "{trial:?}");
         assert!(MODES.contains(&trial.fastest(None)));
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
-        assert!(Trial::run(&dir.path().join("none")).is_err());
+        assert!(Trial::run(&dir.path().join("none"), BlockSize::DEFAULT).is_err());
     }
 
     #[test]
@@ -220,7 +204,7 @@ mod tests {
         for block in BlockSize::SIZES.iter().copied() {
             Trial { block, ..trial(dir, modes()) }.keep(&RealFiles, dir).unwrap();
             for wanted in BlockSize::SIZES.iter().copied() {
-                assert_eq!(Trial::kept_with(dir, dir, wanted).is_some(), wanted == block);
+                assert_eq!(Trial::kept(dir, dir, wanted).is_some(), wanted == block);
             }
         }
     }

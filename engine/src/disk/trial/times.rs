@@ -18,7 +18,6 @@ pub type Mode = (LogIo, LogSync);
 
 /// The modes that are compared, the most wanted one first. The others are never faster than these: `fsync` does all
 /// that `fdatasync` does, and buffered writes through io_uring need a thread of the kernel each.
-#[doc(hidden)]
 pub const MODES: [Mode; 3] = [
     (LogIo::UringDirect, LogSync::Dsync),
     (LogIo::UringDirect, LogSync::Fdatasync),
@@ -26,7 +25,6 @@ pub const MODES: [Mode; 3] = [
 ];
 
 /// The same without io_uring: direct and buffered writes.
-#[doc(hidden)]
 pub const PWRITE_MODES: [Mode; 2] = [(LogIo::Pwrite, LogSync::Dsync), (LogIo::Pwrite, LogSync::Fdatasync)];
 
 /// A mode replaces a preferred one only if the ratio of their latencies is at most this.

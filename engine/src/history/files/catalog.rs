@@ -15,7 +15,6 @@ use Location::{DataDir, Log, LogHome, Membership, Snapshots};
 
 /// A directory whose entries are in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Location {
     /// `dataDir`.
     DataDir,
@@ -31,7 +30,6 @@ pub enum Location {
 
 /// What an entry is to the server, which decides whether it may be deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Class {
     /// A part of the history. These entries are valid only together.
     History,
@@ -45,7 +43,6 @@ pub enum Class {
 
 /// One kind of file or directory.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Entry {
     /// Its names. Each has at most one `*`, which stands for any text.
     pub names: &'static [&'static str],

@@ -45,7 +45,6 @@ pub const FILE: &str = "epochs";
 /// The epoch with which a standalone server becomes a member. Its transactions have epoch 0. But a member with
 /// epoch 0 never had a complete history. No leader has established this epoch, so ZooKeeper must not be given it
 /// ([`StoredEpochs::promised_to_leaders`]).
-#[doc(hidden)]
 pub const FIRST_AS_MEMBER: u32 = 1;
 
 /// The contents of the file.
@@ -194,7 +193,6 @@ impl Epochs {
     ///
     /// # Errors
     /// [`StorageError::Refused`] if another member has made them; otherwise as for [`Epochs::open_with_copy`].
-    #[doc(hidden)]
     pub fn check_owner(dir: &Path, copy_dir: &Path, me: ServerId) -> Result<(), StorageError> {
         Ok(StoredEpochs::read(dir, copy_dir)?.check_owner(me)?)
     }

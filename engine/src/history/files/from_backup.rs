@@ -24,12 +24,6 @@ pub fn record(files: &dyn Files, data_dir: &Path, last: Zxid) -> Result<(), Stor
     write(files, data_dir, last, &Origin::default())
 }
 
-/// The former name of [`record`].
-#[deprecated(note = "renamed to `record`")]
-pub fn note(files: &dyn Files, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
-    record(files, data_dir, last)
-}
-
 /// Like [`record`], for a backup that may have a cluster id.
 ///
 /// # Errors

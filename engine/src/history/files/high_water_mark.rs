@@ -16,8 +16,8 @@ use crate::disk::files::Files;
 use crate::disk::metadata_file::MetadataFile;
 use crate::disk::replace_file::sync_dir;
 use crate::error::StorageError;
+use crate::history::base_snapshot::is_before;
 use crate::history::identity::Identity;
-use crate::history::restore::is_before;
 use corral_proto::Zxid;
 use std::path::Path;
 

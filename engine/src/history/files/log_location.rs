@@ -31,12 +31,6 @@ pub fn record(lock: &File, data_dir: &Path, log_home: &Path) -> io::Result<()> {
     lock.write_all_at(&[LOG, location.as_os_str().as_bytes(), b"\n"].concat(), 0)
 }
 
-/// The former name of [`record`].
-#[deprecated(note = "renamed to `record`")]
-pub fn note(lock: &File, data_dir: &Path, log_home: &Path) -> io::Result<()> {
-    record(lock, data_dir, log_home)
-}
-
 /// Reads where the server that used `data_dir` last has its log. `None` if the directory does not say.
 ///
 /// # Errors

@@ -53,19 +53,7 @@ impl SnapshotDir {
         self.snapshots.check()
     }
 
-    /// Writes the high-water mark.
-    ///
-    /// # Errors
-    /// As for [`SnapshotDir::check`].
-    #[doc(hidden)]
-    pub fn store_high_water_mark(&self, files: &dyn Files, mark: HighWaterMark) -> Result<(), StorageError> {
-        self.store_progress(files, mark, Zxid::ZERO)
-    }
-
-    /// The same, and records how much of the log is `committed`.
-    ///
-    /// # Errors
-    /// As for [`SnapshotDir::store_high_water_mark`].
+    /// Writes the high-water mark, and records how much of the log is `committed`. Fails if `dataDir` was replaced.
     pub fn store_progress(&self, files: &dyn Files, mark: HighWaterMark, committed: Zxid) -> Result<(), StorageError> {
         self.data.check()?;
         mark.write_with_commit_point(files, self.data.path(), committed, self.role)

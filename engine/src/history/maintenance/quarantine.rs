@@ -44,12 +44,6 @@ pub fn corrupt(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageE
     Ok(quarantined)
 }
 
-/// The former name of [`corrupt`].
-#[deprecated(note = "renamed to `corrupt`")]
-pub fn damaged(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageError) -> Result<PathBuf, StorageError> {
-    corrupt(files, layout, corruption)
-}
-
 /// Quarantines the whole history, because a leader that does not know it replaces it. `epochs` record that
 /// this member has lost its own history. Returns the new place of the log.
 ///

@@ -68,7 +68,6 @@ pub fn take_snapshot_after(
 }
 
 /// The part of [`take_snapshot_after`] that follows the writing of the snapshot.
-#[doc(hidden)]
 pub fn conclude(
     written: Result<Option<Taken>, StorageError>,
     options: &SnapshotOptions,

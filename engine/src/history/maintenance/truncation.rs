@@ -87,20 +87,6 @@ struct LogScan {
 /// [`StorageError::Refused`] when what would remain does not restore to `upto`; nothing was changed then.
 /// [`StorageError::Io`] and [`StorageError::Newer`] as for a restore.
 pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Truncated, StorageError> {
-    truncate_preserving(snapshots, options, upto, || Ok(()))
-}
-
-/// Like [`truncate`], but calls `preserve` before it deletes a snapshot or the log before `upto`.
-///
-/// # Errors
-/// As for [`truncate`], and those of `preserve`.
-#[doc(hidden)]
-pub fn truncate_preserving(
-    snapshots: &Path,
-    options: &LogOptions,
-    upto: Zxid,
-    preserve: impl FnOnce() -> Result<(), StorageError>,
-) -> Result<Truncated, StorageError> {
     // An earlier attempt may have met a full disk after it had made a snapshot the whole history
     // ([`reset_to_snapshot`]). The next start would complete that, and delete everything that was logged since.
     adoption::finish(&*options.files, snapshots, &options.dir)?;
@@ -120,9 +106,6 @@ pub fn truncate_preserving(
 
     // A corrupt part of the log that the snapshot covers may have the last kept transactions.
     let cut = cut.filter(|cut| !cut.last().is_some_and(|last| is_before(last, base)));
-    if !dropped.is_empty() || (beyond > 0 && cut.is_none()) {
-        preserve()?;
-    }
 
     // An earlier attempt may have ended before its deletions were durable.
     sync_dir(&*options.files, snapshots)?;

@@ -65,7 +65,7 @@ impl History {
             identity: Some(self.identity),
             steps: Vec::new(),
         };
-        self.apply_second_phase(plan.recover(seed, progress)?, seed)
+        self.apply_second_phase(plan.recover(self.files.thresholds(), seed, progress)?, seed)
     }
 
     fn apply_first_phase(files: Arc<dyn Files>, plan: &StartPlan, new: Identity) -> Result<History, StorageError> {

@@ -25,7 +25,6 @@ pub struct Snapshots {
 
 /// The chosen snapshot, and the newer ones that were passed over.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Selection {
     /// The base snapshot. Without one, the log is replayed onto an empty tree.
     pub base: Option<(PathBuf, Footer)>,
@@ -177,7 +176,6 @@ impl Selection {
     ///
     /// # Errors
     /// The file that proves a loss.
-    #[doc(hidden)]
     pub fn check_log(&self, log_dir: &Path, log: &Recovered) -> Result<(), Corruption> {
         let start = self.start();
         let last = log.last;

@@ -14,7 +14,7 @@ use corral_proto::{Txn, TxnEntry, Zxid};
 
 /// Where the base snapshot comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Provenance {
+pub enum Provenance {
     /// Nothing suggests another server.
     Own,
     /// It contradicts the log, and no later transaction shows why.

@@ -26,7 +26,6 @@ pub struct Recovery<T = Restored> {
 
 /// Snapshots and a log that were verified without building their tree.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Verified {
     /// The base snapshot.
     pub selection: Selection,
@@ -42,16 +41,7 @@ impl StartPlan {
     ///
     /// # Errors
     /// Acknowledged writes cannot be recovered, or a file cannot be read.
-    pub fn recover(self, seed: u64, progress: impl FnMut(Progress<'_>)) -> Result<Recovery, Refusal> {
-        self.recover_with(Thresholds::PRODUCTION, seed, progress)
-    }
-
-    /// Like [`StartPlan::recover`], with the thresholds of a disk.
-    ///
-    /// # Errors
-    /// As for [`StartPlan::recover`].
-    #[doc(hidden)]
-    pub fn recover_with(
+    pub fn recover(
         self,
         thresholds: Thresholds,
         seed: u64,

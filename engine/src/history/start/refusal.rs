@@ -28,7 +28,6 @@ pub enum Refusal {
 
 /// How the parts of a history contradict each other.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Reason {
     #[error("{loss}")]
     Loss {
@@ -72,7 +71,6 @@ pub enum Reason {
 
 /// Acknowledged writes that the remaining files prove to be missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Loss {
     /// The whole log.
     Log {
@@ -138,7 +136,6 @@ impl Reason {
     }
 
     /// How the operator gets a running server.
-    #[doc(hidden)]
     pub fn server_remedy(&self) -> String {
         match self {
             Reason::Loss { loss: Loss::LogEnd { .. }, accepted_by: Some(identity) } => format!(

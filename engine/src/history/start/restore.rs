@@ -20,8 +20,6 @@ use crossbeam::channel::{Sender, bounded};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-pub use super::base_snapshot::is_before;
-
 /// A restored tree that may be served, and where it came from.
 #[derive(Debug)]
 pub struct Restored {
@@ -53,7 +51,6 @@ pub(super) fn distinct_files(snapshots: &[Corruption], segments: &[Corruption]) 
 }
 
 /// Number of newest transactions that a restore keeps in memory for other members.
-#[doc(hidden)]
 pub const NEWEST: usize = 500;
 
 /// Upper bound for the memory of these transactions, in bytes. The last batch that was read is kept even if it
@@ -80,28 +77,13 @@ pub fn restore(
     seed: u64,
     progress: impl FnMut(Progress<'_>),
 ) -> Result<Restored, StorageError> {
-    restore_with(Thresholds::PRODUCTION, snapshots, log, seed, progress)
-}
-
-/// Like [`restore`], with the thresholds of a disk.
-///
-/// # Errors
-/// As [`restore`].
-#[doc(hidden)]
-pub fn restore_with(
-    thresholds: Thresholds,
-    snapshots: &Path,
-    log: &Path,
-    seed: u64,
-    progress: impl FnMut(Progress<'_>),
-) -> Result<Restored, StorageError> {
-    let (restored, _) = restore_from(thresholds, &Snapshots::list(snapshots)?, Some(log), seed, progress)?;
+    let (restored, _) = restore_from(Thresholds::PRODUCTION, &Snapshots::list(snapshots)?, Some(log), seed, progress)?;
     Ok(restored)
 }
 
-/// Like [`restore`]. Without a `log`, the result is that of an empty one. Also returns where the base snapshot comes
-/// from.
-pub(super) fn restore_from(
+/// Restores the tree from the newest usable one of `snapshots`, and also returns where that one comes from. Without a
+/// `log`, the result is that of an empty one.
+pub fn restore_from(
     thresholds: Thresholds,
     snapshots: &Snapshots,
     log: Option<&Path>,

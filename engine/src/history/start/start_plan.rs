@@ -394,12 +394,6 @@ pub struct Identities {
     pub log: Option<Identity>,
 }
 
-/// The former form of [`Identities::of`].
-#[deprecated(note = "use `Identities::of`")]
-pub fn identities(inventory: &Inventory) -> Result<(Option<Identity>, Option<Identity>), Refusal> {
-    Identities::of(inventory).map(|Identities { data, log }| (data, log))
-}
-
 impl Identities {
     /// Takes each identity from its file, or else from a copy:
     ///

@@ -11,7 +11,6 @@ use std::path::PathBuf;
 
 /// A change that a start makes to the directories. It displays as one line for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Step {
     /// Reports that `log.acceptLoss` accepts a loss in this directory.
     AcceptLoss(PathBuf, Loss),

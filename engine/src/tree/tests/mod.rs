@@ -343,6 +343,6 @@ fn differences_stay_counted_once_the_tree_is_served() {
     };
     tree.apply(&open(1, TreeDigest(7)), None);
     tree.set_fuzzy(false);
-    tree.apply_own(&open(2, tree.digest()), None);
+    tree.apply(&open(2, tree.digest()), None);
     assert_eq!(tree.differences(), 1);
 }

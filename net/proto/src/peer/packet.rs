@@ -84,7 +84,6 @@ impl PacketKind {
     ];
 
     /// The type with this number.
-    #[doc(hidden)]
     pub fn from_number(number: i32) -> PacketKind {
         PacketKind::ALL.into_iter().find(|kind| *kind as i32 == number).unwrap_or(PacketKind::Unknown)
     }

@@ -33,7 +33,7 @@ fn login(options: &str) -> Login {
 }
 
 fn users() -> Acceptors {
-    Acceptors::new(&login("user_bob=bobsecret user_test=test"), Names::CLIENTS).unwrap()
+    Acceptors::new(&login("user_bob=bobsecret user_test=test"), Names::CLIENTS, None).unwrap()
 }
 
 /// The result of a login with this response, after the recorded challenge.
@@ -45,7 +45,7 @@ fn answer(response: &[u8]) -> Result<Step, Refused> {
 
 #[test]
 fn recorded_clients_are_accepted() {
-    let members = Acceptors::new(&login("user_test=test"), Names::MEMBERS).unwrap();
+    let members = Acceptors::new(&login("user_test=test"), Names::MEMBERS, None).unwrap();
     for (acceptors, sent, response, reply, name) in [
         (users(), NONCE, RESPONSE, REPLY, "bob"),
         (users(), PLAIN_NONCE, PLAIN_RESPONSE, PLAIN_REPLY, "bob"),
@@ -94,7 +94,7 @@ fn any_text_can_be_a_name_and_a_password() {
     for text in ["J\u{fc}rgen", "\u{442}\u{435}\u{441}\u{442}", "a,b=\"c\\d\" e", " "] {
         let quoted = text.replace('\\', "\\\\").replace('"', "\\\"");
         let users = login(&format!("\"user_{quoted}\"=\"{quoted}\""));
-        let mut acceptor = Acceptors::new(&users, Names::CLIENTS).unwrap().begin(nonce(NONCE));
+        let mut acceptor = Acceptors::new(&users, Names::CLIENTS, None).unwrap().begin(nonce(NONCE));
         let user = login(&format!("username=\"{quoted}\" password=\"{quoted}\""));
         let mut initiator = Initiators::new(&user, Names::CLIENTS).unwrap().begin("", nonce(CNONCE));
         let Ok(Step::Continue(challenge)) = acceptor.step(&initiator.first().unwrap()) else { panic!("{text}") };
@@ -154,7 +154,7 @@ fn directives_may_have_quotes_and_spaces() {
 
 #[test]
 fn a_section_for_the_other_side_is_an_error() {
-    let users = Acceptors::new(&login("username=bob password=x"), Names::CLIENTS).unwrap_err().to_string();
+    let users = Acceptors::new(&login("username=bob password=x"), Names::CLIENTS, None).unwrap_err().to_string();
     assert_eq!(users, "jaas.conf:1: section S: it has no users; add lines of the form user_NAME=\"PASSWORD\"");
     let user = Initiators::new(&login("user_bob=x"), Names::CLIENTS).unwrap_err().to_string();
     assert_eq!(user, "jaas.conf:1: section S: there is no username; add username=\"…\"");

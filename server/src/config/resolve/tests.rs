@@ -68,8 +68,6 @@ clientPort=2181
         measure: true,
         pipeline_depth: 2,
         group_commit_delay_us: 0,
-        #[expect(deprecated, reason = "released programs may read it")]
-        heeds_stolen_time: false,
         block: None,
         segment_bytes: VolumeShare { bytes: 64 << 20, part: Some(16) },
         slow_sync_ms: 1000,

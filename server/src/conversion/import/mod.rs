@@ -19,7 +19,7 @@ use super::apache::snapshot::{self, Image};
 use super::error::{ConversionError, ImportError};
 use super::new_dir::NewServer;
 use super::summary;
-use corral_engine::history::restore::is_before;
+use corral_engine::history::base_snapshot::is_before;
 use corral_engine::tree::{Applied, NodeId};
 use corral_engine::{StorageError, Tree};
 use corral_proto::{Txn, Zxid};

@@ -62,8 +62,7 @@ impl PeerSasl {
         // As with Apache, both sections must be there from the first step of a change on.
         let dialing = jaas.needs(dialing).and_then(|login| Initiators::new(login, Names::MEMBERS)).map_err(failed)?;
         let cache = replay_cache(config);
-        let acceptors =
-            jaas.needs(accepting).and_then(|login| Acceptors::with_replay_cache(login, Names::MEMBERS, Some(&cache)));
+        let acceptors = jaas.needs(accepting).and_then(|login| Acceptors::new(login, Names::MEMBERS, Some(&cache)));
         let acceptors = acceptors.map_err(failed)?;
 
         Ok(Some(PeerSasl {

@@ -317,7 +317,7 @@ impl SimulatedMember {
 
         let plan = StartPlan::new(Inventory::read(&layout)?, layout)?;
         let seed = self.random.random();
-        let recovery = plan.recover_with(files.thresholds(), seed, |_| ())?;
+        let recovery = plan.recover(files.thresholds(), seed, |_| ())?;
         let (mut history, mut restored) = recovery.apply(files.clone(), new, seed)?;
         assert!(history.take_unfinished().is_empty(), "no file is that large");
 

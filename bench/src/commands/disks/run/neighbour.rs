@@ -8,8 +8,9 @@
 
 use crate::host::volume;
 use crate::results::disks::noise::Noise;
-use corral_engine::disk::durability::{Durability, Volatile};
+use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::free_bytes;
+use corral_engine::disk::stack::Volatile;
 use corral_measure::random;
 use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::File;

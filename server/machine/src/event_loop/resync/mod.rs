@@ -30,8 +30,9 @@ use crate::streaming::{SnapshotDecoder, TreeSample};
 use corral_engine::disk::Disk;
 use corral_engine::disk::aligned::release_free_memory;
 use corral_engine::disk::replace_file::sync_dir;
+use corral_engine::history::base_snapshot::Snapshots;
 use corral_engine::history::purge::{PurgeOrder, collapse, purge};
-use corral_engine::history::restore::restore_with;
+use corral_engine::history::restore::restore_from;
 use corral_engine::history::{adoption, superseded};
 use corral_engine::snapshot::fuzzy_range::{self, FuzzyRange};
 use corral_engine::snapshot::received::ReceivedSnapshot;
@@ -80,10 +81,11 @@ impl<D: Disk, S> Resync<'_, D, S> {
 
         let DriverOptions { snapshots, log, seed, .. } = self.options;
         let mut observer = self.environment.restore_observer(&log.dir);
-        let restored = off_thread(self.environment, || {
+        let (restored, _) = off_thread(self.environment, || {
             // A snapshot whose directory sync has failed is visible, and the log is about to continue from it.
             sync_dir(&*snapshots.files, &snapshots.dir)?;
-            restore_with(snapshots.files.thresholds(), &snapshots.dir, &log.dir, *seed, &mut observer)
+            let listed = Snapshots::list(&snapshots.dir)?;
+            restore_from(snapshots.files.thresholds(), &listed, Some(&log.dir), *seed, &mut observer)
         })?;
 
         let corruptions = restored.corruptions();
@@ -265,8 +267,7 @@ impl<D: Disk, S> Resync<'_, D, S> {
         let end = tree.last_txn().min(self.replica.durable_upto());
         drop(tree);
         self.history.barrier().sync()?;
-        let recorded =
-            fuzzy_range::record_received(&*snapshots.files, &snapshots.dir, end, self.replica.may_have_skew());
+        let recorded = fuzzy_range::record(&*snapshots.files, &snapshots.dir, end, self.replica.may_have_skew());
         if let Err(error) = recorded.and_then(|()| self.history.epochs().set_incomplete(false)) {
             tracing::warn!("{error}; this server cannot be backed up or reverted until it has been restarted");
         }

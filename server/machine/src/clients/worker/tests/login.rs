@@ -28,7 +28,7 @@ fn rig(Setup { enforced, tolerates_failures, may_block }: Setup) -> Rig {
     let sasl = Some(SaslOptions { super_users: vec!["boss".into()], any_user: None });
     let mut rig = Rig::with(1000, AccessOptions { sasl, enforced, ..AccessOptions::default() });
     rig.worker.options.login = Some(LoginOptions {
-        acceptors: Acceptors::new(jaas().section("Server").unwrap(), Names::CLIENTS).unwrap(),
+        acceptors: Acceptors::new(jaas().section("Server").unwrap(), Names::CLIENTS, None).unwrap(),
         rules: NameRules::parse("DEFAULT").unwrap().into(),
         tolerates_failures,
         may_block,
