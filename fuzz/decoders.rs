@@ -230,7 +230,6 @@ fn snapshot(bytes: &[u8]) {
     }
 }
 
-/// Decodes the records in a block of a snapshot.
 fn records(bytes: &[u8]) {
     if let Ok(acl) = AclList::from_encoded(bytes) {
         touch_all(acl.iter());

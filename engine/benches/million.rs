@@ -81,7 +81,6 @@ fn resident() -> u64 {
     line.split_whitespace().nth(1).expect("a number follows").parse::<u64>().expect("a number") << 10
 }
 
-/// The CPU time that this process has used.
 fn cpu_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").expect("Linux has this file");
     // The process name is in parentheses and may contain anything. After it, the times are the 12th and 13th

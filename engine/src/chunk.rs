@@ -62,7 +62,6 @@ impl<T> Chunk<T> {
         }
     }
 
-    /// Appends `count` copies of `value`.
     pub(crate) fn grow(&mut self, count: usize, value: T)
     where
         T: Copy,
@@ -81,7 +80,6 @@ impl<T> Chunk<T> {
         }
     }
 
-    /// Keeps only the first `len` elements.
     pub(crate) fn truncate(&mut self, len: usize) {
         match self {
             Chunk::Small(elements) => {
@@ -148,7 +146,6 @@ impl CacheLines {
         self.len += 1;
     }
 
-    /// Adds all lines of `bytes`.
     #[inline]
     pub(crate) fn add_bytes(&mut self, bytes: &[u8]) {
         for line in bytes.chunks(CACHE_LINE) {

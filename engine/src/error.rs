@@ -11,19 +11,14 @@ use std::path::{Path, PathBuf};
 /// A place in a file that does not hold what was written there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Corruption {
-    /// The corrupt file.
     pub file: PathBuf,
     /// Byte offset of the corruption in the file.
     pub offset: u64,
-    /// What is wrong at that offset.
     pub why: String,
 }
 
 impl Corruption {
     /// Separates corruption, which a caller may be able to work around, from all other errors.
-    ///
-    /// # Errors
-    /// Any error in `result` other than [`StorageError::Corrupt`].
     pub fn catch<T>(result: Result<T, StorageError>) -> Result<Result<T, Corruption>, StorageError> {
         match result {
             Err(StorageError::Corrupt { file, offset, why }) => Ok(Err(Corruption { file, offset, why })),
@@ -63,17 +58,13 @@ fn remedy(error: &io::Error) -> &'static str {
     }
 }
 
-/// Why the storage engine cannot continue.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// A system call failed, so the file or directory cannot be used now.
     #[error("cannot {op} {}: {source}{}", path.display(), remedy(source))]
     Io {
         /// The operation that failed, as a verb phrase that follows "cannot".
         op: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// The error of the system call.
         source: io::Error,
     },
     /// The disk or a quota is full. Nothing is lost. The operation works again when there is space.
@@ -81,9 +72,7 @@ pub enum StorageError {
     Full {
         /// The operation that failed, as a verb phrase that follows "cannot".
         op: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// The error of the system call.
         source: io::Error,
     },
     /// The disk does not hold what was acknowledged. Serving clients without it would silently lose writes.
@@ -94,11 +83,8 @@ pub enum StorageError {
         corruption_remedy(file)
     )]
     Corrupt {
-        /// The corrupt file.
         file: PathBuf,
-        /// Byte offset of the corruption in the file.
         offset: u64,
-        /// What is wrong at that offset.
         why: String,
     },
     /// A newer version of this program wrote the file. The file is not corrupt, so it must not be skipped and
@@ -109,16 +95,13 @@ pub enum StorageError {
         file.display()
     )]
     Newer {
-        /// The file from the newer version.
         file: PathBuf,
-        /// Its format version.
         version: u32,
     },
     /// The directory is in use, or holds something that must not be touched, or does not hold what was asked
     /// for.
     #[error("{}: {why}", path.display())]
     Refused {
-        /// The directory or file.
         path: PathBuf,
         /// The reason, and what to do.
         why: String,
@@ -129,7 +112,6 @@ pub enum StorageError {
         path.display()
     )]
     Poisoned {
-        /// The file whose write or sync failed.
         path: PathBuf,
     },
 }

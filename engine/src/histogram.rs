@@ -20,20 +20,14 @@ pub const HIGHEST: u64 = 1_000_000_000_000;
 #[derive(Clone, Debug, Default)]
 pub struct Histogram(Option<Buckets<u64>>);
 
-/// Count, sum and percentiles of a histogram.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Summary {
-    /// Number of values.
     pub count: u64,
     /// Sum of the values, within the histogram's precision.
     pub sum: f64,
-    /// Median.
     pub p50: u64,
-    /// 99th percentile.
     pub p99: u64,
-    /// 99.9th percentile.
     pub p99_9: u64,
-    /// Largest value.
     pub max: u64,
 }
 
@@ -64,12 +58,10 @@ impl Histogram {
         self.0.get_or_insert_with(empty_buckets)
     }
 
-    /// Records one value.
     pub fn record(&mut self, value: u64) {
         self.buckets_mut().saturating_record(value);
     }
 
-    /// Records the same value `count` times.
     pub fn record_n(&mut self, value: u64, count: u64) {
         self.buckets_mut().saturating_record_n(value, count);
     }
@@ -79,12 +71,10 @@ impl Histogram {
         self.record(nanos(took));
     }
 
-    /// Number of recorded values.
     pub fn count(&self) -> u64 {
         self.buckets().len()
     }
 
-    /// Adds all values of another histogram.
     pub fn add(&mut self, other: &Histogram) {
         if let Some(other) = &other.0 {
             self.buckets_mut().add(other).expect("all have the same bounds");
@@ -101,7 +91,6 @@ impl Histogram {
         }
     }
 
-    /// Count, sum and percentiles.
     pub fn summary(&self) -> Summary {
         let all = self.buckets();
         if all.is_empty() {

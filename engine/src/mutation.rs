@@ -4,7 +4,6 @@
 //!
 //! **Not here**: the list of all mutations. The server has it, and switches these on by the same names.
 
-/// A deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
     /// A truncation deletes snapshots without proving that the rest reaches its target.
@@ -17,7 +16,6 @@ pub enum Mutation {
     SnapshotsEndWithAnEpoch,
 }
 
-/// Returns true if `mutation` is on in this thread.
 #[cfg(not(feature = "mutations"))]
 #[inline(always)]
 pub const fn is_on(_: Mutation) -> bool {
@@ -29,7 +27,6 @@ thread_local! {
     static ON: std::cell::Cell<Option<Mutation>> = const { std::cell::Cell::new(None) };
 }
 
-/// Returns true if `mutation` is on in this thread.
 #[cfg(feature = "mutations")]
 pub fn is_on(mutation: Mutation) -> bool {
     ON.get() == Some(mutation)

@@ -29,7 +29,6 @@ struct Part<T> {
     used: u32,
 }
 
-/// The slab.
 #[derive(Debug)]
 pub struct Slots<T> {
     parts: Vec<Part<T>>,
@@ -46,16 +45,13 @@ impl<T> Default for Slots<T> {
 }
 
 impl<T> Slots<T> {
-    /// The size of one slot in bytes.
     pub const SLOT_BYTES: usize = size_of::<Slot<T>>();
     const PER_CHUNK: usize = Chunk::<Slot<T>>::CAPACITY;
 
-    /// The number of values.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Returns true if there are no values.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -65,7 +61,6 @@ impl<T> Slots<T> {
         self.parts.last().map_or(0, |last| (self.parts.len() - 1) * Self::PER_CHUNK + last.slots.len())
     }
 
-    /// The value at `index`, if that is in use.
     pub fn get(&self, index: u32) -> Option<&T> {
         match self.parts.get(index as usize / Self::PER_CHUNK)?.slots.get(index as usize % Self::PER_CHUNK)? {
             Slot::Used(value) => Some(value),
@@ -73,7 +68,6 @@ impl<T> Slots<T> {
         }
     }
 
-    /// The value at `index`, if that is in use.
     pub fn get_mut(&mut self, index: u32) -> Option<&mut T> {
         match self.parts.get_mut(index as usize / Self::PER_CHUNK)?.slots.get_mut(index as usize % Self::PER_CHUNK)? {
             Slot::Used(value) => Some(value),

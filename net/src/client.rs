@@ -107,10 +107,7 @@ pub fn error_name(code: i32) -> &'static str {
     ErrorCode::from_code(code).map_or("unknown error", ErrorCode::name)
 }
 
-/// Resolves `host:port` to addresses.
-///
-/// # Errors
-/// [`ClientError::Resolve`], also if the name has no address.
+/// Resolves `host:port` to addresses. A name without an address is an error.
 pub fn resolve(host: &str) -> Result<Vec<SocketAddr>, ClientError> {
     let failed = |why: String| ClientError::Resolve { host: host.to_owned(), why };
     let addresses: Vec<_> = host.to_socket_addrs().map_err(|error| failed(error.to_string()))?.collect();
@@ -118,9 +115,6 @@ pub fn resolve(host: &str) -> Result<Vec<SocketAddr>, ClientError> {
 }
 
 /// Resolves `host:port` to endpoints, with the client's own TLS and login.
-///
-/// # Errors
-/// [`ClientError::Resolve`].
 pub fn endpoints(host: &str, security: &ClientSecurity) -> Result<Vec<Endpoint>, ClientError> {
     let endpoints: Result<Vec<_>, String> =
         resolve(host)?.into_iter().map(|address| security.endpoint(address, host)).collect();
@@ -130,7 +124,6 @@ pub fn endpoints(host: &str, security: &ClientSecurity) -> Result<Vec<Endpoint>,
 /// What a client needs to continue its session on another connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Session {
-    /// The session id. [`SessionId::NONE`] before the first handshake.
     pub id: SessionId,
     /// The password of the session, granted by the server.
     pub password: [u8; 16],
@@ -217,7 +210,6 @@ fn next_xid(last: &mut Xid) -> Xid {
     *last
 }
 
-/// How far a connection is.
 #[derive(Debug)]
 enum Phase {
     /// The server has not granted the session yet. After that, the client logs in, if there is somebody to log in as.
@@ -275,9 +267,6 @@ pub struct Connection {
 
 impl Connection {
     /// Starts to connect and queues the handshake. A failure to connect may be reported only by a later call.
-    ///
-    /// # Errors
-    /// [`ClientError::Connect`].
     pub fn start(
         registry: &Registry,
         token: Token,
@@ -297,7 +286,6 @@ impl Connection {
         Ok(Connection { address, stream, session, phase, queued, written: 0, frames, last_xid: Xid(0) })
     }
 
-    /// The server's address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -350,9 +338,6 @@ impl Connection {
 
     /// Writes the queued requests, in one system call if the socket accepts all of them. Call this again at
     /// the next event for the token to write the rest.
-    ///
-    /// # Errors
-    /// Connection errors.
     pub fn flush(&mut self) -> Result<(), ClientError> {
         while self.written < self.queued.len() {
             match self.stream.write(&self.queued[self.written..]) {
@@ -371,12 +356,9 @@ impl Connection {
     /// Reads once, into `scratch`, and passes every complete reply or event to `each`, as header and body.
     /// Returns the number of bytes read.
     ///
-    /// If it is less than the size of `scratch`, the socket is empty and another read would waste a system
-    /// call. There is one exception: after an event with [`Event::is_read_closed`], read until 0 or an error.
-    /// [`is_drained`] implements this rule.
-    ///
-    /// # Errors
-    /// Connection errors. Replies before the error have been passed on.
+    /// If it is less than the size of `scratch`, the socket is empty and another read would waste a system call. There
+    /// is one exception: after an event with [`Event::is_read_closed`], read until 0 or an error. [`is_drained`]
+    /// implements this rule. Replies before an error have been passed on.
     pub fn receive(
         &mut self,
         scratch: &mut [u8],
@@ -463,9 +445,6 @@ pub struct BlockingClient {
 
 impl BlockingClient {
     /// Connects, and creates or continues `session`.
-    ///
-    /// # Errors
-    /// Any except [`ClientError::Refused`].
     pub fn connect(
         endpoint: impl Into<Endpoint>,
         session: Session,
@@ -516,7 +495,6 @@ impl BlockingClient {
         }
     }
 
-    /// The server's address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -526,11 +504,8 @@ impl BlockingClient {
         self.session
     }
 
-    /// Sends a request and waits for the reply.
-    ///
-    /// # Errors
-    /// [`ClientError::Refused`] if the reply has an error code. The client can still be used then, but not
-    /// after any other error.
+    /// Sends a request and waits for the reply. Returns [`ClientError::Refused`] if the reply has an error code. The
+    /// client can still be used then, but not after any other error.
     pub fn request(&mut self, request: &Request<'_>) -> Result<Response<'_>, ClientError> {
         let address = self.address;
         let op = request.op();
@@ -543,11 +518,8 @@ impl BlockingClient {
             .map_err(|why| invalid_reply(address, why))
     }
 
-    /// Sends all `requests` at once and passes each reply to `each`: the index of its request, its header and
-    /// its body.
-    ///
-    /// # Errors
-    /// Connection errors. An error code in a reply's header is not an error here.
+    /// Sends all `requests` at once and passes each reply to `each`: the index of its request, its header and its body.
+    /// An error code in a reply's header is not an error here.
     pub fn pipeline(
         &mut self,
         requests: &[Request<'_>],
@@ -557,9 +529,6 @@ impl BlockingClient {
     }
 
     /// Returns the next watch event, or `None` if none comes within the client's `timeout`.
-    ///
-    /// # Errors
-    /// Connection errors.
     pub fn wait_event(&mut self) -> Result<Option<(EventType, String)>, ClientError> {
         if self.events.is_empty() {
             // Wait for the first byte before reading a frame. Otherwise a timeout could stop in the middle of
@@ -578,9 +547,6 @@ impl BlockingClient {
     }
 
     /// Closes the session and waits for the server's reply.
-    ///
-    /// # Errors
-    /// As [`BlockingClient::request`].
     pub fn close(mut self) -> Result<(), ClientError> {
         self.request(&Request::CloseSession).map(drop)
     }
@@ -659,11 +625,8 @@ impl BlockingClient {
     }
 }
 
-/// Sends a four-letter word (`srvr`, `mntr`, `ruok`, …), which a server answers without a session, and
-/// returns the reply.
-///
-/// # Errors
-/// Connection errors. For a word that is not whitelisted the reply is a sentence that says so, not an error.
+/// Sends a four-letter word (`srvr`, `mntr`, `ruok`, …), which a server answers without a session, and returns the
+/// reply. For a word that is not whitelisted, the reply is a sentence that says so, not an error.
 pub fn four_letter_word(endpoint: impl Into<Endpoint>, word: &str, timeout: Duration) -> Result<String, ClientError> {
     let endpoint = endpoint.into();
     let mut stream = open(&endpoint, timeout)?;

@@ -31,10 +31,8 @@ pub struct ClientLogin {
 }
 
 impl ClientSecurity {
-    /// How this client connects to a server. `host` is a name or an address, with or without a port.
-    ///
-    /// # Errors
-    /// Certificates cannot be for such a name.
+    /// How this client connects to a server. `host` is a name or an address, with or without a port. Fails if no
+    /// certificate can be for such a name.
     pub fn endpoint(&self, address: SocketAddr, host: &str) -> Result<Endpoint, String> {
         let mut endpoint = match &self.tls {
             Some(config) => Endpoint::with_tls(address, host, config)?,
@@ -57,7 +55,6 @@ fn name_of(host: &str, port: u16) -> &str {
 /// A server's address, and what TLS and SASL need.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
-    /// The address.
     pub address: SocketAddr,
     tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
     login: Option<(Arc<ClientLogin>, String)>,
@@ -76,10 +73,8 @@ impl From<&Endpoint> for Endpoint {
 }
 
 impl Endpoint {
-    /// An endpoint with TLS. `host` is a name or an address, with or without a port.
-    ///
-    /// # Errors
-    /// Certificates cannot be for such a name.
+    /// An endpoint with TLS. `host` is a name or an address, with or without a port. Fails if no certificate can be for
+    /// such a name.
     pub fn with_tls(address: SocketAddr, host: &str, config: &Arc<ClientConfig>) -> Result<Endpoint, String> {
         let name = ServerName::try_from(name_of(host, address.port()).to_owned());
         let name = name.map_err(|_| "not a valid host name for a TLS certificate".to_owned())?;
@@ -92,9 +87,6 @@ impl Endpoint {
     }
 
     /// Starts to connect without blocking. A failure may be reported only by a later read or write.
-    ///
-    /// # Errors
-    /// The system refuses at once.
     pub fn start(&self) -> io::Result<Stream<mio::net::TcpStream>> {
         let stream = mio::net::TcpStream::connect(self.address)?;
         stream.set_nodelay(true)?;

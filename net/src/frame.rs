@@ -23,7 +23,6 @@ pub struct FrameError {
     pub limit: usize,
 }
 
-/// Splits a byte stream into frames.
 #[derive(Debug)]
 pub struct Frames {
     limit: usize,
@@ -48,7 +47,6 @@ impl Frames {
         self.limit = i32::MAX as usize;
     }
 
-    /// The buffered bytes.
     pub fn kept(&self) -> &[u8] {
         &self.kept
     }
@@ -59,11 +57,8 @@ impl Frames {
         self.kept.first_chunk::<4>().map(|head| u32::from_be_bytes(*head) as usize)
     }
 
-    /// Reads the next `chunk` of the stream and passes every complete frame to `each`, in order. If `each`
-    /// breaks, the rest is buffered. Feed an empty chunk to continue.
-    ///
-    /// # Errors
-    /// [`FrameError`] at the first invalid length. The frames before it have been passed on.
+    /// Reads the next `chunk` of the stream and passes every complete frame to `each`, in order. If `each` breaks, the
+    /// rest is buffered. Feed an empty chunk to continue. The frames before an invalid length have been passed on.
     pub fn feed(
         &mut self,
         chunk: &[u8],
@@ -74,9 +69,6 @@ impl Frames {
 
     /// Like [`Frames::feed`], but `each` also gets the bytes that follow the frame. They are unchecked, and may end in
     /// a frame.
-    ///
-    /// # Errors
-    /// As [`Frames::feed`].
     pub fn feed_with_lookahead(
         &mut self,
         chunk: &[u8],

@@ -9,10 +9,6 @@ use std::time::Duration;
 pub struct Srvr(pub String);
 
 impl Srvr {
-    /// Queries a server.
-    ///
-    /// # Errors
-    /// See [`four_letter_word`].
     pub fn query(server: impl Into<Endpoint>, timeout: Duration) -> Result<Srvr, ClientError> {
         four_letter_word(server, "srvr", timeout).map(Srvr)
     }

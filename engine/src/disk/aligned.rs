@@ -45,13 +45,11 @@ impl AlignedBuf {
             .expect("a buffer is far smaller than the address space")
     }
 
-    /// The whole buffer.
     pub fn as_slice(&self) -> &[u8] {
         // SAFETY: `memory` is valid for `len` initialized bytes as long as `self` lives.
         unsafe { std::slice::from_raw_parts(self.memory.as_ptr(), self.len) }
     }
 
-    /// The whole buffer, for writing.
     pub fn as_mut_slice(&mut self) -> &mut [u8] {
         // SAFETY: as above, and `&mut self` is the only access.
         unsafe { std::slice::from_raw_parts_mut(self.memory.as_ptr(), self.len) }
@@ -157,30 +155,22 @@ impl Region {
         self.len
     }
 
-    /// Returns true if the region has no bytes.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The whole region.
     pub fn as_slice(&self) -> &[u8] {
         // SAFETY: the chunk's memory is initialized and lives as long as `self.chunk`; `start` and `len` lie
         // within it; regions do not overlap, so nothing writes to these bytes while `self` is borrowed.
         unsafe { std::slice::from_raw_parts(self.chunk.memory().add(self.start), self.len) }
     }
 
-    /// The whole region, for writing.
-    ///
-    /// # Panics
-    /// If a part of it is shared.
+    /// The whole region, for writing. Panics if a part of it is shared.
     pub fn as_mut_slice(&mut self) -> &mut [u8] {
         self.slice_mut(0..self.len)
     }
 
-    /// A part of the region, for writing.
-    ///
-    /// # Panics
-    /// If the part is shared.
+    /// A part of the region, for writing. Panics if the part is shared.
     pub fn slice_mut(&mut self, part: Range<usize>) -> &mut [u8] {
         assert!(part.start <= part.end && part.end <= self.len, "{part:?} lies in a region of {} bytes", self.len);
         let is_free = self.shared.is_empty() || part.end <= self.shared.start || part.start >= self.shared.end;
@@ -192,9 +182,6 @@ impl Region {
     }
 
     /// Lets others read a part, which does not change from now on. Parts are shared in order, without gaps.
-    ///
-    /// # Panics
-    /// If the part does not follow the one before it.
     pub fn share(&mut self, part: Range<usize>) -> Bytes {
         assert!(part.start <= part.end && part.end <= self.len, "{part:?} lies in a region of {} bytes", self.len);
         assert!(self.shared.is_empty() || self.shared.end == part.start, "{part:?} follows {:?}", self.shared);
@@ -215,7 +202,6 @@ impl Region {
         rest
     }
 
-    /// Turns the region into shared, immutable bytes.
     pub fn freeze(self) -> Bytes {
         Bytes::from_owner(self)
     }

@@ -46,13 +46,10 @@ pub struct BlockDevice {
     pub write_cache: Option<String>,
     /// Whether one command can write data and make it durable (FUA). Otherwise this takes a write and a flush.
     pub fua: Option<bool>,
-    /// The active I/O scheduler.
     pub scheduler: Option<String>,
-    /// The NUMA node that the disk is attached to.
     pub numa_node: Option<u64>,
     /// The file behind a loop device.
     pub file: Option<String>,
-    /// The devices that this one consists of.
     pub below: Vec<BlockDevice>,
 }
 

@@ -22,7 +22,6 @@ impl BlockSize {
     pub const MIN: BlockSize = BlockSize(512);
     /// The block size on ordinary storage. Direct I/O accepts it everywhere.
     pub const DEFAULT: BlockSize = BlockSize(4096);
-    /// The largest block size.
     pub const LARGEST: BlockSize = BlockSize(65_536);
     /// All block sizes, the smallest first.
     pub const SIZES: &[BlockSize] = &[
@@ -41,12 +40,10 @@ impl BlockSize {
         BlockSize::SIZES.iter().copied().find(|size| size.0 == bytes)
     }
 
-    /// The size in bytes.
     pub const fn bytes(self) -> usize {
         self.0 as usize
     }
 
-    /// Rounds `len` up to whole blocks.
     pub const fn round_up(self, len: usize) -> usize {
         len.next_multiple_of(self.bytes())
     }

@@ -15,9 +15,6 @@ use std::path::{Path, PathBuf};
 /// Makes a durable file of these pieces, for a measurement that stands for the log. Like a segment, it is overwritten
 /// in place, and is not in the page cache: large writes leave large pages there, in which each small write takes some
 /// microseconds more.
-///
-/// # Errors
-/// The I/O error.
 pub fn make_like_segment<'a>(path: &Path, pieces: impl IntoIterator<Item = &'a AlignedBuf>) -> io::Result<File> {
     let mut bulk = BulkFile::create(&RealFiles, path)?;
     in_place::prefer(&bulk.file);
@@ -32,7 +29,6 @@ pub fn make_like_segment<'a>(path: &Path, pieces: impl IntoIterator<Item = &'a A
     Ok(bulk.file)
 }
 
-/// The file.
 #[derive(Debug)]
 pub(crate) struct BulkFile {
     path: PathBuf,
@@ -42,17 +38,10 @@ pub(crate) struct BulkFile {
 
 impl BulkFile {
     /// Creates an empty file, and replaces any file of that name.
-    ///
-    /// # Errors
-    /// The I/O error.
     pub(crate) fn create(files: &dyn Files, path: &Path) -> io::Result<BulkFile> {
         BulkFile::new(path, |is_direct| files.create(path, is_direct))
     }
 
-    /// Opens a file that exists.
-    ///
-    /// # Errors
-    /// The I/O error.
     pub(crate) fn open(files: &dyn Files, path: &Path) -> io::Result<BulkFile> {
         let mode =
             WriteMode { io: LogIo::UringDirect, sync: LogSync::None, block: BlockSize::DEFAULT, why: String::new() };
@@ -78,9 +67,6 @@ impl BulkFile {
     }
 
     /// Writes whole blocks from aligned memory.
-    ///
-    /// # Errors
-    /// The I/O error.
     pub(crate) fn write(&mut self, files: &dyn Files, bytes: &[u8], at: u64) -> io::Result<()> {
         match files.write(&self.file, bytes, at) {
             // A file system may accept the flag and refuse the writes, or only those of some lengths (open(2)).

@@ -36,12 +36,10 @@ impl Series {
         Series { pace: Pace::new(limit), yielder: Yielder::default(), cancel }
     }
 
-    /// Returns true if the reads must stop.
     pub fn is_cancelled(&self) -> bool {
         self.cancel.load(Ordering::Relaxed)
     }
 
-    /// Bytes read so far.
     pub fn bytes(&self) -> u64 {
         self.pace.bytes()
     }
@@ -61,10 +59,6 @@ pub struct ColdFile<'a> {
 }
 
 impl<'a> ColdFile<'a> {
-    /// Opens a file.
-    ///
-    /// # Errors
-    /// The error of the system.
     pub fn open(path: &Path, series: &'a mut Series) -> io::Result<ColdFile<'a>> {
         let direct = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path);
         let is_direct = direct.is_ok();
@@ -82,12 +76,10 @@ impl<'a> ColdFile<'a> {
         Ok(file)
     }
 
-    /// The open file.
     pub fn file(&self) -> &File {
         &self.file
     }
 
-    /// Size of the file in bytes.
     pub fn size(&self) -> u64 {
         self.len
     }

@@ -20,9 +20,6 @@ pub const KEPT: usize = 3;
 const PREFIX: &str = "damaged-";
 
 /// Keeps a corrupt file under a second name, which is returned. Deletes others if there are too many.
-///
-/// # Errors
-/// [`StorageError`]: the file has no second name.
 pub fn keep(files: &dyn Files, path: &Path) -> Result<PathBuf, StorageError> {
     let dir = path.parent().unwrap_or(path);
     let kept = dir.join(format!("{PREFIX}{}", path.file_name().unwrap_or_default().display()));

@@ -5,7 +5,6 @@ use super::ring::Ring;
 use super::{Completion, Disk, LogIo, Write, WriteMode};
 use std::io;
 
-/// An io_uring ring, or blocking calls.
 #[expect(clippy::large_enum_variant, reason = "a process has only one of these")]
 pub enum Device {
     /// The owner waits in [`Ring::wait`].

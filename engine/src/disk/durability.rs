@@ -31,12 +31,11 @@ impl From<&StorageStack> for Durability {
 }
 
 impl Durability {
-    /// Looks at a directory or file.
     pub fn of(path: &Path) -> Durability {
         Durability::from(&StorageStack::of(path))
     }
 
-    /// The same for a directory whose file system and device are known.
+    /// For a directory whose file system and device are known.
     pub fn new(system: Option<&FileSystem>, device: Option<&BlockDevice>) -> Durability {
         Durability::from(&StorageStack::read(Path::new("/"), system.cloned(), device.cloned()))
     }

@@ -34,7 +34,6 @@ pub trait Files: fmt::Debug + Send + Sync {
     /// no more space, where that can be chosen ([`in_place`]).
     fn reserve(&self, file: &File, len: u64) -> io::Result<()>;
 
-    /// Writes all of `bytes` at an offset.
     fn write(&self, file: &File, bytes: &[u8], at: u64) -> io::Result<()>;
 
     /// Sets the length of a file. A longer file is filled with zeros.
@@ -46,22 +45,18 @@ pub trait Files: fmt::Debug + Send + Sync {
     /// Makes the contents of all files durable that are on the same file system as this directory.
     fn sync_all(&self, dir: &Path) -> io::Result<()>;
 
-    /// Renames a file or directory. Replaces a file that has the new name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Two files exchange their names, both at once. Some file systems cannot do this, such as NFS.
     fn exchange(&self, one: &Path, other: &Path) -> io::Result<()>;
 
-    /// Adds a hard link to a file.
     fn link(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Deletes a name. The file is freed with its last name.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Creates a directory.
     fn make_dir(&self, path: &Path) -> io::Result<()>;
 
-    /// Deletes an empty directory.
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
         std::fs::remove_dir(path)
     }
@@ -88,7 +83,6 @@ pub trait Files: fmt::Debug + Send + Sync {
 #[derive(Debug)]
 pub struct RealFiles;
 
-/// The real file system, shared.
 pub fn real() -> Arc<dyn Files> {
     Arc::new(RealFiles)
 }

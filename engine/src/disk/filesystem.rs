@@ -18,9 +18,6 @@ pub fn volume_bytes(dir: &Path) -> Option<u64> {
 
 /// Bytes that this process can still write to the file system that holds `dir`. `None` if the system does not report
 /// it.
-///
-/// # Errors
-/// The I/O error.
 pub fn free_bytes(dir: &Path) -> io::Result<Option<u64>> {
     let system = rustix::fs::statvfs(dir)?;
     Ok(free_of(system.f_blocks, system.f_bavail, system.f_frsize))
@@ -92,7 +89,6 @@ impl FileSystem {
         find(&String::from_utf8_lossy(&mounts), &dir, MountedAs::of(&dir))
     }
 
-    /// Returns true if the files are in memory.
     pub(super) fn is_in_memory(&self) -> bool {
         matches!(self.kind.as_str(), "tmpfs" | "ramfs" | "rootfs" | "devtmpfs")
     }
@@ -110,7 +106,6 @@ impl FileSystem {
         self.kind.starts_with("ext") && self.has_option("data=journal")
     }
 
-    /// Returns true if it is mounted with this option.
     pub fn has_option(&self, option: &str) -> bool {
         self.options.split(',').any(|one| one == option)
     }
@@ -134,7 +129,6 @@ pub struct MountEntry<'a> {
     numbers: MountedAs,
     /// The directory of the file system that appears at the mount point.
     pub root: String,
-    /// The mount point.
     pub point: PathBuf,
     /// The options of this mount, beginning with `ro` or `rw`.
     pub options: &'a str,

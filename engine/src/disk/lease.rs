@@ -14,10 +14,8 @@ use std::path::Path;
 /// From `asm-generic/fcntl.h`. The crate libc lacks it.
 const F_SETSIG: libc::c_int = 10;
 
-/// Returns true if the file is open in this or another process.
-///
-/// # Errors
-/// The file is not writable or belongs to another user, or its file system has no leases.
+/// Returns true if the file is open in this or another process. Fails if the file is not writable or belongs to another
+/// user, or if its file system has no leases.
 pub(crate) fn is_open_elsewhere(path: &Path) -> io::Result<bool> {
     let file = File::options().write(true).open(path)?;
     let control = |command, argument: libc::c_int| {

@@ -11,7 +11,6 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// The valid lines of a file.
 #[derive(Debug)]
 pub(crate) struct MetadataFile {
     path: PathBuf,
@@ -19,10 +18,7 @@ pub(crate) struct MetadataFile {
 }
 
 impl MetadataFile {
-    /// Reads the file `name` in `dir`. Returns `None` if it does not exist.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`] if the checksum is wrong; [`StorageError::Io`].
+    /// Reads the file `name` in `dir`. Returns `None` if it does not exist. A wrong checksum is corruption.
     pub(crate) fn read(dir: &Path, name: &str) -> Result<Option<MetadataFile>, StorageError> {
         let path = dir.join(name);
         let bytes = match fs::read(&path) {
@@ -37,18 +33,12 @@ impl MetadataFile {
         }
     }
 
-    /// Replaces the file `name` in `dir` with these lines, durably.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`]. The file is then the old or the new one.
+    /// Replaces the file `name` in `dir` with these lines, durably. After an error, the file is the old or the new one.
     pub(crate) fn write(files: &dyn Files, dir: &Path, name: &str, lines: &str) -> Result<(), StorageError> {
         replace_file(files, dir, name, with_checksum(lines).as_bytes())
     }
 
     /// The same as [`MetadataFile::write`], also on a full disk if the file has a spare.
-    ///
-    /// # Errors
-    /// As for [`MetadataFile::write`].
     pub(crate) fn write_in_turn(files: &dyn Files, dir: &Path, name: &str, lines: &str) -> Result<(), StorageError> {
         replace_in_turn(files, dir, name, with_checksum(lines).as_bytes())
     }
@@ -58,10 +48,7 @@ impl MetadataFile {
         keep_spare(files, dir, name, with_checksum(lines).as_bytes());
     }
 
-    /// The value of `name`, or `None` if the file has no such line.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`] if `parse` returns `None`.
+    /// The value of `name`, or `None` if the file has no such line. The file is corrupt if `parse` returns `None`.
     pub(crate) fn optional<T>(&self, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Option<T>, StorageError> {
         let value = self.lines.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         let Some(value) = value else { return Ok(None) };
@@ -69,10 +56,7 @@ impl MetadataFile {
         Ok(Some(parsed))
     }
 
-    /// The value of `name`.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`] if the file has no such line, or if `parse` returns `None`.
+    /// The value of `name`. The file is corrupt if it has no such line, or if `parse` returns `None`.
     pub(crate) fn required<T>(&self, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<T, StorageError> {
         self.optional(name, parse)?.ok_or_else(|| self.invalid_value(name))
     }

@@ -84,7 +84,6 @@ impl Drop for Scope {
 /// A mutex for the state of a simulated device. What is allocated while it is locked belongs to no process.
 pub(super) struct UnmeteredMutex<T>(Mutex<T>);
 
-/// The guard of an [`UnmeteredMutex`].
 pub(super) struct UnmeteredGuard<'a, T> {
     value: MutexGuard<'a, T>,
     _scope: Scope,

@@ -81,9 +81,7 @@ pub enum LogSync {
     /// Each write is durable when it completes (`RWF_DSYNC`): one FUA command if the device supports it, else a
     /// write and a flush.
     Dsync,
-    /// `fdatasync` after the write.
     Fdatasync,
-    /// `fsync` after the write.
     Fsync,
     /// Writes are not made durable: a power loss loses acknowledged writes, and may leave a log that recovery rightly
     /// calls corrupt.
@@ -91,12 +89,10 @@ pub enum LogSync {
 }
 
 impl LogIo {
-    /// All ways.
     pub const ALL: [LogIo; 3] = [LogIo::UringDirect, LogIo::UringBuffered, LogIo::Pwrite];
 }
 
 impl LogSync {
-    /// All ways.
     pub const ALL: [LogSync; 4] = [LogSync::Dsync, LogSync::Fdatasync, LogSync::Fsync, LogSync::None];
 }
 
@@ -124,9 +120,7 @@ impl fmt::Display for LogSync {
 /// The chosen settings for log writes, and the reason for the start-up banner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteMode {
-    /// How writes reach the device.
     pub io: LogIo,
-    /// How writes become durable.
     pub sync: LogSync,
     /// Block size of new segments.
     pub block: BlockSize,
@@ -135,11 +129,9 @@ pub struct WriteMode {
 }
 
 impl WriteMode {
-    /// Chooses the settings for log writes. For `None` (`auto`), tests in `dir` what the kernel and the file
-    /// system support. How fast the disk is does not matter.
-    ///
-    /// # Errors
-    /// When a configured setting does not work here. The message says why, and what does work.
+    /// Chooses the settings for log writes. For `None` (`auto`), tests in `dir` what the kernel and the file system
+    /// support. How fast the disk is does not matter. If a configured setting does not work here, the error says why,
+    /// and what does work.
     pub fn choose(
         dir: &Path,
         io: Option<LogIo>,
@@ -151,9 +143,6 @@ impl WriteMode {
 
     /// The same, but if `sync` is `None` and several modes work, the one that a trial has found to be clearly faster.
     /// `trial` is called only in that case, with the block size to measure.
-    ///
-    /// # Errors
-    /// As for [`WriteMode::choose`].
     pub fn choose_fastest(
         dir: &Path,
         io: Option<LogIo>,
@@ -165,9 +154,6 @@ impl WriteMode {
     }
 
     /// Like [`WriteMode::choose_fastest`], with a typed error.
-    ///
-    /// # Errors
-    /// When a configured setting does not work in `dir`.
     pub fn select(
         dir: &Path,
         io: Option<LogIo>,
@@ -284,10 +270,7 @@ impl WriteMode {
         (!self.prefers_direct()).then(|| rustix::param::page_size() as u64)
     }
 
-    /// Opens an existing segment for writing in this mode.
-    ///
-    /// # Errors
-    /// The I/O error, also if the file system refuses direct I/O.
+    /// Opens an existing segment for writing in this mode. Fails if the file system refuses direct I/O.
     pub fn open(&self, path: &Path) -> io::Result<File> {
         let mut flags = 0;
         if self.io == LogIo::UringDirect {
@@ -359,7 +342,6 @@ fn auto_sync(is_direct: bool, ignores_dsync: bool) -> LogSync {
 pub struct Write {
     /// Identifies the write. The completion has the same token.
     pub token: u64,
-    /// The segment.
     pub file: Arc<File>,
     /// Byte offset, a multiple of the segment's block.
     pub offset: u64,
@@ -367,14 +349,11 @@ pub struct Write {
     pub data: Bytes,
 }
 
-/// The result of a [`Write`].
 #[derive(Debug)]
 pub struct Completion {
-    /// Token of the write.
     pub token: u64,
     /// `Ok` only if every byte is written and durable.
     pub result: io::Result<()>,
-    /// How long the device took.
     pub took: WriteTimes,
 }
 
@@ -389,7 +368,6 @@ pub struct WriteTimes {
 }
 
 impl WriteTimes {
-    /// Write and sync together.
     pub fn total(&self) -> Duration {
         self.write + self.flush.unwrap_or_default()
     }

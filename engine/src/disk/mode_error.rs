@@ -3,7 +3,6 @@
 use std::io;
 use std::path::PathBuf;
 
-/// A setting of the log that does not work in its directory.
 #[derive(Debug, thiserror::Error)]
 pub enum ModeError {
     #[error("log.io={io} needs {feature}; use log.io=pwrite")]

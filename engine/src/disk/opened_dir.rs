@@ -22,9 +22,6 @@ pub struct OpenedDir {
 
 impl OpenedDir {
     /// Remembers which directory is at `path` now.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`]: there is none, or it cannot be opened.
     pub fn new(path: &Path) -> Result<OpenedDir, StorageError> {
         // This needs no permission to read it.
         let flags = libc::O_PATH | libc::O_DIRECTORY;
@@ -33,15 +30,12 @@ impl OpenedDir {
         Ok(OpenedDir { path: path.to_owned(), dir: Arc::new(dir) })
     }
 
-    /// The path under which it was opened.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Checks that the path still leads to this directory.
-    ///
-    /// # Errors
-    /// [`StorageError::Refused`] if it leads to another one or nowhere; [`StorageError::Io`].
+    /// Checks that the path still leads to this directory. Returns [`StorageError::Refused`] if it leads to another one
+    /// or nowhere.
     pub fn check(&self) -> Result<(), StorageError> {
         let number = |data: Metadata| (data.dev(), data.ino());
         let problem = match fs::metadata(&self.path).map(number) {

@@ -24,7 +24,6 @@ impl Pace {
         Pace { limit: NonZeroU64::new(limit), began: Instant::now(), bytes: 0 }
     }
 
-    /// Bytes read or written so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
-/// A device that writes with blocking calls.
 #[derive(Debug)]
 pub struct Pwrite {
     sync: LogSync,
@@ -50,9 +49,6 @@ impl Pwrite {
     }
 
     /// The same, but a helper thread writes, and calls `wake` after each completion.
-    ///
-    /// # Errors
-    /// The thread cannot be started.
     pub fn in_thread(sync: LogSync, wake: Arc<dyn Fn() + Send + Sync>) -> io::Result<Pwrite> {
         let (writes, submitted) = unbounded();
         let (completed, completions) = unbounded();

@@ -39,9 +39,6 @@ pub struct Shrinking {
 
 impl Shrinking {
     /// Begins to cut the file at `path` off at `end`. `None` if it is not longer, or has another name.
-    ///
-    /// # Errors
-    /// The I/O error.
     pub fn truncate(files: &dyn Files, path: &Path, end: u64) -> io::Result<Option<Shrinking>> {
         let metadata = fs::metadata(path)?;
         if metadata.len() <= end || metadata.nlink() > 1 {
@@ -52,9 +49,6 @@ impl Shrinking {
 
     /// Takes the name of the file at `path` away. `None` if nothing is left to do then. If a crash interrupts the rest,
     /// the file has a name that ends in `.new`, like other leftovers.
-    ///
-    /// # Errors
-    /// The I/O error.
     pub fn delete(files: &dyn Files, path: &Path) -> io::Result<Option<Shrinking>> {
         let metadata = match fs::metadata(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -73,9 +67,6 @@ impl Shrinking {
     }
 
     /// Frees a piece. Returns false when that was the last one.
-    ///
-    /// # Errors
-    /// The I/O error.
     pub fn step(&mut self, files: &dyn Files) -> io::Result<bool> {
         let is_shared = self.file.metadata()?.nlink() > 1;
         if let Some(unnamed) = &self.unnamed
@@ -97,9 +88,6 @@ impl Shrinking {
 }
 
 /// Deletes the file at `path`, unless another program has done so already.
-///
-/// # Errors
-/// The I/O error.
 pub fn remove(files: &dyn Files, path: &Path) -> io::Result<()> {
     if let Some(mut rest) = Shrinking::delete(files, path)? {
         while rest.step(files)? {}
@@ -108,9 +96,6 @@ pub fn remove(files: &dyn Files, path: &Path) -> io::Result<()> {
 }
 
 /// Cuts the file at `path` off at `end`, unless it is shorter or has another name.
-///
-/// # Errors
-/// The I/O error.
 pub fn truncate(files: &dyn Files, path: &Path, end: u64) -> io::Result<()> {
     if let Some(mut rest) = Shrinking::truncate(files, path, end)? {
         while rest.step(files)? {}
@@ -119,9 +104,6 @@ pub fn truncate(files: &dyn Files, path: &Path, end: u64) -> io::Result<()> {
 }
 
 /// Like [`remove`], with pauses in which others can use the disk. There are none once `hurry` is set.
-///
-/// # Errors
-/// The I/O error.
 pub fn remove_gently(files: &dyn Files, path: &Path, hurry: &AtomicBool) -> io::Result<()> {
     let Some(mut rest) = Shrinking::delete(files, path)? else { return Ok(()) };
     loop {

@@ -15,17 +15,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Makes the names in `dir` durable.
-///
-/// # Errors
-/// [`StorageError::Io`]. New names may then be lost in a crash.
 pub fn sync_dir(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
     files.sync_dir(dir).map_err(StorageError::io("sync the directory", dir))
 }
 
 /// Creates a directory if it does not exist, and makes its name durable.
-///
-/// # Errors
-/// [`StorageError::Io`].
 pub fn make_dir(files: &dyn Files, path: &Path) -> Result<(), StorageError> {
     if !path.is_dir() {
         files.make_dir(path).map_err(StorageError::io("create the directory", path))?;
@@ -43,11 +37,8 @@ pub(crate) fn remove_durably(files: &dyn Files, dir: &Path, name: &str) -> Resul
     Ok(())
 }
 
-/// Replaces the contents of the file `name` in `dir` with `bytes`. A crash may leave an unfinished file whose
-/// name ends in `.new`.
-///
-/// # Errors
-/// [`StorageError::Io`]. The file then has either the old or the new contents.
+/// Replaces the contents of the file `name` in `dir` with `bytes`. A crash may leave an unfinished file whose name ends
+/// in `.new`. After an error, the file has either the old or the new contents.
 pub fn replace_file(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
     let path = dir.join(name);
     let unnamed = dir.join(format!("{name}.new"));
@@ -65,9 +56,6 @@ fn create_synced(files: &dyn Files, path: &Path, bytes: &[u8]) -> io::Result<()>
 
 /// Replaces a file like [`replace_file`], and needs no space if it has a spare. The new contents go to the spare. Once
 /// they are durable, the two files exchange their names.
-///
-/// # Errors
-/// As for [`replace_file`], if there was no usable spare.
 pub fn replace_in_turn(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
     let spare = dir.join(spare_name(name));
     if overwrite_spare(files, &spare, bytes).is_ok() && files.exchange(&spare, &dir.join(name)).is_ok() {

@@ -84,9 +84,7 @@ pub struct WatchId(u64);
 pub struct SocketEvent {
     /// The number that the caller has given to the socket.
     pub number: u32,
-    /// There may be something to read.
     pub is_readable: bool,
-    /// There may be space for more output.
     pub is_writable: bool,
     /// The other side will send no more, or the connection broke.
     pub is_closed: bool,
@@ -235,9 +233,6 @@ impl Ring {
     }
 
     /// Confines the kernel's io_uring workers to the CPUs that the calling thread may use now.
-    ///
-    /// # Errors
-    /// The error of the system call.
     pub fn confine_workers(&self) -> io::Result<()> {
         // SAFETY: a CPU set is an array of integers, and zeros are the empty set.
         let mut cpus: libc::cpu_set_t = unsafe { std::mem::zeroed() };
@@ -249,7 +244,6 @@ impl Ring {
         self.ring.submitter().register_iowq_aff(&cpus)
     }
 
-    /// Tells this ring from the others.
     pub fn id(&self) -> RingId {
         self.id
     }

@@ -10,19 +10,16 @@ use std::{fmt, fs};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct RingRefusal {
-    /// What forbids it.
     pub why: String,
-    /// What would allow it.
     pub remedy: String,
 }
 
 impl RingRefusal {
-    /// Explains an error that this process got.
     pub fn of(error: &io::Error) -> RingRefusal {
         RingRefusal::explain(error, |path| fs::read_to_string(path).ok())
     }
 
-    /// The same, with a function that reads the files in `/proc`.
+    /// Explains an error, with a function that reads the files in `/proc`.
     pub fn explain(error: &io::Error, read: impl Fn(&str) -> Option<String>) -> RingRefusal {
         const NEWER: &str = "use Linux 5.15 or newer, with io_uring";
 

@@ -484,12 +484,10 @@ impl SimulatedDisk {
         self.0.lock().capacity = capacity;
     }
 
-    /// Returns true if there is no free space.
     pub fn is_full(&self) -> bool {
         self.0.lock().free_space == 0
     }
 
-    /// Returns true unless the power has failed.
     pub fn has_power(&self) -> bool {
         self.0.lock().fuse != Some(0)
     }
@@ -504,7 +502,6 @@ impl SimulatedDisk {
         true
     }
 
-    /// Number of writes in flight.
     pub fn in_flight(&self) -> usize {
         self.0.lock().in_flight.len()
     }

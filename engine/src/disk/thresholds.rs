@@ -17,7 +17,6 @@ pub struct Thresholds {
 }
 
 impl Thresholds {
-    /// The values for real disks.
     pub const PRODUCTION: Thresholds = Thresholds {
         recycled_bytes_min: 1 << 20,
         threaded_bytes_min: 256 << 10,

@@ -48,7 +48,6 @@ use restore::Restored;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The opened history of a member.
 #[derive(Clone, Debug)]
 pub struct History {
     files: Arc<dyn Files>,
@@ -65,17 +64,11 @@ pub struct History {
 
 impl History {
     /// The epochs of this member, whose log ends with `last`.
-    ///
-    /// # Errors
-    /// See [`DataLayout::epochs`].
     pub fn epochs(&self, last: Zxid) -> Result<Epochs, StorageError> {
         self.layout.epochs(&self.files, last)
     }
 
     /// The epochs with which this member enters its elections, after it has `restored` its data.
-    ///
-    /// # Errors
-    /// See [`DataLayout::epochs`].
     pub fn epochs_for(&self, restored: &Restored) -> Result<Epochs, StorageError> {
         let last = restored.recovered.last;
         let mut epochs = self.epochs(last)?;
@@ -84,9 +77,6 @@ impl History {
     }
 
     /// Records in the epochs of a former member, if there are any, that it runs standalone from `last` on.
-    ///
-    /// # Errors
-    /// See [`DataLayout::epochs`].
     pub fn mark_standalone(&self, last: Zxid) -> Result<(), StorageError> {
         let DataLayout { data_dir, log_home, .. } = &self.layout;
 
@@ -140,7 +130,6 @@ impl History {
         }
     }
 
-    /// Where everything is.
     pub fn layout(&self) -> &DataLayout {
         &self.layout
     }
@@ -150,7 +139,6 @@ impl History {
         &self.log
     }
 
-    /// The directory of the snapshots.
     pub fn snapshots(&self) -> &SnapshotDir {
         &self.snapshots
     }
@@ -182,19 +170,14 @@ impl History {
         }
     }
 
-    /// Prepares the history to be truncated or replaced. Nothing else may use its files any more.
-    ///
-    /// # Errors
-    /// A directory was replaced, or the log's high-water mark cannot be deleted. The history must not be changed then.
+    /// Prepares the history to be truncated or replaced. Nothing else may use its files any more. After an error, the
+    /// history must not be changed.
     pub fn release(&self) -> Result<(), StorageError> {
         self.check_directories()?;
         HighWaterMark::forget(&*self.files, &self.layout.data_dir)
     }
 
     /// Checks that the directories are still those that were opened.
-    ///
-    /// # Errors
-    /// One of them was replaced or unmounted.
     pub fn check_directories(&self) -> Result<(), StorageError> {
         self.log.check()?;
         self.snapshots.check()
@@ -202,9 +185,6 @@ impl History {
 
     /// Quarantines a log and snapshots that have diverged from the leader's, and continues with empty directories.
     /// Returns the path of the quarantined data.
-    ///
-    /// # Errors
-    /// See [`quarantine::diverged`].
     pub fn quarantine_diverged(&mut self, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
         let log = quarantine::diverged(&*self.files, &self.layout, epochs)?;
         self.open_again()?;
@@ -212,9 +192,6 @@ impl History {
     }
 
     /// Preserves a copy of the history, and returns its path ([`quarantine::copy`]).
-    ///
-    /// # Errors
-    /// See [`quarantine::copy`].
     pub fn keep_copy(&self) -> Result<PathBuf, StorageError> {
         quarantine::copy(&*self.files, &self.layout)
     }

@@ -33,9 +33,7 @@ pub struct Hold(#[expect(dead_code, reason = "the lock ends with the file")] Opt
 #[derive(Debug)]
 pub struct StoredHistory {
     layout: DataLayout,
-    /// The directory of the snapshots.
     pub snapshots: PathBuf,
-    /// The directory of the log's segments.
     pub log: PathBuf,
     /// The history that they belong to. `None` if the server is from a version without identities.
     pub identity: Option<Identity>,
@@ -70,9 +68,6 @@ impl LocateError {
 
 impl History {
     /// [`StoredHistory::locate`], with the remedies of `corral-tool backup`.
-    ///
-    /// # Errors
-    /// [`StorageError::Refused`] when the directory is not a server's, or the log is not there or not its own.
     pub fn read(data: &Path, named: Option<&Path>) -> Result<StoredHistory, StorageError> {
         match StoredHistory::locate(data, named) {
             Ok(history) => Ok(history),
@@ -84,10 +79,8 @@ impl History {
 }
 
 impl StoredHistory {
-    /// Finds the files of the server with this `dataDir`. `named` is its `dataLogDir`, if the user has named one.
-    ///
-    /// # Errors
-    /// The directory is not a server's, or the log is not there or not its own.
+    /// Finds the files of the server with this `dataDir`. `named` is its `dataLogDir`, if the user has named one. Fails
+    /// if the log is missing or belongs to another server.
     pub fn locate(data: &Path, named: Option<&Path>) -> Result<StoredHistory, LocateError> {
         let history = StoredHistory::locate_unchecked(data, named)?;
         history.check_location()?;
@@ -95,9 +88,6 @@ impl StoredHistory {
     }
 
     /// Like [`StoredHistory::locate`], but the log may be missing or belong to another server.
-    ///
-    /// # Errors
-    /// The directory is not a server's, or cannot be read.
     pub fn locate_unchecked(data: &Path, named: Option<&Path>) -> Result<StoredHistory, LocateError> {
         if !StoredHistory::is_data_dir(data) {
             if let Err(error) = data.join(LOG_DIR).try_exists()
@@ -149,9 +139,6 @@ impl StoredHistory {
     }
 
     /// Checks that the log is the one that the server writes to.
-    ///
-    /// # Errors
-    /// The log is missing, is a copy, or belongs to another server.
     pub fn check_location(&self) -> Result<(), LocateError> {
         if !self.inventory.log_dir.exists {
             return Err(LocateError::LogNotFound { searched: self.layout.log_home.clone() });
@@ -197,9 +184,6 @@ impl StoredHistory {
     }
 
     /// Keeps servers from starting as long as the result exists. `None` if a server is running.
-    ///
-    /// # Errors
-    /// When the lock file cannot be opened or locked.
     pub fn hold(&self) -> Result<Option<Hold>, StorageError> {
         let path = self.layout.data_dir.join(log_location::FILE);
         let file = match File::open(&path) {
@@ -216,17 +200,11 @@ impl StoredHistory {
     }
 
     /// The cluster id and the recent epochs of the server's history.
-    ///
-    /// # Errors
-    /// As for [`Epochs::peek`].
     pub fn origin(&self) -> Result<Origin, StorageError> {
         Epochs::peek_origin(&self.layout.data_dir, &self.layout.log_home)
     }
 
     /// What the server has promised, if it is a member of an ensemble.
-    ///
-    /// # Errors
-    /// As for [`Epochs::peek`].
     pub fn promised(&self) -> Result<Option<Promised>, StorageError> {
         Epochs::peek(&self.layout.data_dir, &self.layout.log_home)
     }
@@ -260,9 +238,6 @@ impl StoredHistory {
 
     /// Applies the start plan to a log that the caller has read after `start`, and that ends with `last` (zero if it
     /// is empty). Returns what it lacks of the writes that were logged when the files were located.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
     pub fn missing(&self, start: Zxid, last: Zxid) -> Result<Option<String>, StorageError> {
         let plan = match StartPlan::new(self.inventory().clone(), self.layout.clone()) {
             Ok(plan) => plan,
@@ -288,9 +263,6 @@ impl StoredHistory {
 
 /// The directory of segments that a user means by `path`: itself, the log in it, or the log of the server whose
 /// `dataDir` it is.
-///
-/// # Errors
-/// [`StorageError::Refused`] when there is no log.
 pub fn find_log(path: &Path) -> Result<PathBuf, StorageError> {
     // A copy that stayed behind when the log was moved has lost its identity.
     if matches!(Identity::read(&path.join(LOG_DIR)), Ok(None))

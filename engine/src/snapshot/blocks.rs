@@ -40,7 +40,6 @@ const TRUNCATED: &str = "the file ends before its footer";
 const WRONG_CHECKSUM: &str = "the checksum of a block is wrong";
 const WRONG_SIZE: &str = "the size of a block does not match its header";
 
-/// A block, and its buffers.
 pub(super) struct Block {
     pub(super) begins: u64,
     pub(super) header: BlockHeader,

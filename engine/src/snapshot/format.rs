@@ -17,7 +17,6 @@ use std::ops::RangeInclusive;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Compression {
-    /// No compression.
     #[default]
     None = 0,
     /// zstd, level 1: about a third of the size, at a few hundred MB/s.
@@ -27,7 +26,6 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// All compressions.
     pub const ALL: [Compression; 3] = [Compression::None, Compression::Zstd, Compression::Lz4];
 
     /// The value of the setting `snapshot.compression`.
@@ -40,34 +38,26 @@ impl Compression {
     }
 }
 
-/// Why bytes are not a valid snapshot header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
-    /// There are too few bytes.
     #[error("the file ends inside its header")]
     Truncated,
-    /// The magic number is wrong.
     #[error("this is not a Corral snapshot")]
     Magic,
-    /// The checksum does not match.
     #[error("the checksum of the header is wrong")]
     Checksum,
-    /// The format version is unknown.
     #[error("format version {0} is not supported")]
     Version(u32),
-    /// The compression is unknown.
     #[error("compression {0} is not supported")]
     Compression(u8),
 }
 
-/// The header of a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     /// The last transaction that was applied when the walk began. Also in the file name.
     pub start: Zxid,
     /// When the walk began, in ms since the Unix epoch.
     pub wall_ms: i64,
-    /// Compression of the payloads.
     pub compression: Compression,
 }
 
@@ -76,7 +66,6 @@ const MAGIC: &[u8; 8] = b"CORRALSN";
 pub(super) const FORMAT_VERSIONS: RangeInclusive<u32> = 1..=2;
 
 impl Header {
-    /// Encoded size in bytes.
     pub const LEN: usize = 36;
 
     /// Encodes the header. Also returns its checksum, with which the chain begins.
@@ -125,22 +114,17 @@ impl Header {
     }
 }
 
-/// The contents of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
-    /// Open sessions.
     Sessions = 1,
     /// Access control lists and nodes.
     Nodes = 2,
-    /// The footer, which ends the file.
     Footer = 3,
 }
 
-/// The header of a block, in front of its payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockHeader {
-    /// What the payload contains.
     pub kind: Kind,
     /// Size of the payload in the file, in bytes.
     pub stored_len: u32,
@@ -162,7 +146,6 @@ pub const BLOCK_BYTES: usize = 1 << 20;
 pub const BLOCK_BYTES_MAX: u32 = (1 << 31) + (1 << 26);
 
 impl BlockHeader {
-    /// Encoded size in bytes.
     pub const LEN: usize = 24;
 
     /// Builds the header of a block with the payload `stored`. `prev` is the checksum of the block before it. Returns
@@ -174,7 +157,6 @@ impl BlockHeader {
         Some(header)
     }
 
-    /// Encodes the header.
     pub fn encode(&self) -> [u8; BlockHeader::LEN] {
         let mut bytes = [0; BlockHeader::LEN];
         bytes[0..4].copy_from_slice(&BLOCK_MAGIC.to_be_bytes());
@@ -186,7 +168,6 @@ impl BlockHeader {
         bytes
     }
 
-    /// Parses the header of a block. The payload follows it.
     pub fn parse(bytes: &[u8; BlockHeader::LEN]) -> Result<BlockHeader, &'static str> {
         if u32_at(bytes, 0) != BLOCK_MAGIC {
             return Err("no block begins here");
@@ -234,13 +215,11 @@ pub enum NodeRecord<'a> {
     },
 }
 
-/// Appends an access control list.
 pub fn put_acl(out: &mut Vec<u8>, acl: AclList<'_>) {
     out.put_u8(0);
     put_buffer(out, Some(acl.encoded()));
 }
 
-/// Appends a node.
 pub fn put_node(out: &mut Vec<u8>, path: &str, image: &NodeImage<'_>, acl: u32) {
     out.put_u8(1);
     put_string(out, path);
@@ -256,18 +235,14 @@ pub fn put_node(out: &mut Vec<u8>, path: &str, image: &NodeImage<'_>, acl: u32) 
     out.extend_from_slice(&fixed);
 }
 
-/// Why bytes are not a valid record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// A field cannot be decoded.
     #[error("a record cannot be read: {0}")]
     Malformed(#[from] JuteError),
-    /// An access control list is null.
     #[error("a list is null")]
     NullAcl,
 }
 
-/// Decodes one record.
 pub fn decode_record<'a>(d: &mut Decoder<'a>) -> Result<NodeRecord<'a>, RecordError> {
     if !d.bool()? {
         let bytes = d.buffer()?.ok_or(RecordError::NullAcl)?;
@@ -293,7 +268,6 @@ pub fn decode_record<'a>(d: &mut Decoder<'a>) -> Result<NodeRecord<'a>, RecordEr
     Ok(NodeRecord::Node { path, image: NodeImage { data, acl: AclList::OPEN, stat }, acl })
 }
 
-/// The payload of the footer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Footer {
     /// The last transaction that was applied when the walk began. The image holds this transaction and all
@@ -302,7 +276,6 @@ pub struct Footer {
     /// The last transaction that was applied when the walk ended. The image may hold any part of the
     /// transactions from `start` up to this one.
     pub end: Zxid,
-    /// Number of nodes in the snapshot.
     pub nodes: u64,
     /// Size of all payloads before compression, in bytes.
     pub raw_bytes: u64,
@@ -316,7 +289,6 @@ impl Footer {
     const LEN: usize = 40;
     const LEN_BEFORE: usize = 32;
 
-    /// Appends the encoded footer.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.put_i64(self.start.0);
         out.put_i64(self.end.0);
@@ -327,7 +299,6 @@ impl Footer {
         }
     }
 
-    /// Parses the payload of a footer.
     pub fn parse(bytes: &[u8]) -> Result<Footer, &'static str> {
         let digest = match bytes.len() {
             Footer::LEN => Some(TreeDigest(i64_at(bytes, 32) as u64)),

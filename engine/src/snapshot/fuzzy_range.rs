@@ -26,9 +26,8 @@ const SKEW: &str = "skew";
 /// What a member knows about the fuzzy range of a leader's snapshot until it has served with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FuzzyRange {
-    /// The zxid of the snapshot.
     pub start: Zxid,
-    /// The last transaction of which it may hold parts.
+    /// The last transaction of which the snapshot may hold parts.
     pub end: FuzzyEnd,
 }
 
@@ -37,7 +36,7 @@ pub struct FuzzyRange {
 pub enum FuzzyEnd {
     /// The leader has named this transaction, which is committed.
     At(Zxid),
-    /// The leader of this epoch has named none, because it is ZooKeeper or Corral 0.2.0.
+    /// The leader of this epoch has named none, as ZooKeeper does.
     InEpoch(u32),
 }
 

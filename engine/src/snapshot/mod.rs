@@ -31,7 +31,6 @@ use corral_proto::Zxid;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The newest version of the snapshot format.
 pub const NEWEST_FORMAT: u32 = *format::FORMAT_VERSIONS.end();
 
 /// File name of the snapshot whose walk began after transaction `start`.

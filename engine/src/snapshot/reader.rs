@@ -18,51 +18,38 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-/// A part of a snapshot, as [`read`] returns it.
 #[derive(Clone, Copy, Debug)]
 pub enum SnapshotItem<'a> {
     /// An open session and its timeout in ms.
     Session(SessionId, i32),
     /// A node with its path and its access control list.
     Node(&'a str, NodeImage<'a>),
-    /// Progress, after each block.
     Progress(ReadProgress),
 }
 
-/// Header, footer and size of a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub struct Summary {
-    /// The header of the file.
     pub header: Header,
-    /// The footer of the file.
     pub footer: Footer,
     /// Number of blocks, including the footer.
     pub blocks: u64,
-    /// Size of the file in bytes.
     pub file_bytes: u64,
 }
 
 /// How much of a snapshot has been read and checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReadProgress {
-    /// Bytes read so far.
     pub bytes: u64,
-    /// Size of the file in bytes.
     pub of: u64,
-    /// Nodes read so far.
     pub nodes: u64,
 }
 
 /// A smaller tree has too few huge pages to be worth a thread that faults them in.
 const PREFAULTED_NODES_MIN: u64 = 200_000;
 
-/// Reads the snapshot at `path` and passes every part to `each`. Other threads read and check the next
-/// blocks meanwhile. The parts belong to a valid snapshot only if this function returns without an error.
-///
-/// # Errors
-/// [`StorageError::Corrupt`] with the offset of the corrupt block, also if `each` rejects a part;
-/// [`StorageError::Newer`] when a newer version wrote the file; [`StorageError::Io`] when the file cannot be
-/// opened or read.
+/// Reads the snapshot at `path` and passes every part to `each`. Other threads read and check the next blocks
+/// meanwhile. The parts belong to a valid snapshot only if this function returns without an error. A part that `each`
+/// rejects counts as corruption of its block.
 pub fn read(
     path: &Path,
     mut each: impl FnMut(SnapshotItem<'_>) -> Result<(), String>,
@@ -91,9 +78,6 @@ fn open(path: &Path) -> Result<(File, u64), StorageError> {
 
 /// Checks the blocks of a snapshot of `size` bytes that comes from `reader`, without looking at the nodes. Of a block
 /// of more than 4 MiB, only the checksum is verified. `path` is only for errors.
-///
-/// # Errors
-/// As [`read`].
 pub fn check(path: &Path, size: u64, reader: impl Read) -> Result<(), StorageError> {
     Blocks::of_stream(path, size, reader)?.check_each(|_| Ok(()))
 }
@@ -254,9 +238,6 @@ impl Contents<'_> {
 
 /// Builds a tree from a snapshot and reports the progress after each block. The log must be replayed before the
 /// tree is complete.
-///
-/// # Errors
-/// As [`read`].
 pub fn load(path: &Path, seed: u64, progress: impl FnMut(ReadProgress)) -> Result<(Tree, Summary), StorageError> {
     load_with(Thresholds::PRODUCTION, path, seed, progress)
 }

@@ -47,7 +47,6 @@ enum Phase {
     Deleted,
 }
 
-/// The blocks on their way to the disk.
 struct Queue {
     blocks: VecDeque<Block>,
     bytes: usize,
@@ -76,7 +75,6 @@ pub struct QueueWriter {
 }
 
 impl QueueWriter {
-    /// Returns true if a step is due.
     pub fn has_work(&self) -> bool {
         let queue = self.queue.lock();
         queue.phase == Phase::GivenUp || queue.bytes >= self.thresholds.received_block_bytes
@@ -179,7 +177,6 @@ pub struct ReceivedSnapshot {
 }
 
 impl ReceivedSnapshot {
-    /// Begins the snapshot of `start`.
     pub fn new(options: &SnapshotOptions, start: Zxid, wall_ms: i64) -> ReceivedSnapshot {
         let writer = QueueWriter {
             options: options.clone(),
@@ -223,7 +220,6 @@ impl ReceivedSnapshot {
         self.footer.raw_bytes >= self.writer.thresholds.received_block_bytes as u64
     }
 
-    /// Appends an open session, with its timeout in ms.
     pub fn session(&mut self, SessionId(id): SessionId, timeout_ms: i32) {
         let payload = self.record(Kind::Sessions);
         payload.put_i64(id);

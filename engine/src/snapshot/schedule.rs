@@ -17,7 +17,6 @@ use std::time::Duration;
 
 /// The first pause after a failed snapshot.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
-/// The longest pause.
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 /// Counts what was logged since the last snapshot.
@@ -90,7 +89,6 @@ impl Schedule {
         self.bytes_due = self.bytes_max / 2 + self.random.random_range(0..=self.bytes_max / 2);
     }
 
-    /// Returns true if a snapshot should be taken now.
     pub fn is_due(&self, now: Duration) -> bool {
         match self.retry_at {
             Some(at) => at <= now,

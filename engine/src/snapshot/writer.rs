@@ -41,14 +41,10 @@ const WAIT: Duration = Duration::from_millis(1);
 /// Bytes after which a hold of the lock ends early, because nodes may be large.
 const WALK_BYTES: usize = 256 << 10;
 
-/// Settings of a snapshot.
 #[derive(Clone, Debug)]
 pub struct SnapshotOptions {
-    /// File operations for snapshots (the real disk or a simulated one).
     pub files: Arc<dyn Files>,
-    /// Directory of the snapshots.
     pub dir: PathBuf,
-    /// Compression of the payloads.
     pub compression: Compression,
     /// Upper bound for bytes written per second. 0: no limit.
     pub rate_limit: u64,
@@ -58,7 +54,6 @@ pub struct SnapshotOptions {
 pub struct LogDependency<F> {
     /// Returns true once the log has reported this transaction as durable.
     pub is_durable: F,
-    /// The barrier of that log.
     pub barrier: SyncBarrier,
 }
 
@@ -75,24 +70,16 @@ impl Beginning {
     }
 }
 
-/// A completed snapshot.
 #[derive(Clone, Debug)]
 pub struct Taken {
-    /// Path of the file.
     pub path: PathBuf,
-    /// The footer of the file.
     pub footer: Footer,
-    /// Size of the file in bytes.
     pub file_bytes: u64,
-    /// How long the snapshot took.
     pub took: Duration,
 }
 
 /// Takes a snapshot of `tree`. Returns `None` if `cancel` was set before the end, or if the tree [is
-/// tentative](Tree::is_tentative).
-///
-/// # Errors
-/// [`StorageError::Io`] and [`StorageError::Full`]; the unfinished file is deleted.
+/// tentative](Tree::is_tentative). After an error, the unfinished file is deleted.
 pub fn take(
     options: &SnapshotOptions,
     tree: &RwLock<Tree>,
@@ -117,9 +104,6 @@ pub(crate) fn write_after_log(
 }
 
 /// Walks the tree for a snapshot that has begun. A simulation can change the tree in between.
-///
-/// # Errors
-/// As [`take`].
 pub fn write_from(
     Beginning { start, sessions }: Beginning,
     options: &SnapshotOptions,

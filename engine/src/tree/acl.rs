@@ -22,7 +22,6 @@ impl AclId {
     }
 }
 
-/// All access control lists in use.
 #[derive(Debug, Default)]
 pub struct AclTable {
     ids: BTreeMap<Arc<[u8]>, AclId>,
@@ -73,12 +72,11 @@ impl AclTable {
         }
     }
 
-    /// The list with this number.
     pub fn get(&self, id: AclId) -> AclList<'_> {
         self.shared(id).list()
     }
 
-    /// The same in a form that can be used after the tree's lock is released.
+    /// The list in a form that can be used after the tree's lock is released.
     #[inline]
     pub fn shared(&self, id: AclId) -> &SharedAcl {
         &self.lists[id.slot()].as_ref().expect("has users").acl
@@ -94,12 +92,10 @@ impl AclTable {
         self.ids.keys()
     }
 
-    /// Number of different lists.
     pub fn len(&self) -> usize {
         self.ids.len()
     }
 
-    /// Returns true if there are no lists.
     pub fn is_empty(&self) -> bool {
         self.ids.is_empty()
     }

@@ -27,7 +27,6 @@ pub struct Step {
     pub number: Option<u32>,
 }
 
-/// The transaction that is being applied.
 struct Context<'a> {
     header: &'a TxnHeader,
     plan: &'a mut dyn Iterator<Item = Step>,

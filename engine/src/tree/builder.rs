@@ -50,10 +50,7 @@ impl NodeBatch {
         NodeBatch { hasher: PathHasher(seed), paths: String::new(), data: Vec::new(), nodes: Vec::new() }
     }
 
-    /// Appends a node. `acl` is a number from [`Builder::acl`].
-    ///
-    /// # Errors
-    /// What is wrong with the path.
+    /// Appends a node. `acl` is a number from [`Builder::acl`]. Fails if the path is invalid.
     pub fn push(&mut self, path: &str, data: Option<&[u8]>, acl: u32, stat: StatPersisted) -> Result<(), &'static str> {
         let (_, name) = path::split(path).ok_or(INVALID_PATH)?;
         let name_at = path.len() - name.len();
@@ -81,17 +78,14 @@ impl NodeBatch {
         Ok(())
     }
 
-    /// The number of nodes.
     pub fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Returns true if there are no nodes.
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
-    /// Removes all nodes, and keeps the memory.
     pub fn clear(&mut self) {
         self.paths.clear();
         self.data.clear();
@@ -122,10 +116,7 @@ impl Builder {
         self.tree.index.reserve(nodes);
     }
 
-    /// Adds a node of the image. Missing parents become placeholders.
-    ///
-    /// # Errors
-    /// What is wrong with the path.
+    /// Adds a node of the image. Missing parents become placeholders. Fails if the path is invalid.
     pub fn node(&mut self, path: &str, image: &NodeImage<'_>) -> Result<(), &'static str> {
         if !path::is_valid(path) {
             return Err(INVALID_PATH);
@@ -156,10 +147,7 @@ impl Builder {
         self.acls.len() as u32 - 1
     }
 
-    /// Adds the nodes of a batch.
-    ///
-    /// # Panics
-    /// If the batch has another seed, or refers to a list that is not registered.
+    /// Adds the nodes of a batch. Panics if the batch has another seed, or refers to a list that is not registered.
     pub fn batch(&mut self, batch: &NodeBatch) {
         assert_eq!(batch.hasher, self.tree.index.hasher, "the batch was hashed for this tree");
 
@@ -205,7 +193,6 @@ impl Builder {
         tree.nodes.count_below(parent, inserted);
     }
 
-    /// Adds an open session of the image, with its timeout in ms.
     pub fn session(&mut self, session: SessionId, timeout_ms: i32) {
         self.tree.sessions.insert(session, timeout_ms);
     }

@@ -14,7 +14,6 @@ pub struct Change {
     /// What happened to the node. Each creation and deletion is followed by `NodeChildrenChanged` for the
     /// parent.
     pub kind: EventType,
-    /// Path of the node.
     pub path: Box<str>,
     /// The access control list that decides who may be notified: that of the node, or that of the parent for a
     /// change of its children.

@@ -23,22 +23,18 @@ pub struct Position {
 }
 
 impl Position {
-    /// That of the root.
     pub const ROOT: Position = Position { id: NodeId::ROOT, newer: NodeId::NONE };
 }
 
-/// How far a list is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// It needs another step.
     Partial,
-    /// It has all names.
     Complete,
     /// It cannot be completed: the tree was replaced, or a change was not passed in.
     Lost,
 }
 
-/// A list that is being made.
 #[derive(Debug)]
 pub struct ChildList {
     parent: NodeId,

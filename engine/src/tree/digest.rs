@@ -133,11 +133,8 @@ fn put_stat(stat: &StatPersisted, bytes: &mut [u8]) {
 /// The digests of a tree and of its leader's tree differ after the same transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// The transaction.
     pub zxid: Zxid,
-    /// Digest of this member's tree.
     pub here: TreeDigest,
-    /// Digest of the leader's tree.
     pub leaders: TreeDigest,
 }
 

@@ -115,7 +115,6 @@ impl Row {
         &mut self.chunks[chunk][begin..][..self.slot_bytes]
     }
 
-    /// Adds a slot at the end and returns its index.
     fn push(&mut self) -> u32 {
         let (chunk, _) = self.locate(self.used);
         if chunk == self.chunks.len() {
@@ -159,12 +158,10 @@ pub(super) struct Heap {
     /// The rows up to that of the longest short string so far.
     rows: Vec<Row>,
     long: Slab<LongString>,
-    /// Total length of all strings.
     bytes: u64,
 }
 
 impl Heap {
-    /// Total length of all strings in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -204,7 +201,6 @@ impl Heap {
         }
     }
 
-    /// Stores a string of `owner`.
     pub(super) fn put(&mut self, owner: u32, head: &[u8], tail: Option<&[u8]>) -> StringRef {
         let rest = tail.unwrap_or_default();
         let len = head.len() + rest.len();

@@ -39,7 +39,6 @@ pub struct Hint {
 }
 
 impl Hint {
-    /// The hint for a path about which nothing is known.
     pub const NONE: Hint =
         Hint { tree: TreeId::NONE, path_len: 0, hash: PathHash(0), node: NodeId::NONE, czxid: Zxid::ZERO };
 

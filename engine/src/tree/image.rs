@@ -24,29 +24,24 @@ use corral_proto::{AclList, StatPersisted};
 pub use super::builder::{Builder, NodeBatch};
 pub use super::node::NodeImage;
 
-/// Why a replay has not completed a fuzzy image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartialTree {
     /// The log ends inside the image's fuzzy range.
     #[error("the snapshot holds parts of transactions up to {needed}, but the log ends at {last}")]
     ShortLog {
-        /// The end of the fuzzy range.
         needed: Zxid,
-        /// The last transaction that was applied.
         last: Zxid,
     },
     /// Placeholders are left.
     #[error("{count} nodes have children but were never created, such as {path:?}")]
     MissingParents {
-        /// Their number.
         count: usize,
-        /// One of them.
+        /// One of the placeholders.
         path: String,
     },
     /// A node has no known ACL.
     #[error("the snapshot lacks the ACL of the node {path:?}, and no later transaction sets it")]
     MissingAcl {
-        /// The node.
         path: String,
     },
 }
@@ -72,7 +67,6 @@ impl Tree {
         ((last as usize) < self.nodes.slots()).then_some(last)
     }
 
-    /// The image of one node.
     pub fn image(&self, id: NodeId) -> NodeImage<'_> {
         NodeImage { data: self.nodes.data(id), acl: self.acl(id), stat: self.nodes.persisted(id) }
     }
@@ -93,9 +87,6 @@ impl Tree {
     }
 
     /// Checks that the replay has completed a fuzzy image. Only then may the tree be served.
-    ///
-    /// # Errors
-    /// The missing part.
     pub fn check_whole(&self) -> Result<(), PartialTree> {
         self.has_reached_fuzzy_end()?;
 
@@ -108,9 +99,6 @@ impl Tree {
     }
 
     /// Like [`Tree::check_whole`].
-    ///
-    /// # Errors
-    /// The message of the [`PartialTree`].
     pub fn is_whole(&self) -> Result<(), String> {
         self.check_whole().map_err(|error| error.to_string())
     }
@@ -222,7 +210,6 @@ pub struct SiblingWalk {
 }
 
 impl SiblingWalk {
-    /// Begins at the root.
     pub fn new(tree: &Tree) -> SiblingWalk {
         let end_slot = tree.nodes.slots();
         let passed = vec![0; end_slot.div_ceil(64)];

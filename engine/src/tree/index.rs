@@ -45,7 +45,6 @@ struct Entry {
 
 const EMPTY: Entry = Entry { hash: PathHash(0), id: NodeId::NONE };
 
-/// Hash of a node's path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PathHash(pub(super) u32);
 
@@ -134,7 +133,6 @@ impl Index {
         self.hasher.hash(path)
     }
 
-    /// Prefetches the home slot of a hash.
     pub(super) fn prefetch(&self, hash: PathHash, lines: &mut CacheLines) {
         let part = &self.parts[hash.part()];
         if let Some(slot) = part.slots.get(part.home(hash)) {
@@ -161,7 +159,6 @@ impl Index {
         self.parts[hash.part()].remove(hash, id);
     }
 
-    /// Reserves memory for `nodes` nodes in all.
     pub(super) fn reserve(&mut self, nodes: usize) {
         // All parts get nearly the same size.
         for part in &mut self.parts {

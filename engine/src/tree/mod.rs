@@ -64,9 +64,7 @@ pub(crate) const RECORD_OVERHEAD: u64 = 73;
 /// The result of a transaction, as far as the reply needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// Done, with no further result.
     Done,
-    /// The node's new stat.
     Stat(Stat),
     /// One result for each part of a multi.
     Multi(Vec<Applied>),
@@ -103,7 +101,6 @@ pub struct Tree {
     last_txn: Zxid,
     /// Digest of the tree at `fuzzy_until`, if the image has one.
     at_fuzzy_end: Option<TreeDigest>,
-    /// See [`Tree::set_tentative`].
     is_tentative: bool,
     placeholders: usize,
     digests: DigestHistory,
@@ -160,7 +157,6 @@ impl Tree {
         tree
     }
 
-    /// Zxid of the last transaction that was applied.
     pub fn last_applied(&self) -> Zxid {
         self.last_applied
     }
@@ -213,12 +209,10 @@ impl Tree {
         false
     }
 
-    /// Number of ephemeral nodes.
     pub fn ephemeral_count(&self) -> usize {
         self.ephemeral_count
     }
 
-    /// Number of the session's ephemeral nodes.
     pub fn ephemeral_count_of(&self, session: SessionId) -> usize {
         self.ephemerals.get(&session).map_or(0, BTreeSet::len)
     }
@@ -283,7 +277,6 @@ impl Tree {
         }
     }
 
-    /// Returns what [`Tree::set_fuzzy`] has set.
     pub fn is_fuzzy(&self) -> bool {
         self.digests.is_fuzzy
     }
@@ -313,7 +306,6 @@ impl Tree {
         self.is_tentative = is_tentative;
     }
 
-    /// Returns what [`Tree::set_tentative`] has set.
     pub fn is_tentative(&self) -> bool {
         self.is_tentative
     }
@@ -357,7 +349,6 @@ impl Tree {
         self.nodes.data(id)
     }
 
-    /// The length of the node's data in bytes.
     #[inline]
     pub fn data_len(&self, id: NodeId) -> usize {
         self.nodes.data_len(id)
@@ -380,13 +371,11 @@ impl Tree {
         self.acls.iter()
     }
 
-    /// The node's access control list.
     #[inline]
     pub fn acl(&self, id: NodeId) -> AclList<'_> {
         self.acls.get(self.nodes.rare(id).acl)
     }
 
-    /// The stored part of the node's stat.
     #[inline]
     pub fn persisted(&self, id: NodeId) -> StatPersisted {
         self.nodes.persisted(id)
@@ -398,7 +387,6 @@ impl Tree {
         self.nodes.get(id).number
     }
 
-    /// Number of direct children.
     #[inline]
     pub fn num_children(&self, id: NodeId) -> i32 {
         self.nodes.rare(id).num_children
@@ -453,12 +441,11 @@ impl Tree {
         is_over && rare.num_children == 0
     }
 
-    /// Paths of the session's ephemeral nodes.
     pub fn ephemerals(&self, session: SessionId) -> Vec<String> {
         self.ephemeral_paths(session).collect()
     }
 
-    /// The same, one at a time.
+    /// The paths of the session's ephemeral nodes, one at a time.
     pub fn ephemeral_paths(&self, session: SessionId) -> impl Iterator<Item = String> {
         self.ephemerals.get(&session).into_iter().flatten().map(|id| self.path(*id))
     }
@@ -487,7 +474,6 @@ impl Tree {
         })
     }
 
-    /// The full path of a node.
     pub fn path(&self, id: NodeId) -> String {
         let mut path = String::new();
         self.nodes.copy_path(id, &mut path);

@@ -44,7 +44,6 @@ const PAGE: usize = 64;
 /// The hardware prefetcher takes over after this many bytes.
 const PREFETCHED_BYTES: usize = 512;
 
-/// The names of one node's children.
 #[derive(Debug)]
 struct Names {
     /// The names lie in `start..end`, so that a new one fits at the end, and the oldest one goes without a copy.

@@ -15,7 +15,6 @@ use std::num::NonZeroU32;
 pub struct NodeId(pub(super) u32);
 
 impl NodeId {
-    /// The root, which every tree has.
     pub const ROOT: NodeId = NodeId(0);
     pub(super) const NONE: NodeId = NodeId(u32::MAX);
 }
@@ -25,9 +24,7 @@ impl NodeId {
 pub struct NodeImage<'a> {
     /// Data of the node, `None` if null.
     pub data: Option<&'a [u8]>,
-    /// Its access control list.
     pub acl: AclList<'a>,
-    /// The stored part of its stat.
     pub stat: StatPersisted,
 }
 

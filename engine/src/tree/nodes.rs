@@ -74,7 +74,6 @@ pub(super) struct Nodes {
     digest: TreeDigest,
     /// How the current transaction has changed the digest.
     pub(super) changes: NumberChanges,
-    /// The digest is switched off.
     is_digest_disabled: bool,
     /// See [`Nodes::knowing`].
     next_number: Option<u32>,
@@ -90,12 +89,10 @@ impl Nodes {
         self.heap.bytes() + self.prefix_bytes
     }
 
-    /// The tree's digest ([`super::digest`]).
     pub(super) fn digest(&self) -> TreeDigest {
         self.digest
     }
 
-    /// Switches the digest off and sets it to zero.
     pub(super) fn disable_digest(&mut self) {
         self.is_digest_disabled = true;
         for id in 0..self.slots() as u32 {
@@ -149,7 +146,6 @@ impl Nodes {
         self.names.sweep();
     }
 
-    /// The encoded names of the node's children, if they are cached.
     pub(super) fn cached_names(&self, id: NodeId) -> Option<&[u8]> {
         self.names.get(self.get(id).extra.rare())
     }
@@ -355,7 +351,6 @@ impl Nodes {
         [prefix, name]
     }
 
-    /// Returns true if this is the node at `path`.
     #[inline]
     pub(super) fn is_at(&self, id: NodeId, path: &str) -> bool {
         let [prefix, name] = self.path_parts(id);
@@ -392,7 +387,6 @@ impl Nodes {
         self.heap.lengths(self.get(id).stored).1
     }
 
-    /// The stored part of a node's stat.
     #[inline]
     pub(super) fn persisted(&self, id: NodeId) -> StatPersisted {
         let node = self.get(id);
@@ -444,7 +438,6 @@ impl Nodes {
         self.set_number(id, |nodes| digest::number_after(path, nodes.get(id).number, &before, &nodes.persisted(id)));
     }
 
-    /// Sets the node's access control list and returns the previous one.
     pub(super) fn exchange_acl(&mut self, id: NodeId, acl: AclId) -> AclId {
         match self.get(id).extra.unpack() {
             Extra::Acl(before) => {
@@ -507,7 +500,6 @@ impl Nodes {
         }
     }
 
-    /// Creates the root from `image`, with the access control list `acl`.
     pub(super) fn root(&mut self, image: &NodeImage<'_>, acl: AclId) {
         assert!(self.len() == 0, "the root is the first node");
         self.put(RareId::NONE, "/", 1, image, acl);

@@ -20,9 +20,7 @@ use std::ops::Bound;
 
 /// Parent of all quota nodes.
 pub const ROOT: &str = "/zookeeper/quota";
-/// Name of the node with the limits.
 pub const LIMITS: &str = "zookeeper_limits";
-/// Name of the node with the current numbers.
 pub const STATS: &str = "zookeeper_stats";
 
 /// Numbers of nodes and bytes: the current ones or the limits. -1 means no limit.
@@ -39,7 +37,6 @@ pub struct QuotaNumbers {
 }
 
 impl QuotaNumbers {
-    /// No limits.
     pub const ANY: QuotaNumbers = QuotaNumbers { count: -1, bytes: -1, count_hard: -1, bytes_hard: -1 };
 
     /// Parses `count=3,bytes=10=;byteHardLimit=20;countHardLimit=5` or a part of it, like Apache's
@@ -89,11 +86,8 @@ impl fmt::Display for QuotaNumbers {
 /// The quota that applies to a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quota<'a> {
-    /// The path that has the quota.
     pub path: &'a str,
-    /// The limits.
     pub limits: QuotaNumbers,
-    /// The current numbers.
     pub stats: QuotaNumbers,
 }
 
@@ -109,7 +103,6 @@ struct Entry {
     stats_hint: Hint,
 }
 
-/// The quotas of a tree.
 #[derive(Debug, Default)]
 pub(super) struct Quotas {
     /// The position in `entries` for each path that has a quota.
@@ -117,7 +110,6 @@ pub(super) struct Quotas {
     entries: slab::Slab<Entry>,
     /// Memory for the data of a stats node.
     text: String,
-    /// See [`Tree::quota_changes`].
     changes: u64,
 }
 
@@ -265,7 +257,6 @@ impl Tree {
         self.quotas.set(subtree, (has_limits_node || stats.is_some()).then_some(entry));
     }
 
-    /// Counts the nodes and bytes of `subtree`.
     fn count_usage(&self, subtree: &str) -> QuotaNumbers {
         let mut usage = QuotaNumbers::usage(0, 0);
         let mut stack: Vec<NodeId> = self.find(subtree).into_iter().collect();

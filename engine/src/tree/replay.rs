@@ -47,7 +47,6 @@ struct Parent {
 }
 
 impl TxnBatch {
-    /// The number of transactions.
     pub(crate) fn len(&self) -> usize {
         self.ends.len()
     }
@@ -57,7 +56,6 @@ impl TxnBatch {
         self.bytes.len()
     }
 
-    /// The encoded transactions.
     pub(crate) fn records(&self) -> impl Iterator<Item = &[u8]> {
         self.txns().map(|(record, _)| record)
     }

@@ -20,7 +20,6 @@ pub struct WriteSummary {
 }
 
 impl WriteSummary {
-    /// Walks the whole tree.
     pub fn of(tree: &Tree) -> WriteSummary {
         let mut summary = WriteSummary { changed_nodes: 0, fingerprint: 0, newest_persistent: Zxid::ZERO };
         tree.walk(0, usize::MAX, |path, image| {

@@ -26,9 +26,8 @@ impl Size {
 /// A node with all its descendants.
 #[derive(Clone, Copy, Debug)]
 pub struct SubtreeUsage {
-    /// All of them.
     pub total: Size,
-    /// Those that were created or set recently.
+    /// The nodes that were created or set recently.
     pub recent: Size,
     /// The children of its root.
     pub children: u64,

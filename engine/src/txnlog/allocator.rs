@@ -152,7 +152,6 @@ pub type Wake = Arc<dyn Fn() + Send + Sync>;
 /// retried until they succeed.
 #[derive(Debug)]
 pub struct AllocationFailure {
-    /// The last error.
     pub error: StorageError,
     /// The missing space in bytes.
     pub bytes: u64,
@@ -360,7 +359,6 @@ impl SegmentAllocator {
         self.shortage.take().map(|shortage| shortage.error)
     }
 
-    /// How often a segment could not be created.
     pub fn failures(&self) -> u64 {
         self.failures
     }

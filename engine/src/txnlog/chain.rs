@@ -11,12 +11,9 @@ use crate::error::StorageError;
 use corral_proto::{TxnEntry, Zxid};
 use std::collections::BTreeMap;
 
-/// A transaction of the log.
 #[derive(Clone, Copy, Debug)]
 pub struct LogRecord<'a> {
-    /// The transaction, decoded.
     pub entry: TxnEntry<'a>,
-    /// The encoded transaction.
     pub bytes: &'a [u8],
 }
 
@@ -25,7 +22,6 @@ pub struct LogRecord<'a> {
 pub struct BatchRef {
     /// The position where the batch ends.
     pub at: Position,
-    /// The checksum in its header.
     pub crc: u32,
 }
 
@@ -62,15 +58,12 @@ pub struct ChainedBatch {
     pub index: usize,
     /// Its offset there.
     pub at: u32,
-    /// The batch.
     pub batch: LoadedBatch,
 }
 
 impl ChainedBatch {
-    /// Decodes the transactions and passes them to `each`. They must follow `last`, which becomes the last of them.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`] when a record is not a transaction, or not a later one.
+    /// Decodes the transactions and passes them to `each`. They must follow `last`, which becomes the last of them. A
+    /// record that is not a transaction, or not a later one, is corruption.
     pub(super) fn read(
         &self,
         segment: &OpenSegment,
@@ -149,9 +142,6 @@ impl Chain {
     }
 
     /// Finds the next batch, and closes the file of a segment that ends before it. `None` if no whole batch follows.
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn next_batch<S: AsRef<OpenSegment>>(&mut self, segments: &[S]) -> Result<Option<ChainedBatch>, StorageError> {
         let previous_index = self.location.index;
         if let Some(segment) = segments.get(previous_index) {

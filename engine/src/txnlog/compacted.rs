@@ -29,7 +29,6 @@ const HEADER_LEN: usize = 40;
 /// Bytes of an entry in the index.
 const ENTRY: usize = 4;
 
-/// The header of a compacted file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     /// Bytes of the segment.
@@ -48,13 +47,12 @@ impl Header {
         bytes
     }
 
-    /// `None` unless `bytes` are a valid header.
     fn parse(bytes: &[u8]) -> Option<Header> {
         let header = Header { len: u32_at(bytes.get(..HEADER_LEN)?, 16) };
         (header.encode() == bytes && u64::from(header.len) <= SEGMENT_BYTES_MAX).then_some(header)
     }
 
-    /// The same, but corrects one flipped bit, which would otherwise make all chunks unreadable.
+    /// Parses a header and corrects one flipped bit, which would otherwise make all chunks unreadable.
     fn parse_or_correct(bytes: [u8; HEADER_LEN]) -> Option<Header> {
         if let Some(header) = Header::parse(&bytes) {
             return Some(header);

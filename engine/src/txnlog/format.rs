@@ -55,29 +55,21 @@ impl fmt::Display for Position {
 /// with blocks that are larger than the default.
 pub const FIRST_BATCH: u32 = BlockSize::DEFAULT.bytes() as u32;
 
-/// Why a block is not a valid segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SegmentHeaderError {
-    /// There are too few bytes.
     #[error("the file ends inside the segment header")]
     Truncated,
-    /// The magic number is wrong.
     #[error("this is not a segment of a Corral log")]
     Magic,
-    /// The checksum does not match.
     #[error("the checksum of the segment header is wrong")]
     Checksum,
-    /// The header is intact, but has unknown values.
     #[error("format version {version} with blocks of {block_bytes} bytes is not supported")]
     Unsupported {
-        /// The format version.
         version: u32,
-        /// The block size.
         block_bytes: u32,
     },
 }
 
-/// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHeader {
     /// Number of the segment, also in the file name.
@@ -112,7 +104,6 @@ pub(super) fn has_plain_version(bytes: &[u8]) -> bool {
 }
 
 impl SegmentHeader {
-    /// Byte offset of the first batch.
     pub fn first_batch(&self) -> u32 {
         first_batch(self.block)
     }
@@ -140,7 +131,6 @@ impl SegmentHeader {
         (is_intact && !has_plain_version(header)).then(|| u32_at(header, 8))
     }
 
-    /// Decodes a header block.
     pub fn decode(block: &[u8]) -> Result<SegmentHeader, SegmentHeaderError> {
         let header = block.get(..SEGMENT_HEADER_LEN).ok_or(SegmentHeaderError::Truncated)?;
         if &header[..8] != SEGMENT_MAGIC {
@@ -182,7 +172,6 @@ impl SegmentHeader {
     }
 }
 
-/// The header of a batch, in front of its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Bytes from the beginning of the header to the end of the last record, without the padding.
@@ -211,7 +200,6 @@ pub struct BatchHeader {
 const BATCH_MAGIC: u32 = u32::from_be_bytes(*b"CoBt");
 
 impl BatchHeader {
-    /// Encoded size in bytes.
     pub const LEN: usize = 64;
 
     /// Writes the header of a batch at `offset` in a segment with `salt`.
@@ -307,7 +295,6 @@ pub fn batch_crc(batch: &[u8]) -> u32 {
 /// Size in bytes of a record's head: the length and the checksum in front of every record.
 pub const RECORD_HEAD: usize = 8;
 
-/// Encodes the head of a record.
 pub fn record_head(entry: &[u8]) -> [u8; RECORD_HEAD] {
     let mut head = [0; RECORD_HEAD];
     head[..4].copy_from_slice(&(entry.len() as u32).to_be_bytes());
@@ -318,18 +305,14 @@ pub fn record_head(entry: &[u8]) -> [u8; RECORD_HEAD] {
 /// A batch whose checksums are all valid.
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
-    /// The header of the batch.
     pub header: BatchHeader,
     records: &'a [u8],
     crc: u32,
 }
 
 impl<'a> Batch<'a> {
-    /// Parses and checks the whole batch at the beginning of `bytes`, which were read at `offset` of a segment
-    /// with `salt`.
-    ///
-    /// # Errors
-    /// The byte offset in the segment where the batch is not valid, and the reason.
+    /// Parses and checks the whole batch at the beginning of `bytes`, which were read at `offset` of a segment with
+    /// `salt`. The error has the byte offset in the segment where the batch is not valid, and the reason.
     pub fn parse(bytes: &'a [u8], salt: u64, offset: u32) -> Result<Batch<'a>, (u64, &'static str)> {
         let at = |inner: usize| u64::from(offset) + inner as u64;
         let header = BatchHeader::parse(bytes, salt, offset).map_err(|why| (at(0), why))?;
@@ -361,7 +344,6 @@ impl<'a> Batch<'a> {
         Batch { header, records: &bytes[BatchHeader::LEN..header.len as usize], crc: batch_crc(bytes) }
     }
 
-    /// The checksum in the batch header.
     pub fn crc(&self) -> u32 {
         self.crc
     }

@@ -30,9 +30,7 @@ struct FullSegment {
 /// A part of the log that is durable and not written to any more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DurablePart {
-    /// Number of the segment.
     pub number: u32,
-    /// Path of the segment.
     pub path: PathBuf,
     /// Offset where the part ends. It begins at the beginning of the segment.
     pub end: u32,
@@ -56,7 +54,6 @@ pub(super) struct Obsolete {
 }
 
 impl FullSegments {
-    /// The segments that recovery has found.
     pub(super) fn of(recovered: &Recovered) -> FullSegments {
         let mut inherited = VecDeque::with_capacity(recovered.used.len());
         for ((path, last), extent) in recovered.used.iter().zip(&recovered.extents) {
@@ -92,7 +89,6 @@ impl FullSegments {
         self.inherited.iter().chain(&self.retired)
     }
 
-    /// The extents of all segments.
     pub(super) fn extents(&self) -> impl DoubleEndedIterator<Item = Extent> {
         self.all().map(|full| full.extent)
     }
@@ -102,7 +98,6 @@ impl FullSegments {
         self.all().map(|full| (full.last, full.extent.bytes)).collect()
     }
 
-    /// The numbers of all segments.
     pub(super) fn numbers(&self) -> impl Iterator<Item = u32> {
         self.all().map(|full| full.number)
     }

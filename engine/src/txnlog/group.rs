@@ -187,7 +187,6 @@ impl GroupCommit {
         batch.records.all.push(Record { zxid, start, end, held: self.last_held });
     }
 
-    /// The zxid of the newest record.
     pub fn last(&self) -> Zxid {
         self.last
     }
@@ -336,7 +335,6 @@ impl SealedBatch {
 pub struct PlacedBatch {
     /// The bytes to write, whole blocks.
     pub bytes: Bytes,
-    /// The header of the batch.
     pub header: BatchHeader,
     records: Records,
 }

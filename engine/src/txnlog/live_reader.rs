@@ -74,12 +74,8 @@ pub struct LiveLogReader {
 }
 
 impl LiveLogReader {
-    /// Opens the log in `dir` at the last segment whose first batch directly follows a transaction up to
-    /// `from`.
-    ///
-    /// # Errors
-    /// [`StorageError::Refused`] when the log does not reach back that far; [`StorageError::Io`] when a system
-    /// call fails.
+    /// Opens the log in `dir` at the last segment whose first batch directly follows a transaction up to `from`.
+    /// Returns [`StorageError::Refused`] if the log does not reach back that far.
     pub fn open(dir: &Path, from: Zxid) -> Result<LiveLogReader, StorageError> {
         let mut segments: Vec<OpenSegment> = Vec::new();
         let mut firsts: Vec<Option<BatchHeader>> = Vec::new();
@@ -129,9 +125,6 @@ impl LiveLogReader {
     }
 
     /// Opens the log at the segment that holds the transaction `zxid`, if there is such a transaction.
-    ///
-    /// # Errors
-    /// As for [`LiveLogReader::open`].
     pub fn open_at(dir: &Path, Zxid(zxid): Zxid) -> Result<LiveLogReader, StorageError> {
         LiveLogReader::open(dir, Zxid(zxid.saturating_sub(1)))
     }
@@ -194,9 +187,6 @@ impl LiveLogReader {
 
     /// Skips to the batch at this position, which an earlier reader has returned. Does nothing if there is none now, or
     /// if it follows a later transaction than `from`.
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn skip_to(&mut self, position: Position, from: Zxid) -> Result<(), StorageError> {
         let index = self.segments.iter().position(|segment| segment.header().number == position.segment);
         if let Some(index) = index
@@ -211,11 +201,8 @@ impl LiveLogReader {
 
     /// Passes the transactions of the next batch to `each`. Breaks if no whole batch follows, with the place and the
     /// reason. Everything that was durable when the reader was opened is found by then, or is behind a
-    /// [`Stop::Damaged`] or [`Stop::Unfinished`].
-    ///
-    /// # Errors
-    /// [`StorageError::Refused`] when the log has a gap, or the next segment was reused; [`StorageError::Corrupt`] when
-    /// a record is not a transaction; [`StorageError::Io`], also when the server has deleted the next segment.
+    /// [`Stop::Damaged`] or [`Stop::Unfinished`]. Returns [`StorageError::Refused`] if the log has a gap or the next
+    /// segment was reused, and [`StorageError::Io`] if the server has deleted that segment.
     pub fn next_batch(&mut self, mut each: impl FnMut(LogRecord<'_>)) -> Result<ControlFlow<Stop>, StorageError> {
         let found = match self.chain.next_batch(&self.segments)? {
             Some(found) => found,

@@ -53,7 +53,6 @@ impl Durable {
         Durable(upto)
     }
 
-    /// The newest durable transaction.
     pub fn upto(self) -> Zxid {
         self.0
     }
@@ -72,7 +71,6 @@ pub struct LogCounters {
     pub written_bytes: u64,
     /// How often a segment was needed and none was ready.
     pub segment_waits: u64,
-    /// How often a segment could not be created.
     pub segment_failures: u64,
     /// Segments that were taken into use.
     pub segments: u64,
@@ -86,7 +84,6 @@ pub struct LogHistograms {
     /// Time of each sync after a write, in ns, in the modes that have a separate sync
     /// ([`crate::disk::WriteTimes::flush`]).
     pub flush: Histogram,
-    /// Transactions per batch.
     pub batch_records: Histogram,
     /// Bytes per batch, including padding.
     pub batch_bytes: Histogram,
@@ -135,7 +132,6 @@ pub enum Released {
     Reused,
     /// They are deleted, because some are corrupt.
     Deleted,
-    /// They stay where they are.
     Kept,
 }
 
@@ -254,7 +250,6 @@ impl<D: Disk> Log<D> {
         &mut self.disk
     }
 
-    /// Directory of the segments.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -269,7 +264,6 @@ impl<D: Disk> Log<D> {
         self.barrier.synced().unwrap_or(self.durable_to)
     }
 
-    /// Number of writes in flight.
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()
     }
@@ -279,12 +273,10 @@ impl<D: Disk> Log<D> {
         self.in_flight.is_empty() && self.group.is_empty()
     }
 
-    /// The counters so far.
     pub fn counters(&self) -> LogCounters {
         LogCounters { segment_failures: self.allocator.failures(), ..self.counters }
     }
 
-    /// The histograms so far.
     pub fn histograms(&self) -> &LogHistograms {
         &self.histograms
     }
@@ -339,11 +331,8 @@ impl<D: Disk> Log<D> {
         self.shortage().is_some() && (self.is_waiting() || self.free_bytes() == 0)
     }
 
-    /// Submits due batches to the disk, up to the allowed number in flight. `each` sees every batch before it
-    /// is written, in order.
-    ///
-    /// # Errors
-    /// [`StorageError::Poisoned`] after a failed write.
+    /// Submits due batches to the disk, up to the allowed number in flight. `each` sees every batch before it is
+    /// written, in order. Returns [`StorageError::Poisoned`] after a failed write.
     pub fn submit(&mut self, now: Duration, mut each: impl FnMut(&PlacedBatch)) -> Result<(), StorageError> {
         if let Some(path) = &self.poisoned {
             return Err(StorageError::Poisoned { path: path.clone() });
@@ -635,12 +624,10 @@ impl<D: Disk> Log<D> {
         missing
     }
 
-    /// Collects completed writes. Returns the new durable zxid if it moved. `each` gets the time of every
-    /// completed write.
-    ///
-    /// # Errors
-    /// The first write or sync that failed, then [`StorageError::Poisoned`]. The error is final: nothing is
-    /// reported as durable afterwards, not even earlier writes. A full disk is no error ([`Log::shortage`]).
+    /// Collects completed writes. Returns the new durable zxid if it moved. `each` gets the time of every completed
+    /// write. Returns the error of the first write or sync that failed, and then [`StorageError::Poisoned`]. The error
+    /// is final: nothing is reported as durable afterwards, not even earlier writes. A full disk is no error
+    /// ([`Log::shortage`]).
     pub fn complete(&mut self, mut each: impl FnMut(Duration)) -> Result<Option<Durable>, StorageError> {
         if let Some(path) = &self.poisoned {
             return Err(StorageError::Poisoned { path: path.clone() });
@@ -742,11 +729,9 @@ impl<D: Disk> Log<D> {
 }
 
 impl Log<Device> {
-    /// Writes everything that was appended and blocks until it is durable. For callers without other work.
-    /// `ready` must receive a message for each call of `wake` ([`Log::open`]). The group commit delay does not apply.
-    ///
-    /// # Errors
-    /// As [`Log::complete`], and when the disk is full: this call does not wait for space.
+    /// Writes everything that was appended and blocks until it is durable. For callers without other work. `ready` must
+    /// receive a message for each call of `wake` ([`Log::open`]). The group commit delay does not apply. A full disk is
+    /// an error, because this call does not wait for space.
     pub fn flush_blocking(&mut self, ready: &Receiver<()>) -> Result<(), StorageError> {
         // No time passes in this loop, so an open batch might never become due.
         self.group.seal();

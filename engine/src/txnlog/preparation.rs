@@ -42,19 +42,15 @@ pub(super) const STEP: u64 = 4;
 pub(super) struct Share(u32);
 
 impl Share {
-    /// Nothing of it.
     pub(super) const NONE: Share = Share(0);
-    /// All of it.
     pub(super) const ALL: Share = Share(1 << 16);
     /// The longest delay of a preparation.
     pub(super) const DELAY_MAX: Share = Share(Share::ALL.0 / 16);
 
-    /// The share that `part` is of `whole`.
     pub(super) fn of(part: u64, whole: u64) -> Share {
         Share((part.min(whole) * u64::from(Share::ALL.0) / whole.max(1)) as u32)
     }
 
-    /// Two times this share.
     pub(super) fn twice(self) -> Share {
         Share(self.0 * 2)
     }
@@ -75,13 +71,11 @@ fn due(used: Share, delay: Share) -> Share {
     Share((used.0.saturating_sub(delay.0) * 2).min(Share::ALL.0))
 }
 
-/// A segment that is being prepared.
 pub(super) struct Preparation {
     /// The header, which is written last.
     pub(super) header: SegmentHeader,
     /// The name of the file until the segment is complete.
     pub(super) unnamed: PathBuf,
-    /// The file.
     pub(super) file: BulkFile,
     /// The part of the file that has blocks of its own: it was written before, or holds zeros now.
     pub(super) written: u64,

@@ -29,7 +29,6 @@ use std::path::{Path, PathBuf};
 /// Bytes that are read of a batch at first. Most batches need no more.
 const FIRST_READ: usize = 4096;
 
-/// A segment that is open for reading.
 #[derive(Debug)]
 pub struct OpenSegment {
     path: PathBuf,
@@ -44,18 +43,15 @@ pub struct OpenSegment {
 /// A valid batch, with the bytes that it borrows from.
 #[derive(Debug)]
 pub struct LoadedBatch {
-    /// The header of the batch.
     pub header: BatchHeader,
     bytes: Vec<u8>,
 }
 
 impl LoadedBatch {
-    /// The parsed batch.
     pub fn batch(&self) -> Batch<'_> {
         Batch::checked(self.header, &self.bytes)
     }
 
-    /// The checksum in the batch header.
     pub fn crc(&self) -> u32 {
         batch_crc(&self.bytes)
     }
@@ -66,7 +62,6 @@ impl LoadedBatch {
 pub struct Unreadable {
     /// Byte offset of the problem in the segment.
     pub offset: u64,
-    /// What is wrong at that offset.
     pub why: &'static str,
     /// The rest of the batch, if at least its header is valid.
     pub partial: Option<PartialBatch>,
@@ -87,7 +82,6 @@ pub struct ValidRecord<'a> {
     pub index: u32,
     /// Byte offset of the record's head in the batch.
     pub offset: usize,
-    /// The encoded transaction.
     pub entry: &'a [u8],
 }
 
@@ -103,7 +97,6 @@ pub enum TailKind {
 }
 
 impl PartialBatch {
-    /// The checksum in the batch header.
     pub fn crc(&self) -> u32 {
         batch_crc(&self.bytes)
     }
@@ -148,11 +141,7 @@ impl AsRef<OpenSegment> for OpenSegment {
 }
 
 impl OpenSegment {
-    /// Opens segment `number`.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`] when the header is corrupt or does not match the file;
-    /// [`StorageError::Newer`]; [`StorageError::Io`].
+    /// Opens segment `number`. Fails if the header is corrupt or does not match the file.
     pub fn open(number: u32, path: PathBuf) -> Result<OpenSegment, StorageError> {
         let (segment, header_error) = OpenSegment::open_unchecked(number, path)?;
         match header_error {
@@ -164,9 +153,6 @@ impl OpenSegment {
     /// Opens a segment that may be in use, with kernel read-ahead off. Otherwise blocks could enter the page
     /// cache that the log has yet to write past it. Also returns what is wrong with the header, as
     /// [`OpenSegment::open_unchecked`] does.
-    ///
-    /// # Errors
-    /// As [`OpenSegment::open_unchecked`].
     pub fn open_in_use(number: u32, path: PathBuf) -> Result<(OpenSegment, Option<String>), StorageError> {
         let file = File::open(&path).map_err(StorageError::io("open", &path))?;
         // If the file system ignores the advice, the kernel only reads some blocks in vain.
@@ -196,19 +182,12 @@ impl OpenSegment {
 
     /// Returns true if the file got another header after it was opened: its segment was released, and a new one reuses
     /// it.
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn is_reused(&self) -> Result<bool, StorageError> {
         Ok(SegmentHeader::salt_as_it_is(&self.read(0, FIRST_BATCH as usize)?) != self.header.salt)
     }
 
     /// Opens a segment that may be corrupt, for tools that examine it. Also returns what is wrong with the
     /// header, if anything. The salt of a plain segment is taken as it stands: if it is wrong, no batch is valid.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`] when a system call fails; [`StorageError::Newer`] when a newer version wrote the
-    /// segment.
     pub fn open_unchecked(number: u32, path: PathBuf) -> Result<(OpenSegment, Option<String>), StorageError> {
         let file = File::open(&path).map_err(StorageError::io("open", &path))?;
         OpenSegment::examine(number, path, file)
@@ -281,9 +260,6 @@ impl OpenSegment {
 
     /// Infers the block size if the header is corrupt. Only a batch of a later segment can tell where the last one of
     /// this segment ends, so a tool that has opened the whole log repeats this with their first batches.
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn infer_block(&mut self, successors: &[BatchHeader]) -> Result<(), StorageError> {
         let header = self.read(0, FIRST_BATCH as usize)?;
         if SegmentHeader::decode(&header).is_ok() {
@@ -302,17 +278,14 @@ impl OpenSegment {
         Ok(())
     }
 
-    /// Path of the file.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The header of the segment.
     pub fn header(&self) -> &SegmentHeader {
         &self.header
     }
 
-    /// Byte offset of its first batch.
     pub fn first_batch(&self) -> u32 {
         self.header.first_batch()
     }
@@ -328,7 +301,6 @@ impl OpenSegment {
         self.len
     }
 
-    /// The position of offset `at` of this segment in the log.
     pub fn position(&self, at: u32) -> Position {
         Position { segment: self.header.number, offset: at }
     }
@@ -354,9 +326,6 @@ impl OpenSegment {
     }
 
     /// Reads the batch at offset `at`. The inner error says why there is no valid batch there.
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn batch(&self, at: u32) -> Result<Result<LoadedBatch, Unreadable>, StorageError> {
         let begin = self.read(at, FIRST_READ)?;
         let header = match BatchHeader::parse(&begin, self.header.salt, at) {
@@ -373,18 +342,12 @@ impl OpenSegment {
     }
 
     /// The header of the first batch, if that batch is valid.
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn first_header(&self) -> Result<Option<BatchHeader>, StorageError> {
         Ok(self.batch(self.first_batch())?.ok().map(|batch| batch.header))
     }
 
     /// Searches every block from offset `from` on for a valid batch header and passes each to `each`, until
     /// `each` breaks. Returns the value of that break.
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn headers<T>(
         &self,
         from: u32,
@@ -431,17 +394,11 @@ impl OpenSegment {
     }
 
     /// Finds the first batch at or after offset `from` that says that the log was durable beyond `end`.
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn find_durable_beyond(&self, from: u32, end: Position) -> Result<Option<Position>, StorageError> {
         self.find_durable_within(from, u64::MAX, end)
     }
 
     /// The same, but looks only at about `len` bytes.
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn find_durable_within(&self, from: u32, len: u64, end: Position) -> Result<Option<Position>, StorageError> {
         self.headers_within(from, len, &mut |at, header| {
             if header.durable > end { ControlFlow::Break(self.position(at)) } else { ControlFlow::Continue(()) }
@@ -449,9 +406,6 @@ impl OpenSegment {
     }
 
     /// Returns true if a batch after transaction `last` was begun at offset `at` ([`BatchHeader::is_begun`]).
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn has_begun(&self, at: u32, last: Zxid) -> Result<bool, StorageError> {
         Ok(BatchHeader::is_begun(&self.read(at, BatchHeader::LEN)?, self.header.salt, at, last))
     }
@@ -459,9 +413,6 @@ impl OpenSegment {
     /// Classifies the bytes at offset `at`, where no valid batch begins. The batch before that offset ended
     /// with transaction `last`. A reused file still holds batches from its earlier use. They are recognized by
     /// their smaller zxids. The result is a guess for people, because corrupt bytes may look like such a batch.
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn trace(&self, at: u32, last: Zxid) -> Result<TailKind, StorageError> {
         if self.is_zero_at(at)? {
             return Ok(TailKind::Nothing);
@@ -481,9 +432,6 @@ impl OpenSegment {
     }
 
     /// Returns true if the block at `at` holds only zeros, or the file ends before it.
-    ///
-    /// # Errors
-    /// When a system call fails.
     pub fn is_zero_at(&self, at: u32) -> Result<bool, StorageError> {
         Ok(self.read(at, self.header.block.bytes())?.iter().all(|byte| *byte == 0))
     }

@@ -32,7 +32,6 @@ use corral_proto::Zxid;
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::{Path, PathBuf};
 
-/// The result of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
     /// Where the chain ends. The next batch must name this position as its predecessor.
@@ -44,7 +43,6 @@ pub struct Recovered {
     pub last: Zxid,
     /// Zxid of the last transaction that the log itself holds, or zero if it holds none.
     pub log_last: Zxid,
-    /// Number of the next new segment.
     pub next_segment: u32,
     /// Number of transactions after the starting point.
     pub records: u64,
@@ -101,20 +99,13 @@ pub struct Extent {
 }
 
 /// Reads the whole log in `dir`, from its beginning.
-///
-/// # Errors
-/// As [`recover_after`].
 pub fn recover(dir: &Path, each: impl FnMut(LogRecord<'_>)) -> Result<Recovered, StorageError> {
     recover_after(dir, Zxid::ZERO, each)
 }
 
-/// Follows the log in `dir` and passes every transaction after `from` to `each`, in order. A snapshot holds
-/// everything up to `from`. The log may begin anywhere up to `from`, because older segments may have been
-/// deleted.
-///
-/// # Errors
-/// [`StorageError::Corrupt`] when acknowledged transactions cannot be read; [`StorageError::Newer`];
-/// [`StorageError::Io`] when a system call fails.
+/// Follows the log in `dir` and passes every transaction after `from` to `each`, in order. A snapshot holds everything
+/// up to `from`. The log may begin anywhere up to `from`, because older segments may have been deleted. Returns
+/// [`StorageError::Corrupt`] if acknowledged transactions cannot be read.
 pub fn recover_after(dir: &Path, from: Zxid, mut each: impl FnMut(LogRecord<'_>)) -> Result<Recovered, StorageError> {
     follow(dir, from, |_, record| {
         if record.entry.header.zxid > from {
@@ -125,9 +116,6 @@ pub fn recover_after(dir: &Path, from: Zxid, mut each: impl FnMut(LogRecord<'_>)
 
 /// Estimates the number of transactions after `from`, for a progress message. It reads only the first batch of each
 /// segment, so it leaves out the newest segment, and the end of an epoch that shares a segment with the next epoch.
-///
-/// # Errors
-/// As [`recover_after`].
 pub fn estimate_records_after(dir: &Path, from: Zxid) -> Result<u64, StorageError> {
     let mut records = 0;
     let mut last = from;
@@ -304,7 +292,6 @@ fn check_tail(segments: &[OpenSegment], stop: Location, last: Zxid) -> Result<Op
     Ok(torn)
 }
 
-/// The segments that hold no part of the chain.
 fn unused_segments(segments: &[OpenSegment], used: &[(PathBuf, Zxid)]) -> Vec<PathBuf> {
     // Both lists are in the order of the log, which may have very many segments.
     let mut used = used.iter().map(|(path, _)| path.as_path()).peekable();
@@ -319,7 +306,6 @@ fn unused_segments(segments: &[OpenSegment], used: &[(PathBuf, Zxid)]) -> Vec<Pa
     unused
 }
 
-/// The segments of a log, opened.
 struct Opened {
     segments: Vec<OpenSegment>,
     /// The header of each segment's first batch. `None` where it cannot be read.
@@ -501,7 +487,6 @@ pub(super) fn first_unreadable(
 
 /// Where recovery begins to read.
 struct Start {
-    /// The index of the segment.
     index: usize,
     /// The batch before the first one that is read.
     prev: BatchRef,

@@ -54,17 +54,14 @@ impl RecordRun {
         RecordRun { first, last, bytes, held }
     }
 
-    /// The zxid of the oldest transaction.
     pub fn first(&self) -> Zxid {
         self.first
     }
 
-    /// The zxid of the newest transaction.
     pub fn last(&self) -> Zxid {
         self.last
     }
 
-    /// Returns true if it has only one transaction.
     pub fn is_single(&self) -> bool {
         self.first == self.last
     }

@@ -28,9 +28,7 @@ use std::sync::Arc;
 /// A segment that is ready for appends.
 #[derive(Clone, Debug)]
 pub struct Segment {
-    /// The header of the segment.
     pub header: SegmentHeader,
-    /// Path of the file.
     pub path: PathBuf,
     /// The file, opened for writing in the log's mode.
     pub file: Arc<File>,
@@ -39,7 +37,6 @@ pub struct Segment {
 /// Upper bound for the size of a segment in bytes. Every offset in a segment, rounded up, fits into 32 bits.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 31;
 
-/// File name of a segment.
 pub fn file_name(number: u32) -> String {
     format!("log-{number:010}")
 }

@@ -67,9 +67,6 @@ impl Chore {
 /// Closes one of these segments where it begins, because the others are about to be deleted: a snapshot holds
 /// everything. A log without any segment counts as missing, and the first one of the next run takes time to fill.
 /// Returns the empty segment and the others.
-///
-/// # Errors
-/// [`StorageError::Io`].
 pub(crate) fn close_as_empty(
     files: &dyn Files,
     dir: &Path,
@@ -104,9 +101,6 @@ fn has_valid_header(path: &Path) -> bool {
 }
 
 /// Makes what [`close_as_empty`] leaves, for a log that has no segment to close.
-///
-/// # Errors
-/// [`StorageError::Io`], or [`StorageError::Full`].
 pub(crate) fn make_empty(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
     // It never holds a batch, so any salt will do.
     let header = SegmentHeader { number: 1, salt: 0, size: FIRST_BATCH.into(), block: BlockSize::DEFAULT };
@@ -116,11 +110,9 @@ pub(crate) fn make_empty(files: &dyn Files, dir: &Path) -> Result<(), StorageErr
 /// Space that segments must leave to the next snapshot. A log that took it could never be purged again.
 #[derive(Clone, Debug, Default)]
 pub struct Reserve {
-    /// Its size in bytes.
     pub bytes: u64,
     /// Fewer free bytes than this are known to be too few for a snapshot, so the log may have them.
     pub useful_from: u64,
-    /// The directory of the snapshots.
     pub dir: PathBuf,
 }
 
@@ -302,7 +294,6 @@ impl SegmentFactory {
         }
     }
 
-    /// Returns true if there is something to do for [`SegmentFactory::chore`].
     pub fn has_chores(&self) -> bool {
         self.shrinking.is_some() || !self.chores.is_empty() || self.spares.len() > self.spares_max
     }

@@ -59,10 +59,8 @@ impl SyncBarrier {
         })))
     }
 
-    /// Blocks until all that the log has reported as [`super::Durable`] would survive a power loss.
-    ///
-    /// # Errors
-    /// A segment cannot be opened or synced. A failed sync also poisons the log.
+    /// Blocks until all that the log has reported as [`super::Durable`] would survive a power loss. A failed sync also
+    /// poisons the log.
     pub fn sync(&self) -> Result<(), StorageError> {
         let Some(log) = &self.0 else { return Ok(()) };
         let _syncing = log.syncing.lock();
@@ -94,7 +92,6 @@ impl SyncBarrier {
         self.0.as_ref().map(|log| Position::from_u64(log.synced.load(Ordering::Acquire)))
     }
 
-    /// Fails if a sync has failed.
     pub(super) fn check(&self) -> Result<(), StorageError> {
         match self.0.as_ref().and_then(|log| log.failed.get()) {
             Some(path) => Err(StorageError::Poisoned { path: path.clone() }),

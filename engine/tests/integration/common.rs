@@ -46,7 +46,6 @@ pub(crate) const BLOCK: usize = BlockSize::DEFAULT.bytes();
 /// wake-up exceeds it.
 const SEGMENT_MADE_MAX: Duration = Duration::from_secs(60);
 
-/// A new temporary directory on the file system of the build.
 pub(crate) fn tempdir() -> TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
@@ -296,7 +295,6 @@ impl Disk for ManualDisk {
 }
 
 impl ManualDisk {
-    /// The number of writes that are held back.
     pub(crate) fn len(&self) -> usize {
         self.0.borrow().writes.len()
     }
@@ -346,7 +344,6 @@ pub(crate) struct FoundBatch {
     pub(crate) segment: u32,
     /// The offset in the file at which the batch begins.
     pub(crate) at: usize,
-    /// The block size of its segment.
     pub(crate) block: BlockSize,
     pub(crate) header: BatchHeader,
     /// For each record, the offset of its head in the batch and the length of the record.
@@ -385,13 +382,11 @@ pub(crate) fn batches(dir: &Path) -> Vec<FoundBatch> {
     found
 }
 
-/// All files in a directory, with their contents.
 pub(crate) fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     paths.map(|path| (path.clone(), fs::read(&path).unwrap())).collect()
 }
 
-/// Copies all files to a new directory.
 pub(crate) fn copy(dir: &Path) -> TempDir {
     let copy = memory_dir();
     for entry in fs::read_dir(dir).unwrap() {
@@ -406,7 +401,6 @@ pub(crate) fn moved(path: &Path, dir: &Path) -> PathBuf {
     dir.join(path.file_name().unwrap())
 }
 
-/// Overwrites a part of a file in place.
 pub(crate) fn overwrite(path: &Path, at: usize, bytes: &[u8]) {
     fs::File::options().write(true).open(path).unwrap().write_all_at(bytes, at as u64).unwrap();
 }

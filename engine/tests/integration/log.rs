@@ -438,7 +438,6 @@ fn a_restart_with_one_write_takes_only_a_few_blocks() {
     }
 }
 
-/// The options of a log with its files on a simulated disk.
 fn options_on(dir: &Path, sim_disk: SimulatedDisk) -> LogOptions {
     LogOptions {
         files: Arc::new(sim_disk),

@@ -394,12 +394,9 @@ fn a_late_write_of_a_dead_process_does_not_replace_acknowledged_records() {
     }
 }
 
-/// One step of the model test.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Append a record with this many bytes of data.
     Append(usize),
-    /// Submit as many batches as may be in flight.
     Submit,
     /// One of the writes in flight completes.
     Complete(prop::sample::Index),

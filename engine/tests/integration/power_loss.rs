@@ -252,7 +252,6 @@ fn read(dir: &Path, from: usize) -> Result<(Vec<Vec<u8>>, Recovered), StorageErr
     Ok((records, recovered))
 }
 
-/// Runs one case. If it fails, prints all its events.
 fn run(seed: u64, show: bool) {
     let mut case = Case::new(seed);
     let result = catch_unwind(AssertUnwindSafe(|| case.run()));

@@ -7,23 +7,18 @@ use crate::jute::{Decoder, Jute, JuteError, buffer_len, put_ustring};
 use bytes::BufMut;
 use std::sync::Arc;
 
-/// Permission bits.
 pub mod perms {
     /// Read data and children, receive watch events.
     pub const READ: i32 = 1;
     /// Change the data.
     pub const WRITE: i32 = 2;
-    /// Create children.
     pub const CREATE: i32 = 4;
-    /// Delete children.
     pub const DELETE: i32 = 8;
     /// Change the access control list.
     pub const ADMIN: i32 = 16;
-    /// All permissions.
     pub const ALL: i32 = 31;
 }
 
-/// One entry of an access control list: the permissions of one identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acl<'a> {
     /// Permission bits ([`perms`]). Unknown bits are stored and returned unchanged.
@@ -102,7 +97,6 @@ impl<'a> AclList<'a> {
         AclList::decode(&mut Decoder::new(encoded))
     }
 
-    /// The encoded list, including its count.
     pub const fn encoded(&self) -> &'a [u8] {
         self.encoded
     }
@@ -112,7 +106,6 @@ impl<'a> AclList<'a> {
         self.encoded == NULL || self.encoded == [0; 4]
     }
 
-    /// The entries, in order.
     pub fn iter(&self) -> impl Iterator<Item = Acl<'a>> + use<'a> {
         let mut d = Decoder::new(self.encoded);
         let count = d.count().expect("the list was checked when it was decoded").unwrap_or(0);
@@ -141,7 +134,6 @@ impl SharedAcl {
         AclList { encoded: &self.0 }
     }
 
-    /// The encoded list, including its count.
     #[inline]
     pub fn encoded(&self) -> &Arc<[u8]> {
         &self.0
@@ -154,7 +146,6 @@ impl From<AclList<'_>> for SharedAcl {
     }
 }
 
-/// Encodes entries as a list.
 pub fn encode_acls<'a>(entries: impl ExactSizeIterator<Item = Acl<'a>>) -> Vec<u8> {
     let mut out = Vec::new();
     out.put_u32(entries.len() as u32);

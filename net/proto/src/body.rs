@@ -20,10 +20,8 @@ pub enum Lifetime {
     Ttl,
 }
 
-/// The kind of node that a create request makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CreateMode {
-    /// When the server deletes the node by itself.
     pub lifetime: Lifetime,
     /// Whether the parent's next sequence number is appended to the name.
     pub sequential: bool,
@@ -69,7 +67,6 @@ pub struct CreateRequest<'a> {
     pub path: &'a str,
     /// The data. Null and empty data are different, and both are kept.
     pub data: Option<&'a [u8]>,
-    /// The access control list.
     pub acl: AclList<'a>,
     /// The kind of node, see [`CreateMode::from_flags`].
     pub flags: i32,
@@ -97,7 +94,6 @@ impl Jute for CreateRequest<'_> {
 /// The body of delete and check: a path and the expected version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PathVersion<'a> {
-    /// The path of the node.
     pub path: &'a str,
     /// The expected data version. -1 means any version.
     pub version: i32,
@@ -120,13 +116,11 @@ impl Jute for PathVersion<'_> {
     }
 }
 
-/// The body of setData.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SetDataRequest<'a> {
     /// The path of the node. A null path is decoded as the empty path, and refused with BadArguments, as with
     /// Apache.
     pub path: &'a str,
-    /// The new data.
     pub data: Option<&'a [u8]>,
     /// The expected data version. -1 means any version.
     pub version: i32,
@@ -155,7 +149,6 @@ impl Jute for SetDataRequest<'_> {
 pub struct SetAclRequest<'a> {
     /// The path of the node. Null is decoded as the empty path, as in [`SetDataRequest`].
     pub path: &'a str,
-    /// The new access control list.
     pub acl: AclList<'a>,
     /// The expected version of the access control list. -1 means any version.
     pub version: i32,
@@ -197,7 +190,6 @@ impl Jute for ReconfigRequest<'_> {
 /// The body of exists, getData, getChildren and getChildren2: a path and whether to watch it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PathWatch<'a> {
-    /// The path of the node.
     pub path: &'a str,
     /// Whether this connection wants an event at the next change.
     pub watch: bool,

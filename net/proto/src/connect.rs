@@ -60,7 +60,6 @@ impl Jute for ConnectRequest<'_> {
 pub struct ConnectResponse {
     /// The granted session timeout in ms. 0 means that the session has expired.
     pub timeout_ms: i32,
-    /// The session.
     pub session_id: SessionId,
     /// The password of the session. It is valid on every server of the ensemble.
     pub password: [u8; 16],

@@ -1,7 +1,6 @@
 //! The error codes that a server may send. Never send a code that is not listed here: old Java clients fail
 //! on unknown codes (ZOOKEEPER-4377).
 
-/// A protocol error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i32)]
 pub enum ErrorCode {
@@ -31,7 +30,6 @@ pub enum ErrorCode {
 }
 
 impl ErrorCode {
-    /// All error codes.
     pub const ALL: [ErrorCode; 23] = [
         ErrorCode::RuntimeInconsistency,
         ErrorCode::MarshallingError,
@@ -58,7 +56,6 @@ impl ErrorCode {
         ErrorCode::EphemeralOnLocalSession,
     ];
 
-    /// The number on the wire.
     pub const fn code(self) -> i32 {
         self as i32
     }

@@ -16,16 +16,13 @@ pub enum EventType {
 /// The body of a watch event. Its state field is always 3 (SyncConnected).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatcherEvent<'a> {
-    /// What happened.
     pub kind: EventType,
-    /// The path of the node.
     pub path: &'a str,
 }
 
 const SYNC_CONNECTED: i32 = 3;
 
 impl<'a> WatcherEvent<'a> {
-    /// Decodes an event. Only clients need this.
     pub fn decode(d: &mut Decoder<'a>) -> Result<WatcherEvent<'a>, JuteError> {
         let kind = match d.int()? {
             1 => EventType::NodeCreated,

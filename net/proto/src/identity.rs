@@ -18,13 +18,9 @@ pub struct IdList<'a> {
 }
 
 impl<'a> IdList<'a> {
-    /// The empty list.
     pub const EMPTY: IdList<'static> = IdList { encoded: &[0; 4] };
 
     /// Decodes and checks a list. `None` is the null list. Any other negative count means the empty list.
-    ///
-    /// # Errors
-    /// The bytes are not a valid list.
     pub fn decode(d: &mut Decoder<'a>) -> Result<Option<IdList<'a>>, JuteError> {
         let start = d.rest();
         let Some(count) = d.count()? else { return Ok(None) };
@@ -37,14 +33,10 @@ impl<'a> IdList<'a> {
     }
 
     /// Decodes bytes returned by [`IdList::encoded`]. The null list becomes the empty list.
-    ///
-    /// # Errors
-    /// The bytes are not a valid list.
     pub fn from_encoded(encoded: &'a [u8]) -> Result<IdList<'a>, JuteError> {
         Ok(IdList::decode(&mut Decoder::new(encoded))?.unwrap_or(IdList::EMPTY))
     }
 
-    /// The encoded list, including its count.
     pub const fn encoded(&self) -> &'a [u8] {
         self.encoded
     }
@@ -77,7 +69,6 @@ pub(crate) fn utf8_or_none<'a>(d: &mut Decoder<'a>) -> Result<Option<&'a str>, J
     Ok(d.buffer()?.and_then(|bytes| str::from_utf8(bytes).ok()))
 }
 
-/// Encodes identities as a list.
 pub fn encode_ids<'a>(ids: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
     let mut out = vec![0; 4];
     let mut count: u32 = 0;

@@ -15,7 +15,6 @@ impl Zxid {
     /// Smaller than the zxid of every txn.
     pub const ZERO: Zxid = Zxid(0);
 
-    /// The zxid with this `epoch` and `counter`.
     pub const fn new(epoch: u32, counter: u32) -> Zxid {
         Zxid(((epoch as i64) << 32) | counter as i64)
     }
@@ -106,10 +105,8 @@ impl fmt::Display for SessionId {
 pub struct ServerId(pub i64);
 
 impl ServerId {
-    /// The id with which another server introduces itself.
-    ///
-    /// # Errors
-    /// The number is negative. Apache's servers give such numbers to peers that did not say their own.
+    /// The id with which another server introduces itself. A negative number is an error: Apache's servers give such
+    /// numbers to peers that did not say their own.
     pub(crate) fn introduced(number: i64) -> Result<ServerId, JuteError> {
         if number < 0 {
             return Err(JuteError::Unknown { what: "server id", value: number as i32 });

@@ -12,32 +12,24 @@
 use bytes::BufMut;
 use std::fmt;
 
-/// Why bytes cannot be decoded as the expected record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JuteError {
-    /// The record is longer than the bytes left.
     #[error("the record is truncated: {need} bytes needed, {left} left")]
     Truncated {
-        /// Bytes needed.
         need: usize,
-        /// Bytes left.
         left: usize,
     },
     /// A string or buffer has a negative length other than -1, or a length is above its upper bound.
     #[error("invalid length {0}")]
     BadLength(i32),
-    /// A string is not UTF-8.
     #[error("a string is not UTF-8")]
     NotUtf8,
-    /// A required value is null.
     #[error("{0} is null")]
     Null(&'static str),
     /// A number has no meaning in its place, for example an unknown operation or watch mode.
     #[error("invalid {what}: {value}")]
     Unknown {
-        /// What the number should be.
         what: &'static str,
-        /// The number.
         value: i32,
     },
 }
@@ -50,7 +42,6 @@ pub trait Jute {
     /// Encodes the record into `out`. Panics if `out` has space for fewer than [`Jute::encoded_len`] bytes.
     fn encode<B: BufMut>(&self, out: &mut B);
 
-    /// Encodes the record into a new vector.
     fn to_vec(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.encoded_len());
         self.encode(&mut out);
@@ -71,7 +62,6 @@ impl fmt::Debug for Decoder<'_> {
 }
 
 impl<'a> Decoder<'a> {
-    /// Starts at the beginning of `bytes`.
     pub const fn new(bytes: &'a [u8]) -> Decoder<'a> {
         Decoder { rest: bytes }
     }
@@ -81,7 +71,6 @@ impl<'a> Decoder<'a> {
         self.rest
     }
 
-    /// Returns true if everything has been read.
     pub const fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
@@ -171,7 +160,6 @@ impl<'a> Decoder<'a> {
 /// reply, as with Apache, and is not rejected as undecodable.
 pub const INVALID_UTF8: &str = "/\u{fffd}";
 
-/// The encoded length of a buffer or string, in bytes.
 #[inline]
 pub const fn buffer_len(value: Option<&[u8]>) -> usize {
     4 + match value {
@@ -180,7 +168,6 @@ pub const fn buffer_len(value: Option<&[u8]>) -> usize {
     }
 }
 
-/// The encoded length of a string that is not null, in bytes.
 #[inline]
 pub const fn string_len(value: &str) -> usize {
     4 + value.len()
@@ -198,12 +185,10 @@ pub fn put_buffer<B: BufMut>(out: &mut B, value: Option<&[u8]>) {
     }
 }
 
-/// Encodes a string.
 pub fn put_string<B: BufMut>(out: &mut B, value: &str) {
     put_buffer(out, Some(value.as_bytes()));
 }
 
-/// Encodes a string that may be null.
 pub fn put_ustring<B: BufMut>(out: &mut B, value: Option<&str>) {
     put_buffer(out, value.map(str::as_bytes));
 }
@@ -217,7 +202,6 @@ pub struct StrList<'a> {
 }
 
 impl<'a> StrList<'a> {
-    /// The empty list.
     pub const EMPTY: StrList<'static> = StrList { count: 0, raw: &[] };
 
     /// Decodes a vector of strings, none of which may be null. `None` is a null vector.
@@ -237,17 +221,14 @@ impl<'a> StrList<'a> {
         list
     }
 
-    /// The number of strings.
     pub const fn len(&self) -> usize {
         self.count as usize
     }
 
-    /// Returns true if the list is empty.
     pub const fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The strings, in order.
     pub fn iter(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         let mut d = Decoder::new(self.raw);
         (0..self.count).map(move |_| d.string("checked").expect("the list was checked when it was decoded"))

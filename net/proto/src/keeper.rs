@@ -21,13 +21,9 @@ pub const FEATURE_FLAGS_PATH: &str = "/keeper/feature_flags";
 /// The node that clients read if they predate the feature flags.
 pub const API_VERSION_PATH: &str = "/keeper/api_version";
 
-/// The operation number of a [`ReadKind::FilteredList`].
 pub const FILTERED_LIST: i32 = 500;
-/// The operation number of [`Write::CheckNotExists`].
 pub const CHECK_NOT_EXISTS: i32 = 501;
-/// The operation number of [`Write::CreateIfNotExists`].
 pub const CREATE_IF_NOT_EXISTS: i32 = 502;
-/// The operation number of [`Write::RemoveRecursive`].
 pub const REMOVE_RECURSIVE: i32 = 503;
 
 /// A set of feature flags. Flag 0 is the most significant bit, so the big-endian bytes are the data of
@@ -51,17 +47,14 @@ impl Features {
         Features(1 << (63 - number))
     }
 
-    /// The flags that are in either set.
     pub const fn union(self, other: Features) -> Features {
         Features(self.0 | other.0)
     }
 
-    /// The flags that are in both sets.
     pub const fn intersection(self, other: Features) -> Features {
         Features(self.0 & other.0)
     }
 
-    /// Returns true if all flags of `other` are in this set.
     pub const fn contains(self, other: Features) -> bool {
         self.0 & other.0 == other.0
     }
@@ -70,13 +63,8 @@ impl Features {
 /// An operation that can be a request of its own, or a part of a [`Batch`].
 pub trait Operation<'a>: Sized {
     /// Decodes the body of the operation with the number `op`.
-    ///
-    /// # Errors
-    /// The operation is not of this type, or its body is invalid.
     fn decode(op: i32, d: &mut Decoder<'a>) -> Result<Self, JuteError>;
-    /// The operation number.
     fn op(&self) -> i32;
-    /// Appends the body.
     fn encode_body(&self, out: &mut Vec<u8>);
 }
 
@@ -117,11 +105,8 @@ impl ReadKind {
 /// A read that Keeper allows in a multiRead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Read<'a> {
-    /// What it returns.
     pub kind: ReadKind,
-    /// The path of the node.
     pub path: &'a str,
-    /// Whether it sets a watch.
     pub watch: bool,
 }
 
@@ -232,17 +217,12 @@ pub struct Batch<'a, T> {
 
 impl<'a, T: Operation<'a>> Batch<'a, T> {
     /// Validates a body.
-    ///
-    /// # Errors
-    /// An operation is invalid or not of the type `T`, or the end marker is missing.
     pub fn decode(body: &'a [u8]) -> Result<Batch<'a, T>, JuteError> {
         Batch::decode_with(body, |_| ())
     }
 
-    /// Validates a body, and passes each operation to `each`, so that it need not be decoded again.
-    ///
-    /// # Errors
-    /// As for [`Batch::decode`]. The operations before the error have been passed on.
+    /// Validates a body, and passes each operation to `each`, so that it need not be decoded again. The operations
+    /// before an error have been passed on.
     pub fn decode_with(body: &'a [u8], mut each: impl FnMut(T)) -> Result<Batch<'a, T>, JuteError> {
         let mut d = Decoder::new(body);
         let mut count = 0;
@@ -256,7 +236,6 @@ impl<'a, T: Operation<'a>> Batch<'a, T> {
         }
     }
 
-    /// Encodes a body with these operations.
     pub fn encode(operations: &[T]) -> Vec<u8> {
         let mut body = Vec::new();
         for operation in operations {
@@ -267,7 +246,6 @@ impl<'a, T: Operation<'a>> Batch<'a, T> {
         body
     }
 
-    /// The operations, in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = T> + use<'a, T> {
         let mut d = Decoder::new(self.raw);
         (0..self.count).map(move |_| {
@@ -283,7 +261,6 @@ impl<'a, T: Operation<'a>> Batch<'a, T> {
 /// repeats the code as the body, and both do so for the operations of a failed multi.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpResult<'a> {
-    /// The operation number.
     pub op: i32,
     /// 0 or an error code.
     pub error: i32,
@@ -292,20 +269,15 @@ pub struct OpResult<'a> {
 }
 
 impl<'a> OpResult<'a> {
-    /// The result of an operation that has succeeded.
     pub const fn success(op: i32, body: Response<'a>) -> OpResult<'a> {
         OpResult { op, error: 0, body }
     }
 
-    /// The result of an operation that has failed.
     pub const fn failure(op: i32, error: ErrorCode) -> OpResult<'a> {
         OpResult { op, error: error.code(), body: Response::Empty }
     }
 
     /// Decodes all results in the body of a reply.
-    ///
-    /// # Errors
-    /// A result is invalid, or the end marker is missing.
     pub fn decode_all(d: &mut Decoder<'a>) -> Result<Vec<OpResult<'a>>, JuteError> {
         use OpCode::*;
         let mut results = Vec::new();

@@ -33,7 +33,6 @@ impl MultiHeader {
     }
 }
 
-/// One operation of a multi.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MultiOp<'a> {
     Create(CreateRequest<'a>),
@@ -82,7 +81,6 @@ impl<'a> MultiOp<'a> {
         })
     }
 
-    /// The operation.
     pub const fn op(&self) -> OpCode {
         match self {
             MultiOp::Create(_) => OpCode::Create,
@@ -146,12 +144,10 @@ impl<'a> MultiRequest<'a> {
         self.count
     }
 
-    /// Returns true if there are no operations.
     pub const fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The operations, in order.
     pub fn iter(&self) -> impl Iterator<Item = MultiOp<'a>> + use<'a> {
         let mut d = Decoder::new(self.raw);
         (0..self.count).map(move |_| {
@@ -229,7 +225,6 @@ impl<'a> MultiReadRequest<'a> {
         MultiReadRequest { count, raw }
     }
 
-    /// The reads, in order.
     pub fn iter(&self) -> impl Iterator<Item = ReadOp<'a>> + use<'a> {
         let mut d = Decoder::new(self.raw);
         (0..self.count).map(move |_| {
@@ -250,7 +245,6 @@ impl Jute for MultiReadRequest<'_> {
     }
 }
 
-/// The result of one operation of a multi or multiRead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MultiResult<'a> {
     Create {
@@ -276,7 +270,6 @@ pub enum MultiResult<'a> {
 }
 
 impl<'a> MultiResult<'a> {
-    /// Decodes all results in the body of a reply.
     pub fn decode_all(d: &mut Decoder<'a>) -> Result<Vec<MultiResult<'a>>, JuteError> {
         let mut results = Vec::new();
         loop {

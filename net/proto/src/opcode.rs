@@ -1,7 +1,6 @@
 //! The operations of the client protocol that this server answers, and the types of txns. Both share one set
 //! of numbers.
 
-/// An operation or a txn type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i32)]
 pub enum OpCode {
@@ -44,7 +43,6 @@ pub enum OpCode {
 }
 
 impl OpCode {
-    /// All operations and txn types.
     pub const ALL: [OpCode; 32] = [
         OpCode::Create,
         OpCode::Delete,
@@ -80,12 +78,10 @@ impl OpCode {
         OpCode::Error,
     ];
 
-    /// The number on the wire.
     pub const fn code(self) -> i32 {
         self as i32
     }
 
-    /// The operation with this number. `None` if the server does not know it.
     #[inline]
     pub const fn from_code(code: i32) -> Option<OpCode> {
         Some(match code {

@@ -17,17 +17,14 @@ use bytes::BufMut;
 /// The eight bytes in front of every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// The number that the client gives to this request.
     pub xid: Xid,
     /// The number of the operation. It may be unknown, and then has no [`OpCode`].
     pub op: i32,
 }
 
 impl RequestHeader {
-    /// Encoded size in bytes.
     pub const LEN: usize = 8;
 
-    /// Decodes the eight bytes.
     #[inline]
     pub fn decode(d: &mut Decoder<'_>) -> Result<RequestHeader, JuteError> {
         Ok(RequestHeader { xid: Xid(d.int()?), op: d.int()? })
@@ -86,11 +83,8 @@ pub enum Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// Decodes the body of operation `op`. Bytes after the record are ignored, as in Apache.
-    ///
-    /// # Errors
-    /// [`JuteError::Unknown`] for an operation that a client must not send on its own. Other errors for an
-    /// invalid body.
+    /// Decodes the body of operation `op`. Bytes after the record are ignored, as in Apache. Returns
+    /// [`JuteError::Unknown`] for an operation that a client must not send on its own.
     pub fn decode(op: OpCode, body: &'a [u8]) -> Result<Request<'a>, JuteError> {
         let d = &mut Decoder::new(body);
         Ok(match op {
@@ -158,7 +152,6 @@ impl<'a> Request<'a> {
         })
     }
 
-    /// The operation.
     pub const fn op(&self) -> OpCode {
         match self {
             Request::Create(_) => OpCode::Create,

@@ -23,10 +23,8 @@ pub struct ReplyHeader {
 }
 
 impl ReplyHeader {
-    /// Encoded size in bytes.
     pub const LEN: usize = 16;
 
-    /// Decodes the sixteen bytes.
     #[inline]
     pub fn decode(d: &mut Decoder<'_>) -> Result<ReplyHeader, JuteError> {
         Ok(ReplyHeader { xid: Xid(d.int()?), zxid: Zxid(d.long()?), error: d.int()? })

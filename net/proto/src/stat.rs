@@ -23,19 +23,15 @@ pub struct Stat {
     pub aversion: i32,
     /// The session that owns an ephemeral node. 0 for all other nodes.
     pub ephemeral_owner: SessionId,
-    /// Length of its data in bytes.
     pub data_length: i32,
-    /// Number of direct children.
     pub num_children: i32,
     /// The txn that last created or deleted a direct child.
     pub pzxid: Zxid,
 }
 
 impl Stat {
-    /// Encoded size in bytes.
     pub const LEN: usize = 68;
 
-    /// Decodes the 68 bytes.
     pub fn decode(d: &mut Decoder<'_>) -> Result<Stat, JuteError> {
         Ok(Stat {
             czxid: Zxid(d.long()?),
@@ -98,7 +94,6 @@ pub struct StatPersisted {
 }
 
 impl StatPersisted {
-    /// Encoded size in bytes.
     pub const LEN: usize = 60;
 
     /// The metadata of a node just created by txn `zxid`.

@@ -17,11 +17,9 @@ use bytes::BufMut;
 /// Where a txn comes from, and its position in the order of all writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnHeader {
-    /// The session whose request this is.
     pub session: SessionId,
     /// The client's xid for the request. 0 for txns of the server itself.
     pub cxid: Xid,
-    /// The position in the order of all writes.
     pub zxid: Zxid,
     /// The leader's wall clock when it created the txn, in ms since the epoch.
     pub time_ms: i64,
@@ -32,9 +30,6 @@ impl TxnHeader {
     pub const LEN: usize = 32;
 
     /// Decodes only the header of an encoded transaction.
-    ///
-    /// # Errors
-    /// The record is too short.
     pub fn peek(record: &[u8]) -> Result<TxnHeader, JuteError> {
         let mut d = Decoder::new(record);
         Ok(TxnHeader { session: SessionId(d.long()?), cxid: Xid(d.int()?), zxid: Zxid(d.long()?), time_ms: d.long()? })
@@ -100,7 +95,6 @@ pub struct CreateTxn<'a> {
     pub path: &'a str,
     /// The data. Null and empty data are different.
     pub data: Option<&'a [u8]>,
-    /// The access control list.
     pub acl: AclList<'a>,
     /// Whether the node belongs to the session in the header.
     pub ephemeral: bool,
@@ -291,7 +285,6 @@ impl<'a> SubTxns<'a> {
         SubTxns { count, raw }
     }
 
-    /// The parts, in order.
     pub fn iter(&self) -> impl Iterator<Item = Txn<'a>> + use<'a> {
         let mut d = Decoder::new(self.raw);
         (0..self.count).map(move |_| SubTxns::one(&mut d).expect("the parts were checked when they were decoded"))
@@ -325,9 +318,7 @@ impl Jute for SubTxns<'_> {
 /// A complete log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnEntry<'a> {
-    /// Session, time and zxid.
     pub header: TxnHeader,
-    /// The change.
     pub txn: Txn<'a>,
     /// The digest of the leader's tree after this txn. `None` if the leader does not send digests.
     pub digest: Option<TreeDigest>,

@@ -11,7 +11,6 @@ use corral_proto::response::Response;
 use corral_proto::{Decoder, OpCode, ReplyHeader, Request, Xid};
 use std::net::SocketAddr;
 
-/// A login that is not over.
 #[derive(Debug)]
 pub(super) struct PendingLogin {
     address: SocketAddr,

@@ -74,9 +74,6 @@ pub fn is_principal(text: &str) -> bool {
 
 impl NameRules {
     /// Parses rules with white space between them.
-    ///
-    /// # Errors
-    /// The first rule that is none, and why.
     pub fn parse(text: &str) -> Result<NameRules, String> {
         let form = Regex::new(RULE).expect("the expression is valid");
         let mut rules = Vec::new();

@@ -35,7 +35,6 @@ const SHOWN_MAX: usize = 64;
 
 type Hash = [u8; 16];
 
-/// A directive of a token: `name=value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directive {
     /// The name in lower case.
@@ -45,9 +44,6 @@ pub struct Directive {
 }
 
 /// Parses the directives of a token, which have commas or white space between them. Values may have quotes.
-///
-/// # Errors
-/// What is wrong with the token.
 pub fn directives(token: &[u8]) -> Result<Vec<Directive>, &'static str> {
     let mut found = Vec::new();
     let mut rest = token;
@@ -92,7 +88,6 @@ fn value(text: &[u8]) -> Result<(Vec<u8>, &[u8]), &'static str> {
     }
 }
 
-/// The directives of one token.
 struct Directives(Vec<Directive>);
 
 impl Directives {

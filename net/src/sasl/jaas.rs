@@ -24,7 +24,6 @@ use std::str::Chars;
 /// What stands behind the class of a login module. There is only one module in practice, so it changes nothing.
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
-/// The sections of a JAAS file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Jaas {
     path: String,
@@ -32,10 +31,8 @@ pub struct Jaas {
 }
 
 impl Jaas {
-    /// Parses the text of a file. `property` returns the Java property that a `${name}` in a value stands for.
-    ///
-    /// # Errors
-    /// The first thing that Java would not take either.
+    /// Parses the text of a file. `property` returns the Java property that a `${name}` in a value stands for. It
+    /// rejects only what Java rejects, too.
     pub fn parse(path: &Path, text: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<Jaas, SaslError> {
         let path = path.display().to_string();
         let mut parser = Parser { tokens: Tokens { rest: text.chars().peekable(), line: 1 }, property };
@@ -45,15 +42,11 @@ impl Jaas {
         }
     }
 
-    /// The section with this name. `None` if the file does not have it.
     pub fn section(&self, name: &str) -> Option<&Login> {
         self.sections.get(name)
     }
 
-    /// The same, for a section that must be there.
-    ///
-    /// # Errors
-    /// The file does not have it. The message lists those that it has.
+    /// For a section that must be there. The error lists the sections that the file has.
     pub fn needs(&self, name: &str) -> Result<&Login, SaslError> {
         self.section(name).ok_or_else(|| {
             let known = self.sections.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
@@ -278,7 +271,6 @@ mod tests {
         Jaas::parse(Path::new("jaas.conf"), text, &property).map_err(|error| error.to_string())
     }
 
-    /// A section with these options.
     fn with(options: &str) -> Login {
         parse(&format!("S {{ a.B required {options}; }};")).unwrap().section("S").unwrap().clone()
     }

@@ -22,7 +22,6 @@ pub struct Login {
     modules: Vec<Module>,
 }
 
-/// A login module with its options.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Module {
     pub(super) class: String,
@@ -40,7 +39,6 @@ impl Login {
         Login { location, modules }
     }
 
-    /// An error about this section.
     pub(super) fn error(&self, why: impl fmt::Display) -> SaslError {
         SaslError(format!("{}: {why}", self.location))
     }
@@ -60,12 +58,10 @@ impl Login {
         (self.is_kerberos() == Ok(true) && self.users().next().is_some()).then(|| self.error(why).0)
     }
 
-    /// The value of an option.
     pub(super) fn option(&self, name: &str) -> Option<&str> {
         self.modules.iter().find_map(|module| module.options.get(name)).map(String::as_str)
     }
 
-    /// Returns true if the option is `true`.
     pub(super) fn flag(&self, name: &str) -> bool {
         self.option(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }

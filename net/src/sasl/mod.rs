@@ -54,9 +54,7 @@ impl Refused {
 /// What both sides of DIGEST-MD5 have to agree on. Kerberos needs none of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Names {
-    /// The name of the protocol.
     pub protocol: &'static str,
-    /// The realm, which also stands for the host.
     pub realm: &'static str,
 }
 
@@ -151,9 +149,6 @@ impl fmt::Display for Acceptors {
 
 impl Acceptor {
     /// Takes the next token of the other side. After [`Step::Done`] and after an error, every further token is refused.
-    ///
-    /// # Errors
-    /// The other side has not proved who it is.
     pub fn step(&mut self, token: &[u8]) -> Result<Step, Refused> {
         match &mut self.0 {
             Mechanism::Digest(acceptor) => acceptor.step(token),
@@ -164,9 +159,6 @@ impl Acceptor {
 
 impl Initiators {
     /// Prepares to log in as the section says. With Kerberos this loads the library.
-    ///
-    /// # Errors
-    /// The section is not for this side, or the library is missing.
     pub fn new(login: &Login, names: Names) -> Result<Initiators, SaslError> {
         let mechanism = if login.is_kerberos()? {
             Mechanism::Kerberos(gssapi::Tickets::new(login)?)
@@ -192,10 +184,7 @@ impl Initiators {
 }
 
 impl Initiator {
-    /// The first token to send. With DIGEST-MD5 it is empty.
-    ///
-    /// # Errors
-    /// There is no ticket.
+    /// The first token to send. With DIGEST-MD5 it is empty. With Kerberos, it fails if there is no ticket.
     pub fn first(&mut self) -> Result<Vec<u8>, Refused> {
         match &mut self.0 {
             Mechanism::Digest(_) => Ok(Vec::new()),
@@ -204,9 +193,7 @@ impl Initiator {
     }
 
     /// Takes a token of the accepting side, and returns the next one to send. `None`: there is nothing more to send.
-    ///
-    /// # Errors
-    /// The other side speaks another mechanism, or has not proved that it knows the password.
+    /// Fails if the other side speaks another mechanism, or has not proved that it knows the password.
     pub fn step(&mut self, token: &[u8]) -> Result<Option<Vec<u8>>, Refused> {
         match &mut self.0 {
             Mechanism::Digest(initiator) => initiator.step(token),

@@ -12,10 +12,8 @@ use x509_parser::extensions::{ExtendedKeyUsage, GeneralName, KeyUsage};
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Version;
 
-/// A certificate and what it says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// The certificate itself.
     pub der: CertificateDer<'static>,
     /// Its subject as Java writes it. ACLs and settings name clients by this text.
     pub subject: String,
@@ -73,7 +71,6 @@ impl Usage {
     }
 }
 
-/// A public key, and for which algorithm.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PublicKey {
     /// The content of the `AlgorithmIdentifier`.

@@ -13,24 +13,18 @@ use rustls::client::Resumption;
 use rustls::sign::SingleCertAndKey;
 use std::sync::Arc;
 
-/// The settings of a client.
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
     /// Its own key and certificate, if servers request one.
     pub key_store: Option<StoreFile>,
-    /// Whose certificates it accepts.
     pub trust_store: StoreFile,
     /// A server's certificate must be for the name or address that was dialled.
     pub checks_name: bool,
-    /// Versions and cipher suites.
     pub offer: Offer,
 }
 
 impl ClientOptions {
-    /// Reads all files. `now` is in seconds since 1970.
-    ///
-    /// # Errors
-    /// A file cannot be used, or the certificate is outside its dates.
+    /// Reads all files. `now` is in seconds since 1970. Fails if the certificate is outside its dates.
     pub fn load(&self, now: i64) -> Result<Arc<ClientConfig>, TlsError> {
         let trust = Trust::read(&self.trust_store, None, &mut Vec::new())?;
         let own = match &self.key_store {

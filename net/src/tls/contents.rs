@@ -14,7 +14,6 @@ pub(super) struct Contents {
     pub(super) trusted: Vec<Certificate>,
 }
 
-/// Why a store cannot be read.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Unreadable {
     /// It has another password, or needs one.
@@ -29,7 +28,6 @@ impl Unreadable {
     }
 }
 
-/// Reads a certificate of a store.
 pub(super) fn certificate(encoded: &[u8]) -> Result<Certificate, Unreadable> {
     Certificate::parse(encoded).ok_or_else(|| Unreadable::Other("a certificate in it cannot be read".into()))
 }

@@ -10,7 +10,6 @@ pub(super) const SEQUENCE: u8 = 0x30;
 /// `[0]` and `[1]` around other elements.
 pub(super) const TAGGED: [u8; 2] = [0xa0, 0xa1];
 
-/// One element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Element<'a> {
     pub(super) tag: u8,
@@ -61,7 +60,6 @@ pub(super) fn sequence(bytes: &[u8]) -> Option<Vec<Element<'_>>> {
     elements(element.content)
 }
 
-/// Builds an element from the parts of its content.
 pub(super) fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let len = parts.iter().map(|part| part.len()).sum::<usize>();
     let mut bytes = vec![tag];

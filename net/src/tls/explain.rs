@@ -8,7 +8,6 @@ use std::io;
 /// The kind of port on which a connection has failed. It selects the settings that a remedy names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortKind {
-    /// A port for clients.
     Client,
     /// The quorum port or the election port.
     Quorum,
@@ -89,7 +88,6 @@ fn explain(error: &Error, port: PortKind) -> String {
     text.into()
 }
 
-/// An error of the TLS library as one of a stream.
 pub(super) fn as_io_error(error: &Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, TlsFailure(error.clone()))
 }

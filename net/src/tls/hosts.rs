@@ -28,7 +28,6 @@ impl Hosts {
         *self.lock() = hosts.into_iter().collect();
     }
 
-    /// Returns true if this is the name of one of them.
     pub fn contains(&self, host: &str) -> bool {
         self.lock().iter().any(|known| known.eq_ignore_ascii_case(host))
     }
@@ -38,7 +37,6 @@ impl Hosts {
         self.all().iter().any(|host| is_for(certificate, host))
     }
 
-    /// All of them.
     pub fn all(&self) -> Vec<String> {
         self.lock().clone()
     }

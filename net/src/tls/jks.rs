@@ -13,7 +13,6 @@ use sha1::{Digest, Sha1};
 pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 /// A part of the hash over the whole file.
 const PEPPER: &[u8] = b"Mighty Aphrodite";
-/// The bytes of a hash.
 const HASH: usize = 20;
 
 const PRIVATE_KEY: u32 = 1;

@@ -61,9 +61,6 @@ impl<C> Loaded<C> {
     /// Checks that a renewed certificate may replace the one in use. Nobody here knows which CAs others trust, or which
     /// names they dial. But they accept the old certificate, so the new one must share a host with it, and must be
     /// trusted if that was.
-    ///
-    /// # Errors
-    /// Others would probably reject the new certificate.
     pub fn may_replace(&self, old: &Loaded<C>) -> Result<(), TlsError> {
         let certificate = &self.own.chain[0];
         let old_certificate = &old.own.chain[0];
@@ -95,10 +92,7 @@ pub trait Stores {
     /// The files that are read. When one of them changes, all should be loaded again.
     fn files(&self) -> Vec<&Path>;
 
-    /// Reads all files. `now` is in seconds since 1970.
-    ///
-    /// # Errors
-    /// A file cannot be used, or others would reject the certificate.
+    /// Reads all files. `now` is in seconds since 1970. Fails if others would reject the certificate.
     fn load(&self, now: i64) -> Result<Loaded<Self::Config>, TlsError>;
 
     /// Reads only the revocation lists, and keeps the key and the trust store of `old`. A revocation thus counts even

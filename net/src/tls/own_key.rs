@@ -10,7 +10,6 @@ use super::trust::ALGORITHMS;
 use rustls::sign::{CertifiedKey, SigningKey};
 use std::sync::Arc;
 
-/// A private key with its certificates.
 #[derive(Clone, Debug)]
 pub(super) struct OwnKey {
     pub(super) chain: Vec<Certificate>,
@@ -19,9 +18,6 @@ pub(super) struct OwnKey {
 
 impl OwnKey {
     /// Chooses the first key of a store that has a certificate within its dates. `now` is in seconds since 1970.
-    ///
-    /// # Errors
-    /// The reason, and what to do.
     pub(super) fn choose(contents: &Contents, now: i64) -> Result<OwnKey, String> {
         let Contents { keys, certificates, .. } = contents;
         if keys.is_empty() {

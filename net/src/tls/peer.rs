@@ -27,13 +27,10 @@ use std::sync::Arc;
 /// The settings of a server for other servers and for operators.
 #[derive(Clone, Debug)]
 pub struct PeerOptions {
-    /// Its own key and certificate.
     pub key_store: StoreFile,
-    /// Whose certificates it accepts.
     pub trust_store: StoreFile,
     /// Lists of certificates that it does not accept any more.
     pub revoked: Option<StoreFile>,
-    /// Versions and cipher suites.
     pub offer: Offer,
     /// The certificate of a member must be for the host that was dialled.
     pub checks_name: bool,

@@ -12,7 +12,6 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 const DATA: &[u8] = &[6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
 const ENCRYPTED_KEY: &[u8] = &[6, 11, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10, 1, 2];
 
-/// Reads a file.
 pub(super) fn read(file: &[u8], password: &str) -> Result<Contents, Unreadable> {
     let archive = Pkcs12Archive::from_pkcs12(file, password).map_err(unreadable)?;
     let mut contents = Contents::default();

@@ -17,7 +17,6 @@ use std::collections::BTreeSet;
 use x509_parser::oid_registry::OID_X509_EXT_ISSUER;
 use x509_parser::x509::ReasonCode;
 
-/// The lists of one file.
 #[derive(Debug, Default)]
 pub(super) struct Revocations(Vec<List>);
 
@@ -33,9 +32,6 @@ struct List {
 
 impl Revocations {
     /// Parses the lists. `trusted` are the certificates of the trust store.
-    ///
-    /// # Errors
-    /// The reason, and what to do.
     pub(super) fn new(
         lists: &[CertificateRevocationListDer<'_>],
         trusted: &[Certificate],
@@ -43,7 +39,6 @@ impl Revocations {
         lists.iter().map(|list| List::parse(list, trusted)).collect::<Result<_, _>>().map(Revocations)
     }
 
-    /// Returns true if a list names the certificate.
     pub(super) fn contains(&self, certificate: &Certificate) -> bool {
         let issuer = certificate.issuer.to_lowercase();
         self.0.iter().any(|list| list.issuer == issuer && list.serials.contains(without_zeros(&certificate.serial)))

@@ -39,7 +39,6 @@ pub(super) fn java_names() -> Vec<(String, Certificate)> {
     lines.chunks(2).map(|pair| (pair[0].to_owned(), certificate(pair[1]))).collect()
 }
 
-/// The options of a server with a key store and a trust store.
 pub(super) fn server_options(key_store: &str, trust_store: &str) -> ServerOptions {
     ServerOptions {
         key_store: store(key_store),
@@ -55,7 +54,6 @@ pub(super) fn server(options: &ServerOptions) -> Arc<ServerConfig> {
     options.load(NOW).unwrap().config.with_clock(Arc::new(FixedTime(NOW)))
 }
 
-/// The options of a client with a key store and a trust store.
 pub(super) fn client_options(key_store: Option<&str>, trust_store: &str) -> ClientOptions {
     let key_store = key_store.map(store);
     let trust_store = store(trust_store);

@@ -27,9 +27,6 @@ const ROUNDS_MAX: usize = 8;
 
 /// Tests what every client would object to, whomever it trusts: the certificate's usage, and a key that fits no cipher
 /// suite.
-///
-/// # Errors
-/// The reason, and what to do.
 pub(super) fn as_any_client(offer: &Offer, own: &OwnKey, port: PortKind, now: i64) -> Result<(), String> {
     let leaf = &own.chain[0];
     // Java does not look at the usage of a certificate that is in its trust store, as a self-signed one must be.

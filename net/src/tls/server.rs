@@ -16,7 +16,6 @@ use super::{TlsError, self_test};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Whether clients have to show a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAuth {
     /// A client without a certificate is refused.
@@ -27,18 +26,14 @@ pub enum ClientAuth {
     None,
 }
 
-/// The settings of a server.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
-    /// Its own key and certificate.
     pub key_store: StoreFile,
     /// Whose certificates it accepts. Not needed with [`ClientAuth::None`].
     pub trust_store: Option<StoreFile>,
     /// Lists of certificates that it does not accept any more.
     pub revoked: Option<StoreFile>,
-    /// Whether it requests client certificates.
     pub client_auth: ClientAuth,
-    /// Versions and cipher suites.
     pub offer: Offer,
 }
 

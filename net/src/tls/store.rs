@@ -22,24 +22,18 @@ const PKCS12_MAGIC: u8 = 0x30;
 /// Stores with keys for encryption. Java refuses them for TLS, too.
 const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 
-/// A file and its password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreFile {
     /// The setting that names the file, for messages. The setting for the password has the same beginning.
     pub setting: String,
-    /// The file.
     pub path: PathBuf,
-    /// Its password.
     pub password: Password,
 }
 
-/// The password of a store.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub enum Password {
-    /// None is configured.
     #[default]
     None,
-    /// The password itself.
     Text(String),
     /// A file with the password. One line end after it does not count.
     File(PathBuf),
@@ -56,7 +50,6 @@ impl fmt::Debug for Password {
 }
 
 impl StoreFile {
-    /// The files that are read.
     pub fn files(&self) -> impl Iterator<Item = &Path> {
         let password = match &self.password {
             Password::File(path) => Some(path.as_path()),
@@ -65,12 +58,10 @@ impl StoreFile {
         std::iter::once(self.path.as_path()).chain(password)
     }
 
-    /// An error about this file.
     pub(super) fn error(&self, why: impl fmt::Display) -> TlsError {
         TlsError(format!("{}: {}: {why}", self.setting, self.path.display()))
     }
 
-    /// Reads the file.
     pub(super) fn read(&self) -> Result<Contents, TlsError> {
         let file = self.bytes()?;
         let password = self.password()?;

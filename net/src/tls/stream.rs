@@ -28,13 +28,10 @@ const IDLE_READS_MAX: usize = 64;
 /// A plain or an encrypted stream over a socket.
 #[derive(Debug)]
 pub enum Stream<T> {
-    /// The socket itself.
     Plain(T),
-    /// With TLS.
     Secure(Box<Secure<T>>),
 }
 
-/// An encrypted stream.
 #[derive(Debug)]
 pub struct Secure<T> {
     socket: T,
@@ -86,9 +83,6 @@ impl<T: Read> Read for DrainTracker<'_, T> {
 impl<T: Read + Write> Stream<T> {
     /// Begins the client's side of a handshake, which the first reads and writes carry out. `blocks` says how the
     /// socket behaves.
-    ///
-    /// # Errors
-    /// The TLS library has no use for the name.
     pub fn client(
         socket: T,
         config: Arc<ClientConfig>,
@@ -100,9 +94,6 @@ impl<T: Read + Write> Stream<T> {
     }
 
     /// Begins the server's side of a handshake, on a socket that does not block.
-    ///
-    /// # Errors
-    /// The configuration cannot be used.
     pub fn server(socket: T, config: Arc<ServerConfig>) -> io::Result<Stream<T>> {
         let connection = ServerConnection::new(config.usual.clone()).map_err(|error| as_io_error(&error))?;
         let hello = Box::new(AwaitedHello { acceptor: Acceptor::default(), config });
@@ -140,7 +131,6 @@ impl<T: Read + Write> Stream<T> {
         }
     }
 
-    /// Returns true with TLS.
     pub fn is_secure(&self) -> bool {
         matches!(self, Stream::Secure(_))
     }
@@ -158,10 +148,7 @@ impl<T: Read + Write> Stream<T> {
         }
     }
 
-    /// Carries the handshake on.
-    ///
-    /// # Errors
-    /// [`ErrorKind::WouldBlock`] if the other side has to go on first.
+    /// Carries the handshake on. Returns [`ErrorKind::WouldBlock`] if the other side has to go on first.
     pub fn handshake(&mut self) -> io::Result<()> {
         match self {
             Stream::Plain(_) => Ok(()),
@@ -185,9 +172,6 @@ impl<T: Read + Write> Stream<T> {
     /// the reads/s.
     ///
     /// The calls must pass all frames in order, and nothing else before a frame.
-    ///
-    /// # Errors
-    /// As for [`Write::write`].
     pub fn write_frames(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Stream::Plain(socket) => socket.write(bytes),

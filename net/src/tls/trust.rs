@@ -82,9 +82,6 @@ pub(super) struct Trust {
 
 impl Trust {
     /// Reads a trust store, and a file with revocation lists. Each CA that has no list there gets a warning.
-    ///
-    /// # Errors
-    /// A file cannot be used.
     pub(super) fn read(
         store: &StoreFile,
         lists: Option<&StoreFile>,
@@ -153,10 +150,8 @@ impl Trust {
         }
     }
 
-    /// Checks that a certificate is trusted for this purpose. `is_of_host`: the caller will compare it with a host.
-    ///
-    /// # Errors
-    /// The reason and what to do, as the rest of a sentence that begins with the certificate.
+    /// Checks that a certificate is trusted for this purpose. `is_of_host`: the caller will compare it with a host. The
+    /// error is the rest of a sentence that begins with the certificate, and says what to do.
     pub(super) fn verify(
         &self,
         certificate: &Certificate,

@@ -87,7 +87,6 @@ macro_rules! signature_checks {
     };
 }
 
-/// Verifies the certificates of clients.
 #[derive(Debug)]
 pub(super) struct Clients {
     trust: Trust,
@@ -131,7 +130,6 @@ impl ClientCertVerifier for Clients {
     signature_checks!();
 }
 
-/// Verifies the certificate of a server.
 #[derive(Debug)]
 pub(super) struct Servers {
     pub(super) trust: Trust,

@@ -62,7 +62,6 @@ pub struct DeviceState {
 }
 
 impl StorageStack {
-    /// The file system, if the mount table names it.
     pub fn file_system(&self) -> Option<&FileSystem> {
         self.file_system.as_ref()
     }
@@ -92,10 +91,7 @@ impl StorageStack {
         self.members.iter().flat_map(BlockDevice::disks).collect()
     }
 
-    /// The state of one of [`StorageStack::devices`].
-    ///
-    /// # Panics
-    /// If the device belongs to another stack.
+    /// The state of one of [`StorageStack::devices`]. Panics if the device belongs to another stack.
     pub fn state(&self, device: &BlockDevice) -> &DeviceState {
         &self.states[&device.name]
     }

@@ -9,14 +9,13 @@ use crate::disk::block_size::BlockSize;
 use crate::disk::filesystem::FileSystem;
 use std::fmt;
 
-/// A property of the storage that endangers data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Risk {
     /// A stable name for scripts, such as `degraded-raid`.
     pub id: &'static str,
     /// The fact.
     pub what: String,
-    /// Its consequence.
+    /// The consequence of the fact.
     pub why: &'static str,
     /// The command or setting that removes it.
     pub remedy: String,

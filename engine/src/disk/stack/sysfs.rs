@@ -17,7 +17,6 @@ const LEVELS_MAX: usize = 8;
 const CLOUD_CONTROLLERS: [&str; 3] = ["VMware Virtual NVMe", "nvme_card", "MSFT NVMe Accelerator"];
 
 impl StorageStack {
-    /// Reads the stack below a file or directory of this host.
     pub fn of(path: &Path) -> StorageStack {
         StorageStack::below(path, LEVELS_MAX)
     }

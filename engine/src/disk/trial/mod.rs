@@ -34,7 +34,6 @@ use std::path::Path;
 use times::Times;
 use writes::Writes;
 
-/// Name of the file with the times.
 pub const FILE: &str = "corral-log-speed";
 
 const VERSION: &str = "1";
@@ -84,10 +83,8 @@ impl Trial {
         Trial::kept(home, dir, block).or_else(|| Trial::run(dir, block).ok())
     }
 
-    /// Keeps the times in `home`, the directory above the log.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`]. The disk is then tried again at the next start.
+    /// Keeps the times in `home`, the directory above the log. After an error, the disk is tried again at the next
+    /// start.
     pub fn keep(&self, files: &dyn Files, home: &Path) -> Result<(), StorageError> {
         let mut lines = format!("version={VERSION}\nplace={}\n", self.location);
         if self.block != BlockSize::DEFAULT {

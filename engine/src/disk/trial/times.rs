@@ -57,9 +57,6 @@ pub(super) struct Times {
 
 impl Times {
     /// Measures for about a second, or less if the disk is fast.
-    ///
-    /// # Errors
-    /// The error of the first write that failed.
     pub(super) fn measure(disk: &mut impl TimedDisk, modes: &'static [Mode]) -> io::Result<Times> {
         let mut times = Times { modes, rounds: vec![Vec::new(); modes.len()] };
         let mut spent = Duration::ZERO;

@@ -22,7 +22,6 @@ use std::time::Duration;
 /// Size of each file. When it is full, the writes begin again at its start.
 const FILE_BYTES: usize = 2 << 20;
 
-/// The devices and files of all modes.
 pub(super) struct Writes {
     lanes: Vec<(Device, Arc<File>)>,
     /// The block that is written. It is random, because some disks do not store zeros.
@@ -44,10 +43,7 @@ impl Drop for Removed {
 }
 
 impl Writes {
-    /// Makes the files in `dir`.
-    ///
-    /// # Errors
-    /// The I/O error, also if a mode does not work there.
+    /// Makes the files in `dir`. Fails if a mode does not work there.
     pub(super) fn open(dir: &Path, modes: &[Mode], block: BlockSize) -> io::Result<Writes> {
         // Direct writes would meet the cached pages of the others in the same file.
         let files = Removed([dir.join("trial-direct.new"), dir.join("trial-cached.new")]);

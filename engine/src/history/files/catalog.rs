@@ -16,15 +16,11 @@ use Location::{DataDir, Log, LogHome, Membership, Snapshots};
 /// A directory whose entries are in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Location {
-    /// `dataDir`.
     DataDir,
     /// `dataLogDir`, which is `dataDir` by default.
     LogHome,
-    /// The directory of the segments.
     Log,
-    /// The directory of the snapshots.
     Snapshots,
-    /// The directory of the stored member list.
     Membership,
 }
 
@@ -41,14 +37,11 @@ pub enum Class {
     Disposable,
 }
 
-/// One kind of file or directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
     /// Its names. Each has at most one `*`, which stands for any text.
     pub names: &'static [&'static str],
-    /// The directories that can hold it.
     pub locations: &'static [Location],
-    /// What it is to the server.
     pub class: Class,
     /// Its description in the manual, in Markdown.
     pub purpose: &'static str,

@@ -16,7 +16,6 @@ use std::path::Path;
 /// The name of the file in a backup.
 const FILE: &str = "corral-cluster-id";
 
-/// Identifies an ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ClusterId(pub u64);
 
@@ -61,9 +60,6 @@ impl Origin {
     }
 
     /// Reads the origin of the backup in `dir`. It is empty if the backup has none.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`] and [`StorageError::Io`].
     pub fn read(dir: &Path) -> Result<Origin, StorageError> {
         match MetadataFile::read(dir, FILE)? {
             Some(file) => Origin::parse(&file),
@@ -72,9 +68,6 @@ impl Origin {
     }
 
     /// Durably records this as the origin of the backup in `dir`.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`].
     pub fn write(&self, files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
         MetadataFile::write(files, dir, FILE, &self.lines())
     }

@@ -39,7 +39,6 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Name of the file in the directory.
 pub const FILE: &str = "epochs";
 
 /// The epoch with which a standalone server becomes a member. Its transactions have epoch 0. But a member with
@@ -47,27 +46,21 @@ pub const FILE: &str = "epochs";
 /// ([`StoredEpochs::promised_to_leaders`]).
 pub const FIRST_AS_MEMBER: u32 = 1;
 
-/// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Record {
     accepted: u32,
     current: u32,
     is_lost: bool,
     is_incomplete: bool,
-    /// See [`Epochs::fuzzy_ranges`].
     fuzzy_ranges: Vec<FuzzyRange>,
     /// See [`Epochs::is_founding`]. `None` if the numbers decide ([`Record::is_standalone_history`]).
     founding: Option<bool>,
     /// The member that made the promises. `None` in files of older versions and from `corral-tool`.
     member: Option<ServerId>,
-    /// See [`Epochs::credentials`].
     credentials: Option<String>,
     origin: Origin,
-    /// See [`Epochs::standalone_from`].
     standalone_from: Option<Zxid>,
-    /// See [`Epochs::survivors`].
     survivors: BTreeSet<ServerId>,
-    /// See [`Epochs::record_configured_members`].
     configured_members: Vec<String>,
     /// How often the file has changed.
     change: u64,
@@ -87,13 +80,9 @@ pub struct StoredEpochs {
 /// What a member has promised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Promised {
-    /// See [`Epochs::accepted`].
     pub accepted: u32,
-    /// See [`Epochs::current`].
     pub current: u32,
-    /// See [`Epochs::is_lost`].
     pub is_lost: bool,
-    /// See [`Epochs::is_incomplete`].
     pub is_incomplete: bool,
 }
 
@@ -102,17 +91,13 @@ pub struct Promised {
 pub struct Epochs {
     files: Arc<dyn Files>,
     dir: OpenedDir,
-    /// The directory of the copy.
     copy_dir: Option<PathBuf>,
     record: Record,
 }
 
 impl Epochs {
-    /// Reads the file in `dir`. If there is none, creates it with the epoch of `last`, the newest transaction
-    /// in the log, as both numbers.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`] when the file is corrupt and has no copy, or when the log holds an epoch above
+    /// Reads the file in `dir`. If there is none, creates it with the epoch of `last`, the newest transaction in the
+    /// log, as both numbers. Fails if the file is corrupt and has no copy, or if the log holds an epoch above
     /// `accepted`.
     pub fn open(files: Arc<dyn Files>, dir: &Path, last: Zxid) -> Result<Epochs, StorageError> {
         Epochs::open_with_copy(files, dir, dir, last)
@@ -120,9 +105,6 @@ impl Epochs {
 
     /// The same as [`Epochs::open`], with a copy of the file in `copy_dir`. If both are the same directory,
     /// there is no copy.
-    ///
-    /// # Errors
-    /// As for [`Epochs::open`].
     pub fn open_with_copy(
         files: Arc<dyn Files>,
         dir: &Path,
@@ -181,34 +163,22 @@ impl Epochs {
     }
 
     /// Returns true if `dir` has an epochs file.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
     pub fn are_in(dir: &Path) -> Result<bool, StorageError> {
         let path = dir.join(FILE);
         path.try_exists().map_err(StorageError::io("check for", &path))
     }
 
     /// Checks that no other member than `me` has made the promises in `dir`, or in their copy. Changes nothing.
-    ///
-    /// # Errors
-    /// [`StorageError::Refused`] if another member has made them; otherwise as for [`Epochs::open_with_copy`].
     pub fn check_owner(dir: &Path, copy_dir: &Path, me: ServerId) -> Result<(), StorageError> {
         Ok(StoredEpochs::read(dir, copy_dir)?.check_owner(me)?)
     }
 
     /// What the member has promised whose file is in `dir`. `None` if there is no file. Changes nothing.
-    ///
-    /// # Errors
-    /// As for [`Epochs::open_with_copy`].
     pub fn peek(dir: &Path, copy_dir: &Path) -> Result<Option<Promised>, StorageError> {
         Ok(StoredEpochs::read(dir, copy_dir)?.promised())
     }
 
     /// Returns true if the member that made the promises in `dir` has lost its history. Changes nothing.
-    ///
-    /// # Errors
-    /// As for [`Epochs::open_with_copy`].
     pub fn say_lost(dir: &Path, copy_dir: &Path) -> Result<bool, StorageError> {
         Ok(Epochs::peek(dir, copy_dir)?.is_some_and(|promised| promised.is_lost))
     }
@@ -244,9 +214,6 @@ impl Epochs {
     }
 
     /// Stores the [survivors](Epochs::survivors), promises `epoch`, and replaces the origin, all atomically.
-    ///
-    /// # Errors
-    /// As for [`Epochs::promise`].
     pub fn recover(&mut self, survivors: BTreeSet<ServerId>, epoch: u32, origin: Origin) -> Result<(), StorageError> {
         assert!(epoch >= self.accepted(), "epoch {epoch} is promised after {}", self.accepted());
         self.replace(Record { accepted: epoch, survivors, origin, ..self.record.clone() })
@@ -259,9 +226,6 @@ impl Epochs {
     }
 
     /// Stores the [credentials](Epochs::credentials).
-    ///
-    /// # Errors
-    /// As for [`Epochs::promise`].
     pub fn set_credentials(&mut self, line: &str) -> Result<(), StorageError> {
         self.set_identity(line, self.record.origin.clone())
     }
@@ -291,9 +255,6 @@ impl Epochs {
     }
 
     /// Stores the [credentials](Epochs::credentials) and the [origin](Epochs::origin) atomically.
-    ///
-    /// # Errors
-    /// As for [`Epochs::promise`].
     pub fn set_identity(&mut self, credentials: &str, origin: Origin) -> Result<(), StorageError> {
         assert!(!credentials.contains('\n'), "the credentials are one line");
         self.replace(Record {
@@ -311,9 +272,6 @@ impl Epochs {
     }
 
     /// Records that this member starts as a standalone server, with a log that ends with `last`.
-    ///
-    /// # Errors
-    /// As for [`Epochs::promise`].
     pub fn mark_standalone(&mut self, last: Zxid) -> Result<(), StorageError> {
         // The log is shorter than before if the operator has accepted a loss.
         let from = self.standalone_from().map_or(last, |earlier| earlier.min(last));
@@ -321,15 +279,11 @@ impl Epochs {
         self.replace(Record { standalone_from: Some(from), founding, ..self.record.clone() })
     }
 
-    /// Returns true if this member has lost its history.
     pub fn is_lost(&self) -> bool {
         self.record.is_lost
     }
 
     /// Records that the history is lost. The promised epoch still holds.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`].
     pub fn mark_history_lost(&mut self) -> Result<(), StorageError> {
         self.replace(Record { is_lost: true, ..self.record.clone() })
     }
@@ -341,9 +295,6 @@ impl Epochs {
     }
 
     /// Records whether the history is incomplete ([`Epochs::is_incomplete`]).
-    ///
-    /// # Errors
-    /// [`StorageError::Io`].
     pub fn set_incomplete(&mut self, is_incomplete: bool) -> Result<(), StorageError> {
         let fuzzy_ranges = if is_incomplete { self.record.fuzzy_ranges.clone() } else { Vec::new() };
         self.replace(Record { is_incomplete, fuzzy_ranges, ..self.record.clone() })
@@ -356,9 +307,6 @@ impl Epochs {
     }
 
     /// Records that the history is incomplete, with these [`Epochs::fuzzy_ranges`].
-    ///
-    /// # Errors
-    /// [`StorageError::Io`].
     pub fn set_fuzzy_ranges(&mut self, ranges: &[FuzzyRange]) -> Result<(), StorageError> {
         self.replace(Record { is_incomplete: true, fuzzy_ranges: ranges.to_vec(), ..self.record.clone() })
     }
@@ -391,21 +339,15 @@ impl Epochs {
         self.record.current
     }
 
-    /// Promises not to follow a leader of an earlier epoch any more.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`]; the promise is not made then. [`StorageError::Refused`] if another disk was
-    /// mounted over the directory.
+    /// Promises not to follow a leader of an earlier epoch any more. After an error, such as another disk mounted over
+    /// the directory, the promise is not made.
     pub fn promise(&mut self, epoch: u32) -> Result<(), StorageError> {
         assert!(epoch >= self.accepted(), "epoch {epoch} is promised after {}", self.accepted());
         self.replace(Record { accepted: epoch, ..self.record.clone() })
     }
 
-    /// Records that this member has taken over the history of the leader of `epoch`, which it promised before.
-    /// A lost history is thereby replaced.
-    ///
-    /// # Errors
-    /// As for [`Epochs::promise`]; the previous epoch stays current.
+    /// Records that this member has taken over the history of the leader of `epoch`, which it promised before. A lost
+    /// history is thereby replaced. After an error, the previous epoch stays current.
     pub fn take_over(&mut self, epoch: u32) -> Result<(), StorageError> {
         let is_promised = epoch >= self.current() && epoch <= self.accepted();
         assert!(is_promised, "epoch {epoch} was promised before it is taken over");
@@ -513,27 +455,22 @@ impl StoredEpochs {
         self.newest()?.member
     }
 
-    /// See [`Epochs::credentials`].
     pub fn credentials(&self) -> Option<String> {
         self.newest()?.credentials
     }
 
-    /// See [`Epochs::standalone_from`].
     pub fn standalone_from(&self) -> Option<Zxid> {
         self.newest()?.standalone_from
     }
 
-    /// See [`Epochs::fuzzy_ranges`].
     pub fn fuzzy_ranges(&self) -> Vec<FuzzyRange> {
         self.newest().unwrap_or_default().fuzzy_ranges
     }
 
-    /// See [`Epochs::survivors`].
     pub fn survivors(&self) -> BTreeSet<ServerId> {
         self.newest().unwrap_or_default().survivors
     }
 
-    /// See [`Epochs::record_configured_members`].
     pub fn configured_members(&self) -> Vec<String> {
         self.newest().unwrap_or_default().configured_members
     }
@@ -578,7 +515,6 @@ impl StoredEpochs {
     }
 }
 
-/// Reads the file in `dir`. Returns `None` if it does not exist.
 fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
     let Some(file) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
     let accepted = file.required("accepted", |epoch| epoch.parse::<u32>().ok())?;

@@ -13,21 +13,14 @@ use crate::error::StorageError;
 use corral_proto::Zxid;
 use std::path::Path;
 
-/// Name of the file that holds the marker.
 pub const FILE: &str = "corral-restored";
 
 /// Records in `data_dir` that its history was restored up to `last`.
-///
-/// # Errors
-/// [`StorageError::Io`].
 pub fn record(files: &dyn Files, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
     write(files, data_dir, last, &Origin::default())
 }
 
 /// Like [`record`], for a backup that may have a cluster id.
-///
-/// # Errors
-/// [`StorageError::Io`].
 pub fn write(files: &dyn Files, data_dir: &Path, last: Zxid, origin: &Origin) -> Result<(), StorageError> {
     MetadataFile::write(files, data_dir, FILE, &format!("last={:016x}\n{}", last.0, origin.lines()))
 }
@@ -38,13 +31,11 @@ pub(super) fn origin(data_dir: &Path) -> Origin {
     Origin::parse(&marker).unwrap_or_default()
 }
 
-/// Reads the marker in `data_dir`. `None` if there is none.
 pub fn read(data_dir: &Path) -> Option<Zxid> {
     let marker = MetadataFile::read(data_dir, FILE).ok()??;
     marker.required("last", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid)).ok()
 }
 
-/// Deletes the marker in `data_dir`, if there is one.
 pub(crate) fn forget(files: &dyn Files, data_dir: &Path) {
     let _ = files.remove(&data_dir.join(FILE));
 }

@@ -21,7 +21,6 @@ use crate::history::identity::Identity;
 use corral_proto::Zxid;
 use std::path::Path;
 
-/// Name of the file that holds the mark.
 pub const FILE: &str = "corral-log-end";
 /// The role in the mark of a standalone server.
 pub(super) const STANDALONE: &str = "standalone";
@@ -31,16 +30,12 @@ pub(super) const STANDALONE: &str = "standalone";
 pub struct HighWaterMark {
     /// The history of the log.
     pub history: Identity,
-    /// The transaction.
     pub logged: Zxid,
 }
 
 impl HighWaterMark {
     /// Reads the mark in `dir`. Returns `None` if there is none, or if it is corrupt: a server must not refuse
     /// its data because of a mark that is only a help.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`].
     pub fn read(dir: &Path) -> Result<Option<HighWaterMark>, StorageError> {
         match HighWaterMark::read_strictly(dir) {
             Err(error @ StorageError::Corrupt { .. }) => {
@@ -64,10 +59,8 @@ impl HighWaterMark {
         file.required("segments", Identity::parse).is_ok_and(|verified| verified == history)
     }
 
-    /// Writes the mark into `dir` and makes it durable. The segments' directory must not have another identity.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`]. The mark is then the old or the new one.
+    /// Writes the mark into `dir` and makes it durable. The segments' directory must not have another identity. After
+    /// an error, the mark is the old or the new one.
     pub fn write(self, files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
         self.write_with_commit_point(files, dir, Zxid::ZERO, None)
     }
@@ -105,10 +98,7 @@ impl HighWaterMark {
         MetadataFile::write(files, dir, FILE, &lines)
     }
 
-    /// Deletes the mark in `dir`, if there is one.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`]. The history must not be shortened then.
+    /// Deletes the mark in `dir`, if there is one. After an error, the history must not be shortened.
     pub fn forget(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
         let path = dir.join(FILE);
         if path.try_exists().map_err(StorageError::io("check for", &path))? {

@@ -17,7 +17,6 @@ use crate::error::StorageError;
 use std::fmt;
 use std::path::Path;
 
-/// Name of the file that holds the number.
 pub const FILE: &str = "corral-identity";
 
 /// The random number of a history.
@@ -32,9 +31,6 @@ impl fmt::Display for Identity {
 
 impl Identity {
     /// Reads the number in `dir`. Returns `None` if the file does not exist.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`] when the file or its checksum is wrong; [`StorageError::Io`].
     pub fn read(dir: &Path) -> Result<Option<Identity>, StorageError> {
         let Some(file) = MetadataFile::read(dir, FILE)? else { return Ok(None) };
         file.required("history", Identity::parse).map(Some)
@@ -45,17 +41,12 @@ impl Identity {
     }
 
     /// Writes the number into `dir` and makes it durable.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`].
     pub fn write(self, files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
         MetadataFile::write(files, dir, FILE, &format!("history={self}\n"))
     }
 
-    /// Gives this number to all directories of a history. They may have another one.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`]; `data_dir` may then have no number.
+    /// Gives this number to all directories of a history. They may have another one. After an error, `data_dir` may
+    /// have no number.
     pub fn write_all(self, files: &dyn Files, data_dir: &Path, log_dirs: &[&Path]) -> Result<(), StorageError> {
         remove_durably(files, data_dir, FILE)?;
         for dir in log_dirs {

@@ -36,12 +36,10 @@ pub struct DataLayout {
 }
 
 impl DataLayout {
-    /// The directory of the log's segments.
     pub fn log_dir(&self) -> PathBuf {
         self.log_home.join(LOG_DIR)
     }
 
-    /// The directory of the snapshots.
     pub fn snapshot_dir(&self) -> PathBuf {
         self.data_dir.join(SNAPSHOT_DIR)
     }
@@ -53,9 +51,6 @@ impl DataLayout {
 
     /// Reads the epochs of this member. If its log is in another directory, a copy is there. So the log must belong to
     /// the same history: the epochs of another one must not be taken over.
-    ///
-    /// # Errors
-    /// See [`Epochs::open`], and [`Epochs::check_owner`].
     pub fn epochs(&self, files: &Arc<dyn Files>, last: Zxid) -> Result<Epochs, StorageError> {
         // Before a file of another member is changed.
         if let Some(me) = self.member {

@@ -20,10 +20,8 @@ pub const FILE: &str = "corral.lock";
 
 const LOG: &[u8] = b"log=";
 
-/// Writes into the lock file of `data_dir` that the server's log is below `log_home` (`dataLogDir`).
-///
-/// # Errors
-/// The error of the system. The file is then empty, or says the same in part.
+/// Writes into the lock file of `data_dir` that the server's log is below `log_home` (`dataLogDir`). After an error,
+/// the file is empty, or says the same in part.
 pub fn record(lock: &File, data_dir: &Path, log_home: &Path) -> io::Result<()> {
     // The directory may be mounted elsewhere for others, for example in a container.
     let location = if log_home == data_dir { PathBuf::from(".") } else { std::path::absolute(log_home)? };
@@ -32,9 +30,6 @@ pub fn record(lock: &File, data_dir: &Path, log_home: &Path) -> io::Result<()> {
 }
 
 /// Reads where the server that used `data_dir` last has its log. `None` if the directory does not say.
-///
-/// # Errors
-/// [`StorageError::Io`].
 pub fn read(data_dir: &Path) -> Result<Option<PathBuf>, StorageError> {
     let path = data_dir.join(FILE);
     let bytes = match fs::read(&path) {

@@ -25,10 +25,6 @@ pub struct SnapshotDir {
 }
 
 impl SnapshotDir {
-    /// Remembers both directories.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`].
     pub fn new(data: &Path, snapshots: &Path) -> Result<SnapshotDir, StorageError> {
         Ok(SnapshotDir {
             data: OpenedDir::new(data)?,
@@ -38,16 +34,13 @@ impl SnapshotDir {
         })
     }
 
-    /// The directories of the server with this layout.
     pub(crate) fn of(layout: &DataLayout) -> Result<SnapshotDir, StorageError> {
         let role = layout.member.is_none().then_some(STANDALONE);
         Ok(SnapshotDir { role, ..SnapshotDir::new(&layout.data_dir, &layout.snapshot_dir())? })
     }
 
-    /// Checks that a restart will find what is written to the directories now.
-    ///
-    /// # Errors
-    /// [`StorageError::Refused`] if another disk is mounted over one of them; [`StorageError::Io`].
+    /// Checks that a restart will find what is written to the directories now. Returns [`StorageError::Refused`] if
+    /// another disk is mounted over one of them.
     pub fn check(&self) -> Result<(), StorageError> {
         self.data.check()?;
         self.snapshots.check()

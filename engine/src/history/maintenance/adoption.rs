@@ -33,19 +33,14 @@ pub fn staging_dir(snapshots: &Path) -> PathBuf {
     snapshots.join("adopted")
 }
 
-/// Makes `tree` the history. After this call a restore from `options.dir` and `log` gives this tree and an
-/// empty log. Nothing else may use the directories during the call.
-///
-/// # Errors
-/// [`StorageError::Io`]. The history is then either the old one or the new one.
+/// Makes `tree` the history. After this call a restore from `options.dir` and `log` gives this tree and an empty log.
+/// Nothing else may use the directories during the call. After an error, the history is either the old one or the new
+/// one.
 pub fn adopt(options: &SnapshotOptions, log: &Path, tree: &RwLock<Tree>, wall_ms: i64) -> Result<(), StorageError> {
     adopt_file(options, log, tree, wall_ms, None)
 }
 
 /// Like [`adopt`], but uses the file that was written while `tree` was `received`, if that has succeeded.
-///
-/// # Errors
-/// As for [`adopt`].
 pub fn adopt_received(
     options: &SnapshotOptions,
     log: &Path,
@@ -110,9 +105,6 @@ pub fn is_unfinished(snapshots: &Path) -> bool {
 
 /// Completes an adoption that a crash interrupted. Call it before a restore. Returns the zxid of the adopted
 /// snapshot, or `None` if there was nothing to complete.
-///
-/// # Errors
-/// [`StorageError::Io`].
 pub fn finish(files: &dyn Files, snapshots: &Path, log: &Path) -> Result<Option<Zxid>, StorageError> {
     let staging = staging_dir(snapshots);
     if !staging.try_exists().map_err(StorageError::io("inspect", &staging))? {

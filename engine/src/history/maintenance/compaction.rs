@@ -30,10 +30,7 @@ const INCOMPRESSIBLE: &str = "incompressible";
 
 /// Compacts the segment at `path`, to which nothing is written any more. Returns the bytes that this saves. It does
 /// nothing if the segment is compacted already, is gone, has another hard link, or would not shrink by a quarter, which
-/// it remembers.
-///
-/// # Errors
-/// A system call failed, or `series` was cancelled. The segment is intact then.
+/// it remembers. After an error, or if `series` is cancelled, the segment is intact.
 pub fn compact(files: &dyn Files, path: &Path, series: &mut Series) -> Result<u64, StorageError> {
     let unnamed = path.with_extension("compacted.new");
     let compacted = replace(files, path, &unnamed, series);

@@ -74,7 +74,6 @@ fn link(files: &dyn Files, path: &Path, dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Deletes a copy.
 pub(super) fn remove(files: &dyn Files, copy: &Path) -> io::Result<()> {
     let mut paths = fs::read_dir(copy)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     paths.sort();

@@ -35,7 +35,6 @@ pub struct PurgeOrder {
     pub snapshot_bytes: u64,
     /// The last snapshot has failed for lack of space, so it needs more than is free.
     pub lacked_space: bool,
-    /// The directory of the log.
     pub log_dir: PathBuf,
     /// The last transaction and the size of each full segment.
     pub segments: Vec<(Zxid, u64)>,
@@ -45,7 +44,6 @@ pub struct PurgeOrder {
     pub log_bytes: u64,
 }
 
-/// The result of a purge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Purged {
     /// The retained snapshots do not need the log up to this zxid.
@@ -98,10 +96,8 @@ fn affordable(most: usize, balance: impl Fn(usize) -> Balance) -> usize {
     (1..=most).rev().min_by_key(|keep| balance(*keep).deficit()).unwrap_or(most)
 }
 
-/// Deletes the snapshots in `options.dir` that are not retained, and the [`superseded`] histories that have expired.
-///
-/// # Errors
-/// [`StorageError::Corrupt`] for the newest snapshot; nothing was deleted then. [`StorageError::Io`].
+/// Deletes the snapshots in `options.dir` that are not retained, and the [`superseded`] histories that have expired. If
+/// the newest snapshot is corrupt, it deletes nothing and fails.
 pub fn purge(options: &SnapshotOptions, order: &PurgeOrder) -> Result<Purged, StorageError> {
     let device = |dir: &Path| fs::metadata(dir).map(|dir| dir.dev()).ok();
     let is_shared = device(&options.dir) == device(&order.log_dir);
@@ -182,9 +178,7 @@ fn freed_space(order: &PurgeOrder, snapshots: &[(Zxid, PathBuf)], sizes: &[u64],
 
 /// Shrinks a closed history to one snapshot of its last state, to make space for a leader's snapshot. That needs the
 /// memory for a second tree. The caller must have recorded that the newest snapshot may hold uncommitted transactions.
-///
-/// # Errors
-/// As for [`restore`] and [`adoption::adopt`]. The history has all its transactions in any case.
+/// The history has all its transactions even after an error.
 pub fn collapse(options: &SnapshotOptions, log: &Path, wall_ms: i64) -> Result<(), StorageError> {
     for spare in fs::read_dir(log).into_iter().flatten().flatten().filter(is_spare) {
         options.files.remove(&spare.path()).map_err(StorageError::io("delete", &spare.path()))?;

@@ -25,11 +25,8 @@ use std::sync::Arc;
 const GIVEN_UP: &str = "given-up";
 
 /// Quarantines a history that cannot be restored. The epochs record that it is lost, so this member no longer votes.
-/// Returns the new place of the log.
-///
-/// # Errors
-/// Any [`StorageError`]; the next start quarantines the rest. Returns `corruption` if there are no epochs: then nobody
-/// knows what this member has promised, and it must not go on by itself.
+/// Returns the new place of the log. After an error, the next start quarantines the rest. Returns `corruption` if there
+/// are no epochs: then nobody knows what this member has promised, and it must not go on by itself.
 pub fn corrupt(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageError) -> Result<PathBuf, StorageError> {
     if StoredEpochs::read(&layout.data_dir, &layout.log_home)?.promised_in_any_copy().is_none() {
         return Err(corruption);
@@ -44,11 +41,9 @@ pub fn corrupt(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageE
     Ok(quarantined)
 }
 
-/// Quarantines the whole history, because a leader that does not know it replaces it. `epochs` record that
-/// this member has lost its own history. Returns the new place of the log.
-///
-/// # Errors
-/// Any [`StorageError`]; after the next start the member does not vote.
+/// Quarantines the whole history, because a leader that does not know it replaces it. `epochs` record that this member
+/// has lost its own history. Returns the new place of the log. After an error, the member does not vote from its next
+/// start on.
 pub fn diverged(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> Result<PathBuf, StorageError> {
     epochs.mark_history_lost()?;
     snapshot::spare::delete(files, &layout.snapshot_dir());
@@ -57,10 +52,7 @@ pub fn diverged(files: &dyn Files, layout: &DataLayout, epochs: &mut Epochs) -> 
 }
 
 /// Keeps a copy of the whole history, because a committed part of it is about to be removed. Returns the place of the
-/// log's copy.
-///
-/// # Errors
-/// Any [`StorageError`]; the history is unchanged.
+/// log's copy. An error leaves the history unchanged.
 pub fn copy(files: &dyn Files, layout: &DataLayout) -> Result<PathBuf, StorageError> {
     let snapshots = link_to_quarantine(files, &layout.snapshot_dir())?;
     let log = link_to_quarantine(files, &layout.log_dir());

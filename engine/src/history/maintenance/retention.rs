@@ -19,20 +19,15 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-/// The result of a snapshot.
 pub enum SnapshotOutcome {
-    /// The snapshot was written.
     Taken {
-        /// The transaction in its name.
+        /// The transaction in the name of the snapshot.
         start: Zxid,
-        /// How long it took.
         took: Duration,
-        /// Its size in bytes.
         bytes: u64,
         /// All kept snapshots include everything up to this zxid, so they do not need the log before it.
         release_log_upto: Option<Zxid>,
     },
-    /// The snapshot failed with this error.
     Failed(StorageError),
     /// The snapshot was cancelled, or the tree was tentative when it was to begin.
     BrokenOff,

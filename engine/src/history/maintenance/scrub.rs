@@ -27,19 +27,15 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// A file to check.
 #[derive(Clone, Debug)]
 pub enum Checked {
-    /// The durable part of a segment.
     Segment(DurablePart),
-    /// A snapshot.
     Snapshot(PathBuf),
 }
 
 /// The files of a history that are checked together.
 #[derive(Clone, Debug, Default)]
 pub struct ScrubOrder {
-    /// The durable parts of the log.
     pub log: Vec<DurablePart>,
     /// Files that are not checked.
     pub except: BTreeSet<PathBuf>,
@@ -47,9 +43,6 @@ pub struct ScrubOrder {
 
 impl ScrubOrder {
     /// All files to check: the snapshots in `snapshots`, newest first, then the log.
-    ///
-    /// # Errors
-    /// The directory cannot be read.
     pub fn files(self, snapshots: &Path) -> Result<Vec<Checked>, StorageError> {
         let snapshots = snapshot::list(snapshots)?.into_iter().map(|(_, path)| Checked::Snapshot(path));
         let all = snapshots.chain(self.log.into_iter().map(Checked::Segment));
@@ -66,10 +59,8 @@ impl Checked {
     }
 }
 
-/// Reads a file and checks all of it. Returns the first corruption, after [`keep`]. `None` also if the file is gone.
-///
-/// # Errors
-/// The file could not be checked: a system call failed, a newer version wrote the file, or `series` was cancelled.
+/// Reads a file and checks all of it. Returns the first corruption, after [`keep`]. `None` also if the file is gone. An
+/// error means that the file could not be checked, for example because `series` was cancelled.
 pub fn check(files: &dyn Files, checked: &Checked, series: &mut Series) -> Result<Option<Corruption>, StorageError> {
     let path = checked.path();
     let mut file = match ColdFile::open(path, series) {

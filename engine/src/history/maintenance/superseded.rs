@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 /// The reason in the names of the copies.
 const SUPERSEDED: &str = "superseded";
 
-/// The copies of `dir`, each with its number.
 fn copies_of(dir: &Path) -> Vec<(u32, PathBuf)> {
     linked_copy::list(dir, SUPERSEDED)
 }
@@ -27,9 +26,6 @@ fn list(layout: &DataLayout) -> Vec<(u32, PathBuf)> {
 }
 
 /// Preserves all snapshots and these segments. Returns the directory that has the segments.
-///
-/// # Errors
-/// [`StorageError::Io`] and [`StorageError::Full`].
 pub fn keep(files: &dyn Files, layout: &DataLayout, segments: &[PathBuf]) -> Result<PathBuf, StorageError> {
     let number = list(layout).iter().map(|(number, _)| number.saturating_add(1)).max().unwrap_or(1);
     let dir = layout.snapshot_dir();

@@ -43,7 +43,6 @@ use parking_lot::RwLock;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// What a truncation dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Truncated {
     /// Number of log transactions that were dropped.
@@ -64,7 +63,6 @@ struct TruncatedBatch {
 }
 
 impl TruncatedBatch {
-    /// The last kept transaction.
     fn last(&self) -> Option<Zxid> {
         self.kept.last().map(|(zxid, _)| *zxid)
     }
@@ -79,13 +77,9 @@ struct LogScan {
     beyond: u64,
 }
 
-/// Truncates the snapshots in `snapshots` and the log of `options`, so that the last transaction is the last
-/// one up to `upto`. Nothing else may use the directories during the call. The new segment holds at least the
-/// kept records.
-///
-/// # Errors
-/// [`StorageError::Refused`] when what would remain does not restore to `upto`; nothing was changed then.
-/// [`StorageError::Io`] and [`StorageError::Newer`] as for a restore.
+/// Truncates the snapshots in `snapshots` and the log of `options`, so that the last transaction is the last one up to
+/// `upto`. Nothing else may use the directories during the call. The new segment holds at least the kept records. If
+/// what would remain does not restore to `upto`, it changes nothing and returns [`StorageError::Refused`].
 pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Truncated, StorageError> {
     // An earlier attempt may have met a full disk after it had made a snapshot the whole history
     // ([`reset_to_snapshot`]). The next start would complete that, and delete everything that was logged since.
@@ -131,9 +125,6 @@ pub fn truncate(snapshots: &Path, options: &LogOptions, upto: Zxid) -> Result<Tr
 /// Truncates a log whose transactions after `upto` were never applied, so that no snapshot has a part of them. It reads
 /// only the last segments, and no snapshot. Returns the number of dropped transactions and the remaining log, or `None`
 /// if nothing was changed because this case needs [`truncate`].
-///
-/// # Errors
-/// [`StorageError::Io`] and [`StorageError::Newer`].
 pub fn truncate_unapplied(
     snapshots: &Path,
     options: &LogOptions,

@@ -33,9 +33,6 @@ impl Recovery {
     /// Applies the plan, and returns the opened history with its tree. `dataDir` and `dataLogDir` must exist, and must
     /// have been locked since the inventory. `new` must be random; it is used if the history needs a new identity.
     /// `seed` is as for [`StartPlan::recover`].
-    ///
-    /// # Errors
-    /// A directory cannot be written.
     pub fn apply(self, files: Arc<dyn Files>, new: Identity, seed: u64) -> Result<(History, Restored), StorageError> {
         let mut history = History::apply_first_phase(files, &self.plan, new)?;
         let restored = history.apply_second_phase(self, seed)?;
@@ -45,19 +42,14 @@ impl Recovery {
 
 impl History {
     /// Plans and applies the first phase of a start, for a caller that needs no tree or calls [`History::restore`]
-    /// later. [`Recovery::apply`] has the same requirements, and changes nothing before both phases have passed.
-    ///
-    /// # Errors
-    /// [`StorageError::Refused`]: a part is missing, or belongs to another server. Nothing was changed then.
+    /// later. [`Recovery::apply`] has the same requirements, and changes nothing before both phases have passed. If a
+    /// part is missing or belongs to another server, it changes nothing and refuses.
     pub fn open(files: Arc<dyn Files>, layout: DataLayout, new: Identity) -> Result<History, StorageError> {
         let plan = StartPlan::new(Inventory::read(&layout)?, layout)?;
         History::apply_first_phase(files, &plan, new)
     }
 
     /// Plans and applies the second phase of a start, after [`History::open`].
-    ///
-    /// # Errors
-    /// As for [`StartPlan::recover`].
     pub fn restore(&mut self, seed: u64, progress: impl FnMut(Progress<'_>)) -> Result<Restored, StorageError> {
         let plan = StartPlan {
             inventory: Inventory::read(&self.layout)?,
@@ -213,9 +205,6 @@ fn make_usable(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
 }
 
 /// Checks that files can be created in a directory. A full disk is not an error, because the server can run with one.
-///
-/// # Errors
-/// [`StorageError::Refused`].
 pub fn check_usable(files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
     let probe = dir.join(".corral-write-probe");
     let Err(error) = files.create(&probe, false).and_then(|_| files.remove(&probe)) else { return Ok(()) };

@@ -23,7 +23,6 @@ pub struct Snapshots {
     footers: Arc<Mutex<BTreeMap<PathBuf, Result<Footer, Corruption>>>>,
 }
 
-/// The chosen snapshot, and the newer ones that were passed over.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
     /// The base snapshot. Without one, the log is replayed onto an empty tree.
@@ -44,9 +43,6 @@ pub(super) struct Continuation {
 
 impl Snapshots {
     /// Lists the snapshots in `dir`, without opening them.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`].
     pub fn list(dir: &Path) -> Result<Snapshots, StorageError> {
         Ok(Snapshots { files: snapshot::list(dir)?, ..Snapshots::default() })
     }
@@ -74,9 +70,6 @@ impl Snapshots {
     }
 
     /// Verifies a whole snapshot without building its tree, and returns its footer. Each file is read only once.
-    ///
-    /// # Errors
-    /// As for [`reader::read`].
     pub fn verify(&self, path: &Path) -> Result<Footer, StorageError> {
         if let Some(known) = self.footers.lock().get(path) {
             return Ok(known.clone()?);
@@ -87,10 +80,8 @@ impl Snapshots {
         Ok(footer?)
     }
 
-    /// Chooses the newest intact snapshot for which `read` returns a footer.
-    ///
-    /// # Errors
-    /// Any error of `read` other than [`StorageError::Corrupt`].
+    /// Chooses the newest intact snapshot for which `read` returns a footer. Any error of `read` other than corruption
+    /// ends the search.
     pub fn select(
         &self,
         mut read: impl FnMut(Zxid, &Path) -> Result<Option<Footer>, StorageError>,
@@ -112,9 +103,6 @@ impl Snapshots {
     }
 
     /// Like [`Snapshots::select`], but returns the oldest such snapshot.
-    ///
-    /// # Errors
-    /// As for [`Snapshots::select`].
     pub fn select_oldest(
         &self,
         read: impl FnMut(Zxid, &Path) -> Result<Option<Footer>, StorageError>,
@@ -172,10 +160,7 @@ impl Selection {
     }
 
     /// Checks that the log in `log_dir`, recovered after [`Selection::start`], reaches every transaction of which the
-    /// snapshots are evidence.
-    ///
-    /// # Errors
-    /// The file that proves a loss.
+    /// snapshots are evidence. The error names the file that proves a loss.
     pub fn check_log(&self, log_dir: &Path, log: &Recovered) -> Result<(), Corruption> {
         let start = self.start();
         let last = log.last;

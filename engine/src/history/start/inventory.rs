@@ -27,11 +27,9 @@ pub(super) type IdentityFile = Result<Option<Identity>, Corruption>;
 /// The contents of a server's directories at one moment.
 #[derive(Clone, Debug)]
 pub struct Inventory {
-    /// `dataDir`.
     pub data_dir: Directory,
     /// `dataLogDir`, which may be the same directory.
     pub log_home: Directory,
-    /// The directory of the log's segments.
     pub log_dir: Directory,
     /// The snapshots. `None` if their directory is missing.
     pub snapshots: Option<Snapshots>,
@@ -60,11 +58,8 @@ pub struct Inventory {
 /// A directory that can hold an identity file.
 #[derive(Clone, Debug)]
 pub struct Directory {
-    /// Its path.
     pub path: PathBuf,
-    /// Whether it exists.
     pub exists: bool,
-    /// The names of its entries.
     pub names: BTreeSet<String>,
     pub(super) identity: IdentityFile,
 }
@@ -76,17 +71,11 @@ pub fn is_data(name: &str) -> bool {
 
 impl Inventory {
     /// Reads the directories of `layout`, which need not exist.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`].
     pub fn read(layout: &DataLayout) -> Result<Inventory, StorageError> {
         Inventory::read_with_log(layout, &layout.log_dir())
     }
 
     /// Like [`Inventory::read`], for a tool that was given the segments in `log_dir`.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`].
     pub fn read_with_log(layout: &DataLayout, log_dir: &Path) -> Result<Inventory, StorageError> {
         let data_dir = Directory::read(&layout.data_dir)?;
         let log_home = Directory::read(&layout.log_home)?;
@@ -136,7 +125,6 @@ impl Inventory {
         if may_be_outdated { None } else { self.snapshot_identity }
     }
 
-    /// Returns true if `dataLogDir` is `dataDir`.
     pub fn has_one_home(&self) -> bool {
         self.data_dir.path == self.log_home.path
     }
@@ -168,7 +156,6 @@ impl Directory {
         self.names.iter().any(|name| is_data(name))
     }
 
-    /// Returns true if it holds segments of a log.
     pub fn has_segments(&self) -> bool {
         self.names.iter().any(|name| segment::parse_name(Path::new(name)).is_some())
     }

@@ -12,7 +12,6 @@
 use crate::tree::Tree;
 use corral_proto::{Txn, TxnEntry, Zxid};
 
-/// Where the base snapshot comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Provenance {
     /// Nothing suggests another server.

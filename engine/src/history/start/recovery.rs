@@ -19,7 +19,6 @@ use std::path::Path;
 #[derive(Debug)]
 pub struct Recovery<T = Restored> {
     pub(super) plan: StartPlan,
-    /// The steps of the second phase.
     pub(super) steps: Vec<Step>,
     pub(super) data: Option<T>,
 }
@@ -37,10 +36,7 @@ pub struct Verified {
 
 impl StartPlan {
     /// Rebuilds the tree and runs the second phase. `seed` is the hash seed of the tree, which prevents clients from
-    /// choosing colliding names.
-    ///
-    /// # Errors
-    /// Acknowledged writes cannot be recovered, or a file cannot be read.
+    /// choosing colliding names. Refuses if acknowledged writes cannot be recovered.
     pub fn recover(
         self,
         thresholds: Thresholds,
@@ -68,9 +64,6 @@ impl StartPlan {
 
     /// Like [`StartPlan::recover`], but it builds the tree only if the snapshot's digest differs from the log's. It
     /// cannot detect a snapshot whose checksums are right, but whose nodes contradict each other or the later digests.
-    ///
-    /// # Errors
-    /// As for [`StartPlan::recover`].
     pub fn verify(self) -> Result<Recovery<Verified>, Refusal> {
         let verified = Corruption::catch(self.verify_files())?;
 
@@ -135,7 +128,6 @@ impl StartPlan {
 }
 
 impl<T> Recovery<T> {
-    /// The result of the first phase.
     pub fn plan(&self) -> &StartPlan {
         &self.plan
     }

@@ -16,9 +16,7 @@ pub enum Refusal {
     /// The parts of the history are incomplete, or do not belong together.
     #[error("{}: {reason}", path.display())]
     Inconsistent {
-        /// The directory or file at fault.
         path: PathBuf,
-        /// What is wrong with it.
         reason: Reason,
     },
     /// A file that the server needs is corrupt, unreadable, or from a newer version.
@@ -26,7 +24,6 @@ pub enum Refusal {
     Storage(#[from] StorageError),
 }
 
-/// How the parts of a history contradict each other.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
     #[error("{loss}")]

@@ -23,7 +23,6 @@ use std::path::{Path, PathBuf};
 /// A restored tree that may be served, and where it came from.
 #[derive(Debug)]
 pub struct Restored {
-    /// The restored tree.
     pub tree: Tree,
     /// Where the log ends.
     pub recovered: Recovered,
@@ -66,11 +65,8 @@ pub enum Progress<'a> {
     Replayed(u64),
 }
 
-/// Restores the tree from the snapshots in `snapshots` and the log in `log`.
-///
-/// # Errors
-/// [`StorageError::Corrupt`] when acknowledged transactions cannot be restored; [`StorageError::Io`] when a
-/// system call fails; [`StorageError::Newer`] when a newer version wrote a file.
+/// Restores the tree from the snapshots in `snapshots` and the log in `log`. Returns [`StorageError::Corrupt`] if
+/// acknowledged transactions cannot be restored.
 pub fn restore(
     snapshots: &Path,
     log: &Path,
@@ -211,9 +207,6 @@ fn evict_old_batches(batches: &mut VecDeque<TxnBatch>) {
 }
 
 /// Finds the end of a snapshot's fuzzy range by replaying the whole log over it.
-///
-/// # Errors
-/// When a file is corrupt or cannot be read.
 pub fn derive_fuzzy_end(snapshot: &Path, log: &Path) -> Result<Zxid, StorageError> {
     let (mut tree, _) = reader::load(snapshot, 0, |_| ())?;
     let newest = tree.newest_write();

@@ -50,10 +50,8 @@ pub(super) struct Contents<'a> {
 }
 
 impl StartPlan {
-    /// The first phase, for a server with the role and the `log.acceptLoss` of `layout`.
-    ///
-    /// # Errors
-    /// A part of the history is missing, or belongs to another server.
+    /// The first phase, for a server with the role and the `log.acceptLoss` of `layout`. Refuses if a part of the
+    /// history is missing, or belongs to another server.
     pub fn new(inventory: Inventory, layout: DataLayout) -> Result<StartPlan, Refusal> {
         if let Some(link) = &inventory.dangling_link {
             return Err(Reason::DanglingLink.at(link));
@@ -80,12 +78,10 @@ impl StartPlan {
         Ok(plan)
     }
 
-    /// The inventory from which the plan was made.
     pub fn inventory(&self) -> &Inventory {
         &self.inventory
     }
 
-    /// The directories and the role of the server.
     pub fn layout(&self) -> &DataLayout {
         &self.layout
     }
@@ -302,10 +298,8 @@ impl StartPlan {
         }
     }
 
-    /// The second phase. Returns the steps that follow those of the first.
-    ///
-    /// # Errors
-    /// Acknowledged writes are missing, and no other members can supply them.
+    /// The second phase. Returns the steps that follow those of the first. Refuses if acknowledged writes are missing,
+    /// and no other members can supply them.
     pub(super) fn check_contents(&self, contents: Result<Contents<'_>, Corruption>) -> Result<Vec<Step>, Refusal> {
         let contents = match contents {
             Ok(contents) => contents,
@@ -388,9 +382,7 @@ impl StartPlan {
 /// The histories that the directories belong to. `None` if nothing identifies one.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Identities {
-    /// That of `dataDir`.
     pub data: Option<Identity>,
-    /// That of the log.
     pub log: Option<Identity>,
 }
 
@@ -404,8 +396,7 @@ impl Identities {
     ///
     /// Without a separate `dataLogDir`, the first row applies to the log before the second.
     ///
-    /// # Errors
-    /// A file is corrupt and has no copy, or the segments or the mark belong to another history.
+    /// Refuses if a file is corrupt and has no copy, or if the segments or the mark belong to another history.
     pub fn of(inventory: &Inventory) -> Result<Identities, Refusal> {
         let Inventory { data_dir, log_home, log_dir, mark, .. } = inventory;
         let marked = mark.map(|mark| mark.history);

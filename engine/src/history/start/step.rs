@@ -24,9 +24,7 @@ pub enum Step {
     NewIdentity,
     /// Rewrites the identity file of a directory.
     RestoreIdentity {
-        /// The directory.
         dir: PathBuf,
-        /// Whether the file is corrupt rather than missing.
         is_corrupt: bool,
     },
     /// Deletes the identity of a stale copy of the log, which could otherwise be mistaken for the log.
@@ -63,7 +61,6 @@ pub enum Effect {
 }
 
 impl Step {
-    /// What this step means for the data.
     pub fn effect(&self) -> Effect {
         match self {
             Step::NewIdentity | Step::DisownOldLog(_) | Step::ForgetMark => Effect::Routine,

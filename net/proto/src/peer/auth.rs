@@ -9,7 +9,6 @@ use bytes::BufMut;
 /// Upper bound for a token, in bytes. A Kerberos ticket that lists all groups of a user may have up to 48,000.
 const TOKEN_MAX: usize = 64 << 10;
 
-/// How far an exchange is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthStatus {
     /// The other side has to go on.
@@ -20,10 +19,8 @@ pub enum AuthStatus {
     Failed,
 }
 
-/// A packet of an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AuthPacket<'a> {
-    /// How far the exchange is.
     pub status: AuthStatus,
     /// What the mechanism has to say.
     pub token: Option<&'a [u8]>,
@@ -34,9 +31,6 @@ impl<'a> AuthPacket<'a> {
     pub const MAGIC: [u8; 8] = [0x5f, 0x24, 0x35, 0x01, 0x35, 0x01, 0xed, 0xcc];
 
     /// Parses the packet at the start of `bytes`.
-    ///
-    /// # Errors
-    /// The bytes are no such packet, or its token is too long.
     pub fn parse(bytes: &'a [u8]) -> Result<Parsed<AuthPacket<'a>>, JuteError> {
         Parsed::of(AuthPacket::decode(bytes))
     }

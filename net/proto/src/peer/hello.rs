@@ -18,17 +18,13 @@ const ADDRESSES_MAX: usize = 2048;
 /// The first message of the member that opened the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello<'a> {
-    /// Its server id.
     pub sid: ServerId,
     /// Its election addresses, `host:port`. Empty from servers before 3.5, which send only their id.
     pub addresses: Vec<&'a str>,
 }
 
 impl<'a> Hello<'a> {
-    /// Parses the message at the start of `bytes`.
-    ///
-    /// # Errors
-    /// An unknown protocol version, a negative server id, or an invalid list of addresses. Close the connection.
+    /// Parses the message at the start of `bytes`. After an error, close the connection.
     pub fn parse(bytes: &'a [u8]) -> Result<Parsed<Hello<'a>>, JuteError> {
         Parsed::of(Hello::decode(bytes))
     }

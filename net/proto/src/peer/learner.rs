@@ -15,19 +15,15 @@ pub const ALREADY_PROMISED: i32 = -1;
 /// In `FOLLOWERINFO` and `OBSERVERINFO`: the identity of the learner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LearnerInfo {
-    /// The learner's server id.
     pub sid: ServerId,
-    /// The learner protocol version, [`PROTOCOL`].
     pub protocol: i32,
     /// The version of the learner's configuration. 0 if it was never changed.
     pub config_version: i64,
 }
 
 impl LearnerInfo {
-    /// Decodes the record. Older servers omit the last fields, which are then 0.
-    ///
-    /// # Errors
-    /// The server id is missing or negative.
+    /// Decodes the record. Older servers omit the last fields, which are then 0. A missing or negative server id is an
+    /// error.
     pub fn decode(bytes: &[u8]) -> Result<LearnerInfo, JuteError> {
         let mut d = Decoder::new(bytes);
         let sid = ServerId::introduced(d.long()?)?;
@@ -52,21 +48,13 @@ impl Jute for LearnerInfo {
 /// In `REQUEST`: a client's request that a learner forwards unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForwardedRequest<'a> {
-    /// The client's session.
     pub session: SessionId,
-    /// The client's xid for the request.
     pub xid: Xid,
-    /// The number of the operation.
     pub op: i32,
-    /// The body of the request.
     pub body: &'a [u8],
 }
 
 impl<'a> ForwardedRequest<'a> {
-    /// Decodes the record.
-    ///
-    /// # Errors
-    /// The record ends before the body.
     pub fn decode(bytes: &'a [u8]) -> Result<ForwardedRequest<'a>, JuteError> {
         let mut d = Decoder::new(bytes);
         Ok(ForwardedRequest { session: SessionId(d.long()?), xid: Xid(d.int()?), op: d.int()?, body: d.rest() })
@@ -90,9 +78,7 @@ impl Jute for ForwardedRequest<'_> {
 /// learner's `REVALIDATE` has the one session that a client wants to continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveSession {
-    /// The session.
     pub session: SessionId,
-    /// Its timeout in ms.
     pub timeout_ms: i32,
 }
 
@@ -102,10 +88,6 @@ impl ActiveSession {
         bytes.chunks_exact(12).map(|bytes| ActiveSession::decode(bytes).expect("the chunk has the length of a record"))
     }
 
-    /// Decodes one record.
-    ///
-    /// # Errors
-    /// There are fewer than 12 bytes.
     pub fn decode(bytes: &[u8]) -> Result<ActiveSession, JuteError> {
         let mut d = Decoder::new(bytes);
         Ok(ActiveSession { session: SessionId(d.long()?), timeout_ms: d.int()? })
@@ -126,17 +108,12 @@ impl Jute for ActiveSession {
 /// In a leader's `REVALIDATE`: whether the client may continue the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Revalidated {
-    /// The session.
     pub session: SessionId,
     /// Whether the session exists and is not closing.
     pub valid: bool,
 }
 
 impl Revalidated {
-    /// Decodes the record.
-    ///
-    /// # Errors
-    /// There are fewer than 9 bytes.
     pub fn decode(bytes: &[u8]) -> Result<Revalidated, JuteError> {
         let mut d = Decoder::new(bytes);
         Ok(Revalidated { session: SessionId(d.long()?), valid: d.bool()? })

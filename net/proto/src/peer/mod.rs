@@ -27,7 +27,6 @@ use crate::jute::JuteError;
 pub enum Parsed<T> {
     /// A complete message and its length in bytes.
     Complete(T, usize),
-    /// The message is incomplete. More bytes are needed.
     Incomplete,
 }
 

@@ -83,16 +83,13 @@ impl PacketKind {
         PacketKind::InformAndActivate,
     ];
 
-    /// The type with this number.
     pub fn from_number(number: i32) -> PacketKind {
         PacketKind::ALL.into_iter().find(|kind| *kind as i32 == number).unwrap_or(PacketKind::Unknown)
     }
 }
 
-/// One packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Packet<'a> {
-    /// The type.
     pub kind: PacketKind,
     /// The txn that the packet refers to. For some types the new epoch, or -1 if there is no txn.
     pub zxid: Zxid,
@@ -103,21 +100,16 @@ pub struct Packet<'a> {
 }
 
 impl<'a> Packet<'a> {
-    /// A packet without data.
     pub const fn without_data(kind: PacketKind, zxid: Zxid) -> Packet<'static> {
         Packet { kind, zxid, data: None, auth: None }
     }
 
-    /// A packet with data.
     pub const fn with_data(kind: PacketKind, zxid: Zxid, data: &'a [u8]) -> Packet<'a> {
         Packet { kind, zxid, data: Some(data), auth: None }
     }
 
-    /// Parses the packet at the start of `bytes`.
-    ///
-    /// # Errors
-    /// The bytes are not a packet, or the data or the identities are longer than `data_max` bytes. Close the
-    /// link.
+    /// Parses the packet at the start of `bytes`. Data or identities of more than `data_max` bytes are an error. After
+    /// an error, close the link.
     pub fn parse(bytes: &'a [u8], data_max: usize) -> Result<Parsed<Packet<'a>>, JuteError> {
         Parsed::of(Packet::decode(bytes, data_max))
     }

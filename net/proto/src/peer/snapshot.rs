@@ -39,16 +39,12 @@ pub enum SnapshotRecord<'a> {
     Acl(i64, AclList<'a>),
     /// A node; the root's path is empty.
     Node {
-        /// The path of the node.
         path: &'a str,
-        /// Its data.
         data: Option<&'a [u8]>,
         /// The number of its access control list, or [`OPEN_ACL`].
         acl: i64,
-        /// Its metadata.
         stat: StatPersisted,
     },
-    /// The end of the nodes.
     NodesEnd,
     /// The end of the stream.
     Signature,
@@ -113,7 +109,6 @@ impl Parser {
         Parser { expected: Expected::SessionCount, piece_max }
     }
 
-    /// Returns true if the whole stream has been read.
     pub fn is_done(&self) -> bool {
         self.expected == Expected::Nothing
     }
@@ -125,9 +120,6 @@ impl Parser {
 
     /// Parses the piece at the start of `bytes` and returns it with its length. If more bytes are needed, the
     /// parser does not change. Call it again with the same bytes and more after them.
-    ///
-    /// # Errors
-    /// The bytes are not a snapshot, or a piece is too long.
     pub fn next<'a>(&mut self, bytes: &'a [u8]) -> Result<Parsed<SnapshotRecord<'a>>, JuteError> {
         let mut d = Decoder::new(bytes);
         let decoded = self.piece(&mut d);

@@ -7,7 +7,6 @@ use crate::jute::{Decoder, Jute, JuteError};
 use bytes::BufMut;
 use std::cmp::Ordering;
 
-/// The state of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i32)]
 pub enum PeerState {
@@ -24,7 +23,6 @@ impl PeerState {
 /// A proposed leader. The member with the newest history should win.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Vote {
-    /// The proposed leader.
     pub leader: ServerId,
     /// The newest txn in the history of the proposed leader.
     pub zxid: Zxid,
@@ -53,7 +51,6 @@ impl PartialOrd for Vote {
 /// One message of the election. It is the body of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Notification<'a> {
-    /// The state of the sender.
     pub state: PeerState,
     /// The current vote of the sender. A leader or follower sends the vote that won.
     pub vote: Vote,
@@ -76,10 +73,7 @@ const LEN_OLDEST: usize = 28;
 const LEN_OLD: usize = 40;
 
 impl<'a> Notification<'a> {
-    /// Decodes the body of a frame.
-    ///
-    /// # Errors
-    /// The message is invalid. Skip it; the connection can still be used.
+    /// Decodes the body of a frame. An invalid message can be skipped, and the connection stays usable.
     pub fn decode(body: &'a [u8]) -> Result<Notification<'a>, JuteError> {
         let mut d = Decoder::new(body);
         let state = d.int()?;

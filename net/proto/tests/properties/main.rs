@@ -202,7 +202,6 @@ fn read_as_every_transaction(body: &[u8]) {
     }
 }
 
-/// Ways to corrupt an encoding.
 #[derive(Clone, Debug)]
 enum Corruption {
     Flip(Index, u32),

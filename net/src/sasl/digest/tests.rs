@@ -26,7 +26,6 @@ fn nonce(text: &str) -> Nonce {
     STANDARD.decode(text).unwrap().try_into().unwrap()
 }
 
-/// A section with these options.
 fn login(options: &str) -> Login {
     let text = format!("S {{ org.apache.zookeeper.server.auth.DigestLoginModule required {options}; }};");
     Jaas::parse(Path::new("jaas.conf"), &text, &|_| None).unwrap().section("S").unwrap().clone()

@@ -124,7 +124,6 @@ functions! {
     gss_delete_sec_context(*mut u32, *mut Handle, *mut RawBuffer);
 }
 
-/// The loaded library.
 #[derive(Clone, Copy)]
 pub(super) struct Library(&'static Functions);
 
@@ -134,7 +133,6 @@ impl fmt::Debug for Library {
     }
 }
 
-/// Loads the library.
 #[cfg(not(target_feature = "crt-static"))]
 fn load() -> Result<Functions, String> {
     let missing = |why| format!("cannot load the Kerberos library, install it (Debian: libgssapi-krb5-2): {why}");
@@ -155,13 +153,11 @@ fn load() -> Result<Functions, String> {
 }
 
 impl Library {
-    /// Loads the library, unless that was done before.
     pub(super) fn load() -> Result<Library, String> {
         static LOADED: OnceLock<Result<Functions, String>> = OnceLock::new();
         LOADED.get_or_init(load).as_ref().map(Library).map_err(Clone::clone)
     }
 
-    /// Checks the result of a call.
     fn check(self, status: u32, minor: u32) -> Result<(), String> {
         if status & FAILED == 0 {
             return Ok(());
