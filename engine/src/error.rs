@@ -82,11 +82,7 @@ pub enum StorageError {
         file.display(),
         corruption_remedy(file)
     )]
-    Corrupt {
-        file: PathBuf,
-        offset: u64,
-        why: String,
-    },
+    Corrupt { file: PathBuf, offset: u64, why: String },
     /// A newer version of this program wrote the file. The file is not corrupt, so it must not be skipped and
     /// no history may be quarantined for it.
     #[error(
@@ -94,10 +90,7 @@ pub enum StorageError {
          that wrote it, or a newer one",
         file.display()
     )]
-    Newer {
-        file: PathBuf,
-        version: u32,
-    },
+    Newer { file: PathBuf, version: u32 },
     /// The directory is in use, or holds something that must not be touched, or does not hold what was asked
     /// for.
     #[error("{}: {why}", path.display())]
@@ -111,9 +104,7 @@ pub enum StorageError {
         "an earlier write to the log {} failed, so it accepts no more writes; check the disk, then restart the server",
         path.display()
     )]
-    Poisoned {
-        path: PathBuf,
-    },
+    Poisoned { path: PathBuf },
 }
 
 impl StorageError {

@@ -171,7 +171,7 @@ impl Region {
     }
 
     /// A part of the region, for writing. Panics if the part is shared.
-    pub fn slice_mut(&mut self, part: Range<usize>) -> &mut [u8] {
+    pub(crate) fn slice_mut(&mut self, part: Range<usize>) -> &mut [u8] {
         assert!(part.start <= part.end && part.end <= self.len, "{part:?} lies in a region of {} bytes", self.len);
         let is_free = self.shared.is_empty() || part.end <= self.shared.start || part.start >= self.shared.end;
         assert!(is_free, "shared bytes do not change");

@@ -88,7 +88,7 @@ impl BlockDevice {
     }
 
     /// Whether this device and all below it have FUA. md always claims it, even if its members need a flush.
-    pub fn passes_fua(&self) -> Option<bool> {
+    pub(crate) fn passes_fua(&self) -> Option<bool> {
         let levels: Option<Vec<bool>> = self.with_those_below().iter().map(|device| device.fua).collect();
         Some(!levels?.contains(&false))
     }
@@ -101,19 +101,9 @@ impl BlockDevice {
         self.write_cache.as_deref() == Some("write through")
     }
 
-    /// The largest physical block of this device and all devices below it, in bytes. `None` if it is unknown,
-    /// for example for a loop device whose file lies on an unknown device.
-    pub fn largest_physical_block(&self) -> Option<u64> {
-        if self.file.is_some() && self.below.is_empty() {
-            return None;
-        }
-        let below: Option<Vec<u64>> = self.below.iter().map(BlockDevice::largest_physical_block).collect();
-        below?.into_iter().chain(self.physical_block_bytes).max()
-    }
-
     /// Names for this device and all devices below it. They stay the same when the machine starts again and finds its
     /// disks in another order.
-    pub fn lasting_names(&self) -> Vec<String> {
+    pub(crate) fn lasting_names(&self) -> Vec<String> {
         let own = self.id.as_ref().or(self.file.as_ref()).unwrap_or(&self.name);
         let below = self.below.iter().flat_map(BlockDevice::lasting_names);
         [own.clone()].into_iter().chain(below).collect()
@@ -291,21 +281,6 @@ mod tests {
         symlink(sys.join("devices/nvme0/nvme0n1/nvme0n1p2"), sys.join("dev/block/259:2")).unwrap();
         symlink(sys.join("dev/block/259:2"), sys.join("devices/virtual/dm-0/slaves/nvme0n1p2")).unwrap();
         symlink(sys.join("devices/virtual/dm-0"), sys.join("dev/block/252:0")).unwrap();
-    }
-
-    #[test]
-    fn the_largest_physical_block_covers_all_devices_below() {
-        let device =
-            |physical_block_bytes, below| BlockDevice { physical_block_bytes, below, ..BlockDevice::default() };
-        let small = device(Some(512), vec![]);
-
-        let mirror = device(Some(512), vec![small.clone(), device(Some(4096), vec![])]);
-        assert_eq!(mirror.largest_physical_block(), Some(4096));
-        assert_eq!(device(None, vec![small.clone()]).largest_physical_block(), Some(512));
-        assert_eq!(device(None, vec![]).largest_physical_block(), None);
-
-        let loop_device = BlockDevice { file: Some("/image".into()), ..small };
-        assert_eq!(loop_device.largest_physical_block(), None);
     }
 
     #[test]

@@ -138,22 +138,11 @@ impl WriteMode {
         sync: Option<LogSync>,
         block: Option<BlockSize>,
     ) -> Result<WriteMode, String> {
-        WriteMode::choose_fastest(dir, io, sync, block, |_| None)
+        WriteMode::select(dir, io, sync, block, |_| None).map_err(|error| error.to_string())
     }
 
     /// The same, but if `sync` is `None` and several modes work, the one that a trial has found to be clearly faster.
     /// `trial` is called only in that case, with the block size to measure.
-    pub fn choose_fastest(
-        dir: &Path,
-        io: Option<LogIo>,
-        sync: Option<LogSync>,
-        block: Option<BlockSize>,
-        trial: impl FnOnce(BlockSize) -> Option<Trial>,
-    ) -> Result<WriteMode, String> {
-        WriteMode::select(dir, io, sync, block, trial).map_err(|error| error.to_string())
-    }
-
-    /// Like [`WriteMode::choose_fastest`], with a typed error.
     pub fn select(
         dir: &Path,
         io: Option<LogIo>,

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Bytes that are freed at a time.
-pub const PIECE: u64 = 8 << 20;
+pub(crate) const PIECE: u64 = 8 << 20;
 
 /// After each piece comes a pause that is this many times as long as the piece took.
 const REST: u32 = 4;
@@ -118,7 +118,7 @@ pub fn remove_gently(files: &dyn Files, path: &Path, hurry: &AtomicBool) -> io::
 }
 
 /// How long the disk is left to others after a piece that took this long.
-pub fn pause_after(piece: Duration) -> Duration {
+pub(crate) fn pause_after(piece: Duration) -> Duration {
     (piece * REST).min(REST_MAX)
 }
 

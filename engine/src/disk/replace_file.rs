@@ -5,7 +5,7 @@
 //! returns, the new contents are durable.
 //!
 //! That needs free space for a second file. A file that must change even on a full disk has a *spare*, `….spare`: a
-//! second file that is already there. The two are written alternately ([`replace_in_turn`]).
+//! second file that is already there. The two are written alternately (`replace_in_turn`).
 
 use super::files::Files;
 use crate::error::StorageError;
@@ -56,7 +56,7 @@ fn create_synced(files: &dyn Files, path: &Path, bytes: &[u8]) -> io::Result<()>
 
 /// Replaces a file like [`replace_file`], and needs no space if it has a spare. The new contents go to the spare. Once
 /// they are durable, the two files exchange their names.
-pub fn replace_in_turn(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
+pub(crate) fn replace_in_turn(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
     let spare = dir.join(spare_name(name));
     if overwrite_spare(files, &spare, bytes).is_ok() && files.exchange(&spare, &dir.join(name)).is_ok() {
         return sync_dir(files, dir);
@@ -80,7 +80,7 @@ fn overwrite_spare(files: &dyn Files, spare: &Path, bytes: &[u8]) -> io::Result<
 }
 
 /// Makes a spare for the file `name`, unless it has one. On a full disk it gets none.
-pub fn keep_spare(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) {
+pub(crate) fn keep_spare(files: &dyn Files, dir: &Path, name: &str, bytes: &[u8]) {
     let spare = spare_name(name);
     // A copy of the directory that was made with hard links has the same files. Their contents must stay.
     let is_usable = fs::metadata(dir.join(&spare)).is_ok_and(|metadata| metadata.nlink() == 1 && metadata.len() > 0);

@@ -53,8 +53,6 @@ pub struct History {
     files: Arc<dyn Files>,
     layout: DataLayout,
     identity: Identity,
-    /// The identity that replaces the current one if `log.acceptLoss` accepts a loss of data.
-    next_identity: Identity,
     log: OpenedDir,
     snapshots: SnapshotDir,
     unfinished: Vec<PathBuf>,

@@ -16,7 +16,7 @@ use super::inventory::Inventory;
 use super::layout::{DataLayout, LOG_DIR, SNAPSHOT_DIR};
 use super::refusal::Refusal;
 use super::start_plan::{Identities, StartPlan};
-use super::{History, adoption, catalog, from_backup, log_location};
+use super::{adoption, catalog, from_backup, log_location};
 use crate::error::StorageError;
 use crate::txnlog::segment;
 use corral_proto::Zxid;
@@ -63,18 +63,6 @@ impl LocateError {
     /// Returns true if the remedy is to name the right `dataLogDir`.
     pub fn needs_log_dir(&self) -> bool {
         !matches!(self, LocateError::NotDataDir { .. } | LocateError::Storage(_))
-    }
-}
-
-impl History {
-    /// [`StoredHistory::locate`], with the remedies of `corral-tool backup`.
-    pub fn read(data: &Path, named: Option<&Path>) -> Result<StoredHistory, StorageError> {
-        match StoredHistory::locate(data, named) {
-            Ok(history) => Ok(history),
-            Err(LocateError::Storage(error)) => Err(error),
-            Err(LocateError::NotDataDir { dir }) => refuse(&dir, "this is not the dataDir of a Corral server"),
-            Err(error) => refuse(data, &format!("{error}; specify the server's dataLogDir with --log-dir")),
-        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! compressed), and a checksum over its header, its payload *and the checksum of the block before it*. So a
 //! missing or repeated block, or one from another file, breaks the chain.
 //!
-//! **Invariants**: all numbers are big-endian; sizes are checked against [`BLOCK_BYTES_MAX`] before anything is
+//! **Invariants**: all numbers are big-endian; sizes are checked against `BLOCK_BYTES_MAX` before anything is
 //! allocated; parsing never panics.
 
 use crate::tree::image::NodeImage;
@@ -84,7 +84,7 @@ impl Header {
 
     /// The format version, if it is unknown here and the header's checksum is valid. `None` otherwise. The
     /// checksum has the same place in every version.
-    pub fn other_version(bytes: &[u8]) -> Option<u32> {
+    pub(crate) fn other_version(bytes: &[u8]) -> Option<u32> {
         let bytes = bytes.get(..Header::LEN).filter(|bytes| &bytes[..8] == MAGIC)?;
         let version = u32_at(bytes, 8);
         let is_intact = u32_at(bytes, 32) == crc32c::crc32c(&bytes[..32]);
@@ -139,11 +139,11 @@ pub struct BlockHeader {
 pub(super) const BLOCK_MAGIC: u32 = u32::from_be_bytes(*b"CoSb");
 
 /// A block is written at the latest when its payload has this many bytes.
-pub const BLOCK_BYTES: usize = 1 << 20;
+pub(crate) const BLOCK_BYTES: usize = 1 << 20;
 
 /// Upper bound for a block in bytes: a full payload and one more record. A node has at most 2 GiB, like every value in
 /// jute, and data that cannot be compressed grows a little.
-pub const BLOCK_BYTES_MAX: u32 = (1 << 31) + (1 << 26);
+pub(crate) const BLOCK_BYTES_MAX: u32 = (1 << 31) + (1 << 26);
 
 impl BlockHeader {
     pub const LEN: usize = 24;

@@ -83,8 +83,8 @@ fn key(header: &Header) -> String {
     format!("{:016x}-{}", header.start.0, header.wall_ms)
 }
 
-/// Records that the newest snapshot in `dir` may hold parts of the transactions up to `end`, and whether it comes from a
-/// leader whose digests may have a skew.
+/// Records that the newest snapshot in `dir` may hold parts of the transactions up to `end`, and whether it comes from
+/// a leader whose digests may have a skew.
 pub fn record(files: &dyn Files, dir: &Path, end: Zxid, may_have_skew: bool) -> Result<(), StorageError> {
     let snapshots = super::list(dir)?;
     let Some((start, path)) = snapshots.first() else { return Ok(()) };

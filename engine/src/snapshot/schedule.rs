@@ -66,13 +66,8 @@ impl Schedule {
         self.bytes_min = self.random.random_range(snapshot_bytes / 2..=snapshot_bytes);
     }
 
-    /// Counts logged transactions and their bytes.
-    pub fn logged(&mut self, records: u64, bytes: u64) {
-        self.logged_padded(records, bytes, bytes);
-    }
-
     /// Counts logged transactions, their own bytes, and the bytes that they take in the log.
-    pub fn logged_padded(&mut self, records: u64, record_bytes: u64, log_bytes: u64) {
+    pub fn logged(&mut self, records: u64, record_bytes: u64, log_bytes: u64) {
         self.count += records;
         self.record_bytes += record_bytes;
         self.bytes += log_bytes;
@@ -153,7 +148,7 @@ mod tests {
             for _ in 0..5 {
                 let mut count = 0;
                 while !schedule.is_due(NOW) {
-                    schedule.logged(1, 1 << 30);
+                    schedule.logged(1, 1 << 30, 1 << 30);
                     count += 1;
                 }
                 counts.push(count);
@@ -167,9 +162,9 @@ mod tests {
     #[test]
     fn a_snapshot_is_also_due_by_bytes_of_log() {
         let mut schedule = Schedule::new(1_000_000, 1000, 1);
-        schedule.logged(1, 500);
+        schedule.logged(1, 500, 500);
         assert!(!schedule.is_due(NOW));
-        schedule.logged(1, 501);
+        schedule.logged(1, 501, 501);
         assert!(schedule.is_due(NOW));
     }
 
@@ -179,7 +174,7 @@ mod tests {
             let mut schedule = Schedule::new(100, limit, seed);
             schedule.wait_for_log(snapshot_bytes);
             let is_due_after = |_: &u64| {
-                schedule.logged(1, 10);
+                schedule.logged(1, 10, 10);
                 schedule.is_due(NOW)
             };
             (1..).find(is_due_after).unwrap()
@@ -197,9 +192,9 @@ mod tests {
         let mut schedule = Schedule::new(2, 4096, 1);
         schedule.wait_for_log(10_000);
         schedule.set_bytes_max(400_000);
-        schedule.logged_padded(40, 4000, 200_000);
+        schedule.logged(40, 4000, 200_000);
         assert!(!schedule.is_due(NOW));
-        schedule.logged_padded(1, 100, 200_001);
+        schedule.logged(1, 100, 200_001);
         assert!(schedule.is_due(NOW));
     }
 

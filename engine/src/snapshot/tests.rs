@@ -63,7 +63,7 @@ fn a_snapshot_gives_the_tree_back_in_every_compression() {
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "nothing else is left");
         assert_eq!(fs::metadata(&taken.path).unwrap().len(), taken.file_bytes);
         let (back, summary) = reader::load(&taken.path, 2, |_| ()).unwrap();
-        assert_eq!(back.is_whole(), Ok(()));
+        assert_eq!(back.check_whole(), Ok(()));
         assert_eq!(dump(&back), dump(&tree.read()));
         assert_eq!(back.sessions(), tree.read().sessions());
         assert_eq!((back.ephemeral_count(), back.bytes()), (tree.read().ephemeral_count(), tree.read().bytes()));
@@ -166,7 +166,7 @@ fn transactions_go_on_while_a_snapshot_is_taken() {
         bytes.extend(body);
         back.apply(&TxnEntry::decode(&bytes).unwrap(), None);
     }
-    assert_eq!(back.is_whole(), Ok(()));
+    assert_eq!(back.check_whole(), Ok(()));
     assert_eq!(dump(&back), dump(&tree.read()));
 }
 
@@ -349,7 +349,8 @@ fn a_purged_snapshot_is_overwritten_unless_it_has_a_reader_or_another_name() {
         let mut tree = grown(15_000 - zxid);
         apply(&mut tree, zxid, Txn::Error(-1));
         let digest = tree.digest();
-        take_snapshot(&options, &RwLock::new(tree), |_| true, &[], Some(1), 0, &AtomicBool::new(false));
+        let log = LogDependency { is_durable: |_| true, barrier: SyncBarrier::default() };
+        take_snapshot(log, &options, &RwLock::new(tree), &[], Some(1), 0, &AtomicBool::new(false));
 
         let [(_, path)] = list(dir.path()).unwrap().try_into().unwrap();
         assert_eq!(reader::load(&path, 1, |_| ()).unwrap().0.digest(), digest);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// Number of a list in its [`AclTable`]. It has no meaning outside this tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct AclId(pub(super) NonZeroU32);
+pub(super) struct AclId(pub(super) NonZeroU32);
 
 impl AclId {
     fn new(slot: usize) -> AclId {
@@ -23,7 +23,7 @@ impl AclId {
 }
 
 #[derive(Debug, Default)]
-pub struct AclTable {
+pub(super) struct AclTable {
     ids: BTreeMap<Arc<[u8]>, AclId>,
     lists: Vec<Option<Shared>>,
     free: Vec<AclId>,
@@ -37,7 +37,7 @@ struct Shared {
 
 impl AclTable {
     /// Returns the number of `acl` and adds one user.
-    pub fn intern(&mut self, acl: AclList<'_>) -> AclId {
+    pub(super) fn intern(&mut self, acl: AclList<'_>) -> AclId {
         if let Some(id) = self.ids.get(acl.encoded()) {
             self.lists[id.slot()].as_mut().expect("has users").users += 1;
             return *id;
@@ -61,7 +61,7 @@ impl AclTable {
     }
 
     /// Removes one user. The list is deleted with its last user.
-    pub fn release(&mut self, id: AclId) {
+    pub(super) fn release(&mut self, id: AclId) {
         let slot = &mut self.lists[id.slot()];
         let shared = slot.as_mut().expect("has users");
         shared.users -= 1;
@@ -72,13 +72,13 @@ impl AclTable {
         }
     }
 
-    pub fn get(&self, id: AclId) -> AclList<'_> {
+    pub(super) fn get(&self, id: AclId) -> AclList<'_> {
         self.shared(id).list()
     }
 
     /// The list in a form that can be used after the tree's lock is released.
     #[inline]
-    pub fn shared(&self, id: AclId) -> &SharedAcl {
+    pub(super) fn shared(&self, id: AclId) -> &SharedAcl {
         &self.lists[id.slot()].as_ref().expect("has users").acl
     }
 
@@ -88,16 +88,13 @@ impl AclTable {
     }
 
     /// All lists, encoded.
-    pub fn iter(&self) -> impl Iterator<Item = &Arc<[u8]>> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<[u8]>> {
         self.ids.keys()
     }
 
-    pub fn len(&self) -> usize {
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
         self.ids.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.ids.is_empty()
     }
 }
 

@@ -1,14 +1,14 @@
 //! Lists the children that a node had at one moment, in steps, while transactions are applied in between.
 //!
 //! The walk begins with the oldest child and counts down, so it ends before it meets a new one. A child that is deleted
-//! before the walk has reached it is listed at once, from its [`Change`].
+//! before the walk has reached it is listed at once, from its [`ChangeRef`].
 //!
 //! **Invariants**: each child of that moment is listed once, and no other. For that, the caller passes in every change,
 //! in order, before the next step. Beside the names, a list takes one bit for each node of the tree.
 //!
 //! **Not here**: a walk that needs no changes, and is not exact ([`super::child_walk`]).
 
-use super::{Change, ChangeRef, NodeId, Tree, path};
+use super::{ChangeRef, NodeId, Tree, path};
 use corral_proto::EventType;
 use corral_proto::jute::{buffer_len, put_buffer};
 
@@ -22,16 +22,12 @@ pub struct Position {
     pub(super) newer: NodeId,
 }
 
-impl Position {
-    pub const ROOT: Position = Position { id: NodeId::ROOT, newer: NodeId::NONE };
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// It needs another step.
+    /// The list needs another step.
     Partial,
     Complete,
-    /// It cannot be completed: the tree was replaced, or a change was not passed in.
+    /// The list cannot be completed: the tree was replaced, or a change was not passed in.
     Lost,
 }
 
@@ -64,11 +60,6 @@ impl ChildList {
     }
 
     /// Accounts for a change of the tree. May append an encoded name to `names`.
-    pub fn on_change(&mut self, change: &Change, names: &mut Vec<u8>) {
-        self.account(change.kind, &change.path, change.position, names);
-    }
-
-    /// The same for a borrowed change.
     pub fn observe(&mut self, change: ChangeRef<'_>, names: &mut Vec<u8>) {
         self.account(change.kind, change.path, change.position, names);
     }
@@ -144,6 +135,7 @@ impl ChildList {
 mod tests {
     use super::super::tests::{apply, create, header};
     use super::*;
+    use crate::tree::Change;
     use corral_proto::jute::StrList;
     use corral_proto::{Txn, TxnEntry};
     use rand::rngs::SmallRng;
@@ -194,7 +186,7 @@ mod tests {
                 for _ in 0..random.random_range(0..6) {
                     let path = if random.random_bool(0.2) { "/p".to_owned() } else { any(&mut random) };
                     for change in toggle(&mut tree, &path).iter() {
-                        list.on_change(change, &mut listed);
+                        list.account(change.kind, &change.path, change.position, &mut listed);
                     }
                 }
                 match list.step(&tree, random.random_range(1..4), &mut listed) {
@@ -240,7 +232,7 @@ mod tests {
         let mut list = ChildList::new(&tree, id);
         let mut names = Vec::new();
         for change in [toggle(&mut tree, "/p/10"), toggle(&mut tree, "/p/30")].concat() {
-            list.on_change(&change, &mut names);
+            list.account(change.kind, &change.path, change.position, &mut names);
         }
 
         assert_eq!(list.step(&tree, 20, &mut names), Progress::Complete);

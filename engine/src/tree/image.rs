@@ -28,10 +28,7 @@ pub use super::node::NodeImage;
 pub enum PartialTree {
     /// The log ends inside the image's fuzzy range.
     #[error("the snapshot holds parts of transactions up to {needed}, but the log ends at {last}")]
-    ShortLog {
-        needed: Zxid,
-        last: Zxid,
-    },
+    ShortLog { needed: Zxid, last: Zxid },
     /// Placeholders are left.
     #[error("{count} nodes have children but were never created, such as {path:?}")]
     MissingParents {
@@ -41,9 +38,7 @@ pub enum PartialTree {
     },
     /// A node has no known ACL.
     #[error("the snapshot lacks the ACL of the node {path:?}, and no later transaction sets it")]
-    MissingAcl {
-        path: String,
-    },
+    MissingAcl { path: String },
 }
 
 /// [`Tree::walk`] looks at this many slots for each node that it may pass. To skip one takes about as much less time.
@@ -96,11 +91,6 @@ impl Tree {
             return Err(PartialTree::MissingAcl { path });
         }
         Ok(())
-    }
-
-    /// Like [`Tree::check_whole`].
-    pub fn is_whole(&self) -> Result<(), String> {
-        self.check_whole().map_err(|error| error.to_string())
     }
 
     fn first_path(&self, matches: impl Fn(NodeId) -> bool) -> Option<String> {
@@ -508,7 +498,7 @@ mod tests {
             for bytes in &log[walk.start.0 as usize..] {
                 restored.apply(&TxnEntry::decode(bytes).unwrap(), None);
             }
-            prop_assert_eq!(restored.is_whole(), Ok(()));
+            prop_assert_eq!(restored.check_whole(), Ok(()));
             prop_assert_eq!((restored.difference(), restored.differences()), (None, 0));
             prop_assert_eq!(dump(&restored), dump(&tree));
         }
@@ -535,10 +525,10 @@ mod tests {
     #[test]
     fn a_tree_whose_log_is_too_short_is_not_whole() {
         let mut tree = Builder::new(1).finish(Zxid(3), Zxid(5), None);
-        assert!(tree.is_whole().unwrap_err().contains("0x5"));
+        assert!(tree.check_whole().unwrap_err().to_string().contains("0x5"));
         assert!(matches!(tree.check_whole(), Err(PartialTree::ShortLog { .. })));
         let header = TxnHeader { session: SessionId(1), cxid: Xid(1), zxid: Zxid(5), time_ms: 0 };
         tree.apply(&TxnEntry { header, txn: Txn::Error(-101), digest: None }, None);
-        assert_eq!(tree.is_whole(), Ok(()));
+        assert_eq!(tree.check_whole(), Ok(()));
     }
 }

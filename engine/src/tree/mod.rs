@@ -13,7 +13,7 @@
 //! **Not here**: permission and version checks (the sequencer makes them before there is a transaction),
 //! watches.
 
-pub mod acl;
+mod acl;
 pub mod apply;
 mod builder;
 mod change;
@@ -358,12 +358,6 @@ impl Tree {
     #[inline]
     pub fn shared_acl(&self, id: NodeId) -> &SharedAcl {
         self.acls.shared(self.nodes.rare(id).acl)
-    }
-
-    /// The bytes of [`Tree::shared_acl`].
-    #[inline]
-    pub fn acl_shared(&self, id: NodeId) -> &Arc<[u8]> {
-        self.shared_acl(id).encoded()
     }
 
     /// All access control lists in use, encoded.

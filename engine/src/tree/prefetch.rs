@@ -49,7 +49,7 @@ impl Prefetch<'_> {
     }
 
     /// Adds a node that will be created or deleted, and its parent.
-    pub fn node_and_parent(&mut self, path: &[u8]) {
+    fn node_and_parent(&mut self, path: &[u8]) {
         self.add(path, Access::Siblings);
         self.add(parent(path), Access::Parent);
     }

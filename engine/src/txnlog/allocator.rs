@@ -289,14 +289,14 @@ impl SegmentAllocator {
 
     /// Has the next segment prepared at full speed, whatever the log uses. For measurements that need a quiet disk
     /// afterwards.
-    pub fn hurry(&mut self) {
+    pub(crate) fn hurry(&mut self) {
         self.used = Share::ALL;
         self.report_usage();
     }
 
     /// The log waits for a segment of `size` bytes. It gets one as soon as there is space for that, even if it is
     /// shorter than the others.
-    pub fn await_one(&mut self, size: u64) {
+    pub(crate) fn await_one(&mut self, size: u64) {
         self.used = Share::ALL;
         if let Some(order) = &mut self.order
             && !order.is_awaited
@@ -355,7 +355,7 @@ impl SegmentAllocator {
     }
 
     /// Takes the error of a failed order and stops the retries. For callers that do not wait for disk space.
-    pub fn take_failure(&mut self) -> Option<StorageError> {
+    pub(crate) fn take_failure(&mut self) -> Option<StorageError> {
         self.shortage.take().map(|shortage| shortage.error)
     }
 
@@ -414,7 +414,7 @@ impl SegmentAllocator {
     }
 
     /// Orders another segment if a different program has deleted the one that is ready.
-    pub fn replace_missing(&mut self) {
+    pub(crate) fn replace_missing(&mut self) {
         let is_gone = |made: &mut Segment| matches!(made.path.try_exists(), Ok(false));
         if let Some(made) = self.made.take_if(is_gone) {
             self.order(made.header.size, None);

@@ -64,10 +64,7 @@ pub enum SegmentHeaderError {
     #[error("the checksum of the segment header is wrong")]
     Checksum,
     #[error("format version {version} with blocks of {block_bytes} bytes is not supported")]
-    Unsupported {
-        version: u32,
-        block_bytes: u32,
-    },
+    Unsupported { version: u32, block_bytes: u32 },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +122,7 @@ impl SegmentHeader {
 
     /// The format version, if it is unknown here and the header's checksum is valid. `None` otherwise. The
     /// checksum has the same place in every version.
-    pub fn other_version(block: &[u8]) -> Option<u32> {
+    pub(crate) fn other_version(block: &[u8]) -> Option<u32> {
         let header = block.get(..SEGMENT_HEADER_LEN).filter(|header| &header[..8] == SEGMENT_MAGIC)?;
         let is_intact = crc32c::crc32c(&header[..36]) == u32_at(header, 36);
         (is_intact && !has_plain_version(header)).then(|| u32_at(header, 8))
@@ -155,13 +152,13 @@ impl SegmentHeader {
 
     /// The salt of a header that is not valid, as it stands there. A batch that is valid with this salt proves
     /// it right.
-    pub fn salt_as_it_is(block: &[u8]) -> u64 {
+    pub(crate) fn salt_as_it_is(block: &[u8]) -> u64 {
         if block.len() < SEGMENT_HEADER_LEN { 0 } else { u64_at(block, 16) }
     }
 
     /// The block size of a header that is not valid: the one with which its checksum is right, or else the one in its
     /// field, or else the smallest, with which every batch is found.
-    pub fn block_as_it_is(block: &[u8]) -> BlockSize {
+    pub(crate) fn block_as_it_is(block: &[u8]) -> BlockSize {
         let Some(header) = block.get(..SEGMENT_HEADER_LEN) else { return BlockSize::MIN };
         let crc = crc32c::crc32c(&header[..32]);
         let matches_checksum =
@@ -281,7 +278,7 @@ impl BatchHeader {
 
     /// The last zxid in something that looks like a batch header, valid or not. `None` if it does not even look
     /// like one.
-    pub fn last_as_it_is(bytes: &[u8]) -> Option<Zxid> {
+    pub(crate) fn last_as_it_is(bytes: &[u8]) -> Option<Zxid> {
         let header = bytes.get(..BatchHeader::LEN).filter(|header| u32_at(header, 0) == BATCH_MAGIC)?;
         Some(Zxid(u64_at(header, 24) as i64))
     }

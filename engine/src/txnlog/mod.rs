@@ -11,7 +11,7 @@
 //! - [`log`]: writes batches to the disk in order, and says what is durable.
 //! - [`SyncBarrier`]: syncs a log whose writes are not synced, before another file depends on it.
 //! - [`full_segments`]: the segments that are only read, until they are not needed any more.
-//! - [`reach`]: how far back a learner can be sent the log instead of a snapshot.
+//! - [`sync_horizon`]: how far back a learner can be sent the log instead of a snapshot.
 //! - [`reader`]: reads one segment back.
 //! - `compacted`: the compressed form of a full segment.
 //! - [`chain`]: finds the next batch, in the same segment or a later one.

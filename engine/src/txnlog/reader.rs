@@ -153,7 +153,7 @@ impl OpenSegment {
     /// Opens a segment that may be in use, with kernel read-ahead off. Otherwise blocks could enter the page
     /// cache that the log has yet to write past it. Also returns what is wrong with the header, as
     /// [`OpenSegment::open_unchecked`] does.
-    pub fn open_in_use(number: u32, path: PathBuf) -> Result<(OpenSegment, Option<String>), StorageError> {
+    pub(crate) fn open_in_use(number: u32, path: PathBuf) -> Result<(OpenSegment, Option<String>), StorageError> {
         let file = File::open(&path).map_err(StorageError::io("open", &path))?;
         // If the file system ignores the advice, the kernel only reads some blocks in vain.
         let _ = fadvise(&file, 0, None, Advice::Random);
@@ -161,7 +161,7 @@ impl OpenSegment {
     }
 
     /// Turns read-ahead on, for a segment that is no longer written to.
-    pub fn read_ahead(&self) {
+    pub(crate) fn read_ahead(&self) {
         if let Some(file) = &*self.file.lock() {
             let _ = fadvise(file.file(), 0, None, Advice::Sequential);
         }
@@ -182,7 +182,7 @@ impl OpenSegment {
 
     /// Returns true if the file got another header after it was opened: its segment was released, and a new one reuses
     /// it.
-    pub fn is_reused(&self) -> Result<bool, StorageError> {
+    pub(crate) fn is_reused(&self) -> Result<bool, StorageError> {
         Ok(SegmentHeader::salt_as_it_is(&self.read(0, FIRST_BATCH as usize)?) != self.header.salt)
     }
 
@@ -399,7 +399,12 @@ impl OpenSegment {
     }
 
     /// The same, but looks only at about `len` bytes.
-    pub fn find_durable_within(&self, from: u32, len: u64, end: Position) -> Result<Option<Position>, StorageError> {
+    pub(crate) fn find_durable_within(
+        &self,
+        from: u32,
+        len: u64,
+        end: Position,
+    ) -> Result<Option<Position>, StorageError> {
         self.headers_within(from, len, &mut |at, header| {
             if header.durable > end { ControlFlow::Break(self.position(at)) } else { ControlFlow::Continue(()) }
         })

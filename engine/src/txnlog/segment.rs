@@ -35,7 +35,7 @@ pub struct Segment {
 }
 
 /// Upper bound for the size of a segment in bytes. Every offset in a segment, rounded up, fits into 32 bits.
-pub const SEGMENT_BYTES_MAX: u64 = 1 << 31;
+pub(crate) const SEGMENT_BYTES_MAX: u64 = 1 << 31;
 
 pub fn file_name(number: u32) -> String {
     format!("log-{number:010}")

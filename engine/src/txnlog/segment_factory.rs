@@ -294,7 +294,7 @@ impl SegmentFactory {
         }
     }
 
-    pub fn has_chores(&self) -> bool {
+    pub(crate) fn has_chores(&self) -> bool {
         self.shrinking.is_some() || !self.chores.is_empty() || self.spares.len() > self.spares_max
     }
 

@@ -11,6 +11,7 @@
 use crate::common::{snapshots_in, tempdir};
 use corral_engine::disk::BlockSize;
 use corral_engine::disk::files::real;
+use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::from_backup;
 use corral_engine::history::high_water_mark::{self, HighWaterMark};
@@ -177,7 +178,7 @@ fn metadata_files_have_the_lines_that_they_always_had() {
         read(high_water_mark::FILE),
         "history=0102030405060708\nlogged=0000000200000005\nsegments=0102030405060708\ncrc32c=d91d579e\n"
     );
-    from_backup::record(&*real(), dir.path(), Zxid::new(2, 5)).unwrap();
+    from_backup::write(&*real(), dir.path(), Zxid::new(2, 5), &Origin::default()).unwrap();
     assert_eq!(read(from_backup::FILE), "last=0000000200000005\ncrc32c=1ffa02af\n");
     let mut epochs = Epochs::open(real(), dir.path(), Zxid::new(3, 1)).unwrap();
     epochs.claim(ServerId(7));

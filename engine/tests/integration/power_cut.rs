@@ -10,6 +10,7 @@ use corral_engine::disk::removal;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::history::adoption::{self, adopt};
+use corral_engine::history::base_snapshot::is_before;
 use corral_engine::history::compaction::compact;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::high_water_mark::HighWaterMark;
@@ -460,7 +461,7 @@ fn the_high_water_mark_is_deleted_before_the_history_is_cut_back() {
     at_every_step(&home, cut, |home, _| {
         let known = HighWaterMark::read(home.0.path()).unwrap();
         let end = home.end();
-        assert!(known.is_none_or(|known| !known.is_missing_from(end)), "{known:?}, but the history ends with {end}");
+        assert!(known.is_none_or(|known| !is_before(end, known.logged)), "{known:?}, but the history ends with {end}");
     });
 }
 

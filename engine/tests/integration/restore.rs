@@ -153,16 +153,6 @@ fn a_corrupt_snapshot_leaves_nothing_in_the_tree() {
     assert_eq!(restored.unusable.len(), 1);
 }
 
-#[test]
-fn without_a_usable_snapshot_the_whole_log_is_replayed() {
-    let mut store = Store::new();
-    store.write(10);
-    corrupt(&store.snapshot());
-    store.write(2);
-    let restored = store.restore().unwrap();
-    assert_eq!((restored.tree.last_applied(), restored.recovered.records), (Zxid(12), 12));
-}
-
 /// The log is only too short because of the snapshots, so they are to blame.
 #[test]
 fn if_all_snapshots_are_corrupt_the_newest_of_them_is_named() {

@@ -13,7 +13,7 @@ use corral_engine::history::high_water_mark::{self, HighWaterMark};
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::history::layout::LOG_DIR;
 use corral_engine::history::restore::restore;
-use corral_engine::history::{DataLayout, History, Inventory, StartPlan, adoption};
+use corral_engine::history::{DataLayout, Inventory, StartPlan, StoredHistory, adoption};
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::txnlog::segment;
@@ -204,7 +204,7 @@ fn a_directory_of_segments_from_another_server_is_refused() {
     Identity(8).write(&*real(), &layout.log_dir()).unwrap();
     let error = start(real(), layout.clone()).unwrap_err().to_string();
     assert!(error.contains("this log belongs to other data than"), "{error}");
-    assert!(History::read(&layout.data_dir, Some(&layout.log_home)).is_err());
+    assert!(StoredHistory::locate(&layout.data_dir, Some(&layout.log_home)).is_err());
     fs::remove_file(layout.log_dir().join(identity::FILE)).unwrap();
     assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
 }
@@ -246,7 +246,7 @@ fn a_log_that_was_copied_during_a_downgrade_is_accepted() {
     fs::write(layout.data_dir.join(high_water_mark::FILE), RELEASED_MARK).unwrap();
     assert_eq!(HighWaterMark::read(&layout.data_dir).unwrap(), Some(MARK));
 
-    History::read(&layout.data_dir, Some(&layout.log_home)).unwrap();
+    StoredHistory::locate(&layout.data_dir, Some(&layout.log_home)).unwrap();
     assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid(4), false));
     assert_eq!(Identity::read(&layout.log_dir()).unwrap(), Some(Identity(7)));
 }
@@ -445,7 +445,7 @@ fn a_data_directory_is_recognized_without_its_snapshots_and_its_mark() {
     let dir = memory_dir();
     fs::write(dir.path().join("corral-ends"), "0\n").unwrap();
 
-    assert!(corral_engine::history::StoredHistory::is_data_dir(dir.path()));
+    assert!(StoredHistory::is_data_dir(dir.path()));
 }
 
 #[test]
@@ -522,9 +522,10 @@ fn a_loss_that_only_the_copy_of_the_epochs_proves_is_accepted_once() {
     fs::remove_file(layout.data_dir.join("epochs")).unwrap();
 
     let accepting = DataLayout { accept_loss: Some(Identity(7)), ..layout.clone() };
-    let mut history = History::open(real(), accepting, Identity(8)).unwrap();
-    let last = history.restore(1, |_| ()).unwrap().recovered.last;
-    history.mark_standalone(last).unwrap();
+    let plan = StartPlan::new(Inventory::read(&accepting).unwrap(), accepting).unwrap();
+    let recovery = plan.recover(real().thresholds(), 1, |_| ()).unwrap();
+    let (history, restored) = recovery.apply(real(), Identity(8), 1).unwrap();
+    history.mark_standalone(restored.recovered.last).unwrap();
 
     assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
 }

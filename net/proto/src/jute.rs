@@ -7,7 +7,7 @@
 //! The rules of Apache ZooKeeper's `BinaryInputArchive` apply: a length of -1 is null; any other negative
 //! length of a string or buffer is an error; any other negative *count* of a vector means an empty vector; a
 //! boolean is true if it is not zero. There is one difference: a string that is not UTF-8 is decoded as
-//! [`INVALID_UTF8`], not with replacement characters.
+//! `INVALID_UTF8`, not with replacement characters.
 
 use bytes::BufMut;
 use std::fmt;
@@ -15,10 +15,7 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JuteError {
     #[error("the record is truncated: {need} bytes needed, {left} left")]
-    Truncated {
-        need: usize,
-        left: usize,
-    },
+    Truncated { need: usize, left: usize },
     /// A string or buffer has a negative length other than -1, or a length is above its upper bound.
     #[error("invalid length {0}")]
     BadLength(i32),
@@ -28,10 +25,7 @@ pub enum JuteError {
     Null(&'static str),
     /// A number has no meaning in its place, for example an unknown operation or watch mode.
     #[error("invalid {what}: {value}")]
-    Unknown {
-        what: &'static str,
-        value: i32,
-    },
+    Unknown { what: &'static str, value: i32 },
 }
 
 /// A record that can be encoded and knows its length in advance.
@@ -134,7 +128,7 @@ impl<'a> Decoder<'a> {
     /// Reads a string with its length in front. `None` is null. A string that is not UTF-8 is read as
     /// [`INVALID_UTF8`].
     #[inline]
-    pub fn ustring(&mut self) -> Result<Option<&'a str>, JuteError> {
+    pub(crate) fn ustring(&mut self) -> Result<Option<&'a str>, JuteError> {
         Ok(self.buffer()?.map(|bytes| simdutf8::basic::from_utf8(bytes).unwrap_or(INVALID_UTF8)))
     }
 
@@ -158,7 +152,7 @@ impl<'a> Decoder<'a> {
 /// The result of reading a string that is not UTF-8: a path that no node can have. Apache reads such a string
 /// with replacement characters, which are not allowed in a path either. So the request gets a normal error
 /// reply, as with Apache, and is not rejected as undecodable.
-pub const INVALID_UTF8: &str = "/\u{fffd}";
+const INVALID_UTF8: &str = "/\u{fffd}";
 
 #[inline]
 pub const fn buffer_len(value: Option<&[u8]>) -> usize {
@@ -189,7 +183,7 @@ pub fn put_string<B: BufMut>(out: &mut B, value: &str) {
     put_buffer(out, Some(value.as_bytes()));
 }
 
-pub fn put_ustring<B: BufMut>(out: &mut B, value: Option<&str>) {
+pub(crate) fn put_ustring<B: BufMut>(out: &mut B, value: Option<&str>) {
     put_buffer(out, value.map(str::as_bytes));
 }
 

@@ -6,8 +6,8 @@
 //!
 //! ```text
 //! let jaas = Jaas::parse(path, &text, &|_| None)?;
-//! let acceptors = Acceptors::new(jaas.section("QuorumServer")?, Names::MEMBERS, None)?;      // at the start
-//! let mut acceptor = acceptors.begin(fresh_nonce());                                   // for each connection
+//! let acceptors = Acceptors::new(jaas.section("QuorumServer")?, Names::MEMBERS, None)?; // at the start
+//! let mut acceptor = acceptors.begin(fresh_nonce()); // for each connection
 //! match acceptor.step(&token)? { Step::Continue(reply) => …, Step::Done { reply, name } => … }
 //! ```
 //!
@@ -104,8 +104,8 @@ enum Mechanism<D, G> {
 impl Acceptors {
     /// Prepares to accept those whom the section allows. With Kerberos this loads the library and reads the key tab.
     ///
-    /// Kerberos remembers the tickets that it has seen in the file `cache`, which it opens at each login, not now. `None`
-    /// leaves the choice to the library.
+    /// Kerberos remembers the tickets that it has seen in the file `cache`, which it opens at each login, not now.
+    /// `None` leaves the choice to the library.
     pub fn new(login: &Login, names: Names, cache: Option<&Path>) -> Result<Acceptors, SaslError> {
         let mechanism = if login.is_kerberos()? {
             Mechanism::Kerberos(gssapi::KeyTab::new(login, cache)?)

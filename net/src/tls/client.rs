@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
-    /// Its own key and certificate, if servers request one.
+    /// The key and certificate of the client, if servers request one.
     pub key_store: Option<StoreFile>,
     pub trust_store: StoreFile,
     /// A server's certificate must be for the name or address that was dialled.

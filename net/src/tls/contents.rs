@@ -16,7 +16,7 @@ pub(super) struct Contents {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Unreadable {
-    /// It has another password, or needs one.
+    /// The store has another password, or needs one.
     Password,
     /// The reason, and what to do if that is not obvious.
     Other(String),

@@ -32,7 +32,7 @@ impl Hosts {
         self.lock().iter().any(|known| known.eq_ignore_ascii_case(host))
     }
 
-    /// Returns true if the certificate is for one of them.
+    /// Returns true if the certificate is for one of these hosts.
     pub(super) fn has_one_with(&self, certificate: &Certificate) -> bool {
         self.all().iter().any(|host| is_for(certificate, host))
     }

@@ -209,7 +209,7 @@ impl SnapshotEncoder {
         }
 
         // If the list was set after the table was sent, the transaction that sets it follows.
-        let acl = match &tree.acl_shared(id)[..] {
+        let acl = match &tree.shared_acl(id).encoded()[..] {
             list if list == AclList::OPEN.encoded() => OPEN_ACL,
             list => self.acls.get(list).copied().unwrap_or_else(|| self.acls[AclList::UNKNOWN.encoded()]),
         };
@@ -547,10 +547,10 @@ mod tests {
         let mut arrival = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
         arrival.take(&bytes).unwrap();
         let mut arrived = arrival.finish();
-        assert!(arrived.is_whole().unwrap_err().contains("ACL of the node \"/a\""));
+        assert!(arrived.check_whole().unwrap_err().to_string().contains("ACL of the node \"/a\""));
         for (zxid, txn) in later {
             apply(&mut arrived, zxid, txn);
-            assert_eq!((arrived.is_whole(), arrived.exact_from()), (Ok(()), Zxid(zxid)));
+            assert_eq!((arrived.check_whole(), arrived.exact_from()), (Ok(()), Zxid(zxid)));
         }
     }
 

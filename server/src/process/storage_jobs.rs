@@ -10,7 +10,7 @@ use corral_engine::disk::cold_read::Series;
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::compaction::compact;
 use corral_engine::history::purge::purge;
-use corral_engine::history::retention::{SnapshotOutcome, take_snapshot_after};
+use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
 use corral_engine::history::scrub::{ScrubOrder, check};
 use corral_engine::snapshot::writer::{LogDependency, SnapshotOptions};
 use corral_machine::event_loop::{Job, JobEvent, ScrubEvent};
@@ -111,7 +111,7 @@ fn snapshot(
         Job::Snapshot { dir, wall_ms, corrupt, barrier } => {
             let log = LogDependency { is_durable: |upto| exchange.is_durable(upto), barrier };
             let taken = match dir.check() {
-                Ok(()) => take_snapshot_after(log, options, &exchange.tree, &corrupt, keep, wall_ms, run.cancel),
+                Ok(()) => take_snapshot(log, options, &exchange.tree, &corrupt, keep, wall_ms, run.cancel),
                 Err(error) => SnapshotOutcome::Failed(error),
             };
             Some(JobEvent::Snapshot(taken))

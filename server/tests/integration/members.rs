@@ -2,6 +2,7 @@
 //! members that refuse a write before the leader sees it.
 
 use corral_engine::disk::files::RealFiles;
+use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::from_backup;
 use corral_net::client::four_letter_word;
 use corral_proto::acl::AclList;
@@ -208,7 +209,7 @@ fn a_member_that_was_restored_alone_says_that_the_others_undo_it() {
     ensemble.start(3, &CORRAL);
     ensemble.await_all();
     let restored = Zxid::new(1, 2);
-    from_backup::record(&RealFiles, ensemble.dir(1), restored).unwrap();
+    from_backup::write(&RealFiles, ensemble.dir(1), restored, &Origin::default()).unwrap();
     let words = format!("was restored from a backup, up to {restored}. It has now been synchronized");
     for _ in 0..2 {
         ensemble.start(1, &CORRAL);

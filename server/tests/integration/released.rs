@@ -6,7 +6,7 @@
 //! archive has what clients of that server read below `/app`.
 
 use corral_engine::disk::files::RealFiles;
-use corral_engine::history::History;
+use corral_engine::history::StoredHistory;
 use corral_engine::history::identity::Identity;
 use corral_net::client::BlockingClient;
 use corral_proto::request::PathWatch;
@@ -118,7 +118,7 @@ fn a_log_that_was_copied_before_the_upgrade_opens() {
         Identity(8).write(&RealFiles, &log_home.join("corral-log")).unwrap();
 
         for _ in 0..2 {
-            History::read(&data_dir, Some(&log_home)).unwrap();
+            StoredHistory::locate(&data_dir, Some(&log_home)).unwrap();
             let server = Server::start(&data_dir, &[&format!("dataLogDir={}", log_home.display())]);
             assert_has(&mut server.client(), &nodes, &version.display().to_string());
             server.kill();

@@ -124,7 +124,7 @@ pub(super) fn check_tree(
     verifier: &Verifier,
     warn: &mut dyn FnMut(&str),
 ) -> Result<(), Failure> {
-    tree.is_whole().map_err(|why| Failure::Failed(format!("{}: {why}", base.dir.display())))?;
+    tree.check_whole().map_err(|why| Failure::Failed(format!("{}: {why}", base.dir.display())))?;
     if let Some(difference) = tree.difference() {
         verifier
             .report_damage(&format!("{difference}: some data was corrupted before or after it was copied"), warn)?;

@@ -158,7 +158,7 @@ fn trees(options: &Options, log: Option<&Path>, warn: &mut dyn FnMut(&str)) -> R
         replay(&mut a, log, None)?;
         replay(&mut b, log, Some(a.last_applied()))?;
         for (path, tree) in [(&options.a, &a), (&options.b, &b)] {
-            tree.is_whole().map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))?;
+            tree.check_whole().map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))?;
         }
     }
     Ok([a, b])

@@ -166,7 +166,7 @@ fn check(path: &Path, log: Option<&Path>) -> Result<String, StorageError> {
     } else if tree.differences() > 0 {
         Err("the log's digests differ, so it was salvaged, or belongs to another snapshot".to_owned())
     } else {
-        tree.is_whole()
+        tree.check_whole().map_err(|why| why.to_string())
     };
     is_complete.map_err(|why| StorageError::Corrupt {
         file: path.to_owned(),

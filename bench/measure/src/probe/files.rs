@@ -123,13 +123,13 @@ impl<'a> Files<'a> {
 
     fn choose_log_mode(&self) -> Result<WriteMode, String> {
         let mut trial = Ok(None);
-        let mode = WriteMode::choose_fastest(self.dir(), None, None, None, |block| {
+        let mode = WriteMode::select(self.dir(), None, None, None, |block| {
             trial = find_trial(self.parent(), self.dir(), block);
             trial.clone().unwrap_or_default()
         });
 
         trial?;
-        mode
+        mode.map_err(|error| error.to_string())
     }
 
     /// The size of each file.

@@ -76,13 +76,13 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
     let scratch = ScratchDir::make(log_dir, "doctor-")?;
     let settings = &server.log;
     let mut trial = Ok(None);
-    let mode =
-        WriteMode::choose_fastest(scratch.path(), settings.io.only(), settings.sync.only(), settings.block, |block| {
-            if settings.measure {
-                trial = find_trial(log_dir, scratch.path(), block);
-            }
-            trial.clone().unwrap_or_default()
-        })?;
+    let mode = WriteMode::select(scratch.path(), settings.io.only(), settings.sync.only(), settings.block, |block| {
+        if settings.measure {
+            trial = find_trial(log_dir, scratch.path(), block);
+        }
+        trial.clone().unwrap_or_default()
+    });
+    let mode = mode.map_err(|error| error.to_string())?;
     let trial = trial?;
     let is_log_direct = mode.is_direct_in(scratch.path());
     drop(scratch);

@@ -124,7 +124,7 @@ impl Runs<'_> {
     fn begin(&self, run_dir: &RunDir, dir: &Path) -> Result<(Writer<Device>, Link), String> {
         let (io, sync) = self.load.mode.unzip();
         let trial = |block| Trial::find(dir, run_dir.path(), block);
-        let mode = WriteMode::choose_fastest(run_dir.path(), io, sync, None, trial)?;
+        let mode = WriteMode::select(run_dir.path(), io, sync, None, trial).map_err(|error| error.to_string())?;
         if let Some(why) = Durability::of(dir).why_lost(mode.sync) {
             print_stderr(&format!("WARNING: {why}, so a power cut may lose writes in {}", dir.display()));
         }

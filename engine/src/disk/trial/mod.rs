@@ -20,7 +20,7 @@
 mod times;
 mod writes;
 
-pub use times::{MODES, Mode, PWRITE_MODES};
+pub use times::Mode;
 
 use super::block::BlockDevice;
 use super::files::Files;
@@ -31,7 +31,7 @@ use crate::error::StorageError;
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
-use times::Times;
+use times::{MODES, PWRITE_MODES, Times};
 use writes::Writes;
 
 pub const FILE: &str = "corral-log-speed";

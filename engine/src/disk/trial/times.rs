@@ -18,14 +18,14 @@ pub type Mode = (LogIo, LogSync);
 
 /// The modes that are compared, the most wanted one first. The others are never faster than these: `fsync` does all
 /// that `fdatasync` does, and buffered writes through io_uring need a thread of the kernel each.
-pub const MODES: [Mode; 3] = [
+pub(crate) const MODES: [Mode; 3] = [
     (LogIo::UringDirect, LogSync::Dsync),
     (LogIo::UringDirect, LogSync::Fdatasync),
     (LogIo::Pwrite, LogSync::Fdatasync),
 ];
 
 /// The same without io_uring: direct and buffered writes.
-pub const PWRITE_MODES: [Mode; 2] = [(LogIo::Pwrite, LogSync::Dsync), (LogIo::Pwrite, LogSync::Fdatasync)];
+pub(crate) const PWRITE_MODES: [Mode; 2] = [(LogIo::Pwrite, LogSync::Dsync), (LogIo::Pwrite, LogSync::Fdatasync)];
 
 /// A mode replaces a preferred one only if the ratio of their latencies is at most this.
 const LATENCY_RATIO_MAX: f64 = 0.8;

@@ -44,7 +44,7 @@ pub const FILE: &str = "epochs";
 /// The epoch with which a standalone server becomes a member. Its transactions have epoch 0. But a member with
 /// epoch 0 never had a complete history. No leader has established this epoch, so ZooKeeper must not be given it
 /// ([`StoredEpochs::promised_to_leaders`]).
-pub const FIRST_AS_MEMBER: u32 = 1;
+const FIRST_AS_MEMBER: u32 = 1;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Record {
@@ -223,11 +223,6 @@ impl Epochs {
     /// so they are kept here, as a line that only the protocol interprets. Earlier releases ignore and drop it.
     pub fn credentials(&self) -> Option<&str> {
         self.record.credentials.as_deref()
-    }
-
-    /// Stores the [credentials](Epochs::credentials).
-    pub fn set_credentials(&mut self, line: &str) -> Result<(), StorageError> {
-        self.set_identity(line, self.record.origin.clone())
     }
 
     /// The cluster id and the recent epochs of this member's history.
@@ -436,7 +431,7 @@ impl StoredEpochs {
     }
 
     /// Like [`StoredEpochs::promised`], but with the `currentEpoch` that ZooKeeper has for the history that ends with
-    /// `last`. With [`FIRST_AS_MEMBER`], an older copy of a standalone server would outrank the server itself.
+    /// `last`. With `FIRST_AS_MEMBER`, an older copy of a standalone server would outrank the server itself.
     pub fn promised_to_leaders(&self, last: Zxid) -> Option<Promised> {
         let mut promised = self.promised()?;
         if self.newest()?.is_standalone_history(last) {

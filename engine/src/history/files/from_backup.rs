@@ -15,12 +15,7 @@ use std::path::Path;
 
 pub const FILE: &str = "corral-restored";
 
-/// Records in `data_dir` that its history was restored up to `last`.
-pub fn record(files: &dyn Files, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
-    write(files, data_dir, last, &Origin::default())
-}
-
-/// Like [`record`], for a backup that may have a cluster id.
+/// Records in `data_dir` that its history was restored up to `last`, from a backup with this `origin`.
 pub fn write(files: &dyn Files, data_dir: &Path, last: Zxid, origin: &Origin) -> Result<(), StorageError> {
     MetadataFile::write(files, data_dir, FILE, &format!("last={:016x}\n{}", last.0, origin.lines()))
 }
@@ -50,7 +45,7 @@ mod tests {
     fn the_marker_is_read_back_until_it_is_deleted_and_a_corrupt_one_is_none() {
         let dir = crate::temp_dir();
         assert_eq!(read(dir.path()), None);
-        record(&RealFiles, dir.path(), Zxid::new(2, 5)).unwrap();
+        write(&RealFiles, dir.path(), Zxid::new(2, 5), &Origin::default()).unwrap();
         assert_eq!(read(dir.path()), Some(Zxid::new(2, 5)));
         fs::write(dir.path().join(FILE), "last=5\n").unwrap();
         assert_eq!(read(dir.path()), None);

@@ -16,7 +16,6 @@ use crate::disk::files::Files;
 use crate::disk::metadata_file::MetadataFile;
 use crate::disk::replace_file::sync_dir;
 use crate::error::StorageError;
-use crate::history::base_snapshot::is_before;
 use crate::history::identity::Identity;
 use corral_proto::Zxid;
 use std::path::Path;
@@ -107,11 +106,6 @@ impl HighWaterMark {
         // An earlier deletion may have stopped before its sync.
         sync_dir(files, dir)
     }
-
-    /// Returns true if a history that ends with `last` lacks this transaction.
-    pub fn is_missing_from(self, last: Zxid) -> bool {
-        is_before(last, self.logged)
-    }
 }
 
 #[cfg(test)]
@@ -133,17 +127,5 @@ mod tests {
             HighWaterMark::forget(&RealFiles, dir.path()).unwrap();
         }
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
-    }
-
-    #[test]
-    fn only_a_shorter_history_lacks_the_known_end() {
-        let mark = |logged| HighWaterMark { history: Identity(7), logged };
-        let known = mark(Zxid::new(2, 5));
-        assert!(known.is_missing_from(Zxid::new(2, 4)));
-        assert!(known.is_missing_from(Zxid::ZERO));
-        assert!(!known.is_missing_from(Zxid::new(2, 5)));
-        assert!(!known.is_missing_from(Zxid::new(3, 0)));
-        // The beginning of an epoch is no transaction.
-        assert!(!mark(Zxid::new(3, 0)).is_missing_from(Zxid::new(2, 5)));
     }
 }

@@ -12,7 +12,6 @@ use crate::error::StorageError;
 use crate::snapshot;
 use crate::snapshot::writer::{LogDependency, SnapshotOptions, Taken, write_after_log};
 use crate::tree::Tree;
-use crate::txnlog::SyncBarrier;
 use corral_proto::Zxid;
 use parking_lot::RwLock;
 use std::path::PathBuf;
@@ -33,24 +32,10 @@ pub enum SnapshotOutcome {
     BrokenOff,
 }
 
-/// [`take_snapshot_after`], for a log that syncs each write.
-pub fn take_snapshot(
-    options: &SnapshotOptions,
-    tree: &RwLock<Tree>,
-    is_durable: impl Fn(Zxid) -> bool,
-    corrupt: &[PathBuf],
-    keep: Option<usize>,
-    wall_ms: i64,
-    cancel: &AtomicBool,
-) -> SnapshotOutcome {
-    let log = LogDependency { is_durable, barrier: SyncBarrier::default() };
-    take_snapshot_after(log, options, tree, corrupt, keep, wall_ms, cancel)
-}
-
 /// Takes a snapshot unless `cancel` is set. Then deletes the `corrupt` snapshots, which it replaces, and all but the
 /// newest `keep` snapshots. With `keep` as `None`, nothing is deleted. The snapshot gets its final name only when
 /// everything that is in it is durable in the `log`.
-pub fn take_snapshot_after(
+pub fn take_snapshot(
     log: LogDependency<impl Fn(Zxid) -> bool>,
     options: &SnapshotOptions,
     tree: &RwLock<Tree>,
@@ -62,7 +47,7 @@ pub fn take_snapshot_after(
     conclude(write_after_log(options, tree, wall_ms, cancel, log), options, corrupt, keep, cancel)
 }
 
-/// The part of [`take_snapshot_after`] that follows the writing of the snapshot.
+/// The part of [`take_snapshot`] that follows the writing of the snapshot.
 pub fn conclude(
     written: Result<Option<Taken>, StorageError>,
     options: &SnapshotOptions,
@@ -152,6 +137,7 @@ pub fn retain<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::txnlog::SyncBarrier;
 
     fn snapshots(starts: &[i64]) -> Vec<(Zxid, PathBuf)> {
         starts.iter().map(|start| (Zxid(*start), PathBuf::from(format!("{start}")))).collect()
@@ -177,7 +163,8 @@ mod tests {
         let compression = snapshot::format::Compression::None;
         let options = SnapshotOptions { files, dir: dir.path().to_owned(), compression, rate_limit: 0 };
         let tree = RwLock::new(Tree::new(1));
-        let outcome = take_snapshot(&options, &tree, |_| true, &[], Some(3), 0, &AtomicBool::new(false));
+        let log = LogDependency { is_durable: |_| true, barrier: SyncBarrier::default() };
+        let outcome = take_snapshot(log, &options, &tree, &[], Some(3), 0, &AtomicBool::new(false));
         assert!(dir.path().join(snapshot::file_name(Zxid::ZERO)).exists());
         assert!(matches!(outcome, SnapshotOutcome::Taken { release_log_upto: None, .. }));
     }

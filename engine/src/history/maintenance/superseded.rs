@@ -7,7 +7,7 @@
 //! **Invariant**: the history itself is not changed, so a crash leaves at most a redundant copy.
 
 use super::linked_copy;
-use crate::disk::files::{Files, RealFiles};
+use crate::disk::files::Files;
 use crate::error::StorageError;
 use crate::history::files::layout::DataLayout;
 use crate::snapshot::{self, fuzzy_range};
@@ -40,11 +40,6 @@ pub fn keep(files: &dyn Files, layout: &DataLayout, segments: &[PathBuf]) -> Res
         let _ = linked_copy::remove(files, &snapshot_copy);
     }
     log_copy
-}
-
-/// Deletes all copies.
-pub fn purge(layout: &DataLayout) {
-    expire(&RealFiles, &layout.snapshot_dir(), &layout.log_dir(), 0);
 }
 
 /// Deletes each copy that is older than `keep` snapshots or `keep` other copies. Returns true if it has deleted any.

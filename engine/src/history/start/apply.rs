@@ -5,7 +5,7 @@
 
 use super::inventory::Inventory;
 use super::recovery::Recovery;
-use super::restore::{self, Progress, Restored};
+use super::restore::{self, Restored};
 use super::start_plan::{StartPlan, Step};
 use crate::coverage::Probe;
 use crate::disk::files::Files;
@@ -35,29 +35,17 @@ impl Recovery {
     /// `seed` is as for [`StartPlan::recover`].
     pub fn apply(self, files: Arc<dyn Files>, new: Identity, seed: u64) -> Result<(History, Restored), StorageError> {
         let mut history = History::apply_first_phase(files, &self.plan, new)?;
-        let restored = history.apply_second_phase(self, seed)?;
+        let restored = history.apply_second_phase(self, new, seed)?;
         Ok((history, restored))
     }
 }
 
 impl History {
-    /// Plans and applies the first phase of a start, for a caller that needs no tree or calls [`History::restore`]
-    /// later. [`Recovery::apply`] has the same requirements, and changes nothing before both phases have passed. If a
-    /// part is missing or belongs to another server, it changes nothing and refuses.
+    /// Plans and applies the first phase of a start, for a caller that needs no tree. It has the requirements of
+    /// [`Recovery::apply`]. If a part is missing or belongs to another server, it changes nothing and refuses.
     pub fn open(files: Arc<dyn Files>, layout: DataLayout, new: Identity) -> Result<History, StorageError> {
         let plan = StartPlan::new(Inventory::read(&layout)?, layout)?;
         History::apply_first_phase(files, &plan, new)
-    }
-
-    /// Plans and applies the second phase of a start, after [`History::open`].
-    pub fn restore(&mut self, seed: u64, progress: impl FnMut(Progress<'_>)) -> Result<Restored, StorageError> {
-        let plan = StartPlan {
-            inventory: Inventory::read(&self.layout)?,
-            layout: self.layout.clone(),
-            identity: Some(self.identity),
-            steps: Vec::new(),
-        };
-        self.apply_second_phase(plan.recover(self.files.thresholds(), seed, progress)?, seed)
     }
 
     fn apply_first_phase(files: Arc<dyn Files>, plan: &StartPlan, new: Identity) -> Result<History, StorageError> {
@@ -75,7 +63,6 @@ impl History {
 
         Ok(History {
             identity,
-            next_identity: new,
             log: OpenedDir::new(&layout.log_dir())?,
             snapshots: SnapshotDir::of(&layout)?,
             unfinished,
@@ -85,7 +72,7 @@ impl History {
         })
     }
 
-    fn apply_second_phase(&mut self, recovery: Recovery, seed: u64) -> Result<Restored, StorageError> {
+    fn apply_second_phase(&mut self, recovery: Recovery, new: Identity, seed: u64) -> Result<Restored, StorageError> {
         let Recovery { plan, steps, data } = recovery;
         let snapshot_dir = self.layout.snapshot_dir();
         let log_dir = self.layout.log_dir();
@@ -99,7 +86,7 @@ impl History {
 
         for step in &steps {
             if *step == Step::NewIdentity {
-                self.identity = self.next_identity;
+                self.identity = new;
             }
             apply_step(&self.files, &self.layout, self.identity, step)?;
         }

@@ -161,7 +161,7 @@ impl Selection {
 
     /// Checks that the log in `log_dir`, recovered after [`Selection::start`], reaches every transaction of which the
     /// snapshots are evidence. The error names the file that proves a loss.
-    pub fn check_log(&self, log_dir: &Path, log: &Recovered) -> Result<(), Corruption> {
+    pub(crate) fn check_log(&self, log_dir: &Path, log: &Recovered) -> Result<(), Corruption> {
         let start = self.start();
         let last = log.last;
 
@@ -228,5 +228,21 @@ pub fn is_before(last: Zxid, start: Zxid) -> bool {
     match start.counter() {
         0 => last == Zxid::ZERO && start > last,
         _ => last < start,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_shorter_history_ends_before_a_transaction() {
+        let logged = Zxid::new(2, 5);
+        assert!(is_before(Zxid::new(2, 4), logged));
+        assert!(is_before(Zxid::ZERO, logged));
+        assert!(!is_before(logged, logged));
+        assert!(!is_before(Zxid::new(3, 0), logged));
+        // The beginning of an epoch is no transaction.
+        assert!(!is_before(logged, Zxid::new(3, 0)));
     }
 }

@@ -15,10 +15,7 @@ use std::path::PathBuf;
 pub enum Refusal {
     /// The parts of the history are incomplete, or do not belong together.
     #[error("{}: {reason}", path.display())]
-    Inconsistent {
-        path: PathBuf,
-        reason: Reason,
-    },
+    Inconsistent { path: PathBuf, reason: Reason },
     /// A file that the server needs is corrupt, unreadable, or from a newer version.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -133,7 +130,7 @@ impl Reason {
     }
 
     /// How the operator gets a running server.
-    pub fn server_remedy(&self) -> String {
+    fn server_remedy(&self) -> String {
         match self {
             Reason::Loss { loss: Loss::LogEnd { .. }, accepted_by: Some(identity) } => format!(
                 "Restore the newest log. To start with this one and lose the later writes permanently, set \

@@ -30,7 +30,7 @@ pub struct Restored {
     pub snapshot: Option<(PathBuf, u64)>,
     /// Corrupt snapshots that were skipped.
     pub unusable: Vec<Corruption>,
-    /// The newest log transactions that were applied. At least [`NEWEST`] of them, unless there are fewer or
+    /// The newest log transactions that were applied. At least `NEWEST` of them, unless there are fewer or
     /// they take more than [`NEWEST_BYTES`].
     pub newest: Vec<(Zxid, Vec<u8>)>,
 }
@@ -50,7 +50,7 @@ pub(super) fn distinct_files(snapshots: &[Corruption], segments: &[Corruption]) 
 }
 
 /// Number of newest transactions that a restore keeps in memory for other members.
-pub const NEWEST: usize = 500;
+const NEWEST: usize = 500;
 
 /// Upper bound for the memory of these transactions, in bytes. The last batch that was read is kept even if it
 /// is larger.

@@ -86,11 +86,6 @@ impl StartPlan {
         &self.layout
     }
 
-    /// The identity of the history. `None` if it gets a new one.
-    pub fn identity(&self) -> Option<Identity> {
-        self.identity
-    }
-
     /// The last transaction that the log is known to have reached.
     pub fn high_water_mark(&self) -> Option<Zxid> {
         let is_own = |history| {

@@ -23,10 +23,7 @@ pub enum Step {
     /// Gives the history a new identity. `log.acceptLoss` names the old one, so it cannot accept a second loss.
     NewIdentity,
     /// Rewrites the identity file of a directory.
-    RestoreIdentity {
-        dir: PathBuf,
-        is_corrupt: bool,
-    },
+    RestoreIdentity { dir: PathBuf, is_corrupt: bool },
     /// Deletes the identity of a stale copy of the log, which could otherwise be mistaken for the log.
     DisownOldLog(PathBuf),
     /// Gives this history's identity to a log that was copied from another server.

@@ -83,7 +83,7 @@ impl PacketKind {
         PacketKind::InformAndActivate,
     ];
 
-    pub fn from_number(number: i32) -> PacketKind {
+    fn from_number(number: i32) -> PacketKind {
         PacketKind::ALL.into_iter().find(|kind| *kind as i32 == number).unwrap_or(PacketKind::Unknown)
     }
 }

@@ -136,7 +136,7 @@ fn start(to: Target<'_>, image: Image) -> Result<NewServer, ConversionError> {
             "{why}. Nothing was imported: import another snapshot, or this one with its log"
         ))
     };
-    image.tree.is_whole().map_err(refuse)?;
+    image.tree.check_whole().map_err(|why| refuse(why.to_string()))?;
     let mut server = to.create(image.tree)?;
     server.open_missing_sessions()?;
     Ok(server)

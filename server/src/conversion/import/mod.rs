@@ -312,7 +312,7 @@ fn check(tree: &Tree, progress: &Progress, walked: Option<Zxid>) -> Result<(), S
             "the snapshot holds parts of transactions up to {newest}, but the log ends with {last}; is this the whole log?"
         ));
     }
-    tree.is_whole()?;
+    tree.check_whole().map_err(|why| why.to_string())?;
 
     match (progress.digest, progress.gap) {
         (None, Some((last, next))) => Err(format!("the log has nothing between transactions {last} and {next}")),

@@ -181,7 +181,7 @@ impl History for DataDir<'_> {
             }
         })?;
 
-        tree.is_whole().map_err(|why| self.failure(&why))?;
+        tree.check_whole().map_err(|why| self.failure(&why.to_string()))?;
         if let Some(difference) = tree.difference() {
             let remedy = "try another member, or restore from a backup of this server with --allow-incomplete";
             return Err(self.failure(&format!("{difference}: some of this server's data is corrupt; {remedy}")));

@@ -70,7 +70,7 @@ impl TargetDir {
                 None
             }
         };
-        WriteMode::choose_fastest(&self.dir, io, sync, log.block, trial).ok()
+        WriteMode::select(&self.dir, io, sync, log.block, trial).ok()
     }
 
     /// Says if another file system is there now. Without a disk, its directory still exists and belongs to the disk

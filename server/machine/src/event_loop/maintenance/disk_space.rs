@@ -26,7 +26,7 @@ use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use corral_engine::disk::{Disk, LogSync};
 use corral_engine::history::purge::{PurgeOrder, Purged};
-use corral_engine::history::retention::{SnapshotOutcome, take_snapshot_after};
+use corral_engine::history::retention::{SnapshotOutcome, take_snapshot};
 use corral_engine::snapshot::writer::LogDependency;
 use corral_engine::txnlog::segment_factory::Reserve;
 use corral_engine::{Corruption, StorageError, snapshot};
@@ -386,7 +386,7 @@ impl Maintenance {
         let _ = jobs.run_blocking(&mut || {
             let log = LogDependency { is_durable: |_| true, barrier: barrier.clone() };
             outcome = match epochs.set_incomplete(was_incomplete || is_uncommitted) {
-                Ok(()) => take_snapshot_after(log, options, tree, &corrupt, keep, now.wall_ms, &AtomicBool::new(false)),
+                Ok(()) => take_snapshot(log, options, tree, &corrupt, keep, now.wall_ms, &AtomicBool::new(false)),
                 Err(error) => SnapshotOutcome::Failed(error),
             };
             if snapshot::is_missing(&options.dir, applied) {

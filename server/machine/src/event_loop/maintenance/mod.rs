@@ -151,7 +151,7 @@ impl Maintenance {
         self.newest = start;
         self.newest_bytes = start.and_then(|start| snapshot::size(dir, start));
         self.schedule.restart();
-        self.schedule.logged_padded(records, record_bytes, bytes);
+        self.schedule.logged(records, record_bytes, bytes);
         self.counted = LogCounters::default();
         self.restart_compaction(Duration::ZERO);
         self.record_snapshot_size(member);
@@ -183,7 +183,7 @@ impl Maintenance {
         let counters = member.history.log().counters();
         let bytes = counters.written_bytes - self.counted.written_bytes;
         let record_bytes = counters.record_bytes - self.counted.record_bytes;
-        self.schedule.logged_padded(counters.records - self.counted.records, record_bytes, bytes);
+        self.schedule.logged(counters.records - self.counted.records, record_bytes, bytes);
         self.counted = counters;
 
         while let Some(event) = jobs.next_job_event() {
