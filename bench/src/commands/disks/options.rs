@@ -97,14 +97,6 @@ pub(crate) struct DisksOptions {
     #[arg(long = "load", value_name = "LIST", value_delimiter = ',')]
     pub loads: Vec<Load>,
 
-    /// Legacy option: --connections N with --outstanding M is equivalent to `--load 1x1,NxM`
-    #[arg(long, value_name = "N", hide = true, conflicts_with = "loads", value_parser = parse_count::<100_000>)]
-    pub connections: Option<usize>,
-
-    /// See --connections
-    #[arg(long, value_name = "M", hide = true, conflicts_with = "loads", value_parser = parse_count::<1_000_000>)]
-    pub outstanding: Option<usize>,
-
     /// Operations: set, multi or production, as in `corral-bench load`. The results of the production mix cover its
     /// multis; its reads are background load
     #[arg(long, value_enum, default_value = "set", hide_possible_values = true)]
@@ -356,17 +348,11 @@ impl DisksOptions {
     }
 
     fn loads(&self) -> Vec<Load> {
-        if self.connections.is_none() && self.outstanding.is_none() {
-            return match self.loads.as_slice() {
-                [] if self.steady.is_some() => vec![STEADY_LOAD],
-                [] => default_loads(usable_cpus()),
-                loads => loads.to_vec(),
-            };
+        match self.loads.as_slice() {
+            [] if self.steady.is_some() => vec![STEADY_LOAD],
+            [] => default_loads(usable_cpus()),
+            loads => loads.to_vec(),
         }
-
-        let connections = self.connections.unwrap_or(16);
-        let outstanding = self.outstanding.unwrap_or(64);
-        vec![Load::Closed { connections: 1, outstanding: 1 }, Load::Closed { connections, outstanding }]
     }
 }
 
@@ -405,13 +391,6 @@ mod tests {
         assert_eq!(plan(&many).unwrap().cells.len(), 4);
         assert_eq!(plan(&["--nodes", "10,1000", "--noise", "--load", "1x1"]).unwrap().scenarios.len(), 4);
         assert_eq!(plan(&["--nodes", "10", "--noise", "snapshots"]).unwrap().scenarios[0].noise, Noise::Snapshots);
-    }
-
-    #[test]
-    fn connections_and_outstanding_requests_define_the_second_load() {
-        let names = |arguments: &[&str]| plan(arguments).unwrap().loads.iter().map(Load::to_string).collect::<Vec<_>>();
-        assert_eq!(names(&["--connections", "8"]), ["1x1", "8x64"]);
-        assert_eq!(names(&["--connections", "8", "--outstanding", "2"]), names(&["--load", "1x1,8x2"]));
     }
 
     #[test]
@@ -476,7 +455,7 @@ mod tests {
         };
         assert_eq!(cells(&["/a", "/b"]), ["auto/auto in /a", "auto/auto in /b"]);
         assert_eq!(cells(&["/a"]).len(), 6, "the best way to write there");
-        assert_eq!(cells(&["--log-dir", "/a", "--log-dir", "/b"]).len(), 12, "as in earlier versions");
+        assert_eq!(cells(&["--log-dir", "/a", "--log-dir", "/b"]).len(), 12, "every mode in each");
         assert_eq!(cells(&["/a", "/b", "--log-io", "pwrite"]), ["pwrite/auto in /a", "pwrite/auto in /b"]);
     }
 

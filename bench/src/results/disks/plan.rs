@@ -184,7 +184,6 @@ pub(crate) enum Criterion {
     #[default]
     P99,
     Mean,
-    #[value(alias = "p50")]
     Median,
 }
 
