@@ -41,7 +41,7 @@ fn clean_deletes_only_nodes_with_a_marker() {
         ("/etl/run-1002f3a", "etl1, pid 7"),
         ("/etl/run-1002f3b", "corral-bench run-1002f3c of host, pid 7"),
     ];
-    create_all(&server, &[("/etl", "")]);
+    create_all(&server, &[("/etl", "corral-bench")]);
     create_all(&server, &foreign);
 
     let printed = load(&server, "--root /etl --duration 10ms --keep");
@@ -50,17 +50,7 @@ fn clean_deletes_only_nodes_with_a_marker() {
 
     let printed = load(&server, "--root /etl --clean");
     assert!(printed.contains(": 12 nodes"), "{printed}");
-    assert!(printed.contains("deleteall /etl/run-1002f3a`"), "{printed}");
     assert_eq!(children(&server, "/etl").len(), foreign.len());
-}
-
-#[test]
-fn clean_recognizes_an_earlier_release_below_a_root_that_it_created() {
-    let (server, _dir) = server(&[]);
-    create_all(&server, &[("/old", "corral-bench"), ("/old/run-1002f3a", "host, pid 7"), ("/old/run-17", "nightly")]);
-
-    load(&server, "--root /old --clean");
-    assert_eq!(children(&server, "/old"), ["run-17"]);
 }
 
 #[test]

@@ -21,7 +21,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "a thread keeps the lock's session alive")]
 
-use super::ownership::{Ownership, ROOT_MARKER, RUN_PREFIX, classify, has_run_name, marker};
+use super::ownership::{ROOT_MARKER, RUN_PREFIX, has_run_name, marker, owner};
 use crate::cli::progress::Progress;
 use crate::results::load::describe_tree;
 use corral_measure::load::hosts::{ControlSession, Hosts, is_connection_loss};
@@ -220,8 +220,6 @@ pub(crate) struct FoundRun {
 pub(crate) struct Inventory {
     pub locked: Vec<FoundRun>,
     pub finished: Vec<FoundRun>,
-    /// See [`Ownership::Unproven`].
-    pub unproven: Vec<String>,
     /// Nodes with the name of a run that this session may not read.
     pub unreadable: Vec<String>,
 }
@@ -231,7 +229,6 @@ pub(crate) fn inventory(client: &mut BlockingClient, root: &str) -> Result<Inven
     // One listing is enough, because a lock is older than the run's node.
     let mut paths = children(client, root)?;
     paths.sort_unstable();
-    let is_own_root = get(client, root)?.as_deref() == Some(ROOT_MARKER);
 
     let mut inventory = Inventory::default();
     for path in paths.iter().filter(|path| has_run_name(path)) {
@@ -242,15 +239,11 @@ pub(crate) fn inventory(client: &mut BlockingClient, root: &str) -> Result<Inven
             }
             other => other?.unwrap_or_default(),
         };
+        let Some(owner) = owner(path, &data) else { continue };
+
         let is_locked = paths.binary_search(&lock_of(path)).is_ok();
-        match classify(path, &data, is_own_root) {
-            Ownership::Run(owner) => {
-                let runs = if is_locked { &mut inventory.locked } else { &mut inventory.finished };
-                runs.push(FoundRun { path: path.clone(), owner: owner.to_owned() });
-            }
-            Ownership::Unproven if !is_locked => inventory.unproven.push(path.clone()),
-            Ownership::Unproven | Ownership::Foreign => {}
-        }
+        let runs = if is_locked { &mut inventory.locked } else { &mut inventory.finished };
+        runs.push(FoundRun { path: path.clone(), owner: owner.to_owned() });
     }
     Ok(inventory)
 }

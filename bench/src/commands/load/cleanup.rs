@@ -89,7 +89,7 @@ fn remove_finished(
                 Err(error) => return Err(error),
             }
         }
-        lines.extend(skipped(&inventory, options));
+        lines.extend(skipped(&inventory));
     }
 
     session.retry(stop, |client| claim::remove_root(client, &workers))?;
@@ -97,7 +97,7 @@ fn remove_finished(
 }
 
 /// Describes the nodes that `--clean` leaves although they may belong to a run.
-fn skipped(inventory: &Inventory, options: &LoadOptions) -> Vec<String> {
+fn skipped(inventory: &Inventory) -> Vec<String> {
     let mut lines = Vec::new();
     for run in &inventory.locked {
         lines.push(format!(
@@ -109,19 +109,6 @@ fn skipped(inventory: &Inventory, options: &LoadOptions) -> Vec<String> {
     for path in &inventory.unreadable {
         lines.push(format!(
             "skipped {path}: it cannot be read. If a run created it, repeat this command with its --auth"
-        ));
-    }
-
-    let mut shell = format!("corral-cli -server {}", quoted(&options.run.hosts.join(",")));
-    if let Some(file) = &options.run.client.client_configuration {
-        shell += &format!(" -client-configuration {}", quoted(&file.to_string_lossy()));
-    }
-    for path in &inventory.unproven {
-        let login = if options.auth.is_some() { ", or in that shell after `addauth digest USER:PASSWORD`" } else { "" };
-        lines.push(format!(
-            "skipped {path}: it has no marker. If an earlier release of corral-bench created it, remove it with \
-             `{shell} deleteall {}`{login}",
-            quoted(path)
         ));
     }
     lines
