@@ -1,7 +1,7 @@
 //! Workload files, session churn and lock contention.
 
 use corral_testkit::bench::{BURST, bench, children, finish, load_at, outcome, relative, server, text, worker};
-use corral_testkit::{editors, metric, temp_dir};
+use corral_testkit::{metric, temp_dir};
 use std::fs;
 
 const ALL_OPERATIONS: &str = r#"operation = [
@@ -102,12 +102,9 @@ fn the_command_line_overrides_the_tree_of_a_file() {
 }
 
 #[test]
-fn files_of_all_editors_give_the_same_workload() {
-    let expected = print(ALL_OPERATIONS, "").unwrap();
-    assert_eq!(print(ALL_OPERATIONS.replace(' ', "\u{a0}"), "").unwrap(), expected);
-    for bytes in editors::saved(ALL_OPERATIONS) {
-        assert_eq!(print(bytes, "").unwrap(), expected);
-    }
+fn a_byte_order_mark_and_crlf_do_not_change_the_workload() {
+    let saved = format!("\u{feff}{ALL_OPERATIONS}").replace('\n', "\r\n");
+    assert_eq!(print(saved, "").unwrap(), print(ALL_OPERATIONS, "").unwrap());
 }
 
 #[test]

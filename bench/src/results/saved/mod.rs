@@ -117,18 +117,13 @@ fn check_schema(json: &Value) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use corral_testkit::editors;
     use std::path::Path;
 
     #[test]
     fn a_report_that_an_editor_has_saved_is_the_same() {
-        let mut report = serde_json::to_value(super::super::disks::example()).unwrap();
-        report["note"] = "f\u{fc}r alle".into();
-        let text = serde_json::to_string_pretty(&report).unwrap();
-        let plain = Saved::parse(text.as_bytes()).unwrap().json;
-        let is_same = |saved: Vec<u8>| Saved::parse(&saved).unwrap().json == plain;
-        assert!(plain["note"] == "f\u{fc}r alle");
-        assert!(editors::saved(&text).into_iter().all(is_same));
+        let text = serde_json::to_string_pretty(&super::super::disks::example()).unwrap();
+        let saved = format!("\u{feff}{text}").replace('\n', "\r\n");
+        assert_eq!(Saved::parse(saved.as_bytes()).unwrap().json, Saved::parse(text.as_bytes()).unwrap().json);
     }
 
     #[test]

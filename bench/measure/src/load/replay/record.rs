@@ -24,7 +24,6 @@
 //! **Not here**: what a client's bytes mean ([`crate::capture::tap`]), writing without delay ([`crate::capture::log`]).
 
 use corral_proto::OpCode;
-use corral_server::config::text;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -330,13 +329,8 @@ pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Cont
         (&mut input).take(max).read_until(b'\n', line).map_err(failed)
     };
 
-    // An editor may have put a mark and blank lines before the first one.
-    let mut offset = 0;
-    while read_line(&mut line, 64)? > 0 && text::decode(&line).trim().is_empty() {
-        offset += line.len() as u64;
-    }
+    let mut offset = read_line(&mut line, 64)? as u64;
     let has_outcomes = parse_header(file, &line)? >= 3;
-    offset += line.len() as u64;
 
     let mut end = Cut { lines: 0, offset };
     while read_line(&mut line, LINE_MAX)? > 0 {
@@ -350,20 +344,10 @@ pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Cont
     Ok(Contents { has_outcomes, cut: None })
 }
 
-/// Checks the encoding of the first line of `file`, and returns its format version.
+/// The format version in the first line of `file`, which may begin with UTF-8's byte order mark.
 fn parse_header(file: &Path, line: &[u8]) -> Result<u32, String> {
     let file = file.display();
-    let unreadable = |what: &str| Err(format!("{file} {what}: save it as UTF-8 with ordinary line ends"));
-    if line.contains(&0) {
-        return unreadable("is UTF-16");
-    }
-
-    let header = text::decode(line);
-    let header = header.trim_start();
-    if header.starts_with(NAME) && line.contains(&b'\r') && !line.contains(&b'\n') {
-        return unreadable("has the line ends of classic Mac OS (CR)");
-    }
-
+    let header = str::from_utf8(line).unwrap_or_default().trim_start_matches('\u{feff}');
     let Some(version) = header.strip_prefix(NAME).and_then(|rest| rest.strip_suffix('\n')) else {
         return Err(format!("{file} was not written by corral-bench capture"));
     };
@@ -375,7 +359,6 @@ fn parse_header(file: &Path, line: &[u8]) -> Result<u32, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use corral_testkit::editors;
     use proptest::prelude::*;
     use std::fs;
 
@@ -450,22 +433,12 @@ mod tests {
         let path = dir.path().join("capture");
         let mut text = head();
         Record { at_us: 5, session: 1, what: What::Disconnect }.put(&mut text);
-        let count = |bytes: Vec<u8>| {
-            fs::write(&path, bytes).unwrap();
+
+        for saved in [text.replace('\n', " \n"), format!("\u{feff}{text}\n").replace('\n', "\r\n")] {
+            fs::write(&path, &saved).unwrap();
             let mut count = 0;
-            read(&path, |_| count += 1).map(|contents| (count, contents.cut))
-        };
-        assert_eq!(count(text.replace('\n', " \n").into_bytes()), Ok((1, None)));
-        for saved in editors::saved(&text) {
-            let is_wide = saved.contains(&0);
-            let is_old = saved.contains(&b'\r') && !saved.contains(&b'\n');
-            match count(saved) {
-                Ok(read) => assert!(read == (1, None) && !is_wide && !is_old, "{read:?}"),
-                Err(why) if is_wide => assert!(why.contains("capture is UTF-16: save it as UTF-8"), "{why}"),
-                Err(why) => {
-                    assert!(is_old && why.contains("has the line ends of classic Mac OS (CR): save it"), "{why}")
-                }
-            }
+            let contents = read(&path, |_| count += 1).unwrap();
+            assert_eq!((count, contents.cut), (1, None), "{saved:?}");
         }
     }
 }

@@ -76,9 +76,7 @@ impl WorkloadFile {
         if bytes.len() as u64 > BYTES_MAX {
             return Err(format!("the file is larger than {} MiB; {STRUCTURE}", BYTES_MAX >> 20));
         }
-
-        // Text that is copied from a web page often has no-break spaces.
-        WorkloadFile::parse(&text::decode(&bytes).replace('\u{a0}', " "))
+        WorkloadFile::parse(&text::decode(&bytes))
     }
 
     pub(super) fn parse(text: &str) -> Result<WorkloadFile, String> {
