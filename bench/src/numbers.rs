@@ -1,44 +1,16 @@
 //! Numbers in tables and sentences: with a comma between thousands, and a dash for a missing value.
 
-/// Formats a number with a comma between thousands; a dash if it does not exist.
+pub(crate) use corral_table::numbers::{grouped, short, three_digits, time};
+
+use corral_table::numbers::trimmed;
+
 pub(crate) fn cell(value: Option<f64>, decimals: usize) -> String {
     value.map_or_else(|| "-".to_owned(), |value| grouped(value, decimals))
 }
 
-/// Formats a number with a comma between thousands.
-pub(crate) fn grouped(value: f64, decimals: usize) -> String {
-    let text = format!("{value:.decimals$}");
-    // A small negative number, and the sum of nothing, would be "-0".
-    let text = text.strip_prefix('-').filter(|rest| rest.trim_matches(['0', '.']).is_empty()).unwrap_or(&text);
-
-    let first = usize::from(text.starts_with('-'));
-    let whole = text.find('.').unwrap_or(text.len());
-    let mut out = String::new();
-    for (position, digit) in text.char_indices() {
-        if position > first && position < whole && (whole - position).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(digit);
-    }
-    out
-}
-
 /// Formats a rate with as many decimals as it needs, at most two.
 pub(crate) fn rate(value: f64) -> String {
-    let text = grouped(value, 2);
-    text.trim_end_matches('0').trim_end_matches('.').to_owned()
-}
-
-/// A number with three significant digits and a comma between thousands.
-pub(crate) fn short(value: f64) -> String {
-    let value = three_digits(value);
-    let text = grouped(value, if value.abs() < 100.0 { 9 } else { 0 });
-    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
-}
-
-pub(crate) fn three_digits(value: f64) -> f64 {
-    let scale = 10f64.powf(2.0 - value.abs().log10().floor());
-    if scale.is_normal() { (value * scale).round() / scale } else { value }
+    trimmed(value, 2)
 }
 
 /// A ratio with two decimals, or with three digits if it is far from 1.
@@ -52,14 +24,19 @@ pub(crate) fn factor(ratio: f64) -> String {
     }
 }
 
-/// A time in µs with a unit that keeps it short, such as `148 µs` or `1.2 ms`.
-pub(crate) fn time(us: f64) -> String {
-    let (us_per_unit, unit) = match us.abs() {
-        us if us < 999.5 => (1.0, "µs"),
-        us if us < 999_500.0 => (1e3, "ms"),
-        _ => (1e6, "s"),
+/// A rate for an axis, such as `200 k/s`.
+pub(crate) fn per_second(rate: f64) -> String {
+    let (value, unit) = match rate {
+        rate if rate < 9_999.5 => return format!("{}/s", short(rate)),
+        rate if rate < 999_500.0 => (1e3, "k/s"),
+        _ => (1e6, "M/s"),
     };
-    format!("{} {unit}", short(us / us_per_unit))
+    format!("{} {unit}", short(rate / value))
+}
+
+/// The percentile that one request in `one_in` exceeds, such as `99.9 %`.
+pub(crate) fn percentile(one_in: f64) -> String {
+    format!("{} %", trimmed(100.0 - 100.0 / one_in, 4))
 }
 
 /// The names in a sentence: `a, b and c`.
@@ -87,12 +64,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn thousands_are_grouped_and_rates_keep_their_decimals() {
-        assert_eq!(grouped(1234567.89, 1), "1,234,567.9");
-        assert_eq!((grouped(999.0, 0), grouped(1000.0, 0)), ("999".into(), "1,000".into()));
-        assert_eq!([-0.0, -0.4, -123.0, -1234.0].map(|value| grouped(value, 0)), ["0", "0", "-123", "-1,234"]);
-        assert_eq!((grouped(-0.04, 1), grouped(-0.06, 1)), ("0.0".into(), "-0.1".into()));
+    fn cells_rates_and_labels_are_short() {
         assert_eq!((cell(None, 1), cell(Some(0.04), 1)), ("-".to_owned(), "0.0".to_owned()));
         assert_eq!([rate(0.5), rate(20_000.0), rate(1234.25)], ["0.5", "20,000", "1,234.25"]);
+        assert_eq!([500.0, 2e5, 1.5e6].map(per_second), ["500/s", "200 k/s", "1.5 M/s"]);
+        assert_eq!([2.0, 1e3].map(percentile), ["50 %", "99.9 %"]);
     }
 }

@@ -6,7 +6,6 @@
 mod charts;
 mod document;
 mod html;
-mod numbers;
 pub(crate) mod table;
 mod text;
 

@@ -1,10 +1,10 @@
 //! Numbers with their units, for people.
 
+use corral_table::numbers;
+
 /// A time in ns, such as `148 µs`.
 pub(super) fn time(ns: f64) -> String {
-    let units = [(1e3, "µs"), (1e6, "ms"), (1e9, "s")];
-    let (size, unit) = units.into_iter().rev().find(|(size, _)| ns >= *size).unwrap_or(units[0]);
-    format!("{} {unit}", short(ns / size))
+    numbers::time(ns / 1e3)
 }
 
 pub(super) fn bytes(bytes: u64) -> String {
@@ -21,20 +21,12 @@ pub(super) fn duration(seconds: u64) -> String {
 
 /// Three significant digits, or a whole number with a thin space between thousands.
 pub(super) fn short(value: f64) -> String {
-    if value < 99.95 {
-        let text = format!("{value:.*}", if value < 9.995 { 2 } else { 1 });
-        return text.trim_end_matches('0').trim_end_matches('.').to_owned();
-    }
-
-    let digits = format!("{value:.0}");
-    let mut out = String::new();
-    for (nth, digit) in digits.chars().enumerate() {
-        if nth > 0 && (digits.len() - nth).is_multiple_of(3) {
-            out.push('\u{202f}');
-        }
-        out.push(digit);
-    }
-    out
+    let decimals = match value {
+        ..9.995 => 2,
+        ..99.95 => 1,
+        _ => 0,
+    };
+    numbers::trimmed(value, decimals).replace(',', "\u{202f}")
 }
 
 #[cfg(test)]
@@ -45,7 +37,7 @@ mod tests {
     fn numbers_are_short() {
         assert_eq!([0.0, 0.126, 9.996, 42.0, 148.3].map(short), ["0", "0.13", "10", "42", "148"]);
         assert_eq!(short(1_234_567.0), "1\u{202f}234\u{202f}567");
-        assert_eq!([83.0, 148_300.0, 2.5e9].map(time), ["0.08 µs", "148 µs", "2.5 s"]);
+        assert_eq!([83.0, 148_300.0, 2.5e9].map(time), ["0.083 µs", "148 µs", "2.5 s"]);
         assert_eq!(
             [0, 1023, 1 << 30, 1 << 62].map(bytes),
             ["0 B", "1\u{202f}023 B", "1 GiB", "4\u{202f}194\u{202f}304 TiB"]

@@ -4,7 +4,7 @@
 //! **Invariants**: cells never touch, and no line ends with a space. A row is one line: control characters, which a
 //! path or a server's reply may contain, are escaped.
 //!
-//! **Not here**: formatting numbers; the tables of HTML reports.
+//! **Not here**: the tables of HTML reports.
 //!
 //! # Example
 //!
@@ -22,6 +22,7 @@
 //! assert_eq!(table.to_string(), expected);
 //! ```
 
+pub mod numbers;
 mod text;
 
 pub use text::{elided, is_plain, is_terminal_control, masked, printable, printable_json, truncated, width, wrapped};

@@ -5,11 +5,10 @@
 //!
 //! **Not here**: where the curve ends ([`corral_measure::statistics::percentiles`]).
 
-use crate::numbers::time;
+use crate::numbers::{percentile, time};
 use crate::report::charts::axis::{Annotation, Axis};
 use crate::report::charts::lines::{Chart, Line};
 use crate::report::charts::rows;
-use crate::report::numbers::percentile;
 use corral_measure::statistics::percentiles::points;
 use maud::{Markup, html};
 use std::collections::BTreeMap;

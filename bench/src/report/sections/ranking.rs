@@ -3,11 +3,10 @@
 //! **Invariant**: the number of rows in charts and tables has a bound, so that a page stays small.
 
 use super::{budget, curves, rates, snapshots};
-use crate::numbers::time;
+use crate::numbers::{per_second, time};
 use crate::report::charts::axis::Axis;
 use crate::report::charts::rows::{self, Rank, Row, Spread};
 use crate::report::document::{Facts, Section, fact};
-use crate::report::numbers::per_second;
 use crate::report::table::{Table, duration, number};
 use crate::results::disks::metrics::CellMetrics;
 use crate::results::disks::plan::Criterion;

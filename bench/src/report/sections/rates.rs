@@ -2,11 +2,10 @@
 //!
 //! **Not here**: choosing the loads.
 
-use crate::numbers::{short, time};
+use crate::numbers::{per_second, short, time};
 use crate::report::charts::axis::{Annotation, Axis};
 use crate::report::charts::lines::{Chart, Line};
 use crate::report::document::Section;
-use crate::report::numbers::per_second;
 use maud::{Markup, html};
 
 /// From this ratio of the highest to the lowest rate on, the axis is logarithmic.

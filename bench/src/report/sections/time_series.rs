@@ -4,11 +4,10 @@
 //!
 //! **Not here**: change-point detection ([`corral_measure::statistics::change_points`]).
 
-use crate::numbers::{short, time};
+use crate::numbers::{per_second, short, time};
 use crate::report::charts::axis::{Annotation, Axis};
 use crate::report::charts::lines::{Chart, Line};
 use crate::report::document::Section;
-use crate::report::numbers::per_second;
 use crate::report::table::{Table, duration, number};
 use crate::results::load::events::Event;
 use corral_measure::load::intervals::IntervalSample;
