@@ -9,6 +9,7 @@
 #![expect(clippy::disallowed_methods, reason = "the benchmark reads an environment variable")]
 
 use corral_engine::Tree;
+use corral_engine::proc;
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::reader::load;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
@@ -76,18 +77,11 @@ impl Shape {
 }
 
 fn resident() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").expect("Linux has this file");
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("Linux reports it");
-    line.split_whitespace().nth(1).expect("a number follows").parse::<u64>().expect("a number") << 10
+    proc::memory_bytes(std::process::id(), "VmRSS").expect("Linux reports it")
 }
 
 fn cpu_time() -> Duration {
-    let stat = std::fs::read_to_string("/proc/self/stat").expect("Linux has this file");
-    // The process name is in parentheses and may contain anything. After it, the times are the 12th and 13th
-    // field.
-    let (_, fields) = stat.rsplit_once(')').expect("the name ends with a parenthesis");
-    let ticks = fields.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse::<u64>().expect("a number"));
-    Duration::from_millis(ticks.sum::<u64>() * 10)
+    proc::Stat::of(std::process::id()).expect("this process runs").cpu_time
 }
 
 struct Applied {

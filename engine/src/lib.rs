@@ -62,6 +62,7 @@ pub mod coverage;
 pub mod error;
 pub mod histogram;
 pub mod mutation;
+pub mod proc;
 pub mod shell;
 pub mod yielding;
 

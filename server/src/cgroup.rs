@@ -9,6 +9,7 @@
 //! **Not here**: the warning in the log ([`crate::process::memory_monitor`]).
 
 use corral_engine::disk::filesystem::MountEntry;
+use corral_engine::proc::number;
 use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
@@ -86,11 +87,6 @@ pub fn memory_limit(read: impl Fn(&str) -> Option<String>) -> Option<u64> {
     let own: u64 = read("memory.limit_in_bytes")?.trim().parse().ok()?;
     let inherited = read("memory.stat").and_then(|stat| number(&stat, "hierarchical_memory_limit"));
     Some(own.min(inherited.unwrap_or(own))).filter(|bytes| *bytes < UNLIMITED_BYTES)
-}
-
-/// The value of the line `name VALUE`.
-fn number(stat: &str, name: &str) -> Option<u64> {
-    stat.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
 /// The directories of a process's groups and of all groups above them, from the texts of its `mountinfo` and `cgroup`

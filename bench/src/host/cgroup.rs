@@ -6,7 +6,8 @@
 //!
 //! **Not here**: limits of the process itself ([`super::system`]).
 
-use corral_measure::host::root::{Root, field};
+use corral_engine::proc::field;
+use corral_measure::host::root::Root;
 use corral_server::cgroup::{directories, memory_limit};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -6,7 +6,8 @@
 //! **Not here**: limits of this process ([`super::cgroup`]).
 
 use super::cpu_usage::Ticks;
-use corral_measure::host::root::{Root, field};
+use corral_engine::proc::field;
+use corral_measure::host::root::Root;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,6 +7,7 @@
 #![expect(clippy::disallowed_methods, reason = "utilization is measured over an interval, by another thread")]
 
 use corral_measure::host::root::Root;
+use corral_measure::host::scheduler::CpuTicks;
 use corral_measure::messages::print_stderr;
 use corral_measure::probe::commits::process_cpu_us;
 use corral_measure::statistics::tenths;
@@ -92,28 +93,25 @@ pub(crate) struct Ticks {
 
 impl Ticks {
     pub(crate) fn of_machine(root: &Root) -> Option<Ticks> {
-        Ticks::sum(&root.text("/proc/stat")?, str::is_empty)
+        Ticks::sum(&root.text("/proc/stat")?, |cpu| cpu.is_none())
     }
 
     fn of_allowed_cpus() -> Option<Ticks> {
         let allowed = sched_getaffinity(None).ok()?;
-        let is_allowed = |cpu: &str| cpu.parse().is_ok_and(|cpu: usize| cpu < CpuSet::MAX_CPU && allowed.is_set(cpu));
+        let is_allowed = |cpu: Option<usize>| cpu.is_some_and(|cpu| cpu < CpuSet::MAX_CPU && allowed.is_set(cpu));
         let stat = std::fs::read_to_string("/proc/stat").ok()?;
         let own = process_cpu_us() / 1e6 * clock_ticks_per_second() as f64;
         Some(Ticks { own, ..Ticks::sum(&stat, is_allowed)? })
     }
 
-    /// `is_wanted` gets the number of a CPU, which is empty in the line for the whole machine.
-    fn sum(stat: &str, is_wanted: impl Fn(&str) -> bool) -> Option<Ticks> {
+    /// `is_wanted` gets [`CpuTicks::cpu`].
+    fn sum(stat: &str, is_wanted: impl Fn(Option<usize>) -> bool) -> Option<Ticks> {
         let mut sum = Ticks::default();
-        let lines = stat.lines().filter_map(|line| line.strip_prefix("cpu")?.split_once(' '));
-        for (_, columns) in lines.filter(|(cpu, _)| is_wanted(cpu)) {
-            let ticks: Vec<f64> = columns.split_whitespace().map_while(|ticks| ticks.parse().ok()).collect();
-            let [user, nice, system, idle, iowait, irq, softirq, steal] = *ticks.first_chunk()?;
+        for ticks in stat.lines().filter_map(CpuTicks::parse).filter(|ticks| is_wanted(ticks.cpu)) {
             sum.cpus += 1.0;
-            sum.busy += user + nice + system + irq + softirq;
-            sum.idle += idle + iowait;
-            sum.stolen += steal;
+            sum.busy += ticks.busy as f64;
+            sum.idle += ticks.idle as f64;
+            sum.stolen += ticks.stolen as f64;
         }
         (sum.cpus > 0.0).then_some(sum)
     }
@@ -153,14 +151,15 @@ mod tests {
     fn only_allowed_cpus_count_and_waiting_for_a_disk_is_idle() {
         let before = "cpu  900 0 0 900 0 0 0 7\ncpu0 900 0 0 0 0 0 0 7\ncpu1 0 0 0 900 0 0 0 0\nintr 5";
         let after = "cpu  915 0 5 905 15 0 0 17 3\ncpu0 915 0 5 0 0 0 0 17 3\ncpu1 0 0 0 905 15 0 0 0\nintr 9";
-        let of = |cpus: &[&str]| {
+        let of = |cpus: &[Option<usize>]| {
             let [before, after] = [before, after].map(|stat| Ticks::sum(stat, |cpu| cpus.contains(&cpu)));
             Some(after?.since(before?))
         };
-        let others = [of(&["0"]), of(&["1"]), of(&["0", "1"]), of(&["7"])].map(|run| run?.others_percent());
+        let others =
+            [of(&[Some(0)]), of(&[Some(1)]), of(&[Some(0), Some(1)]), of(&[Some(7)])].map(|run| run?.others_percent());
         assert_eq!(others, [Some(100.0), Some(0.0), Some(50.0), None]);
-        assert_eq!(of(&[""]).map(Ticks::stolen_percent), Some(20.0));
-        assert!(Ticks::sum("cpu 1 2 3", str::is_empty).is_none());
+        assert_eq!(of(&[None]).map(Ticks::stolen_percent), Some(20.0));
+        assert!(Ticks::sum("cpu 1 2 3", |_| true).is_none());
         assert!(busy_percent().is_some_and(|percent| (0.0..=100.0).contains(&percent)));
     }
 

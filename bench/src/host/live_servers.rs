@@ -10,8 +10,8 @@
 //! **Not here**: what a command does about such a server ([`super::volume`]).
 
 use corral_engine::history::{layout::LOG_DIR, log_location};
+use corral_engine::proc::Lock;
 use corral_measure::host::scratch;
-use rustix::fs::{major, minor};
 use std::fs::{self, File, TryLockError};
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
@@ -26,7 +26,7 @@ const CONFIG_BYTES_MAX: u64 = 1 << 20;
 
 /// The servers on the volume of `dir`, which has this `device` number. Each is described as in `Corral (pid 12)`.
 pub(super) fn on_volume(dir: &Path, device: u64) -> Vec<String> {
-    let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
+    let locks = Lock::all();
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let mut servers: Vec<String> = processes.filter_map(|entry| describe_server(&entry, device, &locks)).collect();
 
@@ -37,7 +37,7 @@ pub(super) fn on_volume(dir: &Path, device: u64) -> Vec<String> {
 }
 
 /// Describes the process of an entry in `/proc`, if it is a server with data on `device`.
-fn describe_server(entry: &fs::DirEntry, device: u64, locks: &str) -> Option<String> {
+fn describe_server(entry: &fs::DirEntry, device: u64, locks: &[Lock]) -> Option<String> {
     let pid: u32 = entry.file_name().to_str()?.parse().ok()?;
     let process = entry.path();
     let command = String::from_utf8_lossy(&fs::read(process.join("cmdline")).ok()?).into_owned();
@@ -45,7 +45,7 @@ fn describe_server(entry: &fs::DirEntry, device: u64, locks: &str) -> Option<Str
     let (product, arguments) = recognize(&command)?;
 
     let is_on_volume = |path: PathBuf| path.metadata().is_ok_and(|metadata| metadata.dev() == device);
-    let uses_volume = holds_lock(locks, pid, device)
+    let uses_volume = locks.iter().any(|lock| lock.pid == Some(pid) && lock.device == device)
         || configured_dirs(&process, arguments).into_iter().any(is_on_volume)
         || open_data_files(&process).any(is_on_volume);
     uses_volume.then(|| format!("{product} (pid {pid})"))
@@ -68,13 +68,6 @@ fn recognize<'a>(command: &'a [&'a str]) -> Option<(&'static str, &'a [&'a str])
         return None;
     }
     Some((product, arguments))
-}
-
-/// True if `locks`, the text of `/proc/locks`, has a lock of this process on this device. Every user may read that
-/// file.
-fn holds_lock(locks: &str, pid: u32, device: u64) -> bool {
-    let owner = format!(" {pid} {:02x}:{:02x}:", major(device), minor(device));
-    locks.lines().any(|line| line.contains(&owner))
 }
 
 /// The data and log directories that the `arguments` of a process name, directly or through a configuration file.
@@ -162,14 +155,5 @@ mod tests {
         fs::write(root.join("zoo.cfg"), "#dataDir=/old\ndataDir = /data\r\ndataLogDir=\ntickTime=2000\n").unwrap();
         let dirs = configured_dirs(process.path(), &["--config", "/zoo.cfg", "-o", "dataLogDir=log"]);
         assert_eq!(dirs, [root.join("data"), cwd.join("log")]);
-    }
-
-    #[test]
-    fn a_lock_belongs_to_one_process_and_one_device() {
-        let locks = "1: FLOCK  ADVISORY  WRITE 812 103:02:1835 0 EOF\n";
-        let device = rustix::fs::makedev(259, 2);
-        assert!(holds_lock(locks, 812, device));
-        assert!(!holds_lock(locks, 12, device));
-        assert!(!holds_lock(locks, 812, device + 1));
     }
 }

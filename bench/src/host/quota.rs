@@ -5,7 +5,8 @@
 
 use super::cgroup::{cpu_cores, groups, io_limits};
 use crate::numbers::short;
-use corral_measure::host::root::{Root, field};
+use corral_engine::proc::field;
+use corral_measure::host::root::Root;
 use std::collections::BTreeMap;
 use std::time::Instant;
 

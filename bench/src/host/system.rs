@@ -5,7 +5,8 @@
 use corral_engine::disk::block::chosen;
 use corral_engine::disk::ring;
 use corral_engine::disk::ring_support::RingRefusal;
-use corral_measure::host::root::{Root, field};
+use corral_engine::proc::{field, number};
+use corral_measure::host::root::Root;
 use serde::{Deserialize, Serialize};
 use std::io;
 
@@ -53,7 +54,7 @@ impl System {
     /// Reads the facts. `ring` is the result of trying to use io_uring.
     pub(crate) fn read(root: &Root, ring: io::Result<()>) -> System {
         let memory = root.text("/proc/meminfo").unwrap_or_default();
-        let mib = |name| Some(field(&memory, name)?.strip_suffix(" kB")?.parse::<u64>().ok()? / 1024);
+        let mib = |name| Some(number(&memory, name)? >> 20);
 
         let limits = root.text("/proc/self/limits").unwrap_or_default();
         // The name is followed by the soft limit, the hard one, and the unit.

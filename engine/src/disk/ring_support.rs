@@ -2,6 +2,7 @@
 //!
 //! **Not here**: finding out whether it can ([`super::ring::supported`]).
 
+use crate::proc;
 use serde::{Deserialize, Serialize};
 use std::io::{self, ErrorKind};
 use std::{fmt, fs};
@@ -26,7 +27,7 @@ impl RingRefusal {
         let sysctl = read("/proc/sys/kernel/io_uring_disabled");
         let disabled = sysctl.as_deref().map(str::trim).filter(|value| *value != "0");
         let status = read("/proc/self/status").unwrap_or_default();
-        let is_filtered = status.lines().any(|line| line.split_whitespace().eq(["Seccomp:", "2"]));
+        let is_filtered = proc::field(&status, "Seccomp") == Some("2");
 
         let (why, remedy) = match (error.kind(), disabled) {
             (ErrorKind::PermissionDenied, Some(value)) => {

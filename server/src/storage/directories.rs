@@ -14,7 +14,8 @@ use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::replace_file::sync_dir;
 use corral_engine::history::identity::Identity;
 use corral_engine::history::{DataLayout, Inventory, check_usable, log_location};
-use rustix::fs::{Access, AtFlags, CWD, accessat, major, minor};
+use corral_engine::proc;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
 use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -197,10 +198,7 @@ pub(crate) fn lock(dir: &Path, log_home: &Path) -> Result<DirectoryLock, Storage
 /// Trying the lock would find them too, but could make a server fail that starts at the same moment.
 pub(super) fn is_locked(dir: &Path) -> bool {
     let Ok(file) = dir.join(log_location::FILE).metadata() else { return false };
-    let id = format!(" {:02x}:{:02x}:{} ", major(file.dev()), minor(file.dev()), file.ino());
-
-    let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
-    locks.lines().any(|line| line.contains(" WRITE ") && line.contains(&id))
+    proc::Lock::all().iter().any(|lock| lock.is_exclusive && lock.device == file.dev() && lock.inode == file.ino())
 }
 
 #[cfg(test)]

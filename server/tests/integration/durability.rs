@@ -179,9 +179,7 @@ fn a_damaged_snapshot_is_skipped_if_an_older_one_and_the_log_suffice() {
 }
 
 fn resident_bytes(pid: u32) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.split_whitespace().next().unwrap().parse::<u64>().unwrap() * 1024
+    corral_engine::proc::memory_bytes(pid, "VmRSS").unwrap()
 }
 
 /// Some connections announce a frame and never complete it, others never read their replies. The server's

@@ -33,9 +33,7 @@ fn client(server: &Server) -> BlockingClient {
 
 /// The resident memory of the server without its program, in bytes.
 fn resident(server: &Server) -> usize {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("Linux reports it");
-    line.trim().trim_end_matches(" kB").parse::<usize>().expect("a number") << 10
+    corral_engine::proc::memory_bytes(server.pid(), "RssAnon").expect("the server runs") as usize
 }
 
 /// The memory in bytes that each of `count` things takes, if `add` makes all of them.

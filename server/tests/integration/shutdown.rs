@@ -2,6 +2,7 @@
 //!
 //! **Not here**: exit codes, and signals during a start (`smoke/start.rs`).
 
+use corral_engine::proc::Stat;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{PathWatch, Request};
 use corral_testkit::ensemble::{Ensemble, Implementation};
@@ -53,9 +54,8 @@ fn a_follower_and_a_leader_shut_down_while_the_clients_of_other_members_write() 
     for is_leader in [false, true] {
         writers.await_more(100);
         let id = if is_leader { ensemble.leader() } else { ensemble.leader() % 3 + 1 };
-        let stat = format!("/proc/{}/stat", ensemble.pid(id));
         signal(ensemble.pid(id), libc::SIGTERM);
-        eventually("the member has exited", || std::fs::read_to_string(&stat).unwrap().contains(") Z ").then_some(()));
+        eventually("the member has exited", || (Stat::of(ensemble.pid(id)).unwrap().state == 'Z').then_some(()));
         assert!(!ensemble.log_text(id).contains(TIMED_OUT), "{}", ensemble.log_text(id));
         ensemble.kill(id);
         ensemble.start(id, &Implementation::Corral);

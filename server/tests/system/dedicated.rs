@@ -1,5 +1,6 @@
 //! Dedicated hosts: processors, polling and locked memory, as the kernel shows them, and hosts that refuse them.
 
+use corral_engine::proc::{field, memory_bytes};
 use corral_net::client::four_letter_word;
 use corral_testkit::{Server, WAIT_MAX, command, create, eventually, external, temp_dir};
 use rustix::thread::{CpuSet, sched_getaffinity};
@@ -10,12 +11,6 @@ use std::process::Stdio;
 fn processors() -> Vec<usize> {
     let allowed = sched_getaffinity(None).unwrap();
     (0..CpuSet::MAX_CPU).filter(|processor| allowed.is_set(*processor)).collect()
-}
-
-/// The value of a line in `/proc/PID/status` or in that of a thread.
-fn field(status: &str, name: &str) -> String {
-    let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    line.unwrap_or_else(|| panic!("{name} is missing: {status}")).trim().to_owned()
 }
 
 fn conf(server: &Server) -> Vec<String> {
@@ -55,9 +50,9 @@ fn a_core_has_a_processor_of_its_own() {
     let mut cores = 0;
     for task in fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap() {
         let Ok(status) = fs::read_to_string(task.unwrap().path().join("status")) else { continue };
-        let name = field(&status, "Name");
-        let allowed = field(&status, "Cpus_allowed_list");
-        match name.as_str() {
+        let name = field(&status, "Name").unwrap();
+        let allowed = field(&status, "Cpus_allowed_list").unwrap();
+        match name {
             "core-0" => {
                 cores += 1;
                 assert_eq!(allowed, own.to_string());
@@ -69,7 +64,7 @@ fn a_core_has_a_processor_of_its_own() {
     }
     assert_eq!(cores, 1);
     // A host may forbid this one. Then the server must say so.
-    let is_locked = field(&fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap(), "VmLck") != "0 kB";
+    let is_locked = memory_bytes(server.pid(), "VmLck").unwrap() != 0;
     assert_eq!(is_locked, !server.log_text().contains("memory.lock has no effect"), "{}", server.log_text());
     assert_eq!(conf(&server), [own.to_string(), "100".to_owned(), is_locked.to_string()]);
     assert_eq!((server.metric("zk_pinned_threads"), server.metric("zk_busy_poll_us")), (1.0, 100.0));

@@ -10,6 +10,7 @@ use super::view::{Counts, QUERY_TIMEOUT, View, try_session};
 use crate::failure::Failure;
 use crate::http::Route;
 use clap::Args;
+use corral_engine::proc::Stat;
 use corral_machine::requests::scheme::{DigestOptions, Hash};
 use corral_net::srvr::Srvr;
 use corral_proto::ServerId;
@@ -421,17 +422,10 @@ impl Target for Local {
 /// Identifies a process by its id, the boot of the machine and its start time. Executing another program changes none
 /// of them, and no other process has the same. `None` if it has ended.
 fn process_identity(pid: i32) -> Option<String> {
-    let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
-    let stat = String::from_utf8_lossy(&stat);
-    // The name is the second field, and may contain spaces and parentheses. The numbers are those of proc(5).
-    let (_, after_name) = stat.rsplit_once(')')?;
-    let field = |number: usize| after_name.split_whitespace().nth(number - 3);
-    let state = field(3)?;
-    let threads = field(20)?;
-    let start_time = field(22)?;
+    let Stat { state, threads, start_time, .. } = Stat::of(pid.try_into().ok()?)?;
 
     // The main thread can be a zombie while other threads still hold the ports.
-    if matches!(state, "Z" | "X") && matches!(threads, "0" | "1") {
+    if matches!(state, 'Z' | 'X') && threads <= 1 {
         return None;
     }
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();

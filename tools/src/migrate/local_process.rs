@@ -3,14 +3,12 @@
 //! **Invariant**: only the process that listens on the checked address counts, and its flags are returned completely or
 //! not at all.
 
+use corral_engine::proc::{TcpSocket, TcpState};
 use corral_server::config::split_jvm_options;
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
-
-/// The state of a listening socket in `/proc/net/tcp`.
-const LISTEN: &str = "0A";
 
 /// The properties of the Java process at `address`. `None` if it is on another host, or this user may not inspect it.
 pub(super) fn properties(address: SocketAddr) -> Option<BTreeMap<String, String>> {
@@ -40,35 +38,12 @@ fn is_local(address: SocketAddr) -> bool {
 
 /// The socket that accepts connections to `address`, as the links in `/proc/PID/fd` name it.
 fn listening_socket(address: SocketAddr) -> Option<PathBuf> {
-    for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
-        for line in fs::read_to_string(table).unwrap_or_default().lines() {
-            let fields: Vec<&str> = line.split_whitespace().collect();
-            if let [_, local, _, LISTEN, _, _, _, _, _, inode, ..] = fields[..]
-                && let Some(local) = parse_address(local)
-                && local.port() == address.port()
-                && (local.ip().is_unspecified() || local.ip() == address.ip())
-            {
-                return Some(format!("socket:[{inode}]").into());
-            }
-        }
-    }
-    None
-}
-
-/// The kernel prints an address as 32-bit words in the host's byte order.
-#[expect(clippy::host_endian_bytes, reason = "the kernel defines this format")]
-fn parse_address(text: &str) -> Option<SocketAddr> {
-    let (words, port) = text.split_once(':')?;
-    let mut bytes = Vec::new();
-    for start in (0..words.len()).step_by(8) {
-        bytes.extend(u32::from_str_radix(words.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
-    }
-
-    let ip = match <[u8; 4]>::try_from(bytes.as_slice()) {
-        Ok(octets) => IpAddr::from(octets),
-        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
+    let accepts = |socket: &TcpSocket| {
+        socket.local.port() == address.port()
+            && (socket.local.ip().is_unspecified() || socket.local.ip() == address.ip())
     };
-    Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
+    let socket = TcpSocket::all(TcpState::Listen).into_iter().find(accepts)?;
+    Some(format!("socket:[{}]", socket.inode).into())
 }
 
 fn has_open(process: &Path, socket: &Path) -> bool {

@@ -3,6 +3,7 @@
 //! **Invariant**: a [`Process`] does not outlive its owner, even if the test panics.
 
 use crate::{WAIT_MAX, poll, workspace};
+use corral_engine::proc;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::ffi::OsString;
 use std::ops::{Deref, DerefMut};
@@ -94,17 +95,10 @@ pub fn pause(child: &Child) {
 
 /// The peak resident memory of a process since its start, in MiB.
 pub fn high_water_mib(pid: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the process runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("every process has one");
-    line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") >> 10
+    proc::memory_bytes(pid, "VmHWM").expect("the process runs") >> 20
 }
 
 /// The CPU time that a process has used, in user and kernel mode.
 pub fn processor_time(pid: u32) -> Duration {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process runs");
-    // The process name is in brackets and may contain spaces. `utime` and `stime` are fields 14 and 15 of the
-    // whole line.
-    let fields = stat.rsplit(')').next().expect("every process has a name").split_whitespace();
-    let ticks: u64 = fields.skip(11).take(2).map(|field| field.parse::<u64>().expect("a number")).sum();
-    Duration::from_secs(ticks) / rustix::param::clock_ticks_per_second() as u32
+    proc::Stat::of(pid).expect("the process runs").cpu_time
 }

@@ -8,6 +8,7 @@
 #![expect(clippy::disallowed_methods, reason = "a disk sends no message when it becomes idle")]
 
 use corral_engine::disk::stack::StorageStack;
+use corral_engine::proc::{Stat, field};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
@@ -70,13 +71,12 @@ fn completed(counters: &Path) -> Option<String> {
 fn written(pid: u32) -> Option<String> {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     let mut states = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
-    // The state follows the command's name, which ends with the last parenthesis.
-    if states.any(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('D'))) {
+    if states.any(|stat| Stat::parse(&stat).is_some_and(|stat| stat.state == 'D')) {
         return None;
     }
 
     let counters = fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
-    Some(counters.lines().find(|line| line.starts_with("write_bytes")).unwrap_or_default().to_owned())
+    Some(field(&counters, "write_bytes").unwrap_or_default().to_owned())
 }
 
 /// Waits until `sample` returns the same for a while, and not `None`. Returns false if that takes too long.
@@ -110,7 +110,7 @@ mod tests {
         let count = || std::iter::repeat_with(|| written(me)).flatten().next().unwrap();
         let before = count();
         fs::write(dir.path().join("file"), [7; 4096]).unwrap();
-        assert!(before.starts_with("write_bytes"));
+        assert!(before.parse::<u64>().is_ok());
         assert!(before != count());
         assert!(completed(Path::new("/no/such/disk")).is_some(), "what cannot be seen does not block");
     }

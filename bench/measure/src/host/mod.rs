@@ -5,4 +5,5 @@ pub mod idle;
 pub mod origin;
 pub mod pauses;
 pub mod root;
+pub mod scheduler;
 pub mod scratch;

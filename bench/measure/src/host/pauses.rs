@@ -5,6 +5,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "another thread does the sleeping")]
 
+use super::scheduler::cpu_wait_ns;
 use crate::statistics::tenths;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -45,7 +46,7 @@ fn measure(now: &dyn Fn() -> f64, stopped: &Receiver<()>) -> Option<Vec<Range<f6
     let cpu_wait_s = || {
         let mut text = [0; 80];
         let length = schedstat.read_at(&mut text, 0).ok()?;
-        Some(str::from_utf8(&text[..length]).ok()?.split(' ').nth(1)?.parse::<f64>().ok()? / 1e9)
+        Some(cpu_wait_ns(str::from_utf8(&text[..length]).ok()?)? as f64 / 1e9)
     };
 
     let mut pauses = Vec::new();

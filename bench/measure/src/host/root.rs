@@ -46,22 +46,3 @@ pub fn text(path: &Path) -> Option<String> {
     let text = fs::read_to_string(path).ok()?.trim().to_owned();
     (!text.is_empty()).then_some(text)
 }
-
-/// The value of the first line `NAME: VALUE` or `NAME VALUE`, as `/proc` and cgroups write them.
-pub fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    let value = |line: &'a str| line.strip_prefix(name)?.strip_prefix([':', ' ', '\t']);
-    text.lines().find_map(value).map(|value| value.trim_start_matches([':', ' ', '\t']).trim_end())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn fields_are_found_by_their_whole_name() {
-        let text = "model\t\t: 2\nmodel name\t: Fast One\nSeccomp:\t2\nnr_throttled 7\nMax open files            1024   4096   files";
-        assert_eq!((field(text, "model name"), field(text, "model")), (Some("Fast One"), Some("2")));
-        assert_eq!((field(text, "Seccomp"), field(text, "nr_throttled")), (Some("2"), Some("7")));
-        assert_eq!((field(text, "Max open files"), field(text, "nr")), (Some("1024   4096   files"), None));
-    }
-}

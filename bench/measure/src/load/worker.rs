@@ -24,6 +24,7 @@ use super::workload::Workload;
 use super::workload::generator::RequestGenerator;
 use super::workload::roles::Role;
 use super::write_check::{Ledger, Tracker};
+use crate::host::scheduler::cpu_wait_ns;
 use corral_net::client::ClientError;
 use mio::{Events, Poll, Token};
 use rustix::time::{ClockId, clock_gettime};
@@ -434,10 +435,9 @@ fn poll(poll: &mut Poll, events: &mut Events, ns: u64) -> io::Result<()> {
 /// The time of this thread since its start.
 fn thread_time() -> ThreadTime {
     let time = clock_gettime(ClockId::ThreadCPUTime);
-    // The second number of schedstat is the time on the run queue.
     let schedstat = fs::read_to_string("/proc/thread-self/schedstat").ok();
     ThreadTime {
         cpu_ns: time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64,
-        core_wait_ns: schedstat.and_then(|stat| stat.split(' ').nth(1)?.parse().ok()),
+        core_wait_ns: schedstat.as_deref().and_then(cpu_wait_ns),
     }
 }

@@ -33,6 +33,7 @@ use crate::results::disks::plan::{Cell, Plan, Server, once};
 use crate::results::disks::report::{DisksReport, Failure};
 use crate::results::disks::sampling::{Sampling, WRITES_PER_ROUND};
 use crate::results::disks::steady::format_run_duration;
+use corral_measure::host::scheduler::load_average;
 use corral_measure::messages::print_stderr;
 use corral_measure::statistics::rounds::seed;
 use jiff::Timestamp;
@@ -160,7 +161,7 @@ fn compare(
     output: &Output,
     stop: &Arc<AtomicBool>,
 ) -> DisksReport {
-    let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let load_average = load_average();
     let cpu_busy_percent = cpu_usage::busy_percent();
     let mut cpu_busy_max_percent = cpu_busy_percent;
 
@@ -177,11 +178,10 @@ fn compare(
 
     let report = |comparison: &Comparison<'_>, cpu_busy_max_percent| {
         let (environment, hosts) = comparison.testbed.machines();
-        let load_average = load_average.split_whitespace().next().unwrap_or("unknown").to_owned();
         DisksReport {
             cpu_busy_percent,
             cpu_busy_max_percent,
-            load_average,
+            load_average: load_average.clone(),
             skipped: skipped.to_vec(),
             ..comparison.report(environment, hosts)
         }

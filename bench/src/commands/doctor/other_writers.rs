@@ -6,6 +6,7 @@
 
 use crate::results::doctor::verdict::OtherWriters;
 use corral_engine::disk::stack::StorageStack;
+use corral_engine::proc::number;
 use corral_measure::host::disk_stat::DiskStat;
 use std::collections::BTreeMap;
 use std::fs;
@@ -57,8 +58,7 @@ fn written_by_processes() -> BTreeMap<String, u64> {
     let mut written = BTreeMap::new();
     for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
         let read = |file: &str| fs::read_to_string(process.path().join(file)).ok();
-        let bytes =
-            read("io").and_then(|io| io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok()));
+        let bytes = read("io").and_then(|io| number(&io, "write_bytes"));
         if let (Some(bytes), Some(name)) = (bytes, read("comm")) {
             written.insert(format!("{} ({})", name.trim(), process.file_name().to_string_lossy()), bytes);
         }

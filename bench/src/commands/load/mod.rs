@@ -45,6 +45,7 @@ use crate::results::load::threshold::Objective;
 use crate::results::load::{Outcome, Status};
 use crate::results::warnings::Concern;
 use corral_engine::disk::filesystem::FileSystem;
+use corral_engine::proc::Stat;
 use corral_measure::host::scratch::ScratchDir;
 use corral_measure::load::hosts::Hosts;
 use corral_measure::load::setup::{SetupError, create_nodes};
@@ -83,7 +84,7 @@ pub(crate) fn run(options: &LoadOptions) -> Result<u8, String> {
         print_stderr("testing a temporary embedded server; to test your own servers, use --hosts");
     }
     warn_if_debug();
-    if let Some(pid) = options.run.server_pid.iter().find(|pid| observe::cpu_time(**pid).is_none()) {
+    if let Some(pid) = options.run.server_pid.iter().find(|pid| Stat::of(**pid).is_none()) {
         return Err(format!("there is no process {pid} (--server-pid)"));
     }
 

@@ -1,4 +1,4 @@
-//! Observations of the server under load: its CPU time, if it runs on this machine, and its own metrics.
+//! Observations of the server under load: its version, settings and metrics.
 //!
 //! All of this is optional. A server that does not answer `mntr` or `srvr` is measured all the same.
 //!
@@ -14,7 +14,6 @@ use corral_net::client::four_letter_word;
 use corral_net::srvr::Srvr;
 use serde_json::{Map, Number, Value};
 use std::collections::BTreeMap;
-use std::fs;
 use std::thread;
 use std::time::Duration;
 
@@ -48,20 +47,6 @@ const SUMMARY_ENDS: [&str; 5] = ["_mean", "_p50", "_p99", "_p99_9", "_max"];
 fn refused<const N: usize>(words: [&str; N], replies: [&str; N]) -> Vec<String> {
     let is_refused = |(_, reply): &(&str, &str)| reply.trim_end().ends_with("because it is not in the whitelist.");
     words.into_iter().zip(replies).filter(is_refused).map(|(word, _)| word.to_owned()).collect()
-}
-
-/// User and system time of a process with all its threads; `None` if there is no such process.
-pub(crate) fn cpu_time(pid: u32) -> Option<Duration> {
-    parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?, rustix::param::clock_ticks_per_second())
-}
-
-fn parse_stat(stat: &str, ticks_per_second: u64) -> Option<Duration> {
-    // The second field is the command's name in parentheses. The name may contain any character, parentheses
-    // included.
-    let mut fields = stat[stat.rfind(')')? + 1..].split_ascii_whitespace().skip(11);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    Some(Duration::from_secs_f64((user + system) as f64 / ticks_per_second as f64))
 }
 
 /// Queries a server for its version, mode, settings and environment.
@@ -204,14 +189,6 @@ fn over_the_window(before: &BTreeMap<String, f64>, after: &BTreeMap<String, f64>
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_command_in_proc_stat_may_contain_anything() {
-        let stat = "42 (a ) b) S 1 2 3 4 5 6 7 8 9 10 250 50 0 0 20 0 37 0 9 9 9";
-        assert_eq!(parse_stat(stat, 100), Some(Duration::from_secs(3)));
-        assert_eq!(parse_stat("42 (short) S 1 2", 100), None);
-        assert!(cpu_time(std::process::id()).is_some());
-    }
 
     #[test]
     fn settings_are_told_apart_from_sizes_and_members() {

@@ -33,6 +33,7 @@ use crate::results::load::events::{Event, outliers};
 use crate::results::load::server::Server;
 use crate::results::load::{Environment, Measured, Outcome};
 use corral_engine::disk::filesystem::FileSystem;
+use corral_engine::proc::Stat;
 use corral_measure::host::origin::watch::Watch;
 use corral_measure::host::pauses::PauseMeter;
 use corral_measure::load::client::Clock;
@@ -490,7 +491,7 @@ fn total_cpu_time(pids: &[u32]) -> Option<Duration> {
     if pids.is_empty() {
         return None;
     }
-    pids.iter().map(|pid| observe::cpu_time(*pid)).sum()
+    pids.iter().map(|pid| Some(Stat::of(*pid)?.cpu_time)).sum()
 }
 
 /// A server closes the connection without a reason when a frame exceeds its limit. This adds the likely

@@ -40,6 +40,7 @@ use crate::results::probe::metrics::{Floor, Measured, Metrics, best, finalists, 
 use crate::results::probe::verdict::Facts;
 use crate::results::probe::write_size::{Commits, LargerWrite};
 use crate::results::probe::{Parameters, ProbeReport, Refused, cells};
+use corral_measure::host::scheduler::load_average;
 use corral_measure::probe::files::Files;
 use corral_measure::probe::plan::{Cell, Extent, FLOOR_BYTES, Item, Plan, block_sizes};
 use corral_measure::probe::service_times::ServiceTimes;
@@ -205,8 +206,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     let survey_plan = Plan::survey(extent);
     let mut files = Files::make(dir, seed, stop)?;
     let Storage { file_system, block_device, format, devices, durability, stack, .. } = Storage::inspect(dir);
-    let load_average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let load_average = load_average.split(' ').next().unwrap_or_default().to_owned();
+    let load_average = load_average();
     let auto = files.log_mode()?;
 
     let bar = progress(survey_plan.len());

@@ -10,6 +10,7 @@ use super::ledger::{Ledger, Submitted};
 use super::process::{Activity, Process, reread};
 use super::{Counts, Watched};
 use crate::host::disk_stat::DiskStat;
+use crate::host::scheduler::CpuTicks;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::stack::StorageStack;
 use std::fs::File;
@@ -197,15 +198,11 @@ fn stolen_ticks(before: &[(usize, u64)], now: &[(usize, u64)], cpus: Option<[usi
     own.map(|(now, before)| now.1.saturating_sub(before.1)).max().unwrap_or(0)
 }
 
-/// The number of each CPU in `/proc/stat`, and its steal time in ticks. The first line is the sum of all CPUs.
+/// The number of each CPU in `/proc/stat`, and its steal time in ticks.
 fn parse_stolen(stat: &str) -> Vec<(usize, u64)> {
     // The last line may not be complete.
     let whole = stat.rsplit_once('\n').map_or("", |(whole, _)| whole);
-    let parse = |line: &str| {
-        let mut columns = line.strip_prefix("cpu")?.split_ascii_whitespace();
-        Some((columns.next()?.parse().ok()?, columns.nth(7)?.parse().ok()?))
-    };
-    whole.lines().skip(1).map_while(parse).collect()
+    whole.lines().map_while(CpuTicks::parse).filter_map(|ticks| Some((ticks.cpu?, ticks.stolen))).collect()
 }
 
 #[cfg(test)]

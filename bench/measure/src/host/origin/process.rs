@@ -5,7 +5,9 @@
 //!
 //! **Invariants**: sampling never fails. The files stay open, and their number has a bound.
 
-use crate::host::root::{field, text};
+use crate::host::root::text;
+use crate::host::scheduler::cpu_wait_ns;
+use corral_engine::proc::{Stat, number};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -151,7 +153,7 @@ impl Process {
         }
 
         if let Some((file, last_cpu)) = &mut self.appender
-            && let Some(cpu) = reread(file, buffer).and_then(parse_cpu)
+            && let Some(Stat { cpu, .. }) = reread(file, buffer).and_then(Stat::parse)
         {
             activity.cpus = Some([*last_cpu, cpu]);
             *last_cpu = cpu;
@@ -212,21 +214,15 @@ pub(super) fn reread<'a>(file: &File, buffer: &'a mut [u8]) -> Option<&'a str> {
 }
 
 fn parse_kib(io: &str, name: &str) -> Option<f64> {
-    Some(field(io, name)?.parse::<f64>().ok()? / 1024.0)
+    Some(number(io, name)? as f64 / 1024.0)
 }
 
 fn parse_written(io: &str) -> Option<f64> {
     parse_kib(io, "write_bytes")
 }
 
-/// The time that a thread has waited for a CPU: the second number of its `schedstat`, in ns.
 fn parse_wait_ms(schedstat: &str) -> Option<f64> {
-    Some(schedstat.split_ascii_whitespace().nth(1)?.parse::<f64>().ok()? / 1e6)
-}
-
-/// The CPU on which a thread last ran: field 39 of its `stat`. Field 2 is the name, which may contain anything.
-fn parse_cpu(stat: &str) -> Option<usize> {
-    stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(36)?.parse().ok()
+    Some(cpu_wait_ns(schedstat)? as f64 / 1e6)
 }
 
 #[cfg(test)]
@@ -241,8 +237,6 @@ mod tests {
             (Some(40.0), Some(2.0), None)
         );
         assert_eq!((parse_wait_ms("184467 9000000 12\n"), parse_wait_ms("")), (Some(9.0), None));
-        let fields: Vec<String> = (3..=52).map(|field| field.to_string()).collect();
-        assert_eq!((parse_cpu(&format!("1 (a) b) {}", fields.join(" "))), parse_cpu("1 (a) S")), (Some(39), None));
     }
 
     #[test]
