@@ -48,7 +48,6 @@ pub(crate) fn listed(names: &[String]) -> String {
     }
 }
 
-/// A number of things, with its noun in the right form.
 pub(crate) fn counted(count: usize, one: &str, many: &str) -> String {
     if count == 1 { format!("one {one}") } else { format!("{count} {many}") }
 }

@@ -10,7 +10,6 @@ pub fn print_stderr(line: &str) {
     let _ = writeln!(io::stderr(), "corral-bench: {line}");
 }
 
-/// The message for a file that cannot be written.
 pub fn cannot_write(file: &Path, error: &dyn Display) -> String {
     format!("cannot write {}: {error}", file.display())
 }

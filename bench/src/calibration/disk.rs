@@ -6,7 +6,6 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use rand_distr::{Exp1, StandardNormal};
 
-/// How the latency of a commit behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Model {
     Constant,
@@ -45,7 +44,6 @@ impl Model {
 /// A model, and the median latency from which it starts.
 pub(super) type Spec = (Model, f64);
 
-/// A disk during a run.
 pub(super) struct Disk {
     spec: Spec,
     random: SmallRng,

@@ -27,7 +27,6 @@ const BASE: f64 = 0.001;
 const FULL_SEEDS: u64 = 1_000;
 const ONE_DISK: &str = "/a --log-io auto --log-sync auto";
 
-/// The number of seeds for each scenario.
 #[expect(clippy::disallowed_methods, reason = "the full run asks for more seeds")]
 fn seed_count() -> u64 {
     std::env::var("CORRAL_CALIBRATION_SEEDS").map_or(2, |count| count.parse().expect("a number of seeds"))

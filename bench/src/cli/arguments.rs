@@ -14,7 +14,6 @@ const DURATION_MAX: Duration = Duration::from_hours(366 * 24);
 const VALUE_SIZE_MAX: usize = 64 << 20;
 const RATE_MAX: f64 = 1e8;
 
-/// Checks that a directory exists.
 pub(crate) fn check_dir(dir: &Path) -> Result<(), String> {
     match dir.metadata() {
         Ok(found) if found.is_dir() => Ok(()),
@@ -34,7 +33,6 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     duration.ok_or_else(|| format!("\"{text}\" is not a duration such as 500ms, 10s or 1m30s"))
 }
 
-/// Parses `host` or `host:port` of a server.
 pub(crate) fn parse_host(text: &str) -> Result<String, String> {
     match split_port(text)? {
         (_, Some(0)) => Err(no_host(text)),
@@ -42,7 +40,6 @@ pub(crate) fn parse_host(text: &str) -> Result<String, String> {
     }
 }
 
-/// Divides `host` or `host:port`.
 pub(crate) fn split_port(text: &str) -> Result<(&str, Option<u16>), String> {
     let wrong = || no_host(text);
     // An IPv6 address contains colons, so it stands in brackets.

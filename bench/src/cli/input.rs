@@ -13,9 +13,6 @@ use std::path::Path;
 const BYTES_MAX: u64 = 256 << 20;
 
 /// Reads a file with `parse`, whose error continues a sentence that begins with the name of the file.
-///
-/// # Errors
-/// One line: why the file cannot be read, or what `parse` says.
 pub(crate) fn read_as<T>(file: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, String> {
     let mut bytes = Vec::new();
     File::open(file)

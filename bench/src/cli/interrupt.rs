@@ -10,7 +10,6 @@ use std::sync::{Arc, LazyLock};
 /// The last signal that was received, or 0.
 static RECEIVED: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 
-/// Effect of a second interrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SecondInterrupt {
     /// No further effect. The remaining work is short, and cleans up.
@@ -38,7 +37,6 @@ pub(crate) fn listen(second: SecondInterrupt) -> Result<Arc<AtomicBool>, String>
     Ok(stop)
 }
 
-/// Names the signal that has interrupted the run, if any.
 pub(crate) fn cause() -> Option<String> {
     signal_hook::low_level::signal_name(RECEIVED.load(Relaxed) as i32).map(|name| format!("received {name}"))
 }

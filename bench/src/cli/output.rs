@@ -25,7 +25,6 @@ pub(crate) fn as_text(path: &Path) -> PathBuf {
     path.to_string_lossy().into_owned().into()
 }
 
-/// The place of the JSON.
 #[derive(Debug)]
 enum Json {
     Nowhere,
@@ -34,7 +33,6 @@ enum Json {
     File(PathBuf, File),
 }
 
-/// The places of a report.
 #[derive(Debug)]
 pub(crate) struct Output(Json);
 
@@ -86,7 +84,6 @@ pub(crate) fn width() -> usize {
     if io::stdout().is_terminal() { 100 } else { usize::MAX }
 }
 
-/// The file of a page.
 #[derive(Debug)]
 pub(crate) struct PageFile {
     name: PathBuf,
@@ -99,12 +96,10 @@ impl PageFile {
         Ok(PageFile { name: name.to_owned(), file: create(name)? })
     }
 
-    /// Writes the page of a report.
     pub(crate) fn write(&self, html: &str) -> Result<(), String> {
         overwrite(&self.file, html.as_bytes()).map_err(|error| cannot_write(&self.name, &error))
     }
 
-    /// The name of the file.
     pub(crate) fn name(&self) -> &Path {
         &self.name
     }
@@ -116,7 +111,6 @@ pub(crate) fn create(file: &Path) -> Result<File, String> {
     opened.map_err(|error| cannot_write(file, &error))
 }
 
-/// Replaces the contents of a file.
 pub(crate) fn overwrite(mut file: &File, bytes: &[u8]) -> io::Result<()> {
     if file.metadata()?.is_file() {
         file.set_len(0)?; // Pipes and devices have no length.

@@ -38,7 +38,6 @@ impl PeriodicLines {
     }
 }
 
-/// The progress line.
 #[derive(Debug)]
 pub(crate) struct Progress {
     bar: ProgressBar,
@@ -86,12 +85,10 @@ impl Progress {
         }
     }
 
-    /// Adds this number of steps to the phase.
     pub(crate) fn expect_more(&self, steps: usize) {
         self.bar.inc_length(steps as u64);
     }
 
-    /// Begins the next step, which measures `what`.
     pub(crate) fn advance(&self, what: String) {
         self.bar.inc(1);
         self.phase("probe", what);
@@ -124,7 +121,6 @@ impl Progress {
         self.bar.set_position(ns / 1_000_000);
     }
 
-    /// Shows the metrics of an interval.
     pub(crate) fn show(&self, sample: &IntervalSample) {
         self.bar.set_prefix(if sample.at_s < 0.0 { "warm-up" } else { "load" });
 
@@ -140,12 +136,10 @@ impl Progress {
         self.bar.set_message(line);
     }
 
-    /// Prints a line above the bar.
     pub(crate) fn print_above(&self, line: &str) {
         self.bar.suspend(|| print_stderr(line));
     }
 
-    /// Removes the line.
     pub(crate) fn clear(&self) {
         self.bar.finish_and_clear();
     }

@@ -86,7 +86,6 @@ pub(crate) struct PredictOptions {
     pub json: Option<PathBuf>,
 }
 
-/// Where the measured times come from.
 pub(crate) enum Source {
     Disk(PathBuf),
     Saved(Box<ServiceTimes>),

@@ -36,7 +36,6 @@ pub(crate) struct ReportOptions {
     pub svg: Option<PathBuf>,
 }
 
-/// Shows saved reports.
 pub(crate) fn run(options: &ReportOptions) -> Result<(), CommandError> {
     if options.svg.is_some() && options.files.len() > 1 {
         return Err(Usage("--svg shows one report; omit it to get a page with a chart of all".to_owned()));

@@ -21,14 +21,12 @@ pub(crate) struct Cgroup {
     pub cpu_cores: Option<f64>,
     /// Share of the periods in percent in which the group had to wait, because its CPU time was used up.
     pub throttled_percent: Option<f64>,
-    /// Memory in bytes.
     pub memory_bytes: Option<u64>,
     /// Limits of reads and writes, as in `io.max`: `254:0 rbps=max wbps=1048576 riops=max wiops=max`.
     pub io: Vec<String>,
 }
 
 impl Cgroup {
-    /// Reads the limits.
     pub(crate) fn read(root: &Root) -> Cgroup {
         let mut limits = Cgroup::default();
         for folder in groups(root) {

@@ -16,7 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Cpu {
-    /// Model name.
     pub model: Option<String>,
     /// The running cores, such as `0-7`.
     pub online: Option<String>,
@@ -45,7 +44,6 @@ fn by_number<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<u64, String>
     named.into_iter().map(|(number, value)| Ok((number.parse().map_err(de::Error::custom)?, value))).collect()
 }
 
-/// A sleep state of a core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct IdleState {
@@ -78,7 +76,6 @@ impl Cpu {
         }
     }
 
-    /// The CPU list of each NUMA node.
     pub(super) fn nodes(root: &Root) -> BTreeMap<u64, String> {
         let node = |name: String| {
             let cores = root.text(&format!("/sys/devices/system/node/{name}/cpulist"))?;
@@ -112,7 +109,6 @@ pub(super) fn format_list(cpus: &BTreeSet<usize>) -> String {
     cpus.chunk_by(|a, b| a + 1 == *b).map(range).collect::<Vec<_>>().join(",")
 }
 
-/// The model in the text of `/proc/cpuinfo`.
 fn model(cpuinfo: &str) -> Option<String> {
     if let Some(name) = field(cpuinfo, "model name") {
         return Some(name.to_owned());

@@ -19,9 +19,7 @@ pub(crate) struct DeviceSettings {
     pub name: String,
     /// Its number, such as `259:0`.
     pub number: Option<String>,
-    /// Version of the firmware.
     pub firmware: Option<String>,
-    /// Where the partition begins, in bytes.
     pub partition_start_bytes: Option<u64>,
     /// What the disk itself says about its write cache. [`BlockDevice::write_cache`] is what the kernel believes,
     /// and can be overwritten.
@@ -33,7 +31,6 @@ pub(crate) struct DeviceSettings {
     pub queue_requests: Option<u64>,
     /// The kernel delays background writes if a read takes longer than this, in µs. 0: it never delays them.
     pub background_write_target_us: Option<u64>,
-    /// How much is read ahead, in KiB.
     pub read_ahead_kib: Option<u64>,
     /// Whether the device wants to know which blocks are no longer used.
     pub discards: Option<bool>,
@@ -41,17 +38,14 @@ pub(crate) struct DeviceSettings {
     pub sleep_tolerance_us: Option<String>,
     /// Power management of a SATA link, such as `max_performance`.
     pub link_power: Option<String>,
-    /// A software RAID.
     pub raid: Option<Raid>,
     /// UUID of a device-mapper volume. It begins with the program that made it: `LVM-`, `CRYPT-`, `mpath-`.
     pub volume: Option<String>,
 }
 
-/// State of a software RAID (md).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Raid {
-    /// Number of its disks.
     pub disks: u64,
     /// How many of them are missing or failed.
     pub missing: u64,

@@ -6,7 +6,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
@@ -31,15 +30,12 @@ pub(crate) enum Part {
     Snapshot,
 }
 
-/// A finding.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Finding {
     /// Its name for scripts.
     pub id: String,
-    /// How bad it is.
     pub severity: Severity,
-    /// The fact.
     pub what: String,
     /// What it does to a commit.
     pub why: String,
@@ -76,7 +72,6 @@ impl Finding {
         Finding { part: Some(part), ..self }
     }
 
-    /// Sets the measured cost in µs.
     pub(crate) fn costing(self, us: f64) -> Finding {
         Finding { cost_us: Some((us * 10.0).round() / 10.0), ..self }
     }

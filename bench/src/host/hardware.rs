@@ -21,7 +21,6 @@ use std::path::{Path, PathBuf};
 /// A disk that is this close to its temperature limit after a short measurement may reach it under sustained load.
 const WARM_MARGIN_CELSIUS: i64 = 10;
 
-/// The hardware of one disk.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -33,7 +32,6 @@ pub(crate) struct Hardware {
     pub controllers: Vec<Controller>,
 }
 
-/// The temperature of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Temperature {
@@ -62,7 +60,6 @@ pub(crate) struct Controller {
     pub interrupt_cpus: BTreeSet<usize>,
 }
 
-/// The speed and the width of a PCIe link.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Link {
@@ -100,7 +97,6 @@ impl fmt::Display for Link {
 }
 
 impl Hardware {
-    /// Inspects the disks below `storage` on this machine.
     pub(crate) fn inspect(storage: &Storage) -> Vec<Hardware> {
         Hardware::read_all(&Root::real(), storage)
     }
@@ -119,7 +115,6 @@ impl Hardware {
         }
     }
 
-    /// The facts for people, one line each.
     pub(crate) fn lines(&self) -> Vec<String> {
         let temperature = match self.temperature {
             Some(Temperature { celsius, limit_celsius: Some(limit) }) => format!("{celsius} C (limit {limit} C)"),

@@ -25,14 +25,12 @@ pub(crate) struct NetworkInfo {
 }
 
 impl NetworkInfo {
-    /// Those of this host.
     pub(crate) fn inspect() -> NetworkInfo {
         let Host { cpu, cgroup, network, .. } = Host::inspect();
         let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
         NetworkInfo { name, cpu, cgroup, network }
     }
 
-    /// The name of the host.
     pub(crate) fn name(&self) -> String {
         masked(&self.name)
     }

@@ -58,30 +58,24 @@ use system::System;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Machine {
-    /// Release of the kernel.
     pub kernel: String,
     /// Cores that this process may use.
     pub cores: usize,
     /// Model name of the first core.
     pub cpu_model: String,
-    /// Memory in MiB.
     pub memory_mib: u64,
-    /// Version of `corral-bench`.
     pub client_version: String,
     /// The commit that it was built from. It ends with `-dirty` if the sources had other changes.
     pub client_commit: Option<String>,
     /// `release` or `debug`. The metrics of a debug build are meaningless.
     pub build_profile: String,
-    /// When this was looked at, in seconds since 1970.
     pub unix_seconds: u64,
     /// What makes commits slow or unsafe in the directories of the run. Empty if its servers run elsewhere.
     pub findings: Vec<Finding>,
-    /// All other facts.
     pub host: Host,
 }
 
 impl Machine {
-    /// Collects the data of this machine.
     pub(crate) fn inspect() -> Machine {
         let host = Host::inspect();
         Machine {
@@ -128,7 +122,6 @@ pub(crate) fn warn_if_debug() {
     }
 }
 
-/// The facts about a machine.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -140,7 +133,6 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Collects the facts of this machine.
     pub(crate) fn inspect() -> Host {
         let root = Root::real();
         Host {

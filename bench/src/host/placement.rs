@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Where a server runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Placement {
@@ -89,9 +88,6 @@ impl Placement {
 }
 
 /// Calls `start`, which starts a server or its load generator, on the CPUs of [`Placement::of_server`].
-///
-/// # Errors
-/// One line: the error of `start`, or why the kernel refused the affinity.
 pub(crate) fn near_log<T>(
     dir: &Path,
     settings: &[String],

@@ -38,14 +38,12 @@ struct Member {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct MemberWrites {
     pub array: String,
-    /// The disk or partition.
     pub member: String,
     pub writes: u64,
     pub mean_us: f64,
 }
 
 impl MemberCounters {
-    /// Reads the counters on this machine.
     pub(crate) fn now(storage: &Storage) -> MemberCounters {
         MemberCounters::read(&Root::real(), storage)
     }

@@ -23,7 +23,6 @@ use std::path::Path;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct Storage {
-    /// The file system and its mount.
     pub file_system: Option<FileSystem>,
     /// How ext4 writes data and journal: `ordered`, `writeback`, `journal`, or `none` without a journal.
     pub journal: Option<String>,
@@ -38,11 +37,9 @@ pub(crate) struct Storage {
     /// The configured block size of the log in this directory. `None` means `auto`.
     #[serde(skip)]
     pub log_block: Option<BlockSize>,
-    /// What was chosen when the file system was made.
     pub format: Option<Format>,
     /// The free space. `None` if the file system does not say.
     pub space: Option<Space>,
-    /// The device below the file system.
     pub block_device: Option<BlockDevice>,
     /// The other devices of a btrfs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -51,11 +48,9 @@ pub(crate) struct Storage {
     pub devices: Vec<DeviceSettings>,
 }
 
-/// Free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Space {
-    /// Size in bytes.
     pub total_bytes: u64,
     /// What ordinary users may still write, in bytes.
     pub free_bytes: u64,
@@ -64,7 +59,6 @@ pub(crate) struct Space {
 }
 
 impl Storage {
-    /// Inspects a directory of this machine.
     pub(crate) fn inspect(dir: &Path) -> Storage {
         let mut storage = Storage::read(&Root::real(), FileSystem::of(dir), BlockDevice::of(dir));
         storage.space = statvfs(dir).ok().filter(|system| system.f_blocks > 0).map(|system| Space {

@@ -10,24 +10,18 @@ use corral_measure::host::root::Root;
 use serde::{Deserialize, Serialize};
 use std::io;
 
-/// The kernel, its settings, and the state of the machine.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(crate) struct System {
-    /// Release of the kernel.
     pub kernel: Option<String>,
-    /// Parameters that it was started with.
     pub command_line: Option<String>,
     /// The clock behind every time that a program asks for.
     pub clock_source: Option<String>,
     /// The clocks that it could use instead.
     pub clock_sources: Option<String>,
-    /// Memory in MiB.
     pub memory_mib: Option<u64>,
-    /// Swap space in MiB.
     pub swap_mib: Option<u64>,
-    /// The used part of it.
     pub swap_used_mib: Option<u64>,
     /// Who gets huge pages without asking: `always`, `madvise` (nobody) or `never`.
     pub huge_pages: Option<String>,
@@ -78,7 +72,6 @@ impl System {
         }
     }
 
-    /// Reads the facts of this machine.
     pub(crate) fn inspect() -> System {
         System::read(&Root::real(), ring::supported())
     }

@@ -45,7 +45,6 @@ pub(crate) struct Volume {
 }
 
 impl Volume {
-    /// The volume on which `dir` is, or would be created.
     fn of(dir: &Path) -> Option<Volume> {
         let dir = dir.ancestors().chain([Path::new(".")]).find(|dir| dir.is_dir())?;
         let device = dir.metadata().ok()?.dev();

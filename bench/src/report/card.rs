@@ -30,7 +30,6 @@ text{font:12px system-ui,-apple-system,'Segoe UI',Roboto,'Noto Sans',Arial,sans-
 const NAME_MAX: usize = 46;
 const LINE_MAX: usize = 70;
 
-/// The picture.
 pub(crate) fn draw(best: &Best<'_>) -> String {
     let device = plain(best.device.unwrap_or("unknown device"), NAME_MAX);
     let setup: Vec<&str> = best.file_system.into_iter().chain([best.mode]).collect();

@@ -113,7 +113,6 @@ impl DisksReport {
     }
 }
 
-/// The main table, without rows.
 pub(crate) fn ranking_table() -> Table {
     Table::new(&["load", "configuration", "median", "tail latency", "throughput", "result", "log per write"])
 }

@@ -9,7 +9,6 @@ use corral_measure::load::measure::Kinds;
 use std::fmt::Write;
 
 impl LoadReport {
-    /// All of them.
     pub(super) fn facts(&self) -> Facts {
         let mut out = Facts::new();
         self.put_workload(&mut out);

@@ -13,7 +13,6 @@ use corral_table::is_terminal_control;
 pub(crate) const HEAD: &str =
     "| device | firmware | file system | mode | p50 µs | p99 µs | p99.9 µs | floor µs | version |";
 
-/// The row for a result.
 pub(crate) fn row(best: &Best<'_>) -> String {
     let cells = [
         code(best.device),

@@ -54,7 +54,6 @@ fn put_facts(out: &mut String, section: &Section) {
     }
 }
 
-/// Appends a labelled line.
 fn line(out: &mut String, label: &str, text: &str) {
     *out += &printable(&format!("{label:<width$} {text}", width = LABEL - 1));
     out.push('\n');

@@ -33,10 +33,8 @@ pub(crate) struct Workload<'a> {
 }
 
 impl<'a> Workload<'a> {
-    /// The workloads, in the order in which they first appear.
-    ///
-    /// # Errors
-    /// One line if a report is not one of `load`, or if a workload was measured on one side only.
+    /// The workloads, in the order in which they first appear. Fails if a report is not one of `load`, or if a workload
+    /// was measured on one side only.
     pub(crate) fn all(sides: [&'a [Saved]; 2]) -> Result<Vec<Workload<'a>>, String> {
         let mut groups: Vec<(String, [Vec<&LoadReport>; 2])> = Vec::new();
         for (side, files) in sides.into_iter().enumerate() {

@@ -18,13 +18,10 @@ pub(crate) enum Metric {
     Mean,
     /// The longest time that clients waited for a server without any reply.
     Gap,
-    /// Successful operations per second.
     Ops,
     /// The percentage of requests that failed.
     Errors,
-    /// The number of connections that were lost.
     Reconnects,
-    /// The number of changes of leader.
     Elections,
 }
 
@@ -46,7 +43,6 @@ impl Metric {
         Metric::COMPARED.into_iter().chain(others)
     }
 
-    /// Its value in a distribution of latencies.
     pub(crate) fn of(self, latency: &Latency) -> Option<f64> {
         match self {
             Metric::P50 => latency.p50,
@@ -131,7 +127,6 @@ impl Expression<'_> {
         Some(Expression { operation, metric, is_above, limit: limit.trim() })
     }
 
-    /// The limit, if it is a percentage.
     pub(crate) fn percent(&self) -> Option<f64> {
         self.limit.strip_suffix('%')?.trim().parse().ok().filter(|percent: &f64| percent.is_finite())
     }

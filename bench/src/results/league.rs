@@ -15,7 +15,6 @@ use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::probe::plan::size_name;
 
-/// One disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Entry {
     /// The name of its file, and its directory if the file has several.
@@ -31,7 +30,6 @@ pub(crate) struct Entry {
     pub is_volatile: bool,
 }
 
-/// The disks of several reports.
 #[derive(Debug, Default)]
 pub(crate) struct League {
     /// The lowest median first.
@@ -43,8 +41,7 @@ pub(crate) struct League {
 }
 
 impl League {
-    /// # Errors
-    /// One line if a report is of another kind, or none has a durable disk.
+    /// Fails if a report is of another kind, or if none has a durable disk.
     pub(crate) fn of<'a>(reports: impl IntoIterator<Item = (String, &'a ReportBody)>) -> Result<League, String> {
         let mut league = League::default();
         for (name, body) in reports {

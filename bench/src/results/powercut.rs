@@ -1,6 +1,5 @@
 //! The verdict of a power-loss test.
 
-/// What a power cut has done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Verdict {
     /// Number of writes that the witness has recorded.
@@ -13,7 +12,6 @@ pub(crate) struct Verdict {
     pub(crate) torn: u64,
     /// How many of both are out of order.
     pub(crate) disordered: u64,
-    /// The first lost write.
     pub(crate) first: Option<u64>,
 }
 

@@ -187,7 +187,6 @@ fn a_replay_reproduces_the_sizes_of_replies_or_warns() {
     assert!(report["warnings"].to_string().contains("reply sizes"), "{report:#}");
 }
 
-/// Writes a capture of one session with these records.
 fn write_capture(dir: &Path, records: &[&str]) -> PathBuf {
     let mut text = "corral-capture 2\n".to_owned();
     for (at_us, record) in records.iter().enumerate() {

@@ -34,7 +34,6 @@ fn compare(dir: &Path, arguments: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
-/// Compares two groups of files, with these conditions.
 fn compare_groups(dir: &Path, conditions: &[&str], before: &[String], after: &[String]) -> (Option<i32>, String) {
     let conditions = conditions.iter().flat_map(|condition| ["--fail-if", condition]);
     let before = before.iter().map(String::as_str).chain(["--"]);

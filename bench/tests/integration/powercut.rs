@@ -24,7 +24,6 @@ fn run(dir: &Path, arguments: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
-/// Starts a witness, and returns its address.
 fn witness(dir: &Path) -> (Process, String) {
     let mut command = powercut(dir, &["--listen", "127.0.0.1:0", "--notes", "notes"]);
     let mut witness = Process::spawn(command.stdout(Stdio::piped()).stderr(Stdio::null()));

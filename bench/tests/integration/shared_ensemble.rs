@@ -25,7 +25,6 @@ fn create_all(server: &Server, nodes: &[(&str, &str)]) {
     }
 }
 
-/// Runs `load`, and returns everything that it prints.
 fn load(server: &Server, arguments: &str) -> String {
     let output = load_at(&[server.address], arguments).output().unwrap();
     text(&output.stdout) + &text(&output.stderr)

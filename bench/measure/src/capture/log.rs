@@ -19,7 +19,6 @@ use std::thread::{self, JoinHandle};
 const BLOCK: usize = 64 << 10;
 const BLOCKS_MAX: usize = 256;
 
-/// What a capture has written.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Written {
     pub records: u64,
@@ -28,7 +27,6 @@ pub struct Written {
     pub missing: u64,
 }
 
-/// The file of a running capture.
 #[derive(Debug)]
 pub struct Log {
     file: PathBuf,
@@ -80,7 +78,6 @@ impl Log {
         self.blocks.is_none()
     }
 
-    /// Appends a record.
     pub(crate) fn put(&mut self, record: &Record<'_>) {
         if self.has_ended() {
             return;

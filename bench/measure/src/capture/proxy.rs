@@ -31,7 +31,6 @@ const READS_MAX: usize = 16;
 /// How often records go to the disk, and how often the proxy looks for an interrupt.
 const TICK: Duration = Duration::from_millis(100);
 
-/// One direction of a connection.
 #[derive(Debug, Default)]
 struct Flow {
     /// Bytes that the receiver could not take yet.
@@ -58,7 +57,6 @@ impl Link {
     }
 }
 
-/// A proxy in front of some servers.
 #[derive(Debug)]
 pub struct Proxy {
     poll: Poll,
@@ -101,7 +99,6 @@ impl Proxy {
         })
     }
 
-    /// Runs until `stop` is set or `duration` is over.
     pub fn run(&mut self, stop: &AtomicBool, duration: Option<Duration>) -> io::Result<()> {
         let mut events = Events::with_capacity(EVENTS_MAX);
         let mut next_tick = TICK;
@@ -248,7 +245,6 @@ fn write(to: &mut Stream<TcpStream>, bytes: &[u8]) -> io::Result<usize> {
     Ok(written)
 }
 
-/// Also true for a socket that is not connected yet.
 fn would_block(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::NotConnected)
 }
@@ -276,7 +272,6 @@ mod tests {
         (0..size).map(|_| next()).collect()
     }
 
-    /// A proxy on a free port.
     fn proxy(file: &Path, tls: Option<Arc<ServerConfig>>, server: Endpoint) -> (Proxy, SocketAddr) {
         let log = Log::create(file, 1 << 20).unwrap();
         let recorder = Recorder {

@@ -33,10 +33,8 @@ impl Pending {
     }
 }
 
-/// What is recorded of a reply.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// The new observations, with their paths.
     pub observations: Vec<(String, Observation)>,
     pub failure: Option<Failure>,
 }
@@ -99,7 +97,6 @@ impl Replies {
         findings
     }
 
-    /// Releases the budget of a connection that has ended.
     pub(super) fn on_close(&mut self, queue: &VecDeque<Pending>) {
         self.pending_bytes -= queue.iter().map(Pending::bytes).sum::<usize>();
     }

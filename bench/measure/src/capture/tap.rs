@@ -37,7 +37,6 @@ pub struct Recorder {
     pub key: Option<[u8; 32]>,
     /// The numbers of the sessions that can still be continued.
     pub numbers: BTreeMap<SessionId, u32>,
-    /// Number of sessions so far.
     pub sessions: u32,
     /// Connections that could not be read, or not to their end.
     pub unreadable: u64,
@@ -46,7 +45,6 @@ pub struct Recorder {
     pub replies: Replies,
 }
 
-/// One connection.
 #[derive(Debug)]
 pub(crate) struct Tap {
     /// The requests and the replies; `None` if they cannot be read.
@@ -64,7 +62,6 @@ pub(crate) struct Tap {
 }
 
 impl Tap {
-    /// A new connection.
     pub(crate) fn new() -> Tap {
         let frames = || Some(Frames::new(FRAME_MAX));
         Tap {
@@ -78,7 +75,6 @@ impl Tap {
         }
     }
 
-    /// The client has sent `bytes`.
     pub(crate) fn sent(&mut self, bytes: &[u8], at_us: u64, recorder: &mut Recorder) {
         if recorder.log.has_ended() {
             return;
@@ -97,7 +93,6 @@ impl Tap {
         }
     }
 
-    /// The server has sent `bytes`.
     pub(crate) fn received(&mut self, bytes: &[u8], at_us: u64, recorder: &mut Recorder) {
         if recorder.log.has_ended() {
             return;
@@ -109,7 +104,6 @@ impl Tap {
         }
     }
 
-    /// The connection has ended.
     pub(crate) fn ended(&self, at_us: u64, recorder: &mut Recorder) {
         for frames in self.requests.iter().chain(&self.replies) {
             recorder.kept -= frames.kept().len();
@@ -233,7 +227,6 @@ fn feed(
     }
 }
 
-/// What is recorded of a request.
 fn describe<'a>(request: &Request<'a>) -> (Op<'a>, Vec<Op<'a>>) {
     let code = request.op().code();
     // A server refuses other paths.

@@ -27,7 +27,6 @@ pub struct DiskStat {
 }
 
 impl DiskStat {
-    /// Reads the counter files of one device.
     pub fn read(files: &[PathBuf]) -> Option<DiskStat> {
         DiskStat::sum(files.iter().map(|file| DiskStat::parse(&text(file)?)))
     }

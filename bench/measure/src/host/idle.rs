@@ -22,7 +22,6 @@ const DISK_TIMEOUT: Duration = Duration::from_millis(150);
 /// Time limit for servers. A slow disk takes seconds to prepare a segment.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The disks below some directories.
 #[derive(Clone, Debug)]
 pub struct Disks {
     dirs: Vec<PathBuf>,

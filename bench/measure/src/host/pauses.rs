@@ -78,7 +78,6 @@ pub struct Pauses {
 }
 
 impl Pauses {
-    /// For pauses of these lengths within `seconds`.
     pub fn of(lengths_s: &[f64], seconds: f64) -> Pauses {
         let seconds = seconds.max(1e-9);
         let mut lengths = lengths_s.to_vec();

@@ -12,12 +12,10 @@ use std::path::{Path, PathBuf};
 pub struct Root(PathBuf);
 
 impl Root {
-    /// This machine.
     pub fn real() -> Root {
         Root("/".into())
     }
 
-    /// A sample that was unpacked to `dir`.
     pub fn sample(dir: &Path) -> Root {
         Root(dir.to_owned())
     }
@@ -27,7 +25,6 @@ impl Root {
         self.0.join(path.trim_start_matches('/'))
     }
 
-    /// The text of a file without spaces around it.
     pub fn text(&self, path: &str) -> Option<String> {
         text(&self.path(path))
     }
@@ -41,7 +38,6 @@ impl Root {
     }
 }
 
-/// The text of a file without spaces around it.
 pub fn text(path: &Path) -> Option<String> {
     let text = fs::read_to_string(path).ok()?.trim().to_owned();
     (!text.is_empty()).then_some(text)

@@ -18,7 +18,6 @@ const PREFIX: &str = "corral-bench-";
 /// This file is locked while its directory is in use. It is empty until then.
 const LOCK: &str = "in-use";
 
-/// A directory for the files of a measurement.
 #[derive(Debug)]
 pub struct ScratchDir {
     /// `None` if the file system has no locks. It is closed first, because NFS keeps a directory with an open file.
@@ -50,7 +49,6 @@ impl ScratchDir {
     }
 }
 
-/// True if a benchmark has made this directory.
 pub fn is_scratch_dir(dir: &Path) -> bool {
     dir.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(PREFIX.as_bytes()))
         && dir.join(LOCK).exists()

@@ -14,12 +14,10 @@ use rustix::time::{
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 
-/// A one-shot timer.
 #[derive(Debug)]
 pub(crate) struct Alarm(OwnedFd);
 
 impl Alarm {
-    /// Creates a timer that wakes the poll of `registry` with `token`.
     pub(crate) fn register(registry: &Registry, token: Token) -> io::Result<Alarm> {
         let fd = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         registry.register(&mut SourceFd(&fd.as_raw_fd()), token, Interest::READABLE)?;

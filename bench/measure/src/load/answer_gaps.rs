@@ -53,7 +53,6 @@ impl Silence {
         }
     }
 
-    /// The longest time without a reply, in ms.
     pub fn longest_ms(&self) -> u64 {
         let mut longest = 0;
         let mut current = 0;
@@ -87,7 +86,6 @@ impl Unresponsiveness {
         Unresponsiveness { in_flight, replies, longest_ping_ms: 0, first_late_reply: u64::MAX, last_late_wait: 0 }
     }
 
-    /// Records a reply at `now`.
     pub fn on_reply(&mut self, now: u64) {
         match now.checked_sub(self.replies.end) {
             Some(late) => self.first_late_reply = self.first_late_reply.min(late),
@@ -95,7 +93,6 @@ impl Unresponsiveness {
         }
     }
 
-    /// Records that a request was in flight from `sent` to `now`.
     pub(crate) fn on_wait(&mut self, sent: u64, now: u64) {
         // Most requests do not span a whole millisecond.
         if now < sent + MS {
@@ -121,18 +118,15 @@ impl Unresponsiveness {
         self.on_wait(since.saturating_sub(MS), now + MS);
     }
 
-    /// Records that a ping was in flight from `sent` to `now`.
     pub(crate) fn on_ping(&mut self, sent: u64, now: u64) {
         let waited = now.min(self.replies.end).saturating_sub(sent.max(self.replies.from));
         self.longest_ping_ms = self.longest_ping_ms.max(waited / MS);
     }
 
-    /// The longest wait for the reply to a ping.
     pub fn longest_ping_ms(&self) -> u64 {
         self.longest_ping_ms
     }
 
-    /// Adds the requests of another thread for the same time.
     pub fn add(&mut self, other: &Unresponsiveness) {
         self.replies.add(&other.replies);
         self.first_late_reply = self.first_late_reply.min(other.first_late_reply);
@@ -151,7 +145,6 @@ impl Unresponsiveness {
         inside + self.first_late_reply.min(self.last_late_wait) / MS
     }
 
-    /// The longest unresponsive period, in ms.
     pub fn longest_ms(&self) -> u64 {
         let mut responsive = self.replies.clone();
         for (word, in_flight) in responsive.bitmap.iter_mut().zip(&self.in_flight) {

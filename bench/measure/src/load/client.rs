@@ -38,12 +38,10 @@ const PAUSE_NS: std::ops::RangeInclusive<u64> = 10_000_000..=1_000_000_000;
 pub struct Clock(Instant);
 
 impl Clock {
-    /// A clock that starts now.
     pub fn start() -> Clock {
         Clock(Instant::now())
     }
 
-    /// Now.
     pub fn now(&self) -> u64 {
         self.0.elapsed().as_nanos() as u64
     }
@@ -283,13 +281,10 @@ impl Pipeline {
     }
 }
 
-/// One client.
 #[derive(Debug)]
 pub struct Client {
     token: Token,
-    /// Its number across all threads.
     index: usize,
-    /// The index of its current host.
     host: usize,
     session: Session,
     connection: Option<Connection>,
@@ -326,17 +321,14 @@ impl Client {
         }
     }
 
-    /// True while requests can be sent.
     pub(crate) fn is_ready(&self) -> bool {
         self.pending_setup_replies == 0 && self.connection.as_ref().is_some_and(Connection::is_ready)
     }
 
-    /// The index of its current host.
     pub fn server(&self) -> usize {
         self.host
     }
 
-    /// When it last received anything.
     pub(crate) fn received_at(&self) -> u64 {
         self.received_at
     }
@@ -376,7 +368,6 @@ impl Client {
         self.failures
     }
 
-    /// Starts a connection to the next host.
     fn connect(&mut self, now: u64, context: &Context) -> Result<(), ClientError> {
         let host = &context.hosts[self.server()];
         self.received_at = now;
@@ -593,7 +584,6 @@ impl Client {
         end_ping(&mut self.pinged_at, now, &mut context.tally);
     }
 
-    /// Asks the server to close the session.
     pub(crate) fn close_session(&mut self) {
         if let Some(connection) = &mut self.connection
             && connection.is_ready()
@@ -623,7 +613,6 @@ impl Client {
     }
 }
 
-/// Records how long a ping has waited.
 fn end_ping(pinged_at: &mut Option<u64>, now: u64, tally: &mut Tally) {
     if let Some(sent) = pinged_at.take() {
         tally.gaps().on_ping(sent, now);

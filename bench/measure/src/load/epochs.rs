@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 /// Further epochs are not recorded. Only a faulty server has so many in one run.
 const EPOCHS_MAX: usize = 10_000;
 
-/// The epochs that replies have shown.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Epochs {
     /// When each was first seen, in ns since the start of the window.
@@ -45,7 +44,6 @@ impl Epochs {
         }
     }
 
-    /// Adds what another thread or worker has seen.
     pub fn add(&mut self, other: &Epochs) {
         for (epoch, at) in &other.first_seen {
             self.insert(*epoch, *at);

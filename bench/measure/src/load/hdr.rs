@@ -41,7 +41,6 @@ pub fn percentiles(histogram: &Histogram<u64>) -> String {
     out
 }
 
-/// The file of an interval log.
 pub struct LogFile {
     name: PathBuf,
     file: File,
@@ -49,7 +48,6 @@ pub struct LogFile {
 }
 
 impl LogFile {
-    /// Creates the file.
     pub fn create(name: &Path) -> Result<LogFile, String> {
         let file = File::create(name).map_err(|error| cannot_write(name, &error))?;
         Ok(LogFile { name: name.to_owned(), file, serializer: V2DeflateSerializer::new() })
@@ -77,7 +75,6 @@ pub struct IntervalLog<'a> {
 }
 
 impl IntervalLog<'_> {
-    /// Appends an interval.
     pub fn write(&mut self, interval: &Interval) -> Result<(), String> {
         let start = Duration::from_nanos(interval.from - self.window.from);
         let length = Duration::from_nanos(interval.end - interval.from);

@@ -93,7 +93,6 @@ impl Hosts {
         Ok(hosts)
     }
 
-    /// True if sessions authenticate with the digest scheme.
     pub fn has_identity(&self) -> bool {
         self.identity.is_some()
     }

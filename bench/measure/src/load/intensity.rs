@@ -8,7 +8,6 @@ use std::str::FromStr;
 pub enum Load {
     /// Each connection keeps a number of requests in flight.
     Closed {
-        /// Number of connections.
         connections: usize,
         /// Requests in flight on each.
         outstanding: usize,

@@ -35,12 +35,10 @@ impl Window {
     }
 }
 
-/// What happened in one interval.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Interval {
     /// Its start, in ns since the start of the run.
     pub from: u64,
-    /// Its end.
     pub end: u64,
     /// Replies without an error. Those after the end of the window do not count.
     pub replies: u64,
@@ -51,7 +49,6 @@ pub struct Interval {
     pub latencies: Histogram<u64>,
 }
 
-/// The intervals of one thread.
 #[derive(Debug)]
 pub(crate) struct IntervalRecorder {
     window: Window,
@@ -107,7 +104,6 @@ pub struct Merger {
 }
 
 impl Merger {
-    /// For the intervals of this number of threads.
     pub fn new(threads: usize) -> Merger {
         Merger { threads, open: BTreeMap::new() }
     }
@@ -138,7 +134,6 @@ impl Merger {
     }
 }
 
-/// What happened in one interval of the run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct IntervalSample {
@@ -146,7 +141,6 @@ pub struct IntervalSample {
     pub at_s: f64,
     /// Replies without an error per second; `None` after the end of the measured time.
     pub ops_per_s: Option<f64>,
-    /// Requests that failed.
     pub errors: u64,
     pub mean_us: Option<f64>,
     pub p50_us: Option<f64>,
@@ -169,7 +163,6 @@ impl IntervalSample {
         series
     }
 
-    /// The metrics of `interval`, in a run with this `window`.
     pub fn of(interval: &Interval, window: &Window) -> IntervalSample {
         let latency = Latency::of(&interval.latencies);
         let ns = interval.end.min(window.end).saturating_sub(interval.from);

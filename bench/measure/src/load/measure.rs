@@ -23,16 +23,12 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A request in flight.
 #[derive(Clone, Copy, Debug)]
 pub struct InFlight {
     /// When it was due.
     pub intended: u64,
-    /// When it was sent.
     pub sent: u64,
-    /// The xid of its reply.
     pub xid: i32,
-    /// Its operation.
     pub operation: OperationId,
 }
 
@@ -62,7 +58,6 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// Those that failed.
     pub fn errors(&self) -> u64 {
         self.refused.saturating_add(self.lost).saturating_add(self.unanswered)
     }
@@ -78,13 +73,11 @@ impl Requests {
     }
 }
 
-/// Errors by kind.
 pub type Kinds = BTreeMap<String, u64>;
 
 /// How a load thread spent the window.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct ThreadTime {
-    /// CPU time.
     pub cpu_ns: u64,
     /// Time in which it was ready to run but had no core; `None` if the kernel does not say.
     pub core_wait_ns: Option<u64>,
@@ -240,7 +233,6 @@ impl Tally {
         operation
     }
 
-    /// The sum of the selected operations.
     pub fn sum(&self, is_selected: &dyn Fn(OperationId) -> bool) -> OperationTally {
         let mut sum = OperationTally::default();
         for (_, operation) in self.operations.iter().filter(|(id, _)| is_selected(*id)) {
@@ -249,7 +241,6 @@ impl Tally {
         sum
     }
 
-    /// The latencies of each operation.
     pub fn latencies(&self) -> impl Iterator<Item = (Operation, &Histogram<u64>)> {
         self.operations.iter().map(|(id, operation)| (id.kind, &operation.latencies))
     }
@@ -258,7 +249,6 @@ impl Tally {
         self.servers.get_mut(self.selected_server)
     }
 
-    /// The gaps of the selected server.
     pub fn gaps(&mut self) -> &mut Unresponsiveness {
         match self.servers.get_mut(self.selected_server) {
             Some(server) => &mut server.gaps,
@@ -290,7 +280,6 @@ impl Tally {
         self.gaps().on_reply(now);
     }
 
-    /// Takes the zxid of any reply.
     #[inline]
     pub fn on_zxid(&mut self, zxid: Zxid, now: u64) {
         self.epochs.observe(zxid, now as i64 - self.window.from as i64);
@@ -358,7 +347,6 @@ impl Tally {
         }
     }
 
-    /// Counts a reply with an error code.
     pub fn refused(&mut self, request: &InFlight, code: i32, now: u64) {
         self.record_reply(request, now);
         self.intervals.at(now).errors += 1;
@@ -415,7 +403,6 @@ impl Tally {
         }
     }
 
-    /// Records how late a request was sent.
     #[inline]
     pub fn late(&mut self, request: &InFlight, by: u64) {
         if self.open_loop && self.window.contains(request.intended) {
@@ -461,7 +448,6 @@ impl Tally {
         self.intervals.past(now)
     }
 
-    /// Ends the window early, after an interrupt.
     pub fn cut(&mut self, end: u64) {
         self.window.end = self.window.end.min(end);
         self.silence.cut(end);

@@ -28,7 +28,6 @@ pub enum Arrivals {
     Poisson,
 }
 
-/// The plan of one connection.
 #[derive(Debug)]
 pub enum Plan {
     /// Closed loop: a request starts when the limit in flight allows it.

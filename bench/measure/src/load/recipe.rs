@@ -30,7 +30,6 @@ enum Step {
     Done,
 }
 
-/// A recipe in progress.
 #[derive(Debug)]
 pub(super) struct Recipe {
     /// The whole operation; `None` once it has been counted.
@@ -38,7 +37,6 @@ pub(super) struct Recipe {
     step: Step,
     /// The xid of the step's request, if that is in flight.
     xid: Option<i32>,
-    /// When that request was sent.
     sent: u64,
     /// The paths of this contender's node, and of the one before it in the queue.
     node: String,

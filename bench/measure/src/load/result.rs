@@ -9,7 +9,6 @@ use super::intervals::IntervalSample;
 use super::intervals::{Interval, Merger, Window};
 use super::measure::Tally;
 
-/// The text of an interval.
 pub fn interval(interval: &Interval, window: &Window) -> String {
     line(&Interval {
         from: interval.from.saturating_sub(window.from),
@@ -18,7 +17,6 @@ pub fn interval(interval: &Interval, window: &Window) -> String {
     })
 }
 
-/// The text of a whole result.
 pub fn text(tally: &Tally, intervals: &[String]) -> String {
     let mut text = line(tally);
     for interval in intervals {

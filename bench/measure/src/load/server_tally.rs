@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Serialize, Deserialize)]
 struct Latencies(#[serde(with = "text")] Histogram<u64>);
 
-/// One server's part of a load.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ServerTally {
     /// Requests that were due inside the window.
@@ -46,19 +45,16 @@ impl ServerTally {
         }
     }
 
-    /// Counts `count` requests with a latency of `ns`.
     pub fn record(&mut self, operation: Operation, ns: u64, count: u64) {
         self.requests += count;
         self.histogram(operation).saturating_record_n(ns, count);
     }
 
-    /// The latencies of each operation that occurred.
     pub fn latencies(&self) -> impl Iterator<Item = (Operation, &Histogram<u64>)> {
         let all = Operation::value_variants().iter().copied().zip(&self.latencies);
         all.filter_map(|(operation, latencies)| Some((operation, &latencies.as_ref()?.0)))
     }
 
-    /// Adds the counters of another thread or worker.
     pub fn add(&mut self, other: &ServerTally) {
         self.requests += other.requests;
         self.errors += other.errors;

@@ -25,7 +25,6 @@ const CHUNK_BYTES: usize = 8 * BATCH_BYTES;
 /// How often a node is listed before its removal fails. Late requests of a load can still add children.
 const LISTINGS_MAX: usize = 3;
 
-/// Why the nodes could not be created or removed.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     #[error(transparent)]
@@ -109,7 +108,6 @@ fn delete(path: &str) -> Request<'_> {
     Request::Delete(PathVersion { path, version: -1 })
 }
 
-/// Treats a refusal with `code` as a success.
 pub fn tolerate<T>(result: Result<T, ClientError>, code: ErrorCode) -> Result<(), ClientError> {
     match result {
         Err(error) if error.code() != Some(code) => Err(error),

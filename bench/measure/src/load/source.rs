@@ -11,7 +11,6 @@ use super::workload::generator::RequestGenerator;
 use super::workload::{OperationId, Workload};
 use corral_proto::{ErrorCode, Request};
 
-/// The requests of one client.
 #[derive(Debug)]
 pub enum Source {
     /// None. The client only keeps its session, or watches.
@@ -73,7 +72,6 @@ impl Source {
         }
     }
 
-    /// Continues after the client has closed its session.
     pub(crate) fn on_session_closed(&mut self, workload: &Workload) {
         if let Source::Generated(_, generator) = self {
             generator.on_session_closed(workload);

@@ -72,7 +72,6 @@ impl Waits {
         }
     }
 
-    /// Adds the requests of another thread in the same time.
     pub fn add(&mut self, other: &Waits) {
         for (slot, theirs) in other.longest.iter().enumerate().take(self.longest.len()) {
             if self.longest[slot] < *theirs {

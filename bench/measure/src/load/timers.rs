@@ -7,7 +7,6 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// The next times of a thread's clients.
 #[derive(Debug)]
 pub(crate) struct Timers {
     heap: BinaryHeap<Reverse<(u64, usize)>>,
@@ -16,7 +15,6 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// For this number of clients, none of which has a time.
     pub(crate) fn new(clients: usize) -> Timers {
         Timers { heap: BinaryHeap::new(), times: vec![u64::MAX; clients] }
     }

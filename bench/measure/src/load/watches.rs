@@ -97,7 +97,6 @@ enum Observation {
     Silent { since: Zxid, until: Zxid },
 }
 
-/// The watches of one connection.
 #[derive(Debug)]
 pub(super) struct Watches {
     changes: Arc<Changes>,

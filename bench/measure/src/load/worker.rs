@@ -58,7 +58,6 @@ const PROBE_NS: u64 = 100_000_000;
 /// A tiny weight must not round a rate to zero.
 const RATE_MIN: f64 = 1e-9;
 
-/// The arrival process of an open loop.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct OpenLoop {
     /// Arrivals per second of all threads together.
@@ -69,7 +68,6 @@ pub struct OpenLoop {
 /// The work of one thread. Clients are numbered across all threads.
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// This thread's clients.
     pub clients: Range<usize>,
     /// Number of all threads' clients.
     pub connections: usize,
@@ -88,7 +86,6 @@ pub struct Job {
     pub interval: u64,
     /// Gets the intervals during the run.
     pub intervals: Sender<Interval>,
-    /// Set by an interrupt, to end the run early.
     pub stop: Arc<AtomicBool>,
     /// When the run was interrupted; `u64::MAX` if it was not. The same for all threads.
     pub interrupted_at: Arc<AtomicU64>,
@@ -119,7 +116,6 @@ impl Job {
     }
 }
 
-/// Why a thread failed.
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
     #[error(transparent)]
@@ -174,7 +170,6 @@ struct Worker {
 }
 
 impl Worker {
-    /// Creates a worker and connects all its clients.
     fn connected(job: &Job, events: &mut Events) -> Result<Worker, WorkerError> {
         let mut worker = Worker::new(job)?;
         worker.connect(job, events)?;
@@ -432,7 +427,6 @@ fn poll(poll: &mut Poll, events: &mut Events, ns: u64) -> io::Result<()> {
     }
 }
 
-/// The time of this thread since its start.
 fn thread_time() -> ThreadTime {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     let schedstat = fs::read_to_string("/proc/thread-self/schedstat").ok();

@@ -14,7 +14,6 @@ use std::ops::Range;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{self, JoinHandle};
 
-/// The load threads.
 #[derive(Debug)]
 pub struct WorkerPool(Vec<LoadThread>);
 
@@ -24,7 +23,6 @@ struct LoadThread {
     start: Sender<Window>,
 }
 
-/// The share of the nth of `parts` in `clients`.
 pub fn share(clients: &Range<usize>, nth: usize, parts: usize) -> Range<usize> {
     let border = |nth: usize| clients.start + nth * clients.len() / parts;
     border(nth)..border(nth + 1)
@@ -57,7 +55,6 @@ impl WorkerPool {
         Ok(WorkerPool(load_threads))
     }
 
-    /// Starts the load.
     pub fn start(&self, window: Window) {
         for load_thread in &self.0 {
             // If a thread has ended, `join` returns its error.

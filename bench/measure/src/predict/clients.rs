@@ -19,7 +19,6 @@ use std::collections::VecDeque;
 const SCRATCH: usize = 256 << 10;
 const SESSION_TIMEOUT_MS: i32 = 30_000;
 
-/// One client.
 struct Client {
     requests: Lane,
     replies: Lane,
@@ -32,7 +31,6 @@ struct Client {
     generator: RequestGenerator,
 }
 
-/// All clients, with what they have measured.
 pub(super) struct Clients {
     clock: Clock,
     costs: Costs,

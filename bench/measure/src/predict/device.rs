@@ -15,7 +15,6 @@ use std::rc::Rc;
 /// The largest write of zeros to the next segment of the log.
 const ZEROS_MAX: u64 = 1 << 20;
 
-/// A write in flight.
 #[derive(Clone, Copy, Debug)]
 struct Flight {
     /// It fills the next segment of the log, and nobody waits for it.
@@ -49,7 +48,6 @@ impl Flight {
     }
 }
 
-/// The writes in flight on one disk.
 #[derive(Clone)]
 pub(super) struct Device {
     times: Rc<ServiceTimes>,
@@ -68,7 +66,6 @@ impl Device {
         Device { times: Rc::new(times), random, flight: Vec::new(), zeros: 0, at: 0, last_done: 0 }
     }
 
-    /// Starts a write of the log.
     pub(super) fn submit(&mut self, at: u64, bytes: usize) {
         self.advance(at);
         self.start(bytes, false);

@@ -54,7 +54,6 @@ impl Hosts {
         }
     }
 
-    /// The number of servers.
     pub fn len(&self) -> usize {
         self.times.len()
     }

@@ -62,14 +62,12 @@ const SCRATCH: usize = 256 << 10;
 const FRAME_MAX: usize = 1 << 20;
 const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 2888);
 
-/// The connection of a client.
 struct Conn {
     slot: u32,
     requests: Lane,
     frames: Frames,
 }
 
-/// A simulated server.
 pub(super) struct Server {
     machine: CoreMachine<SimulatedDisk, Pipe>,
     conns: Vec<Conn>,

@@ -55,7 +55,6 @@ impl Clock {
         self.0.load(Relaxed)
     }
 
-    /// Works for this long.
     pub(super) fn spend(&self, ns: u64) {
         self.0.fetch_add(ns, Relaxed);
     }
@@ -103,7 +102,6 @@ impl OneWayDelay {
 /// Pieces of bytes, each with the time of its arrival.
 type Pieces = VecDeque<(u64, Vec<u8>)>;
 
-/// The bytes under way in one direction.
 #[derive(Debug)]
 struct Traffic {
     delay: OneWayDelay,
@@ -113,7 +111,6 @@ struct Traffic {
     arrives: u64,
 }
 
-/// One direction of a connection.
 #[derive(Clone, Debug)]
 pub(super) struct Lane(Rc<RefCell<Traffic>>);
 

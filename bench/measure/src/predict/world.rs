@@ -31,7 +31,6 @@ const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALH
 const OPEN_LOOP_CONNECTIONS: usize = 16;
 const OPEN_LOOP_OUTSTANDING: usize = 64;
 
-/// What the clients would measure.
 #[derive(Clone, Debug)]
 pub struct Measured {
     /// In ns.

@@ -35,9 +35,6 @@ const OVERRUN_FACTOR_MAX: u32 = 4;
 const SLEEP_FROM: Duration = Duration::from_millis(1);
 
 /// Commits to `target` for about `time`. Each commit comes after a `pause`, which does not count as latency.
-///
-/// # Errors
-/// One line: why this cell cannot be measured here.
 pub fn measure(
     cell: &Cell,
     target: &mut Target,
@@ -77,7 +74,6 @@ impl Until {
     }
 }
 
-/// Commits in one mode.
 pub(super) struct Committer {
     device: Device,
     /// The template for all writes.
@@ -112,7 +108,6 @@ impl Committer {
         Ok(committer)
     }
 
-    /// Commits until `time` has passed.
     pub(super) fn run_for(
         &mut self,
         target: &mut Target,

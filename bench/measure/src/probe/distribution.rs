@@ -43,12 +43,10 @@ impl Distribution {
         Distribution(KEPT.into_iter().filter_map(point).collect())
     }
 
-    /// A distribution with only one value.
     pub(crate) fn constant(us: f64) -> Distribution {
         Distribution(vec![(50.0, us)])
     }
 
-    /// The median.
     pub fn p50(&self) -> f64 {
         self.at(0.5)
     }

@@ -38,7 +38,6 @@ pub enum ProbeError {
 }
 
 impl ProbeError {
-    /// Classifies the error of a system call on a file.
     pub(super) fn of(operation: &str, error: &io::Error) -> ProbeError {
         ProbeError::classify(error, format!("{operation}: {error}"))
     }
@@ -50,12 +49,10 @@ impl ProbeError {
         }
     }
 
-    /// An error from setting up or waiting on the ring.
     pub(super) fn of_ring(error: &io::Error) -> ProbeError {
         ProbeError::Refused(format!("io_uring: {error}"))
     }
 
-    /// Classifies an error of the server's log.
     pub(super) fn of_log(error: &StorageError) -> ProbeError {
         match error {
             StorageError::Io { source, .. } => ProbeError::classify(source, error.to_string()),

@@ -42,10 +42,8 @@ const CHUNK: usize = 1 << 20;
 /// disk because an earlier cell wrote smaller ones.
 const CELL_ALIGN: u64 = 65_536;
 
-/// A file that is ready for a cell.
 #[derive(Debug)]
 pub struct Target {
-    /// The file, opened for the cell's mode.
     pub file: Arc<File>,
     path: PathBuf,
     state: State,
@@ -75,7 +73,6 @@ struct Written {
     next: u64,
 }
 
-/// The files of a probe.
 #[derive(Debug)]
 pub struct Files<'a> {
     dir: ScratchDir,
@@ -89,7 +86,6 @@ pub struct Files<'a> {
 }
 
 impl<'a> Files<'a> {
-    /// Creates the directory inside `parent`.
     pub fn make(parent: &Path, seed: u64, stop: &'a AtomicBool) -> Result<Files<'a>, String> {
         let dir = ScratchDir::make(parent, "probe-")?;
         let free = free_bytes(dir.path())
@@ -103,7 +99,6 @@ impl<'a> Files<'a> {
         Ok(Files { dir, disks, durability, log_mode: OnceCell::new(), bytes, written: BTreeMap::new(), random, stop })
     }
 
-    /// The directory of the files.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
@@ -114,9 +109,6 @@ impl<'a> Files<'a> {
     }
 
     /// How a server writes its log here. The first call may try the disk for a second, as the server does.
-    ///
-    /// # Errors
-    /// One line: no log can be written here, or the disk has failed.
     pub fn log_mode(&self) -> Result<WriteMode, String> {
         self.log_mode.get_or_init(|| self.choose_log_mode()).clone()
     }
@@ -132,7 +124,6 @@ impl<'a> Files<'a> {
         mode.map_err(|error| error.to_string())
     }
 
-    /// The size of each file.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -145,7 +136,6 @@ impl<'a> Files<'a> {
         self.settle();
     }
 
-    /// Prepares a file for `cell`, in its state.
     pub fn target(&mut self, cell: &Cell) -> Result<Target, ProbeError> {
         if let Some(why) = self.durability.why_unsynced(cell.sync)
             && cell.is_durable()
@@ -258,7 +248,6 @@ fn error_context(what: &'static str) -> impl FnOnce(io::Error) -> ProbeError {
     move |error| ProbeError::of(what, &error)
 }
 
-/// The mode of a cell, for the device code.
 pub fn mode(cell: &Cell) -> WriteMode {
     let block = u32::try_from(cell.bytes).ok().and_then(BlockSize::new).unwrap_or(BlockSize::DEFAULT);
     WriteMode { io: cell.io, sync: cell.sync, block, why: String::new() }

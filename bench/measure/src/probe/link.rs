@@ -30,12 +30,10 @@ impl Link {
         Link { round_trip_us: Distribution::constant(us), large_p50_us: Time(us) }
     }
 
-    /// The median round trip.
     pub fn p50_us(&self) -> f64 {
         self.round_trip_us.p50()
     }
 
-    /// The longest round trip that is known.
     pub fn longest_us(&self) -> f64 {
         self.round_trip_us.at(1.0).max(self.large_p50_us.0)
     }

@@ -18,7 +18,6 @@ use corral_engine::disk::{LogIo, LogSync, trial};
 use std::fmt;
 use std::time::Duration;
 
-/// Number of cells in the final.
 pub const FINALISTS: usize = 3;
 
 /// The size at which disks are compared: one block, which is what a small commit takes in the log.
@@ -41,7 +40,6 @@ pub enum State {
     Grow,
     /// Allocated with `fallocate`: the file has its final size, but its blocks were never written.
     Prealloc,
-    /// Filled with zeros and synced.
     Zeroed,
     /// Filled with other data, synced, renamed, and no longer in the page cache.
     Recycled,
@@ -51,7 +49,6 @@ pub enum State {
 pub const STATES: [State; 4] = [State::Grow, State::Prealloc, State::Zeroed, State::Recycled];
 
 impl State {
-    /// Its name in reports.
     pub fn name(self) -> &'static str {
         match self {
             State::Grow => "grow",
@@ -82,13 +79,9 @@ pub const MAIN: [(LogIo, LogSync); 2] = [(LogIo::UringDirect, LogSync::Dsync), (
 /// One way to append to a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cell {
-    /// How the data is written.
     pub io: LogIo,
-    /// How it becomes durable.
     pub sync: LogSync,
-    /// The state of the file.
     pub state: State,
-    /// Size of a commit.
     pub bytes: usize,
     /// Commits in flight.
     pub depth: usize,
@@ -100,7 +93,6 @@ impl Cell {
         format!("{}/{}", self.io, self.sync)
     }
 
-    /// True if a commit is on the disk when it completes.
     pub fn is_durable(&self) -> bool {
         self.sync != LogSync::None
     }
@@ -127,10 +119,8 @@ pub fn size_name(bytes: usize) -> String {
     if bytes >= 1024 && bytes.is_multiple_of(1024) { format!("{} KiB", bytes / 1024) } else { format!("{bytes} B") }
 }
 
-/// One item to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Item {
-    /// Commits.
     Commits(Cell),
     /// Commits with a [`PAUSE`] before each, as between the requests of one client.
     Paced(Cell),
@@ -163,7 +153,6 @@ impl fmt::Display for Item {
     }
 }
 
-/// The extent of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
     /// About five seconds on a fast disk.
@@ -174,7 +163,6 @@ pub enum Extent {
     Full,
 }
 
-/// Items to measure in rounds.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The items. Each round measures all of them.
@@ -186,7 +174,6 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The survey of an extent.
     pub fn survey(extent: Extent) -> Plan {
         let items = all_cells().into_iter().filter(|cell| extent.has(cell)).map(Item::Commits).collect();
         Plan { items, rounds: if extent == Extent::Quick { 2 } else { 3 }, time: extent.time() }
@@ -216,7 +203,6 @@ impl Plan {
         Plan { items: cells.map(Item::Commits).collect(), rounds: 7, time: Extent::Quick.time() }
     }
 
-    /// The plan of a short probe of these items.
     pub fn short(items: Vec<Item>) -> Plan {
         Plan { items, rounds: 12, time: Duration::from_millis(50) }
     }
@@ -230,7 +216,6 @@ impl Plan {
         }
     }
 
-    /// Also measures these items.
     pub fn with(mut self, items: Vec<Item>) -> Plan {
         let new = items.into_iter().filter(|item| !self.items.contains(item)).collect::<Vec<_>>();
         self.items.extend(new);
@@ -247,7 +232,6 @@ impl Plan {
 pub const FILE_BYTES: u64 = 32 * MIB;
 
 impl Extent {
-    /// Duration of each measurement.
     fn time(self) -> Duration {
         Duration::from_millis(match self {
             Extent::Quick => 40,
@@ -287,7 +271,6 @@ pub fn block_sizes(io: LogIo, sync: LogSync) -> Vec<Cell> {
     [FLOOR_BYTES].into_iter().chain(UNIT_SIZES).map(|bytes| one_at_a_time(io, sync, bytes)).collect()
 }
 
-/// Each cell with and without pauses.
 fn with_paced(cells: &[Cell]) -> impl Iterator<Item = Item> {
     cells.iter().flat_map(|cell| [Item::Commits(*cell), Item::Paced(*cell)])
 }

@@ -35,7 +35,6 @@ const CHUNK: usize = 1 << 20;
 const INDEX_EVERY: u64 = 4096;
 const INDEX_BYTES: u64 = 10 << 20;
 
-/// The log of a program, ready to be measured.
 pub struct Writer<'a> {
     files: Files<'a>,
     log: AnyLog,
@@ -50,9 +49,6 @@ enum AnyLog {
 
 impl<'a> Writer<'a> {
     /// Creates the log. Without a `pattern`, it is Corral's.
-    ///
-    /// # Errors
-    /// One line: what does not work there.
     pub fn create(
         pattern: Option<WritePattern>,
         mut files: Files<'a>,
@@ -72,9 +68,6 @@ impl<'a> Writer<'a> {
     }
 
     /// Commits for about `time`, or until the file is full. Returns the latencies in ns.
-    ///
-    /// # Errors
-    /// One line: the log cannot be written.
     pub fn commit_for(&mut self, time: Duration, stop: &AtomicBool) -> Result<Histogram<u64>, String> {
         let log = match &mut self.log {
             AnyLog::Corral(committer, target) => return Ok(committer.run_for(target, time, stop)?.latencies),

@@ -93,7 +93,6 @@ const ZOOKEEPER: &str =
 const REDIS_DOCS: &str = "https://github.com/redis/redis-doc/blob/master/docs";
 
 impl Program {
-    /// What this program needs.
     pub fn needs(self) -> Needs {
         match self {
             Program::Corral => Needs {

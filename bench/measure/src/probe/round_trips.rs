@@ -51,7 +51,6 @@ pub struct Item {
     pub per_s: Option<u32>,
 }
 
-/// The connection to a listening side.
 #[derive(Debug)]
 struct Connection {
     stream: TcpStream,
@@ -60,9 +59,6 @@ struct Connection {
 }
 
 /// Measures all [`ITEMS`] in rounds of about this length. Returns the facts about the other host, too.
-///
-/// # Errors
-/// One line with the address.
 pub fn measure<Facts: DeserializeOwned>(
     host: &str,
     round: Duration,

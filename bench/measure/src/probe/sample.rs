@@ -2,12 +2,10 @@
 
 use hdrhistogram::Histogram;
 
-/// The result of one repeat.
 #[derive(Clone, Debug)]
 pub struct Sample {
     /// Latencies of the commits, in ns.
     pub latencies: Histogram<u64>,
-    /// Duration of the repeat.
     pub seconds: f64,
     /// CPU time of the process during the repeat, including kernel workers on its behalf.
     pub cpu_us: f64,

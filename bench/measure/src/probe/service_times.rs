@@ -114,7 +114,6 @@ impl ServiceTimes {
         }
     }
 
-    /// True if the log is written with `pwrite`.
     pub(crate) fn uses_pwrite(&self) -> bool {
         self.mode.starts_with(&LogIo::Pwrite.to_string())
     }

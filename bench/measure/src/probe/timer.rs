@@ -10,7 +10,6 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
-/// A timer of the kernel.
 #[derive(Debug)]
 pub(super) struct Timer(OwnedFd);
 

@@ -8,10 +8,7 @@ use corral_engine::disk::trial::Trial;
 use std::path::Path;
 
 /// The trial that a server has stored in `home`, or else a new one with its files in `dir`. `None` if no trial is
-/// possible there.
-///
-/// # Errors
-/// One line: the I/O error of a failing disk.
+/// possible there. An error means that the disk is failing.
 pub fn find_trial(home: &Path, dir: &Path, block: BlockSize) -> Result<Option<Trial>, String> {
     if let Some(stored) = Trial::kept(home, dir, block) {
         return Ok(Some(stored));

@@ -31,7 +31,6 @@ pub fn send_handshake(to: &mut impl Write) -> Result<(), String> {
     to.write_all(&[NAME.as_slice(), &VERSION.to_be_bytes()].concat()).map_err(|error| describe_error(&error))
 }
 
-/// Reads the handshake of the other side.
 pub fn read_handshake(from: &mut impl Read) -> Result<(), String> {
     let mut handshake = [0; NAME.len() + 2];
     from.read_exact(&mut handshake).map_err(|error| describe_error(&error))?;
@@ -73,7 +72,6 @@ pub(super) fn read_facts<Facts: DeserializeOwned>(from: &mut impl Read) -> Resul
 pub struct Message(Vec<u8>);
 
 impl Message {
-    /// Of this size on the wire.
     pub fn new(bytes: usize) -> Message {
         let mut message = vec![7; bytes];
         message[..4].copy_from_slice(&(bytes as u32 - 4).to_be_bytes());
@@ -86,7 +84,6 @@ impl Message {
     }
 }
 
-/// Reads the answer to the message with this number.
 pub(super) fn read_answer(from: &mut impl Read, number: u64) -> io::Result<()> {
     let mut answer = [0; ANSWER_BYTES];
     from.read_exact(&mut answer)?;

@@ -19,7 +19,6 @@ const REPEATS_MAX: usize = 1000;
 /// A metric after a change, divided by the metric before it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Change {
-    /// The estimate.
     pub ratio: f64,
     /// The interval that the ratio lies in with 95 % confidence; `None` if there are too few repeats for one.
     pub interval: Option<(f64, f64)>,

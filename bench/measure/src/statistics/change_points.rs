@@ -211,7 +211,6 @@ mod tests {
     /// Levels, each with its number of values.
     type Levels<'a> = &'a [(f64, usize)];
 
-    /// The change points of a series with these levels.
     fn of(levels: Levels<'_>, seed: u64) -> Vec<usize> {
         let mut random = SmallRng::seed_from_u64(seed);
         let values: Vec<f64> = levels.iter().flat_map(|(level, count)| noisy(*level, *count, &mut random)).collect();

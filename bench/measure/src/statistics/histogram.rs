@@ -8,7 +8,6 @@ use hdrhistogram::Histogram;
 /// Upper bound for recorded latencies: one hour.
 const LATENCY_NS_MAX: u64 = 3_600_000_000_000;
 
-/// An empty histogram.
 pub fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LATENCY_NS_MAX, 3).expect("valid bounds")
 }

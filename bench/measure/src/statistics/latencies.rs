@@ -16,7 +16,6 @@ use std::collections::BTreeMap;
 /// With fewer rounds, their differences say too little.
 const ROUNDS_MIN: usize = 4;
 
-/// The distribution of the latencies of one round.
 #[derive(Clone, Debug, Default)]
 pub struct Distribution {
     /// In ascending order.
@@ -59,7 +58,6 @@ impl Distribution {
         self.buckets.iter().zip(above).map(|(bucket, above)| (bucket.ns, bucket.count - above))
     }
 
-    /// The number of requests.
     pub fn len(&self) -> u64 {
         self.buckets[0].count
     }
@@ -104,7 +102,6 @@ pub enum Weight {
     Duration,
 }
 
-/// The p99 and the mean of these rounds, in µs.
 pub fn p99_and_mean_us(rounds: &[Distribution], weight: Weight) -> (f64, f64) {
     let mean_ns = rounds.iter().map(|round| round.mean_ns(weight)).sum::<f64>() / rounds.len() as f64;
     (us(quantile_ns(rounds, 0.99, weight)), tenths(mean_ns / 1e3))
@@ -121,7 +118,6 @@ pub fn corrected_p99_us<'a>(operations: impl IntoIterator<Item = &'a Histogram<u
     Some(us(mixture_quantile_ns(&parts, |part| part.len() as f64, 0.99, Weight::Duration)))
 }
 
-/// A quantile of these rounds.
 fn quantile_ns(rounds: &[Distribution], quantile: f64, weight: Weight) -> u64 {
     mixture_quantile_ns(rounds, |_| 1.0, quantile, weight)
 }
@@ -157,7 +153,6 @@ pub fn counts(latencies: &Histogram<u64>) -> Vec<(u64, u64)> {
 /// The latencies of all rounds together.
 #[derive(Clone, Debug, Default)]
 pub struct Latencies {
-    /// Number of latencies.
     pub count: u64,
     pub rounds: Vec<Distribution>,
 }
@@ -177,12 +172,10 @@ impl Latencies {
         quantile_ns(&self.rounds, quantile, Weight::Count)
     }
 
-    /// The median in µs.
     pub fn p50_us(&self) -> f64 {
         us(self.quantile_ns(0.5))
     }
 
-    /// The mean in µs.
     pub fn mean_us(&self) -> f64 {
         p99_and_mean_us(&self.rounds, Weight::Count).1
     }
@@ -251,7 +244,6 @@ impl Latencies {
         curve_of(self.count.max(1_000), |quantile| Some(quantile_ns(&self.rounds, quantile, weight)))
     }
 
-    /// The highest latency in µs.
     pub fn max_us(&self) -> f64 {
         us(max_ns(&self.rounds))
     }

@@ -35,7 +35,6 @@ pub fn median(mut values: Vec<f64>) -> f64 {
     if values.len().is_multiple_of(2) { (values[middle - 1] + values[middle]) / 2.0 } else { values[middle] }
 }
 
-/// Rounds to one decimal.
 pub fn tenths(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
 }

@@ -21,7 +21,6 @@ pub fn corrected(latencies: &Histogram<u64>) -> Histogram<u64> {
     latencies.clone_correct(latencies.value_at_quantile(0.5))
 }
 
-/// The part of the measured time that was spent in stalls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct StalledTime {

@@ -26,7 +26,6 @@ const EXACT_ROUNDS_MAX: usize = 100;
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Ratio {
-    /// The estimate.
     pub ratio: f64,
     /// The confidence interval; `None` if there are too few rounds for one.
     pub interval: Option<(f64, f64)>,
@@ -56,7 +55,6 @@ pub struct Candidate<'a> {
     pub rounds: &'a [f64],
 }
 
-/// The result of a comparison.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ranking {
     /// The candidate that is faster than any other in the same rounds. If that goes round in a circle, one of the

@@ -47,7 +47,6 @@ impl Trend {
     }
 }
 
-/// The medians of the first and the last tenth of a series.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Drift {
     pub first: f64,
@@ -79,12 +78,10 @@ fn drift(values: &[f64], ratio_min: f64) -> Option<Drift> {
     (is_significant && first.max(last) >= first.min(last) * ratio_min).then_some(Drift { first, last })
 }
 
-/// The throughput in one interval of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Throughput {
     /// The start of the interval, in seconds since the start of the measured time.
     pub at_s: f64,
-    /// Its length.
     pub seconds: f64,
     pub ops_per_s: f64,
 }

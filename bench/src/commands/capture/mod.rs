@@ -88,9 +88,6 @@ pub(crate) struct CaptureOptions {
 
 impl CaptureOptions {
     /// Reads the certificates for both sides.
-    ///
-    /// # Errors
-    /// One line: why they cannot be used.
     pub(crate) fn certificates(&self) -> Result<Certificates, String> {
         let path = if self.secure_clients { self.client.client_configuration.as_deref() } else { None };
         Ok(Certificates {

@@ -77,7 +77,6 @@ fn is_portable(path: &Path) -> bool {
     path.is_absolute() && path.to_str().is_some() && path.components().all(|part| part != Component::ParentDir)
 }
 
-/// A host as the user named it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Destination {
     /// The argument for ssh.

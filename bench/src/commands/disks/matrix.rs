@@ -25,10 +25,8 @@ use toml::{Table, Value};
 const NEAR: f64 = 0.85;
 
 /// Inserts the options of the file that `--matrix` names, in front of the others. So those on the command line replace
-/// single values of the file, and add to its lists. Other command lines stay as they are.
-///
-/// # Errors
-/// One line with the file and the key.
+/// single values of the file, and add to its lists. Other command lines stay as they are. An error names the file and
+/// the key.
 pub(crate) fn expand(mut arguments: Vec<OsString>) -> Result<Vec<OsString>, String> {
     if arguments.get(1).is_none_or(|command| command != "disks") {
         return Ok(arguments);
@@ -49,7 +47,6 @@ pub(crate) fn expand(mut arguments: Vec<OsString>) -> Result<Vec<OsString>, Stri
     Ok(arguments)
 }
 
-/// The text of a file as arguments.
 fn options(text: &str) -> Result<Vec<String>, String> {
     let table: Table = text.parse().map_err(|error: toml::de::Error| {
         let line = error.span().map_or(1, |span| text[..span.start].lines().count().max(1));

@@ -32,7 +32,6 @@ const CONNECTIONS_PER_CORE: usize = 8;
 const CONNECTIONS_MAX: usize = 256;
 /// Keeps the disk busy all the time, and each write waits for it.
 const STEADY_LOAD: Load = Load::Closed { connections: 10, outstanding: 1 };
-/// The length of a steady run.
 const STEADY: Duration = Duration::from_secs(30 * 60);
 
 /// The default bounds on the duration of a load. Ten rounds then yield a p99.9 up to 6 ms per write, and a p99 up to 60
@@ -228,10 +227,6 @@ impl DisksOptions {
         Sampling { min: self.duration.unwrap_or(SAMPLING.min.min(max)), max }
     }
 
-    /// Returns what to measure.
-    ///
-    /// # Errors
-    /// One line: an option with which no server could run.
     pub(crate) fn plan(&self) -> Result<Plan, String> {
         self.check()?;
         let cells = self.axes()?.cells();
@@ -254,7 +249,6 @@ impl DisksOptions {
         Ok(Plan { cells, scenarios, loads, samplings, is_steady: self.steady.is_some() })
     }
 
-    /// Checks the durations, the workload and the tree.
     fn check(&self) -> Result<(), String> {
         let Sampling { min, max } = self.sampling();
         if min.is_zero() {
@@ -280,7 +274,6 @@ impl DisksOptions {
         Ok(())
     }
 
-    /// The directories, settings and peers to combine.
     fn axes(&self) -> Result<Axes, String> {
         let mut dirs = self.dirs.clone();
         if let Some(Steady::Dir(dir)) = &self.steady {
@@ -356,7 +349,6 @@ impl DisksOptions {
     }
 }
 
-/// The default loads on a host with this number of cores.
 fn default_loads(cores: usize) -> Vec<Load> {
     let mut loads = LOADS.to_vec();
     if cores >= MANY_CORES {

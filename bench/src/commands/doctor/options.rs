@@ -28,10 +28,6 @@ pub(crate) struct DoctorOptions {
 }
 
 impl DoctorOptions {
-    /// The configuration of the server.
-    ///
-    /// # Errors
-    /// One line: an invalid configuration, or a directory that cannot be used.
     pub(crate) fn server(&self) -> Result<Config, String> {
         let set = |key: &str, dir: &Path| format!("{key}={}", dir.display());
         let settings = match &self.dirs[..] {

@@ -53,7 +53,6 @@ impl OtherWriters {
     }
 }
 
-/// The bytes that each process has written so far.
 fn written_by_processes() -> BTreeMap<String, u64> {
     let mut written = BTreeMap::new();
     for process in fs::read_dir("/proc").into_iter().flatten().flatten() {

@@ -56,14 +56,12 @@ pub(crate) struct Claim {
     keeper: JoinHandle<ControlSession>,
 }
 
-/// A node that could not be removed.
 #[derive(Debug)]
 pub(crate) struct Leftover {
     pub path: String,
     pub error: SetupError,
 }
 
-/// Why a run did not get its node.
 #[derive(Debug)]
 pub(crate) struct StakeError {
     pub error: ClientError,
@@ -131,7 +129,6 @@ impl Claim {
         Claim { is_locked, path, release, keeper }
     }
 
-    /// The path of the run's node.
     pub(crate) fn path(&self) -> String {
         self.path.clone()
     }
@@ -209,7 +206,6 @@ fn keep_alive(mut session: ControlSession, run: &str, released: &Receiver<()>) -
 /// A run that has nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FoundRun {
-    /// The run's node.
     pub path: String,
     /// Host and process of the run.
     pub owner: String,
@@ -224,7 +220,6 @@ pub(crate) struct Inventory {
     pub unreadable: Vec<String>,
 }
 
-/// Finds the runs below `root`.
 pub(crate) fn inventory(client: &mut BlockingClient, root: &str) -> Result<Inventory, ClientError> {
     // One listing is enough, because a lock is older than the run's node.
     let mut paths = children(client, root)?;
@@ -286,7 +281,6 @@ pub(crate) fn remove_root(client: &mut BlockingClient, root: &str) -> Result<(),
     Ok(())
 }
 
-/// The lock of the run with this node.
 pub(crate) fn lock_of(run: &str) -> String {
     let (root, name) = run.rsplit_once('/').unwrap_or_default();
     format!("{root}/{}", name.replacen(RUN_PREFIX, LOCK, 1))

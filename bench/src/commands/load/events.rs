@@ -54,7 +54,6 @@ impl State {
     }
 }
 
-/// Finds the events of all servers.
 #[derive(Debug)]
 pub(crate) struct EventFinder {
     hosts: Vec<Endpoint>,

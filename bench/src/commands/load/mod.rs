@@ -129,7 +129,6 @@ impl From<String> for Failure {
 /// What happened around a run, mostly to the embedded server.
 #[derive(Default)]
 struct Incidents {
-    /// The error with which it ended.
     server_failed: Option<String>,
     /// Why the volume guard stopped the run.
     out_of_space: Option<String>,

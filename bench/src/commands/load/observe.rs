@@ -155,7 +155,6 @@ fn parse_metrics(reply: &str) -> BTreeMap<String, f64> {
     reply.lines().filter(|line| line.starts_with("zk_")).filter_map(number).collect()
 }
 
-/// Whether reports include the `mntr` metric with this name.
 pub(crate) fn is_reported_metric(name: &str) -> bool {
     let is_summary = SUMMARY_ENDS.iter().any(|end| name.ends_with(end));
     !is_summary && OF_INTEREST.iter().any(|part| name.contains(part))

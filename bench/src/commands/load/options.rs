@@ -271,7 +271,6 @@ pub(crate) struct RunOptions {
 }
 
 impl LoadOptions {
-    /// The default options.
     pub(crate) fn plain() -> LoadOptions {
         LoadOptions::from_arguments(&["load"])
     }

@@ -26,7 +26,6 @@ fn name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// True if a run could have given its node this name.
 pub(super) fn has_run_name(path: &str) -> bool {
     let Some(digits) = name(path).strip_prefix(RUN_PREFIX) else { return false };
     u64::from_str_radix(digits, 16).is_ok_and(|id| format!("{id:x}") == digits)

@@ -41,7 +41,6 @@ impl LoadPlan {
         LoadPlan { open_loop: Some(open_loop), outstanding: needed.clamp(64.0, 100_000.0) as usize, ..self }
     }
 
-    /// The plan as a report records it.
     pub(crate) fn parameters(&self, workload: &Workload) -> Parameters {
         let arrivals = self.open_loop.map(|open_loop| value_name(open_loop.arrivals));
         let is_replay = self.shape.recording.is_some();

@@ -222,7 +222,6 @@ impl<'a> Rendezvous<'a> {
         if names.is_empty() { None } else { Some(names) }
     }
 
-    /// Publishes a text.
     pub(crate) fn publish(&self, key: &str, text: &str) -> Result<(), String> {
         let node = format!("{}/{key}", self.claim.path());
         self.retry(|client| {

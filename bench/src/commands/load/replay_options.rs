@@ -46,9 +46,6 @@ pub(crate) struct ReplayOptions {
 
 impl ReplayOptions {
     /// Reads the file. Returns the load that plays it.
-    ///
-    /// # Errors
-    /// One line: why the file or the options cannot be used.
     pub(crate) fn load(&self) -> Result<LoadOptions, String> {
         check_auth("--auth", self.auth.as_deref())?;
         self.run.check()?;

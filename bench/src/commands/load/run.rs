@@ -71,7 +71,6 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// Larger requests are near or above the default `jute.maxbuffer`.
 const LARGE_REQUEST_BYTES: usize = 1_000_000;
 
-/// A run against servers that exist.
 pub(crate) struct Run<'a> {
     pub plan: &'a LoadPlan,
     pub hosts: &'a Hosts,
@@ -245,7 +244,6 @@ impl Prepared<'_> {
         Ok(Outcome::new(self.measure(plan)?, self.environment(plan)))
     }
 
-    /// The environment of a load with these options.
     pub(crate) fn environment(&self, plan: &LoadPlan) -> Environment {
         let dir = self.run.storage.as_ref().map(|storage| Path::new(&storage.dir));
         Environment {

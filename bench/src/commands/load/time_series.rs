@@ -18,7 +18,6 @@ use std::time::Duration;
 /// How long the main thread waits at most before it checks for an interrupt.
 const POLL_INTERVAL_NS: u64 = 50_000_000;
 
-/// Follows the load threads while they work.
 pub(crate) struct TimeSeriesCollector<'a> {
     pub clock: Clock,
     pub window: Window,
@@ -86,7 +85,6 @@ impl TimeSeriesCollector<'_> {
         }
     }
 
-    /// Waits until all threads have ended.
     pub(crate) fn finish(&mut self) {
         while let Ok(interval) = self.intervals.recv() {
             self.take(interval);

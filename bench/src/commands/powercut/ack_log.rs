@@ -39,7 +39,6 @@ const EXTENDED_LEN: usize = 80;
 /// Limits the file to 32 MiB, whoever connects to the witness.
 const RUNS_MAX: u64 = 4096;
 
-/// What the witness has recorded of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct RunRecord {
     /// 0 if there was no run yet.
@@ -69,10 +68,6 @@ struct Slot {
 pub(super) struct Runs(Vec<Slot>);
 
 impl Runs {
-    /// Reads the notes in a file.
-    ///
-    /// # Errors
-    /// One line: the file cannot be read, or is something else.
     pub(super) fn read(path: &Path) -> Result<Runs, String> {
         let file = File::open(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
         Runs::in_file(&file, path)
@@ -160,7 +155,6 @@ pub(super) enum BeginError {
     Write(String),
 }
 
-/// The open file of a witness.
 #[derive(Debug)]
 pub(super) struct AckLog {
     path: PathBuf,
@@ -169,10 +163,7 @@ pub(super) struct AckLog {
 }
 
 impl AckLog {
-    /// Opens the file, or makes it.
-    ///
-    /// # Errors
-    /// One line: the file is something else, or another witness uses it.
+    /// Opens the file, or makes it. Fails if the file is something else, or if another witness uses it.
     pub(super) fn open(path: &Path) -> Result<AckLog, String> {
         let failed = |error: io::Error| format!("cannot write {}: {error}", path.display());
         let opened = File::options().read(true).write(true).create(true).truncate(false).open(path);
@@ -193,7 +184,6 @@ impl AckLog {
         Ok(log)
     }
 
-    /// What the file has.
     pub(super) fn runs(&self) -> &Runs {
         &self.runs
     }

@@ -24,7 +24,6 @@ pub(super) enum Found {
     Torn,
 }
 
-/// Makes `block` the block of a write.
 pub(super) fn fill(block: &mut [u8], run: RunId, write: u64) {
     block[..8].copy_from_slice(&MAGIC);
     block[8..16].copy_from_slice(&run.0.to_be_bytes());
@@ -35,7 +34,6 @@ pub(super) fn fill(block: &mut [u8], run: RunId, write: u64) {
     block[HEAD..FILLER].copy_from_slice(&checksum.to_be_bytes());
 }
 
-/// Says what a block of a run is.
 pub(super) fn read(block: &[u8], run: RunId) -> Found {
     if block.iter().all(|byte| *byte == 0) {
         return Found::Nothing;

@@ -26,7 +26,6 @@ pub(super) struct Lookup {
     pub(super) is_single_run: bool,
 }
 
-/// A connection to a witness.
 #[derive(Debug)]
 pub(super) struct Link {
     witness: String,
@@ -37,9 +36,6 @@ pub(super) struct Link {
 
 impl Link {
     /// Tells the witness that a run begins.
-    ///
-    /// # Errors
-    /// One line, as for all calls here.
     pub(super) fn begin(witness: &str, run: RunId, location: Location) -> Result<Link, String> {
         let mut link = Link::open(witness, Message::with_location(Kind::Begin, run, location))?;
         if link.wait()? == (RunRecord { run, ..RunRecord::default() }) {
@@ -70,7 +66,6 @@ impl Link {
         Ok(Lookup { latest, is_single_run: kind == Kind::RunRecord })
     }
 
-    /// Connects, and sends the first message.
     fn open(witness: &str, first: Message) -> Result<Link, String> {
         let Message { kind, run, writes } = first;
         let failed =

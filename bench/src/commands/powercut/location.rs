@@ -22,7 +22,6 @@ pub(super) struct Location {
 }
 
 impl Location {
-    /// The location of `dir` on this host.
     pub(super) fn of(dir: &Path) -> Location {
         let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
         let resolve = |ancestor: &Path| Some((fs::canonicalize(ancestor).ok()?, dir.strip_prefix(ancestor).ok()?));

@@ -59,7 +59,6 @@ pub(crate) struct PowercutOptions {
     pub(super) size: u64,
 }
 
-/// What to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Part<'a> {
     /// Record what a writer reports.
@@ -70,7 +69,6 @@ pub(super) enum Part<'a> {
     Verify { dirs: &'a [PathBuf], notes: Source<'a> },
 }
 
-/// Where the notes are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Source<'a> {
     Witness(&'a str),
@@ -78,10 +76,7 @@ pub(super) enum Source<'a> {
 }
 
 impl PowercutOptions {
-    /// The part that these options select.
-    ///
-    /// # Errors
-    /// One line: something is missing, or a directory is named twice.
+    /// The part that these options select. Fails if a directory is named twice.
     pub(super) fn part(&self) -> Result<Part<'_>, String> {
         let dirs = &self.dirs[..];
         let locations: Vec<Location> = dirs.iter().map(|dir| Location::of(dir)).collect();

@@ -33,19 +33,16 @@ impl Acknowledged {
         self.above = self.above.checked_shr(more).unwrap_or(0);
     }
 
-    /// Returns true if this write is in the set.
     pub(super) fn has(self, write: u64) -> bool {
         let bit = write.checked_sub(self.low);
         bit.is_none_or(|bit| bit < SPAN && self.above >> bit & 1 == 1)
     }
 
-    /// Returns true if `later` has all writes of this set.
     pub(super) fn is_within(self, later: Acknowledged) -> bool {
         let mut others = (0..SPAN).filter(|bit| self.above >> bit & 1 == 1);
         self.low <= later.low && others.all(|bit| self.low.checked_add(bit).is_some_and(|write| later.has(write)))
     }
 
-    /// Number of writes.
     pub(super) fn count(self) -> u64 {
         self.low.saturating_add(self.above.count_ones().into())
     }

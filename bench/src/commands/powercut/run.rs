@@ -29,7 +29,6 @@ use std::thread;
 /// The user is told to pull the plug when this number of writes is recorded for every directory.
 const READY: u64 = 500;
 
-/// How a run writes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     /// `None`: as a server would.
@@ -40,7 +39,6 @@ pub(super) struct Load {
     pub(super) bytes: u64,
 }
 
-/// What the runs of a command share.
 struct Runs<'a> {
     dirs: &'a [PathBuf],
     witness: &'a str,
@@ -53,10 +51,7 @@ struct Runs<'a> {
 }
 
 /// Writes in all `dirs` until `stop` is set, and removes the files then. Returns false if a run has failed, and has
-/// said why.
-///
-/// # Errors
-/// One line: why no run has begun.
+/// said why. An error means that no run has begun.
 pub(super) fn write(dirs: &[PathBuf], witness: &str, load: Load, stop: &AtomicBool) -> Result<bool, String> {
     // A single-run witness that is busy would take a queued `Begin` after the power cut, and overwrite its notes. This
     // request is harmless, and times out instead.

@@ -33,7 +33,6 @@ const FILES: u64 = 4;
 const CHUNK: usize = 1 << 20;
 const VERSION: u32 = 1;
 
-/// The description of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Run {
     version: u32,
@@ -68,7 +67,6 @@ impl Run {
         self.boot.as_ref().zip(boot()).is_some_and(|(then, now)| *then != now)
     }
 
-    /// The file and the offset of a write.
     pub(super) fn location(&self, write: u64) -> (usize, u64) {
         let block = write % self.blocks;
         ((block % FILES) as usize, block / FILES * self.block_bytes() as u64)
@@ -79,10 +77,8 @@ fn boot() -> Option<String> {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().map(|text| text.trim().to_owned())
 }
 
-/// What a directory contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Contents {
-    /// No file of a run.
     Nothing,
     /// Files of a run that has had no verdict.
     Unchecked,
@@ -115,7 +111,6 @@ impl Drop for Claim {
     }
 }
 
-/// The directory of a run.
 #[derive(Clone, Debug)]
 pub(super) struct RunDir(PathBuf);
 
@@ -125,7 +120,6 @@ impl RunDir {
         RunDir(parent.join(DIR))
     }
 
-    /// Its path.
     pub(super) fn path(&self) -> &Path {
         &self.0
     }
@@ -171,9 +165,6 @@ impl RunDir {
     }
 
     /// Checks that no writer holds a [`Claim`].
-    ///
-    /// # Errors
-    /// One line: one does.
     pub(super) fn check_idle(&self) -> Result<(), String> {
         match File::open(&self.0).map(|dir| dir.try_lock_shared()) {
             Ok(Err(TryLockError::WouldBlock)) => Err(self.busy()),
@@ -181,10 +172,8 @@ impl RunDir {
         }
     }
 
-    /// Creates and locks the directory for a new run, and removes the last run from it.
-    ///
-    /// # Errors
-    /// One line: the last run is still writing or has had no verdict yet, or the directory cannot be used.
+    /// Creates and locks the directory for a new run, and removes the last run from it. Fails if that run is still
+    /// writing or has had no verdict yet.
     pub(super) fn claim(&self, files: &dyn Files) -> Result<Claim, String> {
         let name = self.0.display();
         if self.0.is_symlink() {
@@ -210,9 +199,6 @@ impl RunDir {
     }
 
     /// Makes the files of a run, and opens them for its writes.
-    ///
-    /// # Errors
-    /// One line.
     pub(super) fn make(&self, files: &dyn Files, run: &Run, mode: &WriteMode) -> Result<Vec<Arc<File>>, String> {
         let len = run.blocks / FILES * run.block_bytes() as u64;
         let zeros = AlignedBuf::zeroed(CHUNK.min(len as usize));
@@ -238,10 +224,8 @@ impl RunDir {
         Ok(made)
     }
 
-    /// Reads the description. `None` if it is missing or corrupt, as after a disk has lost it.
-    ///
-    /// # Errors
-    /// One line: it cannot be read, or another version has written it.
+    /// Reads the description. `None` if it is missing or corrupt, as after a disk has lost it. Fails if another version
+    /// has written it.
     pub(super) fn run(&self) -> Result<Option<Run>, String> {
         let path = self.0.join(DESCRIPTION);
         let name = path.display();
@@ -263,9 +247,6 @@ impl RunDir {
 
     /// Reads all blocks of a run, and calls `visit` with the number of each and what it is. A missing file, and what is
     /// missing at the end of one, counts as zeros.
-    ///
-    /// # Errors
-    /// One line: a file cannot be read.
     pub(super) fn read_blocks(&self, run: &Run, mut visit: impl FnMut(u64, Found)) -> Result<(), String> {
         for at in 0..FILES {
             let path = self.file(at);

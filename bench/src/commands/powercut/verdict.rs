@@ -15,11 +15,9 @@ use super::blocks::Found;
 use super::progress::{AHEAD, Acknowledged, SPAN};
 use crate::results::powercut::Verdict;
 
-/// What was found so far.
 #[derive(Debug)]
 pub(super) struct Check {
     recorded: Acknowledged,
-    /// Number of blocks in the files.
     blocks: u64,
     checked: u64,
     torn: u64,
@@ -30,7 +28,6 @@ pub(super) struct Check {
 }
 
 impl Check {
-    /// Nothing was found yet.
     pub(super) fn new(recorded: Acknowledged, blocks: u64) -> Check {
         Check { recorded, blocks, checked: 0, torn: 0, lost: Vec::new(), newest: None }
     }
@@ -44,7 +41,6 @@ impl Check {
         self.recorded.has(write).then_some(write)
     }
 
-    /// Adds what is in a block.
     pub(super) fn add(&mut self, block: u64, found: Found) {
         if let Found::Write(write) = found {
             self.newest = self.newest.max(Some(write));
@@ -57,7 +53,6 @@ impl Check {
         }
     }
 
-    /// The result, when all blocks were added.
     pub(super) fn verdict(self) -> Verdict {
         let lost = self.lost.len() as u64;
         let is_before_newest = |write: &&u64| self.newest.is_some_and(|newest| newest.saturating_sub(SPAN) >= **write);

@@ -17,18 +17,12 @@ use super::verdict::Check;
 use crate::results::powercut::Verdict;
 use std::path::Path;
 
-/// The verdict for a directory.
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) is_kept: bool,
-    /// The lines for the user.
     pub(super) text: String,
 }
 
-/// Verifies the run in `dir`.
-///
-/// # Errors
-/// One line: why there is no verdict.
 pub(super) fn verify(dir: &Path, source: &Source<'_>) -> Result<Outcome, String> {
     let run_dir = RunDir::of(dir);
     let location = Location::of(dir);
@@ -88,7 +82,6 @@ pub(super) fn verify(dir: &Path, source: &Source<'_>) -> Result<Outcome, String>
     Ok(outcome)
 }
 
-/// The run that a verdict is about.
 #[derive(Debug, PartialEq, Eq)]
 enum Subject {
     /// The directory has its description.
@@ -154,7 +147,6 @@ fn subject(
     }
 }
 
-/// Compares the blocks of a run with its notes.
 pub(super) fn check_blocks(run_dir: &RunDir, run: &Run, recorded: RunRecord) -> Result<Verdict, String> {
     let mut check = Check::new(recorded.writes, run.blocks);
     run_dir.read_blocks(run, |block, found| check.add(block, found))?;

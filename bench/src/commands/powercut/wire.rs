@@ -25,7 +25,6 @@ const MAGIC: [u8; 8] = *b"CorralPw";
 const VERSION: u32 = 1;
 const LEN: usize = 40;
 
-/// What a message is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub(super) enum Kind {
@@ -60,7 +59,6 @@ impl Kind {
     ];
 }
 
-/// A message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Message {
     pub(super) kind: Kind,
@@ -74,12 +72,10 @@ impl Message {
         Message { kind, run, writes: Acknowledged { low: location.dir, above: location.mount } }
     }
 
-    /// The location in such a message.
     pub(super) fn location(self) -> Location {
         Location { dir: self.writes.low, mount: self.writes.above }
     }
 
-    /// The bytes of a message.
     pub(super) fn encode(self) -> [u8; LEN] {
         let Message { kind, run, writes } = self;
         let mut bytes = [0; LEN];
@@ -124,10 +120,8 @@ fn word<const N: usize>(bytes: &[u8; LEN], at: usize) -> [u8; N] {
 pub(super) struct Incoming(Vec<u8>);
 
 impl Incoming {
-    /// Waits for a message, and returns the newest one that has come. `None`: the connection has ended.
-    ///
-    /// # Errors
-    /// That of the connection; [`ErrorKind::InvalidData`] with a line that says what has come instead.
+    /// Waits for a message, and returns the newest one that has come. `None`: the connection has ended. Anything but a
+    /// message is [`ErrorKind::InvalidData`].
     pub(super) fn newest(&mut self, from: &mut impl Read) -> io::Result<Option<Message>> {
         let mut bytes = [0; 64 * LEN];
         while self.0.len() < LEN {

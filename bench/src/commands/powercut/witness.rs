@@ -33,9 +33,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Serves until the process is ended.
-///
-/// # Errors
-/// One line: the address or the file cannot be used.
 pub(super) fn serve(address: &str, path: &Path) -> Result<(), String> {
     let failed = |error| format!("cannot listen on {address}: {error}");
     let ack_log = Arc::new(Mutex::new(AckLog::open(path)?));
@@ -77,10 +74,7 @@ fn accept(listener: &TcpListener, ack_log: &Arc<Mutex<AckLog>>, fatal: &Sender<S
     }
 }
 
-/// Serves a connection to its end. Returns what happened.
-///
-/// # Errors
-/// One line: nothing can be recorded any more.
+/// Serves a connection to its end. Returns what happened. An error means that nothing can be recorded any more.
 fn serve_connection(mut stream: TcpStream, ack_log: &Mutex<AckLog>) -> Result<String, String> {
     let ready = stream
         .set_nodelay(true)

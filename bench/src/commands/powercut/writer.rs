@@ -14,7 +14,6 @@ use corral_engine::disk::{Completion, Disk, Write};
 use std::fs::File;
 use std::sync::Arc;
 
-/// The writes of a run.
 pub(super) struct Writer<D> {
     pub(super) disk: D,
     run: Run,
@@ -62,15 +61,11 @@ impl<D: Disk> Writer<D> {
         }
     }
 
-    /// Number of writes in flight.
     pub(super) fn in_flight(&self) -> usize {
         self.in_flight
     }
 
     /// Takes what the disk has acknowledged since the last call. Returns everything that it has acknowledged.
-    ///
-    /// # Errors
-    /// One line: a write has failed.
     pub(super) fn collect(&mut self) -> Result<Acknowledged, String> {
         self.disk.completions(&mut self.done);
         for Completion { token, result, .. } in self.done.drain(..) {
@@ -81,10 +76,7 @@ impl<D: Disk> Writer<D> {
         Ok(self.acknowledged)
     }
 
-    /// The witness has recorded these writes.
-    ///
-    /// # Errors
-    /// One line: the disk has not acknowledged all of them.
+    /// The witness has recorded these writes. Fails if the disk has not acknowledged all of them.
     pub(super) fn recorded(&mut self, writes: Acknowledged) -> Result<(), String> {
         if !writes.is_within(self.acknowledged) {
             return Err("the witness has recorded writes that were never made; restart it".to_owned());

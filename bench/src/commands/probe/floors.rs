@@ -34,9 +34,6 @@ impl DirReport {
 
 impl FloorsReport {
     /// Measures each directory once in each round.
-    ///
-    /// # Errors
-    /// One line: why a directory has no floor.
     pub(crate) fn measure(
         dirs: &[PathBuf],
         rounds: usize,

@@ -115,10 +115,7 @@ impl FloorRounds {
         FloorRounds { results: Results::none(&plan), plan }
     }
 
-    /// Measures one round in `dir`. Takes about a third of a second.
-    ///
-    /// # Errors
-    /// One line: why no durable append works there, or the I/O error. The floor must not be used after that.
+    /// Measures one round in `dir`. Takes about a third of a second. The floor must not be used after an error.
     pub(crate) fn add(&mut self, dir: &Path, seed: u64, stop: &AtomicBool) -> Result<(), String> {
         let mut files = Files::make(dir, seed, stop)?;
         let order = shuffled(&self.plan.items, 1, seed).remove(0);
@@ -126,7 +123,6 @@ impl FloorRounds {
         if self.results.cells().is_empty() { Err(why_no_floor(&self.results, dir)) } else { Ok(()) }
     }
 
-    /// The time that the commits of all rounds spent in stalls.
     pub(crate) fn stalled_time(&self) -> StalledTime {
         let mut time = StalledTime::default();
         self.results.add_to(&mut time);
@@ -141,9 +137,6 @@ impl FloorRounds {
 }
 
 /// Measures in `dir` what a prediction needs. Takes about five seconds.
-///
-/// # Errors
-/// One line: why that is not possible there.
 pub(crate) fn service_times(dir: &Path, seed: u64, stop: &AtomicBool) -> Result<ServiceTimes, String> {
     let mut files = Files::make(dir, seed, stop)?;
     let auto = files.log_mode()?;

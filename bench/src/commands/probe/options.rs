@@ -67,7 +67,6 @@ pub(crate) struct ProbeOptions {
 }
 
 impl ProbeOptions {
-    /// The program whose log is measured, if any.
     pub(super) fn program(&self) -> Option<Program> {
         self.program.or(self.p99.map(|_| Program::Corral))
     }

@@ -21,19 +21,16 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// The results of a plan so far.
 #[derive(Debug)]
 pub(crate) struct Results {
     time: Duration,
     items: Vec<(Item, Repeats)>,
-    /// The items that could not be measured, and why.
     pub refused: Vec<(Item, String)>,
     /// Number of complete rounds.
     pub rounds: usize,
 }
 
 impl Results {
-    /// No results yet.
     pub(crate) fn none(plan: &Plan) -> Results {
         let items = plan.items.iter().map(|item| (*item, Repeats::none())).collect();
         Results { time: plan.time, items, refused: Vec::new(), rounds: 0 }
@@ -54,10 +51,7 @@ impl Results {
         Ok(results)
     }
 
-    /// Measures every item once, in this order, with new files.
-    ///
-    /// # Errors
-    /// One line: the I/O error of a failing disk.
+    /// Measures every item once, in this order, with new files. An error means that the disk is failing.
     pub(crate) fn add_round(
         &mut self,
         order: &[Item],
@@ -116,7 +110,6 @@ impl Results {
         self.working().filter_map(cell).collect()
     }
 
-    /// The same cells with their metrics.
     pub(crate) fn measured(&self) -> Vec<Measured> {
         let measured = |(cell, repeats): (Cell, &Repeats)| Some(Measured { cell, metrics: repeats.metrics()? });
         self.cells().into_iter().filter_map(measured).collect()
@@ -131,22 +124,18 @@ impl Results {
         }
     }
 
-    /// The repeats of one item, if it works here.
     fn repeats(&self, item: Item) -> Option<&Repeats> {
         self.working().find(|(working, _)| *working == item).map(|(_, repeats)| repeats)
     }
 
-    /// The metrics of one item.
     pub(crate) fn metrics(&self, item: Item) -> Option<Metrics> {
         self.repeats(item)?.metrics()
     }
 
-    /// The p50 of one item in each round.
     pub(crate) fn p50s_us(&self, item: Item) -> Vec<f64> {
         self.repeats(item).map_or(Vec::new(), Repeats::p50s_us)
     }
 
-    /// The distribution of one item.
     pub(crate) fn distribution(&self, item: Item) -> Option<Distribution> {
         self.repeats(item)?.distribution()
     }

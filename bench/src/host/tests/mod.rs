@@ -14,7 +14,6 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use tempfile::TempDir;
 
-/// A sample, unpacked to a directory.
 pub(super) struct Sample {
     dir: TempDir,
     pub host: Host,
@@ -52,7 +51,6 @@ impl Sample {
         Sample { dir, host }
     }
 
-    /// The storage of a directory, whose device has this number.
     pub(super) fn storage(&self, dir: &str, number: &str) -> Storage {
         let root = Root::sample(self.dir.path());
         let mounts = root.text("/proc/self/mountinfo").unwrap();
@@ -120,7 +118,6 @@ fn a_disk_of_another_numa_node() {
 
 const TWO_SOCKETS: &str = include_str!("../samples/two-sockets.txt");
 
-/// The hardware of the device with this number, and its findings.
 fn hardware(text: &str, number: &str) -> (Vec<Hardware>, Vec<Finding>) {
     let sample = Sample::new(text);
     let hardware = Hardware::read_all(&Root::sample(sample.dir.path()), &sample.storage("/srv/log", number));

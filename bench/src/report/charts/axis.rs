@@ -16,7 +16,6 @@ pub(crate) struct Annotation {
     pub label: String,
 }
 
-/// An axis from `low` to `high`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Axis {
     low: f64,
@@ -25,7 +24,6 @@ pub(crate) struct Axis {
 }
 
 impl Axis {
-    /// A logarithmic axis that covers `values`.
     pub(crate) fn log(values: impl IntoIterator<Item = f64>) -> Axis {
         let mut min = MOST;
         let mut max = LEAST;
@@ -43,7 +41,6 @@ impl Axis {
         Axis { low, high: if high > low { high } else { low * 10.0 }, is_log: true }
     }
 
-    /// A linear axis from 0 that covers `values`.
     pub(crate) fn linear(values: impl IntoIterator<Item = f64>) -> Axis {
         let most = values.into_iter().fold(LEAST, f64::max).min(MOST);
         let step = round_up(most / 4.0);
@@ -56,7 +53,6 @@ impl Axis {
         Axis { low, high: high.clamp(low, MOST).max(low * 1.01 + LEAST), is_log }
     }
 
-    /// The last value of the axis.
     pub(crate) fn high(&self) -> f64 {
         self.high
     }

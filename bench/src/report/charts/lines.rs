@@ -20,14 +20,12 @@ const EVENT_WIDTH: f64 = 0.25;
 /// Least distance between the names of two lines.
 const NAME_HEIGHT: f64 = 14.0;
 
-/// A chart.
 #[derive(Debug)]
 pub(crate) struct Chart<'a> {
     /// What it shows, for those who cannot see it.
     pub title: String,
     /// Its main values in words.
     pub description: String,
-    /// The horizontal axis and its labels.
     pub x: Axis,
     pub x_ticks: &'a [f64],
     pub x_unit: fn(f64) -> String,
@@ -43,18 +41,15 @@ pub(crate) struct Chart<'a> {
     pub values: Vec<Annotation>,
 }
 
-/// A line of a chart.
 #[derive(Debug)]
 pub(crate) struct Line<'a> {
     /// The name at its end; none for a line that is only there to compare.
     pub name: &'a str,
-    /// The class of its colour.
     pub css_class: &'static str,
     pub points: Vec<(f64, f64)>,
 }
 
 impl Chart<'_> {
-    /// The chart as SVG.
     pub(crate) fn draw(&self) -> Markup {
         let Chart { x, x_ticks, x_unit, y, y_unit, .. } = self;
         let down = |value: f64| format!("{:.1}", (1.0 - y.at(value)) * HEIGHT);

@@ -27,7 +27,6 @@ pub(crate) struct Spread {
     pub high: f64,
 }
 
-/// What a row is in its comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rank {
     Cell(Standing),
@@ -47,7 +46,6 @@ impl Rank {
         }
     }
 
-    /// Its CSS class.
     fn css_class(self) -> &'static str {
         match self {
             Rank::Cell(Standing::Best | Standing::Alone) => "main",
@@ -57,16 +55,12 @@ impl Rank {
     }
 }
 
-/// A row of a chart.
 #[derive(Clone, Debug)]
 pub(crate) struct Row<T> {
-    /// Its name.
     pub name: String,
-    /// What it is.
     pub rank: Rank,
     /// Its metrics in words, for those who cannot see the marks or want exact values.
     pub text: String,
-    /// What is drawn.
     pub marks: T,
 }
 
@@ -139,7 +133,6 @@ fn label_positions(marks: &[Spread], axis: &Axis) -> Vec<f64> {
     positions.iter().map(|position| if *position > 0.5 { position - excess } else { *position }).collect()
 }
 
-/// The shape of the nth mark.
 fn shape(nth: usize, x: &str, y: u32) -> Markup {
     html! {
         @match nth {
@@ -150,12 +143,9 @@ fn shape(nth: usize, x: &str, y: u32) -> Markup {
     }
 }
 
-/// A part of a bar.
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
-    /// The class of its colour.
     pub css_class: &'static str,
-    /// Its length on the axis.
     pub length: f64,
     /// Its name and value.
     pub text: String,

@@ -57,7 +57,6 @@ fn segment(css_class: &'static str, name: &str, us: f64) -> Segment {
     Segment { css_class, length: us, text: format!("{name} {}", time(us)) }
 }
 
-/// The section with the bars of some configurations and the lower bounds to compare them with.
 pub(crate) fn section(bars: &[Bar], bounds: &[LowerBound]) -> Option<Section> {
     let most_detailed = bars.iter().max_by_key(|bar| bar.parts.len())?;
     // Loads of reads have no parts, and neither has a server that does not report its stages.

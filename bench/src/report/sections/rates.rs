@@ -11,7 +11,6 @@ use maud::{Markup, html};
 /// From this ratio of the highest to the lowest rate on, the axis is logarithmic.
 const WIDE: f64 = 20.0;
 
-/// A point of a curve.
 #[derive(Clone, Debug)]
 pub(crate) struct Point {
     pub ops_per_s: f64,

@@ -22,7 +22,6 @@ const PARTS: [(&str, &str, &[&str]); 4] = [
     ("after", "apply and reply", &["apply", "reply"]),
 ];
 
-/// The section with the slowest writes of some servers.
 pub(crate) fn section<'a>(heading: &str, writes: impl IntoIterator<Item = &'a SlowWrite>) -> Option<Section> {
     let mut writes: Vec<&SlowWrite> = writes.into_iter().collect();
     writes.sort_by(|a, b| b.total_us.total_cmp(&a.total_us));

@@ -22,7 +22,6 @@ fn words(origin: Origin) -> &'static str {
     }
 }
 
-/// The section with these stalls, if there are any.
 pub(crate) fn section(heading: &str, stalls: &[LongStall]) -> Option<Section> {
     let mut table = Table::new(&[
         "at",

@@ -16,7 +16,6 @@ const LIMIT_MAX: u32 = 10_000;
 pub(crate) struct Estimate {
     /// The Hodges-Lehmann estimate and the ratio of the medians.
     pub ratios: [f64; 2],
-    /// The ends of the confidence interval.
     pub interval: [f64; 2],
 }
 

@@ -42,7 +42,6 @@ impl Condition {
         self.percent.abs() * remaining
     }
 
-    /// What the runs have shown if the gate passes.
     pub(crate) fn describe_pass(&self) -> String {
         if self.metric == Metric::Errors {
             return format!("{self} does not hold");

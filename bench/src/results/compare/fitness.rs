@@ -25,10 +25,7 @@ pub(crate) struct Fit {
 }
 
 impl Fit {
-    /// Selects the reports.
-    ///
-    /// # Errors
-    /// One line if one side has none.
+    /// Selects the reports. Fails if one side has none.
     pub(crate) fn of(before: Vec<(&Path, Saved)>, after: Vec<(&Path, Saved)>) -> Result<Fit, String> {
         let mut fit = Fit { errors: ErrorRates::of(&before, &after), ..Fit::default() };
         let from_before = before.len();

@@ -23,8 +23,7 @@ pub(crate) struct Gate<'a> {
 }
 
 impl Gate<'_> {
-    /// # Errors
-    /// One line if complete and valid reports of this kind and number cannot evaluate a condition at all.
+    /// Fails if complete and valid reports of this kind and number cannot evaluate a condition at all.
     pub(crate) fn check(&self, conditions: &[Condition]) -> Result<Verdict, String> {
         let violations: Vec<String> = conditions.iter().filter_map(|condition| self.violation(condition)).collect();
         if !violations.is_empty() {

@@ -35,7 +35,6 @@ const METHOD: [(&str, &str); 13] = [
 const BUFFERED_PWRITE: &str = "pwrite/dsync was buffered in the older runs, and now uses direct I/O where that works: \
     repeat the older runs with this version of corral-bench";
 
-/// The warnings for these reports, from both sides.
 pub(crate) fn warnings(reports: &[&Value]) -> Vec<String> {
     let mut warnings: Vec<String> = WARNINGS
         .into_iter()

@@ -25,7 +25,6 @@ use gate::Gate;
 use std::collections::{BTreeMap, BTreeSet};
 use subjects::{Line, Metrics, Subject, has_rounds, subjects};
 
-/// Whether the gate passes two reports.
 #[cfg(test)]
 pub(crate) fn passes(condition: &str, before: Saved, after: Saved) -> bool {
     let conditions = [condition.parse().unwrap()];
@@ -37,7 +36,6 @@ pub(crate) fn passes(condition: &str, before: Saved, after: Saved) -> bool {
 /// What two sides have in common, and what not.
 #[derive(Debug)]
 pub(crate) struct Comparison {
-    /// Why runs do not count.
     pub left_out: Vec<String>,
     /// What the other runs say about themselves, and how their methods differ.
     pub warnings: Vec<String>,
@@ -50,7 +48,6 @@ pub(crate) struct Comparison {
     pub subjects: Vec<Subject>,
     /// The runs and cells that are not compared, with the reason.
     pub omissions: Vec<String>,
-    /// The number of reports on each side.
     pub files: [usize; 2],
     pub errors: Option<ErrorRates>,
     /// True if the rounds of one run on each side are the repeats.

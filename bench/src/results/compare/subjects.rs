@@ -23,7 +23,6 @@ pub(crate) struct Side {
     pub repeats: Vec<f64>,
 }
 
-/// The metrics of a subject.
 pub(crate) type Metrics = BTreeMap<Metric, Side>;
 
 /// A load or a cell that both sides have.
@@ -122,7 +121,6 @@ impl Measurement {
     }
 }
 
-/// True if a report has the metrics of its rounds.
 pub(crate) fn has_rounds(file: &Saved) -> bool {
     measurements(file).iter().any(|measurement| !measurement.rounds.is_empty())
 }

@@ -9,7 +9,6 @@
 use super::ranking::{CellReport, Standing, Table};
 use super::report::DisksReport;
 
-/// The result of a rival against the chosen cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Lost,

@@ -79,7 +79,6 @@ impl DisksReport {
         self.with_warnings()
     }
 
-    /// The decision rule for one of its tables.
     pub(crate) fn rule<'a>(&self, table: &'a Table) -> Rule<'a> {
         table.rule(&self.cells, self.parameters.rank_by, self.tables.len())
     }

@@ -17,23 +17,19 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-/// A directory of the comparison, in the report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct DirReport {
     /// Path as given in the options.
     pub dir: PathBuf,
-    /// Its file system.
     #[serde(rename = "storage")]
     pub file_system: Option<FileSystem>,
-    /// The device below the file system.
     pub block_device: Option<BlockDevice>,
     /// The drives at the bottom of its storage stack.
     #[serde(default)]
     pub drives: BTreeSet<String>,
     /// How ext4 writes data and journal ([`Storage::journal`]).
     pub journal: Option<String>,
-    /// What was chosen when the file system was made.
     pub format: Option<Format>,
     /// The free space before the run.
     pub space: Option<Space>,
@@ -43,15 +39,12 @@ pub(crate) struct DirReport {
     /// What `log.blockBytes=auto` takes here. A saved report does not have it.
     #[serde(skip)]
     pub auto_block: Option<BlockSize>,
-    /// Why a power loss deletes synced data.
     pub why_volatile: Option<String>,
-    /// Why no server can use it.
     pub why_unusable: Option<String>,
     /// The lowest latency of a durable append of one block of the log.
     pub floor: Option<Floor>,
     /// The p50 of a TCP echo over loopback, in µs. Like the floor, it is the median of the rounds.
     pub echo_p50_us: Option<f64>,
-    /// Why the floor could not be measured.
     pub why_no_floor: Option<String>,
 }
 
@@ -87,7 +80,6 @@ impl DirReport {
         Some(tenths(self.floor.as_ref()?.p50_us + self.echo_p50_us?))
     }
 
-    /// One line about the directory.
     pub(crate) fn line(&self) -> String {
         let mut out = self.dir.display().to_string();
         let mut add = |text: std::fmt::Arguments<'_>| out.write_fmt(text).expect("a string grows");

@@ -31,23 +31,19 @@ const OBVIOUS_RATIO: f64 = 5.0;
 const STALL_US: f64 = 50_000.0;
 const RECURRENCES: usize = 3;
 
-/// One host of an ensemble.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct HostReport {
     /// The host as the user named it.
     pub name: String,
-    /// The address of its servers.
     pub address: IpAddr,
     pub environment: Machine,
-    /// Its directories, with the floor of each.
     #[serde(rename = "places")]
     pub dir_reports: Vec<DirReport>,
     /// Its member of each cell, in each scenario and under each load.
     pub members: Vec<MemberReport>,
 }
 
-/// The results of one member under one load.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct MemberReport {
@@ -69,7 +65,6 @@ pub(crate) struct MemberReport {
     pub stall_origins: BTreeMap<Origin, u64>,
 }
 
-/// One member during one measurement.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberSample {
     host: usize,

@@ -28,7 +28,6 @@ pub(crate) struct Round {
     latencies: Distribution,
     /// The longest wait in each stall, in ns.
     stalls: Vec<u64>,
-    /// The length of each pause of the machine.
     pub pauses_s: Vec<f64>,
     /// How many long stalls came from each origin.
     origins: BTreeMap<Origin, u64>,
@@ -41,7 +40,6 @@ pub(crate) struct Round {
     pub limit: Option<String>,
     /// How often the servers changed to another segment of their log; `None` if they do not tell.
     log_segments: Option<u64>,
-    /// The bytes that a server wrote to its log for each operation.
     log_bytes_per_op: Option<f64>,
     snapshots: Option<SnapshotActivity>,
 }
@@ -139,16 +137,13 @@ impl Round {
     }
 }
 
-/// The metrics of each complete round.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Rounds {
-    /// The p50 of each round.
     pub p50_us: Vec<f64>,
     /// The p99 of each round; `None` if it had too few writes.
     #[serde(default)]
     pub p99_us: Vec<Option<f64>>,
-    /// The throughput of each round.
     pub ops_per_s: Vec<f64>,
     /// See [`CellMetrics::corrected_p99_us`].
     #[serde(default)]
@@ -193,7 +188,6 @@ pub(crate) struct Series {
 const CPU_MIN_US: f64 = 100_000.0;
 
 impl Series {
-    /// Adds a round.
     pub(crate) fn add(&mut self, round: Round) {
         self.rounds.p50_us.push(round.percentile_us(0.5));
         self.rounds.p99_us.push((round.latencies.len() >= ROUND_MIN).then(|| round.percentile_us(0.99)));
@@ -304,18 +298,15 @@ impl Series {
 pub(crate) struct Row {
     /// Index into the report's cells.
     pub cell: usize,
-    /// Its metrics.
     #[serde(flatten)]
     pub metrics: CellMetrics,
     /// The time of a write, compared with the winner.
     pub to_winner: Option<Ratio>,
     /// With one request at a time: the p50 divided by the floor plus an echo.
     pub to_floor: Option<f64>,
-    /// The metrics of each round.
     pub rounds: Rounds,
 }
 
-/// The metrics of a cell under one load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct CellMetrics {

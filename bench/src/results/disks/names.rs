@@ -5,7 +5,6 @@
 use super::ranking::CellReport;
 use std::path::Path;
 
-/// Gives names to cells.
 #[derive(Debug)]
 pub(crate) struct Names<'a> {
     cells: &'a [CellReport],
@@ -14,7 +13,6 @@ pub(crate) struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    /// For these cells in these directories.
     pub(crate) fn new(cells: &'a [CellReport], dirs: impl Iterator<Item = &'a Path>) -> Names<'a> {
         Names { cells, dirs: dirs.collect() }
     }

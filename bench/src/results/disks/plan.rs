@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-/// What serves a cell.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) enum Server {
@@ -28,7 +27,6 @@ pub(crate) enum Server {
 }
 
 impl Server {
-    /// True if the server has this setting.
     fn has(&self, key: &str) -> bool {
         let is_corrals = ["log.", "cpu.", "memory."].iter().any(|family| key.starts_with(family))
             || ["coreThreads", "replica.ownCore", "snapshot.compression", "snapshot.rateLimitMiB"].contains(&key);
@@ -60,7 +58,6 @@ impl FromStr for Server {
 /// One configuration of a server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cell {
-    /// What serves it.
     pub server: Server,
     /// Parent directory of its log.
     pub log_dir: PathBuf,
@@ -98,7 +95,6 @@ impl Cell {
         }
     }
 
-    /// All directories that it uses.
     pub(crate) fn dirs(&self) -> impl Iterator<Item = &Path> {
         self.log_dirs().iter().chain([&self.data_dir]).map(PathBuf::as_path)
     }
@@ -110,7 +106,6 @@ pub(crate) fn block_size(settings: &[String]) -> Option<BlockSize> {
     BlockSize::new(configured?.parse().ok()?)
 }
 
-/// The values to combine.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Axes {
     /// Directories for logs. If only one of `log_dirs` and `data_dirs` is given, each cell has its log and
@@ -120,7 +115,6 @@ pub(crate) struct Axes {
     pub data_dirs: Vec<PathBuf>,
     /// Each key with its values.
     pub settings: Vec<(String, Vec<String>)>,
-    /// Other servers to compare with.
     pub peers: Vec<Server>,
 }
 

@@ -22,7 +22,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// A cell in the report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct CellReport {
@@ -51,7 +50,6 @@ pub(crate) struct CellReport {
 }
 
 impl CellReport {
-    /// Describes `cell`.
     pub(crate) fn new(cell: &Cell, picked: Option<String>, why_not_durable: Option<String>) -> CellReport {
         CellReport {
             mode: cell.mode(),
@@ -120,7 +118,6 @@ pub(crate) struct Table {
     pub rows: Vec<Row>,
 }
 
-/// What a cell is in a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     Best,
@@ -209,7 +206,6 @@ impl Table {
         Rule { criterion, load, disks, rows: self.durable(cells).collect(), tables }
     }
 
-    /// Applies the rule.
     pub(crate) fn rank(&mut self, cells: &[CellReport], criterion: Criterion, tables: usize) {
         let measured = self.clone();
         let rule = measured.rule(cells, criterion, tables);
@@ -324,7 +320,6 @@ impl Table {
         self.rows.iter().filter(|row| cells[row.cell].why_not_durable.is_none())
     }
 
-    /// True if the winner had a durable opponent.
     pub(crate) fn is_contested(&self, cells: &[CellReport]) -> bool {
         self.durable(cells).count() > 1
     }
@@ -347,7 +342,6 @@ impl Table {
         self.load.parse::<Load>().is_ok_and(Load::compares_throughput)
     }
 
-    /// The row of a cell, if it was measured.
     pub(crate) fn row(&self, cell: usize) -> Option<&Row> {
         self.rows.iter().find(|row| row.cell == cell)
     }

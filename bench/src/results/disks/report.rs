@@ -22,7 +22,6 @@ use corral_measure::load::workload::layout::Layout;
 use corral_measure::messages::value_name;
 use serde::{Deserialize, Serialize};
 
-/// A cell that could not be measured.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Failure {
@@ -34,18 +33,15 @@ pub(crate) struct Failure {
     /// See `nodes`.
     #[serde(default)]
     pub noise: String,
-    /// The reason.
     pub why: String,
 }
 
 impl Failure {
-    /// Says that this cell failed in this scenario.
     pub(crate) fn new(cell: usize, scenario: Scenario, why: String) -> Failure {
         Failure { cell, nodes: scenario.nodes, noise: value_name(scenario.noise), why }
     }
 }
 
-/// The options of the run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -84,7 +80,6 @@ impl Parameters {
     }
 }
 
-/// The result of a comparison.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct DisksReport {
@@ -97,7 +92,6 @@ pub(crate) struct DisksReport {
     /// Conditions that make the metrics misleading.
     #[serde(flatten)]
     pub warnings: Warnings,
-    /// All cells.
     pub cells: Vec<CellReport>,
     /// The comparisons, one for each scenario and load.
     pub tables: Vec<Table>,
@@ -110,7 +104,6 @@ pub(crate) struct DisksReport {
     /// The disks of the logs by their speed, if there are several.
     #[serde(default)]
     pub floors: Vec<DiskFloor>,
-    /// The cells that could not be measured, and why.
     pub failures: Vec<Failure>,
     /// Why modes that this host does not offer were left out of `cells`.
     #[serde(default)]
@@ -118,7 +111,6 @@ pub(crate) struct DisksReport {
     /// The measurements that failed once, and succeeded on a new server.
     #[serde(default)]
     pub retries: Vec<Failure>,
-    /// The directories, with the floor of each.
     #[serde(rename = "places")]
     pub dir_reports: Vec<DirReport>,
     /// The machine and the build. With `--ensemble`, it is the machine of the load generator.
@@ -132,7 +124,6 @@ pub(crate) struct DisksReport {
     pub cpu_busy_percent: Option<f64>,
     /// The highest utilization before the run and after each pass, when the benchmark itself is idle.
     pub cpu_busy_max_percent: Option<f64>,
-    /// The options of the run.
     pub parameters: Parameters,
     /// Number of measurements, and of those before which another program kept the disks busy.
     #[serde(default)]
@@ -140,7 +131,6 @@ pub(crate) struct DisksReport {
     /// See `measurements`.
     #[serde(default)]
     pub disturbed: usize,
-    /// True if the run ended early.
     #[serde(default)]
     pub interrupted: bool,
     /// The cause of that: a signal, a lost host, or a volume that ran low on space.
@@ -174,7 +164,6 @@ impl DisksReport {
         has_zookeeper.then(|| format!("Corral runs with {mode}{picked}"))
     }
 
-    /// The names of its cells.
     pub(crate) fn names(&self) -> Names<'_> {
         Names::new(&self.cells, self.dir_reports.iter().map(|dir_report| dir_report.dir.as_path()))
     }
@@ -198,10 +187,8 @@ impl DisksReport {
         self.names().stable(cell)
     }
 
-    /// Checks a report from a file: every index must belong to a cell.
-    ///
-    /// # Errors
-    /// The end of a sentence that begins with the name of the file.
+    /// Checks a report from a file: every index must belong to a cell. The error continues a sentence that begins with
+    /// the name of the file.
     pub(crate) fn check(&self) -> Result<(), String> {
         let mut indices = Vec::new();
         for table in &self.tables {

@@ -275,7 +275,6 @@ mod tests {
         rounds: usize,
     }
 
-    /// The best of two cells.
     fn best(criterion: Criterion, cells: [Behavior; 2]) -> Vec<usize> {
         let load = "1x1".parse().unwrap();
         let rows = [0, 1].map(|cell| {

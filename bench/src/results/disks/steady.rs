@@ -52,7 +52,6 @@ pub(crate) struct TimeSeries {
     pub summary: String,
     /// The course of the run.
     pub intervals: Vec<IntervalSample>,
-    /// The longest stalls.
     pub longest_stalls: Vec<LongStall>,
 }
 
@@ -73,7 +72,6 @@ pub(crate) struct Phase {
 }
 
 impl TimeSeries {
-    /// The course of a load.
     pub(crate) fn of(cell: usize, scenario: Scenario, load: Load, outcome: &Outcome) -> TimeSeries {
         let Outcome { report, record, .. } = outcome;
         let measured = report.intervals.iter().filter(|interval| interval.at_s >= 0.0 && interval.ops_per_s.is_some());

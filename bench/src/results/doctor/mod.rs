@@ -14,7 +14,6 @@ use crate::host::{Host, Machine};
 use serde::{Deserialize, Serialize};
 use verdict::Measured;
 
-/// The facts, the measurement and the findings.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct DoctorReport {
@@ -25,9 +24,7 @@ pub(crate) struct DoctorReport {
     pub schema: u64,
     /// The findings: possible losses first, then by cost.
     pub findings: Vec<Finding>,
-    /// What was measured in the directory of the log.
     pub measured: Measured,
-    /// Where the log is.
     pub log: Storage,
     /// The state of the log's disks after the measurement.
     #[serde(default)]
@@ -37,14 +34,11 @@ pub(crate) struct DoctorReport {
     pub raid_members: Vec<MemberWrites>,
     /// Where the snapshots are, if that is another directory.
     pub snapshots: Option<Storage>,
-    /// Cores, memory, kernel and limits.
     pub host: Host,
-    /// The machine and the build.
     pub environment: Machine,
 }
 
 impl DoctorReport {
-    /// Returns true if a finding needs action.
     pub(crate) fn is_serious(&self) -> bool {
         self.findings.iter().any(|finding| finding.severity != Severity::Info)
     }

@@ -20,7 +20,6 @@ const QUIET_WRITES: u64 = 20;
 /// A disk that others keep busy for more than this share of the time, in percent, is a finding.
 const BUSY_PERCENT: u64 = 25;
 
-/// Everything that was measured.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Measured {
@@ -29,7 +28,6 @@ pub(crate) struct Measured {
     pub diagnostics: Diagnostics,
     /// The p50 and the p99 of a commit while snapshots are written, in µs.
     pub beside_snapshots_us: Option<(f64, Option<f64>)>,
-    /// The mode in which the server writes its log.
     pub log_mode: String,
     /// Whether that mode bypasses the page cache here. Reports show this as a finding.
     #[serde(skip)]
@@ -108,7 +106,6 @@ pub(crate) fn weigh(
     found
 }
 
-/// A disk with a volatile cache that it flushes in no time.
 fn free_flush(volatile_cache: &Finding) -> Finding {
     loss(
         "free-flush",

@@ -11,7 +11,6 @@
 use super::server_timings::{Distribution, ServerTimings};
 use serde::{Deserialize, Serialize};
 
-/// A part of the mean latency.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Part {

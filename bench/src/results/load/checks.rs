@@ -12,7 +12,6 @@ use crate::numbers::{counted, grouped, short, time};
 use crate::results::condition::Metric;
 use serde::{Deserialize, Serialize};
 
-/// The unit of a condition's limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -34,7 +33,6 @@ impl Unit {
     }
 }
 
-/// A condition with its result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Check {
@@ -51,7 +49,6 @@ pub(crate) struct Check {
 }
 
 impl Check {
-    /// Evaluates a condition on a single run.
     pub(crate) fn of_run(threshold: &Threshold, report: &LoadReport) -> Check {
         let mut check = Check::new(threshold, report);
         let result = report.select(threshold.operation.as_deref());
@@ -113,7 +110,6 @@ impl Check {
         self.holds && self.undecided.is_none()
     }
 
-    /// `passed`, `FAILED` or `undecided`.
     pub(crate) fn outcome(&self) -> &'static str {
         match (&self.undecided, self.holds) {
             (Some(_), _) => "undecided",

@@ -11,7 +11,6 @@ const OUTLIER: f64 = 10.0;
 /// Most slow writes of a server that are events.
 const OUTLIERS: usize = 5;
 
-/// Something that happened in a server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Event {

@@ -20,7 +20,6 @@ const SAMPLES_MIN: u64 = 10;
 /// How many stalls a report has.
 const COUNT: usize = 20;
 
-/// A long stall.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LongStall {

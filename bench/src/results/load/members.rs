@@ -25,7 +25,6 @@ const SLOW_RULES: [SlowRule; 2] = [
     SlowRule { percentile: "p99", value: |latency| latency.p99, samples_min: 500, factor: 5.0, margin_us: 20_000.0 },
 ];
 
-/// One server's row in a report.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]

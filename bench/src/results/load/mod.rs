@@ -70,7 +70,6 @@ use server::Server;
 use std::collections::BTreeMap;
 use tail::Stalls;
 
-/// Errors by kind.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Errors {
@@ -84,7 +83,6 @@ impl Errors {
     }
 }
 
-/// CPU time in µs per completed operation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct CpuPerOp {
@@ -110,7 +108,6 @@ impl CpuPerOp {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Generator {
-    /// Number of its threads.
     pub threads: usize,
     /// CPU time of its busiest thread.
     pub cpu_share: Option<f64>,
@@ -190,11 +187,9 @@ impl Parameters {
     }
 }
 
-/// The environment of the run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Environment {
-    /// The client's machine.
     #[serde(flatten)]
     pub machine: Machine,
     /// The servers as given on the command line, or the address of the embedded server.
@@ -209,11 +204,9 @@ pub(crate) struct Environment {
     pub placement: Option<Placement>,
     /// Host and process of each load generator, if several share the load.
     pub workers: Vec<String>,
-    /// The options of the run.
     pub parameters: Parameters,
 }
 
-/// Everything that a load has measured.
 #[derive(Debug)]
 pub(crate) struct Measured {
     /// The counters of all load threads.
@@ -228,11 +221,9 @@ pub(crate) struct Measured {
     pub servers: Vec<Server>,
     pub interval_samples: Vec<IntervalSample>,
     pub events: Vec<Event>,
-    /// When the measured time began.
     pub began: Timestamp,
     /// What the machine counted meanwhile, if the servers run on it.
     pub record: Record,
-    /// Why the interval log is incomplete.
     pub log_error: Option<String>,
     /// Which workers are missing, and why.
     pub incomplete: Option<String>,
@@ -240,7 +231,6 @@ pub(crate) struct Measured {
     pub exhausted_quota: Option<String>,
 }
 
-/// The result of a load.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LoadReport {
@@ -261,7 +251,6 @@ pub(crate) struct LoadReport {
     pub warnings: Warnings,
     /// True if an interrupt ended the run early. The metrics are those of the time until then.
     pub interrupted: bool,
-    /// `ops` per second.
     pub ops_per_s: f64,
     /// Replies without an error inside the window. In an open loop, those do not count that only a backlog of the
     /// warm-up explains.
@@ -308,7 +297,6 @@ pub(crate) struct LoadReport {
     /// The pauses of the load generator's machine.
     #[serde(default)]
     pub machine_pauses: Pauses,
-    /// The latencies by type of operation.
     pub latency_by_operation_us: BTreeMap<String, Latency>,
     /// Latency from the moment of sending, for an open loop. The difference to `latency_us` is the part that
     /// coordinated omission would hide.
@@ -316,7 +304,6 @@ pub(crate) struct LoadReport {
     /// Latency of the requests that the server answered with an error. No other latency contains them.
     pub latency_of_refused_us: Latency,
     pub generator: Generator,
-    /// CPU time per operation.
     pub cpu_us_per_op: CpuPerOp,
     /// The results of `--fail-if`.
     #[serde(default)]
@@ -341,7 +328,6 @@ pub(crate) struct LoadReport {
     pub corrected_p99_by_operation_us: BTreeMap<String, f64>,
     /// What happened in the servers meanwhile ([`events`]).
     pub events: Vec<Event>,
-    /// The environment of the run.
     pub environment: Environment,
 }
 
@@ -353,20 +339,16 @@ pub(crate) struct Outcome {
     pub latencies: Histogram<u64>,
     /// The longest wait in each stall, longest first.
     pub stalls_ns: Vec<u64>,
-    /// The length of each pause of this machine.
     pub pauses_s: Vec<f64>,
     /// The longest stalls if there is no record, because the servers run on other hosts. The report omits them.
     pub unattributed_stalls: Vec<LongStall>,
-    /// When the measured time began.
     pub began: Timestamp,
     /// What the machine counted, in seconds since the start of the measured time.
     pub record: Record,
-    /// Why the interval log is incomplete.
     pub log_error: Option<String>,
 }
 
 impl Outcome {
-    /// Sums up a load in this environment.
     pub(crate) fn new(measured: Measured, environment: Environment) -> Outcome {
         let Measured { tally, window, interrupted, server_cpu_us, servers, interval_samples, events, .. } = measured;
         let Measured { operations, pauses, began, record, log_error, incomplete, .. } = measured;
@@ -508,7 +490,6 @@ impl LoadReport {
         self.problems.insert(0, Problem { kind: Kind::Space, why: why.to_owned() });
     }
 
-    /// Why the results of some workers are missing, if they are.
     pub(crate) fn missing_workers(&self) -> Option<&str> {
         self.problems.iter().find(|problem| problem.kind == Kind::Workers).map(|problem| problem.why.as_str())
     }

@@ -106,7 +106,6 @@ pub(crate) fn missed_shares(named: &[NamedOperation], tally: &Tally) -> Vec<Stri
 }
 
 impl LoadReport {
-    /// All requests together.
     pub(crate) fn total(&self) -> OperationResult {
         OperationResult {
             name: "all requests".to_owned(),

@@ -32,14 +32,12 @@ const FULL_SHARE: f64 = 0.8;
 const OUTAGE_MS: f64 = 1_000.0;
 const OUTAGE_REQUESTS: f64 = 20.0;
 
-/// What is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {
     /// The generator used all the CPU time it can get.
     GeneratorBusy,
-    /// The generator sent requests too late.
     GeneratorLate,
     /// The generator often waited for a core. Alone, this is a warning and no problem.
     SharedCores,
@@ -76,13 +74,11 @@ impl Kind {
         matches!(self, Kind::Outage | Kind::Errors | Kind::Server | Kind::LostWrite)
     }
 
-    /// True if the load generator or its host was the limit.
     pub(crate) fn is_generators(self) -> bool {
         matches!(self, Kind::GeneratorBusy | Kind::GeneratorLate | Kind::Quota | Kind::Paused)
     }
 }
 
-/// A reason why the metrics cannot be used as they are.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Problem {
@@ -91,7 +87,6 @@ pub(crate) struct Problem {
     pub why: String,
 }
 
-/// The problems of a run.
 pub(crate) fn problems(report: &LoadReport) -> Vec<Problem> {
     let parameters = &report.environment.parameters;
     let mut problems = Vec::new();

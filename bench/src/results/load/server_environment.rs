@@ -27,7 +27,6 @@ pub(crate) struct ServerEnvironment {
 }
 
 impl ServerEnvironment {
-    /// Parses the reply to `envi`.
     pub(crate) fn parse(reply: &str) -> ServerEnvironment {
         let fact = |key: &str| {
             let value = reply.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))?.trim();

@@ -68,7 +68,6 @@ pub(crate) struct ServerTimings {
 /// One reading of the server's histograms, by name; empty if the server has none.
 pub(crate) type Reading = BTreeMap<String, Histogram>;
 
-/// Reads the reply to `hist`.
 pub(crate) fn parse(reply: &str) -> Reading {
     let histogram = |line: &str| {
         let (name, pairs) = line.split_once('\t')?;
@@ -95,7 +94,6 @@ impl ServerTimings {
         ServerTimings { stages, other: found.into_values().collect() }
     }
 
-    /// The median of the histogram `name`, in µs.
     pub(crate) fn p50_us(&self, name: &str) -> Option<f64> {
         let mut distributions = self.stages.iter().chain(&self.other);
         let distribution = distributions.find(|distribution| distribution.name == name && distribution.unit == "us")?;

@@ -10,7 +10,6 @@ use super::server_timings::STAGES;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How many writes a report has.
 const COUNT: usize = 20;
 
 /// A write as the server saw it.
@@ -48,7 +47,6 @@ pub(crate) fn parse(reply: &str) -> Vec<SlowWrite> {
     lines.filter_map(|line| parse_row(&names, line)).collect()
 }
 
-/// Parses one line of that reply, whose columns have these `names`.
 fn parse_row(names: &[&str], line: &str) -> Option<SlowWrite> {
     let cells: BTreeMap<&str, &str> = names.iter().copied().zip(line.split('\t')).collect();
     let text = |name: &str| cells.get(name).map(|cell| (*cell).to_owned());

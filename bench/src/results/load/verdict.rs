@@ -17,7 +17,6 @@ pub(crate) enum Topic {
     Latency,
 }
 
-/// How a load or a sweep has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
     /// The run is valid, and had no conditions.
@@ -93,7 +92,6 @@ impl Parameters {
 }
 
 impl LoadReport {
-    /// Judges the run.
     pub(crate) fn verdict(&self) -> LoadVerdict {
         let subject = self.environment.subject();
         let fault = match (self.worst_fault(&subject), members::down(&self.by_server)) {

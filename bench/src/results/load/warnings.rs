@@ -6,7 +6,6 @@ use super::{Environment, LoadReport, members, problems};
 use crate::results::warnings::{Concern, Warnings};
 
 impl Environment {
-    /// The warnings that hold for any load in this environment.
     pub(super) fn add_warnings(&self, warnings: &mut Warnings) {
         if self.machine.build_profile == "debug" {
             let text = "this is a debug build, so the results are meaningless: use cargo build --release";

@@ -11,7 +11,6 @@ use corral_measure::statistics::tenths;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A predicted load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Row {
@@ -42,7 +41,6 @@ pub(crate) struct Knee {
     pub is_unknown: bool,
 }
 
-/// The prediction for this number of servers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Prediction {
@@ -63,7 +61,6 @@ pub(crate) struct Host {
     pub service_times: ServiceTimes,
 }
 
-/// The whole report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct PredictionReport {
@@ -82,7 +79,6 @@ pub(crate) struct PredictionReport {
     /// And between the first and the second one, the first and the third, the second and the third.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<Link>,
-    /// The option `--round-trip`.
     pub round_trip_us: f64,
     pub predictions: Vec<Prediction>,
     /// One sentence for each disk that stalls. The rows then apply only to the time between stalls.
@@ -91,7 +87,6 @@ pub(crate) struct PredictionReport {
 }
 
 impl PredictionReport {
-    /// Without predictions yet.
     pub(crate) fn new(command: String, round_trip: Duration) -> PredictionReport {
         PredictionReport {
             benchmark: "predict".to_owned(),

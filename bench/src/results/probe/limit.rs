@@ -15,7 +15,6 @@ pub(crate) const P99_COMMITS: u64 = ABOVE_MIN as u64 * 100;
 /// If this number of commits are all below the limit, then so is the p99, with 95 % confidence: 0.99^300 < 0.05.
 const ALL_BELOW_COMMITS: u64 = 300;
 
-/// A limit for the p99 latency, and where it comes from.
 #[derive(Clone, Debug)]
 pub(crate) struct Limit {
     pub p99: Duration,
@@ -26,12 +25,14 @@ pub(crate) struct Limit {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Decision {
     /// The corrected p99 in ns, and whether it is below the limit.
-    P99 { ns: u64, fits: bool },
+    P99 {
+        ns: u64,
+        fits: bool,
+    },
     /// There is no p99, but even the maximum is below the limit.
     AllBelow,
     /// There is no p99, but this share of the corrected latencies reaches the limit, which is too much for chance.
     TooMany(f64),
-    /// More commits are needed.
     Undecided,
 }
 

@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 /// All repeats of one item, one in each round.
 #[derive(Clone, Debug)]
 pub(crate) struct Repeats {
-    /// The p50 of each repeat.
     p50s_us: Vec<f64>,
     latencies: Latencies,
     /// The latencies of all repeats in ns, each with its number of commits.
@@ -27,7 +26,6 @@ pub(crate) struct Repeats {
 }
 
 impl Repeats {
-    /// No repeats yet.
     pub(crate) fn none() -> Repeats {
         Repeats { p50s_us: Vec::new(), latencies: Latencies::default(), counts: Vec::new(), seconds: 0.0, cpu_us: 0.0 }
     }
@@ -68,7 +66,6 @@ impl Repeats {
         time.add(self.counts.iter().copied(), (usual_us * 1e3) as u64);
     }
 
-    /// The p50 of each repeat.
     pub(crate) fn p50s_us(&self) -> Vec<f64> {
         self.p50s_us.iter().copied().map(tenths).collect()
     }
@@ -98,12 +95,9 @@ pub(crate) struct Metrics {
     pub cpu_us_per_commit: f64,
 }
 
-/// A cell and its metrics.
 #[derive(Clone, Debug)]
 pub(crate) struct Measured {
-    /// The cell.
     pub cell: Cell,
-    /// Its metrics.
     pub metrics: Metrics,
 }
 
@@ -118,7 +112,6 @@ pub(crate) struct Floor {
     pub state: String,
     /// Size of a commit.
     pub bytes: usize,
-    /// The median latency.
     pub p50_us: f64,
     /// The 99th percentile of the latency; `None` if there were too few commits.
     pub p99_us: Option<f64>,
@@ -126,7 +119,6 @@ pub(crate) struct Floor {
     pub paced_p50_us: Option<f64>,
     /// The mean latency. Earlier versions have none.
     pub mean_us: Option<f64>,
-    /// The median of each round.
     pub rounds_p50_us: Vec<f64>,
 }
 
@@ -153,7 +145,6 @@ pub(crate) fn best<'a>(cells: &[(Cell, &'a Repeats)]) -> Option<(Cell, Vec<(Cell
     Some((cells[best].0, cells.iter().map(|(cell, _)| *cell).zip(ratios).collect()))
 }
 
-/// The metrics of one cell.
 pub(crate) fn find(measured: &[Measured], cell: Cell) -> Option<&Metrics> {
     measured.iter().find(|measured| measured.cell == cell).map(|measured| &measured.metrics)
 }

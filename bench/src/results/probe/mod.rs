@@ -28,7 +28,6 @@ use metrics::{Floor, Measured, Metrics};
 use serde::{Deserialize, Serialize};
 use write_size::LargerWrite;
 
-/// A cell by its names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct CellName {
@@ -63,28 +62,22 @@ impl CellName {
     }
 }
 
-/// A cell and its metrics.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct CellReport {
-    /// The cell.
     #[serde(flatten)]
     pub cell: CellName,
-    /// Its metrics.
     #[serde(flatten)]
     pub metrics: Metrics,
     /// Its p50 divided by the p50 of the baseline of its size.
     pub p50_to_baseline: Option<f64>,
 }
 
-/// A cell that could not be measured.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Refused {
-    /// The cell.
     #[serde(flatten)]
     pub cell: CellName,
-    /// The reason.
     pub why: String,
 }
 
@@ -103,7 +96,6 @@ impl Refused {
     }
 }
 
-/// The options of the run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Parameters {
@@ -116,7 +108,6 @@ pub(crate) struct Parameters {
     pub seed: u64,
 }
 
-/// The result of a probe.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ProbeReport {
@@ -142,7 +133,6 @@ pub(crate) struct ProbeReport {
     /// The time that durable commits spent in stalls, which the percentiles do not show.
     #[serde(default)]
     pub stalled_time: StalledTime,
-    /// Why a power loss deletes synced data there.
     pub why_volatile: Option<String>,
     /// The mode that a server picks by default.
     pub auto: String,
@@ -156,28 +146,20 @@ pub(crate) struct ProbeReport {
     pub verdict: Vec<String>,
     /// The cgroup quota that throttled the run. The results then say nothing about the disk.
     pub limit: Option<String>,
-    /// The file system of the directory.
     pub file_system: Option<FileSystem>,
-    /// The device below the file system.
     pub block_device: Option<BlockDevice>,
-    /// What was chosen when the file system was made.
     pub format: Option<Format>,
     /// Settings of the device and of those below it.
     #[serde(default)]
     pub devices: Vec<DeviceSettings>,
-    /// The machine and the build.
     pub environment: Machine,
     /// Load of the machine before the run: the kernel's average over one minute.
     pub load_average: String,
-    /// The options of the run.
     pub parameters: Parameters,
-    /// True if an interrupt ended the run early.
     pub interrupted: bool,
-    /// All measured cells.
     pub cells: Vec<CellReport>,
     /// The fastest cells and what they are compared with, measured again.
     pub last_cells: Vec<CellReport>,
-    /// The cells that could not be measured.
     pub refused: Vec<Refused>,
 }
 
@@ -200,7 +182,6 @@ impl ProbeReport {
     }
 }
 
-/// The metrics of one cell.
 pub(crate) fn find(cells: &[CellReport], cell: Cell) -> Option<&Metrics> {
     named(cells, &CellName::of(&cell))
 }
@@ -209,7 +190,6 @@ pub(crate) fn named<'a>(cells: &'a [CellReport], cell: &CellName) -> Option<&'a 
     cells.iter().find(|row| row.cell == *cell).map(|row| &row.metrics)
 }
 
-/// Measured cells for the report.
 pub(crate) fn cells(measured: &[Measured]) -> Vec<CellReport> {
     let report = |row: &Measured| {
         let baseline = metrics::find(measured, Cell::baseline(row.cell.bytes));

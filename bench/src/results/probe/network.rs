@@ -9,7 +9,6 @@ use corral_measure::probe::round_trips::{ITEMS, Item};
 use corral_measure::statistics::latencies::Latencies;
 use serde::{Deserialize, Serialize};
 
-/// The times of one size.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Row {
@@ -29,7 +28,6 @@ impl Row {
     }
 }
 
-/// One of the two hosts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Side {
     pub name: String,

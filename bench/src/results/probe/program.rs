@@ -66,7 +66,6 @@ pub(crate) struct ProgramReport {
     pub environment: Machine,
 }
 
-/// What was measured, and where.
 #[derive(Debug)]
 pub(crate) struct Measured<'a> {
     pub dir: &'a str,
@@ -74,11 +73,9 @@ pub(crate) struct Measured<'a> {
     /// In ns.
     pub latencies: &'a Histogram<u64>,
     pub commit: String,
-    /// Why a power loss deletes what is synced there.
     pub why_volatile: Option<String>,
     /// Why the latencies say nothing about the disk.
     pub why_invalid: Option<String>,
-    /// The warning about busy CPUs or CPU steal.
     pub cpu_contention: Option<String>,
     /// The limit, and where it comes from.
     pub limit: Option<Limit>,

@@ -16,7 +16,6 @@ const FREE_US: f64 = 5.0;
 /// If the highest repeat is more than this factor above the lowest, something else used the machine.
 pub(crate) const QUIET: f64 = 1.5;
 
-/// The results to interpret.
 #[derive(Debug)]
 pub(crate) struct Facts<'a> {
     /// All cells.
@@ -32,7 +31,6 @@ pub(crate) struct Facts<'a> {
     pub echo: Option<&'a Metrics>,
     pub larger_write: Option<LargerWrite>,
     pub stack: &'a StorageStack,
-    /// Why a power loss deletes what is written there.
     pub why_volatile: Option<&'a str>,
     /// The mode that a server picks here by default.
     pub auto: &'a str,
@@ -169,7 +167,6 @@ impl Facts<'_> {
     }
 }
 
-/// The ratio of the medians of two cells.
 fn ratio(measured: &[Measured], cell: Cell, to: Cell) -> Option<f64> {
     Some(find(measured, cell)?.p50_us / find(measured, to)?.p50_us)
 }

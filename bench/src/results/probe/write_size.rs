@@ -15,7 +15,6 @@ const AS_FAST: f64 = 1.25;
 pub(crate) const CAUSE: &str = "the device probably reads and rewrites a larger unit for each small write \
     (read-modify-write), as large SSDs, parity RAID and some cloud volumes do";
 
-/// The commits of one size.
 #[derive(Debug)]
 pub(crate) struct Commits {
     pub bytes: usize,

@@ -26,16 +26,13 @@ use crate::results::load::describe_tree;
 use corral_measure::load::workload::layout::Layout;
 use serde_json::Value;
 
-/// A report that was read from JSON.
 #[derive(Clone, Debug)]
 pub(crate) struct Saved {
     /// All of it, for the list of facts.
     pub json: Value,
-    /// The report itself.
     pub body: ReportBody,
 }
 
-/// The report of a command.
 #[derive(Clone, Debug)]
 pub(crate) enum ReportBody {
     Disks(Box<disks::DisksReport>),

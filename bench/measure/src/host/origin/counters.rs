@@ -19,7 +19,6 @@ use std::path::{Path, PathBuf};
 /// Most bytes of a file that are read. `/proc/stat` has a line for each CPU.
 const BYTES_MAX: usize = 64 << 10;
 
-/// The open files, and the counts so far.
 #[derive(Debug)]
 pub(super) struct Counters {
     servers: Vec<Server>,

@@ -25,7 +25,6 @@ use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// A server on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watched {
     pub pid: u32,
@@ -38,13 +37,11 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// A server that syncs its log.
     pub fn new(pid: u32, log_dir: &Path, data_dir: &Path) -> Watched {
         Watched { pid, log_dir: Some(log_dir.to_owned()), data_dir: Some(data_dir.to_owned()), syncs_log: true }
     }
 }
 
-/// Where a wait came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -128,7 +125,6 @@ impl Counts {
         self.fields().map(|field| *field)
     }
 
-    /// The result of `of` for each of the counts.
     fn each(mut of: impl FnMut(usize) -> f64) -> Counts {
         let mut counts = Counts::default();
         for (at, field) in counts.fields().into_iter().enumerate() {
@@ -255,14 +251,12 @@ fn common_origin(members: &[(Origin, Counts)]) -> (Origin, Counts) {
     members.iter().copied().find(|member| blocks_quorum(member.0)).unwrap_or((Origin::Unknown, leader.1))
 }
 
-/// What was counted in a second between two readings.
 fn rate(earlier: &(f64, Counts), later: &(f64, Counts)) -> Option<Counts> {
     let (begin, before) = earlier;
     let (end, after) = later;
     (end > begin).then(|| after.without(before, 1.0).times(1.0 / (end - begin)))
 }
 
-/// What was counted for one server.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Readings {
     /// The time of each reading, in ascending order, and what was counted until then.

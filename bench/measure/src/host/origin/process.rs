@@ -27,13 +27,11 @@ const PREALLOCATOR: &str = "prealloc";
 /// What a process did between two samples.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Activity {
-    /// KiB appended to the log.
     pub log_kib: f64,
     /// KiB written to prepare log segments.
     pub prealloc_kib: f64,
     /// KiB written by all other threads.
     pub rest_kib: f64,
-    /// KiB read from any disk.
     pub read_kib: f64,
     /// The longest time that one of its threads was runnable without a CPU.
     pub cpu_wait_ms: f64,
@@ -61,7 +59,6 @@ impl Counter {
     }
 }
 
-/// The open counters of a process.
 #[derive(Debug)]
 pub(super) struct Process {
     tasks: PathBuf,
@@ -121,7 +118,6 @@ impl Process {
         self.appender.is_some()
     }
 
-    /// What the process did since the last call.
     pub(super) fn sample(&mut self, buffer: &mut [u8]) -> Activity {
         let mut activity = Activity::default();
         if let Some(file) = &self.io

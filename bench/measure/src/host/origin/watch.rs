@@ -40,7 +40,6 @@ impl Watch {
         Watch { stop, thread: thread::Builder::new().name("watch".to_owned()).spawn(work).ok() }
     }
 
-    /// Stops reading.
     pub fn end(mut self) -> Record {
         self.join().unwrap_or_default()
     }
@@ -87,7 +86,6 @@ fn record(mut counters: Counters, servers: usize, now: impl Fn() -> f64, has_end
     }
 }
 
-/// The CPU time that this thread has used.
 fn cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }

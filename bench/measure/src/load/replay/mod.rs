@@ -37,7 +37,6 @@ pub struct Op {
     pub error: i32,
 }
 
-/// A request at its time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Step {
     /// Time since the first request of the recording.
@@ -53,13 +52,11 @@ impl Step {
     }
 }
 
-/// What a report says about a recording.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Facts {
     pub file: String,
     pub speed: f64,
-    /// Number of requests.
     pub requests: usize,
     /// The longest time in ms in which no request was due.
     pub pause_ms: f64,
@@ -72,10 +69,8 @@ pub struct Facts {
     pub committed_writes: Option<u64>,
 }
 
-/// A captured file.
 #[derive(Debug)]
 pub struct Recording {
-    /// The requests of each connection.
     pub connections: Vec<Vec<Step>>,
     /// The nodes that existed before, parents first, with the sizes of their values.
     pub nodes: Vec<(Arc<str>, usize)>,
@@ -87,16 +82,12 @@ pub struct Recording {
     pub sizes: RangeInclusive<usize>,
     /// The writes with a version check whose outcome the file does not record.
     pub unknown_outcomes: usize,
-    /// Where the file is cut off.
     pub cut: Option<Cut>,
     pub facts: Facts,
 }
 
 impl Recording {
     /// Reads a file, to be played `speed` times as fast.
-    ///
-    /// # Errors
-    /// One line: why the file cannot be played.
     pub fn read(file: &Path, speed: f64) -> Result<Recording, String> {
         let mut reader = Reader::default();
         let contents = record::read(file, |record| reader.add(record))?;
@@ -138,18 +129,15 @@ enum Evidence {
     Reply(Arc<str>, Observation),
 }
 
-/// Collects the records of a file.
 #[derive(Debug, Default)]
 struct Reader {
     sessions: BTreeMap<u32, Session>,
     /// Each path once.
     paths: BTreeSet<Arc<str>>,
     evidence: Vec<Evidence>,
-    /// The number of writes with a version check.
     conditional_writes: usize,
     left_out: BTreeMap<String, u64>,
     missing: u64,
-    /// The sizes of all written values.
     sizes: Vec<usize>,
 }
 

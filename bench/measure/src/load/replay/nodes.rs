@@ -25,7 +25,6 @@ enum Origin {
     Unknown,
 }
 
-/// The nodes that a capture names.
 #[derive(Debug, Default)]
 pub(super) struct Nodes(BTreeMap<Arc<str>, Node>);
 
@@ -101,22 +100,18 @@ impl Nodes {
         self.0.entry(path.clone()).or_default()
     }
 
-    /// The node is read.
     pub(super) fn read(&mut self, path: &Arc<str>) {
         self.entry(path);
     }
 
-    /// The node's value is read.
     pub(super) fn fetched(&mut self, path: &Arc<str>) {
         self.entry(path).value.is_requested = true;
     }
 
-    /// The node's children are read.
     pub(super) fn listed(&mut self, path: &Arc<str>) {
         self.entry(path).children.is_requested = true;
     }
 
-    /// A reply has revealed something about the node.
     pub(super) fn observed(&mut self, path: &str, observation: Observation) {
         // The user may have filtered the request out of the file.
         let Some(node) = self.0.get_mut(path) else { return };
@@ -136,7 +131,6 @@ impl Nodes {
         }
     }
 
-    /// The node is created.
     pub(super) fn created(&mut self, path: &Arc<str>) {
         let node = self.entry(path);
         node.creates += 1;
@@ -148,7 +142,6 @@ impl Nodes {
         self.update_parent(path, true);
     }
 
-    /// The node is deleted.
     pub(super) fn deleted(&mut self, path: &Arc<str>) {
         self.existed(path);
         self.update_parent(path, false);
@@ -194,10 +187,8 @@ impl Nodes {
         }
     }
 
-    /// The tree before the capture. Values of unknown size get `default_size` bytes.
-    ///
-    /// # Errors
-    /// The tree needs too many placeholders.
+    /// The tree before the capture. Values of unknown size get `default_size` bytes. Fails if the tree needs too many
+    /// placeholders.
     pub(super) fn before(mut self, default_size: usize) -> Result<InitialTree, String> {
         let was_found =
             |node: &Node| !node.was_absent || node.value.first_reply.is_some() || node.children.first_reply.is_some();

@@ -19,7 +19,6 @@ const MISSING: &str = "/corral-bench-missing";
 /// A version that no node reaches during a replay.
 const WRONG_VERSION: i32 = i32::MAX;
 
-/// The requests of one connection.
 #[derive(Debug)]
 pub struct Player {
     recording: Arc<Recording>,

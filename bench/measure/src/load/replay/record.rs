@@ -58,12 +58,12 @@ pub(crate) struct Record<'a> {
     pub what: What<'a>,
 }
 
-/// What happened.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum What<'a> {
     /// A client connected, to begin or to continue the session.
-    Connect { timeout_ms: i32 },
-    /// The connection ended.
+    Connect {
+        timeout_ms: i32,
+    },
     Disconnect,
     /// A request, with the parts of a multi or multiRead.
     Request(Op<'a>, Vec<Op<'a>>),
@@ -94,7 +94,6 @@ impl WriteId {
     }
 }
 
-/// The outcome of a write that has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub write: WriteId,
@@ -109,7 +108,6 @@ pub(crate) fn is_write(code: i32) -> bool {
     [Create, Create2, CreateContainer, CreateTtl, Delete, SetData, SetAcl, Multi].iter().any(|op| op.code() == code)
 }
 
-/// What a reply reveals about a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Observation {
     /// Its value has this number of bytes.
@@ -160,7 +158,6 @@ pub(crate) struct Op<'a> {
     pub flags: i32,
     /// It expects a certain version.
     pub version: bool,
-    /// It sets a watch.
     pub watch: bool,
 }
 
@@ -172,7 +169,6 @@ pub fn name(code: i32) -> String {
     name
 }
 
-/// The first line of a file.
 pub fn head() -> String {
     format!("{NAME}{VERSION}\n")
 }
@@ -304,11 +300,9 @@ fn path(word: &str) -> Option<Cow<'_, str>> {
 pub struct Cut {
     /// The number of lines before it.
     pub lines: u64,
-    /// Its offset in the file.
     pub offset: u64,
 }
 
-/// What is known about a file after reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Contents {
     /// False for a version that does not record which writes have failed.
@@ -317,9 +311,6 @@ pub(crate) struct Contents {
 }
 
 /// Passes the records of a file to `each`, up to the first one that is corrupted or incomplete.
-///
-/// # Errors
-/// One line: why this is not a capture that can be read.
 pub(crate) fn read(file: &Path, mut each: impl FnMut(Record<'_>)) -> Result<Contents, String> {
     let failed = |error| format!("cannot read {}: {error}", file.display());
     let mut input = BufReader::new(File::open(file).map_err(failed)?);

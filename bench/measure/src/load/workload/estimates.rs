@@ -12,7 +12,6 @@ const GROWTH_NODES: usize = 100_000;
 /// The approximate bytes of an operation in a multi, besides its path and its value.
 const MULTI_OP_BYTES: usize = 40;
 
-/// The size of a tree.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Footprint {
     pub nodes: f64,

@@ -33,7 +33,6 @@ const STRUCTURE: &str = "a workload is TOML with a [tree] table and [[operation]
 pub struct WorkloadFile {
     /// Its name in reports.
     pub name: Option<String>,
-    /// The number of entries in the ACL of each node.
     pub acl_entries: Option<usize>,
     pub tree: Option<Layout>,
     pub keys: Option<usize>,
@@ -52,7 +51,6 @@ struct Document {
     operation: Vec<Spanned<Table>>,
 }
 
-/// An error, and its byte offset in the text.
 struct Mistake {
     offset: usize,
     message: String,
@@ -69,7 +67,6 @@ impl Mistake {
 }
 
 impl WorkloadFile {
-    /// Reads and validates an open file.
     pub fn read(file: File) -> Result<WorkloadFile, String> {
         let mut bytes = Vec::new();
         file.take(BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| format!("cannot read the file: {error}"))?;

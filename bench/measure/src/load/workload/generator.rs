@@ -24,7 +24,6 @@ use std::ops::Range;
 /// The numbers in the names of created nodes begin at a multiple of this for each entry of the mix.
 const NUMBERS_PER_ENTRY: u64 = 1_000_000_000_000;
 
-/// The requests of one connection.
 #[derive(Debug)]
 pub struct RequestGenerator {
     rng: SmallRng,
@@ -47,12 +46,10 @@ pub struct RequestGenerator {
 }
 
 impl RequestGenerator {
-    /// The generator of connection `index`.
     pub fn new(workload: &Workload, index: usize, seed: u64) -> RequestGenerator {
         RequestGenerator::of_entries(workload, (0..workload.operations.len() as u8).collect(), index, seed)
     }
 
-    /// The same for a part of the mix.
     pub(crate) fn of_entries(workload: &Workload, entries: Vec<u8>, index: usize, seed: u64) -> RequestGenerator {
         // The seed differs between the loads of a run.
         let own_stem = format!("{}/{seed:x}-", workload.connection_parent(index));
@@ -137,7 +134,6 @@ impl RequestGenerator {
         (OperationId { kind, entry: entry as u8 }, request)
     }
 
-    /// An entry of the mix, chosen at random by weight.
     fn some_entry(&mut self, workload: &Workload) -> usize {
         let (last, others) = self.entries.split_last().expect("a connection has an operation");
         let mut draw = if others.is_empty() { 0.0 } else { self.rng.random::<f64>() * self.total_weight };

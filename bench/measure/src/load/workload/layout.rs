@@ -17,15 +17,11 @@
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-/// The most keys in a tree.
 pub const KEYS_MAX: usize = 100_000_000;
 /// Keys in a directory of the flat tree. A server can list that many children in one reply.
 const FLAT_DIRECTORY: usize = 100_000;
-/// Keys in a directory of the deep tree.
 const DEEP_DIRECTORY: usize = 100;
-/// Directories in a table.
 const REPLICAS: usize = 10;
-/// Keys in a table.
 pub(super) const TABLE_KEYS: usize = REPLICAS * DEEP_DIRECTORY;
 /// The length of a key's path in the deep tree, unless the root is unusually short or long.
 pub(super) const PATH_BYTES: usize = 115;
@@ -51,7 +47,6 @@ pub(super) struct Paths {
     pub root: String,
     pub keys: usize,
     directories: usize,
-    /// The length of a table's name.
     table_digits: usize,
 }
 
@@ -66,13 +61,11 @@ impl Paths {
         Paths { layout, root: root.to_owned(), keys, directories: keys.div_ceil(per_directory), table_digits }
     }
 
-    /// Replaces `path` with the path of the directory that contains `key`.
     pub(super) fn put_directory(&self, key: usize, path: &mut Vec<u8>) {
         self.put_key(key, path);
         path.truncate(path.iter().rposition(|byte| *byte == b'/').expect("a key has a parent"));
     }
 
-    /// Replaces `path` with the path of `key`.
     pub(super) fn put_key(&self, key: usize, path: &mut Vec<u8>) {
         path.clear();
         path.extend_from_slice(self.root.as_bytes());

@@ -109,7 +109,6 @@ impl Definition {
         })
     }
 
-    /// The number of entries in the ACL of each node.
     pub fn acl_entries(&self) -> usize {
         match self {
             Definition::BuiltIn(_) => 1,
@@ -135,7 +134,6 @@ const LOCK_PREFIX: &str = "mutex-";
 /// The exponent of the Zipf distribution, as in YCSB.
 const ZIPF_EXPONENT: f64 = 0.99;
 
-/// The options of a workload.
 #[derive(Clone, Debug)]
 pub struct Shape {
     pub mix: Definition,
@@ -144,7 +142,6 @@ pub struct Shape {
     pub keys: usize,
     pub key_choice: KeyChoice,
     pub values: ValueSizes,
-    /// Operations in each multi.
     pub multi_size: usize,
     /// `user:password` of the clients, if they authenticate. Then only they may access the nodes.
     pub identity: Option<String>,
@@ -211,7 +208,6 @@ impl Shape {
         encode_acls(ids.into_iter().map(|(scheme, id)| Acl { perms: perms::ALL, scheme: Some(scheme), id: Some(id) }))
     }
 
-    /// The size of the largest value.
     pub fn value_size_max(&self) -> usize {
         self.operations()
             .iter()
@@ -265,12 +261,10 @@ pub struct Workload {
     paths: Paths,
     zipf: Option<Zipf<f64>>,
     payloads: Payloads,
-    /// The encoded ACL of the nodes.
     acl: Vec<u8>,
 }
 
 impl Workload {
-    /// A workload on nodes below `root`.
     pub fn new(shape: Shape, root: &str) -> Workload {
         let operations = shape.operations();
 
@@ -283,7 +277,6 @@ impl Workload {
         Workload { shape, operations, paths, zipf, payloads, acl }
     }
 
-    /// The recording that is played, if one is.
     pub fn recording(&self) -> Option<&Arc<Recording>> {
         self.shape.recording.as_ref()
     }
@@ -355,7 +348,6 @@ impl Workload {
         }
     }
 
-    /// Generates a value of `size` bytes in `buffer`.
     pub fn value<'a>(&self, size: usize, rng: &mut SmallRng, buffer: &'a mut Vec<u8>) -> &'a [u8] {
         self.payloads.generate(size, rng, buffer)
     }

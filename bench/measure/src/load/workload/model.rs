@@ -46,7 +46,6 @@ pub enum Action {
 }
 
 impl Action {
-    /// True if it reads or writes the keys of the tree.
     pub(super) fn uses_keys(self) -> bool {
         use Action::{Create, Delete, ListEphemerals, Lock, Session, Sync, WhoAmI};
         !matches!(self, Create | Delete | Session | Lock | Sync | ListEphemerals | WhoAmI)
@@ -81,7 +80,6 @@ pub struct OperationSpec {
     pub ephemeral: bool,
     pub sequential: bool,
     pub container: bool,
-    /// The time to live of its nodes.
     pub ttl_ms: Option<usize>,
     /// A connection that has this many nodes deletes its oldest instead of creating another.
     pub max_nodes: Option<usize>,
@@ -90,7 +88,6 @@ pub struct OperationSpec {
 }
 
 impl OperationSpec {
-    /// An operation with the default settings.
     pub fn new(action: Action, weight: f64) -> OperationSpec {
         OperationSpec {
             action,

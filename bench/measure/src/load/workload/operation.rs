@@ -40,7 +40,6 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Its name in reports.
     pub fn name(self) -> &'static str {
         match self {
             Operation::Set => "set",
@@ -84,7 +83,6 @@ impl From<Operation> for OperationId {
     }
 }
 
-/// An operation that a workload can cause.
 #[derive(Clone, Debug)]
 pub struct NamedOperation {
     pub id: OperationId,
@@ -131,7 +129,6 @@ impl Action {
     }
 }
 
-/// The operations of a mix, in its order.
 pub(super) fn named(mix: &[OperationSpec]) -> Vec<NamedOperation> {
     let total: f64 = mix.iter().map(|spec| spec.weight).sum();
     let count = |specs: &[OperationSpec], action| {

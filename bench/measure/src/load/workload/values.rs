@@ -21,23 +21,19 @@ struct Part {
 }
 
 impl ValueSizes {
-    /// All sizes from `min` to `max`.
     pub fn between(min: usize, max: usize) -> ValueSizes {
         ValueSizes(vec![Part { min, max, share: 1.0 }])
     }
 
-    /// The largest size.
     pub fn max(&self) -> usize {
         self.0.iter().map(|part| part.max).max().unwrap_or(0)
     }
 
-    /// The mean size.
     pub fn mean(&self) -> f64 {
         let total: f64 = self.0.iter().map(|part| part.share).sum();
         self.0.iter().map(|part| part.share / total * (part.min + part.max) as f64 / 2.0).sum()
     }
 
-    /// Chooses the size of a value.
     pub fn choose(&self, rng: &mut SmallRng) -> usize {
         let mut part = &self.0[0];
         if self.0.len() > 1 {

@@ -21,7 +21,6 @@ const BYTES_MAX: usize = 4 << 20;
 const ENTRY_BYTES: usize = 104;
 const SHARDS: usize = 64;
 
-/// An acknowledged write to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Write {
     pub zxid: Zxid,
@@ -116,7 +115,6 @@ struct Shard {
     bytes: usize,
 }
 
-/// The acknowledged writes of a run.
 #[derive(Debug)]
 pub struct Ledger {
     shards: Box<[Mutex<Shard>]>,
@@ -184,7 +182,6 @@ impl Ledger {
         }
     }
 
-    /// The recorded nodes.
     pub(super) fn paths(&self) -> Vec<Box<str>> {
         let mut paths = Vec::new();
         for shard in &self.shards {

@@ -40,13 +40,11 @@ pub struct WriteCheck {
     pub checked: u64,
     /// A lower bound for the number of lost changes to nodes. A multi makes several.
     pub lost: u64,
-    /// The lost write that was found first.
     pub first_loss: Option<Loss>,
     /// Why the nodes could not be read at the end.
     pub why_incomplete: Option<String>,
 }
 
-/// An acknowledged write that is lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Loss {
@@ -58,7 +56,6 @@ pub struct Loss {
 }
 
 impl WriteCheck {
-    /// Adds the result of another thread or worker.
     pub fn add(&mut self, other: &WriteCheck) {
         self.acknowledged += other.acknowledged;
         self.checked += other.checked;
@@ -71,9 +68,6 @@ impl WriteCheck {
 impl Ledger {
     /// Reads the recorded nodes, and compares them with the acknowledged writes. Once `give_up` is set, a lost
     /// connection is an error.
-    ///
-    /// # Errors
-    /// When the nodes cannot be read.
     pub fn verify(
         &self,
         session: &mut ControlSession,

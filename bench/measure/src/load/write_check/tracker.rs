@@ -22,7 +22,6 @@ enum Intent {
     Unchecked,
 }
 
-/// The writes of one connection.
 #[derive(Debug)]
 pub(in crate::load) struct Tracker {
     ledger: Arc<Ledger>,

@@ -15,7 +15,6 @@ const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 /// Heap for an empty tree, in MiB.
 const HEAP_MIB: usize = 1024;
 
-/// The configuration file of a logging library.
 struct LoggingConfig {
     file_name: &'static str,
     /// The system property that names the file, up to its path.
@@ -40,10 +39,7 @@ const LOGGING: [LoggingConfig; 2] = [
 ];
 
 /// Starts the server of a release. `jars` is the directory of its jars, or one with the folder `lib`. `nodes` is the
-/// size of the tree that it will hold. The `settings` include its addresses.
-///
-/// # Errors
-/// One line. The server may still fail later.
+/// size of the tree that it will hold. The `settings` include its addresses. The server may still fail later.
 pub(crate) fn start(
     jars: &Path,
     log: &Path,
@@ -96,19 +92,12 @@ fn property(path: &Path) -> String {
     path.to_string_lossy().encode_utf16().map(escaped).collect()
 }
 
-/// Checks that Java is installed.
-///
-/// # Errors
-/// One line.
 pub(crate) fn check_java() -> Result<(), String> {
     let started = Command::new("java").arg("-version").output();
     started.map(drop).map_err(|error| format!("cannot run java, which ZooKeeper needs in the PATH: {error}"))
 }
 
 /// Checks that a release is there.
-///
-/// # Errors
-/// One line.
 pub(crate) fn check(jars: &Path) -> Result<(), String> {
     if has_server(jars) || has_server(&jars.join("lib")) {
         return Ok(());

@@ -55,12 +55,10 @@ struct Entry {
     kept: Option<Servers>,
 }
 
-/// A comparison, and its results so far.
 #[derive(Debug)]
 pub(crate) struct Comparison<'a> {
     options: &'a DisksOptions,
     plan: &'a Plan,
-    /// The cells of the plan as the report shows them.
     cells: Vec<CellReport>,
     pub testbed: Testbed,
     seed: u64,
@@ -119,7 +117,6 @@ impl<'a> Comparison<'a> {
         (0..self.entries.len()).filter(|at| self.entries[*at].failed.is_none()).collect()
     }
 
-    /// All passes of the run.
     pub(crate) fn passes(&self) -> Vec<Pass> {
         // Populating a large tree takes longer than a measurement, so one server then runs all the loads of a round.
         let has_slow_setup = self.plan.scenarios.iter().any(|scenario| scenario.nodes > 0);
@@ -190,7 +187,6 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Measures one entry under the loads of `pass`.
     fn measure_entry(&mut self, at: usize, pass: &Pass, round: Round, live: Option<&Live>, measure: &mut Measure<'_>) {
         let entry = &mut self.entries[at];
         if let Some(live) = live {

@@ -23,7 +23,6 @@ const ROWS_MAX: usize = 30;
 /// Least time between two lines, if they do not go to a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(20);
 
-/// The display of a run.
 #[derive(Debug)]
 pub(crate) struct Live {
     screen: MultiProgress,
@@ -57,7 +56,6 @@ impl Live {
         Live { screen, bar, lines: Vec::new(), is_terminal, is_steady, began: Instant::now(), last_printed: None }
     }
 
-    /// Names what is measured now.
     pub(crate) fn measures(&self, what: &str) {
         if self.is_steady {
             print_stderr(&format!("measuring {what}"));
@@ -66,12 +64,10 @@ impl Live {
         }
     }
 
-    /// A progress bar for filling a tree.
     pub(crate) fn filling(&self) -> Progress {
         if self.is_steady { Progress::start() } else { Progress::below(&self.screen) }
     }
 
-    /// Counts a visit.
     pub(crate) fn visited(&self) {
         self.bar.inc(1);
     }
@@ -115,7 +111,6 @@ impl Live {
         }
     }
 
-    /// Removes everything from the terminal.
     pub(crate) fn end(self) {
         for line in self.lines.iter().rev() {
             line.finish_and_clear();

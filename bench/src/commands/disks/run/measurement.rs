@@ -36,7 +36,6 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// The result of one load.
 #[derive(Debug, Default)]
 pub(crate) struct Measurement {
     pub round: metrics::Round,
@@ -77,9 +76,6 @@ pub(crate) struct Subject<'a> {
 
 /// Measures a subject. `kept` has the servers that continue from the round before. `filling` shows the progress while
 /// the tree is filled. Each load adds its result to `results`.
-///
-/// # Errors
-/// One line: why this cell cannot be measured.
 pub(crate) fn measure(
     subject: Subject<'_>,
     options: &DisksOptions,
@@ -148,7 +144,6 @@ struct Samples {
     ops: u64,
 }
 
-/// Runs loads against the servers of a subject.
 struct LoadDriver<'a> {
     subject: Subject<'a>,
     options: &'a DisksOptions,

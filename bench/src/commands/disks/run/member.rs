@@ -60,9 +60,7 @@ impl Seat {
 #[derive(Debug)]
 pub(super) struct Member {
     process: Process,
-    /// Its address for clients.
     pub address: SocketAddr,
-    /// Its process and directories.
     pub watched: Watched,
     /// Dropped last: the process writes there.
     _dirs: [ScratchDir; 2],
@@ -70,10 +68,7 @@ pub(super) struct Member {
 
 impl Member {
     /// Starts a server of `cell` for `scenario`, and waits until it listens. Without a `seat`, Corral takes a free
-    /// loopback port.
-    ///
-    /// # Errors
-    /// One line: the server's last line, or why its process could not be started.
+    /// loopback port. An error has the server's last line.
     pub(super) fn start(cell: &Cell, scenario: Scenario, seat: Option<&Seat>) -> Result<Member, String> {
         let mut settings = cell.settings();
         if scenario.noise == Noise::Snapshots {
@@ -123,7 +118,6 @@ impl Member {
         if self.process.end() { Ok(()) } else { Err(self.process.why_failed()) }
     }
 
-    /// The last line that it printed, if any.
     pub(super) fn last_line(&self) -> Option<String> {
         self.process.last_line()
     }

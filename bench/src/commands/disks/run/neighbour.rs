@@ -41,9 +41,6 @@ pub(crate) struct Neighbour {
 
 impl Neighbour {
     /// Starts the program that `noise` names, if any. It uses a file in `dir` that has no name.
-    ///
-    /// # Errors
-    /// One line: why there can be no such file.
     pub(crate) fn start(noise: Noise, dir: &Path) -> Result<Option<Neighbour>, String> {
         let explain = |error: io::Error| format!("cannot write to {}: {error}", dir.display());
         let file = || tempfile::tempfile_in(dir).map_err(explain);

@@ -37,7 +37,6 @@ pub(crate) struct ServeOptions {
     pub agent: Option<Duration>,
 }
 
-/// Runs a server until standard input ends.
 pub(crate) fn serve(options: &ServeOptions) -> Result<(), String> {
     let embedded = EmbeddedOptions { dir: options.dir.clone().unwrap_or_default(), settings: options.settings.clone() };
     let server = placement::near_log(&embedded.dir, &options.settings, || Embedded::start(&embedded))?;
@@ -97,10 +96,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts `corral-bench serve`, and waits for its address. Errors of the server go to the file `output_path`.
-    ///
-    /// # Errors
-    /// One line: the server's last line, or why its process could not be started.
+    /// Starts `corral-bench serve`, and waits for its address. Errors of the server go to the file `output_path`. An
+    /// error has the server's last line.
     pub(crate) fn serve(
         dir: &Path,
         settings: &[String],
@@ -123,10 +120,8 @@ impl Process {
         }
     }
 
-    /// Starts another server, whose log is in `log_dir`. All that it prints goes to the file `output_path`.
-    ///
-    /// # Errors
-    /// One line. If the program does not exist, only the file says so.
+    /// Starts another server, whose log is in `log_dir`. All that it prints goes to the file `output_path`. If the
+    /// program does not exist, only that file says so.
     pub(crate) fn attached(command: Vec<OsString>, log_dir: &Path, output_path: PathBuf) -> Result<Process, String> {
         let arguments = [vec!["attached".into(), "--log-dir".into(), log_dir.into()], command].concat();
         let out = File::create(&output_path).map_err(cannot_start)?;
@@ -144,7 +139,6 @@ impl Process {
         Ok(Process { child: command.spawn().map_err(cannot_start)?, output_path, is_corral })
     }
 
-    /// Its process id.
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }

@@ -45,10 +45,8 @@ enum Members {
 }
 
 impl Servers {
-    /// Starts the servers of `cell` for `scenario` on this machine, and waits until they serve.
-    ///
-    /// # Errors
-    /// One line: the server's last line, or why its process could not be started.
+    /// Starts the servers of `cell` for `scenario` on this machine, and waits until they serve. An error has the
+    /// server's last line.
     pub(super) fn start(cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
         let mut members = Vec::new();
         match &cell.server {
@@ -171,10 +169,7 @@ impl Servers {
         }
     }
 
-    /// Stops them.
-    ///
-    /// # Errors
-    /// The last line of a server whose exit code was not 0.
+    /// Stops them. If the exit code of a server was not 0, the error is its last line.
     pub(super) fn stop(mut self) -> Result<(), String> {
         match &mut self.members {
             Members::Local(members) => members.iter_mut().try_for_each(Member::stop),
@@ -182,7 +177,6 @@ impl Servers {
         }
     }
 
-    /// The last line that one of them printed, if any.
     pub(super) fn last_line(&self) -> Option<String> {
         match &self.members {
             Members::Local(members) => members.iter().find_map(Member::last_line),

@@ -28,11 +28,9 @@ const FREE_BYTES_MIN: u64 = 512 << 20;
 /// The same for a server that runs for long. It keeps the log of its last three snapshots.
 const LONG_RUN_FREE_BYTES_MIN: u64 = 3 << 30;
 
-/// A directory while it is measured.
 #[derive(Debug)]
 struct TargetDir {
     dir: PathBuf,
-    /// What the report says about it.
     dir_report: DirReport,
     storage: Storage,
     /// The kernel's number of its file system.
@@ -80,7 +78,6 @@ impl TargetDir {
         (!is_same).then(|| format!("the file system of {} was mounted or unmounted during the run", self.dir.display()))
     }
 
-    /// Measures one round of the floor.
     fn measure_floor(&mut self, seed: u64, stop: &AtomicBool) {
         if self.dir_report.why_unusable.is_some() || self.dir_report.why_no_floor.is_some() {
             return;
@@ -103,7 +100,6 @@ fn mounted(dir: &Path) -> Option<u64> {
     dir.join(".").metadata().ok().map(|metadata| metadata.dev())
 }
 
-/// All directories that some cells use.
 #[derive(Debug, Default)]
 pub(crate) struct TargetDirs {
     target_dirs: Vec<TargetDir>,
@@ -125,7 +121,6 @@ impl TargetDirs {
         TargetDirs { target_dirs, log_dirs: once(cells.iter().flat_map(Cell::log_dirs).cloned()) }
     }
 
-    /// What is known about each directory so far.
     pub(super) fn dir_reports(&self) -> Vec<DirReport> {
         self.target_dirs.iter().map(|target_dir| target_dir.dir_report.clone()).collect()
     }
@@ -135,7 +130,6 @@ impl TargetDirs {
         Machine::inspect().with_logs_on(self.target_dirs.iter().map(|target_dir| &target_dir.storage))
     }
 
-    /// Measures one round of the floor of each log directory.
     pub(super) fn measure_floors(&mut self, seed: u64, stop: &AtomicBool) {
         for target_dir in &mut self.target_dirs {
             if self.log_dirs.contains(&target_dir.dir) {
@@ -144,7 +138,6 @@ impl TargetDirs {
         }
     }
 
-    /// Why no server of `cell` can run.
     pub(super) fn why_unusable(&self, cell: &Cell) -> Option<String> {
         self.of(cell).find_map(|target_dir| target_dir.dir_report.why_unusable.clone())
     }

@@ -21,7 +21,6 @@ pub(crate) enum Testbed {
 }
 
 impl Testbed {
-    /// The cells of the plan as the report shows them.
     pub(super) fn describe(&self, cells: &[Cell]) -> Vec<CellReport> {
         match self {
             Testbed::Local(target_dirs) => cells.iter().map(|cell| target_dirs.describe(cell)).collect(),
@@ -29,7 +28,6 @@ impl Testbed {
         }
     }
 
-    /// One report for each directory.
     pub(super) fn dir_reports(&self) -> Vec<DirReport> {
         match self {
             Testbed::Local(target_dirs) => target_dirs.dir_reports(),
@@ -54,7 +52,6 @@ impl Testbed {
         }
     }
 
-    /// Measures one round of the floor of each log directory.
     pub(super) fn measure_floors(&mut self, seed: u64, stop: &AtomicBool) {
         match self {
             Testbed::Local(target_dirs) => target_dirs.measure_floors(seed, stop),
@@ -62,7 +59,6 @@ impl Testbed {
         }
     }
 
-    /// Starts the servers of `cell` for `scenario`, and waits until they serve.
     pub(super) fn start(&self, cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
         match self {
             Testbed::Local(target_dirs) => Servers::start(&target_dirs.with_mode(cell), scenario),

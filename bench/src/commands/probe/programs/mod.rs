@@ -33,7 +33,6 @@ use std::time::Duration;
 /// The progress is shown, and the limit checked, at this interval.
 const STEP: Duration = Duration::from_millis(500);
 
-/// How long to measure.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Length {
     usual: Duration,
@@ -48,9 +47,6 @@ impl Length {
 
 /// Measures, and prints the report. `user_limit` replaces the limit of the program. Returns the exit code: 1 if the
 /// disk fails, and 2 if there is a limit but no verdict.
-///
-/// # Errors
-/// One line: why nothing could be measured.
 pub(super) fn run(
     program: Program,
     dir: &Path,

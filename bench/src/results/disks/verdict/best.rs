@@ -41,15 +41,12 @@ pub(crate) struct Best<'a> {
     pub p99_9: Percentile,
     /// The least time of a durable write without a server.
     pub floor_us: Option<f64>,
-    /// The version of `corral-bench`.
     pub version: &'a str,
 }
 
 impl Best<'_> {
-    /// Selects the subject of the conclusion.
-    ///
-    /// # Errors
-    /// The end of a sentence that begins with the name of the file: why the report has no winner.
+    /// Selects the subject of the conclusion. If the report has no winner, the error continues a sentence that begins
+    /// with the name of the file.
     pub(crate) fn of<'a>(model: &DisksVerdict<'a>) -> Result<Best<'a>, String> {
         let disks = model.report;
         if let Some(why) = &disks.why_no_advice {

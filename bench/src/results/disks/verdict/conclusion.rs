@@ -16,7 +16,6 @@ use crate::results::disks::{DisksReport, Row, Table};
 use crate::results::load::describe_pauses;
 use corral_measure::messages::value_name;
 
-/// The result of a comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Conclusion {
     /// Which disk to use, or whether the only one suffices, without a full stop. It comes first.

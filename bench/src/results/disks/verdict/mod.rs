@@ -17,7 +17,6 @@ use crate::numbers::{counted, listed, short, time};
 use corral_measure::load::stalls::ENOUGH;
 use std::collections::BTreeMap;
 
-/// What a report of `disks` says.
 #[derive(Debug)]
 pub(crate) struct DisksVerdict<'a> {
     pub report: &'a DisksReport,

@@ -15,7 +15,6 @@ use crate::numbers::{listed, rate, time};
 use crate::results::warnings::{Concern, Warnings};
 use serde::{Deserialize, Serialize};
 
-/// The result of a sweep.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct SweepReport {
@@ -62,7 +61,6 @@ pub(crate) struct SweepReport {
 }
 
 impl SweepReport {
-    /// The report of the steps `points`.
     pub(crate) fn new(
         objective: &Objective,
         points: Vec<Point>,
@@ -174,7 +172,6 @@ impl SweepReport {
         self.points.iter().filter(|point| point.held).all(|point| members::down(&point.by_server).is_none())
     }
 
-    /// The result in one sentence.
     pub(crate) fn headline(&self) -> String {
         let subject = self.environment.subject();
         let is_plural = self.environment.storage.is_none() && self.environment.hosts.len() > 1;

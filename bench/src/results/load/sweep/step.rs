@@ -11,7 +11,6 @@ use crate::results::warnings::{Concern, Warnings};
 use corral_measure::load::latency::Latency;
 use serde::{Deserialize, Serialize};
 
-/// One step of a sweep.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Point {

@@ -68,12 +68,10 @@ pub(super) enum Request {
     Stop { slot: usize },
 }
 
-/// A request that concerns a running member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Action {
     /// Fails if the server has exited.
     Check,
-    /// Returns the last line that the server printed, if any.
     LastLine,
     /// Waits until its disks are idle. Returns false if they did not become idle.
     Settle,

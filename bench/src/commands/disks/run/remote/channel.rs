@@ -22,14 +22,12 @@ const HEARTBEATS_PER_TIMEOUT: u32 = 10;
 /// How often a wait checks whether it is still wanted.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Why a channel no longer works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
     Closed,
     Silent,
 }
 
-/// One end of a connection.
 #[derive(Debug)]
 pub(super) struct Channel {
     outgoing: Sender<Vec<u8>>,

@@ -53,17 +53,14 @@ const REACH_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Hosts {
     links: Vec<Link>,
     addresses: Vec<IpAddr>,
-    /// The ports of all slots.
     ports: Vec<u16>,
     used_slots: RefCell<BTreeSet<usize>>,
     facts: RefCell<Vec<HostInfo>>,
 }
 
 impl Hosts {
-    /// Starts an agent on each host, and checks the ports that `plan` needs. Returns `None` for a local comparison.
-    ///
-    /// # Errors
-    /// One line that names the host.
+    /// Starts an agent on each host, and checks the ports that `plan` needs. Returns `None` for a local comparison. An
+    /// error names the host.
     pub(crate) fn connect(
         options: &EnsembleOptions,
         plan: &Plan,
@@ -94,10 +91,7 @@ impl Hosts {
     }
 
     /// Checks the directories and programs that `plan` needs. Returns the plan without the modes that a host lacks, and
-    /// one line for each reason.
-    ///
-    /// # Errors
-    /// One line that names the host.
+    /// one line for each reason. An error names the host.
     pub(crate) fn prepare(&self, plan: &Plan) -> Result<(Plan, Vec<String>), String> {
         let missing = self.broadcast(|_| Request::MissingFeatures { cells: plan.cells.clone() })?;
         let by_host: Vec<_> = self.links.iter().map(|link| link.name.as_str()).zip(missing).collect();
@@ -167,12 +161,10 @@ impl Hosts {
         replies.into_iter().collect()
     }
 
-    /// One line if the connection to a host is lost.
     pub(crate) fn why_lost(&self) -> Option<String> {
         self.links.iter().find_map(Link::why_lost)
     }
 
-    /// Measures one round of the floors on all hosts at once.
     pub(crate) fn measure_floors(&self, seed: u64) {
         // The request fails only if a connection is lost, which ends the run.
         let measured: Vec<Vec<DirReport>> = self.broadcast(|_| Request::Floors { seed }).unwrap_or_default();
@@ -260,7 +252,6 @@ impl Ensemble {
         self.broadcast::<()>(&Action::Check).map(drop)
     }
 
-    /// The last line that one of the members printed, if any.
     pub(crate) fn last_line(&self) -> Option<String> {
         let lines: Vec<Option<String>> = self.broadcast(&Action::LastLine).ok()?;
         let named = |(line, link): (Option<String>, &Link)| Some(format!("{}: {}", link.name, printable(&line?)));
@@ -318,10 +309,7 @@ impl Ensemble {
         Ok((outcome, samples))
     }
 
-    /// Stops the members.
-    ///
-    /// # Errors
-    /// The last line of a server whose exit code was not 0.
+    /// Stops the members. If the exit code of a server was not 0, the error is its last line.
     pub(crate) fn stop(&mut self) -> Result<(), String> {
         let was_running = self.hosts.used_slots.borrow_mut().remove(&self.slot);
         if was_running {

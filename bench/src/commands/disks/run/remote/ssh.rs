@@ -48,7 +48,6 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long ssh's last message may lag behind the end of its output.
 const MESSAGE_DELAY: Duration = Duration::from_secs(1);
 
-/// A running ssh, which is killed when this is dropped.
 #[derive(Debug)]
 struct Ssh {
     child: Child,
@@ -90,7 +89,6 @@ impl Ssh {
         Ok(ssh)
     }
 
-    /// Why the connection ended.
     fn why_ended(&self) -> String {
         let _ = self.messages_end.recv_timeout(MESSAGE_DELAY);
         let message = self.message.lock();
@@ -222,7 +220,6 @@ impl Link {
         }
     }
 
-    /// One line if the connection is lost.
     pub(super) fn why_lost(&self) -> Option<String> {
         let why = match self.loss.get()? {
             Loss::Closed => self.ssh.why_ended(),
