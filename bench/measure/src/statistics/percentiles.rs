@@ -5,6 +5,7 @@
 //!
 //! **Not here**: drawing.
 
+use corral_table::numbers::trimmed;
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 
@@ -29,10 +30,8 @@ pub(super) fn curve_of(count: u64, at: impl Fn(f64) -> Option<u64>) -> BTreeMap<
     let point = |ppm: u32| {
         let percentile = 100.0 - f64::from(ppm) / 1e4;
         let ns = at(percentile / 100.0)?;
-        let name = format!("{percentile:.4}");
-        let name = name.trim_end_matches('0').trim_end_matches('.');
         let us = (ns as f64 / 100.0).round() / 10.0;
-        Some((name.to_owned(), us))
+        Some((trimmed(percentile, 4), us))
     };
     points.filter_map(point).collect()
 }

@@ -44,7 +44,6 @@ use run::measurement;
 use run::remote::Hosts;
 use run::target_dirs::TargetDirs;
 use run::testbed::Testbed;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;

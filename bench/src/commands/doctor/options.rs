@@ -2,6 +2,7 @@
 //!
 //! **Invariant**: a [`Config`] from these options has directories that exist and can be written to.
 
+use crate::cli::arguments;
 use clap::Args;
 use corral_server::config::{self, Config, Defaults};
 use std::path::{Path, PathBuf};
@@ -62,11 +63,7 @@ impl DoctorOptions {
 }
 
 fn check_dir(dir: &Path) -> Result<(), String> {
-    match dir.metadata() {
-        Ok(found) if found.is_dir() => {}
-        Ok(_) => return Err(format!("{} is not a directory", dir.display())),
-        Err(error) => return Err(format!("cannot access {}: {error}", dir.display())),
-    }
+    arguments::check_dir(dir)?;
     // Rights alone do not say whether a file system can be written to.
     tempfile::tempdir_in(dir).map(drop).map_err(|error| format!("cannot write to {}: {error}", dir.display()))
 }

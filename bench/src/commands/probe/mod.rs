@@ -48,7 +48,6 @@ use corral_measure::statistics::omission::StalledTime;
 use corral_measure::statistics::rounds::{seed, shuffled};
 use programs::Length;
 use rounds::Results;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -313,6 +312,7 @@ fn progress(measurements: usize) -> Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     #[test]
     fn a_probe_measures_or_explains_every_cell_and_cleans_up() {

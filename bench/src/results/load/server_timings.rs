@@ -105,7 +105,7 @@ impl ServerTimings {
         self.stages.iter().all(|stage| stage.count == 0)
     }
 
-    /// True if the stages add up to a write's time in the server. Those of a follower of 0.2.0 do not.
+    /// True if the stages add up to a write's time in the server. A saved report may lack the stage of the log.
     pub(crate) fn is_complete(&self) -> bool {
         self.stages.iter().any(|stage| stage.name == "stage_log" && stage.count > 0)
     }
