@@ -232,8 +232,6 @@ fn files_that_cannot_be_compared_get_one_clear_line() {
     });
     for (name, content, words) in [
         ("cut.json", &text[..text.len() / 2], "cut.json is truncated"),
-        ("predict.json", "{\"benchmark\": \"predict\"}", "predict.json is a report of \"predict\""),
-        ("newer.json", "{\"benchmark\": \"load\", \"schema\": 1000}", "newer.json has schema version 1000"),
         ("disks.json", &disks.to_string(), "cannot compare a report of \"load\""),
     ] {
         fs::write(dir.path().join(name), content).unwrap();

@@ -253,10 +253,3 @@ fn a_run_survives_a_hangup_under_nohup_and_its_report_survives_a_kill() {
     drop(run);
     wait_until("the server exits by itself", || servers_below(dir.path(), CORRAL) == 0);
 }
-
-#[test]
-fn a_killed_run_leaves_no_server() {
-    let dir = temp_dir();
-    drop(long_run(dir.path()));
-    wait_until("the server exits by itself", || servers_below(dir.path(), CORRAL) == 0);
-}

@@ -1,6 +1,6 @@
 //! What the load generator reports about a server that fails at known requests.
 //!
-//! **Not here**: latencies and rates under these faults (`src/load/tests.rs`, `tests/timing`).
+//! **Not here**: latencies and rates under these faults (`src/commands/load/tests.rs`, `tests/timing`).
 
 use corral_proto::ErrorCode;
 use corral_testkit::bench::{bench, load, measure, outcome, problems, text};
@@ -15,6 +15,7 @@ fn unanswered_and_unsent_requests_are_in_the_histogram() {
     let (_, report, table) = measure(&[&stub], "--duration 100ms --rate 2000 --connections 1 --outstanding 50");
     let requests = json!({"due": 200, "answered": 120, "refused": 0, "lost": 0, "unanswered": 50, "unsent": 30});
     assert_eq!((&report["requests"], &report["latency_us"]["count"]), (&requests, &200.into()), "{table}");
+    assert!(report["latency_us"]["p99"].as_f64() > Some(5e6), "they have waited for seconds: {table}");
     assert!(table.contains("50 never answered"), "{table}");
     assert!(problems(&report).contains(&"missed_rate"), "{table}");
 }

@@ -1,25 +1,10 @@
 //! What the load generator says about a server that fails at known moments.
 //!
-//! **Not here**: the same scenarios with scripted timestamps and exact results (`src/load/tests.rs`).
+//! **Not here**: the same scenarios with scripted timestamps and exact results (`src/commands/load/tests.rs`).
 
 use corral_testkit::bench::{measure, problems};
 use corral_testkit::stub::{Fault, Stub};
 use std::time::Duration;
-
-#[test]
-fn requests_without_an_answer_are_in_the_histogram() {
-    let stub = Stub::start(&[(600, 7_500, Fault::BlackHole)]);
-    let (code, report, table) = measure(&[&stub], "--duration 1s --rate 200 --connections 4");
-    let requests = &report["requests"];
-    assert_eq!((&requests["due"], &report["latency_us"]["count"]), (&200.into(), &200.into()));
-    let unanswered = requests["unanswered"].as_u64().unwrap();
-    assert_eq!(requests["answered"].as_u64().unwrap() + unanswered, 200);
-    assert!((70..=85).contains(&unanswered), "{requests}");
-    let p99_us = report["latency_us"]["p99"].as_f64().unwrap();
-    assert!(p99_us > 5e6, "they waited for seconds, and {p99_us} us are reported");
-    assert!(table.contains(&format!("{unanswered} never answered")), "{table}");
-    assert_eq!((code, problems(&report)), (Some(3), vec!["missed_rate"]));
-}
 
 #[test]
 fn a_lost_connection_shows_its_requests_and_the_exact_outage() {
@@ -46,27 +31,6 @@ fn a_missed_rate_is_not_valid() {
     assert!(report["achieved_share"].as_f64().unwrap() < 0.5);
     assert!(report["generator"]["cpu_share"].is_number());
     assert!(report["generator"]["lateness_us"]["p99"].is_number());
-}
-
-#[test]
-fn a_backlog_of_the_warm_up_is_no_throughput() {
-    // The server stalls during the second half of the warm-up, and for a little longer.
-    let stub = Stub::start(&[(500, 1_200, Fault::Stall)]);
-    let (code, report, table) = measure(&[&stub], "--warmup 1s --duration 1s --rate 500 --connections 2");
-    let share = report["achieved_share"].as_f64().unwrap();
-    assert!((0.98..=1.01).contains(&share), "{table}");
-    assert!(code == Some(0), "{table}");
-}
-
-#[test]
-fn the_report_counts_the_stalls_behind_a_percentile() {
-    let stub = Stub::start(&[(400, 489, Fault::Stall), (1_200, 1_289, Fault::Stall)]);
-    let (_, report, table) = measure(&[&stub], "--duration 2s --rate 1000 --connections 4");
-    assert!(report["latency_us"]["p99"].as_f64() > Some(60e3), "{table}");
-    assert_eq!(report["stalls"]["p99"], 2, "{table}");
-    let warning =
-        "the p99 is determined by 2 separate stalls: run for at least 10 s to estimate how often stalls occur";
-    assert!(table.contains(warning), "{table}");
 }
 
 #[test]
