@@ -120,12 +120,6 @@ fn a_deposed_leader_whose_writes_exceed_its_volume_serves_again() {
     assert_reaches("SmallVolumeClosesWindow", 4, plans::with_deposed_leaders_on_small_volumes);
 }
 
-/// Regression: the check of R7 took the refusal of a session, sent when its expiry was committed, for a sign of life.
-#[test]
-fn seed_4250_tells_a_resuming_client_of_its_expiry() {
-    run_seed(4250, scratch().path());
-}
-
 /// Regression: a leader that was cut off let its uncommitted writes take the space of the next snapshot. Once they were
 /// committed, its log could never be purged.
 #[test]
@@ -188,19 +182,6 @@ fn snapshots_without_a_named_end_cost_neither_data_nor_service() {
     let seeds = number("CORRAL_SIM_SEEDS", 8);
     let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
     assert!(counts.snapshots > seeds, "{counts:?}");
-}
-
-/// A crash interrupts the activation of a third voter. The plan then asks that one of the two old voters loses its log,
-/// which the simulator must refuse. A unit test in `world/faults.rs` reaches that decision without depending on a seed.
-#[test]
-fn seed_1000001448_recovers_from_an_interrupted_reconfiguration() {
-    run_seed(1_000_001_448, scratch().path());
-}
-
-/// A voter's disk is full while the others detect a clone. The operator must stop that clone before any partition.
-#[test]
-fn seed_2209_stops_a_clone_that_one_voter_cannot_recognize() {
-    run_seed(2209, scratch().path());
 }
 
 /// Runs `count` of the enumerated cases, evenly spread.

@@ -1,5 +1,6 @@
 //! The fault plans of the tests. A plan depends only on its arguments.
 
+use corral_engine::disk::thresholds::Thresholds;
 use corral_machine::budget::Bounds;
 use corral_machine::mutation::Mutation;
 use corral_sim::DEFAULT_STEPS;
@@ -35,15 +36,17 @@ pub(crate) fn without_a_disk(seed: u64) -> Plan {
 /// dropped, and an election.
 pub(crate) const HAND_OVER: Duration = Duration::from_millis(1500);
 
-/// No server reaches another one for some seconds. Then there are no more faults.
+/// No server reaches another one for some seconds, and all restart meanwhile, so that no connection is left on which a
+/// vote could wait. Then there are no more faults.
 pub(crate) fn after_an_outage(seed: u64) -> Plan {
     let ms = Duration::from_millis;
     let cut = |member: usize| {
         let kind = Kind::Partition((0..SIZE.servers).map(|other| other == member).collect());
         Fault { number: member, at: ms(300), kind, lasts: ms(60_000) }
     };
+    let restart = Fault { number: 2, at: ms(600), kind: Kind::Blackout, lasts: ms(5) };
     let size = Size { steps: 40_000, ..SIZE };
-    Plan { seed, size, grows: false, settings: Settings::PLAIN, faults: vec![cut(0), cut(1)] }
+    Plan { seed, size, grows: false, settings: Settings::PLAIN, faults: vec![cut(0), cut(1), restart] }
 }
 
 /// The longest election after an outage.
@@ -364,6 +367,12 @@ fn plan_for_core(mutation: Mutation, seed: u64) -> Plan {
             let round = |_| vec![(Kind::FullDisk(0), 3000), (Kind::Burst(16), 0)];
             Plan { settings, ..in_rounds(seed, Size { servers: 1, observers: 0, clients: 32, ..observed }, 40, round) }
         }
+        // The clients send far more at once than a link's queue holds.
+        Mutation::BurstsCloseLinks => {
+            let bounds = Bounds { learner: 96 << 10, recent_txns: 48 << 10, ..Bounds::PRODUCTION };
+            let settings = Settings { bounds, bandwidth: Some(6 << 20), ..small(6 << 10) };
+            Plan { settings, ..in_rounds(seed, Size { clients: 8, ..SIZE }, 150, |_| vec![(Kind::Burst(16), 0)]) }
+        }
         Mutation::JoiningLearnersQueueProposals => {
             let round = |count| match count % 12 {
                 2 => vec![(Kind::Death(3), 5), (Kind::SlowDisk(3), 300)],
@@ -389,10 +398,13 @@ fn plan_for_core(mutation: Mutation, seed: u64) -> Plan {
         }
         Mutation::RecoveryKeepsTheOldTree => {
             let round = |count| match count {
-                1 => vec![(Kind::Growth(60), 0)],
+                1 => vec![(Kind::Growth(150), 0)],
                 _ => vec![(Kind::Death(3), 100)],
             };
-            let settings = Settings { snapshot_size_factor: None, committed_log: 1, ..small(20 << 10) };
+            // The buffers for a received snapshot must shrink with the bounds, in whose margin they lie.
+            let thresholds =
+                Thresholds { received_block_bytes: 32 << 10, received_queue_bytes: 64 << 10, ..Thresholds::PRODUCTION };
+            let settings = Settings { snapshot_size_factor: None, committed_log: 1, thresholds, ..small(20 << 10) };
             Plan { settings, ..in_rounds(seed, observed, 500, round) }
         }
         Mutation::StaleLearnersServe => {
@@ -524,6 +536,14 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
             let chain = [Restart::Last(0), Restart::Last(0), Restart::LeaderLast].map(crash).to_vec();
             let round = |count| vec![(Kind::Aimed(chain.clone()), 100), (Kind::Death(count % 3), 1)];
             Some(in_rounds(seed, SIZE, 250, round))
+        }
+        // An observer has seen a change, and moves to a master whose slow disk has kept it from applying that.
+        "NewerConfigurationRefused" => {
+            let broken = |count| (0..4).map(move |more| (Kind::BrokenConnection((count + more) as u32), 0));
+            let round = |count| broken(count).chain([(Kind::HungDisk((seed as usize + count / 4) % 3), 140)]).collect();
+            let plan = with_changes(seed, &[Change::Nothing], round);
+            let settings = Settings { has_observer_masters: true, ..plan.settings };
+            Some(Plan { settings, size: Size { observers: 2, steps: 16_000, ..plan.size }, ..plan })
         }
         "MultiReadInvalidated" => Some(plan_for(Mutation::SlicedReadsIgnoreChanges, seed)),
         "LeaderDiskTooSlow" => {
