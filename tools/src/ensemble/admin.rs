@@ -10,6 +10,9 @@ use std::time::Duration;
 /// The server waits for at most a minute for the result of a transfer, including its turn.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(65);
 
+/// ZooKeeper's error for a missing permission. It shares the status 403 with the refusals that name their own remedy.
+const NOT_AUTHORIZED: &str = "Not authorized";
+
 /// The ids of the leaders before and after a transfer.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Transferred {
@@ -24,7 +27,10 @@ pub(super) enum NotTransferred {
     Unsupported(&'static str),
     /// No admin server has answered.
     Unreachable(String),
+    /// The credentials are invalid, or lack a permission on `/`.
     Unauthorized(String),
+    /// It refuses the command although the credentials suffice, for example because it comes from another host.
+    Forbidden(String),
     /// The target is no voter.
     InvalidTarget(String),
     Failed(String),
@@ -69,8 +75,10 @@ impl Admin {
             return Ok(Transferred { from, to });
         }
 
+        let refuses = |why: &str| format!("refuses the command ({why})");
         Err(match (status_line.split(' ').nth(1), fields["error"].as_str().map(printable)) {
-            (Some("401" | "403"), Some(why)) => NotTransferred::Unauthorized(format!("refuses the command ({why})")),
+            (Some("403"), Some(why)) if why != NOT_AUTHORIZED => NotTransferred::Forbidden(refuses(&why)),
+            (Some("401" | "403"), Some(why)) => NotTransferred::Unauthorized(refuses(&why)),
             (Some("400"), Some(why)) => NotTransferred::InvalidTarget(format!("reports that {why}")),
             (_, Some(why)) => NotTransferred::Failed(format!("reports that {why}")),
             (Some("405"), None) => NotTransferred::Unsupported("runs Corral 0.3.0 or earlier"),
@@ -99,6 +107,18 @@ mod tests {
         assert!(shed("exit 7").unwrap_err().contains("admin server that does not answer"));
         let silent = admin("exec sleep 1000").shed(33, Duration::from_millis(1));
         assert_eq!(silent, Err("has an admin server that does not answer: timed out after 1ms".to_owned()));
+    }
+
+    #[test]
+    fn only_a_refusal_of_the_credentials_is_unauthorized() {
+        let transfer = |status: &str, error: &str| {
+            let response = format!(r#"HTTP/1.1 {status}\r\n\r\n{{"error": "{error}"}}"#);
+            let route = Route::Command(format!("read -r line; printf '{response}'"));
+            Admin { route, identity: "ip".to_owned() }.transfer_leadership(None).unwrap_err()
+        };
+        assert!(matches!(transfer("401 Unauthorized", "Not authenticated"), NotTransferred::Unauthorized(_)));
+        assert!(matches!(transfer("403 Forbidden", "Not authorized"), NotTransferred::Unauthorized(_)));
+        assert!(matches!(transfer("403 Forbidden", "send it to localhost"), NotTransferred::Forbidden(_)));
     }
 
     #[test]

@@ -31,11 +31,11 @@ pub(super) fn move_leader(
             Err(Failure::Failed(line(&format!("{what}, which cannot hand over; restart it to cause an election"))))
         }
         Err(NotTransferred::Unreachable(what)) => Err(Failure::Failed(line(&format!("{what}; {remedy}")))),
-        Err(NotTransferred::Unauthorized(what)) if what.contains("Not auth") => {
+        Err(NotTransferred::Unauthorized(what)) => {
             Err(Failure::Failed(line(&format!("{what}; pass --auth with all permissions on /"))))
         }
         Err(NotTransferred::InvalidTarget(what)) => Err(Failure::Usage(line(&what))),
-        Err(NotTransferred::Unauthorized(what) | NotTransferred::Failed(what)) => Err(Failure::Failed(line(&what))),
+        Err(NotTransferred::Forbidden(what) | NotTransferred::Failed(what)) => Err(Failure::Failed(line(&what))),
     }
 }
 

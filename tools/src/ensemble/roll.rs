@@ -176,7 +176,9 @@ fn hand_over(
     let text = match transfer_leadership(leader, &before.views[before.leader], None) {
         Ok(Transferred { to, .. }) => format!("handed over to server {to}; by default, clients notice only a pause"),
         Err(NotTransferred::Unsupported(what)) => format!("{what}, so its restart causes an election"),
-        Err(NotTransferred::Unreachable(what) | NotTransferred::Unauthorized(what)) => {
+        Err(
+            NotTransferred::Unreachable(what) | NotTransferred::Unauthorized(what) | NotTransferred::Forbidden(what),
+        ) => {
             format!("is left to hand over on SIGTERM, because it {what}")
         }
         Err(NotTransferred::InvalidTarget(what) | NotTransferred::Failed(what)) => {

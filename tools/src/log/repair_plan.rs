@@ -12,6 +12,7 @@ use crate::failure::Failure;
 use crate::prediction::Server;
 use corral_engine::history::base_snapshot::{Snapshots, is_before};
 use corral_engine::history::epochs::Epochs;
+use corral_engine::history::quarantine;
 use corral_engine::txnlog::Position;
 use corral_proto::Zxid;
 use std::path::{Path, PathBuf};
@@ -110,8 +111,8 @@ impl Plan {
 pub(super) struct Truncations {
     /// Where the log continues from an earlier transaction than the last one before it, and that transaction.
     in_log: Vec<(Position, Zxid)>,
-    /// The member's established epochs, each with the end of the history before it. They also show a truncation if
-    /// the batch after it is lost, too.
+    /// The member's established epochs in order, each with the end of the shortest history that it or a later one
+    /// continues. They also show a truncation if the batch after it is lost, too.
     epoch_starts: Vec<(u32, Zxid)>,
 }
 
@@ -131,21 +132,28 @@ impl Truncations {
         // acknowledged writes of this log, so later epochs prove nothing. Other copies may be of any history.
         let newest = analysis.history.iter().map(|run| run.last.epoch()).max().unwrap_or_default();
         let real = dir.canonicalize().unwrap_or_default();
-        let is_quarantined = real.file_name().is_some_and(|name| name.to_string_lossy().contains(".damaged-"));
-        let epoch_starts = match (server.map(|server| server.files.layout()), real.parent()) {
+        let mut epoch_starts = match (server.map(|server| server.files.layout()), real.parent()) {
             (Some(layout), _) => Epochs::peek_starts(&layout.data_dir, &layout.log_home),
-            (None, Some(home)) if is_quarantined => {
+            (None, Some(home)) if quarantine::is_named_corrupt(&real) => {
                 Epochs::peek_starts(home, home).into_iter().filter(|(epoch, _)| *epoch <= newest).collect()
             }
             (None, _) => Vec::new(),
         };
+
+        epoch_starts.sort_unstable();
+        let mut shortest = Zxid(i64::MAX);
+        for (_, kept) in epoch_starts.iter_mut().rev() {
+            shortest = shortest.min(*kept);
+            *kept = shortest;
+        }
         Truncations { in_log, epoch_starts }
     }
 
     pub(super) fn have_discarded(&self, record: &Record<'_>) -> bool {
         let zxid = record.zxid();
+        let next_epoch = self.epoch_starts.partition_point(|(epoch, _)| *epoch <= zxid.epoch());
         self.in_log.iter().any(|(at, kept)| record.at < *at && zxid > *kept)
-            || self.epoch_starts.iter().any(|(epoch, kept)| zxid.epoch() < *epoch && zxid > *kept)
+            || self.epoch_starts.get(next_epoch).is_some_and(|(_, kept)| zxid > *kept)
     }
 }
 

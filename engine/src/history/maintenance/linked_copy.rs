@@ -21,6 +21,11 @@ fn prefix(dir: &Path, why: &str) -> String {
     format!("{}.{why}-", dir.file_name().unwrap_or_default().display())
 }
 
+/// Returns true if the name of `copy` gives this reason, whichever directory it was made of.
+pub(super) fn has_reason(copy: &Path, why: &str) -> bool {
+    copy.file_name().is_some_and(|name| name.to_string_lossy().contains(&prefix(Path::new(""), why)))
+}
+
 /// The copies of `dir` that were made for this reason, in the order of their numbers.
 pub(super) fn list(dir: &Path, why: &str) -> Vec<(u32, PathBuf)> {
     let prefix = prefix(dir, why);

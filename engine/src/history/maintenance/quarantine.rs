@@ -21,6 +21,9 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// The reason in the name of a corrupt history.
+const DAMAGED: &str = "damaged";
+
 /// The reason in the name of a history that has diverged, from a leader's or from its own digests.
 const GIVEN_UP: &str = "given-up";
 
@@ -35,8 +38,8 @@ pub fn corrupt(files: &Arc<dyn Files>, layout: &DataLayout, corruption: StorageE
     // This comes first. From here on the member does not vote, even if some of its history is still in place.
     Epochs::open_with_copy(files.clone(), &layout.data_dir, &layout.log_home, Zxid::ZERO)?.mark_history_lost()?;
 
-    move_to_quarantine(&**files, &layout.snapshot_dir(), "damaged")?;
-    let quarantined = move_to_quarantine(&**files, &layout.log_dir(), "damaged")?;
+    move_to_quarantine(&**files, &layout.snapshot_dir(), DAMAGED)?;
+    let quarantined = move_to_quarantine(&**files, &layout.log_dir(), DAMAGED)?;
     HighWaterMark::forget(&**files, &layout.data_dir)?;
     Ok(quarantined)
 }
@@ -67,6 +70,11 @@ pub(crate) fn has_copy(layout: &DataLayout) -> Result<bool, StorageError> {
     let has_snapshot = snapshot::list(&layout.snapshot_dir())?.first().is_none_or(|(_, path)| is_copied(path));
     let has_log = segment::list(&layout.log_dir())?.first().is_none_or(|(_, path)| is_copied(path));
     Ok(has_snapshot && has_log)
+}
+
+/// Returns true if `dir` has the name that [`corrupt`] gives a log or a directory of snapshots.
+pub fn is_named_corrupt(dir: &Path) -> bool {
+    linked_copy::has_reason(dir, DAMAGED)
 }
 
 /// Returns true if a copy of the file's directory has this file. Files are compared by their headers, because a copy
