@@ -33,10 +33,7 @@ pub struct Options {
     log_dir: Option<PathBuf>,
 }
 
-/// Exports, and reports what the ZooKeeper server will have.
-///
-/// # Errors
-/// See [`Failure`]. Nothing new is left then.
+/// Leaves nothing new if it fails.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let Options { from, to, log_dir } = options;
     refuse_inside(to, from)?;

@@ -25,16 +25,13 @@ pub(crate) fn is_in_use(path: &Path) -> bool {
     path.ancestors().take(3).any(|home| File::open(home.join(log_location::FILE)).is_ok_and(is_locked))
 }
 
-/// Why a tool stops.
 #[derive(Debug)]
 pub enum Failure {
-    /// The arguments are wrong.
     Usage(String),
     /// The tool failed, or the files that it read are corrupt.
     Failed(String),
     /// A file is not there. A running server deletes files that it no longer needs, so a second look may succeed.
     Missing(String),
-    /// The output could not be written.
     Output(io::Error),
 }
 
@@ -48,7 +45,6 @@ impl Failure {
         }
     }
 
-    /// The exit code of the process.
     pub fn code(&self) -> u8 {
         match self {
             Failure::Usage(_) => 2,

@@ -10,21 +10,17 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-/// Timeout for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Upper bound for a response, in bytes.
 const RESPONSE_MAX: u64 = 16 << 20;
 
-/// How an admin server is reached.
 #[derive(Clone, Debug)]
 pub(crate) enum Route {
-    /// At this address.
     Direct(SocketAddr),
     /// Over the standard input and output of this command for `sh -c`.
     Command(String),
 }
 
-/// The response to a command.
 pub(crate) struct Response {
     pub(crate) status_line: String,
     /// Null if the body is not JSON.

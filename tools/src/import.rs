@@ -29,10 +29,7 @@ pub struct Options {
     without_log: bool,
 }
 
-/// Imports, and reports what the new server has.
-///
-/// # Errors
-/// See [`Failure`]. Nothing new is left then.
+/// Leaves nothing new if it fails.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let Options { from, to, log_dir, corral_log_dir, without_log } = options;
     for new in [to].into_iter().chain(corral_log_dir) {

@@ -24,7 +24,6 @@ pub struct Data<'a> {
     shown: Option<&'a [u8]>,
 }
 
-/// One entry of an ACL.
 #[derive(Debug, Serialize)]
 pub struct Acl<'a> {
     perms: i32,
@@ -40,7 +39,6 @@ impl<'a> Data<'a> {
     }
 }
 
-/// The entries of an ACL.
 pub fn acls(list: AclList<'_>) -> Vec<Acl<'_>> {
     list.iter().map(|acl| Acl { perms: acl.perms, scheme: acl.scheme, id: acl.id }).collect()
 }

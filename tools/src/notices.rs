@@ -52,10 +52,6 @@ struct Crate {
     dir: PathBuf,
 }
 
-/// Prints the notices.
-///
-/// # Errors
-/// There are no sources, `cargo` cannot be run, or a crate has no licence.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let path = options.sources.join("LICENSE");
     let own_license = fs::read_to_string(&path).map_err(|error| {

@@ -39,7 +39,6 @@ pub(crate) struct Server {
     id: Option<ServerId>,
 }
 
-/// How much of the data a prediction reads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Depth {
     /// Neither snapshots nor segments, so only a refusal is certain.
@@ -156,7 +155,6 @@ impl Server {
         Ok(if prediction.keeps_data() { error.to_string() } else { prediction.to_string() })
     }
 
-    /// Predicts a start on the files as they are now.
     pub(crate) fn predict(&self, depth: Depth) -> Result<Prediction, Failure> {
         self.predict_with(depth, &self.files.log, &[])
     }

@@ -18,9 +18,6 @@ pub fn format_ms(time_ms: i64) -> String {
 }
 
 /// Parses a date, with an optional time of day and UTC offset (default: UTC), or milliseconds since 1970.
-///
-/// # Errors
-/// A message for the user.
 #[doc(hidden)]
 pub fn parse_ms(text: &str) -> Result<i64, String> {
     if let Ok(time_ms) = text.parse::<i64>() {
@@ -38,9 +35,6 @@ pub fn parse_ms(text: &str) -> Result<i64, String> {
 }
 
 /// Parses a duration longer than 0, such as `90s` or `1m30s`.
-///
-/// # Errors
-/// A message for the user.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let duration = text.parse::<SignedDuration>().ok().and_then(|duration| Duration::try_from(duration).ok());
     duration.filter(|duration| !duration.is_zero()).ok_or_else(|| "not a duration such as 90s or 5m".to_owned())

@@ -31,7 +31,6 @@ const POSITION_FILE: &str = "place-in-log";
 /// A snapshot and the log after it.
 #[derive(Clone, Debug)]
 pub struct Base {
-    /// Its directory.
     pub dir: PathBuf,
 }
 
@@ -44,9 +43,6 @@ pub(super) struct SegmentFile {
 
 impl Base {
     /// The bases in a backup, newest first.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
     pub fn list(backup: &Path) -> Result<Vec<Base>, Failure> {
         let mut found = Vec::new();
         for entry in fs::read_dir(backup).map_err(StorageError::io("list", backup))? {
@@ -62,9 +58,6 @@ impl Base {
     }
 
     /// The place for the next base, whose snapshot begins at `start`.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
     #[doc(hidden)]
     pub fn next_dir(backup: &Path, start: Zxid) -> Result<PathBuf, Failure> {
         let newest = Base::list(backup)?.first().map_or(0, |base| sequence_number(&base.name()));
@@ -79,25 +72,19 @@ impl Base {
         self.name().ends_with(SUFFIX)
     }
 
-    /// The directory of its snapshot.
     pub fn snapshots(&self) -> PathBuf {
         self.dir.join(SNAPSHOT_DIR)
     }
 
-    /// The directory of its log.
     pub fn log(&self) -> PathBuf {
         self.dir.join(LOG_DIR)
     }
 
     /// Its snapshot. `None` if the log has everything.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
     pub fn snapshot(&self) -> Result<Option<PathBuf>, Failure> {
         Ok(empty_if_missing(snapshot::list(&self.snapshots()))?.into_iter().next().map(|(_, path)| path))
     }
 
-    /// Returns true if its log has a segment.
     pub(super) fn has_log(&self) -> Result<bool, Failure> {
         Ok(!empty_if_missing(segment::list(&self.log()))?.is_empty())
     }
@@ -132,9 +119,6 @@ impl Base {
     }
 
     /// Says in one sentence that its snapshot is missing, if its name shows that it had one.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
     #[doc(hidden)]
     pub fn missing_snapshot(&self) -> Result<Option<String>, Failure> {
         let name = self.name();
@@ -160,15 +144,11 @@ impl Base {
     }
 
     /// The transaction at which its snapshot begins. Zero if the log has everything.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
     pub fn start(&self) -> Result<Zxid, Failure> {
         Ok(self.snapshot()?.and_then(|path| snapshot::start(&path)).unwrap_or_default())
     }
 }
 
-/// Treats a missing directory as an empty one.
 fn empty_if_missing<T>(listed: Result<Vec<T>, StorageError>) -> Result<Vec<T>, StorageError> {
     match listed {
         Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(Vec::new()),
@@ -201,9 +181,6 @@ fn parse_position(text: &str) -> Option<Position> {
 }
 
 /// Checks a whole snapshot. Returns its footer.
-///
-/// # Errors
-/// When it is corrupt or cannot be read.
 pub fn check(path: &Path) -> Result<Footer, StorageError> {
     read(path, |_| Ok(())).map(|summary| summary.footer)
 }

@@ -67,9 +67,6 @@ struct Uncommitted {
 
 impl CopiedLog {
     /// Opens the log in `dir`. It follows a snapshot that was begun at `start`.
-    ///
-    /// # Errors
-    /// [`StorageError::Corrupt`] when its last segment is corrupt, otherwise when a file cannot be read.
     pub fn open(dir: &Path, start: Zxid) -> Result<CopiedLog, StorageError> {
         let is_closed = |path: &PathBuf| segment::parse_name(path).is_some_and(|(_, end)| end.is_some());
         let mut segments = segment::list(dir)?;
@@ -137,10 +134,8 @@ impl CopiedLog {
         self.added
     }
 
-    /// Adds a transaction, whose zxid must be larger than all before.
-    ///
-    /// # Errors
-    /// When a write fails. The log on the disk ends with what was written completely.
+    /// Adds a transaction, whose zxid must be larger than all before. After a failed write, the log on the disk ends
+    /// with what was written completely.
     pub fn append(&mut self, record: &LogRecord<'_>) -> Result<(), Failure> {
         let zxid = record.entry.header.zxid;
         self.group.append_encoded(zxid, record.bytes, NOW);
@@ -155,9 +150,6 @@ impl CopiedLog {
     }
 
     /// Writes the rest and makes it a durable part of the log.
-    ///
-    /// # Errors
-    /// As [`CopiedLog::append`].
     pub fn finish(&mut self) -> Result<(), Failure> {
         self.write_out()?;
         self.commit_tail()
@@ -275,7 +267,6 @@ mod tests {
     use super::*;
     use corral_proto::{Jute, SessionId, Txn, TxnEntry, TxnHeader, Xid};
 
-    /// Adds a transaction with this much data.
     fn append(log: &mut CopiedLog, len: usize) {
         let zxid = Zxid(log.last().0 + 1);
         let data = vec![zxid.0 as u8; len];

@@ -24,7 +24,6 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// The name of the file in a backup.
 const FILE: &str = "manifest.json";
 
 /// The contents of a backup.
@@ -127,9 +126,6 @@ impl Manifest {
     }
 
     /// Records the contents of `backup` after a successful run, which has completed its newest base.
-    ///
-    /// # Errors
-    /// When the backup cannot be listed, or the manifest cannot be written.
     pub fn commit(mut self, backup: &Path) -> Result<(), Failure> {
         if let Some(newest) = Base::list(backup)?.first() {
             self.bases.insert(newest.name(), newest.files()?);

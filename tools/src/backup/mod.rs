@@ -72,11 +72,8 @@ pub struct Options {
     require_confirmed: Option<bool>,
 }
 
-/// Copies what is new, and reports it.
-///
-/// # Errors
-/// See [`Failure`]. Earlier backups stay as they are. If the server's history can be read only in part, that part is
-/// copied.
+/// Copies what is new, and reports it. After a failure, earlier backups stay as they are. If the server's history can
+/// be read only in part, that part is copied.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let Options { from, to, log_dir, require_confirmed } = options;
     refuse_inside(to, from)?;
@@ -172,7 +169,6 @@ fn copy(source: &Source<'_>, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<(S
     Ok((summary, caveat))
 }
 
-/// Where a successful run has ended.
 struct Outcome {
     base: Base,
     last: Zxid,

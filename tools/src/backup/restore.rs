@@ -60,10 +60,7 @@ pub struct Options {
     subtree: subtree::Options,
 }
 
-/// Restores, and reports the result.
-///
-/// # Errors
-/// See [`Failure`]. No new directory is left then.
+/// Leaves no new directory if it fails.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let Options { from, to, log_dir, zxid, time, allow_incomplete, subtree, .. } = options;
     let target = match (*time, *zxid) {

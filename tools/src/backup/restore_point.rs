@@ -35,10 +35,8 @@ pub(super) struct Timed {
     pub(super) time_ms: i64,
 }
 
-/// What to restore.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Target {
-    /// Everything.
     Newest,
     /// Everything up to this transaction.
     Upto(Zxid),
@@ -46,7 +44,6 @@ pub(super) enum Target {
     At(i64),
 }
 
-/// Where it is.
 pub(super) struct RestorePoint {
     pub(super) base: Base,
     /// The tree of the base's snapshot.
@@ -59,9 +56,6 @@ pub(super) struct RestorePoint {
 }
 
 /// Finds the newest base that has what is wanted.
-///
-/// # Errors
-/// The backup does not have it, or cannot be read.
 pub(super) fn find(
     backup: &Path,
     target: Target,
@@ -362,7 +356,6 @@ impl Passes {
         Passes { time_ms, before: None, passed: Vec::new() }
     }
 
-    /// Adds the next transaction.
     pub(super) fn add(&mut self, next: Timed) {
         if next.time_ms <= self.time_ms {
             self.before = Some(next);

@@ -45,7 +45,6 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes at the end of a snapshot that are compared. They have the footer, whose checksum covers the whole file.
 const FOOTER_BYTES: u64 = 4096;
 
-/// The history of a server.
 pub(super) struct Source<'a> {
     pub(super) files: &'a StoredHistory,
     /// Only for a running member that confirms commit points.
@@ -69,10 +68,8 @@ pub(super) struct Extended {
     pub(super) end: End,
 }
 
-/// A new base.
 pub(super) struct Copied {
     pub(super) dir: PathBuf,
-    /// Its last transaction.
     pub(super) last: Zxid,
     /// What it lacks of the server's history.
     pub(super) incomplete_reason: Option<String>,

@@ -8,7 +8,6 @@ use super::manifest::Manifest;
 use crate::failure::Failure;
 use std::path::Path;
 
-/// What a restore expects of a backup.
 pub(super) struct Verifier {
     /// It is empty if the backup has no usable one.
     pub(super) manifest: Manifest,

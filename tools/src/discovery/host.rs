@@ -17,7 +17,6 @@ pub(crate) const DEFAULT_HOST: &str = "localhost:2181";
 pub(crate) const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 const SRVR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The client address of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Host {
     /// `host:port`, with an IPv6 address in brackets.

@@ -36,7 +36,6 @@ pub(super) enum NotTransferred {
     Failed(String),
 }
 
-/// The admin server of a member.
 #[derive(Clone, Debug)]
 pub(crate) struct Admin {
     pub(crate) route: Route,
@@ -52,10 +51,8 @@ impl Admin {
         response.map_err(|error| format!("has an admin server that does not answer: {error}"))
     }
 
-    /// Closes a share of the member's client connections, and returns when that is done. Returns their number.
-    ///
-    /// # Errors
-    /// A phrase that follows the name of the member.
+    /// Closes a share of the member's client connections, and returns when that is done. Returns their number. The
+    /// error is a phrase that follows the name of the member.
     pub(super) fn shed(&self, percentage: u64, timeout: Duration) -> Result<u64, String> {
         let body = format!("{{\"percentage\": {percentage}}}");
         let Response { status_line, fields } = self.post("shed_connections", &body, timeout)?;

@@ -45,7 +45,6 @@ impl FromStr for Named {
     }
 }
 
-/// A server that joins, with its line.
 struct Joining {
     id: ServerId,
     spec: ServerSpec,
@@ -67,7 +66,6 @@ type MemberStates = BTreeMap<ServerId, Result<Synchronized, String>>;
 /// The result of one attempt: done, or what is missing for that.
 type Attempt<T> = Result<T, String>;
 
-/// An ensemble that is being changed.
 pub(super) struct Change<'a> {
     deployment: Deployment,
     access: Access,
@@ -104,7 +102,6 @@ impl<'a> Change<'a> {
         self.apply(None, Some(&joining))
     }
 
-    /// Removes a member.
     pub(super) fn remove(mut self, id: ServerId) -> Result<(), Failure> {
         // It was never added, or another program has removed it.
         if !self.committed.servers().contains_key(&id) && self.deployment.find(id).is_some() {
@@ -453,7 +450,6 @@ impl<'a> Change<'a> {
         Ok(Err(retry_reason))
     }
 
-    /// Queries all members of `configuration`.
     fn poll_members(&self, configuration: &Configuration) -> MemberStates {
         let query =
             |id, spec| self.deployment.address(id, spec).and_then(|address| self.probe(id, &address, configuration));

@@ -13,7 +13,6 @@ use corral_zab::server_spec::{Endpoint, ServerSpec};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// The members of one ensemble.
 pub(super) enum Deployment {
     /// In this directory. `server` is the program for a new member, if it is not the one beside the tool.
     Local { dir: PathBuf, server: Option<PathBuf> },
@@ -67,10 +66,7 @@ impl Deployment {
         Ok((deployment, configuration))
     }
 
-    /// Where the member with this line serves clients.
-    ///
-    /// # Errors
-    /// Why there is nobody to query, as a phrase that follows its name.
+    /// Where the member with this line serves clients. The error is a phrase that follows its name.
     pub(super) fn address(&self, id: ServerId, spec: &ServerSpec) -> Result<String, String> {
         match self {
             Deployment::Local { .. } => self.find(id).ok_or("has no directory here")?.address(),

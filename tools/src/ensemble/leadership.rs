@@ -12,9 +12,6 @@ use std::io::Write;
 
 /// Moves the leadership to the server with the id `target`, or else to the best other voter. `remedy` says what to do
 /// if the admin server of the leader cannot be reached.
-///
-/// # Errors
-/// One line that says why the target does not lead, and what to do.
 pub(super) fn move_leader(
     members: &[Box<dyn Target>],
     target: Option<u64>,

@@ -39,7 +39,6 @@ pub(super) const DEFAULT_DIR: &str = "corral-ensemble";
 /// Bytes at the end of a server's log in which its last line is.
 const TAIL_BYTES: u64 = 4096;
 
-/// Pause between two checks of a member.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long to wait for members to serve, or to stop.
@@ -117,7 +116,6 @@ impl LocalMember {
         Some(format!("{}\n{}\n", process_identity(pid)?, self.dir.display()))
     }
 
-    /// Records the process that was just started for it.
     fn record_process(&self, pid: u32) -> std::io::Result<()> {
         std::fs::write(self.dir.join(PROCESS), self.process_record(pid.cast_signed()).unwrap_or_default())?;
         std::fs::write(self.dir.join(PID), format!("{pid}\n"))
@@ -138,7 +136,6 @@ impl LocalMember {
         Some((srvr.mode()?.to_owned(), srvr.field("Zxid")?.to_owned()))
     }
 
-    /// Starts `server` with its configuration.
     pub(super) fn launch(&self, server: &Path) -> Result<(), Failure> {
         let failed = |error: std::io::Error| {
             Failure::Failed(format!("member {}: cannot start {}: {error}", self.id, server.display()))
@@ -160,7 +157,6 @@ impl LocalMember {
             .map_err(|error| Failure::Failed(format!("member {}: cannot signal process {pid:?}: {error}", self.id)))
     }
 
-    /// Waits until its process has ended.
     pub(super) fn await_exit(&self) -> Result<(), Failure> {
         let deadline = Instant::now() + TIMEOUT;
         while self.pid().is_some() {
@@ -217,7 +213,6 @@ fn newest_line(dir: &Path, id: u8) -> Option<ServerSpec> {
     lines.max_by_key(|(version, _)| *version).map(|(_, line)| line)
 }
 
-/// Returns true if `dir` has a member.
 pub(super) fn exists(dir: &Path) -> bool {
     (1..=u8::MAX).any(|id| LocalMember::read(dir, id).is_some())
 }

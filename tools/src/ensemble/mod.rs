@@ -214,10 +214,6 @@ impl AdminTargets {
     }
 }
 
-/// Runs `ensemble`.
-///
-/// # Errors
-/// One line; see [`Failure`].
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     match &options.command {
         Action::Start(start) => self::start(start, out),

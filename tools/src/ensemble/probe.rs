@@ -46,10 +46,8 @@ impl Synchronized {
 }
 
 impl Access {
-    /// Queries the server at `address` for its role, and for its configuration after a `sync`.
-    ///
-    /// # Errors
-    /// Why it is not synchronized, as a phrase that follows its name.
+    /// Queries the server at `address` for its role, and for its configuration after a `sync`. The error says why it is
+    /// not synchronized, as a phrase that follows its name.
     pub(super) fn probe(&self, address: &str) -> Result<Synchronized, String> {
         let (mode, mut client) = self.connect(address)?;
         let text = sync_and_read_config(&mut client).map_err(|error| format!("does not complete a sync: {error}"))?;
@@ -61,10 +59,8 @@ impl Access {
         Ok(Synchronized { mode, configuration, session })
     }
 
-    /// Sends a reconfiguration through the server at `address`. The inner error is that of the request.
-    ///
-    /// # Errors
-    /// Why nothing was sent, as a phrase that follows the server's name.
+    /// Sends a reconfiguration through the server at `address`. The inner error is that of the request. The error says
+    /// why nothing was sent, as a phrase that follows the server's name.
     pub(super) fn reconfigure(
         &self,
         address: &str,

@@ -20,7 +20,6 @@ use std::time::{Duration, Instant};
 pub(super) struct Remote {
     host: Host,
     security: ClientSecurity,
-    /// The command that restarts it.
     command: String,
     admin: AdminOptions,
     running: Option<Child>,

@@ -15,13 +15,8 @@ use std::time::{Duration, Instant};
 
 /// A member that can be restarted. All texts are phrases that follow its name.
 pub(super) trait Target {
-    /// Its name among the members.
     fn name(&self) -> &str;
 
-    /// Queries its role.
-    ///
-    /// # Errors
-    /// Why it does not serve.
     fn query(&self) -> Result<View, String>;
 
     /// Queries how many members it counts.
@@ -30,31 +25,17 @@ pub(super) trait Target {
     /// Returns true if a client can open a session on it.
     fn accepts_sessions(&self) -> bool;
 
-    /// Its admin server.
-    ///
-    /// # Errors
-    /// Why there is none.
     fn admin(&self) -> Result<Admin, String>;
 
-    /// Checks what can be known about its restart in advance.
-    ///
-    /// # Errors
-    /// Why it would not come back.
+    /// Checks what can be known about its restart in advance. The error says why it would not come back.
     fn check(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// Begins its restart.
-    ///
-    /// # Errors
-    /// Why that is not possible.
     fn begin(&mut self) -> Result<(), String>;
 
     /// Goes on with its restart. `None` if a new process has taken the place of the old one, or else what is missing
-    /// for that.
-    ///
-    /// # Errors
-    /// Why there will be no new process.
+    /// for that. The error says why there will be no new process.
     fn proceed(&mut self) -> Result<Option<String>, String>;
 }
 
@@ -77,10 +58,7 @@ pub(super) struct MemberError {
 
 /// Restarts those members of an ensemble whose indexes are in `chosen`, or says in which order it would. `timeout` is
 /// the longest time for one member. Returns how many clients each member had before. `None` if nothing was to be
-/// restarted.
-///
-/// # Errors
-/// One line that says which member is not there or did not come back. No other member is touched after that.
+/// restarted. Once a member is missing or does not come back, no other member is touched.
 pub(super) fn roll(
     members: &mut [Box<dyn Target>],
     mut chosen: Vec<usize>,
@@ -223,7 +201,6 @@ fn warn_of_risks(ensemble: &Complete, leader: &str, out: &mut dyn Write) -> Resu
     Ok(())
 }
 
-/// Queries all members.
 pub(super) fn poll_members(members: &[Box<dyn Target>]) -> Result<Complete, MemberError> {
     let mut views = Vec::new();
     let mut errors = Vec::new();
@@ -257,9 +234,6 @@ pub(super) fn poll_members(members: &[Box<dyn Target>]) -> Result<Complete, Memb
 }
 
 /// Restarts one member, and waits until the ensemble is complete. `before` is what the member reported last.
-///
-/// # Errors
-/// A sentence that says what is missing.
 fn restart(
     members: &mut [Box<dyn Target>],
     member: usize,
@@ -316,10 +290,7 @@ fn check_rejoined(members: &[Box<dyn Target>], member: usize, before: &View) -> 
     poll_members(members)
 }
 
-/// Writes a line with the time, at once.
-///
-/// # Errors
-/// Also if the reader has closed the output. Other tools are done then, but here members may be left.
+/// Writes a line with the time, at once. A closed output is a failure, because members may be left to restart.
 pub(super) fn report(out: &mut dyn Write, text: &str) -> Result<(), Failure> {
     writeln!(out, "{:.0}  {text}", Timestamp::now())
         .and_then(|()| out.flush())

@@ -27,7 +27,6 @@ pub(super) struct Selection {
     pub(super) client: ClientOptions,
 }
 
-/// The members of an ensemble.
 pub(super) enum Members {
     /// Those in this directory, which this tool starts and stops.
     Local(PathBuf),

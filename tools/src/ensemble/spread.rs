@@ -18,21 +18,16 @@ use std::time::{Duration, Instant};
 const ROUNDS: usize = 4;
 /// How long to wait for clients that do not come back.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause between two questions to the members.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A member closes more connections than this in a second.
 const SHED_RATE_MIN: u64 = 200;
 
-/// The number of clients of each member.
 pub(super) fn clients(views: &[View]) -> Vec<u64> {
     views.iter().map(|view| view.clients).collect()
 }
 
 /// Spreads the clients so that each member has at least half of an even share, and says how many each one has. `before`
 /// has the numbers before a restart. `remedy` says how to do it otherwise.
-///
-/// # Errors
-/// The output cannot be written.
 pub(super) fn spread(
     members: &[Box<dyn Target>],
     before: Option<&[u64]>,
@@ -112,9 +107,6 @@ fn shares(views: &[View], leader_serves: bool) -> Vec<u64> {
 }
 
 /// Lets all members close their shares at the same time.
-///
-/// # Errors
-/// Why one of them does not do it.
 fn shed(members: &[Box<dyn Target>], current: &[View], shares: &[u64]) -> Result<(), String> {
     std::thread::scope(|scope| {
         let mut threads = Vec::new();

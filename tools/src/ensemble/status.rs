@@ -10,7 +10,6 @@ use corral_net::ClientSecurity;
 use corral_table::{Table, printable};
 use std::io::Write;
 
-/// Prints the members on this machine.
 pub(super) fn local(members: &[LocalMember], out: &mut dyn Write) -> Result<(), Failure> {
     writeln!(out, "member  client address    process   mode       zxid")?;
     for member in members {
@@ -32,10 +31,8 @@ pub(super) fn local(members: &[LocalMember], out: &mut dyn Write) -> Result<(), 
     Ok(())
 }
 
-/// Prints members that are known by their addresses, and below them why any does not answer.
-///
-/// # Errors
-/// None of them answers.
+/// Prints members that are known by their addresses, and below them why any does not answer. Fails only if none of them
+/// answers.
 pub(super) fn remote(hosts: &[Host], security: &ClientSecurity, out: &mut dyn Write) -> Result<(), Failure> {
     let contacts: Vec<Result<Contact, String>> = std::thread::scope(|scope| {
         let queries = Vec::from_iter(hosts.iter().map(|host| scope.spawn(|| Contact::new(&host.name, security))));

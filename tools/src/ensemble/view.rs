@@ -22,17 +22,12 @@ pub(super) struct View {
     pub(super) mode: String,
     /// The newest zxid that it has applied.
     pub(super) zxid: u64,
-    /// The number of its client connections.
     pub(super) clients: u64,
-    /// It runs Corral, not ZooKeeper.
     pub(super) is_corral: bool,
 }
 
 impl View {
-    /// Queries the server there.
-    ///
-    /// # Errors
-    /// Why it is no serving member, as a phrase that follows its name.
+    /// The error says why the server is no serving member, as a phrase that follows its name.
     pub(super) fn query(server: impl Into<Endpoint>) -> Result<View, String> {
         let reply = Srvr::query(server, QUERY_TIMEOUT).map_err(|error| format!("does not answer: {error}"))?;
         View::parse(&reply)
@@ -69,9 +64,6 @@ impl View {
 }
 
 /// Opens a session and closes it. No four-letter word that is allowed by default shows `leaderServes=no`.
-///
-/// # Errors
-/// Why the server has not granted the session.
 pub(super) fn try_session(server: impl Into<Endpoint>) -> Result<(), String> {
     let client = BlockingClient::connect(server, Session::new(SESSION_TIMEOUT), SESSION_TIMEOUT)
         .map_err(|error| error.to_string())?;

@@ -55,10 +55,8 @@ pub struct SegmentStats {
     claim: Position,
 }
 
-/// The result of an analysis.
 #[derive(Debug, Default)]
 pub struct Analysis {
-    /// Where the log begins.
     pub begin: LogStart,
     /// One entry for each segment, in the order of the log.
     pub tallies: Vec<SegmentStats>,
@@ -82,10 +80,8 @@ impl Analysis {
     /// everything up to that transaction.
     ///
     /// A write of a running server can look like corruption for a moment, and it may delete a segment meanwhile. So the
-    /// analysis repeats until two in a row find the same corruption, at most `PASSES_MAX` times.
-    ///
-    /// # Errors
-    /// When a file cannot be read, or transactions between `after` and the log are missing.
+    /// analysis repeats until two in a row find the same corruption, at most `PASSES_MAX` times. Fails if transactions
+    /// between `after` and the log are missing.
     pub fn of(dir: &Path, after: Option<Zxid>) -> Result<(Vec<Segment>, Analysis), Failure> {
         let mut previous_faults = None;
         let mut passes = 1;
@@ -284,13 +280,11 @@ impl SegmentStats {
         }
     }
 
-    /// Extends the range of zxids to include these.
     #[doc(hidden)]
     pub fn widen_zxids(&mut self, low: Zxid, high: Zxid) {
         self.zxids = Some(self.zxids.map_or((low, high), |(first, last)| (first.min(low), last.max(high))));
     }
 
-    /// Extends the range of times to include these.
     #[doc(hidden)]
     pub fn widen_times(&mut self, low: i64, high: i64) {
         self.times_ms = Some(self.times_ms.map_or((low, high), |(first, last)| (first.min(low), last.max(high))));

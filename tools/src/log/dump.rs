@@ -59,10 +59,7 @@ pub struct Options {
     data: bool,
 }
 
-/// Prints the selected transactions.
-///
-/// # Errors
-/// See [`Failure`]. Corruption is an error, after all that is readable was printed.
+/// Corruption is an error, after all that is readable was printed.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     match &options.paths[..] {
         [dir] if dir.is_dir() => {

@@ -16,15 +16,11 @@ pub struct Extent {
     pub prev: BatchRef,
     /// Its last batch, as a following batch would name it.
     pub end: BatchRef,
-    /// The numbers of its segments.
     pub segments: Vec<u32>,
-    /// Its first transaction.
     pub first: Zxid,
-    /// Its last transaction.
     pub last: Zxid,
     /// The last transaction before it, which may be unreadable.
     pub prev_last: Zxid,
-    /// Number of batches.
     pub batches: u64,
     /// Number of transactions that can be read.
     pub records: u64,
@@ -42,7 +38,6 @@ pub struct Extent {
 pub struct Broken {
     /// The offset of the fault in the segment, in bytes.
     pub offset: u64,
-    /// What is wrong there.
     pub why: String,
     /// Number of transactions that the batch held.
     pub count: u64,

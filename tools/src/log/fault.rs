@@ -16,17 +16,13 @@ use std::path::{Path, PathBuf};
 /// Corruption that makes a server refuse the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// The corrupt file.
     pub file: PathBuf,
     /// The offset of the corruption in the file, in bytes.
     pub offset: u64,
-    /// What is wrong there.
     pub why: String,
-    /// Which transactions are lost.
     pub lost: Lost,
 }
 
-/// The transactions that are lost to a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lost {
     /// The header of a segment is corrupt. Its batches may still be readable; if not, other faults name the
@@ -51,11 +47,8 @@ pub enum Lost {
     },
     /// Some transactions of one batch.
     Within {
-        /// The first transaction of the batch.
         first: Zxid,
-        /// The last transaction of the batch.
         last: Zxid,
-        /// Number of transactions in the batch.
         count: u64,
         /// Number of those that can be read.
         readable: u64,
@@ -65,9 +58,6 @@ pub enum Lost {
 }
 
 /// Returns a fault for each segment with a corrupt header.
-///
-/// # Errors
-/// When a file cannot be read.
 pub fn headers(segments: &[Segment]) -> Result<Vec<Fault>, Failure> {
     let mut faults = Vec::new();
     for segment in segments {
@@ -88,9 +78,6 @@ pub fn headers(segments: &[Segment]) -> Result<Vec<Fault>, Failure> {
 /// Locates the gap between `end` and the first batch of `next`: returns the file, the offset, and what is
 /// wrong there. That batch names the end of the missing batch before it, which tells in which segment the
 /// missing batch was.
-///
-/// # Errors
-/// When a file cannot be read.
 #[doc(hidden)]
 pub fn locate_gap(segments: &[Segment], end: Position, next: &Extent) -> Result<(PathBuf, u64, String), Failure> {
     let find = |number| segments.iter().find(|segment| segment.number() == number);

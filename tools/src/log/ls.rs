@@ -25,10 +25,7 @@ const LEFT: [usize; 7] = [1, 3, 6, 7, 8, 9, 11];
 
 type Row = [String; HEADERS.len()];
 
-/// Prints the table for the log at `path`.
-///
-/// # Errors
-/// See [`Failure`]. Corruption is shown in the table, and is not an error.
+/// Corruption is shown in the table, and is not an error.
 pub fn run(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     let dir = log_dir(path)?;
     let (segments, analysis) = Analysis::of(&dir, None)?;

@@ -103,9 +103,6 @@ fn range(first: Zxid, last: Zxid) -> String {
 }
 
 /// Runs one command. Its output goes to `out`, warnings about the output to `warn`.
-///
-/// # Errors
-/// See [`Failure`].
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     match &options.command {
         Command::Ls(Dir { dir }) => ls::run(dir, out),

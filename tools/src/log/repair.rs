@@ -77,10 +77,8 @@ impl Ranges {
     }
 }
 
-/// Writes the new log, and reports what it holds and what it lacks.
-///
-/// # Errors
-/// See [`Failure`]. Dropped transactions are not an error, but a new log with which the server cannot start is one.
+/// Writes the new log, and reports what it holds and what it lacks. Dropped transactions are not an error, but a new
+/// log with which the server cannot start is one.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let (dir, server) = server::find(&options.dir, options.log_dir.as_deref())?;
     refuse_inside(&options.to, &dir)?;
@@ -244,7 +242,6 @@ struct Repair<'a> {
 }
 
 impl<'a> Repair<'a> {
-    /// Begins a new log in `to`.
     fn new(
         segments: &'a [Segment],
         analysis: &Analysis,

@@ -27,9 +27,6 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Begins behind the last corruption that a snapshot of `after` covers.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
     pub(super) fn new(segments: Vec<Segment>, analysis: Analysis, after: Option<Zxid>) -> Result<Plan, Failure> {
         let mut plan = Plan { segments, analysis, is_empty: false };
         let last = plan.last_before_corruption()?;
@@ -47,9 +44,6 @@ impl Plan {
 
     /// Begins at the newest usable snapshot of `server` instead, if that recovers more. A `salvage` also counts the
     /// batches after corruption.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
     pub(super) fn or_after_snapshot(self, server: &Server, salvage: bool) -> Result<Plan, Failure> {
         let last_intact =
             if salvage { self.analysis.history.iter().rfind(|extent| extent.broken.is_none()) } else { None };
@@ -159,9 +153,6 @@ impl Truncations {
 
 /// The snapshots that need more than a log that begins after `from` and ends with `last`. `None` if the remaining ones
 /// do not reach back to that log, or if no data would remain at all.
-///
-/// # Errors
-/// When a snapshot cannot be read.
 pub(super) fn snapshots_ahead(snapshots: &Snapshots, from: Zxid, last: Zxid) -> Result<Option<Vec<PathBuf>>, Failure> {
     let selection = snapshots.select(|start, path| {
         if is_before(last, start) {

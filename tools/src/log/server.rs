@@ -20,10 +20,7 @@ pub(super) const NOT_FOUND: &str =
     "only the log was read; specify the server's dataDir to take its snapshots into account";
 
 /// The directory of the segments, and the files of their server if the user has `named` its `dataDir` or the log is in
-/// that directory.
-///
-/// # Errors
-/// When there is no log, or `named` is a `dataDir` that lacks its own log.
+/// that directory. Fails if there is no log, or if `named` is a `dataDir` that lacks its own log.
 pub(super) fn find(named: &Path, log_home: Option<&Path>) -> Result<(PathBuf, Option<Server>), Failure> {
     if log_home.is_some() || StoredHistory::is_data_dir(named) {
         let server = Server::locate_unchecked(named, log_home)?;
@@ -49,9 +46,6 @@ pub(super) fn find(named: &Path, log_home: Option<&Path>) -> Result<(PathBuf, Op
 /// Like [`Analysis::of`], but without `after` it skips the log before missing segments that a snapshot of `server`
 /// covers, and says so. A shutdown of an earlier release could leave such a gap. Also returns the zxid after which the
 /// log was analyzed.
-///
-/// # Errors
-/// As [`Analysis::of`].
 pub(super) fn analysis(
     dir: &Path,
     after: Option<Zxid>,

@@ -10,10 +10,8 @@ use corral_proto::Zxid;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-/// An opened segment.
 #[derive(Debug)]
 pub struct Segment {
-    /// The file, opened for reading.
     pub open: OpenSegment,
     /// What is wrong with its header, if anything. A server refuses to start with such a segment.
     pub wrong: Option<String>,
@@ -26,12 +24,10 @@ impl AsRef<OpenSegment> for Segment {
 }
 
 impl Segment {
-    /// Its number.
     pub fn number(&self) -> u32 {
         self.open.header().number
     }
 
-    /// The name of its file, without the directory.
     pub fn name(&self) -> String {
         file_name(self.open.path())
     }
@@ -43,17 +39,11 @@ pub fn file_name(path: &Path) -> String {
 }
 
 /// The directory that holds the segments of the log at `path`.
-///
-/// # Errors
-/// When there is no log at `path`, or it cannot be read.
 pub fn log_dir(path: &Path) -> Result<PathBuf, Failure> {
     find_log(path).map_err(Failure::of_argument)
 }
 
 /// Opens all segments in `dir`, in the order of the log.
-///
-/// # Errors
-/// When a file cannot be read, or has another format version.
 pub fn open_all(dir: &Path) -> Result<Vec<Segment>, Failure> {
     let mut segments = Vec::new();
     for (number, path) in segment::list(dir)? {
@@ -85,9 +75,6 @@ fn infer_blocks(segments: &mut [Segment]) -> Result<(), Failure> {
 }
 
 /// Opens one segment file, in any directory and under any name.
-///
-/// # Errors
-/// When the file is not a segment, cannot be read, or has another format version.
 #[doc(hidden)]
 pub fn open_file(path: &Path) -> Result<Segment, Failure> {
     if !path.is_file() {
@@ -110,10 +97,8 @@ pub fn open_file(path: &Path) -> Result<Segment, Failure> {
     Ok(Segment { open, wrong })
 }
 
-/// The index of the first segment that a server needs if its snapshot holds everything up to `after`.
-///
-/// # Errors
-/// When the log begins later, so that transactions between the snapshot and the log are missing.
+/// The index of the first segment that a server needs if its snapshot holds everything up to `after`. Fails if the log
+/// begins later, so that transactions between the snapshot and the log are missing.
 pub fn needed_after(segments: &[Segment], after: Zxid) -> Result<usize, Failure> {
     let mut needed = None;
     let mut first = None;

@@ -37,7 +37,6 @@ pub enum Op {
     Multi,
 }
 
-/// A transaction and its position.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct View<'a> {
@@ -52,7 +51,6 @@ pub struct View<'a> {
     offset: u32,
 }
 
-/// The change that a transaction makes.
 #[derive(Debug, Serialize)]
 struct Change<'a> {
     op: Op,
@@ -117,7 +115,6 @@ struct Create<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Describes a record, with its data only if `with_data` is set.
     pub fn new(record: &Record<'a>, with_data: bool) -> View<'a> {
         let header = &record.entry.header;
         View {

@@ -35,10 +35,7 @@ pub struct Options {
     after: Option<Zxid>,
 }
 
-/// Checks a log.
-///
-/// # Errors
-/// [`Failure::Failed`] when the log is corrupt, or its server would not serve it; see [`Failure`] for the others.
+/// Fails if the log is corrupt, or if its server would not serve it.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let (dir, server) = server::find(&options.dir, options.log_dir.as_deref())?;
     let Some(server) = server else { return verify(&dir, options.after, None, None, out) };

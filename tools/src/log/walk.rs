@@ -18,11 +18,9 @@ use std::ops::ControlFlow;
 /// A batch with a valid header.
 #[derive(Debug)]
 pub struct FoundBatch {
-    /// The position of the batch.
     pub at: Position,
     /// The position of the next batch, if that is in the same segment.
     pub end: Position,
-    /// Its header.
     pub header: BatchHeader,
     body: Body,
 }
@@ -33,21 +31,16 @@ enum Body {
     Broken { offset: u64, why: &'static str, partial: PartialBatch },
 }
 
-/// A transaction and its position.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
     /// Number of records before it in its batch.
     pub index: u32,
-    /// The position of the record.
     pub at: Position,
-    /// The encoded transaction.
     pub bytes: &'a [u8],
-    /// The decoded transaction.
     pub entry: TxnEntry<'a>,
 }
 
 impl Record<'_> {
-    /// Its zxid.
     pub fn zxid(&self) -> Zxid {
         self.entry.header.zxid
     }
@@ -58,7 +51,6 @@ impl Record<'_> {
 pub struct Flaw {
     /// Its offset in the segment, in bytes.
     pub offset: u64,
-    /// What is wrong there.
     pub why: String,
     /// The checksum is right, so the bytes are as they were written. This is corruption, not a torn write,
     /// whatever follows.
@@ -70,7 +62,6 @@ pub struct Flaw {
 pub struct Contents<'a> {
     /// The transactions, by ascending zxid.
     pub records: Vec<Record<'a>>,
-    /// The first fault, if there is one.
     pub flaw: Option<Flaw>,
 }
 
@@ -100,7 +91,6 @@ impl FoundBatch {
         BatchRef { at: self.end, crc }
     }
 
-    /// Decodes the records of the batch.
     pub fn contents(&self) -> Contents<'_> {
         match &self.body {
             Body::Whole(loaded) => {
@@ -143,9 +133,6 @@ impl FoundBatch {
 }
 
 /// Reads the first batch of each segment. Returns which batch each segment goes on after.
-///
-/// # Errors
-/// When a file cannot be read.
 pub fn links(segments: &[Segment]) -> Result<Links, StorageError> {
     let mut firsts = Vec::new();
     for (index, segment) in segments.iter().enumerate() {
@@ -175,7 +162,6 @@ pub struct Walk<'a> {
     chain: Chain,
 }
 
-/// Where a log begins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogStart {
     /// The batch before the first one: none, or one in a segment that was deleted because a snapshot covers
@@ -192,9 +178,6 @@ impl LogStart {
     /// exists, the log begins with that batch. If it names a place in an existing segment, batches before it
     /// are missing, and the log begins at the start. After a leader's snapshot or a restore, the very first batch also
     /// follows a transaction.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
     pub fn of(segments: &[Segment]) -> Result<LogStart, StorageError> {
         let start = segments.first().map(|Segment { open, .. }| open.position(open.first_batch())).unwrap_or_default();
         for segment in segments {
@@ -232,17 +215,11 @@ pub(super) fn find_batch(segments: &[Segment], at: Position) -> Result<Option<Fo
 
 impl<'a> Walk<'a> {
     /// Starts at the beginning of the log.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
     pub fn new(segments: &'a [Segment], beginning: &LogStart) -> Result<Walk<'a>, StorageError> {
         Walk::from(segments, beginning.at, beginning.prev)
     }
 
     /// Starts with the batch at `at`, which follows `prev`.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
     pub fn from(segments: &'a [Segment], at: Position, prev: BatchRef) -> Result<Walk<'a>, StorageError> {
         let index = segments.iter().position(|segment| segment.number() == at.segment).unwrap_or(segments.len());
         Ok(Walk { segments, chain: Chain::starting_at(links(segments)?, prev, Location { index, offset: at.offset }) })
@@ -267,18 +244,12 @@ impl<'a> Walk<'a> {
     }
 
     /// Reads the first batch of each segment again, because a running server may have written more.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
     pub fn refresh(&mut self) -> Result<(), StorageError> {
         self.chain.relink(links(self.segments)?);
         Ok(())
     }
 
     /// The next batch of the chain, or `None` at its end.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
     pub fn next_batch(&mut self) -> Result<Option<FoundBatch>, StorageError> {
         let found = self.chain.next_batch(self.segments)?;
         Ok(found.map(|found| FoundBatch::whole(&self.segments[found.index], found.at, found.batch)))
@@ -295,7 +266,6 @@ pub struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    /// Starts with the first batch.
     pub fn new(segment: &'a Segment) -> Scan<'a> {
         Scan::from(segment, segment.open.first_batch())
     }
@@ -306,9 +276,6 @@ impl<'a> Scan<'a> {
     }
 
     /// The next batch with a valid header, or `None` at the end of the file.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
     pub fn next_batch(&mut self) -> Result<Option<FoundBatch>, StorageError> {
         self.skipped = None;
         let open = &self.segment.open;

@@ -35,16 +35,11 @@ pub(super) struct AclScan {
     pub(super) unknown: BTreeMap<String, Nodes>,
     /// The nodes whose ACL may not be read.
     pub(super) unreadable: Nodes,
-    /// Number of nodes that were looked at.
     pub(super) seen: usize,
-    /// There are more nodes.
     pub(super) has_more: bool,
 }
 
 /// Looks at up to `limit` nodes, those near the root first.
-///
-/// # Errors
-/// Connection errors.
 pub(super) fn scan(client: &mut BlockingClient, limit: usize) -> Result<AclScan, ClientError> {
     let mut found = AclScan::default();
     let mut queue = VecDeque::from(["/".to_owned()]);

@@ -19,7 +19,6 @@ const MISMATCHES: &str = "digest_mismatches_count";
 /// Each session takes two transactions, and a server records its digest after every 128th.
 const SESSIONS_MAX: usize = 64;
 
-/// What is known about one server.
 #[derive(Debug, Default)]
 struct Evidence {
     name: String,

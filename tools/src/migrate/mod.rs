@@ -52,10 +52,6 @@ pub struct Options {
     json: bool,
 }
 
-/// Prints the findings.
-///
-/// # Errors
-/// When something is in the way, or a file cannot be read.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let config_text = options.config.as_deref().map(read_config).transpose()?;
     let Inspection { servers, members, mut findings } = inspect_ensemble(options)?;

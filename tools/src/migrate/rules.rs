@@ -12,7 +12,6 @@ use serde::Serialize;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-/// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Severity {
@@ -24,7 +23,6 @@ pub(super) enum Severity {
     Note,
 }
 
-/// One finding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
     pub(super) weight: Severity,
@@ -317,7 +315,6 @@ fn java_settings(server: &ServerView, file: &[Setting]) -> Vec<Setting> {
     settings
 }
 
-/// Where a setting is.
 fn location(origin: &Origin, key: &str) -> String {
     match origin {
         Origin::File { line: 0, .. } | Origin::CommandLine => format!("Java property {key}"),
@@ -360,7 +357,6 @@ pub(super) fn of_observers<'a>(texts: impl Iterator<Item = &'a str>) -> Option<F
     has_observers.then(|| Finding::new(Severity::Note, what, action))
 }
 
-/// Checks the access control lists.
 pub(super) fn of_acls(scan: &AclScan) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (scheme, Nodes { count, example: path }) in &scan.unknown {

@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The longest wait for a reply.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One server, as it describes itself.
@@ -32,7 +31,6 @@ pub(super) struct ServerView {
     pub(super) properties: BTreeMap<String, String>,
     /// It is a ZooKeeper server whose properties could not be read.
     pub(super) has_unknown_flags: bool,
-    /// Its server id, if it shows that.
     pub(super) id: Option<i64>,
     /// The address of its admin server, if that was found.
     pub(super) admin: Option<SocketAddr>,
@@ -40,10 +38,7 @@ pub(super) struct ServerView {
 
 impl ServerView {
     /// Queries the server at `name` (`host:port`), with TLS if there is a configuration for it. `admin_port` is that of
-    /// its admin server, if the user has named one.
-    ///
-    /// # Errors
-    /// Why it does not answer, as a phrase that follows its name.
+    /// its admin server, if the user has named one. The error is a phrase that follows its name.
     pub(super) fn query(
         name: &str,
         security: &ClientSecurity,

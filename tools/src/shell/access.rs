@@ -10,7 +10,6 @@ use corral_proto::AclList;
 use corral_proto::acl::{Acl, encode_acls, perms};
 use serde_json::json;
 
-/// The commands of this module.
 pub const COMMANDS: &[Command] = &[
     Command {
         name: "addauth",
@@ -118,9 +117,6 @@ fn entries(text: &str) -> Vec<&str> {
 }
 
 /// Parses `scheme:id:perms`, with commas between entries, and encodes the list. An id may contain colons.
-///
-/// # Errors
-/// An entry has another form, or an unknown permission.
 #[doc(hidden)]
 pub fn parse_acl(text: &str) -> Result<Vec<u8>, Error> {
     let entries = entries(text).into_iter().map(parse_entry).collect::<Result<Vec<_>, _>>()?;

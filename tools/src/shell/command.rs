@@ -6,7 +6,6 @@ use super::remote::Remote;
 use super::words::Arguments;
 use std::ops::RangeInclusive;
 
-/// One command.
 pub struct Command {
     /// The first word of the line.
     pub name: &'static str,
@@ -27,9 +26,6 @@ pub type Run = fn(&Remote, &Arguments, &Output) -> Result<(), Error>;
 
 impl Command {
     /// Parses the words behind the name.
-    ///
-    /// # Errors
-    /// Unknown flags, or too few or too many arguments.
     pub fn arguments(&self, words: &[String]) -> Result<Arguments, Error> {
         let usage_error = |why: &str| Error::usage(format!("{why}; usage: {} {}", self.name, self.usage));
         let found = Arguments::parse(words, self.flags).map_err(|error| usage_error(&error.to_string()))?;

@@ -7,26 +7,21 @@ use corral_proto::ErrorCode;
 use std::fmt;
 use std::io;
 
-/// Why a command failed.
 #[derive(Debug)]
 pub enum Error {
-    /// There is no such command.
     UnknownCommand(String),
     /// The server refused the request.
     Refused {
-        /// The code in the server's reply.
         code: i32,
         /// The path in the request. Empty if it had none.
         path: String,
     },
     /// No server answers, or the connection was lost.
     Unavailable(String),
-    /// Any other failure.
     Other(Failure),
 }
 
 impl Error {
-    /// The arguments are wrong.
     pub fn usage(why: impl Into<String>) -> Error {
         Error::Other(Failure::Usage(why.into()))
     }
@@ -46,7 +41,6 @@ impl Error {
         }
     }
 
-    /// Returns true if the server refused the request with this code.
     pub fn is(&self, expected: ErrorCode) -> bool {
         matches!(self, Error::Refused { code, .. } if *code == expected.code())
     }

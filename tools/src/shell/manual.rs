@@ -6,7 +6,6 @@ use super::commands;
 use clap::{Arg, ArgAction, Command};
 use corral_server::cli::client_options::ABOUT;
 
-/// The options and commands of `corral-cli`.
 pub fn command() -> Command {
     let option = |name, value, help| Arg::new(name).long(name).value_name(value).help(help);
     let flag = |name, help| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);

@@ -11,7 +11,6 @@ use corral_zab::Configuration;
 use serde_json::json;
 use std::path::Path;
 
-/// The commands of this module.
 pub const COMMANDS: &[Command] = &[
     Command {
         name: "config",

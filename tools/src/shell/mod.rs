@@ -252,14 +252,12 @@ impl Shell {
         remote.session.wait_connected(self.options.waits.then_some(self.options.timeout))
     }
 
-    /// Ends the session, if there is one.
     fn close(&mut self) {
         if let Some(remote) = self.remote.take() {
             remote.session.close();
         }
     }
 
-    /// The number of the oldest line in the history.
     fn oldest(&self) -> usize {
         self.number + 1 - self.history.len()
     }

@@ -17,7 +17,6 @@ use serde_json::{Value, json};
 /// How many nodes `deleteall` deletes in one transaction.
 const BATCH: usize = 1000;
 
-/// The commands of this module.
 pub const COMMANDS: &[Command] = &[
     Command {
         name: "ls",

@@ -11,12 +11,10 @@ use std::time::Duration;
 /// ZooKeeper's port for clients.
 const PORT: u16 = 2181;
 
-/// The parsed command line.
 #[derive(Debug)]
 pub struct Options {
     /// The text behind `-server`, for the prompt.
     pub server: String,
-    /// The requested session timeout.
     pub timeout: Duration,
     /// Whether a read-only server is good enough.
     pub read_only: bool,
@@ -24,7 +22,6 @@ pub struct Options {
     pub waits: bool,
     /// TLS and a login, if the settings file of the client or the flags of Java request it.
     pub security: ClientSecurity,
-    /// Whether to print JSON.
     pub json: bool,
     /// The command and its arguments. Empty for an interactive shell.
     pub command: Vec<String>,
@@ -33,9 +30,6 @@ pub struct Options {
 impl Options {
     /// Parses the words behind the program's name. The first one without a dash begins the command. Before it, a word
     /// with a colon is a server, because Kafka's `zookeeper-shell` takes it without the option.
-    ///
-    /// # Errors
-    /// An unknown option, a wrong value, or a settings file that cannot be followed.
     pub fn parse(mut words: impl Iterator<Item = String>) -> Result<Options, Error> {
         let mut options = Options {
             server: format!("localhost:{PORT}"),
@@ -82,9 +76,6 @@ impl Options {
     }
 
     /// Where `server` is, which has the form `host:port,host:port/path`. Ports and path are optional.
-    ///
-    /// # Errors
-    /// There is no host, or the path is invalid.
     pub fn target(&self, server: &str) -> Result<Target, Error> {
         let (hosts, root) = server.split_at(server.find('/').unwrap_or(server.len()));
         let root = if root == "/" { "" } else { root };

@@ -15,24 +15,17 @@ use serde_json::{Value, json};
 use std::fmt::{self, Write as _};
 use std::io::{self, IsTerminal, Write};
 
-/// Where results go, and in which format.
 #[derive(Clone, Copy, Debug)]
 pub struct Output {
-    /// Print JSON instead of text.
     pub json: bool,
     is_terminal: bool,
 }
 
 impl Output {
-    /// Standard output.
     pub fn new(json: bool) -> Output {
         Output { json, is_terminal: io::stdout().is_terminal() }
     }
 
-    /// Prints a result, in the one or the other format.
-    ///
-    /// # Errors
-    /// The output cannot be written.
     pub fn answer(&self, json: &Value, text: impl fmt::Display) -> Result<(), Error> {
         if self.json {
             writeln!(io::stdout(), "{}", printable_json(json))?;
@@ -43,9 +36,6 @@ impl Output {
     }
 
     /// Prints the new metadata of a changed node. In text, only if it `is_wanted`.
-    ///
-    /// # Errors
-    /// The output cannot be written.
     pub fn changed(&self, path: &str, stat: &Stat, is_wanted: bool) -> Result<(), Error> {
         if self.json || is_wanted {
             self.answer(&json!({ "path": path, "stat": stat_json(stat) }), StatLines(stat))?;
@@ -54,19 +44,12 @@ impl Output {
     }
 
     /// Prints bytes and a line break.
-    ///
-    /// # Errors
-    /// The output cannot be written.
     pub fn bytes(&self, bytes: &[u8]) -> Result<(), Error> {
         let mut line = if self.is_terminal { visible(bytes).into_bytes() } else { bytes.to_vec() };
         line.push(b'\n');
         Ok(io::stdout().write_all(&line)?)
     }
 
-    /// Prints an event.
-    ///
-    /// # Errors
-    /// The output cannot be written.
     pub fn event(&self, event: &Event) -> Result<(), Error> {
         Ok(io::stdout().write_all(self.event_text(event).as_bytes())?)
     }
@@ -84,7 +67,6 @@ impl Output {
         format!("\nWATCHER::\n\n{style}{text}{style:#}\n")
     }
 
-    /// Prints a warning on stderr.
     pub fn warning(&self, text: &str) {
         if self.json {
             eprintln!("{}", printable_json(json!({ "warning": text })))

@@ -13,7 +13,6 @@ use serde_json::json;
 
 const FLAGS: [&str; 4] = ["n", "b", "N", "B"];
 
-/// The commands of this module.
 pub const COMMANDS: &[Command] = &[
     Command {
         name: "setquota",

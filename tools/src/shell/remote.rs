@@ -19,7 +19,6 @@ const CONFIG: &str = "/zookeeper/config";
 
 /// A server, or an ensemble of them.
 pub struct Remote {
-    /// The session that all requests belong to.
     pub session: LiveSession,
     /// Empty, or a path without a slash at its end.
     root: String,
@@ -74,7 +73,6 @@ impl Remote {
         Ok(Some(stat))
     }
 
-    /// The data of a node.
     pub fn data(&self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), Error> {
         let reply = self.request(path, |path| Request::GetData(PathWatch { path, watch }))?;
         if watch {
@@ -147,7 +145,6 @@ impl Remote {
         Ok(stat)
     }
 
-    /// Deletes a node.
     pub fn delete(&self, path: &str, version: i32) -> Result<(), Error> {
         self.request(path, |path| Request::Delete(PathVersion { path, version })).map(drop)
     }
@@ -193,7 +190,6 @@ impl Remote {
         Ok((acl.encoded().to_vec(), stat))
     }
 
-    /// Replaces the access control list of a node.
     pub fn set_acl(&self, path: &str, acl: AclList<'_>, version: i32) -> Result<Stat, Error> {
         let request = SetAclRequest { path: &self.server_path(path)?, acl, version };
         let reply = self.session.request(&Request::SetAcl(request), path)?;
@@ -263,7 +259,6 @@ impl Remote {
     }
 }
 
-/// The path of a child.
 pub fn child(parent: &str, name: &str) -> String {
     format!("{}/{name}", parent.trim_end_matches('/'))
 }

@@ -20,7 +20,6 @@ const LEAF_SAMPLE: usize = 8;
 
 /// A node on the current path.
 struct Level {
-    /// The length of its path.
     path_len: usize,
     /// The children that are still to be visited.
     names: Vec<String>,

@@ -8,7 +8,6 @@ use super::session::event::Event;
 use super::words::Arguments;
 use corral_proto::request::{AddWatchMode, WatcherType};
 
-/// The commands of this module.
 pub const COMMANDS: &[Command] = &[
     Command {
         name: "addWatch",

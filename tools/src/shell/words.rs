@@ -7,9 +7,6 @@ use super::error::Error;
 use std::str::FromStr;
 
 /// Splits a line at whitespace. A word that starts with a quote ends at the next quote of the same kind.
-///
-/// # Errors
-/// The closing quote is missing.
 pub fn split(line: &str) -> Result<Vec<String>, Error> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -27,7 +24,6 @@ pub fn split(line: &str) -> Result<Vec<String>, Error> {
     Ok(words)
 }
 
-/// The flags and arguments of one command.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Arguments {
     flags: Vec<(&'static str, String)>,
@@ -37,9 +33,6 @@ pub struct Arguments {
 
 impl Arguments {
     /// Finds the `known` flags. A flag whose name ends with a colon has a value.
-    ///
-    /// # Errors
-    /// An unknown flag, or one without its value.
     pub fn parse(words: &[String], known: &[&'static str]) -> Result<Arguments, Error> {
         let mut found = Arguments::default();
         let mut words = words.iter();
@@ -79,20 +72,14 @@ impl Arguments {
         Ok(found)
     }
 
-    /// Returns true if the flag was given.
     pub fn has(&self, name: &str) -> bool {
         self.value(name).is_some()
     }
 
-    /// The value of a flag, if it was given.
     pub fn value(&self, name: &str) -> Option<&str> {
         self.flags.iter().find(|(flag, _)| *flag == name).map(|(_, value)| value.as_str())
     }
 
-    /// The value of a flag as a number, if it was given.
-    ///
-    /// # Errors
-    /// It is not a number, or out of range.
     pub fn number<N: FromStr>(&self, name: &str) -> Result<Option<N>, Error> {
         let parse = |text: &str| text.parse().map_err(|_| Error::usage(format!("-{name} {text}: not a valid number")));
         self.value(name).map(parse).transpose()

@@ -44,10 +44,7 @@ pub struct Options {
 /// A longer list is followed by a summary. That goes to stderr, because scripts parse the list.
 const SUMMARY_ABOVE: u64 = 50;
 
-/// Compares the snapshots and prints the differences, by path.
-///
-/// # Errors
-/// [`Failure::Failed`] (exit code 1) when they differ, [`Failure::Usage`] (2) when they cannot be compared.
+/// The exit code is 1 if the snapshots differ, and 2 if they cannot be compared.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let map_failure = |failure: Failure| match failure {
         Failure::Failed(why) | Failure::Missing(why) => Failure::Usage(why),

@@ -30,10 +30,6 @@ pub struct Options {
     data: bool,
 }
 
-/// Prints the selected sessions and nodes.
-///
-/// # Errors
-/// See [`Failure`]. Corruption is an error.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let file = source::file(&options.file)?;
 

@@ -17,10 +17,7 @@ pub struct Options {
     paths: Vec<PathBuf>,
 }
 
-/// Lists the snapshots.
-///
-/// # Errors
-/// See [`Failure`]. Corruption is shown in the list, and is not an error.
+/// Corruption is shown in the list, and is not an error.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let files = source::files(&options.paths)?;
     writeln!(

@@ -48,9 +48,6 @@ enum Command {
 }
 
 /// Runs one command. Its output goes to `out`, warnings about the output to `warn`.
-///
-/// # Errors
-/// See [`Failure`].
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     match &options.command {
         Command::Ls(options) => ls::run(options, out),

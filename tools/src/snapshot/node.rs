@@ -10,7 +10,6 @@ use corral_proto::SessionId;
 use serde::Serialize;
 use std::fmt;
 
-/// One node, ready to print.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct View<'a> {
@@ -35,7 +34,6 @@ pub struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Describes a node, with its data only if `with_data` is set.
     pub fn new(path: &'a str, image: &NodeImage<'a>, with_data: bool) -> View<'a> {
         let stat = &image.stat;
         View {

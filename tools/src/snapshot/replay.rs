@@ -13,9 +13,6 @@ use std::path::Path;
 const ATTEMPTS_MAX: usize = 5;
 
 /// Applies the log in `dir` to the tree: up to transaction `upto`, or all that was durable when the replay began.
-///
-/// # Errors
-/// As [`recover_after`].
 pub fn replay(tree: &mut Tree, dir: &Path, upto: Option<Zxid>) -> Result<(), StorageError> {
     replay_and_find_end(tree, dir, upto).map(drop)
 }

@@ -12,9 +12,6 @@ use std::path::{Path, PathBuf};
 const APACHE: &[u8; 4] = b"ZKSN";
 
 /// The snapshots at `paths`. Those of one directory come newest first. A single file may have any name.
-///
-/// # Errors
-/// When a path does not exist or cannot be read, or a file is not a Corral snapshot.
 pub fn files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
     let mut files = Vec::new();
     for path in paths {
@@ -37,9 +34,6 @@ fn snapshots_at(path: &Path) -> Result<Vec<PathBuf>, Failure> {
 }
 
 /// Checks that `path` is a Corral snapshot, by its first bytes.
-///
-/// # Errors
-/// When it is anything else.
 pub fn file(path: &Path) -> Result<PathBuf, Failure> {
     let usage_error = |why: &str| Failure::Usage(format!("{}: {why}", path.display()));
     let mut file = File::open(path).map_err(|error| read_failure(path, &error))?;

@@ -35,10 +35,6 @@ struct Count {
     path_bytes: u64,
 }
 
-/// Counts and prints.
-///
-/// # Errors
-/// See [`Failure`]. Corruption is an error.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let file = source::file(&options.file)?;
     let top = usize::from(options.top);

@@ -29,10 +29,6 @@ pub struct Options {
     log: Option<PathBuf>,
 }
 
-/// Checks the snapshots.
-///
-/// # Errors
-/// [`Failure::Failed`] when a snapshot is corrupt, or the log does not cover what it needs.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     let servers = find_servers(options)?;
     let counts = check_all(options, out);

@@ -15,7 +15,6 @@ use corral_server::admin::overview::Overview;
 use corral_server::admin::usage::GROWTH_WINDOW;
 use serde::Serialize;
 
-/// The members, and how they are reached.
 pub(super) struct Members {
     pub(super) hosts: Vec<Host>,
     pub(super) security: ClientSecurity,
@@ -32,7 +31,6 @@ pub(super) struct View {
     /// The number of members that have answered at all.
     #[serde(skip)]
     pub(super) reached: usize,
-    /// Whether any member serves clients.
     #[serde(skip)]
     pub(super) is_served: bool,
     /// The number of members whose clients the load covers.
@@ -42,7 +40,6 @@ pub(super) struct View {
     pub(super) awaits_tree: bool,
 }
 
-/// What one host has said.
 struct Answer {
     /// The columns that `srvr` has.
     status: MemberStatus,

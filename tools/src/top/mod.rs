@@ -58,10 +58,6 @@ fn session_id(text: &str) -> Result<SessionId, &'static str> {
     parse_session(text).ok_or("expected a session id, such as 0x100000b07320000")
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// No member serves, none carries out the order, or the ensemble is not as healthy as the options require.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let security = options.client.security().map_err(Failure::Usage)?;
     let mut hosts = options.hosts.clone();

@@ -77,7 +77,6 @@ impl Table {
         self.rows.push([printable(first)].into_iter().chain(others).collect());
     }
 
-    /// Adds an empty line.
     pub fn blank_row(&mut self) {
         self.rows.push(Vec::new());
     }

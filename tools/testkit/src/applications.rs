@@ -92,7 +92,6 @@ impl Application {
     }
 }
 
-/// Items with these numbers.
 pub fn items(numbers: std::ops::Range<u32>) -> Vec<String> {
     numbers.map(|number| format!("item-{number}")).collect()
 }

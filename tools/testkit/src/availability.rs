@@ -33,7 +33,6 @@ pub enum Workload {
     Reads,
 }
 
-/// A request that has succeeded.
 #[derive(Clone, Debug)]
 pub struct Success {
     pub server: SocketAddr,
@@ -91,7 +90,6 @@ impl Monitor {
         self.shared.lost_connections.lock().clone()
     }
 
-    /// The number of successful requests that match `predicate`.
     pub fn count(&self, predicate: impl Fn(&Success) -> bool) -> usize {
         self.shared.successes.lock().iter().filter(|success| predicate(success)).count()
     }

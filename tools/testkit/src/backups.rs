@@ -26,7 +26,6 @@ impl Ensemble {
     }
 }
 
-/// The result of a successful restore.
 pub struct Restored {
     pub run: Run,
     pub last: Zxid,

@@ -23,7 +23,6 @@ pub fn connect<E: Clone + Into<Endpoint>>(servers: &[E]) -> BlockingClient {
     })
 }
 
-/// Returns the value of one line of a server's `mntr`.
 pub fn metric(address: SocketAddr, name: &str) -> f64 {
     let mntr = four_letter_word(address, "mntr", WAIT_MAX).expect("the server answers");
     let line = mntr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));

@@ -33,7 +33,6 @@ pub const TICK: Duration = Duration::from_millis(250);
 /// The `syncLimit` after [`Ensemble::use_short_sync_limit`].
 pub const SHORT_SYNC_LIMIT: u32 = 6;
 
-/// Which implementation a member runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Implementation {
     Corral,
@@ -68,7 +67,6 @@ pub struct Ensemble {
     dir: tempfile::TempDir,
     /// The network between the members, if the test can cut it.
     network: Option<Network>,
-    /// Variables of the environment for all members.
     variables: Vec<(&'static str, PathBuf)>,
     /// The program that Corral's members run.
     pub corral: PathBuf,
@@ -149,7 +147,6 @@ impl Ensemble {
         self.variables.push((name, path));
     }
 
-    /// The peak resident memory of a member since its start, in MiB.
     pub fn high_water_mib(&self, id: usize) -> u64 {
         high_water_mib(self.pid(id))
     }
@@ -181,7 +178,6 @@ impl Ensemble {
         self.dir.path().join(format!("conf-{id}/zoo.cfg"))
     }
 
-    /// The ids of the members that run.
     pub fn running(&self) -> Vec<usize> {
         (1..=self.count()).filter(|id| self.members[id - 1].child.is_some()).collect()
     }
@@ -207,7 +203,6 @@ impl Ensemble {
         (1..=self.count()).map(|id| self.address(id)).collect()
     }
 
-    /// Returns the log of a member so far.
     pub fn log_text(&self, id: usize) -> String {
         std::fs::read_to_string(self.dir.path().join(format!("{id}.log"))).unwrap_or_default()
     }
@@ -307,7 +302,6 @@ impl Ensemble {
         pause(self.members[id - 1].child.as_ref().expect("the member runs"));
     }
 
-    /// Lets a paused member continue.
     pub fn resume(&self, id: usize) {
         signal(self.pid(id), libc::SIGCONT);
     }
@@ -413,7 +407,6 @@ impl Ensemble {
         eventually("a member leads", || (1..=self.count()).find(leads))
     }
 
-    /// Returns the logs of all members so far.
     pub fn all_log_text(&self) -> String {
         (1..=self.count()).map(|id| format!("--- {id}\n{}", self.log_text(id))).collect()
     }

@@ -4,7 +4,6 @@ use crate::WAIT_MAX;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-/// A response.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
@@ -24,7 +23,6 @@ impl Answer {
     }
 }
 
-/// The status and the body of the page at `path`.
 pub fn get(admin: SocketAddr, path: &str) -> (u16, String) {
     let answer = exchange(admin, &format!("GET {path} HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\r\n"));
     (answer.status, answer.text().to_owned())
@@ -43,10 +41,7 @@ pub fn send(admin: SocketAddr, request: &str) -> TcpStream {
     stream
 }
 
-/// Reads a response until the connection ends.
-///
-/// # Errors
-/// The connection fails, or the last chunk is missing.
+/// Reads a response until the connection ends. Fails if the last chunk is missing.
 pub fn receive(mut stream: TcpStream) -> io::Result<Answer> {
     let mut response = Vec::new();
     stream.read_to_end(&mut response)?;

@@ -13,7 +13,6 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
-/// A mounted file system.
 pub struct Image {
     file: PathBuf,
     at: PathBuf,
@@ -40,7 +39,6 @@ impl Image {
         self.mount_with("loop");
     }
 
-    /// Mounts the image with these options.
     pub fn mount_with(&self, options: &str) {
         succeed(external("mount").args(["-o", options]).arg(&self.file).arg(&self.at));
     }

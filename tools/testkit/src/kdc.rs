@@ -48,7 +48,6 @@ impl Kdc {
         Kdc { dir: dir.to_owned(), _process }
     }
 
-    /// Adds somebody.
     pub fn add(&self, name: &str) {
         add(&self.dir, name);
     }

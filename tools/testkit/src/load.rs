@@ -29,7 +29,6 @@ struct Progress {
     longest_pause_us: AtomicU64,
 }
 
-/// A set of writing clients.
 pub struct Load {
     servers: Vec<SocketAddr>,
     interval: Duration,
@@ -79,7 +78,6 @@ impl Load {
         }
     }
 
-    /// The number of acknowledged writes so far.
     pub fn acknowledged(&self) -> u64 {
         self.clients.iter().map(|(progress, _)| progress.acknowledged.load(Ordering::Relaxed)).sum()
     }

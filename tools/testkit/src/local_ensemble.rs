@@ -21,7 +21,6 @@ use tempfile::TempDir;
 /// Short ticks, with limits that a pause of the host does not reach.
 pub(crate) const TIMEOUTS: &str = "tickTime=500\ninitLimit=40\nsyncLimit=40\nmaxSessionTimeout=60000";
 
-/// The implementation of the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Corral,
@@ -76,7 +75,6 @@ impl LocalEnsemble {
         ensemble
     }
 
-    /// Runs `corral-tool ensemble` for it.
     pub fn tool(&self, words: &[&str]) -> Result<String, String> {
         let more: &[&str] = match words[0] {
             "start" => &["--server", &self.program],
@@ -87,7 +85,6 @@ impl LocalEnsemble {
         tool(&[words, more].concat(), &self.dir)
     }
 
-    /// The client address of a member.
     pub fn address(&self, id: u16) -> SocketAddr {
         SocketAddr::from(([127, 0, 0, 1], self.ports.first + id - 1))
     }
@@ -98,7 +95,6 @@ impl LocalEnsemble {
         format!("{id}=127.0.0.1:{}:{}:participant;127.0.0.1:{port}", port + 1000, port + 2000)
     }
 
-    /// The ids of the members that have this mode.
     pub fn with_mode(&self, mode: &str) -> Vec<String> {
         let table = self.tool(&["status"]).unwrap();
         let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());

@@ -110,7 +110,6 @@ impl Ensemble {
         fs::write(self.config(id), kept.collect::<String>()).expect("the configuration is writable");
     }
 
-    /// The address of a member with another port.
     pub fn port(&self, id: usize, port: u16) -> SocketAddr {
         SocketAddr::new(self.address(id).ip(), port)
     }

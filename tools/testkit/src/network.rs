@@ -21,7 +21,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 
-/// The network of one ensemble.
 pub struct Network {
     net: [u8; 3],
     /// The members' network namespaces.
@@ -133,7 +132,6 @@ impl Network {
         self.enter(from, || sockets::source_ports(to))
     }
 
-    /// Removes all cuts.
     pub fn heal(&self) {
         let cuts = std::mem::take(&mut *self.cuts.lock().expect("no panic while it is held"));
         self.change("-D", &cuts);

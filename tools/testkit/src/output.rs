@@ -2,7 +2,6 @@
 
 use std::process::Command;
 
-/// The result of one run of a program.
 #[derive(Debug)]
 pub struct Run {
     pub code: Option<i32>,
@@ -29,7 +28,6 @@ impl Run {
     }
 }
 
-/// Runs a command to its end.
 pub fn run(command: &mut Command) -> Run {
     let output = command.output().unwrap();
     let text = |bytes| String::from_utf8(bytes).expect("UTF-8");

@@ -49,7 +49,6 @@ pub fn command_with_ulimit(ulimit: &str, dir: &Path, settings: &[&str]) -> Comma
     shell
 }
 
-/// A running server.
 pub struct Server {
     child: Process,
     /// Receives the server's stderr.
@@ -113,12 +112,10 @@ impl Server {
         wait(&mut self.child)
     }
 
-    /// Returns the server's log so far.
     pub fn log_text(&self) -> String {
         std::fs::read_to_string(self.log.path()).expect("the log is UTF-8")
     }
 
-    /// Returns the value of one line of `mntr`.
     pub fn metric(&self, name: &str) -> f64 {
         metric(self.address, name)
     }

@@ -20,7 +20,6 @@ pub struct Shell {
 }
 
 impl Shell {
-    /// Starts a shell.
     pub fn start(mut command: Command) -> Shell {
         let (reader, writer) = pipe().unwrap();
         command.stdin(Stdio::piped()).stdout(writer.try_clone().unwrap()).stderr(writer);

@@ -16,7 +16,6 @@ const DEFAULT_CONNECTIONS: usize = 4;
 /// fits into the usual limit of 1,024 open files.
 const PARALLEL_CONNECTIONS: usize = 900;
 
-/// A mounted file system on a slow disk.
 pub struct SlowDisk {
     at: PathBuf,
     servers: Vec<Process>,

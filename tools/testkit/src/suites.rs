@@ -35,7 +35,6 @@ pub fn run_suite(suite: &mut Command, arguments: &[&str]) {
     assert!(!output.lines().any(|line| line.starts_with("skip ")), "{output}");
 }
 
-/// Runs our suite for kazoo, with more arguments.
 pub fn kazoo_suite(arguments: &[&str]) {
     let options = ["--tick-ms", TICK_MS, "--super", "super:secret"];
     run_suite(python().arg(script("kazoo_suite.py")).args(options), arguments);

@@ -16,7 +16,6 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Somebody who signs certificates.
 pub struct Ca {
     dir: PathBuf,
     /// The file with its own certificate.
@@ -123,7 +122,6 @@ pub fn give_to_members(ca: &Ca, ensemble: &Ensemble) {
     }
 }
 
-/// The settings of a client.
 pub fn options(own: Option<&Path>, trusted: &Path) -> ClientOptions {
     let store = |path: &Path| StoreFile { setting: "store".into(), path: path.into(), password: Password::None };
     let key_store = own.map(store);
@@ -135,7 +133,6 @@ pub fn config(options: &ClientOptions) -> Arc<ClientConfig> {
     options.load(1_800_000_000).expect("the certificates are good")
 }
 
-/// Opens a session with TLS.
 pub fn connect(server: SocketAddr, config: &Arc<ClientConfig>) -> Result<BlockingClient, ClientError> {
     let endpoint = Endpoint::with_tls(server, "localhost", config).expect("a valid name");
     BlockingClient::connect(endpoint, Session::new(WAIT_MAX), WAIT_MAX)

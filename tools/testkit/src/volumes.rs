@@ -11,7 +11,6 @@ pub const SNAPSHOT: &[u8] = include_bytes!("../../tests/golden/snapshot.0");
 
 pub const LOG: &[u8] = include_bytes!("../../tests/golden/log.100000001");
 
-/// The directories of one server.
 pub struct Volumes {
     _dir: tempfile::TempDir,
     pub data: PathBuf,

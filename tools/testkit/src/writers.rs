@@ -39,7 +39,6 @@ impl AcknowledgedWrites {
         assert!(!self.nodes.is_empty(), "nothing was written");
     }
 
-    /// The number of acknowledged writes.
     pub fn acknowledged(&self) -> u64 {
         self.numbers.values().map(|(acknowledged, _)| acknowledged).sum()
     }

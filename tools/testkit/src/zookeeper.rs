@@ -30,7 +30,6 @@ pub enum Release {
 }
 
 impl Release {
-    /// The directory with the jars of this release.
     pub fn jars(self) -> PathBuf {
         match self {
             Release::V3_4 => installed("zookeeper-3.4"),

@@ -184,9 +184,6 @@ pub(crate) const FOREIGN: &str = "AlgorithmIdentifier AuditEvent AuthenticationH
     max_map_count writeback QuorumPeer QuorumVerifier committedLog COOP_TASKRUN CorralMemoryLimitNear";
 
 /// All Rust files below `root`, sorted, without build output (`target`) and hidden directories.
-///
-/// # Errors
-/// When a directory cannot be read.
 pub(crate) fn rust_files(root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders = vec![root.to_owned()];

@@ -81,7 +81,6 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    /// Returns true if the ensemble has children that the backup lacks.
     pub(super) fn has_new_children(&self) -> bool {
         self.live_children.is_some_and(|count| count > self.present)
     }
@@ -100,7 +99,6 @@ impl Directory {
     }
 }
 
-/// The differences.
 pub(super) struct Comparison {
     pub(super) nodes: Nodes,
     /// A missing node has the action [`Action::Create`].
@@ -119,7 +117,6 @@ enum Absence {
     Blocked,
 }
 
-/// A node of the backup.
 pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) path: String,

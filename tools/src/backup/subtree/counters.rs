@@ -40,7 +40,6 @@ pub(super) enum Obstacle {
     NoIdentity,
 }
 
-/// The counter of one directory.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counter {
     /// The first number that the directory has never handed out.

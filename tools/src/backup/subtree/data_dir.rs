@@ -17,7 +17,6 @@ use corral_engine::{StorageError, Tree};
 use corral_proto::{TxnEntry, Zxid};
 use std::path::Path;
 
-/// The files of a server.
 pub(in crate::backup) struct DataDir<'a> {
     source: Source<'a>,
     /// The commit point, if the server is a running member.

@@ -54,7 +54,6 @@ pub(super) fn searcher(finder: &mut Finder<'_>, progress: &mut dyn FnMut(&str)) 
     }
 }
 
-/// A backup directory.
 pub(in crate::backup) struct Backup<'a> {
     dir: &'a Path,
     verifier: &'a Verifier,

@@ -16,7 +16,6 @@ pub(super) const TEMPORARY_CHILD: &str = ".corral-restore";
 /// A server sends a watch event only to clients that may read the node, so a recursive watch skips the child, too.
 const UNREADABLE: Acl<'static> = Acl { perms: 0, scheme: Some("world"), id: Some("anyone") };
 
-/// The path of the temporary child of a node.
 pub(super) fn temporary_child(parent: &str) -> String {
     format!("{}/{TEMPORARY_CHILD}", parent.trim_end_matches('/'))
 }
@@ -65,9 +64,7 @@ impl Multi {
 }
 
 /// Takes the error code and the body of a multi's reply. Returns the index and the error of the operation that failed.
-///
-/// # Errors
-/// The reply has no results, for example because the request was throttled.
+/// Fails if the reply has no results, for example because the request was throttled.
 pub(super) fn failed_op(error: i32, body: &[u8]) -> Result<Option<(usize, ErrorCode)>, String> {
     let Ok(results) = MultiResult::decode_all(&mut Decoder::new(body)) else {
         return Err(if error == 0 {

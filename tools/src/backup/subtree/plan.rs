@@ -19,7 +19,6 @@ use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a restore does.
 pub(super) struct Plan {
     pub(super) steps: Vec<Step>,
     pub(super) nodes: Nodes,
@@ -140,7 +139,6 @@ impl Planner<'_> {
         Ok((!is_possible).then_some(Obstacle::NoIdentity))
     }
 
-    /// Adds the steps for a missing node.
     fn add_creation(&mut self, id: NodeId, directory: Option<&Directory>) -> Result<(), ClientError> {
         let counter = directory.map(|directory| directory.counter).unwrap_or_default();
         let mut increments = counter.increments();

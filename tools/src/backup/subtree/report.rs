@@ -20,7 +20,6 @@ use std::io::{self, Write};
 
 /// The most counters, and the most sessions with deletions, that are listed.
 const ROWS_MAX: usize = 10;
-/// The most sessions that are listed.
 const SESSIONS_MAX: usize = 100;
 
 pub(super) fn print_nodes(nodes: &Nodes, overwrites: bool, out: &mut dyn Write) -> io::Result<()> {

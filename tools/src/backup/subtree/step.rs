@@ -94,10 +94,8 @@ impl Expected {
         Expected::Unchanged { changed_at: stat.mzxid, acl_version: stat.aversion }
     }
 
-    /// Takes the reply to a `getACL`. Returns the node's metadata, or `None` if a client has written the node.
-    ///
-    /// # Errors
-    /// The reply says nothing about the node, for example because the request was throttled.
+    /// Takes the reply to a `getACL`. Returns the node's metadata, or `None` if a client has written the node. Fails if
+    /// the reply says nothing about the node, for example because the request was throttled.
     pub(super) fn check(self, error: i32, body: &[u8]) -> Result<Option<Stat>, String> {
         match ErrorCode::from_code(error) {
             _ if error == 0 => match Response::decode(OpCode::GetAcl, &mut Decoder::new(body)) {

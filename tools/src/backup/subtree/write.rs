@@ -28,7 +28,6 @@ const BATCH_BYTES: usize = 1 << 20;
 /// The replies to these increments fit into a socket's buffer, because none is read before all are sent.
 const BATCH_INCREMENT_BYTES: usize = 128 << 10;
 
-/// Numbers of nodes.
 pub(super) struct Written {
     pub(super) restored: usize,
     /// Another client has written them since the plan was made.

@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use std::fmt;
 
-/// One event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The session has a new state: `SyncConnected`, `Disconnected`, `Expired` or `AuthFailed`.
@@ -12,7 +11,6 @@ pub enum Event {
     Watch {
         /// ZooKeeper's name of the event.
         kind: String,
-        /// The path of the node.
         path: String,
         /// The txn that changed the node. -1 if it is not known.
         zxid: i64,
@@ -22,7 +20,6 @@ pub enum Event {
 }
 
 impl Event {
-    /// The event for scripts.
     pub fn json(&self) -> Value {
         match self {
             Event::Session(state) => json!({ "event": "None", "state": state }),

@@ -60,14 +60,12 @@ impl fmt::Display for Status {
     }
 }
 
-/// Where and how to connect.
 #[derive(Clone, Debug)]
 pub struct Target {
     /// Hosts with their ports. They are tried in this order.
     pub hosts: Vec<String>,
     /// TLS, and as whom to log in.
     pub security: ClientSecurity,
-    /// The requested session timeout.
     pub timeout: Duration,
     /// Whether a read-only server is good enough.
     pub read_only: bool,
@@ -94,9 +92,6 @@ pub struct Reply {
 
 impl Reply {
     /// The content of the reply. Its variant follows from the operation of the request.
-    ///
-    /// # Errors
-    /// The server sent something else.
     pub fn decode(&self) -> Result<Response<'_>, Error> {
         Response::decode(self.op, &mut Decoder::new(&self.body))
             .map_err(|why| Error::failed(format!("the server sent an invalid reply: {why}")))
@@ -134,9 +129,6 @@ struct State {
 
 impl LiveSession {
     /// Starts to connect. Events go to `events`. If that is full, they are counted and lost.
-    ///
-    /// # Errors
-    /// The operating system refuses a poll or a thread.
     pub fn start(target: Target, events: Sender<Event>) -> io::Result<LiveSession> {
         let poll = Poll::new()?;
         let waker = Waker::new(poll.registry(), io_thread::WAKE)?;
@@ -164,7 +156,6 @@ impl LiveSession {
         four_letter_word(all.find(|endpoint| endpoint.address == address)?, word, self.target.timeout).ok()
     }
 
-    /// The current status.
     pub fn status(&self) -> Status {
         self.shared.state.lock().status
     }
@@ -185,18 +176,12 @@ impl LiveSession {
     }
 
     /// Waits for a connection. Without a `limit` it gives up when all hosts were tried in vain.
-    ///
-    /// # Errors
-    /// [`Error::Unavailable`].
     #[doc(hidden)]
     pub fn wait_connected(&self, limit: Option<Duration>) -> Result<(), Error> {
         self.connected(limit).map(drop)
     }
 
     /// Sends a request, after waiting for a connection if necessary, and waits for the reply. `path` is for the error.
-    ///
-    /// # Errors
-    /// [`Error::Refused`] and [`Error::Unavailable`].
     pub fn request(&self, request: &Request<'_>, path: &str) -> Result<Reply, Error> {
         let mut state = self.connected(None)?;
         self.send(&mut state, request);
@@ -215,9 +200,6 @@ impl LiveSession {
     }
 
     /// Proves an identity to the server, now and on later connections.
-    ///
-    /// # Errors
-    /// As [`LiveSession::request`].
     pub fn authenticate(&self, scheme: &str, auth: &[u8]) -> Result<(), Error> {
         self.request(&Request::Auth { scheme: Some(scheme), auth: Some(auth) }, "")?;
         self.shared.state.lock().credentials.push((scheme.to_owned(), auth.to_vec()));

@@ -21,7 +21,6 @@ pub enum Kind {
 /// Upper bound for the paths in one request. A server refuses requests above 1 MiB by default.
 const REQUEST_BYTES_MAX: usize = 128 << 10;
 
-/// The watches that are set.
 #[derive(Debug, Default)]
 pub struct Watches(BTreeSet<(Kind, String)>);
 
