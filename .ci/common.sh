@@ -21,7 +21,7 @@ fail() {
 steps=()
 failures=0
 step() {
-  local name=$1 began=$SECONDS status result=ok
+  local name=$1 began=$SECONDS status
   shift
   printf '\n== %s\n' "$name"
   # `errexit` has no effect inside a command whose result is tested, so the result is read afterwards.
@@ -32,8 +32,14 @@ step() {
   )
   status=$?
   set -e
-  [ "$status" = 0 ] || result=FAILED failures=$((failures + 1))
-  steps+=("$(printf '%6d s  %-6s  %s' $((SECONDS - began)) "$result" "$name")")
+  record "$name" $((SECONDS - began)) "$status"
+}
+
+# record NAME SECONDS STATUS: adds a line to the summary.
+record() {
+  local result=ok
+  [ "$3" = 0 ] || result=FAILED failures=$((failures + 1))
+  steps+=("$(printf '%6d s  %-6s  %s' "$2" "$result" "$1")")
 }
 
 # Prints the steps, and exits with 1 if one has failed.

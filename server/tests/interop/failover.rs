@@ -204,7 +204,7 @@ fn measure_silences(implementation: &Implementation) -> [u64; 5] {
 }
 
 #[test]
-#[ignore = "takes several minutes; part of `.ci/full failover`"]
+#[ignore = "takes several minutes; part of `.ci/full interop`"]
 fn clients_stay_connected_where_zookeeper_disconnects_them() {
     let mut corral = measure(&Implementation::Corral, &[Change::Kill, Change::Stop, Change::Move], rounds(10));
     corral.push(measure_silences(&Implementation::Corral));

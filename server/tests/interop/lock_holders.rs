@@ -153,7 +153,7 @@ fn measure(implementation: &Implementation) -> [Outcome; CASES.len()] {
 }
 
 #[test]
-#[ignore = "takes two minutes; part of `.ci/full failover`"]
+#[ignore = "takes two minutes; part of `.ci/full interop`"]
 fn the_holder_stops_before_its_rival_gets_the_lock() {
     let corral = measure(&Implementation::Corral);
     let zookeeper = measure(&ZOOKEEPER);

@@ -27,25 +27,25 @@ fn a_sample() {
 }
 
 #[test]
-#[ignore = "slow; `.ci/full convert` runs it"]
+#[ignore = "slow; `.ci/full interop` runs it"]
 fn with_3_4() {
     matrix(Release::V3_4, &[""]);
 }
 
 #[test]
-#[ignore = "slow; `.ci/full convert` runs it"]
+#[ignore = "slow; `.ci/full interop` runs it"]
 fn with_3_8() {
     matrix(Release::V3_8, &["", WITHOUT_DIGESTS]);
 }
 
 #[test]
-#[ignore = "slow; `.ci/full convert` runs it"]
+#[ignore = "slow; `.ci/full interop` runs it"]
 fn with_3_9() {
     matrix(Release::V3_9, &["", WITHOUT_DIGESTS]);
 }
 
 #[test]
-#[ignore = "slow; `.ci/full convert` runs it"]
+#[ignore = "slow; `.ci/full interop` runs it"]
 fn with_short_records() {
     round_trip(Release::V3_9, WITH_SHORT_RECORDS, Role::Member, Files { has_log_dir: false, has_snapshot: true });
 }

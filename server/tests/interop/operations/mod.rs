@@ -243,7 +243,7 @@ fn cells(outcome: Option<&Outcome>) -> String {
 }
 
 #[test]
-#[ignore = "takes several minutes; part of `.ci/full operations`"]
+#[ignore = "takes several minutes; part of `.ci/full interop`"]
 fn corral_keeps_its_data_and_serves_where_zookeeper_does() {
     let rows = selected_rows();
     let mut failures = Vec::new();

@@ -54,7 +54,7 @@ fn every_single_fault() {
 }
 
 #[test]
-#[ignore = "takes minutes; .ci/full startup runs it"]
+#[ignore = "takes minutes; `.ci/full scale` runs it"]
 fn every_pair_of_faults() {
     check(Scope::Pairs);
 }
