@@ -5,8 +5,8 @@
 //!
 //! For a member of an ensemble it also records how much of each base is known to be committed.
 //!
-//! The manifest is a lower bound. A backup has more after an interrupted run, or after a run of Corral 0.2.0, which
-//! knows no manifest. Appending renames a segment, so segments are listed without the end offset in their names.
+//! The manifest is a lower bound. A backup has more after an interrupted run, or after a run of a release that knows no
+//! manifest. Appending renames a segment, so segments are listed without the end offset in their names.
 //!
 //! **Invariants**: the manifest is replaced atomically, after everything that it lists is durable; a damaged base keeps
 //! its entry, so a later run never makes it look complete; names from the manifest are compared, but never opened.
@@ -35,7 +35,7 @@ pub struct Manifest {
     pub(super) has_origin: bool,
     /// The [files](Base::files) of each base, by its name.
     bases: BTreeMap<String, BTreeMap<String, u64>>,
-    /// How the last run on each base has ended, by its name. Corral 0.3.0 neither records nor keeps this.
+    /// How the last run on each base has ended, by its name. The manifests of early releases lack this.
     #[serde(default)]
     ends: BTreeMap<String, MemberEnd>,
     /// When the last complete run began, in ms since 1970. Corral 0.5.0 does not record this.

@@ -60,8 +60,8 @@ impl Verifier {
     pub(super) fn check_end(&self, base: &Base, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
         if !self.manifest.covers(base)? {
             warn(&format!(
-                "{}: the end of this backup cannot be checked, because no manifest records it. Corral 0.2.0 or earlier \
-                 wrote it, or a backup or copy did not finish; check the last restored transaction",
+                "{}: the end of this backup cannot be checked, because no manifest records it. It was written without \
+                 one, or a backup or copy did not finish; check the last restored transaction",
                 base.dir.display()
             ));
         }

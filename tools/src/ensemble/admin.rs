@@ -23,8 +23,8 @@ pub(super) struct Transferred {
 /// Why a leader has not transferred its leadership. Each text is a phrase that follows its name.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NotTransferred {
-    /// It does not have the command.
-    Unsupported(&'static str),
+    /// It runs ZooKeeper, which does not have the command.
+    Unsupported,
     /// No admin server has answered.
     Unreachable(String),
     /// The credentials are invalid, or lack a permission on `/`.
@@ -78,7 +78,6 @@ impl Admin {
             (Some("401" | "403"), Some(why)) => NotTransferred::Unauthorized(refuses(&why)),
             (Some("400"), Some(why)) => NotTransferred::InvalidTarget(format!("reports that {why}")),
             (_, Some(why)) => NotTransferred::Failed(format!("reports that {why}")),
-            (Some("405"), None) => NotTransferred::Unsupported("runs Corral 0.3.0 or earlier"),
             (_, None) => {
                 NotTransferred::Unreachable(format!("has an admin server that answers {:?}", printable(&status_line)))
             }
@@ -119,13 +118,10 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_release_is_told_from_another_service() {
-        let transfer = |status: &str| {
-            let route = Route::Command(format!("read -r line; printf 'HTTP/1.1 {status}\\r\\n\\r\\n'"));
-            Admin { route, identity: "ip".to_owned() }.transfer_leadership(None).unwrap_err()
-        };
-        assert_eq!(transfer("405 Method Not Allowed"), NotTransferred::Unsupported("runs Corral 0.3.0 or earlier"));
+    fn a_response_without_a_result_or_an_error_is_from_another_service() {
+        let route = Route::Command(r"read -r line; printf 'HTTP/1.1 200 OK\r\n\r\n'".to_owned());
+        let result = Admin { route, identity: "ip".to_owned() }.transfer_leadership(None);
         let other = "has an admin server that answers \"HTTP/1.1 200 OK\"";
-        assert_eq!(transfer("200 OK"), NotTransferred::Unreachable(other.to_owned()));
+        assert_eq!(result, Err(NotTransferred::Unreachable(other.to_owned())));
     }
 }

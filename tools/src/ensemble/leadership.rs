@@ -24,8 +24,8 @@ pub(super) fn move_leader(
     match transfer_leadership(leader, &view, target) {
         Ok(Transferred { from, to }) if from == to => Ok(writeln!(out, "server {to} leads already")?),
         Ok(Transferred { from, to }) => Ok(writeln!(out, "moved the leadership from server {from} to server {to}")?),
-        Err(NotTransferred::Unsupported(what)) => {
-            Err(Failure::Failed(line(&format!("{what}, which cannot hand over; restart it to cause an election"))))
+        Err(NotTransferred::Unsupported) => {
+            Err(Failure::Failed(line("runs ZooKeeper, which cannot hand over; restart it to cause an election")))
         }
         Err(NotTransferred::Unreachable(what)) => Err(Failure::Failed(line(&format!("{what}; {remedy}")))),
         Err(NotTransferred::Unauthorized(what)) => {

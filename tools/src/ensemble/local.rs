@@ -47,7 +47,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The file in the directory of an ensemble with `user:password` of its superuser. Only its owner can read it.
 const SUPER_USER: &str = "super-user";
 
-/// The file in the directory of a member with its process id and nothing else, for scripts and earlier releases.
+/// The file in the directory of a member with its process id and nothing else, for scripts.
 const PID: &str = "pid";
 
 /// The file that tells the process of a member from a later one with the same id.
@@ -100,14 +100,9 @@ impl LocalMember {
         let pid: i32 = std::fs::read_to_string(self.dir.join(PID)).ok()?.trim().parse().ok()?;
         let process = Pid::from_raw(pid)?;
 
-        // Another process may have this id now. Releases up to 0.3.0 record only the id, and their members are
-        // recognized by the configuration file on their command line.
-        let recorded = std::fs::read_to_string(self.dir.join(PROCESS)).unwrap_or_default();
-        let is_ours = if recorded.starts_with(&format!("{pid} ")) {
-            self.process_record(pid) == Some(recorded)
-        } else {
-            has_argument(pid, &self.config())
-        };
+        // Another process may have this id now.
+        let recorded = std::fs::read_to_string(self.dir.join(PROCESS)).ok()?;
+        let is_ours = self.process_record(pid) == Some(recorded);
         is_ours.then_some(process)
     }
 
@@ -427,13 +422,6 @@ fn process_identity(pid: i32) -> Option<String> {
     Some(format!("{pid} {} {start_time}", boot.trim()))
 }
 
-/// Returns true if this process is alive and has `argument` on its command line. That is unreliable while it executes
-/// another program.
-fn has_argument(pid: i32, argument: &Path) -> bool {
-    let command = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    command.split(|byte| *byte == 0).any(|word| word == argument.as_os_str().as_encoded_bytes())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -481,24 +469,5 @@ mod tests {
         let with_other_start_time = record.replacen('\n', "1\n", 1);
         std::fs::write(original.dir.join(PROCESS), with_other_start_time).unwrap();
         assert_eq!(original.pid(), None);
-    }
-
-    #[test]
-    fn a_member_that_an_earlier_release_has_started_is_recognized_by_its_command_line() {
-        let dir = temp_dir();
-        let member = member(dir.path());
-        let mut shell = Command::new("sh");
-        let mut child = shell.args(["-c", "read line"]).arg(member.config()).stdin(Stdio::piped()).spawn().unwrap();
-        std::fs::write(member.dir.join(PID), format!("{}\n", child.id())).unwrap();
-        eventually("the shell has started", || member.pid());
-
-        // An earlier release leaves the record of the previous start as it is.
-        member.record_process(std::process::id()).unwrap();
-        std::fs::write(member.dir.join(PID), format!("{}\n", child.id())).unwrap();
-        assert_eq!(member.pid(), Some(Pid::from_child(&child)));
-
-        child.kill().unwrap();
-        child.wait().unwrap();
-        assert_eq!(member.pid(), None);
     }
 }

@@ -136,7 +136,7 @@ pub(super) fn transfer_leadership(
     target: Option<u64>,
 ) -> Result<Transferred, NotTransferred> {
     if !view.is_corral {
-        return Err(NotTransferred::Unsupported("runs ZooKeeper"));
+        return Err(NotTransferred::Unsupported);
     }
     leader.admin().map_err(NotTransferred::Unreachable)?.transfer_leadership(target)
 }
@@ -153,7 +153,7 @@ fn hand_over(
     let name = leader.name();
     let text = match transfer_leadership(leader, &before.views[before.leader], None) {
         Ok(Transferred { to, .. }) => format!("handed over to server {to}; by default, clients notice only a pause"),
-        Err(NotTransferred::Unsupported(what)) => format!("{what}, so its restart causes an election"),
+        Err(NotTransferred::Unsupported) => "runs ZooKeeper, so its restart causes an election".to_owned(),
         Err(
             NotTransferred::Unreachable(what) | NotTransferred::Unauthorized(what) | NotTransferred::Forbidden(what),
         ) => {

@@ -136,10 +136,6 @@ fn merge(mut answers: Vec<Answer>) -> View {
                 view.notes.push(format!("{} is left out, because another host has its server id", status.host));
             }
             Ok(overview) => {
-                if overview.load.as_ref().is_some_and(|load| load.recent.is_none()) {
-                    view.notes
-                        .push(format!("{} runs Corral 0.4.0 or earlier, which does not report errors", status.host));
-                }
                 counted.push(overview.server_id);
                 view.awaits_tree |= status.role.serves();
                 add_overview(&mut view.overview, overview, status, &counted);
@@ -349,16 +345,10 @@ mod tests {
     }
 
     #[test]
-    fn the_recent_load_is_shown_only_if_all_members_report_it() {
+    fn the_recent_load_is_the_sum_of_the_members() {
         let member = |id, role| answer(id, role, Some([Role::Follower, Role::Follower, Role::Leader]));
         let recent_reads = |view: &View| view.overview.load.as_ref()?.recent.map(|recent| recent.per_second.reads);
         assert_eq!(recent_reads(&merge(vec![member(1, Role::Follower), member(3, Role::Leader)])), Some(20.0));
-
-        let mut earlier = member(3, Role::Leader);
-        earlier.overview.as_mut().unwrap().load.as_mut().unwrap().recent = None;
-        let mixed = merge(vec![member(1, Role::Follower), earlier]);
-        assert_eq!(recent_reads(&mixed), None);
-        assert_eq!(mixed.notes, ["same:3 runs Corral 0.4.0 or earlier, which does not report errors"]);
     }
 
     #[test]

@@ -74,24 +74,20 @@ fn each_failure_is_one_line_that_says_what_to_do() {
 }
 
 #[test]
-fn a_leader_without_the_command_is_named() {
-    for (version, named) in [("3.9.5-abcdef", "ZooKeeper"), ("3.9.5-corral-0.3.0", "Corral 0.3.0 or earlier")] {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let host = listener.local_addr().unwrap().to_string();
-        let answer_srvr = move || {
-            let (mut stream, _) = listener.accept().unwrap();
-            stream.read_exact(&mut [0; 4]).unwrap();
-            write!(stream, "Zookeeper version: {version}\nZxid: 0x100000001\nMode: leader\n").unwrap();
-        };
+fn a_leader_that_runs_zookeeper_is_named() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let host = listener.local_addr().unwrap().to_string();
+    let answer_srvr = move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        stream.read_exact(&mut [0; 4]).unwrap();
+        write!(stream, "Zookeeper version: 3.9.5-abcdef\nZxid: 0x100000001\nMode: leader\n").unwrap();
+    };
 
-        let admin = r"read -r line; printf 'HTTP/1.1 405 Method Not Allowed\r\n\r\n'";
-        let words = ["ensemble", "move-leader", "--hosts", &host, "--admin-via", admin];
-        let refused = std::thread::scope(|scope| {
-            scope.spawn(answer_srvr);
-            run(Command::new(built("corral-tool")).args(words))
-        });
-        let expected =
-            format!("member {host}, runs {named}, which cannot hand over; restart it to cause an election\n");
-        assert!(refused.expect_exit(1).ends_with(&expected), "{refused:?}");
-    }
+    let words = ["ensemble", "move-leader", "--hosts", &host, "--admin-via", "false"];
+    let refused = std::thread::scope(|scope| {
+        scope.spawn(answer_srvr);
+        run(Command::new(built("corral-tool")).args(words))
+    });
+    let expected = format!("member {host}, runs ZooKeeper, which cannot hand over; restart it to cause an election\n");
+    assert!(refused.expect_exit(1).ends_with(&expected), "{refused:?}");
 }
