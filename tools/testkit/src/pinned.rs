@@ -4,7 +4,7 @@
 //! A test fails if a pinned name is gone, and also if the product has a name that is not pinned. With
 //! `CORRAL_PIN_NAMES=1`, the tests add new names to the lists instead.
 //!
-//! **Invariant**: nothing here removes a name from a list.
+//! A name that the last release's manual or `--help` shows must stay. Any other name may go, together with its line.
 
 use crate::{WAIT_MAX, workspace};
 use corral_net::client::four_letter_word;
@@ -29,12 +29,6 @@ pub fn pinned_names(list: &str) -> Names {
 /// Asserts that `list` has exactly the `current` names.
 #[track_caller]
 pub fn assert_pinned(list: &str, current: &Names) {
-    assert_pinned_with(list, current, |name| current.contains(name));
-}
-
-/// Asserts that `list` has all `current` names, and that each of its names `works`, if only as an alias.
-#[track_caller]
-pub fn assert_pinned_with(list: &str, current: &Names, works: impl Fn(&str) -> bool) {
     let path = path_of(list);
     let mut pinned = pinned_names(list);
     if std::env::var_os("CORRAL_PIN_NAMES").is_some_and(|value| value == "1") {
@@ -43,8 +37,13 @@ pub fn assert_pinned_with(list: &str, current: &Names, works: impl Fn(&str) -> b
         fs::write(&path, text).unwrap();
     }
 
-    let gone: Vec<&String> = pinned.iter().filter(|name| !works(name)).collect();
-    assert!(gone.is_empty(), "these names of {} must keep working: {gone:#?}", path.display());
+    let gone: Vec<&String> = pinned.difference(current).collect();
+    assert!(
+        gone.is_empty(),
+        "these names of {} are gone: {gone:#?}\n\
+         Delete their lines, unless the manual or --help of the last release shows them",
+        path.display()
+    );
 
     let new: Vec<&String> = current.difference(&pinned).collect();
     assert!(

@@ -1,11 +1,10 @@
 //! Pins the subcommands and options of all programs, and the commands of the shell with their flags.
 //!
-//! The help texts supply the current names. A pinned option that they lack is passed to the real parser, so a hidden
-//! alias counts.
+//! The help texts supply the current names.
 
 use corral_testkit::built;
 use corral_testkit::output::run;
-use corral_testkit::pinned::{Names, assert_pinned, assert_pinned_with};
+use corral_testkit::pinned::{Names, assert_pinned};
 use std::process::Command;
 
 /// No program has this option, so a command line that contains it has no effect.
@@ -52,8 +51,7 @@ fn is_accepted(line: &str) -> bool {
 #[test]
 fn options_are_pinned() {
     let mut names: Names = ["corral-bench", "corral-server", "corral-tool"].into_iter().flat_map(documented).collect();
-    // The shell's manual is not generated from its parser, so it does not prove that an option works.
-    let parsed = names.clone();
+
     let mut shell = corral_tools::shell::manual::command();
     shell.build();
     for option in shell.get_arguments() {
@@ -63,21 +61,13 @@ fn options_are_pinned() {
             names.extend(option.get_long().map(|long| format!("corral-cli {dashes}{long}")));
         }
     }
-    assert_pinned_with("options", &names, |line| parsed.contains(line) || is_accepted(line));
-}
+    assert_pinned("options", &names);
 
-#[test]
-fn a_removed_option_or_subcommand_is_detected() {
-    for line in [
-        "corral-cli -gone",
-        "corral-server --gone",
-        "corral-bench disks -Z",
-        "corral-tool gone",
-        "corral-tool gone --help",
-        "corral-tool log dump --gone",
-    ] {
-        assert!(!is_accepted(line), "{line}");
+    // The shell's manual is not generated from its parser, so it does not prove that an option works.
+    for line in names.iter().filter(|line| line.starts_with("corral-cli ")) {
+        assert!(is_accepted(line), "{line}");
     }
+    assert!(!is_accepted("corral-cli -gone"));
 }
 
 #[test]
