@@ -1,25 +1,26 @@
-//! Clients that write at a fixed rate and keep their sessions while the members of an ensemble change. Each write
-//! creates a node of its own, so that no later write can hide a lost one. Each session owns an ephemeral node.
+//! Clients that keep their sessions while the members of an ensemble change. Each write creates a node of its own, so
+//! that no later write can hide a lost one. A [`Writer`] writes when the test tells it to. A [`Load`] runs several of
+//! them at a fixed rate, and each of its sessions owns an ephemeral node.
 //!
 //! **Not here**: clients that write as fast as they can, with a new session after each error ([`crate::writers`]).
 
 use crate::ensemble::Ensemble;
-use crate::membership::{create_with_flags, read_at};
-use crate::{WAIT_MAX, connect, create, eventually};
-use corral_net::client::{BlockingClient, ClientError};
-use corral_proto::request::{PathWatch, Request};
-use corral_proto::response::Response;
-use std::collections::BTreeSet;
+use crate::membership::read_at;
+use crate::{WAIT_MAX, connect, eventually};
+use corral_net::client::{BlockingClient, ClientError, Session};
+use corral_proto::request::{CreateRequest, PathWatch, Request};
+use corral_proto::{AclList, ErrorCode};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How long a client waits for a reply before it tries another server. It is half of the session timeout.
+/// How long a client waits for a reply before it tries another server: at most half of the session timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client waits after all servers have refused it.
 const RETRY_DELAY: Duration = Duration::from_millis(1);
+const EPHEMERAL: i32 = 1;
 
 /// What a client's thread and the test share.
 #[derive(Default)]
@@ -32,8 +33,7 @@ struct Progress {
 pub struct Load {
     servers: Vec<SocketAddr>,
     interval: Duration,
-    /// Each thread returns the names of the nodes whose creation was acknowledged.
-    clients: Vec<(Arc<Progress>, JoinHandle<Vec<String>>)>,
+    clients: Vec<(Arc<Progress>, JoinHandle<Writer>)>,
 }
 
 impl Load {
@@ -55,15 +55,16 @@ impl Load {
     /// turn.
     pub fn add_client(&mut self, at: usize) {
         let mut servers = self.servers.clone();
-        let parent = parent(self.clients.len());
+        let parent = format!("/load-{}", self.clients.len());
         servers.rotate_left(at - 1);
-        let mut client = connect(&servers[..1]);
-        create(&mut client, &parent, b"").expect("the member serves");
-        create_with_flags(&mut client, &format!("{parent}/{EPHEMERAL}"), 1).expect("the member serves");
+        let mut writer = Writer { client: connect(&servers[..1]), servers, acknowledged: Vec::new() };
+        writer.create(&parent, 0);
+        writer.create(&format!("{parent}/session"), EPHEMERAL);
+
         let progress = Arc::new(Progress::default());
+        let shared = progress.clone();
         let interval = self.interval;
-        let writer = Writer { client, servers, parent, progress: progress.clone() };
-        self.clients.push((progress, std::thread::spawn(move || writer.run(interval))));
+        self.clients.push((progress, std::thread::spawn(move || writer.run(&parent, interval, &shared))));
     }
 
     /// Waits until every client has got `writes` more acknowledgements.
@@ -93,18 +94,10 @@ impl Load {
         self.await_more(1);
         self.stop();
 
-        for (index, (_, thread)) in std::mem::take(&mut self.clients).into_iter().enumerate() {
-            let path = parent(index);
-            let acknowledged = thread.join().expect("a client has failed");
+        for (_, thread) in std::mem::take(&mut self.clients) {
+            let writer = thread.join().expect("a client has failed");
             for id in ensemble.running() {
-                let found: BTreeSet<String> = read_at(ensemble.address(id), |client| {
-                    match client.request(&Request::GetChildren(PathWatch { path: &path, watch: false }))? {
-                        Response::Children(names) => Ok(names.iter().map(str::to_owned).collect()),
-                        other => panic!("{other:?}"),
-                    }
-                });
-                let lost: Vec<&String> = acknowledged.iter().filter(|name| !found.contains(*name)).collect();
-                assert!(lost.is_empty(), "member {id} lacks these acknowledged children of {path}: {lost:?}");
+                writer.assert_stored(ensemble.address(id));
             }
         }
 
@@ -124,43 +117,74 @@ impl Drop for Load {
     }
 }
 
-const EPHEMERAL: &str = "session";
-
-fn parent(index: usize) -> String {
-    format!("/load-{index}")
-}
-
-struct Writer {
-    client: BlockingClient,
+/// A client with one session, which moves on to the next server when it loses its connection.
+pub struct Writer {
+    pub client: BlockingClient,
     /// The first one is the client's server.
     servers: Vec<SocketAddr>,
-    parent: String,
-    progress: Arc<Progress>,
+    acknowledged: Vec<String>,
 }
 
 impl Writer {
-    fn run(mut self, interval: Duration) -> Vec<String> {
-        let mut acknowledged = vec![EPHEMERAL.to_owned()];
-        let mut names = (0_u64..).map(|number| number.to_string());
-        let mut due = Instant::now();
+    pub fn new(servers: Vec<SocketAddr>) -> Writer {
+        let client = BlockingClient::connect(servers[0], Session::new(WAIT_MAX), WAIT_MAX).unwrap();
+        Writer { client, servers, acknowledged: Vec::new() }
+    }
 
-        while !self.progress.is_stopped.load(Ordering::Relaxed) {
+    /// Creates a node, and returns when that is acknowledged.
+    pub fn create(&mut self, path: &str, flags: i32) {
+        let create = Request::Create(CreateRequest { path, data: Some(&[7; 100]), acl: AclList::OPEN, flags });
+        let mut is_first = true;
+        while let Err(error) = self.client.request(&create).map(drop) {
+            match error.code() {
+                // The request before this one was carried out, and its reply was lost.
+                Some(ErrorCode::NodeExists) if !is_first => break,
+                Some(code) => panic!("{path}: {code:?}"),
+                None => self.reconnect(),
+            }
+            is_first = false;
+        }
+        self.acknowledged.push(path.to_owned());
+    }
+
+    /// Creates children of the root for as long as `action` runs.
+    pub fn during<T: Send>(&mut self, action: impl FnOnce() -> T + Send) -> T {
+        std::thread::scope(|scope| {
+            let action = scope.spawn(action);
+            while !action.is_finished() {
+                self.create(&format!("/{}", self.acknowledged.len()), 0);
+            }
+            action.join().expect("the action has failed")
+        })
+    }
+
+    /// Checks that `server` has every node whose creation was acknowledged.
+    pub fn assert_stored(&self, server: SocketAddr) {
+        for paths in self.acknowledged.chunks(1000) {
+            let requests = Vec::from_iter(paths.iter().map(|path| Request::Exists(PathWatch { path, watch: false })));
+            read_at(server, |client| {
+                client.pipeline(&requests, |index, header, _| {
+                    assert_eq!(header.error, 0, "{server} lacks {}", paths[index])
+                })
+            });
+        }
+    }
+
+    fn run(mut self, parent: &str, interval: Duration, progress: &Progress) -> Writer {
+        let mut due = Instant::now();
+        while !progress.is_stopped.load(Ordering::Relaxed) {
             let began = Instant::now();
-            acknowledged.extend(names.find(|name| self.write(name)));
-            self.progress.longest_pause_us.fetch_max(began.elapsed().as_micros() as u64, Ordering::Relaxed);
-            self.progress.acknowledged.fetch_add(1, Ordering::Relaxed);
+            self.create(&format!("{parent}/{}", self.acknowledged.len()), 0);
+            progress.longest_pause_us.fetch_max(began.elapsed().as_micros() as u64, Ordering::Relaxed);
+            progress.acknowledged.fetch_add(1, Ordering::Relaxed);
             // The writes that a pause has prevented are not made up for.
             due = (due + interval).max(Instant::now());
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
         }
-        acknowledged
+        self
     }
 
-    /// Returns true if the write was acknowledged. Otherwise the session has a new connection.
-    fn write(&mut self, name: &str) -> bool {
-        let Err(error) = create(&mut self.client, &format!("{}/{name}", self.parent), &[7; 100]) else { return true };
-        assert_eq!(error.code(), None, "{error}");
-
+    fn reconnect(&mut self) {
         let late = Instant::now() + WAIT_MAX;
         loop {
             for _ in 0..self.servers.len() {
@@ -168,14 +192,12 @@ impl Writer {
                 match BlockingClient::connect(self.servers[0], self.client.session(), REQUEST_TIMEOUT) {
                     Ok(client) => {
                         self.client = client;
-                        return false;
+                        return;
                     }
-                    Err(error @ ClientError::SessionExpired { .. }) => panic!("{}: {error}", self.parent),
+                    Err(error @ ClientError::SessionExpired { .. }) => panic!("{error}"),
                     Err(error) => assert!(Instant::now() < late, "no server takes the session: {error}"),
                 }
             }
-            // The test has failed, and other tests may get the addresses of its servers.
-            assert!(!self.progress.is_stopped.load(Ordering::Relaxed), "the client was stopped without a connection");
             std::thread::sleep(RETRY_DELAY);
         }
     }

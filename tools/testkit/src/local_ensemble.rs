@@ -4,13 +4,13 @@
 //! **Invariants**: the tool puts all members on 127.0.0.1, so each ensemble reserves its own ports there. The members
 //! are killed when the test ends.
 
+use crate::load::Writer;
 use crate::output::{Run, run};
 use crate::ports::Ports;
 use crate::zookeeper::Release;
-use crate::{WAIT_MAX, built, eventually, temp_dir};
-use corral_net::client::{BlockingClient, ClientError, Session};
-use corral_proto::request::{CreateRequest, PathWatch, Request};
-use corral_proto::{AclList, ErrorCode};
+use crate::{WAIT_MAX, built, temp_dir};
+use corral_net::client::{BlockingClient, Session};
+use corral_proto::request::{PathWatch, Request};
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
@@ -220,41 +220,4 @@ pub fn copy(command: &str, from: &Path, to: &Path) -> Run {
 /// The lines that the tool printed, without their timestamps.
 pub fn steps(output: &str) -> Vec<&str> {
     output.lines().map(|line| line.split_once("  ").map_or(line, |(_, text)| text)).collect()
-}
-
-/// A client with one session, which moves on to the next member when it loses its connection.
-pub struct Writer {
-    members: Vec<SocketAddr>,
-    pub client: BlockingClient,
-}
-
-impl Writer {
-    pub fn new(members: Vec<SocketAddr>) -> Writer {
-        let client = BlockingClient::connect(members[0], Session::new(WAIT_MAX), WAIT_MAX).unwrap();
-        Writer { members, client }
-    }
-
-    /// Creates a node, and returns when that is acknowledged.
-    pub fn create(&mut self, path: &str, flags: i32) {
-        let create = Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags });
-        let mut is_first = true;
-        while let Err(error) = self.client.request(&create).map(drop) {
-            match error.code() {
-                // The request before this one was carried out, and its reply was lost.
-                Some(ErrorCode::NodeExists) if !is_first => return,
-                Some(code) => panic!("{path}: {code:?}"),
-                None => self.reconnect(),
-            }
-            is_first = false;
-        }
-    }
-
-    fn reconnect(&mut self) {
-        self.client = eventually("a member resumes the session", || {
-            self.members.rotate_left(1);
-            let connected = BlockingClient::connect(self.members[0], self.client.session(), WAIT_MAX);
-            assert!(!matches!(connected, Err(ClientError::SessionExpired { .. })), "the session has expired");
-            connected.ok()
-        });
-    }
 }

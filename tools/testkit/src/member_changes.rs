@@ -1,11 +1,10 @@
 //! Scenarios for `corral-tool ensemble add`, `remove` and `replace`, which must pass with both Corral and ZooKeeper
 //! servers.
 
-use crate::local_ensemble::{KillGuard, Kind, LocalEnsemble, TIMEOUTS, Writer, tool};
+use crate::load::Writer;
+use crate::local_ensemble::{KillGuard, Kind, LocalEnsemble, TIMEOUTS, tool};
 use crate::output::{Run, run};
-use crate::{Process, WAIT_MAX, built};
-use corral_net::client::{BlockingClient, Session};
-use corral_proto::request::{PathWatch, Request};
+use crate::{Process, built};
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -23,16 +22,8 @@ pub fn an_ensemble_grows_and_shrinks_while_a_client_writes(kind: Kind) {
 
     let mut writer = Writer::new((1..=4).map(|id| ensemble.address(id)).collect());
     writer.create("/alive", 1);
-    let mut acknowledged = 0;
     let mut change = |words: &[&str], result: &str| {
-        let output = std::thread::scope(|scope| {
-            let change = scope.spawn(|| ensemble.tool(words));
-            while !change.is_finished() {
-                writer.create(&format!("/{acknowledged}"), 0);
-                acknowledged += 1;
-            }
-            change.join().unwrap().unwrap()
-        });
+        let output = writer.during(|| ensemble.tool(words)).unwrap();
         assert!(output.ends_with(&format!("the ensemble has {result}\n")), "{output}");
     };
 
@@ -52,11 +43,7 @@ pub fn an_ensemble_grows_and_shrinks_while_a_client_writes(kind: Kind) {
     change(&["remove", "3"], "voter 4");
     assert_has(&ensemble.tool(&["remove", "4"]).unwrap_err(), "would have no voter left");
 
-    let mut reader = BlockingClient::connect(ensemble.address(4), Session::new(WAIT_MAX), WAIT_MAX).unwrap();
-    for path in (0..acknowledged).map(|number| format!("/{number}")).chain(["/alive".to_owned()]) {
-        let exists = reader.request(&Request::Exists(PathWatch { path: &path, watch: false }));
-        assert!(exists.is_ok(), "{path} of {acknowledged} is lost: {exists:?}");
-    }
+    writer.assert_stored(ensemble.address(4));
 }
 
 pub fn no_change_loses_the_quorum(kind: Kind) {

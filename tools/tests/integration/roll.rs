@@ -2,11 +2,10 @@
 //!
 //! **Not here**: its timeouts (`timing`), and rebalancing the clients (`system`).
 
-use corral_net::client::{BlockingClient, Session};
-use corral_proto::request::{PathWatch, Request};
-use corral_testkit::local_ensemble::{Kind, LocalEnsemble, Writer, steps};
+use corral_testkit::load::Writer;
+use corral_testkit::local_ensemble::{Kind, LocalEnsemble, steps};
 use corral_testkit::own_certificate::certify;
-use corral_testkit::{WAIT_MAX, temp_dir};
+use corral_testkit::temp_dir;
 use std::net::SocketAddr;
 
 #[test]
@@ -18,16 +17,7 @@ fn a_client_writes_on_and_keeps_its_session() {
     writer.create("/alive", 1);
     let session = writer.client.session().id;
 
-    let mut acknowledged = 0;
-    let output = std::thread::scope(|scope| {
-        let roll = scope.spawn(|| ensemble.tool(&["roll"]));
-        while !roll.is_finished() {
-            writer.create(&format!("/{acknowledged}"), 0);
-            acknowledged += 1;
-        }
-        roll.join().unwrap().unwrap()
-    });
-
+    let output = writer.during(|| ensemble.tool(&["roll"])).unwrap();
     let after = ensemble.processes();
     assert!(
         before.iter().zip(&after).all(|(before, after)| before.0 != after.0 && after.0 != "-"),
@@ -43,12 +33,7 @@ fn a_client_writes_on_and_keeps_its_session() {
     writer.create("/last", 0);
     assert_eq!(writer.client.session().id, session);
     for address in ensemble.addresses() {
-        let mut reader = BlockingClient::connect(address, Session::new(WAIT_MAX), WAIT_MAX).unwrap();
-        reader.request(&Request::Sync(Some("/"))).unwrap();
-        for path in (0..acknowledged).map(|number| format!("/{number}")).chain(["/alive".to_owned()]) {
-            let exists = reader.request(&Request::Exists(PathWatch { path: &path, watch: false }));
-            assert!(exists.is_ok(), "{address} has lost {path} of {acknowledged}: {exists:?}");
-        }
+        writer.assert_stored(address);
     }
 }
 

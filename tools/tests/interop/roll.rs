@@ -1,6 +1,7 @@
 //! Tests `corral-tool ensemble roll` with ZooKeeper servers.
 
-use corral_testkit::local_ensemble::{Kind, LocalEnsemble, Writer, steps};
+use corral_testkit::load::Writer;
+use corral_testkit::local_ensemble::{Kind, LocalEnsemble, steps};
 
 #[test]
 fn apaches_servers_are_restarted_by_a_command() {

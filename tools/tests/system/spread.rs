@@ -2,7 +2,8 @@
 //! bash.
 
 use corral_net::client::four_letter_word;
-use corral_testkit::local_ensemble::{Kind, LocalEnsemble, Writer};
+use corral_testkit::load::Writer;
+use corral_testkit::local_ensemble::{Kind, LocalEnsemble};
 use corral_testkit::{StopGuard, WAIT_MAX, eventually, external};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
