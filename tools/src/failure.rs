@@ -37,8 +37,7 @@ pub enum Failure {
 
 impl Failure {
     /// The failure for an error about a place that the user has named.
-    #[doc(hidden)]
-    pub fn of_argument(error: StorageError) -> Failure {
+    pub(crate) fn of_argument(error: StorageError) -> Failure {
         match error {
             StorageError::Refused { .. } => Failure::Usage(error.to_string()),
             error => error.into(),

@@ -35,5 +35,3 @@ pub mod snapshot;
 pub mod top;
 
 pub mod notices;
-
-pub use corral_server::conversion::{apache, new_dir};

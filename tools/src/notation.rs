@@ -89,12 +89,6 @@ pub fn letters(bits: i32) -> String {
     if letters.is_empty() { "-".to_owned() } else { letters }
 }
 
-/// The former name of [`is_terminal_control`].
-#[deprecated(note = "renamed to `is_terminal_control`")]
-pub fn is_obeyed(c: char) -> bool {
-    is_terminal_control(c)
-}
-
 /// Returns the text unchanged, or quoted and escaped if it is empty or contains whitespace, characters that a terminal
 /// obeys, quotes or backslashes.
 pub fn plain(text: &str) -> Cow<'_, str> {

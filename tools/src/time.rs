@@ -9,8 +9,7 @@ use std::time::Duration;
 
 /// Formats a time as `2026-11-21T23:34:18.123Z`. A number outside the range of dates stays a number, with the
 /// unit `ms`.
-#[doc(hidden)]
-pub fn format_ms(time_ms: i64) -> String {
+pub(crate) fn format_ms(time_ms: i64) -> String {
     match Timestamp::from_millisecond(time_ms) {
         Ok(time) => format!("{time:.3}"),
         Err(_) => format!("{time_ms}ms"),
@@ -18,8 +17,7 @@ pub fn format_ms(time_ms: i64) -> String {
 }
 
 /// Parses a date, with an optional time of day and UTC offset (default: UTC), or milliseconds since 1970.
-#[doc(hidden)]
-pub fn parse_ms(text: &str) -> Result<i64, String> {
+pub(crate) fn parse_ms(text: &str) -> Result<i64, String> {
     if let Ok(time_ms) = text.parse::<i64>() {
         return Ok(time_ms);
     }

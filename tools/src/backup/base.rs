@@ -58,8 +58,7 @@ impl Base {
     }
 
     /// The place for the next base, whose snapshot begins at `start`.
-    #[doc(hidden)]
-    pub fn next_dir(backup: &Path, start: Zxid) -> Result<PathBuf, Failure> {
+    pub(crate) fn next_dir(backup: &Path, start: Zxid) -> Result<PathBuf, Failure> {
         let newest = Base::list(backup)?.first().map_or(0, |base| sequence_number(&base.name()));
         Ok(backup.join(format!("{PREFIX}{:06}-{:016x}{SUFFIX}", newest + 1, start.0)))
     }
@@ -119,8 +118,7 @@ impl Base {
     }
 
     /// Says in one sentence that its snapshot is missing, if its name shows that it had one.
-    #[doc(hidden)]
-    pub fn missing_snapshot(&self) -> Result<Option<String>, Failure> {
+    pub(crate) fn missing_snapshot(&self) -> Result<Option<String>, Failure> {
         let name = self.name();
         let start = name.split('-').find(|part| part.len() == 16).and_then(|part| i64::from_str_radix(part, 16).ok());
         let is_missing = start.is_some_and(|start| start > 0) && self.snapshot()?.is_none();
@@ -129,15 +127,13 @@ impl Base {
 
     /// Where the last copied batch is in the server's log. A copy can go on from there without reading all before it.
     /// `None` if that is not known.
-    #[doc(hidden)]
-    pub fn log_position(&self) -> Option<Position> {
+    pub(crate) fn log_position(&self) -> Option<Position> {
         parse_position(&fs::read_to_string(self.dir.join(POSITION_FILE)).ok()?)
     }
 
     /// Records where the last copied batch is in the server's log. This is only a hint: if it is lost or wrong, more is
     /// read.
-    #[doc(hidden)]
-    pub fn save_log_position(&self, position: Position) {
+    pub(crate) fn save_log_position(&self, position: Position) {
         if self.log_position() != Some(position) {
             let _ = fs::write(self.dir.join(POSITION_FILE), format!("{} {}\n", position.segment, position.offset));
         }

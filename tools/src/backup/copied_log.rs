@@ -124,8 +124,7 @@ impl CopiedLog {
     }
 
     /// The last transaction, encoded. `None` if the log is empty.
-    #[doc(hidden)]
-    pub fn last_bytes(&self) -> Option<&[u8]> {
+    pub(crate) fn last_bytes(&self) -> Option<&[u8]> {
         self.last_bytes.as_deref()
     }
 

@@ -32,7 +32,6 @@ mod verifier;
 use crate::failure::Failure;
 use crate::log::counted;
 use crate::log::repair::refuse_inside;
-use crate::log::writer;
 use crate::prediction::{Depth, Server};
 use base::Base;
 use copied_log::CopiedLog;
@@ -43,6 +42,7 @@ use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
+use corral_server::conversion::log_writer;
 use manifest::{Manifest, MemberEnd};
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -263,7 +263,7 @@ fn incomplete(base: &Path, last: Zxid, why: &str) -> Failure {
 fn claim(to: &Path, identity: Identity) -> Result<File, Failure> {
     // Another first backup may begin at the same moment.
     if !to.exists()
-        && let Err(failure) = writer::prepare(to)
+        && let Err(failure) = log_writer::prepare(to)
         && !to.is_dir()
     {
         return Err(failure.into());
@@ -283,7 +283,7 @@ fn claim(to: &Path, identity: Identity) -> Result<File, Failure> {
         None => {
             // A first backup that was killed here leaves this file.
             let _ = std::fs::remove_file(to.join(identity::FILE).with_extension("new"));
-            writer::prepare(to)?;
+            log_writer::prepare(to)?;
             identity.write(&RealFiles, to)?;
         }
         Some(other) if other != identity => {

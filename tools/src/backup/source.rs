@@ -16,7 +16,6 @@
 use super::base::{self, Base};
 use super::copied_log::CopiedLog;
 use crate::failure::Failure;
-use crate::new_dir::NewDir;
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
 use corral_engine::history::StoredHistory;
@@ -26,6 +25,7 @@ use corral_engine::snapshot::fuzzy_range;
 use corral_engine::txnlog::{LiveLogReader, LogRecord, Stop};
 use corral_engine::{Corruption, StorageError, snapshot};
 use corral_proto::Zxid;
+use corral_server::conversion::new_dir::NewDir;
 use corral_server::storage::commit_point::Requester;
 use std::fmt::Display;
 use std::fs::{self, File};

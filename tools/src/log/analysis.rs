@@ -280,13 +280,11 @@ impl SegmentStats {
         }
     }
 
-    #[doc(hidden)]
-    pub fn widen_zxids(&mut self, low: Zxid, high: Zxid) {
+    pub(crate) fn widen_zxids(&mut self, low: Zxid, high: Zxid) {
         self.zxids = Some(self.zxids.map_or((low, high), |(first, last)| (first.min(low), last.max(high))));
     }
 
-    #[doc(hidden)]
-    pub fn widen_times(&mut self, low: i64, high: i64) {
+    pub(crate) fn widen_times(&mut self, low: i64, high: i64) {
         self.times_ms = Some(self.times_ms.map_or((low, high), |(first, last)| (first.min(low), last.max(high))));
     }
 }

@@ -78,8 +78,11 @@ pub fn headers(segments: &[Segment]) -> Result<Vec<Fault>, Failure> {
 /// Locates the gap between `end` and the first batch of `next`: returns the file, the offset, and what is
 /// wrong there. That batch names the end of the missing batch before it, which tells in which segment the
 /// missing batch was.
-#[doc(hidden)]
-pub fn locate_gap(segments: &[Segment], end: Position, next: &Extent) -> Result<(PathBuf, u64, String), Failure> {
+pub(crate) fn locate_gap(
+    segments: &[Segment],
+    end: Position,
+    next: &Extent,
+) -> Result<(PathBuf, u64, String), Failure> {
     let find = |number| segments.iter().find(|segment| segment.number() == number);
     let (segment, at) = match (find(next.prev.at.segment), find(end.segment)) {
         (Some(segment), _) if next.prev.at.segment != end.segment => (segment, segment.open.first_batch()),

@@ -6,7 +6,7 @@
 //!   [`extent`]s.
 //! - [`fault`] describes corruption and the transactions lost to it.
 //! - [`transaction`] formats one transaction as text and as JSON.
-//! - [`ls`], [`dump`], [`verify`] and [`repair`] are the commands; [`writer`] writes the new log of a repair.
+//! - [`ls`], [`dump`], [`verify`] and [`repair`] are the commands.
 //!
 //! **Invariants**: an existing log is only opened for reading, so its server may be running (`repair` writes
 //! elsewhere). A write in progress may look torn, but is not reported as corruption: corruption must look the same in
@@ -26,20 +26,6 @@ pub mod source;
 pub mod transaction;
 pub mod verify;
 pub mod walk;
-
-pub use corral_server::conversion::log_writer as writer;
-
-/// The former name of [`analysis`].
-#[deprecated(note = "renamed to `analysis`")]
-pub mod survey {
-    pub use super::analysis::{Analysis as Survey, *};
-}
-
-/// The former name of [`extent`].
-#[deprecated(note = "renamed to `extent`")]
-pub mod piece {
-    pub use super::extent::{Extent as Piece, *};
-}
 
 use crate::failure::Failure;
 use clap::Subcommand;

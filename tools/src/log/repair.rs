@@ -14,12 +14,12 @@ use super::repair_plan::{Plan, Truncations, snapshots_ahead};
 use super::source::Segment;
 use super::verify;
 use super::walk::{Walk, find_batch};
-use super::writer::{self, SEGMENT_BYTES, Writer};
 use super::{counted, range, server};
 use crate::failure::{Failure, KEEP_RUNNING, is_in_use};
 use crate::prediction::{Depth, Outcome, Server};
 use corral_engine::disk::files::RealFiles;
 use corral_proto::{Jute, Zxid};
+use corral_server::conversion::log_writer::{self, SEGMENT_BYTES, Writer};
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -106,7 +106,7 @@ pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), Failure> {
     }
 
     let Plan { segments, analysis, is_empty } = plan;
-    writer::prepare(&options.to)?;
+    log_writer::prepare(&options.to)?;
     let truncations = Truncations::find(&analysis, &dir, server.as_ref());
     let mut repair = Repair::new(&segments, &analysis, truncations, &options.to)?;
     repair.copy(&analysis, options.salvage, is_empty)?;

@@ -75,8 +75,7 @@ fn infer_blocks(segments: &mut [Segment]) -> Result<(), Failure> {
 }
 
 /// Opens one segment file, in any directory and under any name.
-#[doc(hidden)]
-pub fn open_file(path: &Path) -> Result<Segment, Failure> {
+pub(crate) fn open_file(path: &Path) -> Result<Segment, Failure> {
     if !path.is_file() {
         let what = if path.exists() { "not a file" } else { "no such file" };
         return Err(Failure::Usage(format!("{}: {what}", path.display())));

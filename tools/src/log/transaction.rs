@@ -130,8 +130,7 @@ impl<'a> View<'a> {
     }
 
     /// True if the transaction, or a part of a multi, is one of `ops`.
-    #[doc(hidden)]
-    pub fn is_one_of(&self, ops: &[Op]) -> bool {
+    pub(crate) fn is_one_of(&self, ops: &[Op]) -> bool {
         self.change.any(&mut |change| ops.contains(&change.op))
     }
 

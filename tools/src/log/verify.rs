@@ -213,8 +213,7 @@ fn print_leftovers(analysis: &Analysis, out: &mut dyn Write) -> Result<(), Failu
 }
 
 /// Describes an extent that is not history.
-#[doc(hidden)]
-pub fn left_over(extent: &Extent) -> String {
+pub(crate) fn left_over(extent: &Extent) -> String {
     let broken = extent.broken.as_ref().map_or(String::new(), |broken| format!(" ({})", broken.why));
     let count = extent.broken.as_ref().map_or(extent.records, |broken| broken.count);
     let count = counted(count, "transaction");

@@ -67,8 +67,7 @@ pub struct Contents<'a> {
 
 impl Contents<'_> {
     /// Number of records before the first unreadable one.
-    #[doc(hidden)]
-    pub fn before_flaw(&self) -> usize {
+    pub(crate) fn before_flaw(&self) -> usize {
         self.records.iter().zip(0..).take_while(|(record, index)| record.index == *index).count()
     }
 }
@@ -194,8 +193,7 @@ impl LogStart {
     }
 
     /// True if the log has its very first batch. False if earlier segments were deleted.
-    #[doc(hidden)]
-    pub fn is_start(&self) -> bool {
+    pub(crate) fn is_start(&self) -> bool {
         self.prev == BatchRef::default()
     }
 }

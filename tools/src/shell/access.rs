@@ -117,8 +117,7 @@ fn entries(text: &str) -> Vec<&str> {
 }
 
 /// Parses `scheme:id:perms`, with commas between entries, and encodes the list. An id may contain colons.
-#[doc(hidden)]
-pub fn parse_acl(text: &str) -> Result<Vec<u8>, Error> {
+pub(crate) fn parse_acl(text: &str) -> Result<Vec<u8>, Error> {
     let entries = entries(text).into_iter().map(parse_entry).collect::<Result<Vec<_>, _>>()?;
     Ok(encode_acls(entries.into_iter()))
 }

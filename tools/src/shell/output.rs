@@ -55,8 +55,7 @@ impl Output {
     }
 
     /// The text of an event, with its line breaks.
-    #[doc(hidden)]
-    pub fn event_text(&self, event: &Event) -> String {
+    pub(crate) fn event_text(&self, event: &Event) -> String {
         if self.json {
             return format!("{}\n", printable_json(event.json()));
         }
@@ -108,8 +107,7 @@ fn visible(bytes: &[u8]) -> String {
 }
 
 /// The metadata of a node as eleven lines, in the format of ZooKeeper's own shell.
-#[doc(hidden)]
-pub struct StatLines<'a>(pub &'a Stat);
+pub(crate) struct StatLines<'a>(pub &'a Stat);
 
 impl fmt::Display for StatLines<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -129,8 +127,7 @@ impl fmt::Display for StatLines<'_> {
 }
 
 /// The text of a result, with the metadata of its node behind it if that `is_wanted`.
-#[doc(hidden)]
-pub fn with_stat(text: impl fmt::Display, stat: &Stat, is_wanted: bool) -> String {
+pub(crate) fn with_stat(text: impl fmt::Display, stat: &Stat, is_wanted: bool) -> String {
     if is_wanted { format!("{text}\n{}", StatLines(stat)) } else { text.to_string() }
 }
 
@@ -144,8 +141,7 @@ fn date(time_ms: i64) -> String {
 
 /// The metadata of a node for scripts. Ids are hexadecimal strings, because many JSON parsers keep only 53 bits of a
 /// number.
-#[doc(hidden)]
-pub fn stat_json(stat: &Stat) -> Value {
+pub(crate) fn stat_json(stat: &Stat) -> Value {
     json!({
         "czxid": stat.czxid.to_string(),
         "mzxid": stat.mzxid.to_string(),

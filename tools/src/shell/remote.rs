@@ -42,8 +42,7 @@ impl Remote {
     }
 
     /// Returns true if the user's paths are not those of the server.
-    #[doc(hidden)]
-    pub fn has_root(&self) -> bool {
+    pub(crate) fn has_root(&self) -> bool {
         !self.root.is_empty()
     }
 
@@ -150,16 +149,14 @@ impl Remote {
     }
 
     /// The bytes that a node adds to the request of [`Remote::delete_together`].
-    #[doc(hidden)]
-    pub fn deletion_bytes(&self, path: &str) -> usize {
+    pub(crate) fn deletion_bytes(&self, path: &str) -> usize {
         // The header of the operation, the length of the path, and the version.
         const OVERHEAD: usize = 9 + 4 + 4;
         OVERHEAD + self.root.len() + path.len()
     }
 
     /// Deletes all these nodes in one transaction, or none of them.
-    #[doc(hidden)]
-    pub fn delete_together(&self, paths: &[String]) -> Result<(), Error> {
+    pub(crate) fn delete_together(&self, paths: &[String]) -> Result<(), Error> {
         // A plain deletion is smaller than the request that created the node, so it is accepted whatever the length of
         // the path.
         if let [path] = paths {
@@ -212,8 +209,12 @@ impl Remote {
 
     /// Removes the watches of this session on a node. Returns ZooKeeper's names for the events about it. With
     /// `force` it also removes them if no server answers.
-    #[doc(hidden)]
-    pub fn remove_watches(&self, path: &str, which: WatcherType, force: bool) -> Result<BTreeSet<&'static str>, Error> {
+    pub(crate) fn remove_watches(
+        &self,
+        path: &str,
+        which: WatcherType,
+        force: bool,
+    ) -> Result<BTreeSet<&'static str>, Error> {
         match self.request(path, |path| Request::RemoveWatches(path, which)) {
             Err(Error::Unavailable(_)) if force => {}
             other => drop(other?),

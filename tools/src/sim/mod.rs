@@ -5,10 +5,9 @@
 
 mod minimize;
 
-pub use corral_sim::*;
-
 use crate::failure::Failure;
 use clap::Args;
+use corral_sim::*;
 use coverage::Coverage;
 use indicatif::{ProgressBar, ProgressStyle};
 use plan::{Plan, Size};

@@ -66,7 +66,6 @@ impl Table {
     }
 
     /// Sets the minimum widths of the first columns, and separates the columns by only one space.
-    #[doc(hidden)]
     pub fn min_widths(self, widths: &[usize]) -> Table {
         Table { min_widths: widths.to_vec(), gap: 1, ..self }
     }

@@ -1,6 +1,6 @@
 //! Backups of a server that is running, and restores to many moments. Each must equal what the server's log says.
 
-use crate::common;
+use crate::common::{self, corral_tool};
 use corral_engine::disk::files::real;
 use corral_engine::disk::pwrite::Pwrite;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
@@ -14,12 +14,12 @@ use corral_engine::{Corruption, Tree, snapshot};
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_server::conversion::log_writer::Writer;
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
-use corral_testkit::backups::CAVEAT;
+use corral_testkit::backups::{CAVEAT, back_up};
 use corral_testkit::output::{Run, run};
 use corral_testkit::{StopGuard, build_dir, succeed, temp_dir, wait_until};
 use corral_tools::backup::manifest::Manifest;
-use corral_tools::log::writer::Writer;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -29,10 +29,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-fn tool(arguments: &[&str], paths: &[&Path]) -> Run {
-    run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(arguments).args(paths))
-}
 
 fn start(dir: &Path, retained: usize) -> Embedded {
     let retained = format!("autopurge.snapRetainCount={retained}");
@@ -105,19 +101,19 @@ fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time(
     under_load(&server, |more| {
         more(1000);
         for run in 0..5 {
-            let out = tool(&["backup"], &[&data, &backup]).expect_success();
+            let out = back_up(&data, &backup).expect_success();
             assert!(out.contains(if run == 0 { "a complete copy" } else { " added, up to " }), "{out}");
             more(300);
         }
     });
     server.stop().unwrap();
-    assert!(tool(&["backup"], &[&data, &backup]).expect_success().contains(" added"));
-    assert!(tool(&["backup"], &[&data, &backup]).expect_success().contains(" 0 transactions added"));
+    assert!(back_up(&data, &backup).expect_success().contains(" added"));
+    assert!(back_up(&data, &backup).expect_success().contains(" 0 transactions added"));
 
     let mut log = Vec::new();
     recover_after(&data.join("corral-log"), Zxid::ZERO, |record| log.push(record.bytes.to_vec())).unwrap();
     let [base] = &bases(&backup)[..] else { panic!("the server has deleted nothing") };
-    let first = tool(&["restore", "--zxid", "1"], &[&backup, &dir.path().join("early")]);
+    let first = corral_tool(&["restore", "--zxid", "1"], &[&backup, &dir.path().join("early")]);
     assert!(first.expect_exit(1).contains("the backup begins with transaction"));
     let count = log.len();
     let mut tree = Tree::new(1);
@@ -132,26 +128,26 @@ fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time(
             continue;
         }
         let new = dir.path().join(format!("{zxid}"));
-        let out = tool(&["restore", "--zxid", &zxid.to_string()], &[&backup, &new]).expect_success();
+        let out = corral_tool(&["restore", "--zxid", &zxid.to_string()], &[&backup, &new]).expect_success();
         assert!(out.contains(&format!("up to transaction {zxid}")), "{out}");
         assert_eq!(dump(&restored(&new)), dump(&tree));
         // Several transactions may have the same time. All of them are restored.
         let time = entry.header.time_ms.to_string();
         let timed = dir.path().join(format!("{zxid}-time"));
-        tool(&["restore", "--time", &time], &[&backup, &timed]).expect_success();
+        corral_tool(&["restore", "--time", &time], &[&backup, &timed]).expect_success();
         let last = restored(&timed).last_applied();
         assert!(last >= zxid, "{last} {zxid}");
         assert!(last.0 < zxid.0 + 100, "{last} {zxid}");
         fs::remove_dir_all(&new).unwrap();
         fs::remove_dir_all(&timed).unwrap();
     }
-    let late = tool(&["restore", "--zxid", "0xfffffff"], &[&backup, &dir.path().join("late")]);
+    let late = corral_tool(&["restore", "--zxid", "0xfffffff"], &[&backup, &dir.path().join("late")]);
     assert!(late.expect_exit(1).contains("the backup ends with transaction"));
-    let late = tool(&["restore", "--time", "2999-01-01"], &[&backup, &dir.path().join("late")]);
+    let late = corral_tool(&["restore", "--time", "2999-01-01"], &[&backup, &dir.path().join("late")]);
     assert!(late.expect_exit(1).contains("the backup ends at"));
 
     let new = dir.path().join("new");
-    tool(&["restore"], &[&backup, &new]).expect_success();
+    corral_tool(&["restore"], &[&backup, &new]).expect_success();
     assert_eq!(dump(&restored(&new)), dump(&tree));
     let server = start(&new, 3);
     under_load(&server, |more| more(10));
@@ -181,7 +177,7 @@ fn a_moment_is_found_although_the_clock_went_back() {
     let at = |times: &[i64], time_ms: i64| {
         let _ = (fs::remove_dir_all(&backup), fs::remove_dir_all(&new));
         write_backup(&backup, &(1..).zip(times.iter().copied()).collect::<Vec<_>>());
-        tool(&["restore", "--time", &time_ms.to_string()], &[&backup, &new])
+        corral_tool(&["restore", "--time", &time_ms.to_string()], &[&backup, &new])
     };
     // The clock was ahead at first.
     let out = at(&[9000, 9001, 100, 200, 300], 250).expect_success();
@@ -204,7 +200,7 @@ fn a_restore_says_what_the_other_members_of_an_ensemble_need() {
     let dir = temp_dir();
     let [backup, new] = ["backup", "new"].map(|name| dir.path().join(name));
     write_backup(&backup, &[(0x2_0000_0001, 100), (0x2_0000_0002, 200)]);
-    let run = tool(&["restore"], &[&backup, &new]);
+    let run = corral_tool(&["restore"], &[&backup, &new]);
     assert!(run.code == Some(0), "{run:?}");
     assert!(run.err.lines().count() == 2, "{run:?}");
     assert!(run.err.contains(CAVEAT), "the manifest records no commit point: {run:?}");
@@ -225,7 +221,7 @@ fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
             let (newest, _) = segments().pop().unwrap();
             wait_until("the server has deleted these segments", || segments()[0].0 > newest);
 
-            let run = tool(&["backup"], &[&data, &backup]);
+            let run = back_up(&data, &backup);
             assert!(run.code == Some(0), "{run:?}");
             assert!(run.out.contains("a complete copy"), "{run:?}");
         }
@@ -235,7 +231,8 @@ fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
     assert_eq!(bases.len(), 3);
     let last = restored(&bases[0]).last_applied();
     for (zxid, code) in [(last, 0), (Zxid(last.0 + 1), 1)] {
-        let run = tool(&["restore", "--zxid", &zxid.to_string()], &[&backup, &dir.path().join(zxid.to_string())]);
+        let run =
+            corral_tool(&["restore", "--zxid", &zxid.to_string()], &[&backup, &dir.path().join(zxid.to_string())]);
         assert_eq!(run.code, Some(code), "{run:?}");
         assert!(code == 0 || run.expect_exit(1).contains("has a gap between"), "{run:?}");
     }
@@ -243,7 +240,7 @@ fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
     let mut time_ms = 0;
     while log.next_batch(|record| time_ms = record.entry.header.time_ms).unwrap().is_continue() {}
     for (time_ms, words) in [(time_ms, "has a gap between"), (1, "the backup begins at ")] {
-        let run = tool(&["restore", "--time", &time_ms.to_string()], &[&backup, &dir.path().join("time")]);
+        let run = corral_tool(&["restore", "--time", &time_ms.to_string()], &[&backup, &dir.path().join("time")]);
         assert!(run.expect_exit(1).contains(words), "{run:?}");
     }
 }
@@ -256,10 +253,6 @@ fn copy_dir(from: &Path, to: &Path) {
         let to = to.join(entry.file_name());
         if from.is_dir() { copy_dir(&from, &to) } else { fs::copy(&from, &to).map(drop).unwrap() }
     }
-}
-
-fn backup(data: &Path, backup: &Path) -> Run {
-    tool(&["backup"], &[data, backup])
 }
 
 /// Makes a log of several segments, and records its end.
@@ -283,7 +276,7 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     let segment = segments(&data)[0].clone();
     common::flip(&segment, 3 * 4096 + 80);
     for _ in 0..2 {
-        let run = backup(&data, &copies);
+        let run = back_up(&data, &copies);
         let error = run.expect_exit(1);
         assert!(error.contains("is incomplete"), "{error}");
         assert!(error.contains(segment.to_str().unwrap()), "{error}");
@@ -294,19 +287,19 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     let copied = restored(base).last_applied();
     assert!(copied > Zxid::ZERO);
     assert!(copied < whole);
-    assert!(tool(&["restore"], &[&copies, &new]).expect_exit(0).contains("cannot be checked"));
+    assert!(corral_tool(&["restore"], &[&copies, &new]).expect_exit(0).contains("cannot be checked"));
     assert_eq!(restored(&new).last_applied(), copied);
 
     // Once the corruption is gone, the copy goes on. So it does up to a segment whose header is corrupt.
     common::flip(&segment, 3 * 4096 + 80);
     let second = segments(&data)[1].clone();
     common::flip(&second, 20);
-    let run = backup(&data, &copies);
+    let run = back_up(&data, &copies);
     assert!(run.expect_exit(1).contains(&format!("{} is corrupt at offset 0", second.display())), "{run:?}");
     assert!(!run.err.contains("start empty"), "{run:?}");
     assert!(restored(&bases(&copies)[0]).last_applied() > copied, "{run:?}");
     common::flip(&second, 20);
-    assert!(backup(&data, &copies).expect_success().contains(" added"));
+    assert!(back_up(&data, &copies).expect_success().contains(" added"));
     assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&restored(&data)));
 
     // The end of the log may be missing, and nothing behind it says so. But the server has recorded how far the log
@@ -314,7 +307,7 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     let last = segments(&data).into_iter().rfind(|path| common::has_batches(path)).unwrap();
     fs::remove_file(last).unwrap();
     fs::remove_dir_all(&copies).unwrap();
-    let run = backup(&data, &copies);
+    let run = back_up(&data, &copies);
     assert!(run.expect_exit(1).contains(&format!("but the server has logged {whole}")), "{run:?}");
 }
 
@@ -325,13 +318,13 @@ fn a_later_snapshot_replaces_what_cannot_be_copied() {
     write_some(&data);
     let segment = segments(&data)[0].clone();
     common::flip(&segment, 3 * 4096 + 80);
-    backup(&data, &copies).expect_exit(1);
+    back_up(&data, &copies).expect_exit(1);
     common::flip(&segment, 3 * 4096 + 80);
     let server = start(&data, 1_000_000);
     under_load(&server, |more| more(1000));
     server.stop().unwrap();
     common::flip(&segment, 3 * 4096 + 80);
-    let run = backup(&data, &copies);
+    let run = back_up(&data, &copies);
     assert!(run.code == Some(0), "{run:?}");
     assert!(run.err.contains("starting a new base backup"), "{run:?}");
     assert_eq!(bases(&copies).len(), 2);
@@ -348,9 +341,9 @@ fn a_leaders_snapshot_is_copied_only_when_it_is_whole() {
     let mut epochs = Epochs::open(real(), &data, restored(&data).last_applied()).unwrap();
     for what in ["backup", "export"] {
         epochs.set_incomplete(true).unwrap();
-        assert!(tool(&[what], &[&data, &new]).expect_exit(1).contains("leader"), "{what}");
+        assert!(corral_tool(&[what], &[&data, &new]).expect_exit(1).contains("leader"), "{what}");
         epochs.set_incomplete(false).unwrap();
-        let run = tool(&[what], &[&data, &new]);
+        let run = corral_tool(&[what], &[&data, &new]);
         if what == "backup" {
             assert!(run.expect_exit(1).contains(CAVEAT), "{run:?}");
         } else {
@@ -393,29 +386,14 @@ fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatche
     Manifest::default().commit(&backup).unwrap();
 
     for zxid in ["1", "3"] {
-        let run = tool(&["restore", "--zxid", zxid], &[&backup, &new]);
+        let run = corral_tool(&["restore", "--zxid", zxid], &[&backup, &new]);
         assert!(run.expect_exit(1).contains("the backup begins with transaction 0x4"), "{run:?}");
     }
-    let run = tool(&["restore", "--zxid", "4"], &[&backup, &new]);
+    let run = corral_tool(&["restore", "--zxid", "4"], &[&backup, &new]);
     assert!(run.code == Some(0), "{run:?}");
     assert!(run.err.is_empty(), "{run:?}");
     let tree = restored(&base);
     assert_eq!((tree.digest(), tree.differences()), (leader.digest(), 0));
-}
-
-/// Regression: the tools refused a history with which a server starts.
-#[test]
-fn one_damaged_identity_does_not_prevent_a_copy() {
-    let dir = temp_dir();
-    let [data, copies] = ["data", "backup"].map(|name| dir.path().join(name));
-    write_some(&data);
-    for file in ["corral-identity", "corral-log/corral-identity"].map(|name| data.join(name)) {
-        common::flip(&file, 10);
-        backup(&data, &copies).expect_success();
-        assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&restored(&data)));
-        common::flip(&file, 10);
-        fs::remove_dir_all(&copies).unwrap();
-    }
 }
 
 /// A server that misses a segment goes on in a new one, with a batch without records, and takes a snapshot.
@@ -445,7 +423,7 @@ fn a_copy_during_the_repair_of_a_log_is_not_complete() {
     drop(log);
     fs::remove_file(segments(&data).into_iter().rfind(|path| *path < last).unwrap()).unwrap();
     fs::remove_file(data.join("corral-log-end")).unwrap();
-    let run = backup(&data, &copies);
+    let run = back_up(&data, &copies);
     assert!(run.expect_exit(1).contains("is incomplete"), "{run:?}");
     assert!(run.err.contains("this segment is missing"), "{run:?}");
 }
@@ -464,17 +442,17 @@ fn only_the_log_that_the_server_writes_is_copied() {
     let settings = vec![format!("dataLogDir={}", fast.display()), "preAllocSize=64".to_owned()];
     let server = common::embedded(EmbeddedOptions { dir: data.clone(), settings });
     under_load(&server, |more| more(100));
-    let copied = backup(&data, &copies).expect_success();
+    let copied = back_up(&data, &copies).expect_success();
     server.stop().unwrap();
     let tree = restore::restore(&data.join("corral-snapshots"), &fast.join("corral-log"), 1, |_| ()).unwrap().tree;
-    assert!(backup(&data, &copies).expect_success().contains(" added"), "{copied}");
+    assert!(back_up(&data, &copies).expect_success().contains(" added"), "{copied}");
     assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&tree));
 
-    let listed = |dir: &Path| tool(&["log", "dump"], &[dir]).expect_success();
+    let listed = |dir: &Path| corral_tool(&["log", "dump"], &[dir]).expect_success();
     assert!(listed(&data) == listed(&fast));
     assert!(listed(&data) != listed(&data.join("corral-log")));
 
-    let named = |what: &str, log: &Path| tool(&[what, "--log-dir", log.to_str().unwrap()], &[&data, &new]);
+    let named = |what: &str, log: &Path| corral_tool(&[what, "--log-dir", log.to_str().unwrap()], &[&data, &new]);
     for what in ["backup", "export"] {
         let stale = named(what, &data);
         let foreign = named(what, &other);
@@ -505,7 +483,7 @@ fn after_a_rollback_the_copies_follow_the_server() {
     copy_dir(&data, &yesterday);
     for _ in 0..2 {
         write_some(&data);
-        backup(&data, &copies).expect_success();
+        back_up(&data, &copies).expect_success();
     }
     let mut given_up = Vec::new();
     recover_after(&data.join("corral-log"), Zxid::ZERO, |record| given_up.push(record.entry.header)).unwrap();
@@ -516,17 +494,17 @@ fn after_a_rollback_the_copies_follow_the_server() {
         let server = start(&data, 3);
         under_load(&server, |more| more(20));
         server.stop().unwrap();
-        let copied = backup(&data, &copies);
+        let copied = back_up(&data, &copies);
         assert_eq!(copied.out.contains("a complete copy"), run == 0, "{copied:?}");
         assert_eq!((copied.code, bases(&copies).len()), (Some(0), 2), "{copied:?}");
     }
-    tool(&["restore"], &[&copies, &new]).expect_success();
+    corral_tool(&["restore"], &[&copies, &new]).expect_success();
     assert_eq!(dump(&restored(&new)), dump(&restored(&data)));
     // What was given up can still be had by its time.
     fs::remove_dir_all(&new).unwrap();
     let before_last = given_up[given_up.len() - 50].time_ms;
     let last = given_up.iter().rfind(|header| header.time_ms <= before_last).unwrap().zxid;
-    let out = tool(&["restore", "--time", &before_last.to_string()], &[&copies, &new]).expect_success();
+    let out = corral_tool(&["restore", "--time", &before_last.to_string()], &[&copies, &new]).expect_success();
     assert!(out.contains(&format!("up to transaction {last} of")), "{last}: {out}");
 }
 
@@ -538,18 +516,18 @@ fn a_lost_history_is_not_copied() {
     let [data, copies, new] = ["data", "backup", "new"].map(|name| dir.path().join(name));
     write_some(&data);
     let before = restored(&data);
-    backup(&data, &copies).expect_success();
+    back_up(&data, &copies).expect_success();
     drop(Epochs::open(real(), &data, before.last_applied()).unwrap());
     let [data_dir, log_home] = [&data; 2].map(PathBuf::clone);
     let layout = DataLayout { data_dir, log_home, member: None, has_others: true, accept_loss: None };
     let corruption = Corruption { file: segments(&data)[0].clone(), offset: 0, why: "damaged".to_owned() };
     quarantine::corrupt(&real(), &layout, corruption.into()).unwrap();
     for copies in [&copies, &dir.path().join("other")] {
-        let run = backup(&data, copies);
+        let run = back_up(&data, copies);
         assert!(run.expect_exit(1).contains("has discarded its data"), "{run:?}");
     }
     assert_eq!(bases(&copies).len(), 1);
-    tool(&["restore"], &[&copies, &new]).expect_success();
+    corral_tool(&["restore"], &[&copies, &new]).expect_success();
     assert_eq!(dump(&restored(&new)), dump(&before));
 }
 
@@ -563,14 +541,14 @@ fn a_history_that_a_leaders_snapshot_replaces_is_not_copied() {
     fs::create_dir(&adopted).unwrap();
     fs::write(adopted.join(snapshot::file_name(Zxid::new(2, 0))), "").unwrap();
     for (what, why) in [("backup", "discarded its data"), ("export", "not finished synchronizing")] {
-        let run = tool(&[what], &[&data, &new]);
+        let run = corral_tool(&[what], &[&data, &new]);
         assert!(run.expect_exit(1).contains(why), "{run:?}");
         let _ = fs::remove_dir_all(&new);
     }
     // Once that is complete, the directory is empty.
     fs::remove_dir_all(&adopted).unwrap();
     fs::create_dir(&adopted).unwrap();
-    backup(&data, &new).expect_success();
+    back_up(&data, &new).expect_success();
 }
 
 #[test]
@@ -600,7 +578,7 @@ fn of_two_first_backups_at_the_same_time_one_waits_or_is_refused() {
     for round in 0..20 {
         let copies = dir.path().join(format!("backup-{round}"));
         let runs = std::thread::scope(|scope| {
-            let both = [(); 2].map(|()| scope.spawn(|| backup(&data, &copies)));
+            let both = [(); 2].map(|()| scope.spawn(|| back_up(&data, &copies)));
             both.map(|run| run.join().unwrap())
         });
         // If the first one has ended, the second one finds nothing new.
@@ -621,7 +599,7 @@ fn frequent_copies_write_only_what_is_new() {
     let mut ends = Vec::new();
     for run in 0..30 {
         under_load(&server, |more| more(1));
-        assert_eq!(backup(&data, &copies).expect_success().contains("a complete copy"), run == 0);
+        assert_eq!(back_up(&data, &copies).expect_success().contains("a complete copy"), run == 0);
         let [base] = &bases(&copies)[..] else { panic!("one base") };
         let [segment] = &segments(base)[..] else { panic!("one segment") };
         ends.push(segment::parse_name(segment).unwrap().1.expect("a closed segment"));
@@ -635,7 +613,7 @@ fn frequent_copies_write_only_what_is_new() {
     assert!(ends[29] <= ends[0] + 29 * 8192, "{ends:?}");
     // What was copied is not read again, on neither side.
     common::flip(&segments(&data)[0], 4096 + 80);
-    assert!(backup(&data, &copies).expect_success().contains(" added"));
+    assert!(back_up(&data, &copies).expect_success().contains(" added"));
     common::flip(&segments(&data)[0], 4096 + 80);
     assert_eq!(dump(&restored(&bases(&copies)[0])), dump(&restored(&data)));
 }
@@ -664,9 +642,9 @@ fn a_backup_of_an_earlier_version_is_continued() {
         writer = Writer::resume(&log, 4 << 20, &before).unwrap();
     }
     drop(writer);
-    let out = backup(&data, &copies).expect_success();
+    let out = back_up(&data, &copies).expect_success();
     assert!(out.contains(&format!("base-0000000000000000: {} transactions added", records.len() - 60)), "{out}");
-    tool(&["restore"], &[&copies, &new]).expect_success();
+    corral_tool(&["restore"], &[&copies, &new]).expect_success();
     assert_eq!(dump(&restored(&new)), dump(&restored(&data)));
 }
 
@@ -677,7 +655,7 @@ fn what_an_export_says_about_a_running_server_and_a_backup_works() {
     let [data, copies, new] = ["Bob's data", "BACKUP", "new data"].map(|name| dir.path().join(name));
     let server = start(&data, 3);
     under_load(&server, |more| more(10));
-    let run = tool(&["export"], &[&data, &new]);
+    let run = corral_tool(&["export"], &[&data, &new]);
     let stderr = run.expect_exit(1);
     let commands: Vec<&str> = stderr.split('`').skip(1).step_by(2).collect();
     assert_eq!(commands.len(), 3, "{stderr}");
@@ -687,7 +665,7 @@ fn what_an_export_says_about_a_running_server_and_a_backup_works() {
     server.stop().unwrap();
     assert!(new.join("version-2").is_dir());
     let other = dir.path().join("other");
-    assert!(tool(&["export"], &[&copies, &other]).expect_exit(2).contains("this is a backup"));
+    assert!(corral_tool(&["export"], &[&copies, &other]).expect_exit(2).contains("this is a backup"));
 }
 
 #[test]
@@ -699,16 +677,16 @@ fn wrong_input_is_one_line_and_changes_nothing() {
         under_load(&server, |more| more(10));
         server.stop().unwrap();
     }
-    assert!(tool(&["backup"], &[&new, &backup]).expect_exit(2).contains("not the dataDir"));
-    assert!(tool(&["backup"], &[&data, &data.join("below")]).expect_exit(2).contains("is inside"));
-    assert!(tool(&["backup"], &[&data, &other.join("corral-log")]).expect_exit(2).contains("another server"));
-    tool(&["backup"], &[&data, &backup]).expect_success();
-    assert!(tool(&["backup"], &[&other, &backup]).expect_exit(2).contains("backups of another server"));
-    assert!(tool(&["restore"], &[&data, &new]).expect_exit(2).contains("there is no backup here"));
-    assert!(tool(&["restore"], &[&backup, &other]).expect_exit(2).contains("is not empty"));
+    assert!(back_up(&new, &backup).expect_exit(2).contains("not the dataDir"));
+    assert!(corral_tool(&["backup"], &[&data, &data.join("below")]).expect_exit(2).contains("is inside"));
+    assert!(corral_tool(&["backup"], &[&data, &other.join("corral-log")]).expect_exit(2).contains("another server"));
+    back_up(&data, &backup).expect_success();
+    assert!(back_up(&other, &backup).expect_exit(2).contains("backups of another server"));
+    assert!(corral_tool(&["restore"], &[&data, &new]).expect_exit(2).contains("there is no backup here"));
+    assert!(corral_tool(&["restore"], &[&backup, &other]).expect_exit(2).contains("is not empty"));
     let segment = common::file(&bases(&backup)[0].join("corral-log"), 1);
     common::flip(&segment, 4096 + 80);
-    let run = tool(&["restore"], &[&backup, &new]);
+    let run = corral_tool(&["restore"], &[&backup, &new]);
     assert!(run.expect_exit(1).contains("corrupt"), "{run:?}");
     assert!(!new.exists());
 }

@@ -1,8 +1,7 @@
 //! Gives every command something that it cannot use: files, options, addresses. Each must say so in one line, fail,
 //! leave the input as it was, and leave nothing new behind.
 
-use crate::common;
-use crate::common::contents;
+use crate::common::{self, contents, corral_tool};
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::AclList;
 use corral_proto::request::{CreateRequest, Request};
@@ -50,18 +49,14 @@ fn server(dir: &Path) -> [PathBuf; 2] {
     server.stop().unwrap();
     let copy = dir.with_extension("copy");
     let backup = dir.with_extension("backup");
-    tool(&["backup", path(dir), path(&backup)]).expect_success();
-    tool(&["restore", path(&backup), path(&copy)]).expect_success();
+    corral_tool(&["backup"], &[dir, &backup]).expect_success();
+    corral_tool(&["restore"], &[&backup, &copy]).expect_success();
     let first = |dir: &Path| contents(dir).into_keys().find(|path| path.extension().is_none()).unwrap();
     [first(&copy.join("corral-snapshots")), first(&dir.join("corral-log"))]
 }
 
 fn path(path: &Path) -> &str {
     path.to_str().unwrap()
-}
-
-fn tool(words: &[&str]) -> Run {
-    run(Command::new(TOOL).args(words))
 }
 
 /// Runs a tool without the right of root to read all files.

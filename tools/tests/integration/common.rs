@@ -15,8 +15,8 @@ use corral_proto::request::PathVersion;
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, Jute, SessionId, SubTxns, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
-use corral_testkit::TWO_THREADS;
 use corral_testkit::output::{Run, run};
+use corral_testkit::{TWO_THREADS, overwrite};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs;
@@ -208,6 +208,10 @@ pub(crate) fn read_back(dir: &Path, from: i64) -> Vec<Vec<u8>> {
     records
 }
 
+pub(crate) fn corral_tool(arguments: &[&str], paths: &[&Path]) -> Run {
+    run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(arguments).args(paths))
+}
+
 pub(crate) fn command() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corral-tool"));
     command.arg("log");
@@ -234,11 +238,6 @@ pub(crate) fn run_on_dir(what: &str, dir: &Path, more: &[&str]) -> Run {
 pub(crate) fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     paths.map(|path| (path.clone(), fs::read(&path).unwrap())).collect()
-}
-
-/// Overwrites a part of a file in place.
-pub(crate) fn overwrite(path: &Path, at: u64, bytes: &[u8]) {
-    fs::File::options().write(true).open(path).unwrap().write_all_at(bytes, at).unwrap();
 }
 
 /// Flips all bits of one byte.

@@ -1,27 +1,16 @@
 //! Runs the real binary on the files of a server that is running: it writes, takes snapshots, and deletes what it
 //! no longer needs.
 
-use crate::common;
+use crate::common::{self, corral_tool, run_on_dir};
 use corral_engine::snapshot;
 use corral_engine::txnlog::segment;
-use corral_net::client::{BlockingClient, Session};
-use corral_proto::AclList;
-use corral_proto::request::{CreateRequest, Request, SetDataRequest};
 use corral_server::process::embedded::EmbeddedOptions;
-use corral_testkit::output::{Run, run};
-use corral_testkit::{StopGuard, temp_dir, wait_until};
+use corral_testkit::writers::Writers;
+use corral_testkit::{temp_dir, wait_until};
 use std::path::Path;
-use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
 /// Runs of each command.
 const RUNS: usize = 10;
-
-fn tool(arguments: &[&str]) -> Run {
-    run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(arguments))
-}
 
 /// Runs `check` with the data directory of a server while clients write to it. The server keeps `retained`
 /// snapshots.
@@ -31,36 +20,21 @@ fn with_running_server(retained: usize, check: impl FnOnce(&Path)) {
     let settings = ["snapCount=400", "preAllocSize=64", "log.sync=none", &retained].map(str::to_owned).to_vec();
     let server = common::embedded(EmbeddedOptions { dir: dir.path().to_owned(), settings });
 
-    let address = server.address();
-    let stop = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        for number in 0..2 {
-            let stop = &stop;
-            scope.spawn(move || {
-                let path = format!("/{number}");
-                let mut client = BlockingClient::connect(address, Session::new(TIMEOUT), TIMEOUT).unwrap();
-                let create = CreateRequest { path: &path, data: None, acl: AclList::OPEN, flags: 0 };
-                client.request(&Request::Create(create)).unwrap();
-                while !stop.load(Ordering::Relaxed) {
-                    let set = SetDataRequest { path: &path, data: Some(&[7; 200]), version: -1 };
-                    client.request(&Request::SetData(set)).unwrap();
-                }
-            });
-        }
-        let _stop = StopGuard(&stop);
-        let snapshots = dir.path().join("corral-snapshots");
-        wait_until("there are two snapshots", || snapshot::list(&snapshots).unwrap().len() >= 2);
-        check(dir.path());
-    });
+    let writers = Writers::start(&[server.address()], 2);
+
+    let snapshots = dir.path().join("corral-snapshots");
+    wait_until("there are two snapshots", || snapshot::list(&snapshots).unwrap().len() >= 2);
+    check(dir.path());
+
+    writers.finish();
     server.stop().unwrap();
 }
 
 #[test]
 fn snapshot_verify_finds_no_damage_in_the_files_of_a_running_server() {
     with_running_server(2, |dir| {
-        let dir = dir.to_str().unwrap();
         for _ in 0..RUNS {
-            let out = tool(&["snapshot", "verify", "--log", dir, dir]).expect_success();
+            let out = corral_tool(&["snapshot", "verify", "--log"], &[dir, dir]).expect_success();
             assert!(out.contains("a server restores"), "{out}");
             assert!(!out.contains("no start was checked"), "{out}");
         }
@@ -72,21 +46,9 @@ fn snapshot_diff_compares_the_same_moment_of_a_running_server() {
     with_running_server(1_000_000, |dir| {
         for _ in 0..RUNS {
             let list = snapshot::list(&dir.join("corral-snapshots")).unwrap();
-            let [new, old] = [0, 1].map(|at| list[at].1.to_str().unwrap());
-            let out = tool(&["snapshot", "diff", "--log", dir.to_str().unwrap(), old, new]).expect_success();
+            let [new, old] = [0, 1].map(|at| list[at].1.as_path());
+            let out = corral_tool(&["snapshot", "diff", "--log"], &[dir, old, new]).expect_success();
             assert_eq!(out, "");
-        }
-    });
-}
-
-#[test]
-fn log_commands_find_no_damage_in_the_log_of_a_running_server() {
-    with_running_server(1_000_000, |dir| {
-        for _ in 0..RUNS {
-            for what in ["ls", "dump", "verify"] {
-                let out = tool(&["log", what, dir.to_str().unwrap()]).expect_success();
-                assert!(!out.contains("corrupt"), "{out}");
-            }
         }
     });
 }
@@ -105,7 +67,7 @@ fn a_segment_that_the_server_deletes_meanwhile_is_no_failure() {
             for _ in 0..RUNS {
                 wait_until(&format!("the server deletes a segment during `log {what}`"), || {
                     let oldest = oldest_segment(dir);
-                    let out = tool(&["log", what, dir.to_str().unwrap()]).expect_success();
+                    let out = run_on_dir(what, dir, &[]).expect_success();
                     assert!(!out.contains("corrupt"), "{out}");
                     oldest_segment(dir) > oldest
                 });

@@ -318,10 +318,3 @@ fn wrong_input_is_one_line_and_exit_code_2() {
         assert_eq!(run.out, "");
     }
 }
-
-#[test]
-fn help_is_there() {
-    for args in [vec!["--help"], vec!["dump", "--help"], vec!["repair", "--help"]] {
-        assert!(tool(&args).expect_success().contains("Usage: corral-tool log"));
-    }
-}

@@ -12,7 +12,7 @@ use corral_engine::history::truncation::truncate;
 use corral_engine::snapshot;
 use corral_engine::txnlog::{Released, recover, recover_after, segment};
 use corral_proto::Zxid;
-use corral_testkit::{Server, built, create, succeed, temp_dir};
+use corral_testkit::{Server, built, create, overwrite, succeed, temp_dir};
 use corral_tools::log::analysis::Analysis;
 use std::fs;
 use std::path::Path;

@@ -8,7 +8,7 @@ use corral_engine::disk::{BlockSize, LogSync, WriteMode};
 use corral_engine::txnlog::reader::OpenSegment;
 use corral_engine::txnlog::{Released, recover, recover_after, segment};
 use corral_proto::{TxnEntry, Zxid};
-use corral_testkit::temp_dir;
+use corral_testkit::{overwrite, temp_dir};
 use corral_tools::log::analysis::Analysis;
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};

@@ -2,16 +2,16 @@
 //! what the clients of the old server saw, and go on with their sessions.
 //!
 //! The files were recorded from real servers, which were killed in the end: `golden/releases/record.sh`. They hold
-//! several snapshots and logs. `outside/apache.rs` has the newer releases.
+//! several snapshots and logs. `interop/apache.rs` has the newer releases.
 
-use crate::common;
+use crate::common::{self, corral_tool};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
 use corral_proto::{SessionId, Zxid};
 use corral_server::process::embedded::EmbeddedOptions;
-use corral_testkit::output::{Run, run};
+use corral_testkit::output::run;
 use corral_testkit::temp_dir;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -52,10 +52,6 @@ fn unpack(release: &str, dir: &Path) -> (PathBuf, Seen) {
     assert!(seen.zxid > Zxid::ZERO, "{seen:?}");
     assert!(seen.nodes.len() > 30, "{seen:?}");
     (dir.join(release), seen)
-}
-
-fn import(from: &Path, to: &Path) -> Run {
-    run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).arg("import").args([from, to]))
 }
 
 /// Describes a node and those below it, as the recording does.
@@ -106,7 +102,7 @@ fn check(release: &str) {
     let dir = temp_dir();
     let (old, seen) = unpack(release, dir.path());
     let new = dir.path().join("new");
-    let out = import(&old, &new).expect_success();
+    let out = corral_tool(&["import"], &[&old, &new]).expect_success();
     assert!(out.contains(&format!("2 sessions, up to transaction {};", seen.zxid)), "{out}");
     // Since 3.5, servers add a node that also changes its parent. Apache's do that with old data, too.
     let added = ["/zookeeper", "/zookeeper/config"];
@@ -123,7 +119,7 @@ fn check(release: &str) {
     log[end - 10..].fill(0);
     fs::write(&newest, log).unwrap();
     let torn = dir.path().join("torn");
-    let run = import(&old, &torn);
+    let run = corral_tool(&["import"], &[&old, &torn]);
     assert!(run.code == Some(0), "{run:?}");
     assert!(run.err.contains("the last write was torn by a crash"), "{run:?}");
     assert!(run.out.contains(&format!("up to transaction {};", Zxid(seen.zxid.0 - 1))), "{run:?}");

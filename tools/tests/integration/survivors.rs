@@ -37,10 +37,6 @@ fn kill_all(ensemble: &mut Ensemble) {
     }
 }
 
-fn await_message(ensemble: &Ensemble, id: usize, text: &str) {
-    wait_until(&format!("server {id} logs: {text}"), || ensemble.log_text(id).contains(text));
-}
-
 /// A client whose session lasts longer than a test waits, and that owns the ephemeral node `path`.
 fn owner_of(ensemble: &Ensemble, id: usize, path: &str) -> BlockingClient {
     let mut client = BlockingClient::connect(ensemble.address(id), Session::new(2 * WAIT_MAX), WAIT_MAX).unwrap();
@@ -103,9 +99,7 @@ fn a_server_does_not_start_until_an_interrupted_recovery_is_repeated() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.start_all(&CORRAL);
     create(&mut connect(&[ensemble.address(1)]), "/node", b"kept").unwrap();
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    kill_all(&mut ensemble);
     let epochs = fs::read(ensemble.dir(1).join("epochs")).unwrap();
 
     // A directory cannot replace a link that leads nowhere, so the last step fails.
@@ -138,7 +132,7 @@ fn the_survivor_with_the_latest_history_leads() {
     for id in [3, 5] {
         ensemble.start(id, &CORRAL);
     }
-    await_message(&ensemble, 5, "needs all survivors, and server 4 does not take part");
+    ensemble.await_log(5, "needs all survivors, and server 4 does not take part");
 
     ensemble.start(4, &CORRAL);
     assert_eq!(get(&mut connect(&[ensemble.address(5)]), "/node").unwrap(), b"kept");
@@ -162,9 +156,9 @@ fn survivors_with_different_lists_say_so_and_elect_nobody_until_that_is_correcte
     for id in 4..=6 {
         ensemble.start(id, &CORRAL);
     }
-    await_message(&ensemble, 4, "has other members than the survivors 4, 5 with which this server was recovered");
-    await_message(&ensemble, 5, "its voters are 4, 5. Stop it");
-    await_message(&ensemble, 6, "server 4 does not take part");
+    ensemble.await_log(4, "has other members than the survivors 4, 5 with which this server was recovered");
+    ensemble.await_log(5, "its voters are 4, 5. Stop it");
+    ensemble.await_log(6, "server 4 does not take part");
     assert!(ensemble.running().into_iter().all(|id| ensemble.mode(id).is_none()));
 
     ensemble.kill(4);
@@ -246,7 +240,7 @@ fn a_recovery_needs_only_the_data_directory() {
         let lines: Vec<&str> = lines.lines().map_while(|line| line.strip_prefix("  ")).collect();
 
         ensemble.start(3, &CORRAL);
-        await_message(&ensemble, 3, "this server does not vote: it was recovered with the survivors 3");
+        ensemble.await_log(3, "this server does not vote: it was recovered with the survivors 3");
         ensemble.kill(3);
 
         ensemble.unset(3, &["server.", "dynamicConfigFile"]);
@@ -356,9 +350,7 @@ fn a_survivor_that_was_forgotten_can_be_recovered_later() {
     let mut ensemble = Ensemble::new(5, 2);
     ensemble.set("reconfigEnabled=true");
     ensemble.start_all(&CORRAL);
-    for id in 1..=5 {
-        ensemble.kill(id);
-    }
+    kill_all(&mut ensemble);
 
     recover(&ensemble, 4, "--survivors 4,5 --apply").expect_success();
     ensemble.start(4, &CORRAL);

@@ -74,8 +74,7 @@ pub struct Target {
 }
 
 /// The path that the user knows, for one that the server knows.
-#[doc(hidden)]
-pub fn without_root<'a>(root: &str, path: &'a str) -> &'a str {
+pub(crate) fn without_root<'a>(root: &str, path: &'a str) -> &'a str {
     match path.strip_prefix(root) {
         Some("") => "/",
         Some(rest) if rest.starts_with('/') => rest,
@@ -176,8 +175,7 @@ impl LiveSession {
     }
 
     /// Waits for a connection. Without a `limit` it gives up when all hosts were tried in vain.
-    #[doc(hidden)]
-    pub fn wait_connected(&self, limit: Option<Duration>) -> Result<(), Error> {
+    pub(crate) fn wait_connected(&self, limit: Option<Duration>) -> Result<(), Error> {
         self.connected(limit).map(drop)
     }
 

@@ -67,8 +67,7 @@ impl Watches {
 
     /// Passes requests that set all watches again to `send`. The server compares them with `seen`, the newest zxid
     /// that this client has seen, and sends the events that the client has missed.
-    #[doc(hidden)]
-    pub fn set_again(&self, seen: Zxid, mut send: impl FnMut(SetWatchesRequest<'_>)) {
+    pub(crate) fn set_again(&self, seen: Zxid, mut send: impl FnMut(SetWatchesRequest<'_>)) {
         let mut watches = self.0.iter().peekable();
         while watches.peek().is_some() {
             let mut lists: [(u32, Vec<u8>); 5] = Default::default();

@@ -1,7 +1,7 @@
 //! Copies of a backup in a store that keeps only names and bytes: complete, incomplete, and with a stale manifest.
 
-use super::{Rig, corral_tool};
-use crate::common::{EPOCH_MS, file, flip, set, write_log};
+use super::Rig;
+use crate::common::{EPOCH_MS, corral_tool, file, flip, set, write_log};
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::cluster_id::{ClusterId, Origin};
 use corral_engine::history::from_backup;
@@ -162,7 +162,7 @@ fn only_a_backup_of_an_earlier_release_may_lack_its_manifest() {
     rig.assert_complete(10);
 }
 
-/// An interrupted run leaves this state, and so does a run of Corral 0.2.0.
+/// An interrupted run leaves this state, and so does a run of a release that knows no manifest.
 #[test]
 fn transactions_beyond_a_stale_manifest_are_restored_with_a_warning() {
     let rig = Rig::new();

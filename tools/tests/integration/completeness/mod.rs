@@ -23,13 +23,8 @@ use rustix::fs::inotify;
 use std::fs;
 use std::mem::MaybeUninit;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::atomic::AtomicBool;
 use tempfile::TempDir;
-
-fn corral_tool(arguments: &[&str], paths: &[&Path]) -> Run {
-    run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(arguments).args(paths))
-}
 
 /// The directories of a server without any transaction, and places for a backup and a restore.
 struct Rig {
@@ -292,30 +287,17 @@ fn a_repair_names_the_snapshots_that_are_ahead_of_the_new_log() {
     assert_eq!(restore(&rig.snapshots.dir, &new, 1, |_| ()).unwrap().tree.last_applied(), Zxid(24));
 }
 
-/// Regression: in each case, `verify` reported that the server starts.
+/// Regression: `verify` reported that the server starts.
 #[test]
-fn data_that_a_server_refuses_does_not_verify() {
-    let fails = |expected: &str, change: &dyn Fn(&Rig)| {
-        let rig = Rig::new();
-        rig.write_log();
-        rig.take_snapshot(20);
-        fs::remove_file(file(&rig.log, 1)).unwrap();
-        rig.mark(40);
-        run_on_dir("verify", &rig.data, &[]).expect_success();
-        change(&rig);
-        let run = run_on_dir("verify", &rig.data, &[]);
-        assert!(run.expect_exit(1).contains(expected), "{run:?}");
-    };
-    fails("the beginning of the log is missing", &|rig| fs::remove_dir_all(&rig.snapshots.dir).unwrap());
-    fails("belongs to other data", &|rig| Identity(8).write(&*real(), &rig.log).unwrap());
-    fails("epochs", &|rig| {
-        rig.make_member();
-        fs::write(rig.data.join("epochs"), "corrupt").unwrap();
-    });
-    fails("previously reached 0x29", &|rig| {
-        rig.corrupt(18, 200);
-        rig.mark(41);
-    });
+fn corruption_that_a_snapshot_covers_does_not_hide_a_lost_end_of_the_log() {
+    let rig = Rig::with_history();
+    fs::remove_file(file(&rig.log, 1)).unwrap();
+    run_on_dir("verify", &rig.data, &[]).expect_success();
+
+    rig.corrupt(18, 200);
+    rig.mark(41);
+    let run = run_on_dir("verify", &rig.data, &[]);
+    assert!(run.expect_exit(1).contains("previously reached 0x29"), "{run:?}");
 }
 
 /// Regression: an operator who compared members by this zxid could discard the newest one.
@@ -344,9 +326,10 @@ fn restored_data_that_has_lost_its_snapshot_is_refused() {
 
 #[test]
 fn every_tool_accepts_damage_that_the_server_survives() {
-    let faults: [fn(&Rig); 4] = [
+    let faults: [fn(&Rig); 5] = [
         |rig| fs::remove_dir_all(&rig.snapshots.dir).unwrap(),
         |rig| fs::remove_file(rig.data.join("corral-identity")).unwrap(),
+        |rig| flip(&rig.data.join("corral-identity"), 10),
         |rig| fs::write(rig.log.join("corral-identity"), "corrupt").unwrap(),
         |rig| fs::write(rig.data.join("epochs"), "corrupt").unwrap(),
     ];
