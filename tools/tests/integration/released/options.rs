@@ -52,6 +52,7 @@ fn is_accepted(line: &str) -> bool {
 fn options_are_pinned() {
     let mut names: Names = ["corral-bench", "corral-server", "corral-tool"].into_iter().flat_map(documented).collect();
 
+    names.insert("corral-cli".to_owned());
     let mut shell = corral_tools::shell::manual::command();
     shell.build();
     for option in shell.get_arguments() {
