@@ -154,7 +154,7 @@ pub fn is_interval_on(value: &str) -> bool {
 }
 
 /// Parses a boolean for [`Kind::Bool`]. Upper and lower case are equal.
-pub(super) fn parse_bool(value: &str) -> Option<bool> {
+pub(crate) fn parse_bool(value: &str) -> Option<bool> {
     if value.eq_ignore_ascii_case("true") { Some(true) } else { value.eq_ignore_ascii_case("false").then_some(false) }
 }
 

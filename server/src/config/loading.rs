@@ -42,6 +42,13 @@ pub fn load_in(
     Ok((config, [dropped, redundant, merged.skipped, merged.warnings, warnings].concat()))
 }
 
+/// Merges `settings` with the flags of Java in these variables, and reads no script. Of several settings with the same
+/// key, the last one counts.
+pub(crate) fn with_java_flags(settings: Vec<Setting>, environment: &Environment) -> Result<Vec<Setting>, ConfigError> {
+    let no_file = |_: &Path| Err(io::ErrorKind::NotFound.into());
+    Ok(java_settings::merge(settings, None, environment, &no_file)?.settings)
+}
+
 /// Returns true if `file` is in the `dataDir` or `dataLogDir` of this configuration. None of them needs to exist.
 #[doc(hidden)]
 pub fn is_in_data_directory(file: &Path, path: Option<&Path>, overrides: &[String]) -> bool {

@@ -49,6 +49,7 @@ pub use crate::settings::text;
 pub use data_paths::unsafe_data_paths;
 pub use host::HostConfig;
 pub use java_flags::{split_jvm_options, why_java_only};
+pub(crate) use loading::with_java_flags;
 pub use loading::{
     Review, check, check_in, check_settings, check_settings_in, is_in_data_directory, load, load_in, review_settings,
 };
@@ -145,8 +146,10 @@ pub struct Config {
     pub is_log_dir_set: bool,
     /// ZooKeeper is kept from starting on these directories even if it has never used them (`datadir.fence`).
     pub fences_data_dir: bool,
-    /// When a member list that has lost too many voters stops the start.
-    pub voter_check: VoterCheck,
+    /// The server runs in a container, where its member list depends on variables that are easily lost.
+    pub is_in_container: bool,
+    /// A member list that has lost too many voters causes only a warning (`CORRAL_DROP_VOTERS`).
+    pub may_drop_voters: bool,
     /// Create missing directories. If false, the server refuses to start without them, because their disk may
     /// not be mounted.
     pub datadir_autocreate: bool,
@@ -264,21 +267,6 @@ impl Config {
         self.members.is_some()
             || effective::EffectiveSettings::new(self.settings.clone()).flag("datadir.allowStandalone")
     }
-}
-
-/// The evidence on which a start is refused if the configuration lacks voters that may have the only copies of
-/// acknowledged writes. Any other evidence causes a warning.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum VoterCheck {
-    /// Corral's own record of the voters.
-    #[default]
-    Recorded,
-    /// Also the list in imported data, which may be outdated. A container's list depends on variables, which are easily
-    /// lost.
-    RecordedOrImported,
-    /// None (`CORRAL_DROP_VOTERS`).
-    Waived,
 }
 
 /// The HTTP ports for operators.

@@ -3,8 +3,7 @@
 //! **Invariant**: the marker exists while the server requires SASL logins, and is written before the first data.
 
 use super::RealContainer;
-use super::layouts::bitnami::{ENABLE_AUTH, REQUIRE_LOGIN};
-use super::layouts::is_on;
+use super::layouts::bitnami::{ENABLE_AUTH, REQUIRE_LOGIN, lacks_choice_of_logins};
 use super::probes::{TIMEOUT, any, resolve};
 use super::runtime_dir::write_durably;
 use super::volumes::Container;
@@ -47,10 +46,7 @@ pub(super) fn check(config: &Config) -> Result<(), String> {
 
 /// Fails if the variables ask for logins, but a mounted `zoo.cfg`, which replaces them, does not say who is served.
 pub(super) fn check_own_file(environment: &Environment, config: &Config) -> Result<(), String> {
-    let has_chosen = config.authenticates_clients()
-        || config.settings.iter().any(|setting| setting.key == REQUIRE_LOGIN)
-        || is_on(environment, "ALLOW_ANONYMOUS_LOGIN") == Ok(true);
-    if has_chosen || is_on(environment, ENABLE_AUTH) != Ok(true) {
+    if config.needs_client_certificate() || !lacks_choice_of_logins(environment, &RealContainer, &config.settings)? {
         return Ok(());
     }
 

@@ -18,7 +18,7 @@ mod volumes;
 
 use crate::admin::command_table::data_keys;
 use crate::cli::logging::warn_of_settings;
-use crate::config::{self, Config, Environment, IMAGE_VARIABLE, VoterCheck};
+use crate::config::{self, Config, Environment, IMAGE_VARIABLE};
 use crate::os::variables;
 use crate::storage::directories::real_path;
 use command::Command;
@@ -49,7 +49,6 @@ pub struct Launch {
     pub warnings: Vec<String>,
     /// Convert the data back to ZooKeeper's format, and then wait to be stopped.
     pub reverts: bool,
-    voter_check: VoterCheck,
     is_in_container: bool,
     /// `None` outside a container, or if no such directory is writable.
     runtime_dir: Option<RuntimeDir>,
@@ -59,6 +58,7 @@ pub struct Launch {
     is_generated: bool,
     exposes_admin: bool,
     may_start_empty: bool,
+    may_drop_voters: bool,
     first_acl: Option<FirstAcl>,
 }
 
@@ -206,7 +206,7 @@ impl Launch {
         Ok(Launch {
             is_in_container: true,
             may_start_empty: is_on(START_EMPTY)?,
-            voter_check: if is_on("CORRAL_DROP_VOTERS")? { VoterCheck::Waived } else { VoterCheck::RecordedOrImported },
+            may_drop_voters: is_on("CORRAL_DROP_VOTERS")?,
             environment,
             ..Launch::default()
         })
@@ -320,7 +320,8 @@ impl Launch {
 
     /// Applies the image's defaults to the configuration.
     pub fn apply_defaults(&self, config: &mut Config) {
-        config.voter_check = self.voter_check;
+        config.is_in_container = self.is_in_container;
+        config.may_drop_voters = self.may_drop_voters;
         // The layout has put the log where ZooKeeper's image has it.
         config.is_log_dir_set |= self.is_generated;
 

@@ -81,10 +81,10 @@ impl Export {
     /// # Errors
     /// When a file cannot be written.
     pub fn write(&self, dir: &Path) -> Result<(), StorageError> {
-        self.write_snapshot(dir, true)
+        self.write_epochs_and_snapshot(dir, true)
     }
 
-    fn write_snapshot(&self, dir: &Path, is_complete: bool) -> Result<(), StorageError> {
+    fn write_epochs_and_snapshot(&self, dir: &Path, is_complete: bool) -> Result<(), StorageError> {
         make_dir(&RealFiles, dir)?;
         if let Some(Promised { accepted, current, .. }) = self.promised {
             for (name, epoch) in [("acceptedEpoch", accepted), ("currentEpoch", current)] {
@@ -140,7 +140,7 @@ impl Export {
             }
         })?;
         // Even if the log stays empty here, a follower continues it without touching the snapshot or its epochs.
-        self.write_snapshot(dir, false)?;
+        self.write_epochs_and_snapshot(dir, false)?;
 
         let mut log = begin_log(log_dir, base)?;
         let mut written = Ok(());

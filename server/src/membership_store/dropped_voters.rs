@@ -8,6 +8,7 @@
 use corral_proto::ServerId;
 use corral_zab::roster::Credentials;
 use corral_zab::{Configuration, Ensemble};
+use std::fmt;
 
 /// The configuration lacks voters that may have the only copies of acknowledged writes. The message has no remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,8 +21,7 @@ pub enum MissingVoters {
         join(configured)
     )]
     Dropped {
-        /// The part of the data that names the former voters.
-        evidence: &'static str,
+        evidence: Evidence,
         /// The voters under which it was written.
         former: Vec<ServerId>,
         /// The voters in the configuration.
@@ -35,13 +35,28 @@ pub enum MissingVoters {
     OnlyLocalhost,
 }
 
-/// The evidence of Corral's own record.
-const RECORD: &str = "the data";
+/// The part of the data that names the former voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Evidence {
+    /// Corral's own record in the epochs file.
+    Record,
+    /// The node `/zookeeper/config`.
+    Snapshot,
+}
+
+impl fmt::Display for Evidence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Evidence::Record => "the data",
+            Evidence::Snapshot => "the last snapshot",
+        })
+    }
+}
 
 impl MissingVoters {
     /// Returns true if Corral has recorded the former voters. A list in ZooKeeper's data may be outdated.
     pub fn is_recorded(&self) -> bool {
-        matches!(self, MissingVoters::Dropped { evidence: RECORD, .. })
+        matches!(self, MissingVoters::Dropped { evidence: Evidence::Record, .. })
     }
 }
 
@@ -55,7 +70,11 @@ pub(super) fn check_voters(
     let voters = configured.ensemble();
     // With a record of the former voters, a leader waits for a quorum of them, or for all of its own.
     if let Some(recorded) = Credentials::new(0, credentials).roster().former_voters(voters) {
-        return recorded.iter().try_for_each(|former| compare(RECORD, former, voters, voters.voters().len()));
+        let electors = voters.voters().len();
+        for former in &recorded {
+            compare(Evidence::Record, former, voters, electors)?;
+        }
+        return Ok(());
     }
 
     // ZooKeeper and earlier releases keep no record, so any majority of the servers with data can elect it.
@@ -69,7 +88,7 @@ pub(super) fn check_voters(
         let former = published.ensemble();
         let promoted = voters.voters().filter(|id| former.is_member(*id) && !former.is_voter(*id)).count();
         let majority = voters.voters().len() / 2 + 1;
-        compare("the last snapshot", former, voters, majority.saturating_sub(promoted))?;
+        compare(Evidence::Snapshot, former, voters, majority.saturating_sub(promoted))?;
     }
 
     if is_default_list(configured) && !published.as_ref().is_some_and(is_default_list) {
@@ -85,7 +104,7 @@ fn is_default_list(list: &Configuration) -> bool {
 }
 
 /// Fails if voters were dropped, and `electors` of the remaining ones need not intersect a `former` quorum.
-fn compare(evidence: &'static str, former: &Ensemble, voters: &Ensemble, electors: usize) -> Result<(), MissingVoters> {
+fn compare(evidence: Evidence, former: &Ensemble, voters: &Ensemble, electors: usize) -> Result<(), MissingVoters> {
     let electing: Vec<ServerId> = voters.voters().filter(|id| former.is_voter(*id)).take(electors).collect();
     if former.voters().all(|id| voters.is_voter(id)) || !former.is_quorum(|id| !electing.contains(&id)) {
         return Ok(());

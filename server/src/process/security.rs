@@ -74,7 +74,7 @@ pub(super) fn access(config: &Config, passwords: &SessionPasswords, is_root_open
 
     let policy = Policy::new(config, passwords.has_secret());
     let operators = match is_root_open {
-        Some(false) => "identities with all permissions on /".to_owned(),
+        Some(false) => operators_with_restricted_acl(config, &policy),
         Some(true) => operators_with_open_acl(config, &policy),
         None => format!("{}, unless the ACL of / is restricted", operators_with_open_acl(config, &policy)),
     };
@@ -112,9 +112,19 @@ fn operators_with_open_acl(config: &Config, policy: &Policy<'_>) -> String {
         return format!("anyone that reaches {host}");
     }
 
-    let asks_for_certificate = config.http.https != Https::Off && config.is_on("admin.needClientAuth");
-    let others = if asks_for_certificate { " or with a trusted certificate" } else { "" };
+    let others = if asks_for_operator_certificate(config) { " or with a trusted certificate" } else { "" };
     format!("anyone on this host{others}")
+}
+
+/// Who may use the protected admin commands while the ACL of `/` is restricted.
+fn operators_with_restricted_acl(config: &Config, policy: &Policy<'_>) -> String {
+    let permitted = "identities with all permissions on /";
+    if policy.trusts_open_acl || needs_operator_certificate(config) {
+        return permitted.to_owned();
+    }
+
+    let others = if asks_for_operator_certificate(config) { " or have a trusted certificate" } else { "" };
+    format!("the superuser, and {permitted} that are on this host{others}")
 }
 
 /// Who may resume a session. `None` for a server that trusts its network anyway.
@@ -207,6 +217,10 @@ fn members(config: &Config) -> &'static str {
     }
 }
 
+fn asks_for_operator_certificate(config: &Config) -> bool {
+    config.http.https != Https::Off && config.is_on("admin.needClientAuth")
+}
+
 fn needs_operator_certificate(config: &Config) -> bool {
     config.http.https == Https::Only
         && config.peer_tls.as_ref().is_some_and(|tls| tls.options.operator_auth == ClientAuth::Need)
@@ -263,8 +277,14 @@ mod tests {
                 settings: format!("{login}sasl,digest"),
                 is_root_open: false,
                 expected: "clients: anyone; snapshots: READERS; \
-                           CHANGES: identities with all permissions on /",
+                           CHANGES: the superuser, and identities with all permissions on / that are on this host",
                 is_warned: true,
+            },
+            Case {
+                settings: "admin.trustOpenAcl=true".to_owned(),
+                is_root_open: false,
+                expected: "clients: anyone; snapshots: READERS; CHANGES: identities with all permissions on /",
+                is_warned: false,
             },
             Case {
                 settings: format!("{login}sasl,x509 admin.snapshot.enabled=false"),

@@ -7,7 +7,7 @@
 //! **Not here**: the order of the checks (`plan`, `prepared`); the messages ([`super::refusal`]).
 
 use super::refusal::{ImportRefusal, MemberData, Reason, StartRefusal};
-use crate::config::{Config, VoterCheck};
+use crate::config::Config;
 use crate::conversion::apache::directory::LEVEL;
 use crate::conversion::in_place::import::Source;
 use crate::conversion::in_place::{ConversionState, LateWrites};
@@ -148,10 +148,10 @@ pub(super) fn check_autocreate(inventory: &Inventory, config: &Config) -> Result
 pub(super) fn check_member_data(inventory: &Inventory, config: &Config) -> Result<(), StartRefusal> {
     // An operator may give up growing a standalone server. In a container, that looks like a lost variable, and
     // restored data has copies on the other members.
-    let is_undone = config.voter_check == VoterCheck::Recorded
+    let is_growth_abandoned = !config.is_in_container
         && !inventory.data_dir.names.contains(from_backup::FILE)
         && inventory.epochs.as_ref().is_ok_and(StoredEpochs::is_standalone_without_promise);
-    if inventory.data_dir.names.contains(epochs::FILE) && !is_undone && !config.may_use_member_data() {
+    if inventory.data_dir.names.contains(epochs::FILE) && !is_growth_abandoned && !config.may_use_member_data() {
         return Err(Reason::MemberData(MemberData).at(&inventory.data_dir.path));
     }
     Ok(())
@@ -184,14 +184,12 @@ pub(super) fn check_voters(
     let config_node = tree.map(|tree| tree.config().0);
     let Err(missing) = membership.check_voters(epochs.credentials().as_deref(), config_node) else { return Ok(None) };
 
-    let data_dir = &config.data_dir;
-    match config.voter_check {
-        VoterCheck::RecordedOrImported => Err(Reason::DroppedVoters { missing, is_in_container: true }.at(data_dir)),
-        VoterCheck::Recorded if missing.is_recorded() => {
-            Err(Reason::DroppedVoters { missing, is_in_container: false }.at(data_dir))
-        }
-        _ => Ok(Some(format!("{}: {missing}; keep the dropped servers stopped", data_dir.display()))),
+    // The list in imported data may be outdated, so it stops only a container, whose own list is less reliable.
+    let is_in_container = config.is_in_container;
+    if !config.may_drop_voters && (missing.is_recorded() || is_in_container) {
+        return Err(Reason::DroppedVoters { missing, is_in_container }.at(&config.data_dir));
     }
+    Ok(Some(format!("{}: {missing}; keep the dropped servers stopped", config.data_dir.display())))
 }
 
 /// What the volumes of a container hold, if the server's own directories are empty.

@@ -3,7 +3,8 @@
 use super::plan::{FirstAcl, Layout, MyId, Plan, Properties, Source};
 use super::variables::{Mapping, Variables};
 use crate::admin::command_table::data_keys;
-use crate::config::Environment;
+use crate::config::keys::parse_bool;
+use crate::config::{self, Environment, Setting};
 use crate::container::volumes::Container;
 use std::path::Path;
 
@@ -120,14 +121,8 @@ fn generate_files(
     }
     servers(variables, &mut properties)?;
 
-    // `ALLOW_EMPTY_PASSWORD` is no choice: the generation of the image that has it requires logins regardless.
-    let flags = java_flags(variables)?;
-    let has_chosen = variables.is_on("ALLOW_ANONYMOUS_LOGIN")?
-        || properties.get(REQUIRE_LOGIN).is_some()
-        || properties.get("enforce.auth.enabled") == Some("true")
-        || flags.contains(&format!("-Dzookeeper.{REQUIRE_LOGIN}="))
-        || flags.contains("-Dzookeeper.enforce.auth.enabled=true");
-    if users.is_some() && !has_chosen {
+    let settings = with_java_flags(variables, &properties)?;
+    if users.is_some() && !has_chosen_logins(variables, &settings)? {
         properties.set(REQUIRE_LOGIN, "true", ENABLE_AUTH);
     }
 
@@ -143,6 +138,36 @@ fn generate_files(
     plan.source = Source::Generated(properties);
     plan.jaas = if jaas.is_empty() { None } else { Some(jaas) };
     Ok(())
+}
+
+/// The settings that the server gets from the generated file and from Java's flags. There are none if those are
+/// invalid, which the server then reports.
+fn with_java_flags(variables: &mut Variables<'_>, properties: &Properties) -> Result<Vec<Setting>, String> {
+    let mut flags = Environment::new();
+    for name in ["JVMFLAGS", "SERVER_JVMFLAGS"] {
+        flags.insert(name.to_owned(), variables.get_or(name, "")?);
+    }
+
+    let settings = config::parse(Path::new(FILE), &properties.text());
+    Ok(settings.and_then(|settings| config::with_java_flags(settings, &flags)).unwrap_or_default())
+}
+
+/// Returns true if the operator has said whether clients without a login are served. `ALLOW_EMPTY_PASSWORD` is no
+/// choice: the generation of the image that has it requires logins regardless.
+fn has_chosen_logins(variables: &mut Variables<'_>, settings: &[Setting]) -> Result<bool, String> {
+    let last = |key| settings.iter().rfind(|setting| setting.key == key);
+    let is_enforced = last("enforce.auth.enabled").is_some_and(|setting| parse_bool(&setting.value) == Some(true));
+    Ok(variables.is_on("ALLOW_ANONYMOUS_LOGIN")? || last(REQUIRE_LOGIN).is_some() || is_enforced)
+}
+
+/// Returns true if the variables enable logins, but the operator has not said whether they are required.
+pub(crate) fn lacks_choice_of_logins(
+    environment: &Environment,
+    container: &dyn Container,
+    settings: &[Setting],
+) -> Result<bool, String> {
+    let mut variables = Variables::new(environment, container, Layout::Bitnami);
+    Ok(variables.is_on(ENABLE_AUTH)? && !has_chosen_logins(&mut variables, settings)?)
 }
 
 fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
