@@ -301,7 +301,7 @@ podManagementPolicy: Parallel
 updateStrategy:
   type: RollingUpdate
 revisionHistoryLimit: 10
-# The pause after each pod of a rolling update. Empty means none, or with up to three pods 35 while one runs ZooKeeper or Corral 0.3.0.
+# The pause after each pod of a rolling update. Empty means none, or with up to three pods 35 while one runs ZooKeeper.
 minReadySeconds: ""
 podLabels: {}
 podAnnotations: {}

@@ -19,7 +19,6 @@ from helm import CHART, ROOT, HelmError, helm
 NAME = "zk-zookeeper"
 ZOOKEEPER = Path(__file__).with_name("zookeeper-chart")
 RELEASED = "/shared/released/server/packaging/chart"
-RELEASED_0_3_0 = "/shared/0.3.0/server/packaging/chart"
 STATIC = {"scaling.enabled": False}
 # This shortens a hook that can never succeed.
 DOOMED = {"scaling.timeoutSeconds": 10}

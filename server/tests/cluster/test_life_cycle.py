@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 import yaml
 from cluster import api, eventually, manual
 from helm import CHART, ROOT, nested
-from release import NAME, NEVER, RELEASED, RELEASED_0_3_0, SMALL, ZOOKEEPER, Case
+from release import NAME, NEVER, RELEASED, SMALL, ZOOKEEPER, Case
 from writer import Writer, connections_of_running_pods_stay_open
 
 GUIDE = manual("kubernetes.md")
@@ -115,19 +115,12 @@ class Routine(UnderWrites):
             self.writer.await_write()
             release.type(f"ctr -n k8s.io tasks resume {container}")
 
-    def upgrade_from(self, chart):
-        self.release.apply(3, None, "--wait", chart=chart)
+    def test_an_upgrade_from_the_last_release_of_the_chart(self):
+        self.release.apply(3, None, "--wait", chart=RELEASED)
         self.start_writer()
         with self.unnoticed_step("upgrade with reused values"):
             self.release.type("helm upgrade zk server/packaging/chart --wait --reuse-values --set podAnnotations.round=two")
-
-    def test_an_upgrade_from_the_last_release_of_the_chart(self):
-        self.upgrade_from(RELEASED)
         self.assertEqual(self.release.min_ready_seconds(), 0)
-
-    def test_an_upgrade_from_the_chart_of_0_3_0(self):
-        self.upgrade_from(RELEASED_0_3_0)
-        self.assertEqual(self.release.min_ready_seconds(), 35)
 
     def test_the_plain_manifest(self):
         """On the one node, its pods can neither avoid each other nor have a CPU each."""

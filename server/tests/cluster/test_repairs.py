@@ -5,7 +5,7 @@ from pathlib import Path
 
 from cluster import api, eventually, manual
 from helm import HelmError
-from release import DOOMED, NAME, NEVER, RELEASED_0_3_0, SMALL, STATIC, ZOOKEEPER, Case
+from release import DOOMED, NAME, NEVER, SMALL, STATIC, ZOOKEEPER, Case
 from writer import Writer
 
 MISTYPED = {"image.tag": "mistyped"}
@@ -203,14 +203,16 @@ class LostVolumes(Case):
 
 
 class WaitForDns(Case):
-    """Each upgrade waits as long as a pod of an earlier server remains. The partition keeps such pods."""
+    """Each upgrade waits as long as a pod of ZooKeeper remains. The partition keeps such pods."""
 
-    def check_waits(self, first_attempt):
+    def test_a_canary_among_zookeeper(self):
         release, default = self.release, {"minReadySeconds": ""}
+        release.apply(2, chart=ZOOKEEPER)
+        eventually("a write succeeds", release.write)
         canary = default | {"updateStrategy.rollingUpdate.partition": 1}
         old = release.pods()[1]
 
-        release.submit(2, canary | first_attempt, "--no-hooks")
+        release.submit(2, canary, "--no-hooks")
         self.assertEqual(release.min_ready_seconds(), 35)
         eventually("the last pod is replaced", lambda: len(pods := release.pods()) == 2 and pods[1].uid != old.uid)
         release.submit(2, canary, "--no-hooks")
@@ -219,22 +221,6 @@ class WaitForDns(Case):
         self.scale(2)
         release.submit(2, default, "--no-hooks")
         self.assertEqual(release.min_ready_seconds(), 0)
-
-    def test_a_second_attempt_at_an_upgrade_from_0_3_0(self):
-        # The tag does not reveal the version.
-        self.release.values = SMALL | {"image.tag": "custom", "startupProbe.periodSeconds": 2}
-        self.release.apply(2, chart=RELEASED_0_3_0)
-        self.release.values["minReadySeconds"] = 0
-        self.check_waits(INVALID)
-
-    def test_a_canary_with_a_pinned_image_of_0_3_0(self):
-        self.release.apply(2, {"image.tag": "0.3.0"})
-        self.check_waits({})
-
-    def test_a_canary_among_zookeeper(self):
-        self.release.apply(2, chart=ZOOKEEPER)
-        eventually("a write succeeds", self.release.write)
-        self.check_waits({})
 
 
 class Backups(Case):

@@ -10,29 +10,24 @@ r{{ include "corral.statefulSet" . | sha256sum | trunc 8 }}
 {{- end }}
 
 {{/*
-ZooKeeper and Corral 0.3.0 reach a leader only by its name, so while a pod runs one of them, an upgrade waits out the DNS cache after
-each pod. Kubernetes may wait twice as long, so with more than three pods that would exceed Helm's default timeout.
+ZooKeeper reaches a leader only by its name, so while a pod runs it, an upgrade waits out the DNS cache after each pod. Kubernetes may
+wait twice as long, so with more than three pods that would exceed Helm's default timeout.
 */}}
 {{- define "corral.minReadySeconds" -}}
 {{- if not (or (kindIs "invalid" .Values.minReadySeconds) (eq (toString .Values.minReadySeconds) "")) }}
   {{- int .Values.minReadySeconds }}
-{{- else if and (le (int .Values.replicaCount) 3) (include "corral.hasPodThatNeedsDns" .) (semverCompare ">=1.23-0" .Capabilities.KubeVersion.Version) }}
+{{- else if and (le (int .Values.replicaCount) 3) (include "corral.hasZooKeeperPod" .) (semverCompare ">=1.23-0" .Capabilities.KubeVersion.Version) }}
   {{- 35 }}
 {{- end }}
 {{- end }}
 
-{{/*
-Not empty if a pod runs ZooKeeper, or Corral up to 0.3.0. An image's tag need not be its version, so this also recognizes the charts:
-only Corral's has start.sh, and it has had a preStop hook since 0.4.0.
-*/}}
-{{- define "corral.hasPodThatNeedsDns" -}}
+{{/* Not empty if a pod runs ZooKeeper. Only Corral's chart has start.sh. */}}
+{{- define "corral.hasZooKeeperPod" -}}
 {{- include "corral.loadInstalled" . }}
 {{- range until (int .installed.replicas) }}
   {{- $pod := lookup "v1" "Pod" (include "corral.namespace" $) (printf "%s-%d" (include "corral.fullname" $) .) }}
   {{- range dig "spec" "containers" list $pod }}
-    {{- $hasNewChart := and (has "start.sh" (default list .command)) (dig "lifecycle" "preStop" "" .) }}
-    {{- $hasOldImage := regexMatch `:v?0\.[1-3]\.0([^0-9]|$)` .image }}
-    {{- if and (eq .name "zookeeper") (or $hasOldImage (not $hasNewChart)) }}true{{ end }}
+    {{- if and (eq .name "zookeeper") (not (has "start.sh" (default list .command))) }}true{{ end }}
   {{- end }}
 {{- end }}
 {{- end }}
