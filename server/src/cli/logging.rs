@@ -3,13 +3,13 @@
 //! **Invariant**: messages cannot fill the disk. A call site that logs repeatedly is rate-limited to one message per
 //! second, and its next message says how many were suppressed. The audit log is not rate-limited.
 //!
-//! **Not here**: the names of targets ([`super::log_targets`]), waiting for whoever reads the messages
+//! **Not here**: the names of targets (`super::log_targets`), waiting for whoever reads the messages
 //! (`super::stderr`), the transaction log ([`corral_engine::txnlog`]), the contents of the audit log
 //! ([`corral_machine::requests::audit`]).
 
 #![expect(clippy::disallowed_methods, reason = "messages have a time, and systemd describes stderr in the environment")]
 
-use super::log_targets::{is_selected, targets_of, unmatched_filters};
+use super::log_targets::unmatched_filters;
 use super::stderr::StderrWriter;
 use clap::ValueEnum;
 use corral_machine::requests::audit;
@@ -23,14 +23,14 @@ use std::time::{Duration, Instant};
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, Subscriber};
-use tracing_subscriber::filter::{Targets, filter_fn};
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 /// The options of the command line for log messages.
 #[derive(Clone, Debug, clap::Args)]
 pub struct LoggingOptions {
     /// Least severe level to log: error, warn, info, debug or trace. Modules can have their own level, as
-    /// in warn,corral_server::replica=debug. The audit log is not filtered, unless audit=off is given.
+    /// in warn,corral_machine::replica=debug. The audit log is not filtered, unless audit=off is given.
     #[arg(long = "log", value_name = "levels", env = "CORRAL_LOG", default_value = "info")]
     levels: Targets,
     /// Format of log messages. auto selects journal if stderr is connected to systemd's journal, and text otherwise.
@@ -102,9 +102,7 @@ impl Logger {
             levels = levels.with_target(audit::TARGET, Level::INFO);
         }
 
-        // The result is cached for each call site.
-        let filter = filter_fn(move |metadata| is_selected(&levels, metadata));
-        let subscriber = tracing_subscriber::registry().with(limited.with_filter(filter));
+        let subscriber = tracing_subscriber::registry().with(limited.with_filter(levels));
         tracing::subscriber::set_global_default(subscriber).expect("a process installs one logger");
         logger
     }
@@ -153,7 +151,6 @@ impl Logger {
         };
 
         if self.format == Format::Json {
-            let target = &targets_of(target)[0];
             let json =
                 serde_json::json!({ "time": time(), "level": level.as_str(), "target": target, "message": message });
             return printable_json(json) + "\n";

@@ -3,7 +3,7 @@
 
 pub mod client_options;
 pub mod client_security;
-pub mod log_targets;
+mod log_targets;
 pub mod logging;
 pub mod manuals;
 mod stderr;

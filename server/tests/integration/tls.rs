@@ -240,7 +240,7 @@ fn others_are_served_whatever_some_clients_do() {
     let own = settings(&ca.issue("server"), &ca.path);
     let own: Vec<&str> = own.iter().map(String::as_str).chain(limits).collect();
     let mut command = command(&dir.path().join("data"), &own);
-    command.args(["--log", "info,corral_server::process::clients::tls_acceptor=debug"]);
+    command.args(["--log", "info,corral_server::process::client_ports::tls_acceptor=debug"]);
     let server = Server::run(command);
     let open = || {
         let stream = TcpStream::connect(secure(&server)).unwrap();

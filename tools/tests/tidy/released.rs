@@ -1,8 +1,7 @@
 //! Pins the targets of log messages. They are read from the sources, because no run reaches every message.
 
 use crate::rules::{ALLOWED_DEPENDENCIES, module, rust_files};
-use corral_server::cli::log_targets::targets_of;
-use corral_testkit::pinned::{Names, assert_pinned, pinned_names};
+use corral_testkit::pinned::{Names, assert_pinned};
 use corral_testkit::workspace;
 use std::fs;
 
@@ -48,13 +47,9 @@ fn log_targets_are_pinned() {
         for file in rust_files(&sources).unwrap() {
             let name = file.strip_prefix(&sources).unwrap().to_str().unwrap();
             let path = [vec![krate.as_str()], module(name)].concat().join("::");
-            let targets = targets_in(&path, &fs::read_to_string(&file).unwrap());
-            current.extend(targets.iter().flat_map(|target| targets_of(target)));
+            current.extend(targets_in(&path, &fs::read_to_string(&file).unwrap()));
         }
     }
 
-    // This comes first, so that the new path of a moved module is never pinned in place of its target.
-    let lost: Vec<String> = pinned_names(LIST).difference(&current).cloned().collect();
-    assert!(lost.is_empty(), "add the new location of these to MOVES in server/src/cli/log_targets.rs: {lost:#?}");
     assert_pinned(LIST, &current);
 }

@@ -292,7 +292,6 @@ impl Worker {
         let (zxid, error) = match why {
             Rejection::Unauthenticated => {
                 tracing::warn!(
-                    target: "corral_server::clients::worker",
                     "a client at {} is refused: it has not authenticated as this server requires",
                     self.conns[slot].identities
                 );
