@@ -5,7 +5,8 @@
 //! backslash at the end of a line joins the next line to it. Before any other character it is an escape
 //! (`\n`, `\u0041`, …).
 //!
-//! There is one difference from Java: the file is UTF-8 or UTF-16, not ISO 8859-1 (comments may contain any bytes).
+//! Unlike in Java, the file is UTF-8 and not ISO 8859-1, although comments may contain any bytes, and a lone carriage
+//! return ends no line.
 //!
 //! **Invariants**: every setting is returned, in order and with its line number, and none is checked; no I/O,
 //! the path is used only for error messages.

@@ -1,35 +1,18 @@
-//! Decodes text files: handles byte order marks, UTF-16, and the line endings of any operating system.
+//! Decodes text files: UTF-8, or the encoding that a byte order mark names.
 //!
 //! **Not here**: what the text means.
 
 use std::io;
 use std::path::Path;
 
-/// The text of a file. Lines end with `\n`, whatever ended them in the file. A byte order mark is left out. Bytes that
-/// are no text become [`char::REPLACEMENT_CHARACTER`].
+/// The text of a file, without its byte order mark, and with `\n` for `\r\n`. Bytes that are no text become
+/// [`char::REPLACEMENT_CHARACTER`].
 pub fn decode(bytes: &[u8]) -> String {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf_16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf_16(rest, u16::from_be_bytes),
-        // Without a mark, the zeros of ordinary letters show it.
-        [1..=0xff, 0, ..] => utf_16(bytes, u16::from_le_bytes),
-        [0, 1..=0xff, ..] => utf_16(bytes, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).into_owned(),
-    };
-    if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text }
+    let (text, ..) = encoding_rs::UTF_8.decode(bytes);
+    text.replace("\r\n", "\n")
 }
 
-fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
-    let (pairs, _) = bytes.as_chunks::<2>();
-    char::decode_utf16(pairs.iter().map(|pair| unit(*pair)))
-        .map(|decoded| decoded.unwrap_or(char::REPLACEMENT_CHARACTER))
-        .collect()
-}
-
-/// Reads a file with [`decode`].
-///
-/// # Errors
-/// Those of the system, and a line that is no text.
+/// Reads a file with [`decode`]. Fails on a line that is no text.
 pub fn read(path: &Path) -> io::Result<String> {
     let text = decode(&std::fs::read(path)?);
     match text.lines().position(|line| line.contains(char::REPLACEMENT_CHARACTER)) {
@@ -50,7 +33,7 @@ mod tests {
     fn all_editors_save_the_same_text() {
         let text = "# f\u{fc}r alle \u{1f980}\na=b\n\nc=d\n";
         let all = editors::saved(text);
-        assert_eq!(all.len(), 36);
+        assert_eq!(all.len(), 16);
         for bytes in all.iter() {
             assert_eq!(decode(bytes).trim(), text.trim(), "{bytes:?}");
         }
