@@ -258,7 +258,7 @@ fn package_warnings(config: &config::Config) -> Vec<String> {
 
 /// Prints each problem of the configuration, and whether a server would start with it.
 fn check(launch: &Launch, file: Option<&Path>, settings: &[String], defaults: &Defaults) -> ExitCode {
-    let (errors, warnings) = config::check_in(&launch.environment, file, settings, defaults);
+    let (errors, warnings) = config::check(&launch.environment, file, settings, defaults);
     print_warnings(&launch.warnings);
     print_warnings(&warnings);
     for error in &errors {

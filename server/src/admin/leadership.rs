@@ -94,7 +94,7 @@ impl fmt::Display for NotMoved {
             }
             Self::Refused { error, .. } => error.fmt(f),
             Self::CannotRequest => {
-                write!(f, "only a voter whose leader runs Corral 0.4.0 or later can request the leadership")
+                write!(f, "only a voter whose leader runs Corral can request the leadership")
             }
             Self::OtherLeader { target, leader } => {
                 write!(f, "server {target} has not taken over, and server {leader} was elected; check the logs of both")

@@ -50,7 +50,6 @@ pub(crate) fn with_java_flags(settings: Vec<Setting>, environment: &Environment)
 }
 
 /// Returns true if `file` is in the `dataDir` or `dataLogDir` of this configuration. None of them needs to exist.
-#[doc(hidden)]
 pub fn is_in_data_directory(file: &Path, path: Option<&Path>, overrides: &[String]) -> bool {
     settings(path, overrides).is_ok_and(|settings| data_paths::contains(&settings, file))
 }
@@ -72,12 +71,7 @@ fn settings(path: Option<&Path>, overrides: &[String]) -> Result<Vec<Setting>, C
 
 /// Reads the configuration and returns all its problems, and the warnings. After an error the rest is checked
 /// without that setting.
-pub fn check(path: Option<&Path>, overrides: &[String], defaults: &Defaults) -> (Vec<ConfigError>, Vec<String>) {
-    check_in(&Environment::new(), path, overrides, defaults)
-}
-
-/// The same for a process whose variables may have flags of Java.
-pub fn check_in(
+pub fn check(
     environment: &Environment,
     path: Option<&Path>,
     overrides: &[String],
@@ -86,40 +80,15 @@ pub fn check_in(
     match settings(path, overrides) {
         Ok(mut settings) => {
             let dropped = unknown_keys::drop_harmless(&mut settings, environment);
-            let (errors, warnings) = check_settings_in(environment, settings, path, defaults, text::read);
-            (errors, [dropped, warnings].concat())
+            let review = review_settings(environment, settings, path, defaults, text::read);
+            (review.errors, [dropped, review.skipped_flags, review.warnings].concat())
         }
         Err(error) => (vec![error], Vec::new()),
     }
 }
 
-/// The same for settings that may be those of another machine. `path` is their file, and `read` reads `myid`, the file
-/// of members, and the scripts with Java's flags.
-pub fn check_settings(
-    settings: Vec<Setting>,
-    path: Option<&Path>,
-    defaults: &Defaults,
-    read: impl Fn(&Path) -> io::Result<String>,
-) -> (Vec<ConfigError>, Vec<String>) {
-    check_settings_in(&Environment::new(), settings, path, defaults, read)
-}
-
-/// The same for a process whose variables may have flags of Java.
-#[doc(hidden)]
-pub fn check_settings_in(
-    environment: &Environment,
-    settings: Vec<Setting>,
-    path: Option<&Path>,
-    defaults: &Defaults,
-    read: impl Fn(&Path) -> io::Result<String>,
-) -> (Vec<ConfigError>, Vec<String>) {
-    let review = review_settings(environment, settings, path, defaults, read);
-    (review.errors, [review.skipped_flags, review.warnings].concat())
-}
-
 /// The problems of a configuration, by severity.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Review {
     /// A server does not start with these.
     pub errors: Vec<ConfigError>,
@@ -129,7 +98,8 @@ pub struct Review {
     pub warnings: Vec<String>,
 }
 
-/// Like [`check_settings_in`], but keeps the two kinds of warnings apart.
+/// Like [`check`], for settings that may be those of another machine. `path` is their file, and `read` reads `myid`,
+/// the file of members, and the scripts with Java's flags.
 pub fn review_settings(
     environment: &Environment,
     mut settings: Vec<Setting>,
@@ -230,7 +200,7 @@ mod tests {
     #[test]
     fn a_file_without_settings_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        for text in ["", "\n", "\u{feff}", "# dataDir=/d\rclientPort=2181\r"] {
+        for text in ["", "\n", "\u{feff}", "# dataDir=/d\r\nclientPort=2181\r\n"] {
             let path = write(dir.path(), "zoo.cfg", text);
             let error = load(Some(&path), &[], &DEFAULTS).unwrap_err().to_string();
             assert_eq!(error, format!("{}: dataDir: is not set; allowed: a path", path.display()), "{text:?}");
@@ -241,7 +211,7 @@ mod tests {
     fn a_misspelt_key_is_one_error() {
         let dir = tempfile::tempdir().unwrap();
         let path = write(dir.path(), "zoo.cfg", "datadir=/d\nclientport=2181\n");
-        let (errors, _) = check(Some(&path), &[], &DEFAULTS);
+        let (errors, _) = check(&Environment::new(), Some(&path), &[], &DEFAULTS);
         let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
         let expected = [("1: datadir", "dataDir"), ("2: clientport", "clientPort")];
         let expected = expected.map(|(at, key)| format!("{}:{at}: unknown key; did you mean {key}?", path.display()));
@@ -328,7 +298,8 @@ mod tests {
         let grown =
             corral_zab::Configuration::parse("server.1=a:1:2\nserver.2=b:1:2\ngroup.1=1:2:7\nversion=5").unwrap();
         let grown = corral_zab::Membership::new(grown.into(), None);
-        let mut files = super::super::MembershipFiles::new(corral_engine::disk::files::real(), &first, dir.path());
+        let mut files =
+            crate::membership_store::MembershipStore::new(corral_engine::disk::files::real(), &first, dir.path());
         files.store(&first.changed_to(&grown)).unwrap();
         let rewritten = load(Some(&file), &[], &defaults).unwrap().0;
         for config in [rewritten, start_with("server.1=a:1:2;3").unwrap()] {

@@ -42,7 +42,7 @@ mod tests;
 mod tls;
 mod unknown_keys;
 
-pub use crate::membership_store::{MemberAddress, Members, MembershipStore as MembershipFiles};
+pub use crate::membership_store::{MemberAddress, Members};
 pub use crate::settings::ConfigError;
 pub use crate::settings::file::{Origin, Setting, parse};
 pub use crate::settings::text;
@@ -50,9 +50,7 @@ pub use data_paths::unsafe_data_paths;
 pub use host::HostConfig;
 pub use java_flags::{split_jvm_options, why_java_only};
 pub(crate) use loading::with_java_flags;
-pub use loading::{
-    Review, check, check_in, check_settings, check_settings_in, is_in_data_directory, load, load_in, review_settings,
-};
+pub use loading::{Review, check, is_in_data_directory, load, load_in, review_settings};
 pub use membership::retire_foreign_members;
 pub use peer_sasl::PeerSaslConfig;
 pub use peer_tls::{Https, MemberTls, PeerTlsConfig};

@@ -26,7 +26,6 @@ pub(super) fn is_security_key(key: &str) -> bool {
 
 impl Config {
     /// The security settings that are in effect, each key once. Those that are not listed have their defaults.
-    #[doc(hidden)]
     pub fn security_settings(&self) -> Vec<&Setting> {
         let mut effective = Vec::new();
         for (index, setting) in self.settings.iter().enumerate() {

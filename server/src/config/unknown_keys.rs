@@ -99,7 +99,7 @@ pub(crate) fn looks_like_security(key: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Defaults, check_in, load_in};
+    use super::super::{Defaults, check, load_in};
     use super::*;
 
     /// The warnings of a start with this line, or its error.
@@ -112,7 +112,7 @@ mod tests {
         let environment = environment.into_iter().collect();
         let loaded = load_in(&environment, Some(&path), &[], &defaults);
         let loaded = loaded.map(|(_, warnings)| warnings.join("\n")).map_err(|error| error.to_string());
-        let (errors, warnings) = check_in(&environment, Some(&path), &[], &defaults);
+        let (errors, warnings) = check(&environment, Some(&path), &[], &defaults);
         assert_eq!(loaded, errors.first().map_or(Ok(warnings.join("\n")), |error| Err(error.to_string())));
         loaded
     }

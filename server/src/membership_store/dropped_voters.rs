@@ -12,7 +12,6 @@ use std::fmt;
 
 /// The configuration lacks voters that may have the only copies of acknowledged writes. The message has no remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum MissingVoters {
     /// The remaining voters can elect a leader without any server of a former quorum.
     #[error(

@@ -40,7 +40,6 @@ impl StoreState {
 
 /// A change that a start makes to the stored membership. It displays as one line for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MembershipStep {
     /// Quarantines a member list that was stored with other data.
     Quarantine {

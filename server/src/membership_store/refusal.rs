@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 /// Why a server with a valid configuration must not run.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", StorageError::from(self.clone()))]
-#[non_exhaustive]
 pub enum MembershipRefusal {
     /// A list that was stored with other data may be newer than the configured one.
     ForeignList {

@@ -25,12 +25,11 @@
 //! ```
 
 use super::server::Server;
+use super::start::start;
 use crate::config;
 use crate::os::host_defaults;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-
-pub use super::start::{StartError, start};
 
 /// Options of an embedded server.
 #[derive(Clone, Debug)]

@@ -89,16 +89,5 @@ pub mod start;
 
 pub mod embedded;
 
-pub use server::Server;
 #[doc(hidden)]
-pub use {core::environment::replica_options, peers::sasl as peer_sasl};
-
-// The released paths of what has moved out of this module.
-#[doc(hidden)]
-pub use crate::{
-    auth::{certificates, logins},
-    cli::{client_options, client_security, logging, manuals, usage},
-    conversion,
-    os::{host_defaults, variables},
-    storage::{revert, store},
-};
+pub use core::environment::replica_options;

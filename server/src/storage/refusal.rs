@@ -31,7 +31,6 @@ pub enum StartRefusal {
 
 /// What a policy objects to.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Reason {
     #[error("another server is using this directory (it holds corral.lock); stop it or choose another dataDir")]
     InUse,
@@ -128,7 +127,6 @@ pub struct MemberData;
 
 /// Why ZooKeeper's data is not imported.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ImportRefusal {
     #[error(
         "{}: the directory version-2 is missing here; check that the disk is mounted, and that dataDir and dataLogDir \

@@ -2,8 +2,8 @@
 //!
 //! **Not here**: the package's data directory, which the test of the migration guide covers.
 
+use corral_machine::options::Scheme;
 use corral_server::config::{self, Config, Defaults};
-use corral_server::options::Scheme;
 use corral_testkit::{editors, temp_dir};
 use std::fs;
 use std::io::ErrorKind;
@@ -63,7 +63,8 @@ fn the_defaults_file_counts_only_for_the_packages_configuration() {
     for (path, is_read) in [("/etc/zookeeper/conf/zoo.cfg", true), ("/srv/other/zoo.cfg", false)] {
         let path = Path::new(path);
         let settings = config::parse(path, SETTINGS).unwrap();
-        let (_, warnings) = config::check_settings(settings, Some(path), &Defaults { cores: 1 }, read);
+        let review = config::review_settings(&Default::default(), settings, Some(path), &Defaults { cores: 1 }, read);
+        let warnings = [review.skipped_flags, review.warnings].concat();
         assert_eq!(warnings.concat().contains("forceSync is not taken"), is_read, "{warnings:?}");
     }
 }

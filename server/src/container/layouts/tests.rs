@@ -21,7 +21,8 @@ fn settings(plan: &Plan) -> Vec<String> {
     let mut complete = settings.clone();
     complete.extend(config::parse(path, "sasl.jaasFile=/jaas").unwrap());
     let my_id = |path: &Path| Files(&[]).read(path).or_else(|e| path.ends_with("myid").then(|| "1".into()).ok_or(e));
-    let (errors, _) = config::check_settings(complete, Some(path), &Defaults { cores: 1 }, my_id);
+    let errors =
+        config::review_settings(&Environment::new(), complete, Some(path), &Defaults { cores: 1 }, my_id).errors;
     assert!(errors.is_empty(), "{errors:?}");
     settings.into_iter().map(|setting| format!("{}={}", setting.key, setting.value)).collect()
 }

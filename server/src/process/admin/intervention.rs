@@ -19,8 +19,7 @@ const ATTEMPTS: u32 = 3;
 const POLLS_PER_ATTEMPT: u32 = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-const UNKNOWN: &str =
-    "the session is unknown; it has ended, or is a local one of a ZooKeeper server or an older release";
+const UNKNOWN: &str = "the session is unknown; it has ended, or is a local one of a ZooKeeper server";
 const NOT_ENDED: &str = "the leader has not ended the session within 3 s; repeat the command, on the member that the \
                          client is connected to";
 const NOT_CLOSED: &str = "no member has confirmed that it had the connection; if some run ZooKeeper or an earlier \

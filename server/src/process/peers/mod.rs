@@ -7,7 +7,7 @@ pub(super) mod handshake;
 mod handshake_stream;
 mod pending_handshakes;
 pub(super) mod ports;
-pub mod sasl;
+pub(super) mod sasl;
 pub(super) mod socket;
 pub(super) mod streams;
 mod warnings;

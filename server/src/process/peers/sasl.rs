@@ -38,7 +38,7 @@ pub(crate) struct PeerSasl {
 ///
 /// # Errors
 /// One line for the operator: a file cannot be used.
-pub fn describe(config: &Config) -> Result<Option<String>, String> {
+pub(crate) fn describe(config: &Config) -> Result<Option<String>, String> {
     Ok(PeerSasl::load(config)?.map(|sasl| sasl.acceptors.to_string()))
 }
 

@@ -6,7 +6,6 @@
 //! **Not here**: what a name means.
 
 mod log_targets;
-mod option_types;
 mod options;
 mod reports;
 mod server;
