@@ -17,9 +17,6 @@ const DEFAULT_THREADS_MAX: usize = 16;
 const DEFAULT_THREADS_MIN: usize = 2;
 
 /// Starts a thread.
-///
-/// # Errors
-/// One line for the operator.
 pub(crate) fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, String> {
     std::thread::Builder::new().name(name.to_owned()).spawn(body).map_err(|error| {
         format!("cannot start the thread {name}: {error}; raise the thread limit (ulimit -u, pids.max, TasksMax)")
@@ -31,7 +28,6 @@ pub fn usable_cpus() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// The defaults on this machine.
 pub fn host_defaults() -> Defaults {
     let physical =
         sched_getaffinity(None).ok().and_then(|cpus| physical_cores(Path::new("/sys/devices/system/cpu"), &cpus));

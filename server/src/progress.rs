@@ -4,7 +4,6 @@
 
 use std::time::{Duration, Instant};
 
-/// The progress of one piece of work.
 pub(crate) struct ProgressTimer {
     interval: Duration,
     began: Instant,
@@ -18,7 +17,6 @@ impl ProgressTimer {
         ProgressTimer { interval, began: now, reported: now }
     }
 
-    /// Returns true if the next message is due.
     pub(crate) fn is_due(&mut self) -> bool {
         let is_due = self.reported.elapsed() >= self.interval;
         if is_due {

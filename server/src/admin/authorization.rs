@@ -87,10 +87,7 @@ impl<'a> Policy<'a> {
     }
 
     /// Checks that the sender of a request may use `command`, and returns all its identities. `host_name` is the name
-    /// of this machine.
-    ///
-    /// # Errors
-    /// The response.
+    /// of this machine. The error is the response.
     pub(crate) fn authorize(
         &self,
         command: Protected,

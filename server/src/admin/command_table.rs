@@ -20,7 +20,6 @@ pub enum Protected {
     ShedConnections,
     /// Ends one session, or closes its connection.
     Intervene(Intervention),
-    /// Moves the leadership to another voter.
     TransferLeadership,
 }
 
@@ -43,7 +42,6 @@ pub(crate) enum Access {
     Unsupported(Protected),
 }
 
-/// A row of the table.
 pub(crate) struct Command {
     pub(crate) name: &'static str,
     /// The first one is the four-letter word that says the same, if there is one.
@@ -98,7 +96,6 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 impl Command {
-    /// The command with this name or alias.
     pub(super) fn find(requested: &str) -> Option<&'static Command> {
         COMMANDS.iter().find(|command| command.name == requested || command.aliases.contains(&requested))
     }
@@ -118,7 +115,6 @@ impl Command {
 }
 
 impl Protected {
-    /// The full name of the command.
     pub fn name(self) -> &'static str {
         self.row().name
     }

@@ -20,7 +20,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-/// The fields of a response.
 type Fields = Vec<(Cow<'static, str>, Value)>;
 
 fn fields<K: Into<Cow<'static, str>>>(all: impl IntoIterator<Item = (K, Value)>) -> Fields {
@@ -32,7 +31,6 @@ fn full_name(requested: &str) -> Option<&'static str> {
     Command::find(requested).map(|command| command.name)
 }
 
-/// The response to a command that has these fields of its own.
 pub(super) fn outcome(own: &[(&'static str, Value)], command: &str, error: Option<&str>) -> String {
     let rest = [("command", command.into()), ("error", error.into())];
     json::object(&fields(own.iter().cloned().chain(rest)))
@@ -43,16 +41,12 @@ pub(super) fn word_of(requested: &str) -> Option<&'static str> {
     Command::find(requested).map(|command| *command.aliases.first().unwrap_or(&command.name))
 }
 
-/// The response to `top`.
 pub fn top(overview: &Overview) -> String {
     let Ok(Value::Object(all)) = serde_json::to_value(overview) else { unreachable!("it is a struct") };
     success("top", fields(all))
 }
 
 /// Writes the response to the command `requested`, which is this `listing`.
-///
-/// # Errors
-/// Those of `source` and `out`.
 pub(crate) fn write_listing(
     requested: &str,
     listing: Listing,

@@ -30,7 +30,6 @@ macro_rules! conditions {
                 &Condition { bit: $bit, name: $name, alert: $alert, entry: $entry, summary: $summary };
         )*
 
-        /// All conditions.
         pub const ALL: &[&Condition] = &[$($constant),*];
     };
 }
@@ -91,7 +90,6 @@ impl Finding {
         Finding { condition: condition.name.to_owned(), server_id, text: format!("{name} {phrase}") }
     }
 
-    /// Returns true if it is about this condition.
     pub fn is(&self, condition: &Condition) -> bool {
         self.condition == condition.name
     }

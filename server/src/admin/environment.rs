@@ -66,7 +66,6 @@ pub fn log_storage(log_dir: &Path, write_mode: String) -> Vec<(&'static str, Str
     ]
 }
 
-/// The name of the user of this process.
 pub fn user_name() -> String {
     user(rustix::process::getuid().as_raw()).name
 }
@@ -86,13 +85,11 @@ pub(super) fn memory() -> [(&'static str, String); 3] {
     [("os.memory.free", mb(free)), ("os.memory.max", mb(total)), ("os.memory.total", mb(total))]
 }
 
-/// What this process uses.
 pub(super) struct Process {
     pub(super) resident_bytes: u64,
     pub(super) processor_time: Duration,
 }
 
-/// What this process uses now.
 pub(super) fn process() -> Process {
     let pages = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let resident = pages.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).unwrap_or(0);

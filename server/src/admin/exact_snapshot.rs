@@ -40,10 +40,8 @@ pub struct Walk {
 }
 
 /// Writes the exact snapshot of `walk.end` to `out`. `image` is the result of the walk. `txns` are the encoded
-/// transactions after `walk.start`, up to `walk.end`. `may_read` judges each encoded ACL of the snapshot.
-///
-/// # Errors
-/// One line: a file cannot be read or written, an ACL forbids the download, or the result is not exact.
+/// transactions after `walk.start`, up to `walk.end`. `may_read` judges each encoded ACL of the snapshot. Fails if an
+/// ACL forbids the download, or the result is not exact.
 pub fn write_exact(
     image: &mut (impl Read + Seek),
     walk: Walk,
@@ -185,7 +183,6 @@ fn collect_changed<'a>(txn: &Txn<'a>, changed: &mut BTreeSet<&'a str>) -> Result
     Ok(())
 }
 
-/// The file that is being written.
 struct SnapshotWriter<'a> {
     out: &'a mut dyn Write,
     bytes: Vec<u8>,
@@ -194,7 +191,6 @@ struct SnapshotWriter<'a> {
 }
 
 impl SnapshotWriter<'_> {
-    /// Writes the sessions and the access control lists.
     fn head(&mut self, tree: &Tree, numbers: &BTreeMap<&[u8], i64>) {
         SnapshotRecord::Sessions(tree.sessions().len() as u32).encode(&mut self.bytes);
         for (id, timeout_ms) in tree.sessions() {

@@ -157,7 +157,6 @@ fn effect(members: &[MemberStatus], findings: &[Finding]) -> Option<&'static str
     })
 }
 
-/// The health of an ensemble.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Verdict {

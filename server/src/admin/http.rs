@@ -14,13 +14,11 @@ const HEADERS_MAX: usize = 64;
 /// A request, as far as the server looks at it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// What to do with the path.
     pub method: Method,
     /// The path without the query.
     pub path: String,
     /// What follows the path after `?`.
     pub query: String,
-    /// The header `Authorization`.
     pub authorization: Option<String>,
     /// The name or address by which the client knows the server, without the port and without brackets.
     pub host: Option<String>,
@@ -64,37 +62,28 @@ impl Framing {
     }
 }
 
-/// The method of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// `GET`.
     Get,
     /// `HEAD`: only the headers of the response are wanted.
     Head,
-    /// `POST`.
     Post,
 }
 
-/// A response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     /// The status with its reason.
     pub status: &'static str,
-    /// The value of `Content-Type`.
     pub content_type: &'static str,
-    /// Other headers.
     pub headers: Vec<(&'static str, String)>,
-    /// The content.
     pub body: String,
     /// The bytes that are sent after the body. `None` if their number is not known yet.
     pub rest_bytes: Option<u64>,
 }
 
 impl Request {
-    /// Parses the bytes received so far. `None` means that more must come.
-    ///
-    /// # Errors
-    /// The response to a request that is invalid, too long, or has another method.
+    /// Parses the bytes received so far. `None` means that more must come. The error is the response to a request that
+    /// is invalid, too long, or has another method.
     pub fn parse(bytes: &[u8]) -> Result<Option<Request>, Response> {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut request = httparse::Request::new(&mut headers);
@@ -208,7 +197,6 @@ fn decode_chunks(mut bytes: &[u8]) -> Result<Option<Vec<u8>>, Response> {
 }
 
 impl Response {
-    /// A successful response.
     pub fn ok(content_type: &'static str, body: String) -> Response {
         Response { status: "200 OK", content_type, headers: Vec::new(), body, rest_bytes: Some(0) }
     }
@@ -222,7 +210,6 @@ impl Response {
         response
     }
 
-    /// A response in plain text.
     pub fn text(status: &'static str, body: &str) -> Response {
         Response { status, ..Response::ok("text/plain; charset=utf-8", body.to_owned()) }
     }

@@ -45,7 +45,6 @@ impl<'a> JsonWriter<'a> {
         write!(self.out, "[")
     }
 
-    /// Ends the innermost object or array.
     pub(super) fn end(&mut self) -> io::Result<()> {
         match self.open.pop().expect("something was begun") {
             Open { is_object: false, .. } => write!(self.out, " ]")?,

@@ -106,11 +106,8 @@ impl fmt::Display for NotMoved {
     }
 }
 
-/// The target that a request names. `None` leaves the choice to the leader.
-///
-/// # Errors
-/// The response. A parameter that is misspelled or misplaced is an error, because ignoring it would move the leadership
-/// to another member than the intended one.
+/// The target that a request names. `None` leaves the choice to the leader. A parameter that is misspelled or misplaced
+/// is an error, because ignoring it would move the leadership to another member than the intended one.
 pub(crate) fn target(request: &Request) -> Result<Option<ServerId>, Response> {
     if request.method != Method::Post {
         return Err(COMMAND.failed("405 Method Not Allowed", "this command needs POST"));
@@ -135,7 +132,6 @@ pub(crate) fn target(request: &Request) -> Result<Option<ServerId>, Response> {
     Ok(Some(ServerId(number)))
 }
 
-/// The response to `transfer_leadership`.
 pub(crate) fn response(result: Result<Moved, NotMoved>) -> Response {
     match result {
         Ok(Moved { from, to }) => {

@@ -9,7 +9,6 @@ use super::report::{ConnReport, SessionLists};
 use corral_proto::SessionId;
 use std::io;
 
-/// A report that is streamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listing {
     /// `cons`.
@@ -27,7 +26,6 @@ pub enum Listing {
 }
 
 impl Listing {
-    /// The listing of a four-letter word, if it is one.
     pub(crate) fn of_word(word: &str) -> Option<Listing> {
         Some(match word {
             "cons" => Listing::Connections,
@@ -54,9 +52,7 @@ pub(crate) type EachPath<'a> = &'a mut dyn FnMut(SessionId, &str) -> io::Result<
 
 /// Where the items come from. A method fails if a core does not answer, or if `each` fails.
 pub(crate) trait ListingSource {
-    /// All connections.
     fn connections(&self, each: &mut dyn FnMut(&ConnReport) -> io::Result<()>) -> io::Result<()>;
-    /// All sessions.
     fn sessions(&self) -> io::Result<SessionLists>;
     /// The sessions that have ephemeral nodes, and how many.
     fn ephemeral_counts(&self) -> Vec<(SessionId, u64)>;
@@ -66,7 +62,6 @@ pub(crate) trait ListingSource {
     fn watches_by_session(&self, each: EachPath<'_>) -> io::Result<()>;
     /// The watches, those of one path together.
     fn watches_by_path(&self, each: EachPath<'_>) -> io::Result<()>;
-    /// Their numbers.
     fn watch_summary(&self) -> io::Result<WatchSummary>;
 }
 

@@ -31,7 +31,6 @@ pub struct SessionUsage {
     pub client: Client,
     /// The same holds for its watches.
     pub watches: Option<u64>,
-    /// Its ephemeral nodes.
     pub ephemerals: u64,
 }
 
@@ -42,20 +41,16 @@ pub struct Overview {
     /// The member that has made it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server_id: Option<i64>,
-    /// Its ports for clients.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub client_ports: Vec<u16>,
-    /// The port of its admin server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub admin_port: Option<u16>,
     /// The members as it lists them, by server id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub election_addresses: BTreeMap<i64, String>,
-    /// The verdict about `members`.
     pub verdict: Verdict,
     /// The conditions that the members have found themselves. The verdict adds those that compare them.
     pub reported: Vec<Finding>,
-    /// All members of the ensemble.
     pub members: Vec<MemberStatus>,
     /// The load of its own clients. `None` if no member has reported any.
     pub load: Option<Load>,
@@ -78,7 +73,6 @@ pub struct Table {
     pub rows: Vec<Row>,
 }
 
-/// A row of a [`Table`].
 #[derive(Default)]
 pub struct Row {
     /// The first cell.
@@ -87,7 +81,6 @@ pub struct Row {
     pub detail: String,
     /// A second line in that cell.
     pub note: String,
-    /// The other cells.
     pub cells: Vec<String>,
     /// Its share of the whole, for a bar.
     pub share: Option<f64>,
@@ -115,7 +108,6 @@ impl Overview {
         self.holders = all;
     }
 
-    /// The table of the members.
     pub fn member_table(&self) -> Table {
         let row = |member: &MemberStatus| Row {
             name: member.id.map(|id| id.to_string()).unwrap_or_default(),

@@ -12,14 +12,12 @@ use maud::html;
 
 const HTML: &str = "text/html; charset=utf-8";
 
-/// A page of the admin server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Page {
     /// The list of commands, which are below this path.
     Commands(String),
     /// The response to a command.
     Command(String),
-    /// The metrics for Prometheus.
     Metrics,
     /// How the server does, for people.
     Status,

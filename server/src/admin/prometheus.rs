@@ -12,7 +12,6 @@ use super::report::{ServerInfo, ServerReport};
 use corral_engine::histogram::Histogram;
 use std::fmt::Write;
 
-/// `Content-Type` of the format.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Bounds of time in each decade, from the first one in units of 100 ns.
@@ -20,7 +19,6 @@ const DECADE: [u64; 5] = [10, 16, 25, 40, 63];
 /// Decades from 1 µs to 10 s.
 const DECADES: u32 = 7;
 
-/// All metrics.
 pub(super) fn exposition(info: &ServerInfo, report: &ServerReport) -> String {
     let mut out = String::new();
     let mut last = String::new();

@@ -36,12 +36,10 @@ impl Protected {
         streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// The response while the server does not serve clients.
     pub fn not_serving(self) -> Response {
         self.failed("200 OK", NOT_SERVING.trim_end())
     }
 
-    /// The response to a command that has failed.
     pub fn failed(self, status: &'static str, why: &str) -> Response {
         Response { status, ..Response::ok("application/json", commands::outcome(&[], self.name(), Some(why))) }
     }
@@ -62,9 +60,6 @@ impl Protected {
     }
 
     /// The session that the command is about, in the notation of any listing.
-    ///
-    /// # Errors
-    /// The response.
     pub fn session(self, request: &Request) -> Result<SessionId, Response> {
         let id = self.parameter(request, "session")?;
         let session = id.as_i64().map(SessionId).or_else(|| parse_session(id.as_str()?));
@@ -80,9 +75,6 @@ impl Protected {
     }
 
     /// The share of the connections to close, in percent.
-    ///
-    /// # Errors
-    /// The response.
     pub fn percentage(self, request: &Request) -> Result<u8, Response> {
         let percentage = self.parameter(request, "percentage")?;
 

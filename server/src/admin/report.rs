@@ -25,16 +25,12 @@ pub const VERSION: &str = concat!("3.9.5-corral-", env!("CARGO_PKG_VERSION"), en
 /// Something that can be requested together with reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extra {
-    /// Reset the counters of each connection.
     ResetConnections,
-    /// Reset the counters over all requests.
     ResetCounters,
-    /// Take a snapshot soon.
     Snapshot,
 }
 
 impl Extra {
-    /// The number of extras.
     pub const COUNT: usize = Extra::Snapshot as usize + 1;
 
     /// What a four-letter word orders.
@@ -47,7 +43,6 @@ impl Extra {
     }
 }
 
-/// The report of one core.
 #[derive(Clone, Debug, Default)]
 pub struct CoreReport {
     /// Latencies of writes in the stages that run on this core.
@@ -58,11 +53,8 @@ pub struct CoreReport {
     pub workers: WorkerCounters,
     /// Other statistics over these connections.
     pub stats: WorkerStats,
-    /// Requests in progress.
     pub outstanding: usize,
-    /// Number of watches set by the connections of this core.
     pub watches: usize,
-    /// Number of connections of this core.
     pub conn_count: usize,
     /// The errors in the replies to its clients.
     pub errors: Errors,
@@ -76,26 +68,20 @@ pub struct CoreReport {
     pub dropped: u64,
     /// Number of connections that were closed so that their clients go to other members.
     pub shed: u64,
-    /// Number of bytes sent to clients.
     pub sent_bytes: u64,
     /// The report of the replica and the log. Only from the core that they run on.
     pub replica: Option<ReplicaReport>,
 }
 
-/// The report of one connection.
 #[derive(Clone, Debug)]
 pub struct ConnReport {
-    /// The client's address.
     pub remote: SocketAddr,
-    /// Whether it uses TLS.
     pub is_secure: bool,
     /// The session and its timeout in ms. `None` before the handshake is complete.
     pub session: Option<(SessionId, i32)>,
     /// When the connection was accepted, in ms since the epoch.
     pub since_ms: i64,
-    /// Counters of requests and latencies.
     pub counters: ConnCounters,
-    /// Requests in progress.
     pub outstanding: usize,
 }
 
@@ -111,11 +97,8 @@ pub struct ServerInfo {
     pub members: Option<Members>,
     /// The configuration lists other members than those in force.
     pub is_member_list_stale: bool,
-    /// The address on which clients are served.
     pub client_address: Option<SocketAddr>,
-    /// The port of the admin server.
     pub admin_port: Option<u16>,
-    /// The path of the admin server's commands.
     pub command_path: String,
     /// The data directory. `conf` prints its size.
     pub data_dir: std::path::PathBuf,
@@ -131,9 +114,7 @@ pub struct ServerInfo {
     pub unclean_ends: u64,
     /// The last of these ends came right before this start.
     pub follows_unclean_end: bool,
-    /// The directory of the snapshots.
     pub snapshot_dir: std::path::PathBuf,
-    /// The directory of the log's segments.
     pub segment_dir: std::path::PathBuf,
     /// The length of a tick (`tickTime`). Sessions and connections expire at multiples of it.
     pub tick: Duration,
@@ -167,10 +148,8 @@ impl ServerInfo {
     }
 }
 
-/// The report of the whole server.
 #[derive(Clone, Debug, Default)]
 pub struct ServerReport {
-    /// One report for each core.
     pub cores: Vec<CoreReport>,
     /// Time since the start of the server, in ms.
     pub uptime_ms: u64,
@@ -178,9 +157,7 @@ pub struct ServerReport {
     pub wall_ms: i64,
     /// What the directories hold, as it was found last.
     pub storage: StorageStats,
-    /// File descriptors in use.
     pub open_descriptors: u64,
-    /// Upper bound for file descriptors.
     pub descriptors_max: u64,
     /// The memory limit of the cgroup. `None` if there is none.
     pub cgroup_memory: Option<CgroupMemory>,
@@ -188,7 +165,6 @@ pub struct ServerReport {
     pub downloads_failed: [u64; 2],
     /// The quotas of each namespace.
     pub quotas: QuotaTotals,
-    /// The memory of the samples of the load.
     pub sample_bytes: usize,
     /// The memory of the listings that are buffered for slow readers.
     pub listing_backlog_bytes: usize,
@@ -202,10 +178,8 @@ pub struct ServerReport {
     pub findings: Vec<Finding>,
 }
 
-/// A certificate of the server.
 #[derive(Clone, Debug, Default)]
 pub struct CertificateReport {
-    /// Its subject.
     pub subject: String,
     /// The last second in which it is valid, since 1970.
     pub not_after: i64,
@@ -220,14 +194,10 @@ impl CertificateReport {
     }
 }
 
-/// The state of TLS for clients.
 #[derive(Clone, Debug, Default)]
 pub struct TlsReport {
-    /// The server's certificate.
     pub certificate: CertificateReport,
-    /// Handshakes in progress.
     pub in_progress: usize,
-    /// Handshakes that failed.
     pub failed: u64,
     /// Handshakes that were broken off because there were too many.
     pub aborted: u64,
@@ -248,7 +218,6 @@ pub fn largest(all: impl Iterator<Item = BudgetState>) -> impl Iterator<Item = B
 }
 
 impl ServerReport {
-    /// The report of the replica.
     pub fn replica(&self) -> &ReplicaReport {
         static NONE: LazyLock<ReplicaReport> = LazyLock::new(ReplicaReport::default);
         self.cores.iter().find_map(|core| core.replica.as_ref()).unwrap_or(&NONE)
@@ -312,7 +281,6 @@ impl ServerReport {
         self.cores.iter().map(|core| core.shed).sum()
     }
 
-    /// Bytes sent to clients.
     pub fn sent_bytes(&self) -> u64 {
         self.cores.iter().map(|core| core.sent_bytes).sum()
     }
@@ -323,12 +291,10 @@ impl ServerReport {
         largest(self.cores.iter().flat_map(|core| &core.budgets).copied())
     }
 
-    /// Number of watches on all cores.
     pub fn watches(&self) -> usize {
         self.cores.iter().map(|core| core.watches).sum()
     }
 
-    /// Number of connections on all cores.
     pub fn conn_count(&self) -> usize {
         self.cores.iter().map(|core| core.conn_count).sum()
     }

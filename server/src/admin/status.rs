@@ -108,7 +108,6 @@ impl Readings {
     }
 }
 
-/// The whole page.
 pub(super) fn page(info: &ServerInfo, report: &ServerReport, overview: &Overview, readings: &Readings) -> String {
     let title = title(info, report);
     let policy = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'";

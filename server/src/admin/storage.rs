@@ -9,12 +9,10 @@ use corral_proto::Zxid;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-/// A snapshot file.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SnapshotFile {
     /// The newest txn that it has for sure.
     pub zxid: Zxid,
-    /// Its size.
     pub bytes: u64,
     /// When it was written, in s since the epoch.
     pub taken_s: i64,
@@ -23,7 +21,6 @@ pub struct SnapshotFile {
 /// A directory with everything below it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DirectoryStats {
-    /// The size in bytes of all its files.
     pub size: u64,
     /// Bytes that this process can still write to its volume. More than any disk has if the file system does not say.
     pub free: u64,
@@ -34,12 +31,9 @@ pub struct DirectoryStats {
 /// More than any disk has, and what programs in Java can still read. 0 would look like a full disk.
 const UNKNOWN_FREE_BYTES: u64 = i64::MAX as u64;
 
-/// The directories of the server.
 #[derive(Clone, Debug, Default)]
 pub struct StorageStats {
-    /// The data directory.
     pub data: DirectoryStats,
-    /// The directory of the log.
     pub log: DirectoryStats,
     /// The newest snapshot. `None` if there is none.
     pub newest_snapshot: Option<SnapshotFile>,
@@ -67,7 +61,6 @@ impl DirectoryStats {
     }
 }
 
-/// The newest snapshot in this directory.
 pub fn newest_snapshot(dir: &Path) -> Option<SnapshotFile> {
     let (zxid, path) = snapshot::list(dir).ok()?.into_iter().next()?;
     let file = path.metadata().ok()?;

@@ -25,7 +25,6 @@ const KEPT: usize = 1024;
 /// A subtree is not shown if one inside it has this much of its value.
 pub(super) const EXPLAINED: f64 = 0.9;
 
-/// A subtree and its size.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Subtree {
     /// Its root.

@@ -70,9 +70,6 @@ fn answer_in(mode: &str, word: &str, info: &ServerInfo, report: &ServerReport) -
 }
 
 /// Writes the reply to a word that is a listing.
-///
-/// # Errors
-/// Those of `source` and `out`.
 pub(crate) fn write_listing(
     listing: Listing,
     info: &ServerInfo,

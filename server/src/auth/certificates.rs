@@ -28,7 +28,6 @@ use std::time::{Duration, SystemTime};
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// After this many polls, files that could not be used are tried again although they are the same.
 const RETRY_POLLS: u32 = 30;
-/// The seconds of a day.
 const DAY: i64 = 86_400;
 /// This many days before a certificate expires, a warning is logged every day.
 const WARN_BEFORE: i64 = 14;
@@ -75,9 +74,6 @@ fn now() -> i64 {
 }
 
 /// Reads the certificates that a server would use, and describes its own: for clients, and for other servers.
-///
-/// # Errors
-/// They cannot be used.
 pub fn describe(config: &Config) -> Result<[Option<String>; 2], TlsError> {
     let clients = for_clients(config)?;
     let peers = for_peers(config)?;
@@ -85,9 +81,6 @@ pub fn describe(config: &Config) -> Result<[Option<String>; 2], TlsError> {
 }
 
 /// Reads the files for clients. `None` without TLS for them.
-///
-/// # Errors
-/// They cannot be used.
 pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Certificates<ServerOptions>>>, TlsError> {
     let Some(tls) = &config.tls else { return Ok(None) };
     let certificates = Certificates::load_at(tls.options.clone(), "", now())?;
@@ -95,9 +88,6 @@ pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Certificates<Ser
 }
 
 /// Reads the files for other servers and for operators. `None` without TLS for them.
-///
-/// # Errors
-/// They cannot be used.
 pub(crate) fn for_peers(config: &Config) -> Result<Option<Arc<Certificates<PeerOptions>>>, TlsError> {
     let Some(tls) = &config.peer_tls else { return Ok(None) };
     let certificates = Certificates::load_at(tls.options.clone(), " for other servers", now())?;
@@ -105,10 +95,8 @@ pub(crate) fn for_peers(config: &Config) -> Result<Option<Arc<Certificates<PeerO
 }
 
 /// Reads the settings file of a client for a program between clients and servers. It shows its certificate to both
-/// sides, and takes only clients whose certificates it trusts, because the servers know them by its own.
-///
-/// # Errors
-/// One line: a setting is wrong, a file cannot be used, or there is no certificate to show.
+/// sides, and takes only clients whose certificates it trusts, because the servers know them by its own. Fails if there
+/// is no certificate to show.
 pub fn of_proxy(path: &Path) -> Result<Arc<ServerConfig>, String> {
     let settings = client::load(Some(path), "").map_err(|error| error.to_string())?;
     let Some((key_store, options)) = settings.tls.and_then(|options| Some((options.key_store.clone()?, options)))
@@ -188,7 +176,6 @@ impl<S: Stores> Certificates<S> {
     }
 }
 
-/// What the thread remembers.
 struct Watch {
     /// The files that are in use.
     applied: Stamp,
@@ -244,7 +231,6 @@ impl Watch {
         }
     }
 
-    /// Puts the files that were loaded into use.
     fn apply<S: Stores>(&mut self, certificates: &Certificates<S>, found: Stamp, loaded: Loaded<S::Config>) {
         let whom = certificates.whom;
         let expiry = date(loaded.not_after);

@@ -16,9 +16,6 @@ use std::path::PathBuf;
 const SUPER: &str = "super";
 
 /// Reads the JAAS file and finds out who may log in. `None`: no client may.
-///
-/// # Errors
-/// One line for the operator: the file cannot be used, or Kerberos is not there.
 pub(crate) fn load(config: &Config, warnings: &mut Vec<String>) -> Result<Option<LoginOptions>, String> {
     let Some(file) = &config.jaas else { return Ok(None) };
     let SaslConfig { section, is_needed, super_password, rules, tolerates_failures } = &config.sasl;
@@ -58,9 +55,6 @@ pub(crate) fn load(config: &Config, warnings: &mut Vec<String>) -> Result<Option
 }
 
 /// Reads the JAAS file, and describes how clients log in. `None`: they cannot.
-///
-/// # Errors
-/// One line for the operator.
 pub fn describe(config: &Config) -> Result<Option<String>, String> {
     Ok(load(config, &mut Vec::new())?.map(|options| options.acceptors.to_string()))
 }
@@ -72,9 +66,6 @@ pub(crate) fn replay_cache(config: &Config) -> PathBuf {
 }
 
 /// Opens that file as the library will at each login.
-///
-/// # Errors
-/// One line for the operator.
 pub(crate) fn try_replay_cache(config: &Config) -> Result<(), String> {
     let path = replay_cache(config);
     let open = || OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);

@@ -14,9 +14,6 @@ const PATH_KEY: &str = "sessionPassword.secretsPath";
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Returns the keys with which this server issues and verifies session passwords.
-///
-/// # Errors
-/// One line for the operator: the file cannot be read, or the list is invalid.
 pub fn load(config: &Config) -> Result<SessionPasswords, String> {
     let find = |key| config.settings.iter().rfind(|setting| setting.key == key);
     let Some(Setting { key, value, origin }) = find(PATH_KEY).or_else(|| find(INLINE_KEY)) else {

@@ -21,9 +21,6 @@ pub struct ClientOptions {
 
 impl ClientOptions {
     /// Reads the settings file, the flags of Java, and the files that they name.
-    ///
-    /// # Errors
-    /// One line: a setting is wrong, or a file cannot be used.
     pub fn security(&self) -> Result<ClientSecurity, String> {
         client_security(self.client_configuration.as_deref())
     }

@@ -14,9 +14,6 @@ use std::time::SystemTime;
 
 /// Reads the settings file of a client, if there is one, the flags of Java, and the files that they name. Prints a
 /// warning for each security setting that has no effect.
-///
-/// # Errors
-/// One line: a setting is wrong, or a file cannot be used.
 pub fn client_security(file: Option<&Path>) -> Result<ClientSecurity, String> {
     client_security_in(&crate::os::variables(), file)
 }

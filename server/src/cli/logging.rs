@@ -63,7 +63,6 @@ const PREFIX_BYTES: usize = 64;
 /// Enough for most messages.
 const MESSAGE_BYTES: usize = 256;
 
-/// Writes log messages.
 #[derive(Clone)]
 pub struct Logger {
     format: Format,
@@ -72,7 +71,6 @@ pub struct Logger {
 }
 
 impl Logger {
-    /// Installs the logger for the whole process.
     pub fn install(options: LoggingOptions) -> Logger {
         let format = match options.log_format {
             Format::Auto if leads_to_journal() => Format::Journal,
@@ -180,7 +178,6 @@ impl Logger {
 /// The target of warnings about the configuration. They are written once, so none of them is left out.
 const SETTINGS: &str = "corral_server::config";
 
-/// Logs warnings about the configuration.
 pub fn warn_of_settings(warnings: &[String]) {
     for warning in warnings {
         tracing::warn!(target: SETTINGS, "{warning}");

@@ -20,7 +20,6 @@ use std::time::Duration;
 /// Upper bound for the lines that wait, in bytes: ordinary ones, and those of the audit log.
 const BYTES_MAX: [usize; 2] = [1 << 20, 16 << 20];
 
-/// Where log lines go.
 #[derive(Clone)]
 pub(crate) struct StderrWriter {
     /// `None` if callers write by themselves.
@@ -44,7 +43,6 @@ struct State {
 }
 
 impl StderrWriter {
-    /// A writer for stderr.
     pub(crate) fn new() -> StderrWriter {
         let is_file = rustix::fs::fstat(std::io::stderr())
             .is_ok_and(|stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_file());

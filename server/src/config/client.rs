@@ -23,7 +23,6 @@ const CLIENT: &str = "Client";
 const DEFAULT_DIR: &str = "/etc/corral";
 const SECURE: &str = "zookeeper.client.secure";
 
-/// How a client connects.
 #[derive(Clone, Debug, Default)]
 pub struct ClientSettings {
     /// `None`: without TLS.
@@ -35,9 +34,7 @@ pub struct ClientSettings {
 /// As whom a client logs in with SASL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoginSettings {
-    /// The file with the user.
     pub jaas: JaasFile,
-    /// The section of that file.
     pub section: String,
     /// Without that section, the client must not connect.
     pub is_needed: bool,
@@ -46,9 +43,6 @@ pub struct LoginSettings {
 }
 
 /// Reads the settings file, if there is one. `flags` are those of Java, for which the file has no setting.
-///
-/// # Errors
-/// The first problem.
 pub fn load(path: Option<&Path>, flags: &str) -> Result<ClientSettings, ConfigError> {
     let environment = Environment::from([("JVMFLAGS".to_owned(), flags.to_owned())]);
     from_sources(path, None, &environment).map(|(settings, _)| settings)
@@ -56,9 +50,6 @@ pub fn load(path: Option<&Path>, flags: &str) -> Result<ClientSettings, ConfigEr
 
 /// Reads the settings file, if there is one, and the flags that `zkCli.sh` would get in this environment. Also returns
 /// warnings, one line each.
-///
-/// # Errors
-/// The first problem.
 pub fn load_in(environment: &Environment, path: Option<&Path>) -> Result<(ClientSettings, Vec<String>), ConfigError> {
     if let Some(dir) = environment.get(DIR).filter(|dir| !dir.is_empty()) {
         return from_sources(path, Some(Path::new(dir)), environment);

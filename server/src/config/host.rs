@@ -6,7 +6,6 @@ use super::effective::{EffectiveSettings, bad};
 use super::{ConfigError, Defaults, processors};
 use std::time::Duration;
 
-/// What the server takes of its host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostConfig {
     /// The number of threads that serve clients. At least 1, and at least 2 with `replica_own_core`.

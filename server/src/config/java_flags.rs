@@ -45,7 +45,6 @@ const JAVA_SECURITY: [&str; 7] = [
     "java.security.properties",
 ];
 
-/// Whose flags are wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
     Server,
@@ -80,15 +79,12 @@ pub(super) struct JavaFlags {
     pub(super) stray_jaas: Option<Setting>,
     /// The warnings about flags of Debian's package that ZooKeeper may have applied, but that are not in `properties`.
     pub(super) skipped: Vec<String>,
-    /// All other warnings.
     pub(super) warnings: Vec<String>,
 }
 
 impl JavaFlags {
-    /// Reads the variables, and the scripts in `dir`.
-    ///
-    /// # Errors
-    /// A script cannot be read, or a line that is not understood mentions a property of ZooKeeper.
+    /// Reads the variables, and the scripts in `dir`. Fails if a line that is not understood mentions a property of
+    /// ZooKeeper.
     pub(super) fn read(
         side: Side,
         dir: Option<&Path>,

@@ -24,7 +24,6 @@ const FILE_ONLY: &str = "dataDir dataLogDir clientPort secureClientPort localSes
 const CLIENTS_ONLY: &str =
     "client.secure sasl.client server.principal server.realm request.timeout disableAutoWatchReset kinit";
 
-/// The settings from all sources.
 pub(super) struct Merged {
     /// In the order of their precedence: the last one of several counts.
     pub(super) settings: Vec<Setting>,

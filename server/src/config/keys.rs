@@ -23,21 +23,17 @@
 use super::processors;
 use std::fmt;
 
-/// A key, or a family of keys.
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
     /// The name of the key. The name of a family ends in `*`, which stands for at least one character.
     pub name: &'static str,
-    /// The allowed values.
     pub kind: Kind,
-    /// Whether this server supports it.
     pub support: KeySupport,
 }
 
 /// The allowed values of a key. The text from `Display` completes the message "allowed: …".
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
-    /// `true` or `false`.
     Bool,
     /// `yes` or `no`. As in Apache, any value except the opposite of the default means the default.
     YesNo,
@@ -46,7 +42,6 @@ pub enum Kind {
     /// A whole number between these two, inclusive. It is decimal, or hexadecimal after `0x`, as Java's
     /// properties allow.
     Int(i64, i64),
-    /// Any number.
     Number,
     /// Processors in the kernel's format, such as `2-5,8`, or `off`.
     Processors,
@@ -60,7 +55,6 @@ pub enum Kind {
     Path,
     /// A host name or address. Must not be empty.
     Host,
-    /// Any text.
     Text,
 }
 
@@ -80,7 +74,6 @@ pub enum KeySupport {
     Ignored(&'static str),
     /// The server does not start.
     Refused {
-        /// The reason.
         reason: &'static str,
         /// The one value that does not request the missing feature, and so is accepted.
         except: Option<&'static str>,
@@ -132,7 +125,6 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Parses a number for [`Kind::Int`].
 pub(super) fn parse_int(value: &str) -> Option<i64> {
     match value.strip_prefix("0x").or_else(|| value.strip_prefix("0X")) {
         Some(digits) if digits.bytes().all(|byte| byte.is_ascii_hexdigit()) => i64::from_str_radix(digits, 16).ok(),

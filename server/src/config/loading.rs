@@ -8,11 +8,8 @@ use super::{
 use std::io;
 use std::path::Path;
 
-/// Reads the configuration. `path` is the argument of `--config`, `overrides` are the arguments of `-o`. Also
-/// returns warnings for the operator, one line each.
-///
-/// # Errors
-/// The first problem, in the order of the settings.
+/// Reads the configuration. `path` is the argument of `--config`, `overrides` are the arguments of `-o`. Also returns
+/// warnings for the operator, one line each. The error is the first problem, in the order of the settings.
 pub fn load(
     path: Option<&Path>,
     overrides: &[String],
@@ -22,9 +19,6 @@ pub fn load(
 }
 
 /// The same for a process whose variables may have flags of Java.
-///
-/// # Errors
-/// As for [`load`].
 pub fn load_in(
     environment: &Environment,
     path: Option<&Path>,
@@ -87,14 +81,12 @@ pub fn check(
     }
 }
 
-/// The problems of a configuration, by severity.
 #[derive(Debug, Default)]
 pub struct Review {
     /// A server does not start with these.
     pub errors: Vec<ConfigError>,
     /// Warnings about flags in the files of Debian's package that ZooKeeper may have applied, but Corral does not.
     pub skipped_flags: Vec<String>,
-    /// All other warnings.
     pub warnings: Vec<String>,
 }
 

@@ -11,9 +11,6 @@ use corral_engine::history::layout::MEMBERSHIP_DIR;
 
 impl MembershipStore {
     /// Decides what a start does with the stored membership. It changes nothing.
-    ///
-    /// # Errors
-    /// [`MembershipRefusal::ForeignList`].
     pub fn plan(inventory: &Inventory, config: &Config) -> Result<MembershipPlan, MembershipRefusal> {
         MembershipPlan::read(inventory, config.members.as_ref())
     }
@@ -25,11 +22,8 @@ impl MembershipStore {
 }
 
 /// Quarantines a member list that does not belong to the data in `dataDir`. Call this at startup, with the directory
-/// locked.
-///
-/// # Errors
-/// A `reconfig` request has made the list, and the configuration has other members of an older version. Either may be
-/// the current ones.
+/// locked. Fails if a `reconfig` request has made the list, and the configuration has other members of an older
+/// version. Either may be the current ones.
 pub fn retire_foreign_members(files: &dyn Files, config: &Config) -> Result<(), StorageError> {
     if !config.data_dir.join(MEMBERSHIP_DIR).is_dir() {
         return Ok(());

@@ -74,7 +74,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The environment variables of a process.
 pub type Environment = BTreeMap<String, String>;
 
 /// Defaults that depend on the machine.
@@ -95,7 +94,6 @@ pub struct Config {
     pub reconfig: Option<ReconfigRules>,
     /// The port on which followers accept observers. `None` means that observers connect to the leader.
     pub observer_master_port: Option<u16>,
-    /// Whether new sessions are local.
     pub local_sessions: LocalSessions,
     /// Ticks in which a learner must synchronize with its leader.
     pub init_limit: u32,
@@ -108,7 +106,6 @@ pub struct Config {
     /// How long a new leader waits for a quorum if other members look for a leader again. `None` means as long
     /// as if they did not.
     pub epoch_wait: Option<Duration>,
-    /// Whether a leader serves clients too.
     pub leader_serves: bool,
     /// The number of newest txns that a member keeps in memory for learners.
     pub commit_log_count: usize,
@@ -186,11 +183,9 @@ pub struct Config {
     pub large_request_threshold: Option<u32>,
     /// Upper bound for the bytes of all large requests in progress.
     pub large_request_bytes_max: u32,
-    /// Access control and authentication.
     pub access: AccessOptions,
     /// The JAAS file, in which clients and members have sections for SASL. `None`: SASL is not used.
     pub jaas: Option<JaasFile>,
-    /// How clients log in with SASL.
     pub sasl: SaslConfig,
     /// Optional features of txns: TTL nodes, digests, quotas.
     pub rules: SequencerOptions,
@@ -204,17 +199,11 @@ pub struct Config {
     /// The longest session timeout that a client can get. Fits into an `i32`, and is not below the shortest.
     pub max_session_timeout_ms: u32,
 
-    /// The txn log.
     pub log: LogConfig,
-    /// When snapshots are taken, and how many are kept.
     pub snapshots: SnapshotConfig,
-    /// How log and snapshots are checked.
     pub scrub: ScrubConfig,
-    /// Threads, processors and memory.
     pub host: HostConfig,
-    /// The four-letter words that the server answers.
     pub words: FourLetterWords,
-    /// The HTTP ports for operators.
     pub http: HttpConfig,
     /// All settings as they were given, in order. Of several with the same key, the last one counts.
     pub settings: Vec<Setting>,
@@ -267,7 +256,6 @@ impl Config {
     }
 }
 
-/// The HTTP ports for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpConfig {
     /// Host and port of the admin server. `None` turns it off.
@@ -278,7 +266,6 @@ pub struct HttpConfig {
     pub command_path: String,
     /// Close a connection on which nothing moves for this time.
     pub idle_timeout: Duration,
-    /// What the admin server speaks.
     pub https: Https,
     /// The shortest time between two snapshots that operators request. `None`: they get none.
     pub snapshot_interval: Option<Duration>,
@@ -287,7 +274,6 @@ pub struct HttpConfig {
 /// A size on the log's volume: the configured one, or a default that is reduced on a small volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VolumeShare {
-    /// The size in bytes.
     pub bytes: u64,
     /// For a default: the size is at most the volume's size divided by this. `None` if the size was
     /// configured.
@@ -307,7 +293,6 @@ impl VolumeShare {
     }
 }
 
-/// How the txn log is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogConfig {
     /// The system calls for log writes.
@@ -328,7 +313,6 @@ pub struct LogConfig {
     pub slow_sync_ms: u64,
 }
 
-/// When snapshots are taken, and how many are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotConfig {
     /// Take a snapshot after at most this many txns.
@@ -337,7 +321,6 @@ pub struct SnapshotConfig {
     pub follows_size: bool,
     /// Take a snapshot after at most this many bytes of log, including padding. 0 means no such limit.
     pub log_bytes: VolumeShare,
-    /// The compression of snapshots.
     pub compression: Compression,
     /// Upper bound for writing a snapshot, in bytes per second. 0 means unlimited.
     pub rate_limit: u64,
@@ -357,9 +340,7 @@ pub struct ScrubConfig {
 /// The value of a setting that is `auto` by default: then the server chooses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice<T> {
-    /// The server takes what works best.
     Auto,
-    /// This, and nothing else.
     Only(T),
 }
 
@@ -415,7 +396,6 @@ impl FourLetterWords {
         "srvr", "stat", "stmk", "wchc", "wchp", "wchs",
     ];
 
-    /// All four-letter words.
     pub fn all() -> impl Iterator<Item = &'static str> {
         FourLetterWords::KNOWN.into_iter().chain([FourLetterWords::TOP]).chain(FourLetterWords::LEADERSHIP)
     }

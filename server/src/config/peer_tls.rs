@@ -14,10 +14,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// TLS between members, and for the admin server.
 #[derive(Clone, Debug)]
 pub struct PeerTlsConfig {
-    /// Key and trust store, and what is required of others.
     pub options: PeerOptions,
     /// How members use it. `None`: only the admin server does.
     pub members: Option<MemberTls>,
@@ -110,7 +108,6 @@ fn member_hosts(members: &Members) -> MemberHosts {
     MemberHosts { own: (!is_only_local).then(|| own.clone()), others }
 }
 
-/// What the admin server speaks.
 pub(super) fn https(given: &EffectiveSettings) -> Https {
     if given.flag("admin.forceHttps") {
         Https::Only

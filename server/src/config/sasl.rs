@@ -20,7 +20,6 @@ const SERVER: &str = "Server";
 /// own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JaasFile {
-    /// The file.
     pub path: PathBuf,
     /// The setting that names it, for messages.
     pub setting: String,
@@ -30,9 +29,6 @@ pub struct JaasFile {
 
 impl JaasFile {
     /// Reads the file.
-    ///
-    /// # Errors
-    /// One line for the operator.
     pub fn read(&self) -> Result<Jaas, String> {
         let text = text::read(&self.path)
             .map_err(|why| format!("{}: {}: cannot be read: {why}", self.setting, self.path.display()))?;
@@ -40,7 +36,6 @@ impl JaasFile {
     }
 }
 
-/// How clients log in.
 #[derive(Clone, Debug)]
 pub struct SaslConfig {
     /// The section of the JAAS file for clients.

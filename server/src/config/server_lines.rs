@@ -24,10 +24,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A server's line.
 #[derive(Clone)]
 pub(super) struct ServerLine<'a> {
-    /// The server id.
     pub(super) id: ServerId,
     pub(super) setting: &'a Setting,
     spec: ServerSpec,

@@ -14,16 +14,13 @@ use corral_net::tls::{ClientAuth, Offer, Password, ServerOptions, StoreFile};
 /// How many handshakes may be in progress if nothing else is configured. Each takes some 20 kB.
 const HANDSHAKES_MAX: usize = 1024;
 
-/// How clients with TLS are served.
 #[derive(Clone, Debug)]
 pub struct TlsConfig {
     /// Host name or address, and port, of a listener for them alone. Without an address it listens on all.
     pub port: Option<(Option<String>, u16)>,
     /// The client port takes them too.
     pub is_unified: bool,
-    /// Key and trust store, and what is required of clients.
     pub options: ServerOptions,
-    /// Upper bound of handshakes in progress.
     pub handshakes_max: usize,
 }
 

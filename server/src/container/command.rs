@@ -8,7 +8,6 @@ use super::pravega::Script;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// What a command line requests.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Command {
     /// Run the server as the variables say. The arguments are those of `corral-server`.

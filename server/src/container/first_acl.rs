@@ -14,9 +14,7 @@ use corral_proto::request::{Request, SetAclRequest};
 use std::path::Path;
 use std::time::Duration;
 
-/// The file in the data directory.
 pub(super) const PENDING: &str = "corral-first-acl";
-/// The time between two warnings.
 const REMINDER: Duration = Duration::from_secs(30);
 
 /// Starts a thread that sets the ACLs as soon as the server has a quorum, if that is pending.

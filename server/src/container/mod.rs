@@ -38,7 +38,6 @@ use volumes::{Container, Directories, Entry, START_EMPTY};
 /// This is a link to `corral-server` in the image, and nowhere else.
 const ENTRY_POINT: &str = "/docker-entrypoint.sh";
 
-/// How the server is to be started.
 #[derive(Default)]
 pub struct Launch {
     /// The command line of `corral-server`, without the program.
@@ -275,10 +274,8 @@ impl Launch {
         })
     }
 
-    /// Checks the directories and the ports of a server in a container, and returns warnings.
-    ///
-    /// # Errors
-    /// One line for the operator, if the server would start on the wrong data.
+    /// Checks the directories and the ports of a server in a container, and returns warnings. Fails if the server would
+    /// start on the wrong data.
     pub fn check(&self, config: &Config) -> Result<Vec<String>, String> {
         if !self.is_in_container {
             return Ok(Vec::new());
@@ -318,7 +315,6 @@ impl Launch {
         self.environment.get(IMAGE_VARIABLE).is_some_and(|layout| layout == Layout::Bitnami.name())
     }
 
-    /// Applies the image's defaults to the configuration.
     pub fn apply_defaults(&self, config: &mut Config) {
         config.is_in_container = self.is_in_container;
         config.may_drop_voters = self.may_drop_voters;
@@ -377,9 +373,6 @@ impl Launch {
     }
 
     /// Starts what has to be done while the server runs.
-    ///
-    /// # Errors
-    /// One line for the operator.
     pub fn started(&mut self, data_dir: &Path) -> Result<(), String> {
         self.loading = None;
 

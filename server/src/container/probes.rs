@@ -20,7 +20,6 @@ use std::time::{Duration, Instant};
 const CLIENT_FILE: &str = "client.properties";
 const ADDRESS: &str = "address";
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
-/// The time between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Writes how the server with this configuration is reached from within its container.

@@ -29,7 +29,6 @@ fn candidates() -> impl Iterator<Item = PathBuf> {
 }
 
 impl RuntimeDir {
-    /// Creates the directory, unless it exists.
     pub(super) fn create() -> Result<RuntimeDir, String> {
         let uid = rustix::process::geteuid().as_raw();
         for path in candidates() {
@@ -48,7 +47,6 @@ impl RuntimeDir {
         candidates().map(|dir| dir.join(name)).find(|path| path.exists())
     }
 
-    /// Writes a file, and returns its path.
     pub(super) fn write(&self, name: &str, text: &str) -> Result<PathBuf, String> {
         let path = self.0.join(name);
         write_durably(&path, text).map_err(|error| format!("{}: cannot be written: {error}", path.display()))?;

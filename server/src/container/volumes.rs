@@ -22,7 +22,6 @@ pub(super) const START_EMPTY: &str = "CORRAL_START_EMPTY";
 const SEARCH_DEPTH: usize = 4;
 const SEARCHED_MAX: usize = 100_000;
 
-/// An entry of a directory.
 pub(crate) struct Entry {
     pub(super) path: PathBuf,
     /// False for a symbolic link.
@@ -36,11 +35,8 @@ impl Entry {
     }
 }
 
-/// The container's file system.
 pub(crate) trait Container {
-    /// Reads a text file.
     fn read(&self, path: &Path) -> io::Result<String>;
-    /// Returns true if there is such a file or directory.
     fn exists(&self, path: &Path) -> bool;
     /// The entries of a directory. Empty for anything else.
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
@@ -56,7 +52,6 @@ struct Mount {
     is_writable: bool,
 }
 
-/// The result of searching the user's volumes.
 #[derive(Default)]
 struct Search {
     /// The directories with data.
@@ -177,7 +172,6 @@ impl dyn Container + '_ {
     }
 }
 
-/// The directories of a server that is about to start.
 pub(super) struct Directories<'a> {
     pub(super) data: &'a Path,
     pub(super) log: &'a Path,

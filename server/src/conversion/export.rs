@@ -25,7 +25,6 @@ use std::path::{Path, PathBuf};
 /// The complete state of a stopped server.
 #[derive(Debug)]
 pub struct Export {
-    /// Its tree.
     pub tree: Tree,
     /// ZooKeeper expects the ephemeral nodes in the transaction that closes a session (`closeSessionTxn.enabled`).
     pub(super) lists_ephemerals: bool,
@@ -77,9 +76,6 @@ impl Export {
     }
 
     /// Creates the directory `dir` with what ZooKeeper keeps in `version-2`, durably.
-    ///
-    /// # Errors
-    /// When a file cannot be written.
     pub fn write(&self, dir: &Path) -> Result<(), StorageError> {
         self.write_epochs_and_snapshot(dir, true)
     }
@@ -98,9 +94,6 @@ impl Export {
     }
 
     /// An upper bound in bytes for the log of [`Export::write_with_log`].
-    ///
-    /// # Errors
-    /// When the log cannot be read.
     pub fn log_bytes(&self) -> Result<u64, StorageError> {
         let mut bytes = 0;
         if self.promised.is_some() {
@@ -114,9 +107,6 @@ impl Export {
     ///
     /// A member's last transactions may be uncommitted, and ZooKeeper can truncate only its log. So the snapshot is of
     /// the first exact state after the member's own snapshot, which is committed, and the log has the rest.
-    ///
-    /// # Errors
-    /// When a file cannot be read or written.
     pub fn write_with_log(mut self, dir: &Path, log_dir: &Path) -> Result<(), StorageError> {
         if self.promised.is_none() {
             self.write(dir)?;

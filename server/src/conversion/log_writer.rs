@@ -30,7 +30,6 @@ pub const SEGMENT_BYTES: u64 = 64 << 20;
 /// The time for group commit, which has nothing to wait for here.
 const NOW: Duration = Duration::ZERO;
 
-/// A new log in progress.
 pub struct Writer {
     options: LogOptions,
     log: Log<Device>,
@@ -43,9 +42,7 @@ pub struct Writer {
 /// A summary of the written transactions, to compare with what is read back.
 #[derive(Clone, Debug, Default)]
 pub struct Written {
-    /// Number of transactions.
     pub records: u64,
-    /// The last transaction.
     pub last: Zxid,
     hasher: DefaultHasher,
 }
@@ -59,9 +56,6 @@ impl Written {
 }
 
 /// Creates `dir` if it does not exist, else checks that it is empty.
-///
-/// # Errors
-/// When `dir` is not empty, is a file, or cannot be created.
 pub fn prepare(dir: &Path) -> Result<(), ConversionError> {
     let failed = |what: &str, error| ConversionError::Failed(format!("cannot {what} {}: {error}", dir.display()));
     match fs::read_dir(dir) {
@@ -89,9 +83,6 @@ impl Writer {
     /// Begins a log in an empty directory. Its first batch follows `prev`, a batch that the new log does not
     /// have, and transaction `after`, which a snapshot must hold. With a default `prev` and a zero `after`,
     /// the log is complete from its first transaction.
-    ///
-    /// # Errors
-    /// When a file cannot be created or written.
     pub fn new(dir: &Path, segment_bytes: u64, prev: BatchRef, after: Zxid) -> Result<Writer, ConversionError> {
         let before = Recovered {
             end: prev.at,
@@ -104,9 +95,6 @@ impl Writer {
     }
 
     /// Continues a log at its recovered end.
-    ///
-    /// # Errors
-    /// When a file cannot be created or written.
     pub fn resume(dir: &Path, segment_bytes: u64, before: &Recovered) -> Result<Writer, ConversionError> {
         // The default block size works on every disk, and large batches need little padding anyway.
         let block = BlockSize::DEFAULT;
@@ -132,10 +120,7 @@ impl Writer {
         Ok(Writer { options, log, ready, after: before.last, gathered: 0, written: Written::default() })
     }
 
-    /// Adds a transaction, whose zxid must be larger than all before.
-    ///
-    /// # Errors
-    /// When a write fails. The new log is then useless.
+    /// Adds a transaction, whose zxid must be larger than all before. After an error, the new log is useless.
     pub fn append(&mut self, entry: &TxnEntry<'_>) -> Result<(), ConversionError> {
         let bytes = entry.to_vec();
         self.log.group.append(entry, NOW);
@@ -150,9 +135,6 @@ impl Writer {
     }
 
     /// Writes the rest, reads everything back that was written, compares, and closes the log.
-    ///
-    /// # Errors
-    /// When a file cannot be written or read, or the log reads back differently.
     pub fn finish(mut self) -> Result<Written, ConversionError> {
         self.write_out()?;
         let Writer { options, log, after, written, .. } = self;

@@ -39,9 +39,6 @@ pub struct NewDir {
 
 impl NewDir {
     /// Creates the directory, or takes an empty one.
-    ///
-    /// # Errors
-    /// When it is not empty or cannot be created.
     pub fn create(path: &Path) -> Result<NewDir, ConversionError> {
         let existed = path.exists();
         log_writer::prepare(path)?;
@@ -71,7 +68,6 @@ impl Drop for NewDir {
 
 /// The data of a new server: a tree, and the log that led to it.
 pub struct NewServer {
-    /// The tree so far.
     pub tree: Tree,
     log: Writer,
     identity: Identity,
@@ -104,9 +100,6 @@ fn write_epochs(dir: &Path, EpochPair { accepted, current }: EpochPair, last: Zx
 
 impl NewServer {
     /// Begins with this tree, in empty or new directories.
-    ///
-    /// # Errors
-    /// When a directory is not empty, or a file cannot be written.
     pub fn create(
         data: &Path,
         log: Option<&Path>,
@@ -132,9 +125,6 @@ impl NewServer {
     }
 
     /// Applies and logs the next transaction. Returns what it did to the tree.
-    ///
-    /// # Errors
-    /// When a write fails.
     pub fn apply(&mut self, entry: &TxnEntry<'_>) -> Result<Applied, ConversionError> {
         let applied = self.tree.apply(entry, None);
         self.log.append(entry)?;
@@ -144,9 +134,6 @@ impl NewServer {
     /// Opens the sessions that have ephemeral nodes but are not open. Only a snapshot without its log has them: its
     /// server wrote the sessions first, and the nodes later. Clients may resume these sessions. The others expire, and
     /// their nodes are deleted.
-    ///
-    /// # Errors
-    /// When a write fails.
     pub fn open_missing_sessions(&mut self) -> Result<(), ConversionError> {
         let owners = self.tree.all_ephemerals().map(|(session, _)| session);
         let missing: Vec<SessionId> = owners.filter(|owner| !self.tree.sessions().contains_key(owner)).collect();
@@ -166,9 +153,6 @@ impl NewServer {
 
     /// Writes the server's only snapshot now, unless it has one. Later transactions are then only in the log, from
     /// which a leader can have them truncated.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
     pub fn ensure_snapshot(&mut self) -> Result<(), ConversionError> {
         if self.has_snapshot {
             return Ok(());
@@ -188,9 +172,6 @@ impl NewServer {
     }
 
     /// Writes the rest: a snapshot, the promised and the current epoch if they are known, and the server's id.
-    ///
-    /// # Errors
-    /// When a file cannot be written, or the log reads back differently.
     pub fn finish(mut self, epochs: Option<EpochPair>, id: Option<&str>) -> Result<Tree, ConversionError> {
         self.ensure_snapshot()?;
         // After an error the log is dropped first: its thread may be creating a segment.

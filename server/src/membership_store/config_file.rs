@@ -16,7 +16,6 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
-/// The file before an edit.
 struct Original {
     real_path: PathBuf,
     bytes: Vec<u8>,

@@ -12,7 +12,6 @@ use std::sync::Arc;
 /// The ensemble, from the view of one member.
 #[derive(Clone, Debug)]
 pub struct Members {
-    /// The server id of this member.
     pub me: ServerId,
     /// The first address of each member of the committed configuration. This server is missing if it was removed, or is
     /// not added yet.
@@ -109,7 +108,6 @@ impl Members {
         shares_host(line, &self.own) || line.addresses.iter().any(|address| is_local(&address.quorum.host))
     }
 
-    /// The first address of this server.
     pub fn own_address(&self) -> MemberAddress {
         MemberAddress { is_observer: self.membership.is_observer(self.me), ..MemberAddress::of(&self.own) }
     }
@@ -131,16 +129,13 @@ fn shares_host(one: &ServerSpec, other: &ServerSpec) -> bool {
     one.addresses.iter().any(|one| other.addresses.iter().any(|other| one.quorum.host == other.quorum.host))
 }
 
-/// The address of a member for the other members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberAddress {
     /// Host name or address, IPv6 without brackets.
     pub host: String,
     /// Port on which the leader accepts learners.
     pub quorum_port: u16,
-    /// Port for votes.
     pub election_port: u16,
-    /// Whether it is an observer, and does not vote.
     pub is_observer: bool,
 }
 

@@ -20,7 +20,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The members with which a server starts.
 pub(crate) struct MergedMembers {
     /// All settings, with these members in the place of the configured ones.
     pub(crate) settings: Vec<Setting>,
@@ -32,7 +31,6 @@ pub(crate) struct MergedMembers {
     pub(crate) is_edited: bool,
     /// See [`Membership::replacing`].
     pub(crate) replaces: Zxid,
-    /// The pending configuration.
     pub(crate) pending: Option<Arc<Configuration>>,
     /// The line with which this server listens, if that is not the committed one.
     pub(crate) own_line: Option<Setting>,
@@ -42,7 +40,6 @@ pub(crate) struct MergedMembers {
     pub(crate) warning: Option<String>,
 }
 
-/// Decides with which members a server starts.
 pub(crate) fn merge(parsed: &ParsedConfig, stored: &StoredMembers) -> Result<MergedMembers, Conflict> {
     if stored.committed.is_some() && !stored.applies_to(parsed) {
         return Err(Conflict::NoMembers);

@@ -42,17 +42,11 @@ impl StoreState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipStep {
     /// Quarantines a member list that was stored with other data.
-    Quarantine {
-        /// The membership directory.
-        from: PathBuf,
-        /// Its new name.
-        to: PathBuf,
-    },
+    Quarantine { from: PathBuf, to: PathBuf },
     /// Deletes the marker of a replaced server, because its data has moved to the new host.
     RemoveReplacedMarker(PathBuf),
 }
 
-/// What a start does with the stored membership.
 #[derive(Clone, Debug)]
 pub struct MembershipPlan {
     data_dir: PathBuf,
@@ -93,9 +87,6 @@ impl MembershipPlan {
 
     /// Checks a server that has stopped because its id moved to another host. If its data has moved there too, the
     /// marker's removal is added to the plan. `is_local` says whether a host name or address belongs to this machine.
-    ///
-    /// # Errors
-    /// [`MembershipRefusal::Replaced`].
     pub fn check_not_replaced(&mut self, is_local: impl Fn(&str) -> bool) -> Result<(), MembershipRefusal> {
         let (Some(members), StoreState::Own { is_replaced: true, .. }) = (&self.members, &self.state) else {
             return Ok(());
@@ -113,11 +104,9 @@ impl MembershipPlan {
     }
 
     /// Compares the configured voters with those under which a member's data was written, unless a stored list has
-    /// already been compared with them. `credentials` is the line in the epochs file, and `config_node` the content
-    /// of `/zookeeper/config`, once the tree is loaded.
-    ///
-    /// # Errors
-    /// The difference. The caller decides whether to refuse, and adds its remedy.
+    /// already been compared with them. `credentials` is the line in the epochs file, and `config_node` the content of
+    /// `/zookeeper/config`, once the tree is loaded. The caller decides whether a difference stops the start, and adds
+    /// its remedy.
     pub fn check_voters(&self, credentials: Option<&str>, config_node: Option<&[u8]>) -> Result<(), MissingVoters> {
         match (&self.members, &self.state) {
             (None, _) | (_, StoreState::Own { has_list: true, .. }) => Ok(()),
@@ -127,15 +116,11 @@ impl MembershipPlan {
         }
     }
 
-    /// The changes that [`MembershipPlan::apply`] makes.
     pub fn steps(&self) -> &[MembershipStep] {
         &self.steps
     }
 
     /// Makes the planned changes. Call it with `dataDir` locked, before an import or the engine's plan writes there.
-    ///
-    /// # Errors
-    /// [`StorageError::Io`].
     pub fn apply(&self, files: &dyn Files) -> Result<(), StorageError> {
         for step in &self.steps {
             match step {

@@ -13,17 +13,12 @@ use std::path::{Path, PathBuf};
 #[error("{}", StorageError::from(self.clone()))]
 pub enum MembershipRefusal {
     /// A list that was stored with other data may be newer than the configured one.
-    ForeignList {
-        /// The membership directory.
-        dir: PathBuf,
-    },
+    ForeignList { dir: PathBuf },
     /// A reconfiguration has moved this server's id to another host.
     Replaced {
         /// The file that records this.
         marker: PathBuf,
-        /// The server id.
         id: ServerId,
-        /// The version of the configuration.
         version: Zxid,
         /// The host that has the id now.
         host: String,

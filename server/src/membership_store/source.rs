@@ -13,10 +13,8 @@ use corral_proto::{ServerId, Zxid};
 use corral_zab::server_spec::{Endpoint, PeerAddress, ServerSpec};
 use corral_zab::{Configuration, Membership};
 
-/// Where the members come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
-    /// The stored list.
     Stored,
     /// The configuration, which the next leader gives a new version.
     Edited,

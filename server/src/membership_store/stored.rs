@@ -17,9 +17,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What a server has stored about its ensemble.
 pub(crate) struct StoredMembers {
-    /// The membership directory.
     pub(crate) dir: PathBuf,
     /// The text of `myid`. An error matters only if servers are listed.
     pub(crate) my_id: Result<Option<String>, ConfigError>,
@@ -131,10 +129,8 @@ pub(crate) fn read_inventory(data_dir: &Path, log_home: &Path) -> Result<Invento
     })
 }
 
-/// Checks the part of the stored members that a start reads with any configuration, for a tool that has none.
-///
-/// # Errors
-/// The committed list belongs to the data, and is corrupt or unreadable.
+/// Checks the part of the stored members that a start reads with any configuration, for a tool that has none. Fails if
+/// the committed list belongs to the data, and is corrupt or unreadable.
 pub fn check_stored_list(inventory: &Inventory) -> Result<(), ConfigError> {
     if !Ownership::read(inventory).is_foreign() {
         read_list(&inventory.data_dir.path.join(layout::DIR), layout::COMMITTED, text::read)?;

@@ -42,7 +42,6 @@ use std::sync::Arc;
 /// [`EARLIER_LINES`] keeps so many of the server's later lines in front of its first one.
 const LATER_LINES_MAX: usize = 32;
 
-/// The durable membership of one member.
 #[derive(Debug)]
 pub struct MembershipStore {
     files: Arc<dyn Files>,
@@ -60,7 +59,6 @@ pub struct MembershipStore {
 }
 
 impl MembershipStore {
-    /// The files of a server that has started with these `members`.
     pub fn new(files: Arc<dyn Files>, members: &Members, data_dir: &Path) -> MembershipStore {
         let absolute = |(path, version): &(PathBuf, Zxid)| Some((std::path::absolute(path).ok()?, *version));
         let config_file = members.rewritable_file.as_ref().and_then(absolute);
@@ -95,10 +93,8 @@ impl MembershipStore {
         self.config_file.as_ref().map(|(_, version)| *version)
     }
 
-    /// Makes the membership that startup has read durable, and brings all files up to date if that is possible.
-    ///
-    /// # Errors
-    /// The data directory cannot be synced.
+    /// Makes the membership that startup has read durable, and brings all files up to date if that is possible. Fails
+    /// only if the data directory cannot be synced.
     pub fn resume(&mut self, members: &Members) -> Result<(), StorageError> {
         // A process that was killed may have renamed a file without syncing its directory. A power loss would then take
         // back what this process acts on.
@@ -130,10 +126,8 @@ impl MembershipStore {
         self.replace(&path, text.as_bytes())
     }
 
-    /// Makes the membership of `members` durable, with this server's line.
-    ///
-    /// # Errors
-    /// The data directory cannot be written.
+    /// Makes the membership of `members` durable, with this server's line. Fails only if the data directory cannot be
+    /// written.
     pub fn store(&mut self, members: &Members) -> Result<(), StorageError> {
         let committed = members.membership.committed();
         let pending = members.membership.pending();

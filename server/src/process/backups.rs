@@ -15,7 +15,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// The interval at which it checks for requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval doubles up to this one while a request outlasts its rounds, as that of a suspended backup does.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);

@@ -28,13 +28,11 @@ use std::time::{Duration, SystemTime};
 
 /// A directory that has not answered for this long is reported.
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
-/// Interval at which the report is repeated.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The sizes of the directories are read again after so many times as long as that has taken.
 const SIZES_PAUSE: u32 = 100;
 
-/// The directories and segments to check.
 struct CheckRequest {
     log: OpenedDir,
     snapshots: SnapshotDir,
@@ -42,7 +40,6 @@ struct CheckRequest {
     segments: Vec<u32>,
 }
 
-/// The result of a check.
 pub(crate) struct DirectoryStatus {
     /// Whether snapshots can be taken. An error: the directory of the log was replaced, and the next start would not
     /// find what is written from now on.
@@ -53,7 +50,6 @@ pub(crate) struct DirectoryStatus {
     pub(crate) has_changed: bool,
 }
 
-/// The way to the thread.
 pub(crate) struct DirectoryMonitor {
     shared: Arc<ServerState>,
     thread: Background<CheckRequest, DirectoryStatus>,
@@ -62,7 +58,6 @@ pub(crate) struct DirectoryMonitor {
 }
 
 impl DirectoryMonitor {
-    /// Starts the thread.
     pub(crate) fn start(shared: &Arc<ServerState>, history: &History) -> Result<DirectoryMonitor, String> {
         let mut checker = DirectoryChecker {
             shared: shared.clone(),
@@ -104,7 +99,6 @@ impl DirectoryMonitor {
         self.reported = Some((dir, now));
     }
 
-    /// What the thread has found since the last call.
     pub(crate) fn take_result(&mut self) -> Option<DirectoryStatus> {
         let status = self.thread.result()?;
         if let Some((dir, _)) = self.reported.take() {
@@ -132,7 +126,6 @@ impl DirectoryMonitor {
     }
 }
 
-/// The part that runs on the thread.
 struct DirectoryChecker {
     shared: Arc<ServerState>,
     history: History,

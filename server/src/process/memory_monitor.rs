@@ -21,7 +21,6 @@ const LOADING_INTERVAL: Duration = Duration::from_millis(20);
 const GROWING_INTERVAL: Duration = Duration::from_millis(100);
 const STEADY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The state of the checks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MemoryMonitor {
     /// The last reading. `None` without a limit.

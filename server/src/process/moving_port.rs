@@ -29,7 +29,6 @@ pub(crate) struct MovingPort {
 }
 
 impl MovingPort {
-    /// A port that is open on these addresses.
     pub(crate) fn new(bound: Vec<Endpoint>) -> MovingPort {
         MovingPort { wanted: bound.clone(), bound: Arc::new(Mutex::new(bound)), attempts: None }
     }

@@ -7,7 +7,6 @@
 use crate::config::processors::listed;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-/// The processors of the threads.
 #[derive(Clone)]
 pub(crate) struct Pinning {
     /// One for each core. Empty: all threads may run anywhere.
@@ -49,10 +48,7 @@ impl Pinning {
     }
 }
 
-/// Runs `body` on these processors.
-///
-/// # Errors
-/// The process may use none of them. `body` did not run.
+/// Runs `body` on these processors. Fails without running it if the process may use none of them.
 pub(crate) fn running_on<R>(processors: &CpuSet, body: impl FnOnce() -> R) -> rustix::io::Result<R> {
     let before = sched_getaffinity(None)?;
     sched_setaffinity(None, processors)?;

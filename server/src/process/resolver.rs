@@ -61,12 +61,10 @@ impl<K: Copy + Ord + Send + 'static, T: Send + 'static> Resolver<K, T> {
         }
     }
 
-    /// Returns true if a result is waiting.
     pub(crate) fn has_found(&self) -> bool {
         !self.found.is_empty()
     }
 
-    /// The next result.
     pub(crate) fn next(&mut self) -> Option<(K, Found<T>)> {
         let (key, found) = self.found.try_recv().ok()?;
         self.in_progress.remove(&key);

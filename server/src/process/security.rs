@@ -25,9 +25,6 @@ pub struct Summary {
 }
 
 /// Loads the stores, the JAAS file and the session secrets, and tests them.
-///
-/// # Errors
-/// One line: why a server would not start.
 pub fn check(config: &Config) -> Result<Summary, String> {
     let client_certificates = certificates::for_clients(config).map_err(|error| error.to_string())?;
     let peer_certificates = certificates::for_peers(config).map_err(|error| error.to_string())?;

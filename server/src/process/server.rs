@@ -74,7 +74,6 @@ impl Host for WakeUps {
     }
 }
 
-/// A running server.
 pub struct Server {
     pub(super) shared: Arc<ServerState>,
     threads: Vec<JoinHandle<()>>,
@@ -171,9 +170,6 @@ fn run_core(core: Result<Core, String>, shared: &ServerState, ready: Sender<Resu
 
 impl Server {
     /// Starts the threads of a server.
-    ///
-    /// # Errors
-    /// One line for the operator: the system refuses a thread, a poll or a ring.
     pub(super) fn start(
         config: Config,
         pinning: Pinning,
@@ -378,11 +374,8 @@ impl Server {
         &self.ended
     }
 
-    /// Stops the server: refuses new connections, finishes requests in flight, closes all connections, and
-    /// waits for the threads.
-    ///
-    /// # Errors
-    /// The first failure since the start.
+    /// Stops the server: refuses new connections, finishes requests in flight, closes all connections, and waits for
+    /// the threads. Returns the first failure since the start.
     pub fn stop(mut self) -> Result<(), String> {
         self.audit("serverStop", "invoked");
         self.shared.stop();

@@ -66,9 +66,6 @@ pub enum StartError {
 
 /// Opens the store, recovers the tree, and starts the server's threads. Also returns the banner for the
 /// operator.
-///
-/// # Errors
-/// See [`StartError`].
 pub fn start(mut config: Config) -> Result<(Server, String), StartError> {
     if let Some(user) = &mut config.access.audited_by {
         *user = user_name().into();
@@ -107,7 +104,6 @@ fn announce_to_backups(config: &Config) -> Option<Responder> {
     Responder::announce(&config.data_dir).ok()
 }
 
-/// The certificates, logins and secrets for clients and peers.
 struct Credentials {
     certificates: Option<Arc<Certificates<ServerOptions>>>,
     peer_certificates: Option<Arc<Certificates<PeerOptions>>>,
@@ -177,7 +173,6 @@ fn apply_plan(config: &Config, prepared: Prepared, sockets: Sockets) -> Result<(
     Ok((data, Sockets::open(config)?))
 }
 
-/// The data with which the threads start.
 struct OpenedData {
     store: Store,
     restored: Restored,

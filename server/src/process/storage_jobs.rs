@@ -22,7 +22,6 @@ use std::sync::Arc;
 /// The lowest priority for the processor. Schedulers of the disk follow it.
 const NICE: i32 = 19;
 
-/// The way to the threads.
 pub(crate) struct HistoryThreads {
     snapshot_dir: PathBuf,
     snapshots: Background<Job, Option<JobEvent>>,
@@ -31,7 +30,6 @@ pub(crate) struct HistoryThreads {
 }
 
 impl HistoryThreads {
-    /// Starts the threads.
     pub(crate) fn start(shared: &Arc<ServerState>, options: SnapshotOptions) -> Result<HistoryThreads, String> {
         let keeps_everything = shared.config.snapshots.retain.is_none();
         let compactor = if keeps_everything { Some(Background::start(shared, "compact", compact_all)?) } else { None };
@@ -63,12 +61,10 @@ impl HistoryThreads {
         }
     }
 
-    /// Returns true if a compaction can begin.
     pub(crate) fn can_compact(&self) -> bool {
         self.compactor.as_ref().is_some_and(|compactor| !compactor.is_busy())
     }
 
-    /// What a job has found or done next.
     pub(crate) fn next_event(&mut self) -> Option<JobEvent> {
         while let Some(ended) = self.snapshots.result() {
             if ended.is_some() {

@@ -19,10 +19,8 @@ use corral_table::printable;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// Where a setting comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A configuration file.
     File {
         /// The path, as given on the command line.
         path: PathBuf,
@@ -60,16 +58,12 @@ impl fmt::Display for Origin {
 /// One `key=value`, unescaped and trimmed, but not checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// The key.
     pub key: String,
-    /// The value.
     pub value: String,
-    /// Where it is set.
     pub origin: Origin,
 }
 
 impl Setting {
-    /// Returns true if a file sets it, not the command line.
     pub fn is_from_file(&self) -> bool {
         matches!(self.origin, Origin::File { .. })
     }

@@ -117,7 +117,6 @@ pub(crate) fn has_comment(value: &str) -> bool {
     value.contains([' ', '\t']) && value.split([' ', '\t']).any(|word| word.starts_with('#'))
 }
 
-/// An error about the value of `setting`.
 pub(crate) fn bad(setting: &Setting, wrong: String, allowed: &str) -> ConfigError {
     let wrong = match hint(&setting.value) {
         Some(hint) => format!("{wrong} ({hint})"),

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 pub(crate) struct ParsedConfig {
     /// All settings in order, including the members in the file that `dynamicConfigFile` names.
     pub(crate) settings: Vec<Setting>,
-    /// The configuration file.
     pub(crate) file: Option<PathBuf>,
     pub(crate) data_dir: PathBuf,
     pub(crate) log_dir: PathBuf,

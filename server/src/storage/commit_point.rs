@@ -27,14 +27,12 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// The interval at which a backup reads the reply.
 const READ_INTERVAL: Duration = Duration::from_millis(5);
 /// A member that has not updated the reply for this long does not respond.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// The size of a reply. It is constant, so that overwriting one needs no free space.
 const REPLY_BYTES: usize = 62;
 
-/// The contents of the reply file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Reply {
     /// Counts the writes of the file, which shows that the member is alive.
@@ -92,9 +90,6 @@ pub struct Requester {
 
 impl Requester {
     /// Returns `None` unless a member that answers requests runs in `data_dir`.
-    ///
-    /// # Errors
-    /// When the directory cannot be opened.
     pub fn find(data_dir: &Path) -> Result<Option<Requester>, StorageError> {
         let dir = File::open(data_dir).map_err(StorageError::io("open", data_dir))?;
         let is_running = matches!(dir.try_lock_shared(), Err(TryLockError::WouldBlock));
@@ -102,10 +97,8 @@ impl Requester {
         Ok(is_running.then(|| Requester { data_dir: data_dir.to_owned() }))
     }
 
-    /// Waits for a commit point that includes everything that the ensemble has committed before this call.
-    ///
-    /// # Errors
-    /// The outer one is a file that cannot be opened, and the inner one is the member's state after `timeout`.
+    /// Waits for a commit point that includes everything that the ensemble has committed before this call. The outer
+    /// error is a file that cannot be opened, and the inner one is the member's state after `timeout`.
     pub fn confirm(&self, timeout: Duration) -> Result<Result<Zxid, Unconfirmed>, StorageError> {
         let deadline = Instant::now() + timeout;
         let mut first: Option<Reply> = None;
@@ -220,7 +213,6 @@ impl Responder {
         Ok(file?.into())
     }
 
-    /// Returns true while a backup waits.
     pub(crate) fn is_requested(&self) -> bool {
         let Some(file) = &self.request_file else { return false };
         let is_locked = matches!(file.try_lock(), Err(TryLockError::WouldBlock));

@@ -20,7 +20,6 @@ use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Where a server with this configuration has its history.
 pub(crate) fn layout(config: &Config) -> DataLayout {
     // A member that is a quorum by itself may have acknowledged writes that the others lack. Its data must not be
     // replaced by theirs.
@@ -36,7 +35,6 @@ pub(crate) fn layout(config: &Config) -> DataLayout {
     }
 }
 
-/// The directories of a layout, each once.
 pub(super) fn volumes(layout: &DataLayout) -> Volumes<'_> {
     Volumes::new(&layout.data_dir, &layout.log_home)
 }
@@ -53,7 +51,6 @@ pub(crate) fn nearest_existing(dir: &Path) -> &Path {
     dir.ancestors().find(|above| above.exists()).unwrap_or(Path::new("."))
 }
 
-/// The directories of a server that is starting.
 #[derive(Debug)]
 pub(super) struct Directories {
     pub(super) layout: DataLayout,

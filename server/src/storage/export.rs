@@ -15,10 +15,8 @@ use corral_proto::ServerId;
 
 impl Export {
     /// Recovers the state as a start of the server would, but accepts no loss. `member` is the server's id, unless it
-    /// is a standalone server. Without a `config`, the default settings decide what proves a loss.
-    ///
-    /// # Errors
-    /// The server would refuse or quarantine its data, or is a member in the middle of a synchronization.
+    /// is a standalone server. Without a `config`, the default settings decide what proves a loss. Fails if the server
+    /// would refuse or quarantine its data, or is a member in the middle of a synchronization.
     pub fn read(
         files: &StoredHistory,
         member: Option<ServerId>,

@@ -20,22 +20,18 @@ use std::io::ErrorKind;
 
 /// What a start does next.
 pub enum Decision {
-    /// It completes a conversion, and decides again.
     Finish(Interrupted),
-    /// It carries out this plan.
     Start(Box<Plan>),
 }
 
 /// A start that no rule forbids so far.
 pub struct Plan {
-    /// Where the tree comes from.
     pub data: DataPlan,
     /// `None` without a configuration.
     pub(super) membership: Option<MembershipPlan>,
     pub(super) warning: Option<String>,
 }
 
-/// Where the tree comes from.
 pub enum DataPlan {
     /// Corral's own files, of which a new server has none.
     Recover(Box<StartPlan>),
@@ -48,9 +44,6 @@ pub(super) const CONFIGURED: &str = "the plan was made with a configuration";
 
 /// Decides how a server with the directories and the role of `layout` starts. Without a `config`, the rules that need
 /// one are skipped.
-///
-/// # Errors
-/// The server would not start.
 pub fn decide(inventory: &Inventory, layout: &DataLayout, config: Option<&Config>) -> Result<Decision, StartRefusal> {
     // The command that completes a recovery predicts a start without a configuration.
     if config.is_some() && inventory.data_dir.names.contains(survivors::UNFINISHED) {

@@ -20,7 +20,6 @@ use std::path::{Path, PathBuf};
 
 pub use crate::conversion::in_place::Interrupted;
 
-/// What a start does about ZooKeeper's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conversion {
     /// The directories are empty, or Corral's.
@@ -31,10 +30,8 @@ pub enum Conversion {
     Finish(Interrupted),
 }
 
-/// Determines what a start would do about ZooKeeper's data in these directories. Changes nothing.
-///
-/// # Errors
-/// Both servers have data here, a part of a conversion is missing, or a directory cannot be read.
+/// Determines what a start would do about ZooKeeper's data in these directories. Changes nothing. Fails if both servers
+/// have data here, or a part of a conversion is missing.
 pub fn conversion(inventory: &Inventory) -> Result<Conversion, StartRefusal> {
     decide_conversion(inventory, &ConversionState::read(inventory)?)
 }

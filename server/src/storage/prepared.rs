@@ -50,7 +50,6 @@ pub(crate) struct RecoveryTimes {
     pub(crate) total: Duration,
 }
 
-/// The result of [`Prepared::apply`].
 pub(crate) struct Applied {
     pub(crate) history: History,
     pub(crate) locks: Vec<DirectoryLock>,
@@ -99,7 +98,6 @@ impl Prepared {
         }
     }
 
-    /// Makes the planned changes.
     pub(crate) fn apply(mut self, config: &Config) -> Result<Applied, StartRefusal> {
         if let TreeSource::Staged(staged) = &self.data
             && staged.is_outdated()?

@@ -21,10 +21,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-/// Describes what a start would do with the data, in lines for the operator.
-///
-/// # Errors
-/// The start would be refused.
+/// Describes what a start would do with the data, in lines for the operator. Fails if the start would be refused.
 pub fn preview(config: &Config) -> Result<Vec<String>, StartRefusal> {
     let layout = layout(config);
     let unchecked = |why: &str| Ok(vec![format!("not checked, because {why}")]);

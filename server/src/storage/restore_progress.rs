@@ -12,7 +12,6 @@ use corral_proto::Zxid;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The interval between two progress messages.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the progress callback for a restore from the log in `log_dir`.

@@ -13,10 +13,7 @@ use corral_engine::StorageError;
 use corral_engine::history::Inventory;
 
 /// Converts the data of the server with this configuration. Returns a line for the operator. It is safe to call this
-/// again, also after a crash.
-///
-/// # Errors
-/// A server is running, or the data is incomplete or cannot be converted.
+/// again, also after a crash. Fails if a server is running, or the data is incomplete.
 pub fn revert(config: &Config) -> Result<String, StorageError> {
     let layout = layout(config);
     let volumes = volumes(&layout);

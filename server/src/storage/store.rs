@@ -22,14 +22,10 @@ use std::sync::atomic::AtomicBool;
 /// A smaller segment would hold too few batches.
 const SEGMENT_BLOCKS_MIN: u64 = 16;
 
-/// The opened and locked directories of a server.
 #[derive(Debug)]
 pub struct Store {
-    /// What is in the directories.
     pub history: History,
-    /// How the log is written.
     pub mode: WriteMode,
-    /// Size of a log segment in bytes.
     pub segment_bytes: u64,
     /// Upper bound in bytes for the log between two snapshots. 0 means no bound.
     pub snapshot_after_bytes: u64,
@@ -87,10 +83,8 @@ fn delete(files: Vec<PathBuf>) {
     });
 }
 
-/// How a log is written, and how that was chosen.
 #[derive(Clone, Debug)]
 pub struct ChosenMode {
-    /// How it is written.
     pub mode: WriteMode,
     /// What decided between several modes that work.
     pub trial: Option<Trial>,
@@ -102,10 +96,7 @@ pub struct ChosenMode {
 
 impl ChosenMode {
     /// Chooses how a log below `log_home` is written. If a trial is needed and none is kept there, its files are in
-    /// `dir`, on the same disk.
-    ///
-    /// # Errors
-    /// When a configured setting does not work there ([`WriteMode::choose`]).
+    /// `dir`, on the same disk. Fails if a configured setting does not work there.
     pub fn new(config: &Config, log_home: &Path, dir: &Path) -> Result<ChosenMode, String> {
         ChosenMode::select(config, log_home, dir).map_err(|error| error.to_string())
     }

@@ -37,7 +37,6 @@ pub(super) const UNFINISHED: &str = "before-recovery-unfinished";
 /// The recovery of one survivor. Its directories are locked meanwhile.
 #[derive(Debug)]
 pub struct Recovery {
-    /// The new members.
     pub members: Configuration,
     /// The members that it drops, with their lines if those are known.
     pub dropped: BTreeMap<ServerId, Option<ServerSpec>>,
@@ -49,7 +48,6 @@ pub struct Recovery {
     directories: Directories,
 }
 
-/// What a recovery has done.
 #[derive(Debug)]
 pub struct Recovered {
     /// The directory with the files that were replaced.
@@ -61,9 +59,6 @@ pub struct Recovered {
 
 impl Recovery {
     /// Checks that the server with this configuration can go on with the `survivors`. It changes nothing.
-    ///
-    /// # Errors
-    /// [`StorageError::Refused`] with the reason, or the files cannot be read.
     pub fn plan(
         config: &Config,
         config_file: Option<&Path>,
@@ -135,9 +130,6 @@ impl Recovery {
     }
 
     /// Makes the survivors the voters. `last` is the end of this server's log.
-    ///
-    /// # Errors
-    /// A file in the data directories cannot be written.
     pub fn apply(&self, last: Zxid) -> Result<Recovered, StorageError> {
         let data_dir = &self.directories.layout.data_dir;
         let mut replaced = vec![data_dir.join(epochs::FILE)];

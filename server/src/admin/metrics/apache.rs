@@ -10,7 +10,6 @@ use corral_machine::stages::{Stage, Stages};
 use corral_proto::EventType;
 use corral_proto::peer::PeerState;
 
-/// The metrics of every server.
 pub(super) fn all(info: &ServerInfo, report: &ServerReport, replica: &ReplicaReport) -> Vec<Metric> {
     let stats = report.stats();
     let counters = &replica.counters;
@@ -74,7 +73,6 @@ pub(super) fn all(info: &ServerInfo, report: &ServerReport, replica: &ReplicaRep
     ]
 }
 
-/// The metrics of the members of an ensemble.
 pub(super) fn members(info: &ServerInfo, replica: &ReplicaReport, listing: Listing) -> Vec<Metric> {
     let counters = &replica.counters;
     let times = &counters.times;

@@ -101,7 +101,6 @@ impl Unit {
     }
 }
 
-/// Number, sum and extremes of some values.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Aggregate {
     pub(super) count: u64,
@@ -191,7 +190,6 @@ fn histogram(name: &'static str, help: &'static str, unit: Unit, histogram: &His
     Metric { name, help, value: Value::Histogram(unit, histogram.clone()) }
 }
 
-/// All metrics.
 pub(super) fn metrics(info: &ServerInfo, report: &ServerReport, listing: Listing) -> Vec<Metric> {
     let replica = report.replica();
     let text = |name, help, value: &str| Metric { name, help, value: Value::Text(value.to_owned()) };
@@ -577,7 +575,6 @@ fn storage(info: &ServerInfo, report: &ServerReport, replica: &ReplicaReport) ->
     ]
 }
 
-/// The output of `hist`.
 pub(super) fn hist(info: &ServerInfo, report: &ServerReport) -> String {
     let line = |Metric { name, value, .. }: Metric| match value {
         Value::Histogram(unit, histogram) => Some(format!("zk_{name}_{}\t{histogram}\n", unit.suffixes().hist)),
@@ -587,7 +584,6 @@ pub(super) fn hist(info: &ServerInfo, report: &ServerReport) -> String {
     metrics(info, report, Listing::Short).into_iter().filter_map(line).collect()
 }
 
-/// The output of `mntr`.
 pub(super) fn mntr(info: &ServerInfo, report: &ServerReport) -> String {
     lines(info, report).into_iter().map(|(name, value)| format!("zk_{name}\t{value}\n")).collect()
 }

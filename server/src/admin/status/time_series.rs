@@ -49,7 +49,6 @@ struct Totals {
     snapshot_ms: f64,
 }
 
-/// The samples of the last hour.
 #[derive(Debug, Default)]
 pub(super) struct TimeSeries {
     samples: VecDeque<Sample>,

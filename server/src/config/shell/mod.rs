@@ -39,7 +39,6 @@ pub(super) enum Unsupported {
     MissingScript(Location),
 }
 
-/// The variables of a shell that reads scripts.
 pub(super) struct Shell<'a> {
     read: &'a dyn Fn(&Path) -> io::Result<String>,
     variables: BTreeMap<String, Value>,
@@ -88,7 +87,6 @@ impl SimpleCommand {
 }
 
 impl<'a> Shell<'a> {
-    /// A shell with these variables. `read` reads scripts.
     pub(super) fn new(environment: &Environment, read: &'a dyn Fn(&Path) -> io::Result<String>) -> Shell<'a> {
         let mut shell = Shell {
             read,
@@ -120,7 +118,6 @@ impl<'a> Shell<'a> {
         self.exported.contains(name)
     }
 
-    /// Sets a variable.
     pub(super) fn set(&mut self, name: &str, text: &str) {
         self.variables.insert(name.to_owned(), Value::new(text, &format!("${name}").into()));
     }

@@ -113,7 +113,6 @@ pub(super) enum Block {
 /// The conditions around the commands at the cursor.
 #[derive(Default)]
 pub(super) struct Flow {
-    /// The open blocks.
     pub(super) blocks: Vec<Block>,
     subshells: usize,
     /// An `&&`, `||` or `|` has come before in this list of commands.

@@ -288,9 +288,6 @@ fn quorum_sections(variables: &mut Variables<'_>) -> Result<String, String> {
 }
 
 /// The JAAS file for clients in the container, if the variables name a user for them.
-///
-/// # Errors
-/// A file with a variable's value cannot be read.
 pub(crate) fn client_jaas(environment: &Environment, container: &dyn Container) -> Result<Option<String>, String> {
     let mut variables = Variables::new(environment, container, Layout::Bitnami);
     if variables.is_on(ENABLE_AUTH)? { client_login(&mut variables) } else { Ok(None) }

@@ -21,11 +21,8 @@ const SHARED: &str = "ZOO_SERVERS ZOO_TICK_TIME ZOO_INIT_LIMIT ZOO_SYNC_LIMIT ZO
 const OFFICIAL: &str = "ZOO_MY_ID ZOO_PORT ZOO_DATA_DIR ZOO_CONF_DIR ZOO_LOG_DIR ZOO_CFG_EXTRA ZOO_STANDALONE_ENABLED \
     ZOO_ADMINSERVER_ENABLED ZOO_AUTOPURGE_PURGEINTERVAL ZOO_AUTOPURGE_SNAPRETAINCOUNT ZOO_LOG4J_PROP";
 
-/// The layout with the strongest evidence, and the official one if there is none.
-///
-/// # Errors
-/// The directories of several layouts have data, or a new server would ignore another layout's volume or security
-/// settings.
+/// The layout with the strongest evidence, and the official one if there is none. Fails if the directories of several
+/// layouts have data, or a new server would ignore another layout's volume or security settings.
 pub(super) fn layout(environment: &Environment, container: &dyn Container) -> Result<Layout, String> {
     let official_dir = official_data_dir(environment, container);
     let data_dir = |layout| match layout {

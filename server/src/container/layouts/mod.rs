@@ -29,10 +29,8 @@ use variables::Variables;
 pub(crate) const SUPER_PASSWORD: &str = "CORRAL_SUPER_PASSWORD";
 pub(crate) const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
 
-/// Translates the variables. `implied` is the layout that the command belongs to, if it belongs to only one.
-///
-/// # Errors
-/// One line that names the variable.
+/// Translates the variables. `implied` is the layout that the command belongs to, if it belongs to only one. An error
+/// names the variable.
 pub(crate) fn translate(
     environment: &Environment,
     container: &dyn Container,
@@ -105,9 +103,6 @@ pub(crate) fn without_image_defaults(mut environment: Environment) -> Environmen
 }
 
 /// The value of one of Corral's own switches, which are off by default.
-///
-/// # Errors
-/// The value is no boolean.
 pub(crate) fn is_on(environment: &Environment, name: &str) -> Result<bool, String> {
     let Some(value) = environment.get(name).filter(|value| !value.is_empty()) else { return Ok(false) };
     variables::parse_bool(value).ok_or_else(|| format!("{name}: {value:?} is invalid; allowed: true or false"))

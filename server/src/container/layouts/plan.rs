@@ -30,12 +30,9 @@ impl Layout {
     }
 }
 
-/// Where the configuration comes from.
 #[derive(Debug)]
 pub(crate) enum Source {
-    /// A file that the user has provided.
     File(PathBuf),
-    /// A file that must be written.
     Generated(Properties),
     /// [`Plan::overrides`] has all settings.
     Overrides,
@@ -58,7 +55,6 @@ pub(crate) struct FirstAcl {
     pub(crate) jaas: String,
 }
 
-/// How to start the server.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) layout: Layout,
@@ -139,7 +135,6 @@ impl Properties {
         })
     }
 
-    /// The text of the file.
     pub(crate) fn text(&self) -> String {
         let escape = |text: &str, special: &str| -> String {
             let escaped = |c: char| match c {

@@ -16,7 +16,6 @@ const PREFIXES: [&str; 6] = ["ZOO_", "ZOOKEEPER_", "KAFKA_", "JMX", "ALLOW_ANONY
 /// A variable, the key that it sets, and the image's default. The key is not written if both are empty.
 pub(super) type Mapping = (&'static str, &'static str, &'static str);
 
-/// The variables of a container.
 pub(super) struct Variables<'a> {
     environment: &'a Environment,
     container: &'a dyn Container,
@@ -121,7 +120,6 @@ impl<'a> Variables<'a> {
     }
 }
 
-/// The names of the variables that are set.
 pub(super) fn names(environment: &Environment) -> impl Iterator<Item = &str> {
     environment.iter().filter(|(name, value)| is_set(name, value)).map(|(name, _)| name.as_str())
 }

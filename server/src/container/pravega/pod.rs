@@ -30,7 +30,6 @@ pub(crate) struct Pod {
     client_port: String,
 }
 
-/// What a readiness probe does.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Promotion {
     /// The pod is a voter.

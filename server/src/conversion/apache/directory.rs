@@ -22,10 +22,8 @@ To return to ZooKeeper with all writes, run corral-server with its usual configu
 Do not delete this file. If there is a directory version-2.imported-N, it lacks every write since the import.
 ";
 
-/// The files of a server.
 #[derive(Debug)]
 pub struct Directory {
-    /// The directory with the snapshots.
     pub path: PathBuf,
     /// The snapshots, newest first, each with the zxid in its name.
     pub snapshots: Vec<(Zxid, PathBuf)>,
@@ -79,10 +77,8 @@ impl EpochFiles {
 }
 
 impl Directory {
-    /// Finds the files below `data` and, if the server has a `dataLogDir`, below `log`.
-    ///
-    /// # Errors
-    /// When a directory cannot be read, files are missing, or a server is using them.
+    /// Finds the files below `data` and, if the server has a `dataLogDir`, below `log`. Fails if files are missing, or
+    /// a server is using them.
     pub fn open(data: &Path, log: Option<&Path>) -> Result<Directory, ConversionError> {
         let dir = level(data)?;
         let log_dir = log.map_or(Ok(dir.clone()), level)?;
@@ -136,9 +132,6 @@ fn level(path: &Path) -> Result<PathBuf, ConversionError> {
 }
 
 /// The logs in a directory, oldest first, each with its first transaction.
-///
-/// # Errors
-/// When the directory cannot be read.
 pub fn logs_in(dir: &Path) -> Result<Vec<(Zxid, PathBuf)>, ConversionError> {
     list(dir, log_zxid)
 }

@@ -42,9 +42,6 @@ pub struct Progress {
 
 /// Passes the transactions after `progress.last` to `each`, in order. `logs` are all logs of the server, oldest
 /// first. Reports writes that a crash has cut off to `warn`.
-///
-/// # Errors
-/// When a log is corrupt or cannot be read; those of `each`.
 pub fn replay(
     logs: &[(Zxid, PathBuf)],
     progress: &mut Progress,
@@ -288,7 +285,6 @@ fn is_whole(sum: u64, bytes: &[u8]) -> bool {
     bytes.split_last().is_some_and(|(end, entry)| *end == END && u64::from(adler32(&entry)) == sum)
 }
 
-/// Writes one log file.
 pub struct LogWriter {
     path: PathBuf,
     file: BufWriter<File>,
@@ -296,9 +292,6 @@ pub struct LogWriter {
 
 impl LogWriter {
     /// Creates a log in `dir` that begins with this transaction.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
     pub fn create(dir: &Path, first: &TxnEntry<'_>) -> Result<LogWriter, StorageError> {
         let path = dir.join(format!("log.{:x}", first.header.zxid.0));
         let io = StorageError::io("write the log", &path);
@@ -317,9 +310,6 @@ impl LogWriter {
     }
 
     /// Appends an encoded transaction.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
     pub fn append(&mut self, txn: &[u8]) -> Result<(), StorageError> {
         let sum = u64::from(adler32(&txn)).to_be_bytes();
         let len = (txn.len() as u32).to_be_bytes();
@@ -330,9 +320,6 @@ impl LogWriter {
     }
 
     /// Makes the log durable.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
     pub fn finish(mut self) -> Result<(), StorageError> {
         let io = StorageError::io("write the log", &self.path);
         self.file.flush().map_err(io)?;

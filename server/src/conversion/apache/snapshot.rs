@@ -30,28 +30,20 @@ const CHUNK: usize = 1 << 20;
 /// unnoticed.
 const COMPLETE: &[u8; 4] = b"CRRL";
 
-/// The contents of a snapshot.
 #[derive(Debug)]
 pub struct Image {
-    /// The tree.
     pub tree: Tree,
     /// The last transaction before the snapshot was finished, and the digest of the server's tree after it.
     pub digest: Option<(Zxid, TreeDigest)>,
 }
 
 /// Reads the snapshot that is named after transaction `start`. The log must complete the tree.
-///
-/// # Errors
-/// [`StorageError::Corrupt`] when the file is corrupt; [`StorageError::Io`].
 pub fn read(path: &Path, start: Zxid) -> Result<Image, StorageError> {
     parse(path, start, |_| start)
 }
 
 /// Reads a snapshot that no log completes, with everything in it. The tree is as of the newest transaction that the
 /// file, its name (`named`) or any of its nodes has. It is zero if there is none.
-///
-/// # Errors
-/// As [`read`].
 pub fn read_alone(path: &Path, named: Option<Zxid>) -> Result<Image, StorageError> {
     const ALL: Zxid = Zxid(i64::MAX);
     let image = parse(path, ALL, |digest| named.max(digest).unwrap_or_default())?;
@@ -64,9 +56,6 @@ pub fn read_alone(path: &Path, named: Option<Zxid>) -> Result<Image, StorageErro
 
 /// Returns true if [`write()`] made the newest snapshot of this directory, and ZooKeeper has not written there since.
 /// The snapshot then has everything and needs no log.
-///
-/// # Errors
-/// [`StorageError::Io`].
 pub fn is_exported(dir: &Directory) -> Result<bool, StorageError> {
     if !dir.logs.is_empty() {
         return Ok(false);
@@ -259,9 +248,6 @@ impl<R: Read> Read for Snappy<R> {
 
 /// Writes `tree` as a snapshot into `dir` and makes it durable. If it is everything that its server has, `complete_in`
 /// is the epoch that the server has promised. Returns its path.
-///
-/// # Errors
-/// [`StorageError::Io`] and [`StorageError::Full`].
 pub fn write(files: &dyn Files, dir: &Path, tree: &Tree, complete_in: Option<u32>) -> Result<PathBuf, StorageError> {
     let path = dir.join(format!("snapshot.{:x}", tree.last_applied().0));
     let io = StorageError::io("write the snapshot", &path);

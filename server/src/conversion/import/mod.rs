@@ -45,7 +45,6 @@ impl Target<'_> {
     }
 }
 
-/// What to import.
 #[derive(Clone, Copy, Debug)]
 pub struct Source<'a> {
     /// The `dataDir` of the stopped ZooKeeper server, or a single snapshot.
@@ -56,10 +55,8 @@ pub struct Source<'a> {
     pub without_log: bool,
 }
 
-/// Imports. Returns a line that says what the new server has. Warnings about the source go to `warn`.
-///
-/// # Errors
-/// See [`ConversionError`]. Nothing new is left then.
+/// Imports. Returns a line that says what the new server has. Warnings about the source go to `warn`. After an error,
+/// nothing new is left.
 pub fn run(from: Source<'_>, to: Target<'_>, warn: &mut dyn FnMut(&str)) -> Result<String, ConversionError> {
     let (tree, evidence) = if from.path.is_file() {
         alone::import_file(from, to)?

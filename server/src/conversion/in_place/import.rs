@@ -30,7 +30,6 @@ pub(crate) const STAGED: &str = "corral-import-";
 /// The size and the modification time of each of ZooKeeper's files.
 type Listing = Vec<(PathBuf, u64, Option<SystemTime>)>;
 
-/// ZooKeeper's files before an import.
 #[derive(Debug)]
 pub struct Source {
     pub(crate) files: Directory,

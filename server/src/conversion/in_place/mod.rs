@@ -33,9 +33,7 @@ use corral_engine::StorageError;
 /// A conversion that was interrupted after its commit point, with the number of its directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interrupted {
-    /// An import of ZooKeeper's data.
     Import(u32),
-    /// A conversion back into ZooKeeper's format.
     Revert(u32),
 }
 

@@ -36,7 +36,6 @@ impl<'a> Volumes<'a> {
         [self.data].into_iter().chain(self.log)
     }
 
-    /// The directory that holds the log.
     pub(super) fn log_home(self) -> &'a Path {
         self.log.unwrap_or(self.data)
     }

@@ -153,7 +153,6 @@ impl Conn {
         }
     }
 
-    /// Returns true while a long listing is being sent.
     pub(super) fn is_streaming(&self) -> bool {
         self.streaming.is_some()
     }
@@ -336,7 +335,6 @@ impl Conn {
         self.streaming = framing;
     }
 
-    /// Begins to answer a request.
     fn on_request(
         &mut self,
         request: &Request,
@@ -350,10 +348,8 @@ impl Conn {
         };
     }
 
-    /// Starts the work that a request needs, and returns the state in which the connection waits for it.
-    ///
-    /// # Errors
-    /// The response, if there is nothing to wait for.
+    /// Starts the work that a request needs, and returns the state in which the connection waits for it. The error is
+    /// the response, if there is nothing to wait for.
     fn route(
         &self,
         request: &Request,
@@ -495,10 +491,7 @@ fn begin_page(page: Page, request: &Request, shared: &ServerState) -> State {
     }
 }
 
-/// Begins a protected command that has been authorized.
-///
-/// # Errors
-/// The response, if there is nothing to wait for.
+/// Begins a protected command that has been authorized. The error is the response, if there is nothing to wait for.
 fn begin_command(
     command: Protected,
     request: &Request,

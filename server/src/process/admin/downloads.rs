@@ -37,7 +37,6 @@ const STEP_BYTES: usize = 256 << 10;
 /// Pause between two looks at something that another thread does.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The snapshots of this server's operators.
 #[derive(Default)]
 pub(crate) struct Downloads {
     current: Weak<()>,
@@ -52,7 +51,6 @@ pub(crate) struct Download {
     pub(crate) permit: Arc<()>,
 }
 
-/// A complete snapshot.
 pub(crate) struct FinishedSnapshot {
     pub(crate) zxid: Zxid,
     pub(crate) bytes: u64,
@@ -60,13 +58,10 @@ pub(crate) struct FinishedSnapshot {
     pub(crate) file: Option<File>,
 }
 
-/// Why there is no snapshot.
 pub(crate) enum DownloadError {
-    /// The server does not serve clients.
     NotServing,
     /// One line for the operator.
     Error(String),
-    /// Nobody waits for it any more.
     Cancelled,
 }
 
@@ -111,7 +106,6 @@ impl Downloads {
 }
 
 impl Download {
-    /// True if the result is there.
     pub(crate) fn is_ready(&self) -> bool {
         !self.result.is_empty()
     }

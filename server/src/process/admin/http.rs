@@ -32,7 +32,6 @@ const SPARED_LISTINGS: usize = CONNS_MAX / 2;
 /// Upper bound in bytes for all responses that are not sent yet, unless there is only one.
 const UNSENT_MAX: usize = 64 << 20;
 
-/// The listeners and connections of the `admin` thread.
 pub(crate) struct Http {
     config: HttpConfig,
     poll: Poll,
@@ -64,9 +63,6 @@ struct Listener {
 impl Http {
     /// Opens the configured ports. `None` if there are none. A port that cannot be opened is only a warning, as in
     /// an ensemble of Apache's: clients can be served without it.
-    ///
-    /// # Errors
-    /// The system refuses a poll.
     pub(crate) fn open(config: &HttpConfig) -> io::Result<Option<Http>> {
         let poll = Poll::new()?;
         let mut listeners = Vec::new();
@@ -110,7 +106,6 @@ impl Http {
         self.wake_up.clone()
     }
 
-    /// The address on which everything is served.
     pub(crate) fn admin_address(&self) -> Option<SocketAddr> {
         self.listeners.iter().find(|listener| !listener.only_metrics)?.socket.local_addr().ok()
     }

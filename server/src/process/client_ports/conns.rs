@@ -45,7 +45,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Making this many bytes for a client can take a millisecond.
 const LONG_REPLY: usize = 256 << 10;
 
-/// The client connections of one core.
 pub(crate) struct Conns {
     core: usize,
     shared: Arc<ServerState>,
@@ -71,9 +70,7 @@ pub(crate) struct Conns {
     shed: u64,
     /// Connections refused because their address had too many.
     refused: u64,
-    /// Connections that their clients have closed.
     dropped: u64,
-    /// Bytes sent to clients.
     sent_bytes: u64,
     /// When [`Conns::close_late`] last checked the connections.
     last_check: Duration,
@@ -187,7 +184,6 @@ impl Conns {
         self.close(worker, slot);
     }
 
-    /// The number of connections that their clients have closed.
     pub(crate) fn dropped(&self) -> u64 {
         self.dropped
     }
@@ -197,7 +193,6 @@ impl Conns {
         self.shed
     }
 
-    /// The number of bytes sent to clients.
     pub(crate) fn sent_bytes(&self) -> u64 {
         self.sent_bytes
     }
@@ -221,7 +216,6 @@ impl Conns {
         self.shared.release_connection(socket.remote.ip());
     }
 
-    /// Handles an event of a connection.
     pub(crate) fn event(&mut self, machine: &mut ProductionMachine, event: SocketEvent, now: Now) {
         let slot = event.number;
         if let Some(socket) = self.sockets.get_mut(slot as usize).and_then(Option::as_mut) {
@@ -350,7 +344,6 @@ impl Conns {
         }
     }
 
-    /// Sends pending output to all connections that have any.
     pub(crate) fn flush_all(&mut self, worker: &mut Worker, now: Now) {
         if self.dirty.is_empty() && worker.dirty() == 0 {
             return;
@@ -460,12 +453,10 @@ impl Conns {
         self.flush_all(worker, now);
     }
 
-    /// The number of connections.
     pub(crate) fn open_count(&self) -> usize {
         self.sockets.iter().flatten().filter(|socket| socket.state == State::Open).count()
     }
 
-    /// The times of the `reply` stage.
     pub(crate) fn stages(&self) -> &Stages {
         &self.stages
     }
@@ -562,7 +553,6 @@ impl Conns {
         self.shedding.as_ref().map(Part::deadline)
     }
 
-    /// Closes all connections.
     pub(crate) fn close_all(&mut self, worker: &mut Worker) {
         for slot in 0..self.sockets.len() as u32 {
             self.close(worker, slot);

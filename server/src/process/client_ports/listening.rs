@@ -18,9 +18,7 @@ const ACCEPTORS_MIN: usize = 2;
 
 /// All sockets for clients.
 pub(crate) struct Listeners {
-    /// Where clients without TLS are served.
     pub(crate) plain_address: Option<SocketAddr>,
-    /// Where clients with TLS are served.
     pub(crate) secure_address: Option<SocketAddr>,
     /// Those of the cores, for clients without TLS.
     pub(crate) cores: Vec<Listener>,
@@ -30,9 +28,6 @@ pub(crate) struct Listeners {
 
 impl Listeners {
     /// Opens the ports. `cores` is the number of cores that accept clients.
-    ///
-    /// # Errors
-    /// One line for the operator.
     pub(crate) fn open(config: &Config, cores: usize) -> Result<Listeners, String> {
         let tls = config.tls.as_ref();
         let mut for_tls: Vec<Vec<(Listener, bool)>> = Vec::new();

@@ -17,7 +17,6 @@ pub(crate) struct ClientPorts {
 }
 
 impl ClientPorts {
-    /// The ports of a server that has started with this line.
     pub(crate) fn new(shared: &Arc<ServerState>, own: &ServerSpec) -> ClientPorts {
         let config = &shared.config;
         let secure = config.tls.as_ref().and_then(|tls| tls.port.clone());

@@ -30,7 +30,6 @@ const WRITE_CHUNK: usize = 256 << 10;
 /// its drain time is over.
 const DRAIN_READS: usize = 16;
 
-/// One client's socket.
 pub(crate) struct Socket {
     pub(crate) stream: Stream<TcpStream>,
     /// The ring watches the socket. Otherwise its core's poll does.
@@ -61,7 +60,6 @@ pub(crate) struct Socket {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// In use.
     Open,
     /// This side is shut. Received bytes are discarded until the other side shuts too, or until this time.
     Draining(Duration),
@@ -72,7 +70,6 @@ enum Prefix {
     Done,
 }
 
-/// The result of a read.
 pub(crate) enum ReadOutcome {
     /// Bytes in the read buffer: their start and their number.
     Bytes(usize, usize),

@@ -33,7 +33,6 @@ use std::time::Duration;
 
 /// The listening sockets have this token, and pending connections have lower ones.
 const LISTENER: Token = Token(usize::MAX - 1);
-/// How often pending connections are checked for timeouts.
 const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// When a core has no capacity for a new connection, the handover is retried after this time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -42,7 +41,6 @@ const EVICTION_GRACE: Duration = Duration::from_secs(1);
 /// Upper bound for the reads with which the rest of a refused client's bytes is discarded at once.
 const DISCARDED_READS: usize = 16;
 
-/// One of the threads.
 pub(crate) struct TlsAcceptor {
     poll: Poll,
     wake_up: Arc<WakeUp>,
@@ -53,11 +51,9 @@ pub(crate) struct TlsAcceptor {
     /// A client for which there is no slot yet.
     next: Option<Accepted>,
     pending: Slab<PendingConn>,
-    /// The maximum number of pending connections.
     max_pending: usize,
     /// Clients whose core has no capacity for them yet.
     completed: Vec<Arrival>,
-    /// When pending connections were last checked for timeouts.
     last_timeout_check: Duration,
 }
 
@@ -89,11 +85,8 @@ enum State {
 }
 
 impl PendingConn {
-    /// Carries the handshake on. After success the client can be served.
-    ///
-    /// # Errors
-    /// [`ErrorKind::WouldBlock`] if the client has to go on first, and [`ErrorKind::UnexpectedEof`] if it has left
-    /// without a word.
+    /// Carries the handshake on. After success the client can be served. Returns [`ErrorKind::WouldBlock`] if the
+    /// client has to go on first, and [`ErrorKind::UnexpectedEof`] if it has left without a word.
     fn proceed(&mut self, certificates: &Certificates<ServerOptions>) -> io::Result<()> {
         if let State::Silent { may_be_plain } = self.state
             && let Some(Stream::Plain(socket)) = &self.stream
@@ -131,9 +124,6 @@ impl PendingConn {
 
 impl TlsAcceptor {
     /// Prepares a thread that accepts clients at these `listeners`.
-    ///
-    /// # Errors
-    /// One line for the operator.
     pub(crate) fn new(mut listeners: Vec<(Listener, bool)>, max_pending: usize) -> Result<TlsAcceptor, String> {
         let failed = |error: io::Error| format!("cannot poll the client listener for TLS: {error}");
         let poll = Poll::new().map_err(failed)?;

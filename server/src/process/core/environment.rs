@@ -65,7 +65,6 @@ use std::time::Duration;
 /// ephemeral nodes.
 const DATA_EXTRA: usize = 32 << 20;
 
-/// Everything that `core-0` needs to start.
 pub(crate) struct StartupState {
     pub(crate) store: Store,
     pub(crate) recovered: Recovered,
@@ -75,7 +74,6 @@ pub(crate) struct StartupState {
     pub(crate) membership: Option<MemberStartup>,
 }
 
-/// Everything that a member of an ensemble needs to start.
 pub(crate) struct MemberStartup {
     pub(crate) members: Members,
     pub(crate) epochs: Epochs,
@@ -169,10 +167,8 @@ impl CoreZeroIo {
         self.directory_monitor.has_result()
     }
 
-    /// Takes what a check of the directories has found, and begins to replace deleted files.
-    ///
-    /// # Errors
-    /// The directory of the log was replaced, and the next start would not find what is written from now on.
+    /// Takes what a check of the directories has found, and begins to replace deleted files. Fails if the directory of
+    /// the log was replaced, because the next start would not find what is written from now on.
     pub(crate) fn apply_directory_status(
         &mut self,
         driver: &mut ReplicaDriver<Device, PeerSocket>,

@@ -134,10 +134,7 @@ impl Core {
         })
     }
 
-    /// Runs until the server stops.
-    ///
-    /// # Errors
-    /// Returns a one-line message for a fatal error. Nothing is acknowledged after an error.
+    /// Runs until the server stops. Nothing is acknowledged after an error.
     pub(crate) fn run(&mut self) -> Result<(), String> {
         self.shared.pinning.enter_core(self.index);
         let mut events = Events::with_capacity(1024);

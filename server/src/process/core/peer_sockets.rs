@@ -27,7 +27,6 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The sockets to and from other members.
 pub(super) struct PeerSockets {
     shared: Arc<ServerState>,
     pub(super) registry: Registry,
@@ -45,7 +44,6 @@ pub(super) struct PeerSockets {
 }
 
 impl PeerSockets {
-    /// Starts the election thread.
     pub(super) fn start(
         shared: &Arc<ServerState>,
         registry: Registry,
@@ -117,7 +115,6 @@ impl PeerSockets {
         Ok(())
     }
 
-    /// Closes the listener for learners, and opens one on `port`.
     pub(super) fn listen(&mut self, port: Option<PeerPort>) -> Result<(), String> {
         self.listener = None;
         let Some(port) = port else { return Ok(()) };
@@ -154,7 +151,6 @@ impl PeerSockets {
         Ok(listener)
     }
 
-    /// The next learner that has connected.
     pub(super) fn accept(&mut self) -> Option<(PeerSocket, SocketAddr)> {
         let PeerSockets { election, listener, .. } = self;
         let Some(listener) = listener else {

@@ -68,10 +68,8 @@ enum DialOutcome {
 /// tried one after the other: the member may listen on one of them only, as Apache's do.
 ///
 /// A new leader refuses connections for a moment. So an endpoint that refuses is dialled again until all have failed
-/// once. Otherwise the next attempt would have to wait for the timeout in a network that drops packets.
-///
-/// # Errors
-/// No name can be looked up.
+/// once. Otherwise the next attempt would have to wait for the timeout in a network that drops packets. Fails if no
+/// name can be looked up.
 pub(super) fn reach_any(
     endpoints: Vec<Endpoint>,
     timeout: Duration,

@@ -60,7 +60,6 @@ struct Changes {
     listener: Option<Option<Listener>>,
 }
 
-/// A handle to the election thread.
 pub(crate) struct ElectionHandle {
     commands: Option<Sender<ElectionCommand>>,
     wake_up: Arc<WakeUp>,
@@ -78,7 +77,6 @@ pub(crate) struct ElectionHandle {
 }
 
 impl ElectionHandle {
-    /// Starts the thread. It accepts other members on `listener`.
     pub(crate) fn start(
         shared: &Arc<ServerState>,
         members: &Members,
@@ -208,17 +206,14 @@ impl ElectionHandle {
         Some((PeerSocket::plain(socket), remote))
     }
 
-    /// The next learner that has completed the handshake.
     pub(crate) fn next_learner(&self) -> Option<Caller> {
         self.learners.try_recv().ok()
     }
 
-    /// Returns true if a learner has completed the handshake.
     pub(crate) fn has_pending_learners(&self) -> bool {
         !self.learners.is_empty()
     }
 
-    /// Returns true if a vote or a dialled connection is waiting.
     pub(crate) fn has_events(&self) -> bool {
         !self.events.is_empty()
     }

@@ -29,7 +29,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// This member's settings for inbound and outbound handshakes.
 pub(crate) struct PeerHandshake {
     /// The TLS mode and the certificates. The mode's `dials` enables TLS on outbound connections (`sslQuorum`), and
     /// `takes_plain` also admits plaintext on inbound ones (`portUnification`).
@@ -46,15 +45,11 @@ pub(crate) struct PeerHandshake {
 struct Completed {
     /// The bytes that were already read, and that the protocol layer must still see.
     unread: Vec<u8>,
-    /// This member's [`Hello`] has been sent.
     is_hello_sent: bool,
 }
 
 impl PeerHandshake {
     /// Loads the settings. `certificates` are those for the quorum and election ports, or `None` without TLS.
-    ///
-    /// # Errors
-    /// Returns a one-line message if a file that SASL needs is unreadable or invalid.
     pub(crate) fn load(
         config: &Config,
         certificates: Option<Arc<Certificates<PeerOptions>>>,
@@ -73,7 +68,6 @@ impl PeerHandshake {
         *self.hello.lock() = event_loop::hello(members.me, &members.own);
     }
 
-    /// Returns true if other members log in with Kerberos.
     pub(crate) fn uses_kerberos(&self) -> bool {
         self.sasl.as_ref().is_some_and(PeerSasl::uses_kerberos)
     }
@@ -89,10 +83,7 @@ impl PeerHandshake {
     }
 
     /// Runs the outbound handshake with a member. The connection was opened to a `port` of it at `remote`, an address
-    /// of `host`.
-    ///
-    /// # Errors
-    /// Why the connection cannot be used. A warning has been logged if the operator can fix the cause.
+    /// of `host`. A failure has been logged as a warning if the operator can fix its cause.
     pub(crate) fn dialed(
         &self,
         socket: TcpStream,
@@ -130,10 +121,7 @@ impl PeerHandshake {
     }
 
     /// Runs the handshake with a member that has connected to this `port`. It is cancelled when `is_wanted` returns
-    /// false.
-    ///
-    /// # Errors
-    /// As for [`PeerHandshake::dialed`].
+    /// false. Failures are logged as in [`PeerHandshake::dialed`].
     pub(crate) fn accepted(
         &self,
         socket: TcpStream,

@@ -25,7 +25,6 @@ pub(crate) fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why.into())
 }
 
-/// A connection whose handshake is in progress.
 pub(crate) struct HandshakeStream<'a> {
     /// `None` if it could not be encrypted.
     stream: Option<Stream<TcpStream>>,
@@ -43,7 +42,6 @@ impl<'a> HandshakeStream<'a> {
         HandshakeStream { stream, received: Vec::new(), deadline: Instant::now() + timeout, is_wanted }
     }
 
-    /// Sets the deadline to `timeout` from now.
     pub(crate) fn reset_deadline(&mut self, timeout: Duration) {
         self.deadline = Instant::now() + timeout;
     }
@@ -127,7 +125,6 @@ impl<'a> HandshakeStream<'a> {
         }
     }
 
-    /// Upgrades the connection to TLS.
     pub(crate) fn upgrade_to_tls(
         &mut self,
         begin: impl FnOnce(TcpStream) -> io::Result<Stream<TcpStream>>,
@@ -149,10 +146,7 @@ impl<'a> HandshakeStream<'a> {
         Ok(())
     }
 
-    /// Waits for more bytes.
-    ///
-    /// # Errors
-    /// [`ErrorKind::UnexpectedEof`] if none will come.
+    /// Waits for more bytes. Returns [`ErrorKind::UnexpectedEof`] if none will come.
     pub(crate) fn receive(&mut self) -> io::Result<()> {
         let mut chunk = [0; 4096];
         let size = self.block_on(PollFlags::IN, |stream| stream.read(&mut chunk))?;

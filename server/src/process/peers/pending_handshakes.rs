@@ -29,7 +29,6 @@ const GRACE: Duration = Duration::from_millis(250);
 /// The members' names are looked up again at most this often, when an unknown host connects.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The inbound handshakes in progress.
 pub(crate) struct PendingHandshakes {
     handshake: Arc<PeerHandshake>,
     pending: Pending,
@@ -106,7 +105,6 @@ impl PendingHandshakes {
         pending_handshakes
     }
 
-    /// The members are others now.
     pub(crate) fn set_members(&mut self, members: &Members) {
         self.hosts = members.hosts();
         self.next_lookup = Duration::ZERO;

@@ -10,7 +10,6 @@ use corral_zab::server_spec::{Endpoint, is_loopback};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
-/// The pause before another attempt to open the ports.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The open election port and the addresses of the quorum port. They are those of this server's name.

@@ -35,18 +35,12 @@ pub(crate) struct PeerSasl {
 }
 
 /// Reads what members need for their logins, and describes whom this one accepts. `None` without SASL between members.
-///
-/// # Errors
-/// One line for the operator: a file cannot be used.
 pub(crate) fn describe(config: &Config) -> Result<Option<String>, String> {
     Ok(PeerSasl::load(config)?.map(|sasl| sasl.acceptors.to_string()))
 }
 
 impl PeerSasl {
     /// Reads the JAAS file, and the key tab with Kerberos. `None` without SASL between members.
-    ///
-    /// # Errors
-    /// One line for the operator: a file cannot be used.
     pub(crate) fn load(config: &Config) -> Result<Option<PeerSasl>, String> {
         let Some((file, sasl)) = config.jaas.as_ref().zip(config.peer_sasl.as_ref()) else { return Ok(None) };
         let PeerSaslConfig {
@@ -75,7 +69,6 @@ impl PeerSasl {
         }))
     }
 
-    /// Returns true if others log in with Kerberos.
     pub(crate) fn uses_kerberos(&self) -> bool {
         self.acceptors.uses_files()
     }
@@ -85,10 +78,7 @@ impl PeerSasl {
         self.initiators.is_some()
     }
 
-    /// Logs in at a member of this host.
-    ///
-    /// # Errors
-    /// It does not accept this member, or has not proved who it is itself.
+    /// Logs in at a member of this host. Fails if it does not accept this member, or has not proved who it is itself.
     pub(crate) fn authenticate_as_client(&self, stream: &mut HandshakeStream<'_>, host: &str) -> io::Result<()> {
         let Some(initiators) = &self.initiators else { return Ok(()) };
         let refused = |why: Refused| invalid(format!("this member cannot log in: {why}"));
@@ -125,10 +115,8 @@ impl PeerSasl {
         Err(invalid("the login takes too many steps"))
     }
 
-    /// Takes the proof of a member that has connected. Without one, what it has sent remains for others to read.
-    ///
-    /// # Errors
-    /// It has not proved who it is, although it wanted to, or has to.
+    /// Takes the proof of a member that has connected. Without one, what it has sent remains for others to read. Fails
+    /// if it has not proved who it is, although it wanted to, or has to.
     pub(crate) fn authenticate_as_server(&self, stream: &mut HandshakeStream<'_>) -> io::Result<()> {
         while stream.received().len() < AuthPacket::MAGIC.len() && AuthPacket::MAGIC.starts_with(stream.received()) {
             match stream.receive() {

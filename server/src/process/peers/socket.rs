@@ -14,12 +14,10 @@ use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::sync::{Arc, Weak};
 
-/// A connection to another member.
 pub(crate) struct PeerSocket {
     stream: Stream<TcpStream>,
     /// Bytes that were read before this connection was used. They come first.
     unread: Vec<u8>,
-    /// The other side has heard who this member is.
     is_hello_sent: bool,
     /// Where an error of an encrypted stream is reported, and whose it is.
     warnings: Option<(Arc<PeerWarnings>, SocketAddr)>,
@@ -51,12 +49,10 @@ impl PeerSocket {
         PeerSocket { stream, unread, is_hello_sent, warnings: Some((warnings, remote)), ring_owner: None }
     }
 
-    /// The socket, to set its options.
     pub(crate) fn socket(&self) -> &TcpStream {
         self.stream.socket()
     }
 
-    /// The socket, to register it with a poll.
     pub(crate) fn socket_mut(&mut self) -> &mut TcpStream {
         self.stream.socket_mut()
     }

@@ -27,13 +27,11 @@ use std::path::Path;
 use std::sync::Weak;
 use std::time::Duration;
 
-/// Target size of a chunk in bytes.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Nodes that are read while the tree's lock is held once.
 const NODES: usize = 64;
 /// Interval at which the thread checks whether the tree has reached the requested zxid.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// Interval between two progress messages of a snapshot stream.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sends the tree as it is at `zxid` or a little later. Stops early if the link is gone or the server stops.

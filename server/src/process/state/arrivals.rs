@@ -55,7 +55,6 @@ impl ServerState {
         true
     }
 
-    /// Counts the end of a connection that was counted.
     pub(crate) fn release_connection(&self, remote: IpAddr) {
         let mut clients = self.clients.lock();
         if let Some(count) = clients.get_mut(&remote) {
@@ -66,7 +65,6 @@ impl ServerState {
         }
     }
 
-    /// Chooses the core for a new connection.
     pub(crate) fn choose_core(&self) -> usize {
         let load = |core: &CoreHandle| CoreLoad {
             conns: core.assigned(),

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// When each kind of work was done last.
 #[derive(Debug)]
 pub(crate) struct BackgroundActivity {
     clock: Clock,
@@ -27,7 +26,6 @@ pub(crate) struct BackgroundActivity {
 const NOW: u64 = u64::MAX;
 
 impl BackgroundActivity {
-    /// Nothing yet.
     pub(crate) fn new(clock: Clock) -> Arc<BackgroundActivity> {
         Arc::new(BackgroundActivity { clock, ended: Default::default() })
     }

@@ -31,7 +31,6 @@ impl Health {
         if now <= at + 3 * SAMPLE_EVERY { bits } else { 0 }
     }
 
-    /// The election thread fails to connect to these members.
     pub(crate) fn set_unreachable(&self, members: Vec<ServerId>) {
         *self.unreachable.lock() = members;
     }

@@ -95,7 +95,6 @@ impl Lane {
     }
 }
 
-/// A part of a reply.
 pub(crate) enum Chunk {
     More(Vec<u8>),
     Last(Vec<u8>),
@@ -177,7 +176,6 @@ impl Job {
     }
 }
 
-/// The jobs that wait for one thread.
 #[derive(Default)]
 pub(crate) struct LaneQueue {
     waiting: Mutex<VecDeque<Job>>,

@@ -13,7 +13,6 @@ use std::sync::Arc;
 /// How many steps are done at the same time. Each takes well below a millisecond, if the disk does not hang.
 const THREADS: usize = 2;
 
-/// What the cores need for logins.
 pub(crate) struct Logins {
     pub(crate) options: Option<LoginOptions>,
     /// `None` ends a thread.

@@ -68,14 +68,12 @@ pub(super) const LINKS: usize = 1 << 40;
 /// could lose the last reply.
 pub(super) const DRAIN: Duration = Duration::from_secs(1);
 
-/// State shared by all threads of a server.
 pub(super) struct ServerState {
     pub(super) config: Config,
     pub(super) pinning: Pinning,
     pub(super) clock: Clock,
     pub(super) background_activity: Arc<BackgroundActivity>,
     pub(super) exchange: Arc<CoreExchange>,
-    /// One entry per core.
     pub(super) cores: Vec<CoreHandle>,
     /// The connections from each address.
     pub(super) clients: Mutex<BTreeMap<IpAddr, usize>>,
@@ -84,7 +82,6 @@ pub(super) struct ServerState {
     pub(super) stopping: AtomicBool,
     /// Why a thread other than a core's had to stop the server.
     pub(super) failure: Mutex<Option<String>>,
-    /// A core has failed.
     pub(super) has_failed: AtomicBool,
     /// The number of cores that a shutdown no longer waits for.
     pub(super) finished: AtomicUsize,
@@ -115,13 +112,11 @@ pub(super) struct ServerState {
     pub(super) info: Mutex<Arc<ServerInfo>>,
 }
 
-/// The way to one core.
 pub(super) struct CoreHandle {
     pub(super) wake_up: Arc<WakeUp>,
     pub(super) handed_over: ArrayQueue<Arrival>,
     /// The socket that replaces its listener for clients after a reconfiguration. `None` closes it.
     pub(super) new_listener: SegQueue<Option<Listener>>,
-    /// Client connections on this core.
     pub(super) conns: AtomicUsize,
     /// The CPU utilization of its thread in percent, during the last half tick.
     pub(super) utilization: AtomicUsize,
@@ -190,7 +185,6 @@ impl ServerState {
         self.wake_admin();
     }
 
-    /// Wakes the `admin` thread, if there is one.
     pub(super) fn wake_admin(&self) {
         if let Some(http) = &self.http {
             http.wake();

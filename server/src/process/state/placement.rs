@@ -23,7 +23,6 @@ const FIRST_CONNECTIONS_MANY_CORES: usize = 3;
 /// again.
 const IDLE_WEIGHT: usize = 25;
 
-/// The load of one core.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CoreLoad {
     /// Its connections, including those that it has not adopted yet.

@@ -23,7 +23,6 @@ use std::time::Duration;
 const QUOTAS_PER_LOCK: usize = 32;
 const TREE_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The requests, and the newest answers.
 pub(crate) struct Reports {
     /// The number of the newest request. Each request adds one.
     wanted: AtomicU64,
@@ -34,7 +33,6 @@ pub(crate) struct Reports {
     published: Condvar,
 }
 
-/// A report that a core has published.
 #[derive(Default)]
 struct Published {
     /// The number of the last request that it answers.
@@ -69,7 +67,6 @@ impl Requests {
     }
 }
 
-/// A request for reports.
 pub(crate) struct Wanted {
     number: u64,
     is_brief: bool,
@@ -82,7 +79,6 @@ impl Reports {
         Reports { wanted: AtomicU64::new(0), requests, newest, published: Condvar::new() }
     }
 
-    /// The number of the newest request.
     pub(crate) fn wanted(&self) -> u64 {
         self.wanted.load(Ordering::SeqCst)
     }
@@ -167,7 +163,6 @@ impl ServerState {
         }
     }
 
-    /// Returns true if all cores have answered.
     pub(crate) fn reported(&self, wanted: &Wanted) -> bool {
         self.reports.are_complete(wanted)
     }
@@ -210,7 +205,6 @@ impl ServerState {
         }
     }
 
-    /// The newest reports of all cores.
     pub(crate) fn report(&self, wanted: &Wanted) -> ServerReport {
         let cores = self.reports.read(wanted);
         let Now { uptime, wall_ms } = self.now();

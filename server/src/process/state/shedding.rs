@@ -65,7 +65,6 @@ impl Order {
         order
     }
 
-    /// Returns true if all cores have finished.
     fn is_done(&self) -> bool {
         self.busy.load(Ordering::Acquire) == 0
     }
@@ -84,7 +83,6 @@ impl Shedding {
         Shedding { percentage, wanted: shared.want_reports(&[]), order: None }
     }
 
-    /// The share that was requested.
     pub(crate) fn percentage(&self) -> u8 {
         self.percentage
     }
@@ -171,12 +169,10 @@ impl Part {
         Part { order, left, slots: slots.into(), began: now, next: now, last_closed: now }
     }
 
-    /// When the order began.
     pub(crate) fn began(&self) -> Duration {
         self.began
     }
 
-    /// When the next step is due.
     pub(crate) fn deadline(&self) -> Duration {
         self.next
     }

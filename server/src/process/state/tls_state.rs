@@ -9,7 +9,6 @@ use crossbeam::queue::SegQueue;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-/// What the other threads know of the handshakes.
 pub(crate) struct TlsState {
     pub(crate) certificates: Arc<Certificates<ServerOptions>>,
     pub(crate) stats: HandshakeCounters,
