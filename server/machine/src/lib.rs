@@ -14,8 +14,6 @@
 //! - [`replica`]: one member of the ensemble: it votes, orders, logs, applies and replies;
 //! - [`status`]: what a member reports about itself;
 //! - [`event_loop`]: the order in which a core does all of this in one iteration of its loop.
-//!
-//! Only [`options`] is a stable API, as a part of `corral-server`.
 
 #![cfg_attr(
     test,

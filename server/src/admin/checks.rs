@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// How often the admin server takes a reading. More frequent ones are not kept.
-pub const SAMPLE_EVERY: Duration = RECENT_STEP;
+pub(crate) const SAMPLE_EVERY: Duration = RECENT_STEP;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const FIVE_MINUTES: Duration = Duration::from_secs(5 * 60);
@@ -75,7 +75,7 @@ impl Counters {
 
 /// The readings of the longest window, oldest first.
 #[derive(Debug)]
-pub struct Checks(VecDeque<Counters>);
+pub(crate) struct Checks(VecDeque<Counters>);
 
 impl Default for Checks {
     /// All counters begin at zero.
@@ -89,7 +89,7 @@ type Found = Vec<(&'static Condition, String)>;
 
 impl Checks {
     /// Takes a reading, and returns the conditions that hold.
-    pub fn assess(&mut self, info: &ServerInfo, report: &ServerReport) -> Vec<Finding> {
+    pub(crate) fn assess(&mut self, info: &ServerInfo, report: &ServerReport) -> Vec<Finding> {
         let now = Counters::of(report);
         self.0.retain(|reading| reading.at + WINDOW_MAX >= now.at);
         if self.0.back().is_none_or(|last| now.at >= last.at + SAMPLE_EVERY) {
@@ -257,8 +257,7 @@ fn certificates(report: &ServerReport) -> Found {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::CoreReport;
-    use crate::admin::report::{CertificateReport, ReplicaReport, TlsReport};
+    use crate::admin::report::{CertificateReport, CoreReport, ReplicaReport, TlsReport};
     use corral_proto::ErrorCode;
     use std::collections::BTreeSet;
     use std::ops::Range;

@@ -41,7 +41,7 @@ pub(super) fn word_of(requested: &str) -> Option<&'static str> {
     Command::find(requested).map(|command| *command.aliases.first().unwrap_or(&command.name))
 }
 
-pub fn top(overview: &Overview) -> String {
+pub(crate) fn top(overview: &Overview) -> String {
     let Ok(Value::Object(all)) = serde_json::to_value(overview) else { unreachable!("it is a struct") };
     success("top", fields(all))
 }

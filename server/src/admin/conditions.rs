@@ -3,7 +3,7 @@
 //!
 //! **Invariant**: members exchange a condition as its position in the list, so new ones are appended.
 //!
-//! **Not here**: when a condition holds ([`super::checks`] for a server's own, [`super::health`] for those that compare
+//! **Not here**: when a condition holds (`super::checks` for a server's own, [`super::health`] for those that compare
 //! members).
 
 use serde::{Deserialize, Serialize};

@@ -15,7 +15,7 @@ use std::time::Duration;
 const NOT_AVAILABLE: &str = "<NA>";
 
 /// All lines of `envi` except memory, which changes while the server runs.
-pub fn environment() -> Vec<(&'static str, String)> {
+pub(crate) fn environment() -> Vec<(&'static str, String)> {
     let system = rustix::system::uname();
     let text = |text: &std::ffi::CStr| text.to_string_lossy().into_owned();
     let user = user(rustix::process::getuid().as_raw());
@@ -45,7 +45,7 @@ pub fn environment() -> Vec<(&'static str, String)> {
 
 /// The lines of `envi` about the storage under `log_dir`, which is written in `write_mode`. A volume has a value for
 /// each of its disks.
-pub fn log_storage(log_dir: &Path, write_mode: String) -> Vec<(&'static str, String)> {
+pub(crate) fn log_storage(log_dir: &Path, write_mode: String) -> Vec<(&'static str, String)> {
     let known = |value: Option<String>| value.unwrap_or_else(|| "unknown".to_owned());
     let stack = StorageStack::of(log_dir);
     let of_system = |fact: fn(&FileSystem) -> &String| known(stack.file_system().map(fact).cloned());
@@ -66,7 +66,7 @@ pub fn log_storage(log_dir: &Path, write_mode: String) -> Vec<(&'static str, Str
     ]
 }
 
-pub fn user_name() -> String {
+pub(crate) fn user_name() -> String {
     user(rustix::process::getuid().as_raw()).name
 }
 

@@ -30,7 +30,7 @@ const CHUNK: usize = 256 << 10;
 
 /// The state of the tree when a walk over it began and ended.
 #[derive(Clone, Copy, Debug)]
-pub struct Walk {
+pub(crate) struct Walk {
     /// The last transaction before the walk.
     pub start: Zxid,
     /// The last transaction before the end of the walk.
@@ -42,7 +42,7 @@ pub struct Walk {
 /// Writes the exact snapshot of `walk.end` to `out`. `image` is the result of the walk. `txns` are the encoded
 /// transactions after `walk.start`, up to `walk.end`. `may_read` judges each encoded ACL of the snapshot. Fails if an
 /// ACL forbids the download, or the result is not exact.
-pub fn write_exact(
+pub(crate) fn write_exact(
     image: &mut (impl Read + Seek),
     walk: Walk,
     txns: &[Box<[u8]>],

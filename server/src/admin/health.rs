@@ -3,7 +3,7 @@
 //!
 //! **Invariant**: what is not known is `None`, and never a reason for a verdict.
 //!
-//! **Not here**: a server's own conditions ([`super::checks`]), and how the members exchange their status
+//! **Not here**: a server's own conditions (`super::checks`), and how the members exchange their status
 //! ([`corral_machine::event_loop`]).
 
 use super::conditions::{self, Condition, Finding};

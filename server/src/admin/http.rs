@@ -8,7 +8,7 @@ use httparse::Status;
 use std::fmt::Write;
 
 /// Upper bound in bytes for a request with its headers and its body.
-pub const REQUEST_MAX: usize = 16 << 10;
+pub(crate) const REQUEST_MAX: usize = 16 << 10;
 const HEADERS_MAX: usize = 64;
 
 /// A request, as far as the server looks at it.

@@ -10,7 +10,7 @@ use corral_proto::SessionId;
 use std::io;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listing {
+pub(crate) enum Listing {
     /// `cons`.
     Connections,
     /// `stat`.
@@ -41,7 +41,7 @@ impl Listing {
 
 /// How much data is watched. Child watches are not included in any listing, as in Apache.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct WatchSummary {
+pub(crate) struct WatchSummary {
     pub connections: usize,
     pub paths: usize,
     pub watches: usize,

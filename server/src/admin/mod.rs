@@ -4,30 +4,29 @@
 //! **Not here**: collecting the numbers from the cores, and sockets ([`crate::process`]).
 
 pub(crate) mod authorization;
-pub mod checks;
+pub(crate) mod checks;
 pub(crate) mod command_table;
-pub mod commands;
+pub(crate) mod commands;
 pub mod conditions;
-pub mod environment;
-pub mod exact_snapshot;
+pub(crate) mod environment;
+pub(crate) mod exact_snapshot;
 pub mod health;
-pub mod http;
+pub(crate) mod http;
 mod json;
 pub(crate) mod leadership;
-pub mod listings;
-pub mod metrics;
+pub(crate) mod listings;
+pub(crate) mod metrics;
 pub mod overview;
-pub mod pages;
+pub(crate) mod pages;
 mod prometheus;
 pub mod protected;
-pub mod report;
-pub mod slow;
+pub(crate) mod report;
+pub(crate) mod slow;
 mod status;
-pub mod storage;
+pub(crate) mod storage;
 mod units;
 pub mod usage;
-pub mod words;
+pub(crate) mod words;
 
-pub use checks::SAMPLE_EVERY;
-pub use report::{ConnReport, CoreReport, ServerReport};
-pub use status::Readings;
+pub(crate) use checks::SAMPLE_EVERY;
+pub(crate) use status::Readings;

@@ -13,7 +13,7 @@ use maud::html;
 const HTML: &str = "text/html; charset=utf-8";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Page {
+pub(crate) enum Page {
     /// The list of commands, which are below this path.
     Commands(String),
     /// The response to a command.
@@ -25,7 +25,7 @@ pub enum Page {
 
 impl Page {
     /// The page at `path`. `None` if there is none. The commands are below `command_path`.
-    pub fn find(path: &str, command_path: &str) -> Option<Page> {
+    pub(crate) fn find(path: &str, command_path: &str) -> Option<Page> {
         match path {
             "/metrics" => return Some(Page::Metrics),
             "/" => return Some(Page::Status),
@@ -39,17 +39,17 @@ impl Page {
     }
 
     /// The four-letter word that says the same, if there is one.
-    pub fn word(&self) -> Option<&'static str> {
+    pub(crate) fn word(&self) -> Option<&'static str> {
         if let Page::Command(name) = self { commands::word_of(name) } else { None }
     }
 
     /// What the page orders together with the reports.
-    pub fn extras(&self) -> &'static [Extra] {
+    pub(crate) fn extras(&self) -> &'static [Extra] {
         self.word().map_or(&[], Extra::of)
     }
 
     /// The response for a page that is not streamed.
-    pub fn response(
+    pub(crate) fn response(
         &self,
         info: &ServerInfo,
         report: &ServerReport,

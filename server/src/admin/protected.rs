@@ -1,6 +1,6 @@
 //! The parameters and the responses of the protected commands, which change state or reveal data.
 //!
-//! **Not here**: who may use them (`authorization`), how a snapshot is made ([`super::exact_snapshot`]), how
+//! **Not here**: who may use them (`authorization`), how a snapshot is made (`super::exact_snapshot`), how
 //! connections are closed ([`crate::process`]).
 
 use super::command_table::Command;

@@ -7,7 +7,7 @@ use crate::config::{HostConfig, Members, Setting};
 use corral_machine::budget::BudgetState;
 use corral_machine::clients::worker::{ConnCounters, WorkerCounters, WorkerStats};
 use corral_machine::stages::{Stages, TimedWrite, slowest};
-pub use corral_machine::status::{LearnerReport, READ_ONLY, ReplicaReport, ScrubStats, SessionLists};
+pub(crate) use corral_machine::status::{LearnerReport, READ_ONLY, ReplicaReport, SessionLists};
 use corral_machine::traffic::errors::Errors;
 use corral_machine::traffic::namespaces::{Namespaces, QuotaTotals};
 use corral_proto::{ServerId, SessionId};
@@ -20,21 +20,21 @@ use std::time::Duration;
 /// The version that the server reports. It starts with the release of Apache ZooKeeper whose protocol this
 /// server speaks, because monitoring tools and clients expect three numbers there. Corral's own version and
 /// the build date follow.
-pub const VERSION: &str = concat!("3.9.5-corral-", env!("CARGO_PKG_VERSION"), env!("CORRAL_BUILT"));
+pub(crate) const VERSION: &str = concat!("3.9.5-corral-", env!("CARGO_PKG_VERSION"), env!("CORRAL_BUILT"));
 
 /// Something that can be requested together with reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Extra {
+pub(crate) enum Extra {
     ResetConnections,
     ResetCounters,
     Snapshot,
 }
 
 impl Extra {
-    pub const COUNT: usize = Extra::Snapshot as usize + 1;
+    pub(crate) const COUNT: usize = Extra::Snapshot as usize + 1;
 
     /// What a four-letter word orders.
-    pub fn of(word: &str) -> &'static [Extra] {
+    pub(crate) fn of(word: &str) -> &'static [Extra] {
         match word {
             "crst" => &[Extra::ResetConnections],
             "srst" => &[Extra::ResetCounters],
@@ -74,7 +74,7 @@ pub struct CoreReport {
 }
 
 #[derive(Clone, Debug)]
-pub struct ConnReport {
+pub(crate) struct ConnReport {
     pub remote: SocketAddr,
     pub is_secure: bool,
     /// The session and its timeout in ms. `None` before the handshake is complete.
@@ -206,7 +206,7 @@ pub struct TlsReport {
 }
 
 /// The fullest budget of each kind.
-pub fn largest(all: impl Iterator<Item = BudgetState>) -> impl Iterator<Item = BudgetState> {
+pub(crate) fn largest(all: impl Iterator<Item = BudgetState>) -> impl Iterator<Item = BudgetState> {
     let mut kinds: BTreeMap<&str, BudgetState> = BTreeMap::new();
     for budget in all {
         let largest = kinds.entry(budget.what).or_insert(budget);

@@ -45,7 +45,7 @@ struct Reading {
 
 /// What the page needs of the past: the two newest readings, the last writes, and the last hour.
 #[derive(Debug, Default)]
-pub struct Readings {
+pub(crate) struct Readings {
     older: Reading,
     newer: Reading,
     /// Those between the last two readings that had any.
@@ -91,7 +91,7 @@ impl Reading {
 
 impl Readings {
     /// Takes a reading. Call it at every multiple of [`super::checks::SAMPLE_EVERY`].
-    pub fn sample(&mut self, report: &ServerReport) {
+    pub(crate) fn sample(&mut self, report: &ServerReport) {
         self.time_series.add(report);
         self.older = std::mem::replace(&mut self.newer, Reading::new(report));
 
@@ -364,7 +364,7 @@ fn key_metric(name: &str, value: &str) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::CoreReport;
+    use crate::admin::report::CoreReport;
 
     /// The page at `uptime_ms` of a server whose only writes came in its third second. Nobody has requested it before.
     fn page_after_a_burst(uptime_ms: u64) -> String {

@@ -61,7 +61,7 @@ impl DirectoryStats {
     }
 }
 
-pub fn newest_snapshot(dir: &Path) -> Option<SnapshotFile> {
+pub(crate) fn newest_snapshot(dir: &Path) -> Option<SnapshotFile> {
     let (zxid, path) = snapshot::list(dir).ok()?.into_iter().next()?;
     let file = path.metadata().ok()?;
     let taken = file.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;

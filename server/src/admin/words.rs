@@ -20,12 +20,12 @@ use std::io;
 use std::time::Duration;
 
 /// The four-letter word in the first four bytes of a connection. `None` if there is no such word.
-pub fn parse(bytes: [u8; 4]) -> Option<&'static str> {
+pub(crate) fn parse(bytes: [u8; 4]) -> Option<&'static str> {
     FourLetterWords::all().find(|word| word.as_bytes() == bytes)
 }
 
 /// The reply to a word that is not in the whitelist.
-pub fn not_allowed(word: &str) -> String {
+pub(crate) fn not_allowed(word: &str) -> String {
     format!("{word} is not executed because it is not in the whitelist.\n")
 }
 
@@ -36,7 +36,7 @@ pub(super) const TRACE_MASK: &str = "306";
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// The reply to a four-letter word, other than a [`Listing`], `tops`, `ydld` and `rqld`.
-pub fn answer(word: &str, info: &ServerInfo, report: &ServerReport) -> String {
+pub(crate) fn answer(word: &str, info: &ServerInfo, report: &ServerReport) -> String {
     match (word, report.replica().mode()) {
         ("ruok", _) => "imok".to_owned(),
         ("isro", None) => "null".to_owned(),

@@ -73,13 +73,6 @@ fn now() -> i64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |time| time.as_secs() as i64)
 }
 
-/// Reads the certificates that a server would use, and describes its own: for clients, and for other servers.
-pub fn describe(config: &Config) -> Result<[Option<String>; 2], TlsError> {
-    let clients = for_clients(config)?;
-    let peers = for_peers(config)?;
-    Ok([clients.map(|certificates| certificates.describe()), peers.map(|certificates| certificates.describe())])
-}
-
 /// Reads the files for clients. `None` without TLS for them.
 pub(crate) fn for_clients(config: &Config) -> Result<Option<Arc<Certificates<ServerOptions>>>, TlsError> {
     let Some(tls) = &config.tls else { return Ok(None) };
@@ -98,7 +91,7 @@ pub(crate) fn for_peers(config: &Config) -> Result<Option<Arc<Certificates<PeerO
 /// sides, and takes only clients whose certificates it trusts, because the servers know them by its own. Fails if there
 /// is no certificate to show.
 pub fn of_proxy(path: &Path) -> Result<Arc<ServerConfig>, String> {
-    let settings = client::load(Some(path), "").map_err(|error| error.to_string())?;
+    let settings = client::load(path).map_err(|error| error.to_string())?;
     let Some((key_store, options)) = settings.tls.and_then(|options| Some((options.key_store.clone()?, options)))
     else {
         return Err(format!(

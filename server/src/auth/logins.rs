@@ -54,11 +54,6 @@ pub(crate) fn load(config: &Config, warnings: &mut Vec<String>) -> Result<Option
     }))
 }
 
-/// Reads the JAAS file, and describes how clients log in. `None`: they cannot.
-pub fn describe(config: &Config) -> Result<Option<String>, String> {
-    Ok(load(config, &mut Vec::new())?.map(|options| options.acceptors.to_string()))
-}
-
 /// The file in which Kerberos remembers the tickets that it has seen. The library's own choice, `/var/tmp`, is
 /// read-only in many containers.
 pub(crate) fn replay_cache(config: &Config) -> PathBuf {
@@ -94,7 +89,8 @@ mod tests {
             let settings: Vec<String> =
                 format!("sasl.jaasFile={}\n{more}", path.display()).lines().map(str::to_owned).collect();
             let loaded = config::load(None, &settings, &config::Defaults { cores: 1 });
-            describe(&loaded.map_err(|error| error.to_string())?.0)
+            let (config, _) = loaded.map_err(|error| error.to_string())?;
+            load(&config, &mut Vec::new()).map(|logins| logins.map(|logins| logins.acceptors.to_string()))
         };
         assert_eq!(load_summary(""), Ok(None));
         assert_eq!(load_summary("sasl.serverconfig=Other"), Ok(Some("DIGEST-MD5, 1 user".to_owned())));

@@ -1,5 +1,5 @@
 //! Loads the certificates, SASL settings and session secrets with which the server authenticates connections.
 
 pub mod certificates;
-pub mod logins;
+pub(crate) mod logins;
 pub mod session_secrets;

@@ -42,10 +42,9 @@ pub struct LoginSettings {
     pub server: String,
 }
 
-/// Reads the settings file, if there is one. `flags` are those of Java, for which the file has no setting.
-pub fn load(path: Option<&Path>, flags: &str) -> Result<ClientSettings, ConfigError> {
-    let environment = Environment::from([("JVMFLAGS".to_owned(), flags.to_owned())]);
-    from_sources(path, None, &environment).map(|(settings, _)| settings)
+/// Reads only the settings file, without any flags of Java.
+pub(crate) fn load(path: &Path) -> Result<ClientSettings, ConfigError> {
+    from_sources(Some(path), None, &Environment::new()).map(|(settings, _)| settings)
 }
 
 /// Reads the settings file, if there is one, and the flags that `zkCli.sh` would get in this environment. Also returns

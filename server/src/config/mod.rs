@@ -42,7 +42,7 @@ mod tests;
 mod tls;
 mod unknown_keys;
 
-pub use crate::membership_store::{MemberAddress, Members};
+pub use crate::membership_store::Members;
 pub use crate::settings::ConfigError;
 pub use crate::settings::file::{Origin, Setting, parse};
 pub use crate::settings::text;

@@ -152,16 +152,7 @@ impl MemberAddress {
 
     /// Host and election port, IPv6 in brackets.
     pub fn election_address(&self) -> String {
-        self.with_port(self.election_port)
-    }
-
-    /// Host and quorum port, IPv6 in brackets.
-    pub fn quorum_address(&self) -> String {
-        self.with_port(self.quorum_port)
-    }
-
-    fn with_port(&self, port: u16) -> String {
-        let host = &self.host;
+        let MemberAddress { host, election_port: port, .. } = self;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 }

@@ -15,7 +15,7 @@ use std::fmt::Write;
 use std::path::Path;
 
 /// The text of the banner, without a final newline.
-pub fn banner(config: &Config, server: &Server, store: &Described, tree: &TreeSize) -> String {
+pub(crate) fn banner(config: &Config, server: &Server, store: &Described, tree: &TreeSize) -> String {
     let mut out = format!("Corral {} (pid {})\n", env!("CARGO_PKG_VERSION"), std::process::id());
     let mut line = |what: &str, value: String| {
         let _ = writeln!(out, "  {what:<9} {value}");
@@ -90,7 +90,7 @@ pub(super) fn is_root_open(config: &Config, server: &Server) -> bool {
 
 /// The store's directories, log mode and segment size as text.
 #[derive(Clone, Debug)]
-pub struct Described {
+pub(crate) struct Described {
     data: String,
     log: String,
     mode: String,
@@ -99,7 +99,7 @@ pub struct Described {
 
 impl Described {
     /// Reads the file systems of the directories.
-    pub fn new(config: &Config, store: &Store) -> Described {
+    pub(crate) fn new(config: &Config, store: &Store) -> Described {
         let mode = &store.mode;
         Described {
             data: describe_dir(&config.data_dir),
@@ -112,7 +112,7 @@ impl Described {
 
 /// The size of the recovered tree, and how much of the log was replayed.
 #[derive(Clone, Copy, Debug)]
-pub struct TreeSize {
+pub(crate) struct TreeSize {
     nodes: usize,
     sessions: usize,
     zxid: corral_proto::Zxid,
@@ -121,7 +121,7 @@ pub struct TreeSize {
 
 impl TreeSize {
     /// Reads the sizes of `tree`, and the number of replayed transactions from `recovered`.
-    pub fn new(tree: &Tree, recovered: &Recovered) -> TreeSize {
+    pub(crate) fn new(tree: &Tree, recovered: &Recovered) -> TreeSize {
         TreeSize {
             // As `srvr` counts them.
             nodes: tree.len() + 1,

@@ -81,8 +81,7 @@ pub mod security;
 
 mod server;
 
-#[doc(hidden)]
-pub mod banner;
+mod banner;
 
 #[doc(hidden)]
 pub mod start;

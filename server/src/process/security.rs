@@ -3,7 +3,7 @@
 //! **Invariant**: the check loads the same files in the same way as startup does, and changes nothing.
 //!
 //! **Not here**: settings without effect ([`crate::config`]), loading each part ([`crate::auth::certificates`],
-//! [`crate::auth::logins`], [`super::peers::sasl`]).
+//! `crate::auth::logins`, `super::peers::sasl`).
 
 use super::peers::sasl;
 use crate::admin::authorization::Policy;

@@ -4,7 +4,7 @@
 //! **Invariants**: the data is changed only after all checks have passed. No port is open while a tree is being loaded,
 //! so clients and peers fail over instead of waiting.
 //!
-//! **Not here**: the checks of the data (`storage`); the threads ([`super::server::Server`]).
+//! **Not here**: the checks of the data (`storage`); the threads (`super::server::Server`).
 
 use super::banner::{self, Described, TreeSize};
 use super::client_ports::listening::Listeners;

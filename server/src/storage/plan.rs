@@ -3,7 +3,7 @@
 //!
 //! **Invariant**: nothing is written or locked.
 //!
-//! **Not here**: the rules ([`super::policy`], [`StartPlan`], [`MembershipPlan`]).
+//! **Not here**: the rules (`super::policy`, [`StartPlan`], [`MembershipPlan`]).
 
 use super::directories::volumes;
 use super::policy::{self, Conversion, Interrupted};

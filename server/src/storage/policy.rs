@@ -18,10 +18,10 @@ use corral_engine::history::{Inventory, from_backup};
 use corral_proto::Zxid;
 use std::path::{Path, PathBuf};
 
-pub use crate::conversion::in_place::Interrupted;
+pub(crate) use crate::conversion::in_place::Interrupted;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Conversion {
+pub(crate) enum Conversion {
     /// The directories are empty, or Corral's.
     Nothing,
     /// They hold only ZooKeeper's data, which is imported.
@@ -32,7 +32,7 @@ pub enum Conversion {
 
 /// Determines what a start would do about ZooKeeper's data in these directories. Changes nothing. Fails if both servers
 /// have data here, or a part of a conversion is missing.
-pub fn conversion(inventory: &Inventory) -> Result<Conversion, StartRefusal> {
+pub(crate) fn conversion(inventory: &Inventory) -> Result<Conversion, StartRefusal> {
     decide_conversion(inventory, &ConversionState::read(inventory)?)
 }
 

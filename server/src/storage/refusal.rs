@@ -1,6 +1,6 @@
 //! The reasons for which a server does not start on its directories, beyond those of the engine.
 //!
-//! **Not here**: when they apply ([`super::policy`]).
+//! **Not here**: when they apply (`super::policy`).
 
 use crate::conversion::error::ImportError;
 use crate::membership_store::MissingVoters;

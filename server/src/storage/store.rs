@@ -3,7 +3,6 @@
 //! **Not here**: locking and checking them (`prepared`); whether they stay in place (`directory_monitor`).
 
 use super::directories::DirectoryLock;
-use super::prepared::Prepared;
 use super::refusal::Reason;
 use super::volume_size;
 use crate::config::{Choice, Config};
@@ -15,7 +14,6 @@ use corral_engine::disk::removal;
 use corral_engine::disk::trial::Trial;
 use corral_engine::disk::{LogIo, WriteMode};
 use corral_engine::history::History;
-use rand::RngExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
@@ -23,7 +21,7 @@ use std::sync::atomic::AtomicBool;
 const SEGMENT_BLOCKS_MIN: u64 = 16;
 
 #[derive(Debug)]
-pub struct Store {
+pub(crate) struct Store {
     pub history: History,
     pub mode: WriteMode,
     pub segment_bytes: u64,
@@ -36,13 +34,6 @@ pub struct Store {
 }
 
 impl Store {
-    /// Checks and opens the directories as a start does, and discards the recovered tree.
-    pub fn open(config: &Config) -> Result<Store, StorageError> {
-        let seed = rand::make_rng::<rand::rngs::SmallRng>().random();
-        let applied = Prepared::new(config, seed)?.apply(config)?;
-        Store::new(config, applied.history, applied.locks)
-    }
-
     /// Chooses how the log of an opened history is written.
     pub(crate) fn new(config: &Config, mut history: History, locks: Vec<DirectoryLock>) -> Result<Store, StorageError> {
         delete(history.take_unfinished());
@@ -84,7 +75,7 @@ fn delete(files: Vec<PathBuf>) {
 }
 
 #[derive(Clone, Debug)]
-pub struct ChosenMode {
+pub(crate) struct ChosenMode {
     pub mode: WriteMode,
     /// What decided between several modes that work.
     pub trial: Option<Trial>,
@@ -97,10 +88,6 @@ pub struct ChosenMode {
 impl ChosenMode {
     /// Chooses how a log below `log_home` is written. If a trial is needed and none is kept there, its files are in
     /// `dir`, on the same disk. Fails if a configured setting does not work there.
-    pub fn new(config: &Config, log_home: &Path, dir: &Path) -> Result<ChosenMode, String> {
-        ChosenMode::select(config, log_home, dir).map_err(|error| error.to_string())
-    }
-
     fn select(config: &Config, log_home: &Path, dir: &Path) -> Result<ChosenMode, ModeError> {
         let log = &config.log;
         let mut used = None;

@@ -8,14 +8,14 @@ use corral_testkit::{Server, command, create_many, eventually, temp_dir};
 fn a_target_selects_its_messages_and_an_unknown_one_is_reported() {
     let dir = temp_dir();
     let mut command = command(dir.path(), &["snapCount=100"]);
-    command.args(["--log", "corral_engine::history::maintenance::retention=info,corral_machine::replika=debug"]);
+    command.args(["--log", "corral_engine::history::maintenance::retention=info,corral_server::konfig=debug"]);
     let server = Server::run(command);
     let paths: Vec<String> = (0..300).map(|number| format!("/{number}")).collect();
     create_many(&mut server.client(), &paths, 0);
 
     let log = eventually("the message", || Some(server.log_text()).filter(|log| log.contains("Snapshotting")));
     let others: Vec<&str> = log.lines().filter(|line| !line.contains("Snapshotting")).collect();
-    let expected = "WARN --log: \"corral_machine::replika\" selects no messages; use a level, or the beginning of a \
-                    target such as corral_machine::replica";
+    let expected = "WARN --log: \"corral_server::konfig\" selects no messages; use a level, or the beginning of a \
+                    target such as corral_server::config";
     assert!(matches!(others[..], [warning] if warning.ends_with(expected)), "{log}");
 }
