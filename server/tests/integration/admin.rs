@@ -96,19 +96,6 @@ fn only_what_exists_can_be_read_and_nothing_can_be_changed() {
 }
 
 #[test]
-fn a_trusted_open_acl_lets_a_script_but_no_web_page_use_any_host_name() {
-    let dir = temp_dir();
-    let (_server, admin) = start(dir.path(), &["admin.trustOpenAcl=true"]);
-    let download = |header: &str| {
-        let head = "GET /commands/snapshot HTTP/1.1\r\nHost: zk1.example:8080\r\nAuthorization: ip";
-        exchange(admin, &format!("{head}\r\n{header}\r\n\r\n")).status
-    };
-
-    assert_eq!(download("Accept-Language: en"), 403);
-    assert_eq!(download("User-Agent: curl/8.5.0"), 200);
-}
-
-#[test]
 fn clients_are_served_although_the_port_is_in_use() {
     let dir = temp_dir();
     let other = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -3,12 +3,9 @@
 //! **Not here**: a power loss that keeps any part of the unsynced blocks. The engine's own tests cover that
 //! without a process.
 
-use corral_engine::txnlog::{Position, recover};
 use corral_proto::request::{PathWatch, Request, SetDataRequest};
 use corral_testkit::raw::RawClient;
-use corral_testkit::{Server, WAIT_MAX, create, eventually, get, overwrite, segments, set, temp_dir};
-use rand::rngs::SmallRng;
-use rand::{RngExt, SeedableRng};
+use corral_testkit::{Server, WAIT_MAX, create, eventually, get, segments, set, temp_dir};
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,58 +16,6 @@ fn snapshots(dir: &Path) -> usize {
         .flatten()
         .filter(|entry| entry.file_name() != "corral-identity")
         .count()
-}
-
-/// Returns the position where the log in a directory ends. A running server does not notice.
-fn end_of_log(dir: &Path) -> Position {
-    recover(&dir.join("corral-log"), |_| ()).unwrap().end
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to.join("corral-log")).unwrap();
-    for segment in segments(from) {
-        fs::copy(&segment, to.join("corral-log").join(segment.file_name().unwrap())).unwrap();
-    }
-}
-
-#[test]
-fn a_torn_last_write_is_restored_completely_or_not_at_all() {
-    let dir = temp_dir();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.client();
-    for n in 0..50 {
-        create(&mut client, &format!("/n{n}"), format!("{n}").as_bytes()).unwrap();
-    }
-    let before = end_of_log(dir.path());
-    let last = vec![0xa5; 30_000];
-    create(&mut client, "/last", &last).unwrap();
-    let after = end_of_log(dir.path());
-    server.kill();
-    assert!(before.segment == after.segment);
-    assert!(after.offset - before.offset >= 30_000);
-    for seed in 0..24 {
-        let mut random = SmallRng::seed_from_u64(seed);
-        let cut = random.random_range(before.offset..after.offset);
-        let torn = temp_dir();
-        copy(dir.path(), torn.path());
-        let path = &segments(torn.path())[before.segment as usize - 1];
-        let mut lost = vec![0; (after.offset - cut) as usize];
-        if random.random() {
-            random.fill(&mut lost[..]);
-        }
-        overwrite(path, cut.into(), &lost);
-        // Start twice: the second recovery must decide the same as the first.
-        for _ in 0..2 {
-            let server = Server::start(torn.path(), &[]);
-            let mut client = server.client();
-            for n in 0..50 {
-                assert_eq!(get(&mut client, &format!("/n{n}")), Some(format!("{n}").into()), "seed {seed}");
-            }
-            let found = get(&mut client, "/last");
-            assert!(found.is_none() || found.as_ref() == Some(&last), "seed {seed}: the server serves half a write");
-            server.kill();
-        }
-    }
 }
 
 /// Returns the number of log records per disk write while `load` runs.

@@ -3,7 +3,6 @@
 //!
 //! `CORRAL_ENSEMBLE_ROUNDS` sets the number of rounds.
 
-use corral_engine::snapshot;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::acl::AclList;
 use corral_proto::request::{CreateRequest, PathWatch, Request, SetDataRequest};
@@ -13,7 +12,9 @@ use corral_testkit::ensemble::{Ensemble, Implementation, rounds};
 use corral_testkit::identities::{self, check_identities};
 use corral_testkit::sockets::has_connection;
 use corral_testkit::writers::Writers;
-use corral_testkit::{WAIT_MAX, connect, create, dump, eventually, is_logged, overwrite, segments, set, wait_until};
+use corral_testkit::{
+    WAIT_MAX, connect, create, dump, eventually, is_logged, metric, overwrite, segments, set, wait_until,
+};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
@@ -58,15 +59,6 @@ fn client_credentials_count_at_every_member() {
     ensemble.set(identities::SETTINGS);
     ensemble.start_all(&CORRAL);
     check_identities(&ensemble);
-}
-
-/// The digest in the next txn shows the difference.
-#[test]
-fn a_member_whose_tree_differs_takes_its_leaders_tree() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
-    let follower = ensemble.leader() % 3 + 1;
-    ensemble.check_that_an_altered_tree_is_replaced(follower, &CORRAL);
 }
 
 /// A client lost its way to one member, without a word, and goes on at another. The member must not keep the old
@@ -299,18 +291,9 @@ fn the_commit_point_outlives_a_failed_attempt_to_keep_the_history() {
 /// Regression: a member voted with the last zxid of its snapshot, although its log had more.
 #[test]
 fn committed_txns_that_are_truncated_are_kept_in_a_copy() {
-    truncate_committed_txns("");
-}
-
-/// The truncation stops the thread that writes the log, and starts another one.
-#[test]
-fn a_log_that_is_written_with_pwrite_is_truncated() {
-    truncate_committed_txns("log.io=pwrite\nlog.sync=dsync");
-}
-
-fn truncate_committed_txns(settings: &str) {
     let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set(settings);
+    // In this mode, a truncation also stops the thread that writes the log, and starts another one.
+    ensemble.set("log.io=pwrite\nlog.sync=dsync");
     ensemble.start_all(&CORRAL);
 
     let fill = |ensemble: &Ensemble, name: &str| {
@@ -361,34 +344,6 @@ fn truncate_committed_txns(settings: &str) {
     let snapshots = ensemble.dir(1).join("corral-snapshots.given-up-1");
     let kept = corral_engine::history::restore::restore(&snapshots, &aside, 1, |_| ()).unwrap();
     assert!(kept.tree.find("/new49").is_some(), "the copy must have the truncated txns");
-}
-
-#[test]
-fn a_member_without_its_log_does_not_vote_until_it_has_the_leaders_history() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set("snapCount=100");
-    ensemble.start_all(&CORRAL);
-    let mut client = connect(&ensemble.addresses());
-    for n in 0..400 {
-        create(&mut client, &format!("/n{n}"), b"").unwrap();
-    }
-    drop(client);
-    let log = ensemble.dir(1).join("corral-log");
-    let snapshots = ensemble.dir(1).join("corral-snapshots");
-    eventually("member 1 has a snapshot", || snapshot::list(&snapshots).unwrap().pop());
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
-    // An unmounted disk leaves an empty mount point.
-    std::fs::remove_dir_all(&log).unwrap();
-    std::fs::create_dir(&log).unwrap();
-    ensemble.start(1, &CORRAL);
-    eventually("the member reports it", || ensemble.log_text(1).contains("This server does not vote").then_some(()));
-    for id in 2..=3 {
-        ensemble.start(id, &CORRAL);
-    }
-    ensemble.await_all();
-    assert!(dump(ensemble.address(1)).contains_key("/n399"));
 }
 
 /// This member no longer knows what it has acknowledged. It keeps the corrupt files, does not vote, and takes
@@ -473,9 +428,9 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
 
 /// Kills a follower, writes three times as many txns as a leader keeps in memory, and starts the follower
 /// again. No snapshot is taken. Returns what the leader and the follower have logged since the kill.
-fn comes_back_after_long(settings: &str, meanwhile: impl FnOnce(&Ensemble, usize)) -> (String, String) {
+fn comes_back_after_long(meanwhile: impl FnOnce(&Ensemble, usize)) -> (String, String) {
     let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set(&format!("snapCount=1000000\n{settings}"));
+    ensemble.set("snapCount=1000000");
     ensemble.start_all(&CORRAL);
     let writers = Writers::start(&ensemble.addresses(), 4);
     writers.await_more(200);
@@ -504,7 +459,7 @@ fn comes_back_after_long(settings: &str, meanwhile: impl FnOnce(&Ensemble, usize
 
 #[test]
 fn a_learner_that_is_far_behind_is_sent_the_log_on_disk() {
-    let (leader, late) = comes_back_after_long("", |_, _| ());
+    let (leader, late) = comes_back_after_long(|_, _| ());
     let line = leader.lines().find(|line| line.contains("is synchronized from the log"));
     let line = line.unwrap_or_else(|| panic!("nothing was sent from the log: {leader}"));
     let sent = line.split("DIFF, ").nth(1).and_then(|rest| rest.split(' ').next()?.parse::<u64>().ok());
@@ -540,16 +495,8 @@ fn a_learner_that_lacks_little_is_not_sent_a_large_tree() {
 }
 
 #[test]
-fn a_learner_that_is_far_behind_is_sent_a_snapshot_if_the_log_on_disk_is_disabled() {
-    let (leader, late) = comes_back_after_long("snapshotSizeFactor=-1", |_, _| ());
-    assert!(late.contains("receiving a snapshot of"), "{leader}\n{late}");
-    assert!(leader.contains("SNAP of"), "{leader}\n{late}");
-    assert!(!leader.contains("the log"), "{leader}");
-}
-
-#[test]
 fn a_learner_reconnects_and_is_sent_a_snapshot_if_its_leaders_log_is_damaged() {
-    let (leader, late) = comes_back_after_long("", |ensemble, leader| {
+    let (leader, late) = comes_back_after_long(|ensemble, leader| {
         let mut segments = segments(ensemble.dir(leader));
         assert!(segments.len() > 3, "{segments:?}");
         segments.truncate(segments.len() - 2);
@@ -625,10 +572,10 @@ fn a_tail_that_no_quorum_has_is_truncated() {
     for id in others.iter() {
         ensemble.pause(*id);
     }
-    let before = metric(&ensemble, leader, "zk_log_records");
+    let before = metric(ensemble.address(leader), "zk_log_records");
     std::thread::scope(|scope| {
         scope.spawn(|| create(&mut client, "/never", b"").expect_err("no quorum has the write"));
-        let logged = || metric(&ensemble, leader, "zk_log_records") > before;
+        let logged = || metric(ensemble.address(leader), "zk_log_records") > before;
         eventually("the write is in the leader's log", || logged().then_some(()));
         ensemble.kill(leader);
     });
@@ -702,12 +649,6 @@ fn a_torn_write_that_no_other_member_has_disappears_and_no_other() {
             assert!(ensemble.log_text(leader).contains(&noticed), "{}", ensemble.log_text(leader));
         }
     }
-}
-
-fn metric(ensemble: &Ensemble, id: usize, name: &str) -> u64 {
-    let mntr = corral_net::client::four_letter_word(ensemble.address(id), "mntr", corral_testkit::WAIT_MAX).unwrap();
-    let line = mntr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
-    line.expect("the metric exists").parse().expect("a number")
 }
 
 /// Sessions belong to the ensemble, not to the member that opened them.

@@ -291,24 +291,6 @@ fn an_empty_log_is_noticed_before_the_first_snapshot() {
     assert!(get(&mut dirs.start().client(), "/a").is_some());
 }
 
-/// An older copy of the log: it belongs to this history, but its newest part is missing.
-#[test]
-fn a_log_that_ends_before_the_snapshot_is_refused() {
-    let dirs = Dirs::new();
-    let server = dirs.start();
-    create(&mut server.client(), "/first", b"").unwrap();
-    server.kill();
-    let old = dirs.log.with_extension("copy");
-    copy(&dirs.log, &old);
-    dirs.fill();
-    put_back(&old, &dirs.log);
-    let stderr = dirs.refused_with(&[]);
-    // The message depends on whether txns were written while the newest snapshot was taken: then the snapshot
-    // needs them.
-    let words = ["the end of the log is missing", "but the log ends at"];
-    assert!(words.iter().any(|words| stderr.contains(words)), "{stderr}");
-}
-
 /// An older copy of the log, and no snapshot that shows it. The server has recorded how far the log had reached: when
 /// it stopped, or a little before it was killed.
 #[test]

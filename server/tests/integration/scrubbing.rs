@@ -2,11 +2,10 @@
 //! Afterwards a restart works as if nothing had happened.
 
 use corral_engine::snapshot;
-use corral_net::client::four_letter_word;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::output::without_data_report;
 use corral_testkit::writers::Writers;
-use corral_testkit::{Server, WAIT_MAX, dump, eventually, overwrite, segments, temp_dir};
+use corral_testkit::{Server, dump, eventually, metric, overwrite, segments, temp_dir};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -19,12 +18,6 @@ type Corruption = fn(&Path) -> PathBuf;
 
 const CORRUPTIONS: [Corruption; 4] =
     [corrupt_oldest_segment, corrupt_snapshot, corrupt_segment_in_use, corrupt_segment_header];
-
-fn metric(address: SocketAddr, name: &str) -> u64 {
-    let mntr = four_letter_word(address, "mntr", WAIT_MAX).unwrap();
-    let line = mntr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
-    line.unwrap_or_else(|| panic!("{name} is missing: {mntr}")).parse().unwrap()
-}
 
 fn flip_bit(path: &Path, at: usize) {
     let byte = fs::read(path).unwrap()[at];
@@ -66,11 +59,11 @@ fn corrupt_snapshot(dir: &Path) -> PathBuf {
 }
 
 /// Waits until the server has repaired this many files, the last of which is `corrupted`.
-fn check_repaired(address: SocketAddr, count: u64, corrupted: &Path) {
+fn check_repaired(address: SocketAddr, count: u32, corrupted: &Path) {
     eventually("the server has repaired its disk", || {
-        (metric(address, "zk_scrub_repaired_files") >= count).then_some(())
+        (metric(address, "zk_scrub_repaired_files") >= f64::from(count)).then_some(())
     });
-    assert_eq!(metric(address, "zk_scrub_damaged_files"), count);
+    assert_eq!(metric(address, "zk_scrub_damaged_files"), f64::from(count));
     let kept = corrupted.with_file_name(format!("damaged-{}", corrupted.file_name().unwrap().display()));
     assert!(kept.exists(), "the damaged file is kept as {}", kept.display());
     // The segment is deleted a moment after it was given up.
@@ -90,8 +83,8 @@ fn a_standalone_server_replaces_damaged_files() {
     let promised = writers.finish();
     let log_text = server.log_text();
     assert!(log_text.contains("log-0000000001 is corrupt at offset 4"), "{log_text}");
-    assert!(metric(server.address, "zk_scrub_passes") > 0);
-    assert!(metric(server.address, "zk_scrub_read_bytes") > 0);
+    assert!(metric(server.address, "zk_scrub_passes") > 0.0);
+    assert!(metric(server.address, "zk_scrub_read_bytes") > 0.0);
     server.kill();
     server = Server::start(dir.path(), &SETTINGS);
     promised.check(&dump(server.address));
@@ -139,7 +132,7 @@ fn damaged_files_that_nothing_needs_stay_without_a_repair() {
     let settings = ["autopurge.purgeInterval=0", "scrub.intervalSeconds=1", "preAllocSize=64"];
     let server = Server::start(dir.path(), &[&settings[..], &["snapCount=100"]].concat());
     let writers = Writers::start(&[server.address], 2);
-    eventually("snapshots are taken", || (metric(server.address, "zk_cnt_snapshottime") > 2).then_some(()));
+    eventually("snapshots are taken", || (metric(server.address, "zk_cnt_snapshottime") > 2.0).then_some(()));
     let promised = writers.finish();
     server.kill();
     let snapshots = snapshot::list(&dir.path().join("corral-snapshots")).unwrap();
@@ -148,7 +141,7 @@ fn damaged_files_that_nothing_needs_stay_without_a_repair() {
     let corrupted = [corrupt_oldest_segment(dir.path()), oldest.clone()];
     for _ in 0..2 {
         let server = Server::start(dir.path(), &[&settings[..], &["snapCount=1000000"]].concat());
-        eventually("all files are checked twice", || (metric(server.address, "zk_scrub_passes") > 1).then_some(()));
+        eventually("all files are checked twice", || (metric(server.address, "zk_scrub_passes") > 1.0).then_some(()));
         let log_text = server.log_text();
         for path in &corrupted {
             let lines = log_text.lines().filter(|line| line.contains(&format!("{} is corrupt", path.display())));
@@ -158,7 +151,7 @@ fn damaged_files_that_nothing_needs_stay_without_a_repair() {
             assert!(lines[0].contains("Recovery does not need"), "{log_text}");
         }
         assert!(!log_text.contains("ERROR"), "{log_text}");
-        assert!(metric(server.address, "zk_cnt_snapshottime") == 0, "{log_text}");
+        assert!(metric(server.address, "zk_cnt_snapshottime") == 0.0, "{log_text}");
         promised.check(&dump(server.address));
         server.kill();
     }

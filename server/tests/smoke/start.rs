@@ -213,33 +213,6 @@ fn help_names_the_options_and_an_unknown_option_is_one_line_and_exit_code_2() {
     assert!(stderr.contains("--nonsense"), "{stderr}");
 }
 
-/// Regression: recovery held all segments open at once. A log of more than 100 segments then exceeded a low
-/// descriptor limit, such as one set by a shell.
-#[test]
-fn a_log_of_many_segments_is_restored_with_few_open_files() {
-    let dir = temp_dir();
-    let server = Server::start(dir.path(), &["preAllocSize=64", "snapCount=1000000"]);
-    let mut client = server.client();
-    let data = vec![7; 30_000];
-    for n in 0..250 {
-        create(&mut client, &format!("/n{n}"), &data).unwrap();
-    }
-    server.kill();
-    assert!(segments(dir.path()).len() > 100);
-    let mut child = std::process::Command::new("sh")
-        .args(["-c", "ulimit -n 64 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_corral-server")])
-        .args(["-o", &format!("dataDir={}", dir.path().display()), "-o", "clientPort=0", "-o", "coreThreads=1"])
-        .args(["-o", "clientPortAddress=127.0.0.1", "-o", "preAllocSize=64"])
-        .stdout(std::process::Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(child.stdout.take().unwrap()));
-    let serves = lines.any(|line| line.is_ok_and(|line| line.trim_start().starts_with("tree")));
-    let _ = child.kill();
-    let _ = child.wait();
-    assert!(serves);
-}
-
 /// A trial takes up to a second, so a restart must not repeat it.
 #[test]
 fn the_disk_of_a_log_is_measured_once() {

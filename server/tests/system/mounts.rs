@@ -1,7 +1,7 @@
-//! Disks that are unmounted, swapped, mounted too late, read-only or broken, or that hang. The log must never lose an
-//! acknowledged write silently, and trouble with the disk of the snapshots must never stop writes.
+//! Disks that are mounted too late, read-only or broken, or that hang. The log must never lose an acknowledged write
+//! silently, and trouble with the disk of the snapshots must never stop writes.
 //!
-//! **Not here**: the same with plain directories, which needs no root (`missing_disks.rs`); full disks (`disks.rs`).
+//! **Not here**: unmounted and swapped disks, which need no root (`missing_disks.rs`); full disks (`disks.rs`).
 
 use corral_net::client::BlockingClient;
 use corral_testkit::image::Image;
@@ -70,42 +70,6 @@ fn has(client: &mut BlockingClient, name: &str) {
 fn await_snapshot(server: &Server) {
     let before = server.metric("zk_cnt_snapshottime");
     eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > before).then_some(()));
-}
-
-#[test]
-fn a_log_disk_that_is_not_mounted_is_missed_and_not_replaced() {
-    let data = temp_dir();
-    let log = Image::new("ext4", 64);
-    let mut server = start(data.path(), log.path());
-    create(&mut server.client(), "/a", b"").unwrap();
-    assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0));
-    log.unmount();
-    for _ in 0..2 {
-        let stderr = refused(data.path(), log.path());
-        for words in ["the log is missing from this directory", "up to 0x", "is its disk mounted", "log.acceptLoss="] {
-            assert!(stderr.contains(words), "{words:?} is missing: {stderr}");
-        }
-    }
-    log.mount();
-    assert!(get(&mut start(data.path(), log.path()).client(), "/a").is_some());
-}
-
-#[test]
-fn swapped_log_disks_are_refused() {
-    let servers = [(); 2].map(|()| (temp_dir(), Image::new("ext4", 64)));
-    for (data, log) in &servers {
-        let server = start(data.path(), log.path());
-        create(&mut server.client(), "/a", b"").unwrap();
-        server.kill();
-    }
-    let [(one, its_log), (other, others_log)] = &servers;
-    for (data, log) in [(one, others_log), (other, its_log)] {
-        let stderr = refused(data.path(), log.path());
-        assert!(stderr.contains("were disks swapped?"), "{stderr}");
-    }
-    for (data, log) in &servers {
-        assert!(get(&mut start(data.path(), log.path()).client(), "/a").is_some());
-    }
 }
 
 /// The server has begun before its log's disk was mounted.

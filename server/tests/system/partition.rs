@@ -4,10 +4,10 @@
 //!
 //! `CORRAL_ENSEMBLE_ROUNDS` sets the number of rounds.
 
-use corral_net::client::{BlockingClient, Session, four_letter_word};
+use corral_net::client::{BlockingClient, Session};
 use corral_testkit::ensemble::{Ensemble, Implementation, SHORT_SYNC_LIMIT, rounds};
 use corral_testkit::writers::Writers;
-use corral_testkit::{WAIT_MAX, connect, create, dump, eventually};
+use corral_testkit::{WAIT_MAX, connect, create, dump, eventually, metric};
 
 const CORRAL: Implementation = Implementation::Corral;
 
@@ -116,23 +116,20 @@ fn a_follower_that_the_leader_does_not_hear_comes_back_and_the_leader_stays() {
 #[test]
 fn a_leader_that_is_silent_for_less_than_the_sync_limit_is_kept() {
     let mut ensemble = Ensemble::with_cuttable_network(3);
-    let silence_ms = 1000;
-    ensemble.set(&format!("cnxTimeout={}\nsyncLimit=80", silence_ms / 5));
+    let silence_ms = 1000.0;
+    ensemble.set(&format!("cnxTimeout={}\nsyncLimit=80", silence_ms / 5.0));
     ensemble.start_all(&CORRAL);
     let writers = Writers::start(&ensemble.addresses(), 3);
     writers.await_more(200);
     let leader = ensemble.leader();
     let follower = others(leader)[0];
-    let metric = |id: usize, name: &str| {
-        let mntr = four_letter_word(ensemble.address(id), "mntr", WAIT_MAX).expect("the member replies");
-        let value = mntr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t')).expect("the metric");
-        value.parse::<u64>().expect("a number")
-    };
-    let elections = || (1..=3).map(|id| metric(id, "zk_looking_count")).collect::<Vec<_>>();
+    let elections = || (1..=3).map(|id| metric(ensemble.address(id), "zk_looking_count")).collect::<Vec<_>>();
     let before = elections();
-    let since_ms = metric(follower, "zk_uptime");
+    let since_ms = metric(ensemble.address(follower), "zk_uptime");
     ensemble.network().partition(&[leader], &[follower]);
-    eventually("time passes", || (metric(follower, "zk_uptime") > since_ms + silence_ms).then_some(()));
+    eventually("time passes", || {
+        (metric(ensemble.address(follower), "zk_uptime") > since_ms + silence_ms).then_some(())
+    });
     ensemble.network().heal();
     create(&mut connect(&[ensemble.address(follower)]), "/after", b"").expect("the leader is heard again");
     assert_eq!((ensemble.leader(), elections()), (leader, before), "{}", ensemble.log_text(follower));
