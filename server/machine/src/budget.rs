@@ -42,7 +42,6 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// The bounds of a production server.
     pub const PRODUCTION: Bounds = Bounds {
         requests: 1 << 20,
         replies: 1 << 20,
@@ -125,16 +124,13 @@ pub struct Shape {
 /// The state of one budget, for tests and the simulator, which check the bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BudgetState {
-    /// What the bytes are for.
     pub what: &'static str,
-    /// Bytes charged.
     pub bytes: usize,
     /// The bound in bytes. The last item may exceed it.
     pub max: usize,
 }
 
 impl BudgetState {
-    /// Returns true if more bytes are charged than the bound allows.
     pub fn is_exceeded(&self) -> bool {
         reaches(self.bytes, self.max + 1)
     }
@@ -152,7 +148,6 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// An empty budget with a bound of `max` bytes.
     pub const fn new(max: usize) -> Budget {
         Budget { charged: 0, max }
     }
@@ -162,23 +157,19 @@ impl Budget {
         self.charged += bytes;
     }
 
-    /// Takes back the charge for `bytes`. Panics if fewer are charged.
     pub fn uncharge(&mut self, bytes: usize) {
         assert!(bytes <= self.charged, "cannot uncharge {bytes} bytes, only {} are charged", self.charged);
         self.charged -= bytes;
     }
 
-    /// The state of this budget, labelled `what`.
     pub fn of(&self, what: &'static str) -> BudgetState {
         BudgetState { what, bytes: self.charged, max: self.max }
     }
 
-    /// The bound in bytes.
     pub fn max(&self) -> usize {
         self.max
     }
 
-    /// Bytes charged now.
     pub fn charged(&self) -> usize {
         self.charged
     }
@@ -188,7 +179,6 @@ impl Budget {
         reaches(self.charged, self.max)
     }
 
-    /// Returns true if more bytes are charged than the bound allows.
     pub fn is_exceeded(&self) -> bool {
         reaches(self.charged, self.max + 1)
     }
@@ -216,12 +206,10 @@ impl LargeRequests {
         LargeRequests::new(usize::MAX, 0)
     }
 
-    /// Returns true if a request of this size may be accepted.
     pub fn has_capacity(&self, bytes: usize) -> bool {
         bytes <= self.threshold || self.charged.load(Ordering::Relaxed) + bytes <= self.max
     }
 
-    /// Counts a request that was accepted.
     pub fn charge(&self, bytes: usize) {
         if bytes > self.threshold {
             self.charged.fetch_add(bytes, Ordering::Relaxed);

@@ -5,13 +5,9 @@
 corral_engine::probes! {
     /// A member has quarantined its history for a leader's snapshot.
     HistoryGivenUp,
-    /// A change of the history or the epochs has waited for free space.
     HistoryWaitsForSpace,
-    /// A member has accepted a checked `TRUNC`.
     TruncatedAcrossEpochs,
-    /// A member has truncated its log without restoring its tree.
     TruncationKeptTheTree,
-    /// A snapshot has failed.
     SnapshotFailed,
     /// A write of more than three segments has waited for free space.
     LargeWriteWaitsForSpace,
@@ -19,7 +15,6 @@ corral_engine::probes! {
     SmallVolumeClosesWindow,
     /// A member with a full log has taken a snapshot of transactions that it does not know to be committed.
     UncommittedLogCovered,
-    /// A running member has replaced a corrupt file.
     CorruptFileRepaired,
     /// A learner has stopped reading from its leader because of its log backlog.
     BacklogPausesLink,
@@ -37,7 +32,6 @@ corral_engine::probes! {
     ClientsCoreFindsNodes,
     /// A request that a learner had forwarded has waited for admission.
     ForwardedWriteWaitsForAdmission,
-    /// A link was closed because too much committed data waited for it.
     SlowLearnerDropped,
     /// A leader has kept log that its snapshots cover, for a learner.
     LogKeptForLearner,
@@ -65,17 +59,14 @@ corral_engine::probes! {
     SnapshotQueuePausesLink,
     /// That queue has stayed full, and the learner has given up the file.
     ReceivedFileGivenUp,
-    /// A connection has continued after a hold.
     HeldConnectionResumed,
     /// A request of a held connection was answered from the new leader's history.
     AnsweredFromHistory,
     /// A `sync` was answered, because a later write of its connection was in that history.
     SyncAnsweredFromHistory,
-    /// A request was forwarded again after a hold.
     RequestForwardedAgain,
     /// A member has sequenced a request that it had forwarded before it became the leader.
     ForwardedRequestSequenced,
-    /// A handshake was repeated after a hold.
     HandshakeRepeated,
     /// Output for a client has waited, because the lease of its session had ended.
     OutputWaitsForLease,
@@ -83,21 +74,14 @@ corral_engine::probes! {
     ReleasedWithoutContact,
     /// A new leader has delayed an expiry, because a member without session leases could still be serving.
     ExpiryWaitsForZooKeeper,
-    /// A hold has timed out for a connection.
     ReleasedAfterTimeout,
-    /// A connection was closed because its member reached no quorum.
     ReleasedWithoutQuorum,
-    /// A held connection was closed because the leader had not changed.
     ReleasedForSameLeader,
     /// A held connection was closed because the new leader could not continue it.
     ReleasedAsIncompatible,
-    /// A held connection was closed because the tree was replaced.
     ReleasedForReplacedTree,
-    /// A held connection was closed because too many changes were withheld.
     ReleasedForTooManyChanges,
-    /// A held connection was closed because its session had ended.
     ReleasedForEndedSession,
-    /// A held connection was closed because its session had moved.
     ReleasedForMovedSession,
     /// A connection was closed because one of its writes could not be sent again.
     ReleasedForLostWrite,

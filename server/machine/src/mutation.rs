@@ -8,14 +8,12 @@
 
 macro_rules! mutations {
     (zab: [$($zab:ident,)*] engine: [$($engine:ident,)*] server: [$($name:ident,)*]) => {
-        /// A deliberate bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Mutation {
             $($zab,)* $($engine,)* $($name,)*
         }
 
         impl Mutation {
-            /// All mutations.
             pub const ALL: &[Mutation] = &[$(Mutation::$zab,)* $(Mutation::$engine,)* $(Mutation::$name,)*];
 
             /// The protocol's name for this mutation, if the bug is in the protocol.
@@ -178,7 +176,6 @@ impl Mutation {
     ];
 }
 
-/// Returns true if `mutation` is on in this thread.
 #[cfg(not(feature = "mutations"))]
 #[inline(always)]
 pub const fn is_on(_: Mutation) -> bool {
@@ -204,7 +201,6 @@ mod switch {
         ON.set(mutation);
     }
 
-    /// Returns true if `mutation` is on in this thread.
     pub fn is_on(mutation: Mutation) -> bool {
         ON.get() == Some(mutation)
     }

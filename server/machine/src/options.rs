@@ -21,7 +21,6 @@ pub struct HoldOptions {
 }
 
 impl HoldOptions {
-    /// The options of a server with this timeout.
     pub fn new(timeout: Duration) -> HoldOptions {
         HoldOptions { timeout, changes_bytes_max: 64 << 20 }
     }
@@ -32,7 +31,6 @@ impl HoldOptions {
     }
 }
 
-/// An authentication scheme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheme {
     /// The address of the client.
@@ -46,7 +44,6 @@ pub enum Scheme {
 }
 
 impl Scheme {
-    /// The scheme with this name. None if this server does not know it.
     pub fn from_name(name: &str) -> Option<Scheme> {
         [Scheme::Ip, Scheme::Digest, Scheme::X509, Scheme::Sasl].into_iter().find(|scheme| scheme.name() == name)
     }
@@ -73,7 +70,6 @@ pub enum Hash {
 }
 
 impl Hash {
-    /// All hash functions.
     pub const ALL: [Hash; 4] = [Hash::Sha1, Hash::Sha256, Hash::Sha512, Hash::Sha3];
 
     /// The name of the hash function in Java.
@@ -104,16 +100,13 @@ impl Hash {
     }
 }
 
-/// The settings of `digest`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DigestOptions {
-    /// The hash function.
     pub hash: Hash,
     /// The identity `user:hash` of the superuser. A client with this identity may do everything.
     pub super_digest: Option<String>,
 }
 
-/// The settings of `sasl`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SaslOptions {
     /// Users who may do everything (`superUser`).
@@ -215,7 +208,6 @@ pub struct ReaperOptions {
 }
 
 impl Default for ReaperOptions {
-    /// The defaults of Apache.
     fn default() -> ReaperOptions {
         ReaperOptions { every: Duration::from_secs(60), min_pause: Duration::from_millis(6), unused_ms: None }
     }

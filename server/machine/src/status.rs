@@ -17,7 +17,6 @@ use std::time::Duration;
 /// The role of a server without a quorum that serves read-only clients ([`ReplicaReport::mode`]).
 pub const READ_ONLY: &str = "read-only";
 
-/// What a member does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
@@ -59,11 +58,9 @@ impl Role {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberStatus {
-    /// Its server id.
     pub id: Option<i64>,
     /// Its host, perhaps with its client port.
     pub host: String,
-    /// What it does.
     pub role: Role,
     /// The proposals that it has not acknowledged.
     pub lag: Option<u64>,
@@ -75,7 +72,6 @@ pub struct MemberStatus {
     pub silent_us: Option<u64>,
     /// From an observer: for how long the member that it is connected to has missed heartbeats.
     pub upstream_silent_us: Option<u64>,
-    /// Whether its log has no space.
     pub is_log_full: bool,
     /// Its connections.
     pub clients: Option<u64>,
@@ -91,7 +87,6 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// The report of the replica, the log and the tree.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaReport {
     /// The role, and for a leader the number of its followers and observers. `None` while the server does not
@@ -102,7 +97,6 @@ pub struct ReplicaReport {
     /// What this member of an ensemble does, in Apache's words: election, discovery, synchronization or
     /// broadcast. Empty for a standalone server.
     pub phase: &'static str,
-    /// The elections since the start.
     pub elections: ElectionCounters,
     /// From a leader: its learners.
     pub learners: Vec<LearnerReport>,
@@ -110,19 +104,15 @@ pub struct ReplicaReport {
     pub members: Vec<MemberStatus>,
     /// From a leader: the writes that it has refused because of a quota.
     pub quota_refusals: Namespaces,
-    /// Whether this is a standalone server.
     pub is_standalone: bool,
-    /// Whether the server has no quorum and serves read-only clients.
     pub is_read_only: bool,
     /// Whether clients may have sessions here.
     pub takes_clients: bool,
-    /// Counters since the start.
     pub counters: ReplicaCounters,
     /// The newest txn in the tree.
     pub zxid: Zxid,
     /// Number of nodes in the tree, as Apache counts them.
     pub nodes: usize,
-    /// Number of ephemeral nodes.
     pub ephemerals: usize,
     /// Bytes of all names and data.
     pub bytes: u64,
@@ -134,7 +124,6 @@ pub struct ReplicaReport {
     pub local_sessions: usize,
     /// Number of sessions that this member ended because their clients were silent.
     pub expired: u64,
-    /// The state of the limit on new and resumed sessions.
     pub throttle: ThrottleState,
     /// Number of proposals that are not applied yet.
     pub proposals: usize,
@@ -165,9 +154,7 @@ pub struct ReplicaReport {
     pub session_reports_waiting: usize,
     /// The tree's digests after some of the newest txns, oldest first.
     pub digests: Vec<(Zxid, TreeDigest)>,
-    /// Counters of the log.
     pub log: LogCounters,
-    /// Whether the log is written with io_uring.
     pub log_uses_io_uring: bool,
     /// Bytes that can be appended before the log needs another segment.
     pub log_bytes_free: u64,
@@ -183,7 +170,6 @@ pub struct ReplicaReport {
     pub group_commit_delay: Duration,
     /// How long the oldest batch has waited for the disk, in ms.
     pub oldest_batch_wait_ms: u64,
-    /// Histograms of log writes.
     pub histograms: LogHistograms,
     /// For each log write, how long the first write of this server's clients in it had waited, in µs.
     pub waited: Distribution,
@@ -199,9 +185,7 @@ pub struct ReplicaReport {
     pub has_last_snapshot_failed: bool,
     /// Time during which a snapshot was in progress, including the running one.
     pub snapshot_active_ms: u64,
-    /// Total size of the completed snapshots.
     pub snapshot_written_bytes: u64,
-    /// The checks of log and snapshots.
     pub scrub: ScrubStats,
 }
 
@@ -240,12 +224,9 @@ impl ReplicaReport {
     }
 }
 
-/// Counters of the checks of log and snapshots.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ScrubStats {
-    /// Bytes that were read.
     pub read_bytes: u64,
-    /// Number of complete checks.
     pub passes: u64,
     /// When the last complete check ended, as time since the server's start.
     pub last_pass: Option<Duration>,
@@ -258,11 +239,8 @@ pub struct ScrubStats {
 /// A learner, as its leader sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct LearnerReport {
-    /// Its server id.
     pub sid: ServerId,
-    /// Its address.
     pub remote: SocketAddr,
-    /// Whether it is an observer.
     pub is_observer: bool,
     /// Whether it has all of the leader's history.
     pub is_synchronized: bool,
@@ -273,7 +251,6 @@ pub struct LearnerReport {
     pub lag: Option<u64>,
 }
 
-/// The sessions that a member knows.
 #[derive(Clone, Debug, Default)]
 pub struct SessionLists {
     /// The open sessions, with their timeouts in ms.

@@ -44,15 +44,11 @@ const BATCH_NODES: usize = 64;
 pub enum StreamError<E> {
     /// The log does not have the range. The text is one line.
     Lacking(String),
-    /// A packet could not be sent.
     Unsent(E),
 }
 
 /// Reads a range of the log in `dir` and passes the learner's packets to `send` one by one. The log may be in
-/// use.
-///
-/// # Errors
-/// See [`StreamError`]. The learner does not accept what was sent until then as a history.
+/// use. After an error, the learner does not accept what was sent as a history.
 pub fn read_log_range<E>(
     dir: &Path,
     log_range: LogRange,
@@ -248,26 +244,17 @@ impl SnapshotDecoder {
 
     /// Decodes as much of `bytes` as possible and returns the number of bytes used. Pass the rest again, with
     /// more data after it.
-    ///
-    /// # Errors
-    /// One line: the data is not a valid snapshot.
     pub fn take(&mut self, bytes: &[u8]) -> Result<usize, String> {
         self.take_until(Parser::is_done, bytes, None)
     }
 
     /// The same as [`SnapshotDecoder::take`], and appends the records to `file`, which must get all of them.
-    ///
-    /// # Errors
-    /// As [`SnapshotDecoder::take`].
     pub fn take_into(&mut self, bytes: &[u8], file: &mut ReceivedSnapshot) -> Result<usize, String> {
         self.take_until(Parser::is_done, bytes, Some(file))
     }
 
     /// The same as [`SnapshotDecoder::take`], but stops after the last node. In Apache's snapshot files other
     /// data follows there.
-    ///
-    /// # Errors
-    /// As [`SnapshotDecoder::take`].
     pub fn take_nodes(&mut self, bytes: &[u8]) -> Result<usize, String> {
         self.take_until(Parser::has_all_nodes, bytes, None)
     }
@@ -333,12 +320,10 @@ impl SnapshotDecoder {
         self.batch.clear();
     }
 
-    /// Returns true if the whole snapshot was received.
     pub fn is_complete(&self) -> bool {
         self.parser.is_done()
     }
 
-    /// Returns true if all nodes were received.
     pub fn has_all_nodes(&self) -> bool {
         self.parser.has_all_nodes()
     }
@@ -374,7 +359,6 @@ pub struct TreeSample(Vec<(String, Zxid)>);
 impl TreeSample {
     /// The first nodes, which are the oldest or the topmost, and as many again from all over the tree.
     const NODES: usize = 2048;
-    /// Upper bound in bytes for the paths.
     const BYTES_MAX: usize = 1 << 20;
 
     /// Takes a sample of the nodes that a transaction has created.
@@ -416,9 +400,6 @@ fn implied_acl(number: i64) -> AclList<'static> {
 }
 
 /// Adds a node of the stream to a tree. `acls` are the access control lists that came before the nodes.
-///
-/// # Errors
-/// One line: its path is invalid.
 pub fn restore_node(
     builder: &mut Builder,
     acls: &BTreeMap<i64, Vec<u8>>,

@@ -94,7 +94,6 @@ pub enum PeerNews {
     ZooKeeperLearner,
 }
 
-/// A change of a peer's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transition {
     /// It has left its role, and serves no clients.

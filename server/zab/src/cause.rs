@@ -1,12 +1,9 @@
 //! Why a member begins an election, for the metrics. The log has the details.
 
-/// The cause of an election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum ElectionCause {
-    /// The member has started.
     #[default]
     Start,
-    /// A quorum has suspected the leader.
     LeaderSuspected,
     /// Another member has promised or established a later epoch.
     LaterEpoch,
@@ -14,7 +11,6 @@ pub enum ElectionCause {
     LinkClosed,
     /// The leader was silent for `syncLimit`, or this member has fallen that far behind.
     SyncLimit,
-    /// This leader has lost its quorum.
     QuorumLost,
     /// This member's log disk hangs, is full, or is too slow.
     Disk,

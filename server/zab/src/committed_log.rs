@@ -39,7 +39,6 @@ impl Default for CommittedLog {
 }
 
 impl CommittedLog {
-    /// An empty history with the default limits.
     pub fn new() -> CommittedLog {
         CommittedLog::default()
     }
@@ -49,7 +48,6 @@ impl CommittedLog {
         CommittedLog { keep, entries: VecDeque::new(), bytes: 0, bytes_max: bytes, buffer: BytesMut::new() }
     }
 
-    /// Adds the next transaction.
     pub fn push(&mut self, zxid: Zxid, record: &[u8]) {
         assert!(self.newest().is_none_or(|newest| zxid > newest), "transactions are added in the order of their zxids");
 
@@ -100,7 +98,6 @@ impl CommittedLog {
         *self = CommittedLog::keeping(self.keep, self.bytes_max);
     }
 
-    /// The newest transaction. `None` if the history is empty.
     pub fn newest(&self) -> Option<Zxid> {
         self.entries.back().map(|(zxid, _)| *zxid)
     }

@@ -21,7 +21,6 @@ use std::sync::Arc;
 /// Upper bound for the text of a configuration, in bytes.
 pub(crate) const TEXT_MAX: usize = FRAME_MAX / 2;
 
-/// Why a text is no configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigurationError {
     /// An id, a weight or a version is not a number.
@@ -33,7 +32,6 @@ pub enum ConfigurationError {
     /// Something else is wrong with the text.
     #[error("{0}")]
     Invalid(String),
-    /// The members have no quorum system.
     #[error(transparent)]
     Quorum(#[from] EnsembleError),
 }
@@ -52,9 +50,6 @@ pub struct Configuration {
 
 impl Configuration {
     /// Makes a configuration with version 0. Without `groups`, a simple majority decides. The default weight is 1.
-    ///
-    /// # Errors
-    /// See [`ConfigurationError`].
     pub fn new(
         servers: BTreeMap<ServerId, ServerSpec>,
         groups: BTreeMap<ServerId, u32>,
@@ -106,9 +101,6 @@ impl Configuration {
     }
 
     /// Parses the text of a configuration. If a key occurs twice, the last line counts.
-    ///
-    /// # Errors
-    /// See [`ConfigurationError`].
     pub fn parse(text: &str) -> Result<Configuration, ConfigurationError> {
         let settings: BTreeMap<_, _> = text
             .lines()
@@ -152,7 +144,6 @@ impl Configuration {
         parse_version(text.lines().rev().find_map(|line| line.strip_prefix("version="))?)
     }
 
-    /// The same members at another version.
     pub fn with_version(self, version: Zxid) -> Configuration {
         Configuration { version, ..self }
     }
@@ -175,22 +166,18 @@ impl Configuration {
         self
     }
 
-    /// The version.
     pub fn version(&self) -> Zxid {
         self.version
     }
 
-    /// The lines of all members.
     pub fn servers(&self) -> &BTreeMap<ServerId, ServerSpec> {
         &self.servers
     }
 
-    /// The quorum system.
     pub fn ensemble(&self) -> &Arc<Ensemble> {
         &self.ensemble
     }
 
-    /// Returns true if groups decide what a quorum is.
     pub fn is_hierarchical(&self) -> bool {
         !self.groups.is_empty()
     }
@@ -233,9 +220,6 @@ pub fn parse_version(text: &str) -> Option<Zxid> {
 }
 
 /// Parses a server id. The largest number that the protocol allows stands for servers without an id.
-///
-/// # Errors
-/// The text is no such number.
 pub fn server_id(text: &str) -> Result<ServerId, ConfigurationError> {
     let id: i64 = number(text)?;
     if !(0..i64::MAX).contains(&id) {

@@ -100,12 +100,10 @@ pub enum BootstrapPolicy {
     MayHaveLostData,
 }
 
-/// The result of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Elected {
     /// The new role of this member: leading, following or observing.
     pub(crate) state: PeerState,
-    /// The winning vote.
     pub(crate) vote: Vote,
 }
 
@@ -149,7 +147,6 @@ impl ReceivedVote {
     }
 }
 
-/// The election state of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Election {
     me: ServerId,
@@ -191,7 +188,6 @@ pub struct Election {
     need_all: BTreeSet<ServerId>,
     /// For a newcomer: the voters that had no more than this vote in this round, and have followed it since.
     supporters: BTreeMap<ServerId, Vote>,
-    /// See [`Election::may_count`].
     may_count: bool,
     /// The voters that were heard since this member began to look for a leader.
     seen_voters: BTreeSet<ServerId>,
@@ -434,7 +430,6 @@ impl Election {
             || has_heard_all()
     }
 
-    /// The state of this member.
     pub fn state(&self) -> PeerState {
         self.state
     }
@@ -567,7 +562,6 @@ impl Election {
         if is_unanimous { Duration::ZERO } else { self.timeouts.finish }
     }
 
-    /// Handles expired timers. Returns the result if this ends the election.
     pub(crate) fn tick(&mut self, now: Duration, out: &mut Outbox) -> Option<Elected> {
         if self.state != PeerState::Looking {
             return None;

@@ -9,7 +9,6 @@
 use corral_proto::ServerId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The weight and the group of a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Voter {
     /// Its weight in its group. A voter with weight zero does not count and never leads. Ignored if no groups
@@ -19,7 +18,6 @@ pub struct Voter {
     pub group: Option<u32>,
 }
 
-/// The members of an ensemble.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ensemble {
     voters: BTreeMap<ServerId, Voter>,
@@ -29,7 +27,6 @@ pub struct Ensemble {
     groups: BTreeMap<u32, u64>,
 }
 
-/// Why a set of servers is not a valid ensemble.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EnsembleError {
     /// No participant has a weight, so none could ever lead.
@@ -45,9 +42,6 @@ pub enum EnsembleError {
 
 impl Ensemble {
     /// Builds an ensemble from `voters` and `observers`.
-    ///
-    /// # Errors
-    /// See [`EnsembleError`].
     pub fn new(
         voters: impl IntoIterator<Item = (ServerId, Voter)>,
         observers: impl IntoIterator<Item = ServerId>,
@@ -79,21 +73,16 @@ impl Ensemble {
         Ok(Ensemble { voters, observers, groups })
     }
 
-    /// An ensemble of voters with equal weight and without observers.
-    ///
-    /// # Panics
-    /// If there are no voters.
+    /// An ensemble of voters with equal weight and without observers. Panics if there are no voters.
     pub fn of_equals(voters: impl IntoIterator<Item = ServerId>) -> Ensemble {
         let voters = voters.into_iter().map(|id| (id, Voter { weight: 1, group: None }));
         Ensemble::new(voters, []).expect("an ensemble has at least one voter")
     }
 
-    /// Returns true if `id` votes.
     pub fn is_voter(&self, id: ServerId) -> bool {
         self.voters.contains_key(&id)
     }
 
-    /// Returns true if `id` is a voter or an observer.
     pub fn is_member(&self, id: ServerId) -> bool {
         self.is_voter(id) || self.observers.contains(&id)
     }
@@ -109,7 +98,6 @@ impl Ensemble {
         }
     }
 
-    /// Returns true if `id` is the only member.
     pub fn is_alone(&self, id: ServerId) -> bool {
         self.is_voter(id) && self.voters.len() == 1 && self.observers.is_empty()
     }
@@ -125,7 +113,6 @@ impl Ensemble {
         self.voters.get(&id).is_some_and(|voter| voter.weight > 0)
     }
 
-    /// The weight and the group of `id`. `None` if it does not vote.
     pub fn voter(&self, id: ServerId) -> Option<Voter> {
         self.voters.get(&id).copied()
     }

@@ -57,7 +57,6 @@ pub struct LinkId(pub u64);
 /// starts; what it writes is durable by then.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LeaderAction {
-    /// Send this packet to a learner.
     Send(LinkId, Message),
     /// Send a learner a snapshot of the tree. The tree must have this transaction, and may have later ones. Then call
     /// [`Leadership::streamed`].
@@ -69,7 +68,6 @@ pub(crate) enum LeaderAction {
     Promise(u32),
     /// Store this epoch as the epoch of the leader's own history.
     AdoptEpoch(u32),
-    /// Store this membership.
     Membership(Membership),
     /// This reconfiguration is committed, and ends the leadership. The designated leader continues.
     HandOver(Zxid, ServerId),
@@ -82,7 +80,6 @@ pub(crate) enum LeaderAction {
     /// promised a later epoch and cannot follow this leader. (Apache's leader goes on without that voter
     /// until the next election. Then one more failure can cost the quorum.)
     GiveUp(ElectionCause, String),
-    /// Close a link, for this reason.
     Drop(LinkId, String),
     /// A packet about sessions or requests. The caller handles it.
     Pass(LinkId, Message),
@@ -151,7 +148,6 @@ enum Phase {
     Relaying,
 }
 
-/// The state machine of a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leadership {
     me: ServerId,
@@ -161,7 +157,6 @@ pub struct Leadership {
     is_resigning: bool,
     /// It orders nothing for now, because it is transferring its leadership.
     is_paused: bool,
-    /// See [`Leadership::set_least_epoch`].
     least_epoch: u32,
     epochs: MemberEpochs,
     phase: Phase,
@@ -282,7 +277,6 @@ impl Leadership {
         (self.history, self.outstanding)
     }
 
-    /// The newest committed transactions.
     pub fn history(&self) -> &CommittedLog {
         &self.history
     }
@@ -302,7 +296,6 @@ impl Leadership {
         self.is_established() && !self.is_resigning && !self.is_paused
     }
 
-    /// The newest committed transaction.
     pub fn committed(&self) -> Zxid {
         self.committed
     }
@@ -449,7 +442,6 @@ impl Leadership {
         self.check_invariants();
     }
 
-    /// Adds a learner that has connected.
     pub(crate) fn connected(&mut self, link: LinkId) {
         let learner = LearnerHandler {
             // No server has this id: the decoder of its first packet refuses negative ones.

@@ -43,7 +43,6 @@ use corral_proto::{Jute, ServerId, TreeDigest, Zxid};
 /// starts; what it writes is durable by then.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LearnerAction {
-    /// Send this packet to the leader.
     Send(Message),
     /// Store the promise never to follow the leader of an epoch before this one.
     Promise(u32),
@@ -57,14 +56,12 @@ pub(crate) enum LearnerAction {
     /// Apply everything up to this transaction, and compare the tree with the leader's digest. Call
     /// [`Learner::verified`] to go on.
     Verify(Zxid, TreeDigest),
-    /// Append these transactions to the log.
     Append(RecordRun),
     /// Everything up to here may be applied.
     Commit(Zxid),
     /// Everything up to here is in the log, and is the beginning of the leader's history. It may be applied while no
     /// clients are served. If the leader's epoch is never established, it may be truncated later.
     CatchUp(Zxid),
-    /// `NEWLEADER` has come with this greeting.
     Greeted(Greeting),
     /// `NEWLEADER` has come with the text of this configuration.
     Configuration(Bytes),
@@ -72,7 +69,6 @@ pub(crate) enum LearnerAction {
     UpToDate,
     /// This reconfiguration is committed, and this member leads the new configuration.
     Activate(Zxid, ServerId),
-    /// Start to serve clients.
     Serve,
     /// A packet about sessions or clients. The caller handles it.
     Pass(Message),
@@ -99,7 +95,6 @@ enum Phase {
     Broadcast,
 }
 
-/// The state machine of a learner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Learner {
     is_observer: bool,
@@ -200,7 +195,6 @@ impl Learner {
         Message::with(kind, Zxid::new(self.epochs.accepted, 0), info.to_vec())
     }
 
-    /// Returns true if it has connected as an observer.
     pub fn is_observer(&self) -> bool {
         self.is_observer
     }
@@ -245,7 +239,6 @@ impl Learner {
         self.epoch
     }
 
-    /// The dialect of its link.
     pub fn dialect(&self) -> Dialect {
         self.dialect
     }
@@ -260,7 +253,6 @@ impl Learner {
         self.completing_epoch.is_some_and(|completing| completing != self.epoch)
     }
 
-    /// Returns true until the leader has named its epoch.
     pub fn is_in_discovery(&self) -> bool {
         self.phase == Phase::Discovery
     }
@@ -270,12 +262,10 @@ impl Learner {
         self.phase == Phase::Choosing
     }
 
-    /// Returns true if clients may be served.
     pub fn serves(&self) -> bool {
         self.phase == Phase::Broadcast && self.serves_from.is_none()
     }
 
-    /// The newest transaction that is known to be committed.
     pub fn committed(&self) -> Zxid {
         self.committed
     }
@@ -296,7 +286,6 @@ impl Learner {
         matches!(self.phase, Phase::Flushing | Phase::Verifying | Phase::Waiting | Phase::Broadcast)
     }
 
-    /// Handles a packet from the leader.
     pub(crate) fn on_message(&mut self, message: Message, out: &mut Vec<LearnerAction>) {
         if let Err(why) = self.step(message, out) {
             out.push(LearnerAction::Leave(why));
@@ -459,7 +448,6 @@ impl Learner {
         self.check_invariants();
     }
 
-    /// The log is durable up to `durable`.
     pub(crate) fn durable(&mut self, durable: Durable, out: &mut Vec<LearnerAction>) {
         self.durable = self.durable.max(durable.upto());
         match self.phase {

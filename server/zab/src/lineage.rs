@@ -20,7 +20,6 @@ use corral_engine::snapshot::holds_more;
 use corral_proto::Zxid;
 use std::fmt;
 
-/// The number of epochs that are remembered.
 const EPOCHS_MAX: usize = 16;
 
 /// What a learner loses when it replaces its history by its leader's.

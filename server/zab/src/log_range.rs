@@ -17,10 +17,8 @@ use super::sync::{Sync, checked_trunc};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
 
-/// A range of the log to send to one learner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LogRange {
-    /// The learner's server id.
     pub sid: ServerId,
     /// The learner's last transaction.
     pub have: Zxid,
@@ -43,7 +41,6 @@ pub struct Step {
     pub send: bool,
 }
 
-/// The state while a range of the log is read.
 #[derive(Clone, Debug)]
 pub struct LogRangeWalk {
     log_range: LogRange,
@@ -80,9 +77,6 @@ impl LogRangeWalk {
     }
 
     /// Takes the next transaction of the log.
-    ///
-    /// # Errors
-    /// The learner cannot be synchronized from this log. The text says why.
     pub fn next(&mut self, zxid: Zxid, record: &[u8]) -> Result<Step, String> {
         let LogRange { have, have_crc, upto, .. } = self.log_range;
         if zxid == have && have_crc.is_some_and(|theirs| theirs != crc32c::crc32c(record)) {
@@ -118,9 +112,6 @@ impl LogRangeWalk {
 
     /// Ends the range. Call this when the range is complete or the log has no more transactions. Returns the
     /// `DIFF` to send if the learner lacks nothing from this range.
-    ///
-    /// # Errors
-    /// The log does not have the whole range.
     pub fn end(&mut self) -> Result<Option<Message>, String> {
         let LogRange { have, upto, .. } = self.log_range;
         if !self.is_complete() {
@@ -134,7 +125,6 @@ impl LogRangeWalk {
         }
     }
 
-    /// Returns true if the end of the range is reached.
     pub fn is_complete(&self) -> bool {
         self.at == self.log_range.upto
     }
@@ -144,7 +134,6 @@ impl LogRangeWalk {
         self.sync_mode
     }
 
-    /// The number of transactions sent.
     pub fn sent(&self) -> u64 {
         self.sent
     }

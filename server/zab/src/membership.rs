@@ -43,9 +43,7 @@ use std::sync::Arc;
 pub struct Membership {
     committed: Arc<Configuration>,
     pending: Option<Arc<Configuration>>,
-    /// See [`Membership::edited`].
     is_edited: bool,
-    /// See [`Membership::replacing`].
     replaces: Zxid,
 }
 
@@ -120,7 +118,6 @@ impl Membership {
         self.committed.ensemble()
     }
 
-    /// This membership with another pending configuration, or none.
     pub fn with_pending(&self, pending: Option<Arc<Configuration>>) -> Membership {
         Membership {
             is_edited: self.is_edited,
@@ -134,7 +131,6 @@ impl Membership {
         if next.version() > self.version() { Membership::new(next.clone(), self.pending.clone()) } else { self.clone() }
     }
 
-    /// Returns true if the pending configuration has another quorum system.
     #[doc(hidden)]
     pub fn changes_quorums(&self) -> bool {
         self.pending.as_ref().is_some_and(|pending| pending.ensemble() != self.committed.ensemble())

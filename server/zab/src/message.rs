@@ -38,12 +38,10 @@ impl Message {
         Message::new(kind, zxid, None)
     }
 
-    /// A packet with data.
     pub fn with(kind: PacketKind, zxid: Zxid, data: impl Into<Bytes>) -> Message {
         Message::new(kind, zxid, Some(data.into()))
     }
 
-    /// A packet with the bytes of a run.
     pub(crate) fn carrying(kind: PacketKind, run: &RecordRun) -> Message {
         Message { kind, zxid: run.first(), data: Some(run.bytes().clone()), auth: None, charge: run.held() }
     }

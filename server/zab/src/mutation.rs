@@ -5,7 +5,6 @@
 //! **Not here**: the list of the simulator's mutations. The server has it, and switches these on by the same names.
 //! It lacks [`Mutation::TransfersIgnoreTheTargetsLog`], which loses no write, and which only the model checker finds.
 
-/// A deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
     ProposalsAreAcknowledgedBeforeTheyAreDurable,
@@ -66,7 +65,6 @@ pub enum Mutation {
     ObserversDialTheFormerLeader,
 }
 
-/// Returns true if `mutation` is on in this thread.
 #[cfg(not(feature = "mutations"))]
 #[inline(always)]
 pub const fn is_on(_: Mutation) -> bool {
@@ -78,7 +76,6 @@ thread_local! {
     static ON: std::cell::Cell<Option<Mutation>> = const { std::cell::Cell::new(None) };
 }
 
-/// Returns true if `mutation` is on in this thread.
 #[cfg(feature = "mutations")]
 pub fn is_on(mutation: Mutation) -> bool {
     ON.get() == Some(mutation)

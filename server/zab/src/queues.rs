@@ -17,7 +17,6 @@ impl RunQueue {
         self.0.push_back(run);
     }
 
-    /// Appends the transactions of `later`.
     pub(crate) fn append(&mut self, mut later: RunQueue) {
         self.0.append(&mut later.0);
     }
@@ -31,12 +30,10 @@ impl RunQueue {
         earlier
     }
 
-    /// The zxid of the oldest transaction.
     pub(crate) fn first(&self) -> Option<Zxid> {
         self.0.front().map(RecordRun::first)
     }
 
-    /// The zxid of the newest transaction.
     pub(crate) fn last(&self) -> Option<Zxid> {
         self.0.back().map(RecordRun::last)
     }
@@ -59,7 +56,6 @@ impl RunQueue {
 pub(crate) struct ZxidQueue(VecDeque<(Zxid, Zxid)>);
 
 impl ZxidQueue {
-    /// Appends the zxids of a run.
     pub(crate) fn push(&mut self, run: &RecordRun) {
         match self.0.back_mut() {
             Some((_, last)) if last.next() == Some(run.first()) => *last = run.last(),

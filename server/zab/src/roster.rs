@@ -244,9 +244,6 @@ impl Credentials {
     }
 
     /// Makes these credentials durable.
-    ///
-    /// # Errors
-    /// As for [`Epochs::set_identity`].
     pub fn store(&self, epochs: &mut Epochs) -> Result<(), StorageError> {
         epochs.set_identity(&self.stored(), self.origin())
     }
@@ -286,7 +283,6 @@ impl Credentials {
         })
     }
 
-    /// The incarnation of this server.
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation
     }

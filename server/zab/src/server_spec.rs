@@ -15,12 +15,10 @@ use std::net::{IpAddr, Ipv6Addr};
 /// The longest host name that DNS allows.
 const HOST_MAX: usize = 255;
 
-/// A host and a port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Endpoint {
     /// A host name or an address, IPv6 without brackets.
     pub host: String,
-    /// The TCP port.
     pub port: u16,
 }
 
@@ -73,7 +71,6 @@ pub struct PeerAddress {
 pub struct ServerSpec {
     /// At least one address. Several need `multiAddress.enabled`.
     pub addresses: Vec<PeerAddress>,
-    /// True for an observer, false for a participant.
     pub is_observer: bool,
     /// Where it serves clients, if the line says so.
     pub client: Option<Endpoint>,
@@ -139,12 +136,10 @@ impl ServerSpec {
         self
     }
 
-    /// The addresses at which it accepts learners.
     pub fn quorum_endpoints(&self) -> Vec<Endpoint> {
         self.addresses.iter().map(|address| address.quorum.clone()).collect()
     }
 
-    /// The addresses at which it accepts votes.
     pub fn election_endpoints(&self) -> Vec<Endpoint> {
         self.addresses.iter().map(|address| address.election.clone()).collect()
     }

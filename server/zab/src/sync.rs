@@ -32,7 +32,6 @@ use crate::mutation::{self, Mutation};
 use corral_proto::Zxid;
 use corral_proto::peer::PacketKind;
 
-/// How a learner must begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sync {
     /// Keep the log. The missing transactions follow.

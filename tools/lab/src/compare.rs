@@ -50,10 +50,6 @@ struct Row {
     metrics: Option<Metrics>,
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// See [`Failure`].
 pub fn run(options: &CompareOptions, out: &mut dyn std::io::Write) -> Result<(), Failure> {
     if let Some(dir) = &options.dir
         && !dir.is_dir()
@@ -114,7 +110,6 @@ fn measured(name: Name, dir: &Path, options: &CompareOptions) -> Result<Metrics,
     metrics.map_err(|why| Failure::Failed(format!("{}: {why}", title(name))))
 }
 
-/// The median of each metric.
 fn median(rounds: &[Metrics]) -> Metrics {
     let median = |metric: fn(&Metrics) -> f64| {
         let mut all: Vec<f64> = rounds.iter().map(metric).collect();

@@ -29,7 +29,6 @@ pub struct Cost {
 const DELAY: u64 = 1000;
 const TICK: u64 = 100 * DELAY;
 
-/// Counts one decision.
 pub fn count<P: Subject>(members: u8) -> Cost {
     let settings = Settings { members, delay: DELAY, flush: 1, tick: TICK, ..Settings::default() };
     let mut run = Simulation::<P>::new(settings);

@@ -73,10 +73,6 @@ pub enum Command {
     Compare(compare::CompareOptions),
 }
 
-/// Runs one command.
-///
-/// # Errors
-/// See [`Failure`].
 pub fn run(command: &Command, out: &mut dyn io::Write) -> Result<(), Failure> {
     match command {
         Command::Run(options) => run::run(options, out),
@@ -84,14 +80,12 @@ pub fn run(command: &Command, out: &mut dyn io::Write) -> Result<(), Failure> {
     }
 }
 
-/// Why a command stops.
 #[derive(Debug)]
 pub enum Failure {
     /// The arguments are wrong.
     Usage(String),
     /// Something did not work.
     Failed(String),
-    /// The output could not be written.
     Output(io::Error),
 }
 

@@ -28,9 +28,7 @@ impl Display for Id {
 /// request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Write {
-    /// The register.
     pub key: u32,
-    /// Its new value.
     pub value: u32,
 }
 
@@ -85,7 +83,6 @@ impl Display for Decision {
 /// The reply to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Answer {
-    /// The write is committed.
     Committed,
     /// The write will never be visible: it was aborted, or another one took its place in the log.
     Aborted,
@@ -96,13 +93,9 @@ pub enum Answer {
 /// What a member is told.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Input<M> {
-    /// A client requests a write.
     Request(Write),
-    /// A message arrived.
     Message {
-        /// The sender.
         from: Id,
-        /// Its message.
         message: M,
     },
     /// So many records of the log, from its beginning, are durable.
@@ -114,28 +107,20 @@ pub enum Input<M> {
 /// What a member does.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output<M, R> {
-    /// Send a message.
     Send {
-        /// The receiver.
         to: Id,
-        /// The message.
         message: M,
     },
-    /// Append a record to the log.
     Append(R),
     /// This member knows the decision about a slot: a position in the replicated log, or a transaction. After a
     /// restart it may report a decision again.
     Commit {
-        /// The slot.
         slot: u64,
-        /// What was decided.
         decision: Decision,
     },
     /// Answer the client that requested this write.
     Reply {
-        /// The client's write.
         write: Write,
-        /// The answer.
         answer: Answer,
     },
 }
@@ -143,7 +128,6 @@ pub enum Output<M, R> {
 /// What a member knows from the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct MemberConfig {
-    /// Its own number.
     pub me: Id,
     /// The number of members. They are numbered from 1.
     pub members: u8,
@@ -187,7 +171,6 @@ pub trait Protocol: Clone + Debug + Eq + Hash + Sized {
     /// Starts a member with the records that its log has. All else that it knew is lost.
     fn start(config: MemberConfig, log: &[Self::Record], out: &mut Outbox<Self::Message, Self::Record>) -> Self;
 
-    /// A client requests a write.
     fn request(&mut self, write: Write, out: &mut Outbox<Self::Message, Self::Record>);
 
     /// A message arrived. It may be late, and it may arrive twice.
@@ -226,7 +209,6 @@ pub struct Outbox<M, R> {
 }
 
 impl<M, R> Outbox<M, R> {
-    /// Sends a message now.
     pub fn send(&mut self, to: Id, message: M) {
         self.outputs.push(Output::Send { to, message });
     }
@@ -237,7 +219,6 @@ impl<M, R> Outbox<M, R> {
         self.send_after(self.appended, to, message);
     }
 
-    /// Sends a message to each of `recipients` now.
     pub fn broadcast(&mut self, recipients: impl Iterator<Item = Id>, message: M)
     where
         M: Clone,
@@ -278,7 +259,6 @@ impl<M, R> Outbox<M, R> {
         self.outputs.push(Output::Append(record));
     }
 
-    /// Reports a decision.
     pub fn commit(&mut self, slot: u64, decision: impl Into<Decision>) {
         self.outputs.push(Output::Commit { slot, decision: decision.into() });
     }
@@ -289,17 +269,14 @@ impl<M, R> Outbox<M, R> {
         self.after(self.appended, Output::Commit { slot, decision });
     }
 
-    /// Answers a client.
     pub fn reply(&mut self, write: Write, answer: Answer) {
         self.outputs.push(Output::Reply { write, answer });
     }
 
-    /// The number of records in the log.
     pub fn appended(&self) -> u64 {
         self.appended
     }
 
-    /// The number of durable records.
     pub fn durable(&self) -> u64 {
         self.durable
     }
@@ -335,7 +312,6 @@ impl<P: Protocol> Instance<P> {
         (member, outputs)
     }
 
-    /// Handles one input.
     pub fn step(&mut self, input: Input<P::Message>) -> Vec<OutputOf<P>> {
         let Instance { protocol, outbox, .. } = self;
         match input {
@@ -355,7 +331,6 @@ impl<P: Protocol> Instance<P> {
         (self.outbox.appended, self.outbox.durable)
     }
 
-    /// The protocol's state.
     pub fn protocol(&self) -> &P {
         &self.protocol
     }

@@ -22,7 +22,6 @@ pub enum Mutation {
     ShorterLogsWin,
 }
 
-/// Returns true if `mutation` is on in this thread.
 #[cfg(not(test))]
 pub const fn is_on(_: Mutation) -> bool {
     false
@@ -45,7 +44,6 @@ mod switch {
         ON.set(mutation);
     }
 
-    /// Returns true if `mutation` is on in this thread.
     pub fn is_on(mutation: Mutation) -> bool {
         ON.get() == Some(mutation)
     }

@@ -24,7 +24,6 @@ svg { display: block; font: 13px system-ui, sans-serif } svg text { fill: var(--
 code { font: 14px ui-monospace, monospace }
 ";
 
-/// A whole page.
 pub fn document(title: &str, body: &Markup) -> String {
     html! {
         (DOCTYPE)

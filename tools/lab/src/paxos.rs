@@ -36,7 +36,6 @@ impl fmt::Display for Ballot {
 /// The value that an acceptor has accepted last in each slot, and its ballot.
 type Accepted = BTreeMap<u64, (Ballot, Option<Write>)>;
 
-/// A message of Paxos.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Message {
     /// Phase 1a, for this slot and all later ones.
@@ -118,7 +117,6 @@ enum Proposer {
     Leading(BTreeMap<u64, (Option<Write>, BTreeSet<Id>)>),
 }
 
-/// One member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Paxos {
     config: MemberConfig,

@@ -32,11 +32,9 @@ struct EntryId {
 pub enum Message {
     /// A candidate requests a vote, with the term and the index of its last entry.
     RequestVote(u32, (u32, u64)),
-    /// The vote.
     Vote(u32, bool),
     /// The leader sends an entry.
     Append {
-        /// The leader's term.
         term: u32,
         /// The index and the term of the entry before it.
         after: (u64, u32),
@@ -108,7 +106,6 @@ enum Role {
     },
 }
 
-/// One member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Raft {
     config: MemberConfig,

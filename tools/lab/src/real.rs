@@ -41,7 +41,6 @@ const RECORD: usize = 100;
 pub struct Metrics {
     /// Median latency with one request in flight, in µs.
     pub p50_us: f64,
-    /// The 99th percentile.
     pub p99_us: f64,
     /// Committed writes per second with [`OUTSTANDING`] requests in flight.
     pub writes_per_second: f64,
@@ -63,9 +62,6 @@ enum ClientEvent {
 }
 
 /// Measures a protocol for two times `time`, with the logs in new directories inside `dir`.
-///
-/// # Errors
-/// When a log cannot be written, or when the members do not answer.
 pub fn measure<P>(dir: &Path, members: u8, time: Duration) -> Result<Metrics, String>
 where
     P: Protocol + Send,

@@ -45,7 +45,6 @@ impl Registers {
         };
     }
 
-    /// The locked registers.
     pub fn locked(&self) -> Vec<u32> {
         self.locks.keys().copied().collect()
     }

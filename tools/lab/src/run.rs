@@ -45,10 +45,6 @@ pub(crate) fn members(text: &str) -> Result<u8, String> {
     })
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// See [`Failure`].
 pub fn run(options: &RunOptions, out: &mut dyn std::io::Write) -> Result<(), Failure> {
     with_protocol!(options.protocol, P => play::<P>(options, out))
 }

@@ -18,7 +18,6 @@ pub enum SafetyProperty {
 }
 
 impl SafetyProperty {
-    /// All safety properties.
     pub const ALL: [SafetyProperty; 3] =
         [SafetyProperty::Agreement, SafetyProperty::Validity, SafetyProperty::Integrity];
 }
@@ -46,7 +45,6 @@ pub struct History {
 }
 
 impl History {
-    /// A client requests a write.
     pub fn request(&mut self, write: Write) {
         self.requested.insert(write);
     }
@@ -57,7 +55,6 @@ impl History {
         self.request(write);
     }
 
-    /// A member reports a decision.
     pub fn decide(&mut self, by: Id, slot: u64, decision: Decision) {
         let (first, who) = *self.decided.entry(slot).or_insert((decision, by));
         if first != decision {
@@ -81,7 +78,6 @@ impl History {
         }
     }
 
-    /// A member answers a client.
     pub fn answer(&mut self, write: Write, answer: Answer) {
         self.answers.insert(write, answer);
         if (answer == Answer::Committed) != self.slots.contains_key(&write) {
@@ -89,7 +85,6 @@ impl History {
         }
     }
 
-    /// The answer for a write.
     pub fn answer_for(&self, write: Write) -> Option<Answer> {
         self.answers.get(&write).copied()
     }
@@ -99,7 +94,6 @@ impl History {
         self.slots.get(&write).map_or(0, |(_, members)| members.len())
     }
 
-    /// The number of committed writes.
     pub fn committed(&self) -> usize {
         self.slots.len()
     }
@@ -109,7 +103,6 @@ impl History {
         self.broken.get(&property).map(String::as_str)
     }
 
-    /// Returns true if all safety properties were kept.
     pub fn is_sound(&self) -> bool {
         self.broken.is_empty()
     }

@@ -18,7 +18,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The size and the speed of a simulation.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// The number of members.
     pub members: u8,
     /// The seed. 0 means that nothing varies.
     pub seed: u64,
@@ -28,7 +27,6 @@ pub struct Settings {
     pub flush: u64,
     /// The time between two ticks of a member.
     pub tick: u64,
-    /// See [`MemberConfig::timeout_ticks`].
     pub timeout_ticks: u32,
     /// Whether to record what happens, for a diagram.
     pub trace: bool,
@@ -43,9 +41,7 @@ impl Default for Settings {
 /// The random faults of the network, each as a probability.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NetworkFaults {
-    /// A message is lost.
     pub loss: f64,
-    /// A message arrives twice.
     pub duplication: f64,
     /// Reordering: a message takes up to ten times as long, so that later ones overtake it.
     pub detour: f64,
@@ -55,33 +51,25 @@ pub struct NetworkFaults {
 #[deprecated(note = "renamed to `NetworkFaults`")]
 pub type Weather = NetworkFaults;
 
-/// One event of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A message between members.
     Message {
-        /// The sender.
         from: Id,
-        /// The receiver.
         to: Id,
-        /// What it says.
         text: String,
         /// When it was sent.
         sent: u64,
         /// When it arrived, or got lost.
         ended: u64,
-        /// Whether it arrived.
         arrived: bool,
         /// It is a heartbeat, or the same as the last message to this receiver.
         is_routine: bool,
     },
     /// Something at one member.
     Local {
-        /// The member.
         member: Id,
-        /// When.
         at: u64,
-        /// What happens.
         text: String,
         /// The member stops or starts with this event.
         change: Option<bool>,
@@ -119,7 +107,6 @@ struct Node<P: Protocol> {
 /// A time during which a member held locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Locked {
-    /// The member.
     pub member: Id,
     /// When the first lock was taken.
     pub from: u64,
@@ -127,7 +114,6 @@ pub struct Locked {
     pub upto: Option<u64>,
 }
 
-/// A running simulation.
 pub struct Simulation<P: Protocol> {
     settings: Settings,
     now: u64,
@@ -135,7 +121,6 @@ pub struct Simulation<P: Protocol> {
     numbers: u64,
     nodes: Vec<Node<P>>,
     random: SmallRng,
-    /// The faults of the network.
     pub weather: NetworkFaults,
     /// Members in different groups cannot reach each other.
     groups: BTreeMap<Id, u8>,
@@ -143,7 +128,6 @@ pub struct Simulation<P: Protocol> {
     cuts: BTreeSet<(Id, Id)>,
     /// What was decided, and the safety properties that were broken.
     pub history: History,
-    /// What happened.
     pub events: Vec<Event>,
     /// The first event that is worth drawing.
     pub prologue: usize,
@@ -194,12 +178,10 @@ impl<P: Protocol> Simulation<P> {
         simulation
     }
 
-    /// The time.
     pub fn now(&self) -> u64 {
         self.now
     }
 
-    /// All members.
     pub fn members(&self) -> impl Iterator<Item = Id> + use<P> {
         (1..=self.settings.members).map(Id)
     }
@@ -309,7 +291,6 @@ impl<P: Protocol> Simulation<P> {
         true
     }
 
-    /// Runs for some time.
     pub fn run_for(&mut self, time: u64) {
         self.run_until(time, |_| false);
     }
@@ -322,7 +303,6 @@ impl<P: Protocol> Simulation<P> {
         self.run_until(10_000, |simulation| simulation.events[seen..].iter().any(begins))
     }
 
-    /// Runs until a client has its answer.
     pub fn run_until_answered(&mut self, write: Write) -> bool {
         self.run_until(10_000, |simulation| simulation.history.answer_for(write).is_some())
     }

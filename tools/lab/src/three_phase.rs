@@ -23,18 +23,15 @@ use crate::registers::{Registers, Undo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// A message of three-phase commit.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Message {
     /// The coordinator requests a vote.
     Prepare(Write),
-    /// The participant's vote.
     Vote(Write, bool),
     /// All have voted yes.
     PreCommit(Write),
     /// The participant has the pre-commit on its disk.
     Acknowledge(Write),
-    /// The decision.
     Decided(Write, bool),
     /// A member without a coordinator requests the others' states.
     Ask(Write),
@@ -66,14 +63,12 @@ impl fmt::Display for Message {
     }
 }
 
-/// A record in a member's log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record {
     /// This member votes yes.
     Prepared(Write, Undo),
     /// All have voted yes.
     PreCommitted(Write),
-    /// The decision.
     Decided(Write, bool),
 }
 

@@ -27,7 +27,6 @@ pub enum Message {
     Prepare(Write),
     /// The participant's vote. Yes is a promise to commit if told so.
     Vote(Write, bool),
-    /// The decision.
     Decided(Write, bool),
     /// A participant in doubt requests the decision.
     Ask(Write),
@@ -44,12 +43,10 @@ impl fmt::Display for Message {
     }
 }
 
-/// A record in a member's log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record {
     /// This member votes yes. The record has what it needs to commit and to abort.
     Prepared(Write, Undo, Id),
-    /// The decision.
     Decided(Write, bool),
 }
 

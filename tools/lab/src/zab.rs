@@ -29,14 +29,12 @@ use std::time::Duration;
 /// A transaction: its zxid and the write.
 type Txn = (Zxid, Write);
 
-/// What members send to each other.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
     /// A vote of the election.
     Vote(Notification<'static>),
     /// The packet with this number on a link.
     Packet(u64, u32, Body),
-    /// The link is closed.
     Closed(u64),
 }
 
@@ -79,14 +77,12 @@ impl fmt::Display for Shown {
     }
 }
 
-/// A record on the disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record {
     /// Never to follow the leader of an earlier epoch.
     Promised(u32),
     /// The epoch of this member's history.
     Adopted(u32),
-    /// A transaction.
     Txn(Txn),
     /// The history ends here.
     Truncated(Zxid),
@@ -144,7 +140,6 @@ impl Link {
     }
 }
 
-/// One member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Zab {
     config: MemberConfig,

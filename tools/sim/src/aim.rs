@@ -72,13 +72,10 @@ pub enum Trigger {
 /// The members that crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Victims {
-    /// Only the subject.
     Subject,
-    /// The subject and its leader.
     SubjectAndLeader,
     /// Member `n` if bit `n` is set.
     Members(u32),
-    /// All members.
     All,
 }
 
@@ -95,22 +92,18 @@ pub enum Restart {
     Last(usize),
 }
 
-/// One aimed crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Crash {
-    /// What it waits for.
     pub trigger: Trigger,
     /// The number of occurrences of the trigger that pass first.
     pub skip: u32,
     /// The time from the trigger to the crash. A crash during a file operation has none.
     pub delay: Duration,
-    /// Who crashes.
     pub victims: Victims,
     /// The victims lose power. Otherwise their processes are killed.
     pub power: bool,
     /// Just before the crash, a bit flips on the disk of the subject, if the ensemble can do without its history.
     pub corrupts: bool,
-    /// Who restarts when.
     pub restart: Restart,
 }
 

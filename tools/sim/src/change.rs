@@ -21,7 +21,6 @@ use std::collections::BTreeMap;
 /// The lines of some servers.
 pub(super) type Lines = BTreeMap<ServerId, ServerSpec>;
 
-/// A kind of change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A server that is no member becomes a voter.
@@ -57,7 +56,6 @@ pub enum Change {
 /// The member that a change concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
-    /// The leader.
     Leader,
     /// Any other member.
     Learner,
@@ -87,7 +85,6 @@ pub(super) struct ChangeRequest {
     version: i64,
     /// The members afterwards, unless they depend on the changes that come first.
     pub(super) result: Option<Configuration>,
-    /// It must be refused.
     pub(super) is_invalid: bool,
 }
 

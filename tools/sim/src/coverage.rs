@@ -9,11 +9,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 corral_engine::probes! {
-    /// A crash has interrupted a write of the epochs or of the high-water mark.
     CrashDuringMetadataWrite,
-    /// A crash has interrupted a periodic snapshot.
     CrashDuringSnapshot,
-    /// A crash has interrupted the work on a segment.
     CrashDuringSegmentWork,
     /// A restart has found the history from before an interrupted truncation.
     InterruptedTruncationUndone,
@@ -23,29 +20,22 @@ corral_engine::probes! {
     InterruptedInstallationUndone,
     /// A restart has found the snapshot of an interrupted installation.
     InterruptedInstallationCompleted,
-    /// A write to a closed peer has reset a connection.
     ConnectionReset,
     /// A stream has queued a chunk just before the core that waits for it went to sleep.
     PieceQueuedBeforeSleep,
-    /// A child watch has fired.
     ChildWatchFired,
     /// A multi has failed after some of its operations had succeeded.
     MultiRolledBack,
     /// A client has repeated a write after a reconnect.
     WriteRetried,
-    /// A member has completed a graceful shutdown.
     GracefulShutdown,
-    /// A crash has interrupted the storing of a membership.
     CrashDuringMembershipWrite,
     /// A new leader has completed a change that it had stored, but not logged.
     ChangeActiveWithoutTransaction,
-    /// A change was refused, because another one was in progress.
     ChangeRefusedAsConcurrent,
     /// A change was refused, because its voters had no quorum.
     ChangeRefusedWithoutQuorum,
-    /// A single voter has got others.
     GrownFromOneVoter,
-    /// A change has left a single voter.
     ShrunkToOneVoter,
     /// A change has kept none of the voters.
     AllVotersReplaced,
@@ -80,7 +70,6 @@ impl Coverage {
         COLLECTED.take()
     }
 
-    /// Adds the hits of other runs.
     pub fn add(&mut self, other: &Coverage) {
         for (name, hits) in other.hits() {
             *self.0.entry(name).or_default() += hits;

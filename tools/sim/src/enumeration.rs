@@ -23,7 +23,6 @@ const SEEDS_MAX: u64 = 200;
 /// One crash during one synchronization.
 #[derive(Clone, Copy, Debug)]
 pub struct Case {
-    /// The synchronization.
     pub setup: Setup,
     seed: u64,
     crash: Crash,

@@ -31,7 +31,6 @@ pub(super) fn fingerprint(bytes: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// The history of the ensemble.
 #[derive(Default)]
 pub(super) struct History {
     /// All committed transactions, in order.
@@ -144,7 +143,6 @@ impl History {
         self.epochs.last_key_value().map_or(0, |(_, count)| *count)
     }
 
-    /// Number of established epochs.
     pub(super) fn epochs(&self) -> usize {
         self.epochs.len()
     }

@@ -17,12 +17,10 @@ pub fn begin(writes: bool) {
     STEP.set(0);
 }
 
-/// Sets the number of the current step.
 pub(super) fn step(number: u64) {
     STEP.set(number);
 }
 
-/// The current step of this thread's run.
 pub fn current_step() -> u64 {
     STEP.get()
 }

@@ -28,21 +28,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// One life of a member: its process from start to death.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LifeId {
-    /// The index of the member.
     pub(super) member: usize,
     /// Counts the lives of the member, from 1.
     pub(super) number: u64,
 }
 
-/// The two ends of a wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Side {
-    /// The member that was called.
     Called,
-    /// The member that has opened it.
     Dialer,
 }
 
@@ -57,7 +52,6 @@ impl Side {
     }
 }
 
-/// Identifies a wire.
 pub(super) type WireId = u64;
 
 /// What a member uses its end of a wire for, and how it calls it.
@@ -71,7 +65,6 @@ pub(super) enum Purpose {
 struct Lane {
     sent: VecDeque<u8>,
     arrived: VecDeque<u8>,
-    /// Its capacity in bytes.
     capacity: usize,
     /// The other end has found it full, and waits to write again.
     is_full: bool,
@@ -86,7 +79,6 @@ struct Lane {
     /// The other end has closed or died. `has_end`: this has arrived here.
     is_closed: bool,
     has_end: bool,
-    /// An arrival event is planned.
     is_planned: bool,
     /// Nothing has passed since then.
     stuck_since: Option<Duration>,
@@ -165,7 +157,6 @@ impl Wire {
     }
 }
 
-/// All wires.
 #[derive(Default)]
 pub(super) struct Wires {
     wires: BTreeMap<WireId, Wire>,
@@ -196,14 +187,11 @@ pub(super) struct ClosedLink {
 
 /// What a member finds at its end after an arrival.
 pub(super) struct Arrived {
-    /// There are bytes to read.
     pub(super) is_readable: bool,
-    /// The other end sends no more.
     pub(super) is_closed: bool,
 }
 
 impl Wires {
-    /// The current address of a host.
     pub(super) fn address(&self, host: usize) -> IpAddr {
         address_after(host, self.moves.get(&host).copied().unwrap_or_default())
     }
@@ -429,12 +417,10 @@ pub(super) struct Pipe {
 }
 
 impl Pipe {
-    /// The address of the host at the other end.
     pub(super) fn remote(&self) -> SocketAddr {
         (self.wires.borrow().wires[&self.id].addresses[self.side.other() as usize], 2888).into()
     }
 
-    /// Sets what its member uses the wire for.
     pub(super) fn is_for(&mut self, purpose: Purpose) {
         let wires = &mut *self.wires.borrow_mut();
         if let Some(wire) = wires.wires.get_mut(&self.id) {
@@ -618,7 +604,6 @@ impl Network {
         now < self.slow_until
     }
 
-    /// The delay of one message.
     pub(super) fn delay(&self, now: Duration, random: &mut SmallRng) -> Duration {
         let us = match random.random_range(0..40) {
             0 => random.random_range(500..20_000),

@@ -39,14 +39,11 @@ use rand::{RngExt, SeedableRng};
 use std::fmt;
 use std::time::Duration;
 
-/// The size of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
     /// Number of voting members.
     pub servers: usize,
-    /// Number of observers.
     pub observers: usize,
-    /// Number of clients.
     pub clients: usize,
     /// Number of steps until the faults end.
     pub steps: u64,
@@ -65,12 +62,9 @@ impl Size {
     }
 }
 
-/// The plan of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The seed of all random choices.
     pub seed: u64,
-    /// The size of the run.
     pub size: Size,
     /// The first member runs alone at the beginning. Then the others join it, with empty disks.
     pub grows: bool,
@@ -80,16 +74,13 @@ pub struct Plan {
     pub faults: Vec<Fault>,
 }
 
-/// One fault.
 #[derive(Clone, Debug)]
 pub struct Fault {
     /// Its number among the faults of the seed.
     pub number: usize,
     /// Its time since the beginning of the run.
     pub at: Duration,
-    /// What happens.
     pub kind: Kind,
-    /// How long it lasts.
     pub lasts: Duration,
 }
 
@@ -106,7 +97,6 @@ pub enum Kind {
     PowerLoss(usize),
     /// All members lose power at once.
     Blackout,
-    /// A process is paused.
     Pause(usize),
     /// A network partition: members on different sides cannot reach each other.
     Partition(Vec<bool>),
@@ -118,7 +108,6 @@ pub enum Kind {
     StaleName(usize, StaleAnswer),
     /// A connection between members breaks.
     BrokenConnection(u32),
-    /// A member's disk is slow.
     SlowDisk(usize),
     /// A member's disk hangs: it completes no write.
     HungDisk(usize),
@@ -193,7 +182,6 @@ pub enum StartFault {
     PowerLoss(u32),
     /// The system refuses one file operation, after this number of others.
     Refused(u32, Refusal),
-    /// The disks are read-only.
     ReadOnly,
     /// The disk of the log is not mounted, or an empty one is mounted over it.
     NoLogDisk,
@@ -212,9 +200,7 @@ pub enum StartFault {
 pub enum Refusal {
     /// For any other reason: an I/O error, or too many open files.
     Other,
-    /// The disk is full.
     NoSpace,
-    /// It is not allowed.
     NoPermission,
 }
 
@@ -353,7 +339,6 @@ const KINDS: [(u32, Draw); 22] = [
 const LOSSES: [Loss; 5] = [Loss::FlippedBit, Loss::EmptyDisk, Loss::EmptyDisk, Loss::OlderLog, Loss::BrokenLogDisk];
 
 impl Plan {
-    /// Draws the plan of a seed.
     pub fn new(seed: u64, size: Size) -> Plan {
         if seed % 25 == 24 && size.servers >= 3 {
             return Plan::with_gray_failures(seed, size);

@@ -19,11 +19,8 @@ pub const KEEPER_SEEDS: u64 = 1_000_000_000;
 /// The limits, sizes and workload of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// The memory bounds of every member.
     pub bounds: Bounds,
-    /// `syncLimit`, in ticks.
     pub sync_limit: u32,
-    /// The size of a log segment in bytes.
     pub segment_bytes: u64,
     /// The size in bytes of each member's volume, which nobody enlarges. `None` is unlimited.
     pub volume_bytes: Option<u64>,
@@ -206,7 +203,6 @@ impl Settings {
         time * if self.has_production_timeouts { 40 } else { 1 }
     }
 
-    /// `tickTime`.
     pub(super) fn tick(&self) -> Duration {
         self.scaled(Duration::from_millis(50))
     }
@@ -221,7 +217,6 @@ impl Settings {
         !self.has_zookeeper_members && self.drill != Some(Drill::PowerCuts)
     }
 
-    /// `initLimit`, in ticks.
     pub(super) fn init_limit(&self) -> u32 {
         if self.has_production_timeouts { 10 } else { 8 }
     }

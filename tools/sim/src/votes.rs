@@ -18,10 +18,8 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(125);
 /// [`VoteOptions::retry`], in the same proportion.
 const RETRY: Duration = Duration::from_micros(12_500);
 
-/// `observerMasterPort`.
 pub(super) const OBSERVER_MASTER_PORT: u16 = 2191;
 
-/// What `core-0` orders.
 pub(super) enum VoteCommand {
     Send(ServerId, Notification<'static>),
     Dial(ServerId, PeerPort),
@@ -47,7 +45,6 @@ pub(super) struct VoteThread {
     pub(super) called: Vec<Pipe>,
     pub(super) events: Vec<usize>,
     pub(super) resolved: Vec<ResolvedMember>,
-    /// When its timer fires next.
     pub(super) wakes_at: Duration,
 }
 

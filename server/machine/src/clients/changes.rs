@@ -16,16 +16,13 @@ pub struct CoreSet(u64);
 impl CoreSet {
     /// The number of cores that it can tell apart.
     pub(super) const DISTINCT: usize = u64::BITS as usize;
-    /// No core.
     pub const NONE: CoreSet = CoreSet(0);
     const ALL: CoreSet = CoreSet(u64::MAX);
 
-    /// One core.
     pub fn of(core: usize) -> CoreSet {
         CoreSet(1 << (core % CoreSet::DISTINCT))
     }
 
-    /// Returns true if the set has this core.
     pub fn contains(self, core: usize) -> bool {
         self.0 & CoreSet::of(core).0 != 0
     }
@@ -61,7 +58,6 @@ struct Entry {
 }
 
 impl Changes {
-    /// Appends a copy of a change that concerns all cores.
     pub fn push(&mut self, change: ChangeRef<'_>) {
         self.push_for(CoreSet::ALL, change);
     }
@@ -105,12 +101,10 @@ impl Changes {
         }
     }
 
-    /// Returns true if a change concerns this core.
     pub fn concern(&self, core: usize) -> bool {
         self.cores.contains(core)
     }
 
-    /// Returns true if there is no change.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }

@@ -48,11 +48,8 @@ pub struct Delivery {
 pub enum Item {
     /// The reply to a request.
     Reply {
-        /// The connection that sent the request.
         conn: ConnId,
-        /// The client's number for the request.
         xid: Xid,
-        /// The operation.
         op: OpCode,
         /// The zxid of the reply. The reply is sent after all events up to this zxid.
         zxid: Zxid,
@@ -63,21 +60,17 @@ pub enum Item {
     },
     /// The watch that the piggybacked read before this item has set.
     Watch {
-        /// The connection that sent the read.
         conn: ConnId,
-        /// What it waits for.
         kind: WatchKind,
         /// The range of its path in [`Delivery::bytes`].
         path: Range<usize>,
     },
     /// The tree has the transaction for which the connection's handshake has waited.
     CaughtUp {
-        /// The connection that sent the handshake.
         conn: ConnId,
     },
     /// The result of a handshake: the opened or renewed session, or `None` if there is no such session.
     Session {
-        /// The connection that sent the handshake.
         conn: ConnId,
         /// The session and its timeout in ms.
         opened: Option<(SessionId, i32)>,
@@ -85,7 +78,6 @@ pub enum Item {
     /// The session of a connection is global, so it needs a lease from now on. This follows the result of its
     /// handshake, or the upgrade of a local session.
     Lease {
-        /// The connection.
         conn: ConnId,
         /// By how much a lease outlasts a third of the session's timeout.
         slack: Duration,
@@ -96,13 +88,11 @@ pub enum Item {
     Confirmed(ReportNumber),
     /// The connection has lost its session and must be closed without another message.
     Close {
-        /// The connection to close.
         conn: ConnId,
     },
     /// This member stops serving, or serves in another way. All connections that have or request a session are
     /// closed.
     CloseAll {
-        /// True if it serves read-only clients from now on.
         read_only: bool,
     },
     /// This member has lost its leader or its leadership. Connections stay open, and get no further reply or event.
@@ -113,7 +103,6 @@ pub enum Item {
     Release {
         /// The connection. `None` stands for all of them, and ends a hold.
         conn: Option<ConnId>,
-        /// Why it cannot continue.
         reason: ReleaseReason,
     },
     /// This member begins to serve, and offers these extensions of ClickHouse Keeper.
@@ -134,7 +123,6 @@ impl Delivery {
         std::mem::replace(self, Delivery { items, bytes, ..Delivery::default() })
     }
 
-    /// Appends the items of `later`.
     pub(crate) fn append(&mut self, later: Delivery) {
         let offset = self.bytes.len();
         self.bytes.extend_from_slice(&later.bytes);
@@ -146,7 +134,6 @@ impl Delivery {
         }
     }
 
-    /// Returns true if the delivery has neither messages nor changes.
     pub fn is_empty(&self) -> bool {
         self.items.is_empty() && self.changes.is_none()
     }

@@ -6,7 +6,6 @@ use crate::coverage::Probe;
 use std::fmt;
 use std::time::Duration;
 
-/// The limits of one hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HoldLimits {
     /// When it ends at the latest.

@@ -82,10 +82,8 @@ pub struct SessionPasswords {
 }
 
 impl SessionPasswords {
-    /// Parses entries that are separated by commas or line breaks. Lines that begin with `#` are comments.
-    ///
-    /// # Errors
-    /// What is wrong with the list, without its text.
+    /// Parses entries that are separated by commas or line breaks. Lines that begin with `#` are comments. An error
+    /// does not quote the list.
     pub fn parse(text: &str) -> Result<SessionPasswords, String> {
         if text.trim_end().ends_with(',') {
             return Err("the list ends with a comma, so a space or a line break may have cut it off".to_owned());
@@ -127,12 +125,10 @@ impl SessionPasswords {
         matches!(self.issuing, Key::Public)
     }
 
-    /// Returns true if knowing a session's id is enough to resume it here.
     pub fn accepts_public(&self) -> bool {
         self.keys().any(|key| matches!(key, Key::Public))
     }
 
-    /// Returns true if any of the keys is a secret.
     pub fn has_secret(&self) -> bool {
         self.keys().any(|key| matches!(key, Key::Secret(_)))
     }

@@ -109,9 +109,7 @@ impl Watcher {
 /// A connection waits for changes of the data at a path.
 #[derive(Clone, Copy, Debug)]
 pub struct DataWatch<'a> {
-    /// The connection.
     pub slot: u32,
-    /// The path.
     pub path: &'a str,
 }
 
@@ -121,7 +119,6 @@ pub struct Watches {
     watchers: Slots<Watcher>,
     /// Finds a watcher by the hash of its key. It has those of all paths with several watchers of one kind.
     by_key: WatchIndex,
-    /// Finds a path by its hash.
     index: WatchIndex,
     hasher: FixedState,
     /// The newest watcher of each connection.
@@ -138,7 +135,6 @@ pub struct Watches {
     recursive: BTreeSet<(Number, u32)>,
     /// Length in bytes of the longest path that ever had a recursive watch. Longer ancestors need no search either.
     longest_recursive: usize,
-    /// See [`Watches::expect`].
     expected: usize,
     filter: Option<FilterEntries>,
 }
@@ -181,7 +177,6 @@ impl Watches {
         }
     }
 
-    /// Undoes [`Watches::expect`].
     pub(super) fn forget(&mut self, key: FilterKey) {
         if mutation::is_on(Mutation::PiggybackedWatchesMissChanges) {
             return;
@@ -192,7 +187,6 @@ impl Watches {
         }
     }
 
-    /// Returns true if a watch is expected.
     pub fn expects_any(&self) -> bool {
         self.expected > 0
     }
@@ -303,13 +297,11 @@ impl Watches {
         self.by_key.find(self.hasher.hash_one(key), is_match)
     }
 
-    /// Enters a watcher into the index.
     fn index_watcher(&mut self, number: Number) {
         let Watches { watchers, by_key, hasher, .. } = self;
         by_key.insert(number, |other| hasher.hash_one(watchers[*other].key()));
     }
 
-    /// Removes a watcher with this key from the index.
     fn unindex_watcher(&mut self, number: Number, key: (Number, u8, u32)) {
         self.by_key.remove(number, self.hasher.hash_one(key));
     }
@@ -534,17 +526,14 @@ impl Watches {
         !self.by_conn.contains_key(&slot)
     }
 
-    /// The number of watches.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// The number of watches of a connection.
     pub fn count_of(&self, slot: u32) -> u32 {
         self.counts.get(slot as usize).copied().unwrap_or(0)
     }
 
-    /// Returns true if there are no watches.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }

@@ -177,7 +177,6 @@ impl Shard {
 }
 
 impl WatchFilter {
-    /// An empty filter.
     pub fn new(seed: u64) -> WatchFilter {
         WatchFilter {
             shards: (0..PARTS).map(|_| CachePadded::default()).collect(),
@@ -254,7 +253,6 @@ pub struct FilterEntries {
 }
 
 impl FilterEntries {
-    /// The entries of a core that has none yet.
     pub fn new(filter: Arc<WatchFilter>, core: usize) -> FilterEntries {
         FilterEntries { filter, core: core as u32 & CORE_BITS }
     }
@@ -277,7 +275,6 @@ impl FilterEntries {
         self.filter.summaries[index].add(fingerprint);
     }
 
-    /// Removes an entry that was added.
     pub(super) fn remove(&mut self, scope: Scope, path: &str) {
         let path = entered_path(scope, path);
         if scope == Scope::Subtree {

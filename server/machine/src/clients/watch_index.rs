@@ -29,13 +29,11 @@ impl WatchIndex {
         self.parts[part(hash)].find(hash, is_match).copied()
     }
 
-    /// Adds a number that the index does not have.
     pub(super) fn insert(&mut self, number: u32, hash_of: impl Fn(&u32) -> u64) {
         let hash = hash_of(&number);
         self.parts[part(hash)].insert_unique(hash, number, hash_of);
     }
 
-    /// Removes a number that the index has.
     pub(super) fn remove(&mut self, number: u32, hash: u64) {
         self.parts[part(hash)].find_entry(hash, |other| *other == number).expect("the index has it").remove();
     }

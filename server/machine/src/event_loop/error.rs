@@ -30,7 +30,6 @@ pub enum TurnError {
         log_dir.display()
     )]
     ShortLog {
-        /// The directory of the log.
         log_dir: PathBuf,
         /// Its last transaction.
         end: Zxid,
@@ -45,7 +44,6 @@ pub enum TurnError {
         log_dir.display()
     )]
     StandaloneData {
-        /// The directory of the log.
         log_dir: PathBuf,
         /// Its last transaction.
         last: Zxid,
@@ -57,7 +55,6 @@ pub enum TurnError {
         snapshot_dir.display()
     )]
     PartialSnapshot {
-        /// The directory of the snapshots.
         snapshot_dir: PathBuf,
         /// What the tree lacks.
         missing: PartialTree,

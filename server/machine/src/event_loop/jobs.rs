@@ -25,7 +25,6 @@ const DISK_FULL_BACKOFF_MAX: Duration = Duration::from_secs(32);
 
 /// Work that goes on beside the turns.
 pub enum Job {
-    /// Take a snapshot.
     Snapshot {
         /// The directory. Another disk may cover it when the job begins.
         dir: SnapshotDir,
@@ -41,9 +40,7 @@ pub enum Job {
     RecordHighWaterMark(LogProgress),
     /// Delete the snapshots that are not retained. It never runs beside a snapshot.
     Purge(SnapshotDir, PurgeOrder),
-    /// Check the files of the history.
     Scrub(ScrubOrder),
-    /// Compact these segments of the log.
     Compact(Vec<PathBuf>),
 }
 
@@ -57,9 +54,6 @@ pub struct LogProgress {
 
 impl LogProgress {
     /// Syncs the log if necessary, and then writes the mark.
-    ///
-    /// # Errors
-    /// The directory was replaced, or a disk has failed.
     pub fn store(self, files: &dyn Files) -> Result<(), StorageError> {
         self.barrier.sync()?;
         self.dir.store_progress(files, self.mark, self.committed)
@@ -68,9 +62,7 @@ impl LogProgress {
 
 /// What a job has found or done.
 pub enum JobEvent {
-    /// A snapshot has ended.
     Snapshot(SnapshotOutcome),
-    /// A purge has ended.
     Purged(Result<Purged, StorageError>),
     /// A check has come further.
     Scrub(ScrubEvent),
@@ -83,7 +75,6 @@ pub enum JobEvent {
 pub enum ScrubEvent {
     /// A file was read: its number of bytes.
     Read(u64),
-    /// A file is corrupt.
     Corrupt(Corruption),
     /// All files were checked.
     Ended,
@@ -111,10 +102,7 @@ pub trait Jobs {
     /// Cancels all jobs, and waits until nobody else uses the files of the history.
     fn cancel_jobs(&mut self, history: &mut History);
     /// Does slow work that a member must wait for, such as writing a whole history. Until it is done the member takes
-    /// part in nothing, but the server counts as alive.
-    ///
-    /// # Errors
-    /// One line for the operator. The work was not begun.
+    /// part in nothing, but the server counts as alive. After an error, the work was not begun.
     fn run_blocking(&mut self, work: &mut (dyn FnMut() + Send)) -> Result<(), String> {
         work();
         Ok(())

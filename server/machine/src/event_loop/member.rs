@@ -10,14 +10,11 @@ use corral_engine::txnlog::LogOptions;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// Options of a member.
 #[derive(Clone, Debug)]
 pub struct DriverOptions {
     /// One tick (`tickTime`).
     pub tick: Duration,
-    /// Where and how the log is written.
     pub log: LogOptions,
-    /// Where and how snapshots are written.
     pub snapshots: SnapshotOptions,
     /// The upper bound for the transactions between two snapshots.
     pub snapshot_after_txns: u64,
@@ -25,7 +22,6 @@ pub struct DriverOptions {
     pub snapshot_after_bytes: RangeInclusive<u64>,
     /// The bound for transactions also waits for a log of about the snapshot's size.
     pub snapshots_follow_size: bool,
-    /// When the files of the history are checked.
     pub scrub: ScrubOptions,
     /// A learner is sent a range of the log instead of a snapshot if that range is at most this fraction of
     /// the newest snapshot's uncompressed size. `None`: the on-disk log is never sent.
@@ -41,7 +37,6 @@ pub struct DriverOptions {
     pub seed: u64,
 }
 
-/// When files are checked, and what happens to corrupt ones.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ScrubOptions {
     /// Time between the beginnings of two checks. `None`: files are not checked.

@@ -114,7 +114,6 @@ pub enum TurnEvent<'a> {
 pub enum StreamRequest {
     /// A snapshot of the tree.
     Tree {
-        /// The link to the learner.
         link: LinkId,
         /// The tree is sent as it is at this zxid or a little later.
         zxid: Zxid,
@@ -123,7 +122,6 @@ pub enum StreamRequest {
     },
     /// A range of the log on the disk.
     Log {
-        /// The range.
         range: LogRange,
         /// The learner may be sent a checked `TRUNC` ([`corral_zab::sync`]).
         checks_trunc: bool,
@@ -132,14 +130,12 @@ pub enum StreamRequest {
 
 /// Everything that a machine needs from its environment. `D` is the log's disk, `S` a stream to another member.
 pub trait CoreEnvironment<D: Disk, S>: Jobs {
-    /// Returns the current monotonic time and wall-clock time.
     fn now(&self) -> Now;
     /// Sends pending output to the connections named by [`Worker::take_dirty`].
     fn flush(&mut self, worker: &mut Worker, now: Now);
 
     /// The next vote or dialled connection, if there is one.
     fn next_peer_event(&mut self) -> Option<PeerEvent<S>>;
-    /// Returns true if another vote or connection is waiting.
     fn has_peer_events(&self) -> bool;
     /// Sends a vote to another member over the election port. The message may be lost.
     fn notify(&mut self, to: ServerId, notification: Notification<'static>);
@@ -151,40 +147,24 @@ pub trait CoreEnvironment<D: Disk, S>: Jobs {
     /// Appends these credentials, which are durable, to the votes from now on.
     fn show_credentials(&mut self, _: &Credentials) {}
     /// Makes a membership durable, and then uses its addresses.
-    ///
-    /// # Errors
-    /// It cannot be stored.
     fn store_membership(&mut self, membership: &Membership) -> Result<(), StorageError>;
-    /// Closes the port for learners, and opens this one.
-    ///
-    /// # Errors
-    /// Returns a one-line message. The error is fatal.
+    /// Closes the port for learners, and opens this one. An error is fatal.
     fn listen(&mut self, port: Option<PeerPort>) -> Result<(), String>;
     /// The next learner that has connected, with its address.
     fn accept(&mut self) -> Option<(S, SocketAddr)>;
     /// Registers a link's stream for events. They are reported with [`CoreMachine::link_event`].
-    ///
-    /// # Errors
-    /// The error of the operating system.
     fn watch(&mut self, stream: &mut S, link: LinkId) -> io::Result<()>;
-    /// Starts to send `what` over a link, as a series of `chunks`. Sending may stop once `wanted` has been dropped.
-    ///
-    /// # Errors
-    /// Returns a one-line message. The error is fatal.
+    /// Starts to send `what` over a link, as a series of `chunks`. Sending may stop once `wanted` has been dropped. An
+    /// error is fatal.
     fn send(&mut self, what: StreamRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String>;
 
-    /// Opens the log at the end that recovery has found.
-    ///
-    /// # Errors
-    /// Returns a one-line message. The error is fatal.
+    /// Opens the log at the end that recovery has found. An error is fatal.
     fn open_log(&mut self, options: &LogOptions, recovered: &Recovered) -> Result<Log<D>, String>;
     /// Observes a step of the turn. Does nothing by default.
     fn observe(&mut self, _: TurnEvent<'_>) {}
 }
 
-/// The state of one core.
 pub struct CoreMachine<D: Disk, S> {
-    /// The clients of this core.
     pub clients: Clients,
     /// The member of the ensemble; only on `core-0`.
     pub driver: Option<ReplicaDriver<D, S>>,
@@ -230,10 +210,8 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         }
     }
 
-    /// Does all work of this core except reading from client sockets.
-    ///
-    /// # Errors
-    /// Every error is fatal, and nothing is acknowledged after it.
+    /// Does all work of this core except reading from client sockets. Every error is fatal, and nothing is acknowledged
+    /// after it.
     pub fn run_turn(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         match &mut self.driver {
             Some(driver) => Self::drive_replica(driver, &mut self.clients, now, environment)?,

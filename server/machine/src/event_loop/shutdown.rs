@@ -27,7 +27,6 @@ use std::time::Duration;
 /// How long a shutdown waits for requests in flight and for clients that do not read their replies.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A shutdown in progress.
 pub(super) struct Shutdown {
     deadline: Duration,
     /// The member's last transaction at the time when all cores were drained.

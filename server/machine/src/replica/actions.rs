@@ -9,7 +9,6 @@ use corral_engine::txnlog::RecordRun;
 use corral_zab::message::Message;
 use corral_zab::{Action, LinkId, ZabPeer};
 
-/// The actions that have not been executed yet.
 #[derive(Default)]
 pub(super) struct ActionQueue {
     /// The output of the current step, which the replica has yet to dispatch.
@@ -37,7 +36,6 @@ impl ActionQueue {
         self.delivered.take()
     }
 
-    /// Queues an action for the caller.
     pub(super) fn push(&mut self, action: Action) {
         if matches!(action, Action::StoreMembership(_)) {
             self.has_unstored_membership = true;
@@ -45,7 +43,6 @@ impl ActionQueue {
         self.for_caller.push(action);
     }
 
-    /// Queues a packet.
     pub(super) fn send(&mut self, link: LinkId, message: Message) {
         self.for_caller.push(Action::Send(link, message));
     }
@@ -55,12 +52,10 @@ impl ActionQueue {
         zab.logged(run, &mut self.for_caller);
     }
 
-    /// Discards the election notifications that have not been sent.
     pub(super) fn discard_notifications(&mut self) {
         self.for_caller.retain(|action| !matches!(action, Action::Notify(..)));
     }
 
-    /// Returns true if no action waits for the caller.
     pub(super) fn is_empty(&self) -> bool {
         self.for_caller.is_empty()
     }
@@ -69,7 +64,6 @@ impl ActionQueue {
         self.has_unstored_membership
     }
 
-    /// Takes the actions for the caller.
     pub(super) fn take(&mut self) -> Vec<Action> {
         debug_assert_eq!(
             self.has_unstored_membership,

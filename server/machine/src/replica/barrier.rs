@@ -29,7 +29,6 @@ pub enum Confirmation {
 
 /// A barrier that was sent in the current role.
 pub(super) struct Barrier {
-    /// The request that it answers.
     request: u64,
     /// No session is ever opened with this id.
     session: SessionId,

@@ -43,7 +43,6 @@ pub(super) const ACTIVE_SESSIONS_BYTES_MAX: usize = 12 << 16;
 
 /// Who waits for a reply of the leader.
 enum Requester<T> {
-    /// A client of this member.
     Client(T),
     /// The observer on this link, if this member is an observer master.
     Observer(LinkId),
@@ -163,13 +162,11 @@ impl FollowerState {
             || self.synced.iter().any(|sync| sync.client.conn == conn)
     }
 
-    /// Forwards a write to the leader.
     pub(super) fn forward(&mut self, request: Forwarded, actions: &mut ActionQueue) {
         actions.send(self.link, request.packet.clone());
         self.writes.push(request);
     }
 
-    /// Forwards a `sync` to the leader.
     pub(super) fn forward_sync(
         &mut self,
         client: PendingClient,
@@ -265,7 +262,6 @@ pub(super) fn request_packet(request: Bytes, who: Option<&Identities>) -> Messag
     Message { auth, ..Message::with(PacketKind::Request, Zxid(-1), request) }
 }
 
-/// The packet that requests the creation of a session.
 pub(super) fn create_session_packet(session: SessionId, timeout_ms: i32) -> Message {
     let body = timeout_ms.to_be_bytes();
     let request = ForwardedRequest { session, xid: Xid(0), op: OpCode::CreateSession.code(), body: &body };

@@ -64,13 +64,10 @@ pub(super) enum Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     Wait,
-    /// The connections continue.
     Resume,
-    /// All connections are closed.
     Release(ReleaseReason),
 }
 
-/// A hold in progress.
 pub struct Hold {
     options: HoldOptions,
     pub(super) limits: HoldLimits,

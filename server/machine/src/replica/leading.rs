@@ -38,7 +38,6 @@ struct WaitingRenewal {
     reply: Message,
 }
 
-/// The state of a leader.
 pub struct LeaderState {
     pub(super) sessions: Sessions,
     /// Only with local sessions.
@@ -167,7 +166,6 @@ impl LeaderState {
         }
     }
 
-    /// Records the size of a proposal.
     pub(super) fn record_proposal(&mut self, bytes: usize) {
         let [_, min, max] = self.proposal_bytes.unwrap_or([bytes; 3]);
         self.proposal_bytes = Some([bytes, min.min(bytes), max.max(bytes)]);
@@ -176,7 +174,6 @@ impl LeaderState {
 
 /// What operators can see.
 impl LeaderState {
-    /// Returns true if this leader has proposed to close the session.
     pub fn is_closing(&self, session: SessionId) -> bool {
         self.sessions.is_closing(session)
     }
@@ -186,22 +183,18 @@ impl LeaderState {
         self.sessions.buckets().collect()
     }
 
-    /// The writes that were refused because of a quota.
     pub fn quota_refusals(&self) -> Namespaces {
         self.sequencer.quota_refusals().clone()
     }
 
-    /// The number of `sync` requests of this member's clients that wait.
     pub fn pending_syncs(&self) -> usize {
         self.syncs.len()
     }
 
-    /// The number of handshakes that wait for a transaction.
     pub fn deferred_handshakes(&self) -> usize {
         self.handshakes.len()
     }
 
-    /// The number of resumptions that wait to be logged.
     pub fn waiting_resumptions(&self) -> usize {
         self.resumptions.len()
     }

@@ -123,7 +123,6 @@ pub struct Now {
     pub wall_ms: i64,
 }
 
-/// The settings of a replica.
 #[derive(Clone, Debug)]
 pub struct ReplicaOptions {
     /// The settings of the protocol. Its tick is also the unit of session expiry.
@@ -132,19 +131,16 @@ pub struct ReplicaOptions {
     pub membership: Membership,
     /// Whether a leader also serves clients (`leaderServes`).
     pub leader_serves: bool,
-    /// See [`ZabPeer::enable_early_commit`].
     pub early_commit: bool,
     /// How long this member must be without a quorum until it serves read-only clients. `None`: it never does.
     pub read_only_after: Option<Duration>,
     /// How clients are held through a change of leader.
     pub hold: HoldOptions,
-    /// Whether new sessions are local.
     pub local_sessions: LocalSessions,
     /// The first session id to assign ([`crate::requests::session::first_id`]).
     pub first_session: SessionId,
     /// A random seed, for the throttle and for the numbers of forwarded requests.
     pub seed: u64,
-    /// Authentication and access control.
     pub access: AccessOptions,
     /// Which optional features are on: TTL nodes, digests, quotas.
     pub rules: SequencerOptions,
@@ -152,14 +148,12 @@ pub struct ReplicaOptions {
     pub reaping: ReaperOptions,
     /// How many sessions clients may open or resume here in a given time. `None`: any number.
     pub throttle: Option<ThrottleOptions>,
-    /// The number of workers.
     pub cores: usize,
 }
 
 /// Bounds the work of one call of [`Replica::apply`].
 #[derive(Clone, Copy, Debug)]
 pub struct ApplyLimits {
-    /// The number of transactions.
     pub txns: usize,
     /// The total size of their records. The last transaction may exceed it.
     pub bytes: usize,
@@ -173,7 +167,6 @@ enum Role {
     Leading(Box<LeaderState>),
 }
 
-/// The state machine of a member.
 pub struct Replica {
     options: ReplicaOptions,
     /// For the reads that come with a write.
@@ -187,13 +180,10 @@ pub struct Replica {
     was_zookeeper_excluded: bool,
     /// The number of requests that its clients have sent.
     requests: u64,
-    /// See [`Replica::await_end`].
     awaited_end: Option<SessionId>,
     barrier: Option<Barrier>,
-    /// See [`Replica::set_restore`].
     standalone_restore: Option<Restore>,
     request_numbers: RequestNumbers,
-    /// See [`Replica::take_proposed`].
     proposed: Vec<(Xid, Zxid)>,
     /// For the reads that come with a write, and for forwarded requests.
     block: SharedBlock,
@@ -204,7 +194,6 @@ pub struct Replica {
     stats: StatsRecorder,
 }
 
-/// The request from which a transaction results.
 struct TxnSource {
     session: SessionId,
     cxid: Xid,
@@ -247,7 +236,6 @@ struct PendingClient {
 /// What a client is sent when its transaction is applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reply {
-    /// The result of the transaction.
     Result,
     /// The request would create an ephemeral node in a local session. Its transaction is an error that only holds the
     /// reply's place.
@@ -330,7 +318,6 @@ impl Replica {
         self.actions.broadcast(&mut self.zab, run);
     }
 
-    /// The newest transaction that is durable on this member.
     pub fn durable_upto(&self) -> Zxid {
         self.zab.durable_upto()
     }
@@ -345,7 +332,6 @@ impl Replica {
         self.clients.is_serving()
     }
 
-    /// Returns true if a committed transaction waits to be applied.
     pub fn has_committed(&self) -> bool {
         self.is_serving() && self.proposals.can_apply(&self.zab)
     }
@@ -644,7 +630,6 @@ impl Replica {
         }
     }
 
-    /// The number of the request that was last forwarded to the leader.
     pub fn last_forwarded(&self) -> Xid {
         self.request_numbers.last()
     }
@@ -665,13 +650,11 @@ impl Replica {
         self.actions.has_unstored_membership()
     }
 
-    /// See [`ZabPeer::declare_founding`].
     pub fn declare_founding(&mut self, now: Duration) {
         self.actions.discard_notifications();
         self.step(now, |zab, out| zab.declare_founding(now, out));
     }
 
-    /// See [`ZabPeer::take_credentials`].
     pub fn take_credentials(&mut self) -> Option<Credentials> {
         self.zab.take_credentials()
     }
@@ -687,22 +670,18 @@ impl Replica {
         Delivery { changes: changes.cloned(), applied, ..self.clients.take_delivery(core) }
     }
 
-    /// The clients of this member.
     pub fn clients(&self) -> &LocalClients {
         &self.clients
     }
 
-    /// What this member keeps as a leader, if it is one.
     pub fn leading(&self) -> Option<&LeaderState> {
         if let Role::Leading(leading) = &self.role { Some(leading) } else { None }
     }
 
-    /// The state machine of the protocol.
     pub fn zab(&self) -> &ZabPeer {
         &self.zab
     }
 
-    /// The epochs and the end of the log.
     pub fn epochs(&self) -> MemberEpochs {
         self.zab.epochs()
     }

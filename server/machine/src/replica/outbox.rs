@@ -24,7 +24,6 @@ use std::time::Duration;
 /// The pending deliveries, indexed by core.
 pub struct Outbox {
     deliveries: Vec<Delivery>,
-    /// See [`Outbox::stops_readers`].
     stops_readers: bool,
 }
 
@@ -62,7 +61,6 @@ impl Outbox {
         }
     }
 
-    /// Completes a handshake with the session that was opened or resumed.
     pub(super) fn accept_session(&mut self, conn: ConnId, session: SessionId, timeout_ms: i32) {
         self.delivery_for(conn).items.push(Item::Session { conn, opened: Some((session, timeout_ms)) });
     }
@@ -76,7 +74,6 @@ impl Outbox {
         self.deliveries[core].items.push(Item::Confirmed(number));
     }
 
-    /// Completes a handshake whose session cannot be resumed.
     pub(super) fn reject_session(&mut self, conn: ConnId) {
         self.delivery_for(conn).items.push(Item::Session { conn, opened: None });
     }
@@ -116,7 +113,6 @@ impl Outbox {
         }
     }
 
-    /// Ends a hold. The connections continue.
     pub(super) fn resume(&mut self) {
         self.broadcast(|| Item::Resume);
     }
@@ -127,7 +123,6 @@ impl Outbox {
         self.broadcast(|| Item::Release { conn: None, reason });
     }
 
-    /// Tells all workers which extensions of ClickHouse Keeper to offer.
     pub(super) fn publish_features(&mut self, features: Features) {
         self.broadcast(|| Item::Features(features));
     }
@@ -144,17 +139,14 @@ impl Outbox {
         self.stops_readers
     }
 
-    /// Returns true if there is no delivery for any worker.
     pub fn is_empty(&self) -> bool {
         self.deliveries.iter().all(|delivery| delivery.items.is_empty())
     }
 
-    /// Returns true if there is a delivery for worker `core`.
     pub fn has_delivery(&self, core: usize) -> bool {
         !self.deliveries[core].items.is_empty()
     }
 
-    /// Takes the pending delivery of a core.
     pub(super) fn take(&mut self, core: usize) -> Delivery {
         let delivery = self.deliveries[core].take();
         self.stops_readers = self.stops_readers && !self.is_empty();

@@ -45,7 +45,6 @@ pub(super) struct Proposals {
 }
 
 impl Proposals {
-    /// Queues a transaction that was appended to the log.
     pub(super) fn push(&mut self, zxid: Zxid, from: TxnOrigin, reads: Option<ReadsWithWrite>, charge: usize) {
         debug_assert!(self.queue.back().is_none_or(|newest| newest.zxid < zxid), "proposals are queued in order");
         self.total_charge += charge;
@@ -126,7 +125,6 @@ impl Proposals {
         covered
     }
 
-    /// Returns true if this connection waits for the reply to a proposal.
     pub(super) fn has_request_of(&self, conn: ConnId) -> bool {
         self.queue.iter().any(|proposal| matches!(proposal.from, TxnOrigin::Client(client) if client.conn == conn))
     }
@@ -143,7 +141,6 @@ impl Proposals {
         self.queue.len()
     }
 
-    /// The sum of all charges, in bytes.
     pub(super) fn total_charge(&self) -> usize {
         self.total_charge
     }

@@ -205,7 +205,6 @@ impl Replica {
         }
     }
 
-    /// See [`ZabPeer::set_fuzzy_range`].
     pub fn set_fuzzy_range(&mut self, ranges: &[FuzzyRange], tree: &Tree) {
         if mutation::is_on(Mutation::FuzzyRangesAreIgnored) {
             return;
@@ -287,7 +286,6 @@ impl Replica {
         }
     }
 
-    /// Handles a packet that arrived on a link.
     pub fn on_message(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
         self.prepare_for_packet(link, message.kind, message.bytes());
         match (message.kind, &mut self.role) {
@@ -353,7 +351,6 @@ impl Replica {
         }
     }
 
-    /// Handles expired timers.
     pub fn tick(&mut self, now: Duration) {
         if self.clients.begin_read_only_if_due(&self.zab, &mut self.proposals, now) {
             self.publish_features();
@@ -384,22 +381,18 @@ impl Replica {
         self.step(now, event);
     }
 
-    /// See [`ZabPeer::durable`].
     pub fn durable(&mut self, log: &mut GroupCommit, now: Duration, durable: Durable) {
         self.step_with_log(Some(log), now, |zab, out| zab.durable(now, durable, out));
     }
 
-    /// See [`ZabPeer::on_log_state`].
     pub fn on_log_state(&mut self, now: Duration, state: LogState) {
         self.step(now, |zab, out| zab.on_log_state(now, state, out));
     }
 
-    /// See [`ZabPeer::dialed`].
     pub fn dialed(&mut self, now: Duration, to: ServerId, link: Option<LinkId>) {
         self.step(now, |zab, out| zab.dialed(now, to, link, out));
     }
 
-    /// See [`ZabPeer::lost`].
     pub fn lost(&mut self, now: Duration, link: LinkId, why: &str) {
         self.step(now, |zab, out| zab.lost(now, link, why, out));
     }
@@ -436,13 +429,11 @@ impl Replica {
         self.proposals.clear();
     }
 
-    /// See [`ZabPeer::reloaded`].
     pub fn reloaded(&mut self, now: Duration, end: Zxid) -> bool {
         self.proposals.clear();
         self.step(now, |zab, out| zab.reloaded(now, end, out))
     }
 
-    /// See [`ZabPeer::truncation_refused`].
     pub fn truncation_refused(&mut self, now: Duration, end: Zxid, why: &str) {
         self.proposals.clear();
         self.step(now, |zab, out| zab.truncation_refused(now, end, why, out));

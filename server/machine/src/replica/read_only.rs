@@ -29,7 +29,6 @@ enum State {
     Postponed(Duration),
 }
 
-/// Decides when the read-only service begins.
 pub(super) struct ReadOnlyTimer {
     /// How long the member must be without a quorum. `None` if the service is not enabled.
     delay: Option<Duration>,

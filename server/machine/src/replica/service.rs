@@ -68,7 +68,6 @@ pub struct LocalClients {
 }
 
 impl LocalClients {
-    /// The state of a member that has just started, which is down.
     pub(super) fn new(options: &ReplicaOptions, zab: &ZabPeer, now: Duration) -> LocalClients {
         LocalClients {
             service: Service::Down,
@@ -89,7 +88,6 @@ impl LocalClients {
         matches!(self.service, Service::Serving(_))
     }
 
-    /// Returns true if this member serves read-only clients.
     pub fn is_read_only(&self) -> bool {
         matches!(self.service, Service::ReadOnly)
     }
@@ -113,7 +111,6 @@ impl LocalClients {
         if let Service::Holding(hold) = &mut self.service { &mut hold.withheld } else { &mut self.outbox }
     }
 
-    /// What waits to be delivered to the workers.
     pub fn outbox(&self) -> &Outbox {
         &self.outbox
     }
@@ -122,7 +119,6 @@ impl LocalClients {
         self.outbox.take(core)
     }
 
-    /// Tells the workers which extensions of ClickHouse Keeper to offer.
     pub(super) fn publish_features(&mut self, features: Features) {
         self.outbox.publish_features(features);
     }
@@ -259,7 +255,6 @@ impl LocalClients {
 
 /// The transitions of a member without a quorum.
 impl LocalClients {
-    /// Begins the read-only service if it is due. Returns true if it did.
     pub(super) fn begin_read_only_if_due(&mut self, zab: &ZabPeer, proposals: &mut Proposals, now: Duration) -> bool {
         if !self.read_only.fires(zab, now) {
             return false;

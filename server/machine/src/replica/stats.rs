@@ -49,9 +49,7 @@ pub struct ReplicaCounters {
 /// The elections in which a member took part.
 #[derive(Clone, Debug, Default)]
 pub struct ElectionCounters {
-    /// How many there were.
     pub count: u64,
-    /// How many of them had each cause.
     pub by_cause: [u64; ElectionCause::ALL.len()],
     /// How long they took, in ns.
     pub times: Histogram,
@@ -64,9 +62,7 @@ pub struct ElectionCounters {
 /// Turns the events of a replica into its metrics.
 #[derive(Default)]
 pub struct StatsRecorder {
-    /// The counters since the start.
     pub counters: ReplicaCounters,
-    /// The elections since the start.
     pub elections: ElectionCounters,
     ages: TxnAges,
     /// The number of proposals that this member has made as a leader.
@@ -84,7 +80,6 @@ impl StatsRecorder {
         self.counters.namespace_writes.names()
     }
 
-    /// Records that an election begins.
     pub(super) fn on_looking(&mut self, now: Duration, cause: ElectionCause) {
         self.elections.count += 1;
         self.elections.by_cause[cause as usize] += 1;
@@ -102,12 +97,10 @@ impl StatsRecorder {
         Some(duration)
     }
 
-    /// Records that this member does not serve from now on.
     pub(super) fn on_unavailable(&mut self, now: Duration) {
         self.unavailable_since = Some(now);
     }
 
-    /// Records that this member begins to serve.
     pub(super) fn on_serving(&mut self, role: &mut Role, now: Duration) {
         self.ages.forget();
         let Some(since) = self.unavailable_since.take() else { return };
@@ -130,7 +123,6 @@ impl StatsRecorder {
         self.ages.logged(zxid, created_ms);
     }
 
-    /// Records that a learner has acknowledged everything up to `zxid`.
     pub(super) fn on_acknowledged(&mut self, zab: &ZabPeer, link: LinkId, zxid: Zxid, now: Now) {
         let Some(leadership) = zab.leadership() else { return };
         // Only voters are counted, so their number is limited.
@@ -178,7 +170,6 @@ impl StatsRecorder {
         }
     }
 
-    /// Counts a proposal of this leader.
     pub(super) fn count_proposal(&mut self) {
         self.proposed += 1;
     }
@@ -188,12 +179,10 @@ impl StatsRecorder {
         self.ages.count_other();
     }
 
-    /// Counts an attempt to resume a session here.
     pub(super) fn count_resumption(&mut self) {
         self.counters.resumed += 1;
     }
 
-    /// Counts a learner's request to revalidate a session.
     pub(super) fn count_revalidation(&mut self) {
         self.counters.revalidated += 1;
     }
@@ -210,7 +199,6 @@ impl StatsRecorder {
 }
 
 impl Replica {
-    /// The metrics since the start.
     pub fn stats(&self) -> &StatsRecorder {
         &self.stats
     }
@@ -267,7 +255,6 @@ impl Replica {
         }
     }
 
-    /// The state of the limit on new and resumed sessions.
     pub fn throttle(&self) -> ThrottleState {
         self.session_gate.throttle_state()
     }

@@ -129,7 +129,6 @@ impl TxnAges {
         self.committed_at = None;
     }
 
-    /// Counts an applied transaction that no client of this member waits for.
     pub(super) fn count_other(&mut self) {
         self.others += 1;
     }
@@ -154,7 +153,6 @@ impl TxnAges {
         age(self.created_ms(zxid)?, wall_ms)
     }
 
-    /// When this transaction was created.
     fn created_ms(&self, zxid: Zxid) -> Option<i64> {
         let index = self.created.partition_point(|entry| entry.last < zxid);
         let entry = self.created.get(index)?;

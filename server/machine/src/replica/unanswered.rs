@@ -76,7 +76,6 @@ impl ForwardedWrites {
     }
 }
 
-/// A `sync` without a reply.
 pub(super) struct UnansweredSync {
     pub(super) client: PendingClient,
     pub(super) path: Option<Arc<str>>,

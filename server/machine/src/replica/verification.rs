@@ -49,7 +49,6 @@ impl Verifier {
         }
     }
 
-    /// Records that a transaction was applied to `tree`.
     pub(super) fn on_applied(&mut self, tree: &Tree) {
         self.applied_digest = tree.digest();
     }
@@ -59,7 +58,6 @@ impl Verifier {
         self.resynced_in_epoch = Some(epoch);
     }
 
-    /// Records the greeting of this member's leader in `epoch`.
     pub(super) fn on_greeting(&mut self, epoch: u32, greeting: Greeting) {
         if greeting == Greeting::ZooKeeper {
             self.zookeepers_epoch = Some(epoch);

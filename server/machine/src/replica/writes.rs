@@ -334,7 +334,6 @@ impl Replica {
         self.append_txn(log, now, source, |_, _, append| append(Txn::Error(error.code()), None));
     }
 
-    /// Handles the leader's reply to a `sync`.
     pub(super) fn on_synced(&mut self, now: Duration) {
         let Role::Following(following) = &mut self.role else { return };
         let Some((_, learner)) = self.zab.learner() else { return };
@@ -476,7 +475,6 @@ fn sync_charge(path: Option<&str>) -> usize {
     charge(path.map_or(0, str::len), None)
 }
 
-/// The path in a `sync` request.
 fn sync_path(body: &[u8]) -> Option<&str> {
     match Request::decode(OpCode::Sync, body) {
         Ok(Request::Sync(path)) => path,

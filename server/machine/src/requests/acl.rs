@@ -18,7 +18,6 @@ use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-/// Why an ACL is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AclError {
     Invalid,
@@ -66,11 +65,9 @@ impl AccessOptions {
 
     /// Normalizes an ACL from a client and returns it encoded. Duplicates are removed, and each `auth` entry is
     /// replaced by the identities that the client has proved. An id that is not UTF-8 gets replacement characters.
-    /// These changes may add up to `growth_max` bytes.
-    ///
-    /// # Errors
-    /// [`ErrorCode::InvalidAcl`] if the ACL is empty, has an unknown scheme or an invalid id, has an `auth`
-    /// entry although the client has proved no identity, or needs more than `growth_max` further bytes.
+    /// These changes may add up to `growth_max` bytes. Fails with [`ErrorCode::InvalidAcl`] if the ACL is empty, has an
+    /// unknown scheme or an invalid id, has an `auth` entry although the client has proved no identity, or needs more
+    /// than `growth_max` further bytes.
     pub fn normalize_acl<'a>(
         &self,
         who: &Identities,

@@ -5,11 +5,8 @@ use corral_proto::response::Response;
 use corral_proto::{ErrorCode, MultiResult, Txn};
 
 /// Returns the error code for the reply header, and the reply body, for the client that requested `txn`. `parts` are
-/// those of a multi.
-///
-/// # Panics
-/// If the result of the tree does not fit the txn. Then the sequencer worked with another state than the tree
-/// has, and no reply of this server can be trusted.
+/// those of a multi. Panics if the result of the tree does not fit the txn. Then the sequencer worked with another
+/// state than the tree has, and no reply of this server can be trusted.
 pub fn build_reply<'a>(txn: &Txn<'a>, parts: &[Txn<'a>], applied: &Applied) -> (i32, Response<'a>) {
     match (txn, applied) {
         (Txn::Error(code), _) => (*code, Response::Empty),

@@ -20,7 +20,6 @@ use corral_proto::{
 use corral_table::masked;
 use std::fmt;
 
-/// The target of the log messages.
 pub const TARGET: &str = "audit";
 
 /// Returns true if the audit log has lines about this operation.
@@ -31,13 +30,9 @@ pub fn is_audited(op: OpCode) -> bool {
 /// A request for which [`is_audited`] returns true.
 #[derive(Clone, Copy, Debug)]
 pub struct AuditedRequest<'a> {
-    /// The session that sent it.
     pub session: SessionId,
-    /// The identities of the client.
     pub who: &'a Identities,
-    /// The operation.
     pub op: OpCode,
-    /// The encoded body.
     pub body: &'a [u8],
 }
 
@@ -97,7 +92,6 @@ impl AuditedRequest<'_> {
     }
 }
 
-/// The fields of a line that identify the client.
 fn client_fields(session: SessionId, who: &Identities, access: &AccessOptions) -> String {
     let infos = access.client_infos(who);
     let infos = IdList::from_encoded(&infos).expect("encoded by the previous line");
@@ -119,7 +113,6 @@ pub fn log_intervention(
     if is_done { change.log_success(&fields) } else { change.log_failure(&fields) }
 }
 
-/// Logs each change of a successful multi.
 fn log_multi<'a>(client: &str, parts: impl Iterator<Item = MultiOp<'a>>, results: &[MultiResult<'a>]) {
     for (part, result) in parts.zip(results) {
         let created = match result {
@@ -132,7 +125,6 @@ fn log_multi<'a>(client: &str, parts: impl Iterator<Item = MultiOp<'a>>, results
     }
 }
 
-/// Logs each change of a successful multi with extensions.
 fn log_extended_multi<'a>(client: &str, writes: &Batch<'a, Write<'a>>, results: &[MultiResult<'a>]) {
     for Outcome { write, result, nodes } in outcomes(writes, results).unwrap_or_default() {
         let created = match result.body {

@@ -46,7 +46,6 @@ impl<T: Clone> Memo<T> {
 }
 
 impl Authorizer {
-    /// Applies these settings.
     pub fn new(options: AccessOptions) -> Authorizer {
         Authorizer {
             options,
@@ -56,22 +55,17 @@ impl Authorizer {
         }
     }
 
-    /// The settings.
     pub fn options(&self) -> &AccessOptions {
         &self.options
     }
 
-    /// See [`AccessOptions::allows`].
     #[inline]
     pub fn allows(&self, who: &Identities, acl: AclList<'_>, wanted: i32) -> bool {
         let granted = if acl == AclList::OPEN { perms::ALL } else { self.permissions(who, acl) };
         granted & wanted != 0
     }
 
-    /// Like [`Authorizer::allows`], but returns an error.
-    ///
-    /// # Errors
-    /// [`ErrorCode::NoAuth`] if the client has none of the permissions.
+    /// Like [`Authorizer::allows`], but fails with [`ErrorCode::NoAuth`].
     #[inline]
     pub fn check(&self, who: &Identities, acl: AclList<'_>, wanted: i32) -> Result<(), ErrorCode> {
         if self.allows(who, acl, wanted) { Ok(()) } else { Err(ErrorCode::NoAuth) }
@@ -88,7 +82,6 @@ impl Authorizer {
         granted
     }
 
-    /// See [`AccessOptions::normalize_acl`].
     pub(super) fn normalize(
         &self,
         who: &Identities,

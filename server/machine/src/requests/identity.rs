@@ -18,10 +18,8 @@ use std::net::IpAddr;
 
 /// Upper bound on the identities of one connection. (Apache has no bound.)
 pub const IDS_MAX: usize = 64;
-/// Upper bound on their encoded size in bytes.
 pub const BYTES_MAX: usize = 8 << 10;
 
-/// The identities of one client. A clone shares the memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identities(Bytes);
 
@@ -29,7 +27,6 @@ impl Identities {
     /// No identity at all. Requests that a member makes by itself have this.
     pub const NOBODY: Identities = Identities(Bytes::from_static(IdList::EMPTY.encoded()));
 
-    /// The identity of a new connection from this address.
     pub fn from_address(remote: IpAddr) -> Identities {
         Identities(encode_ids([("ip", &*address(remote))].into_iter()).into())
     }
@@ -52,12 +49,10 @@ impl Identities {
         (ids.len() <= IDS_MAX && encoded.len() <= BYTES_MAX).then(|| Identities(encoded.into()))
     }
 
-    /// The decoded list.
     pub fn list(&self) -> IdList<'_> {
         IdList::from_encoded(&self.0).expect("the list was validated when it arrived, or encoded here")
     }
 
-    /// The list in its wire format.
     pub fn encoded(&self) -> &Bytes {
         &self.0
     }

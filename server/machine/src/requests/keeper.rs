@@ -35,7 +35,6 @@ pub const NO_CHANGE: Txn<'static> = Txn::Check(PathVersion { path: "/", version:
 /// What one operation of a successful multi has done.
 #[derive(Clone, Debug)]
 pub struct Outcome<'a> {
-    /// The operation.
     pub write: Write<'a>,
     /// Its result for the client.
     pub result: OpResult<'a>,

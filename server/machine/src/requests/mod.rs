@@ -46,17 +46,13 @@ use std::time::Duration;
 /// A client request that a worker hands to the replica: a write, a `closeSession` or a `sync`.
 #[derive(Clone, Copy, Debug)]
 pub struct WriteRequest<'a> {
-    /// The connection that gets the reply.
     pub conn: ConnId,
-    /// The session that sent the request.
     pub session: SessionId,
-    /// The identities of the client, for ACL checks.
     pub identities: &'a Identities,
     /// The client's number for the request. The reply repeats it.
     pub xid: Xid,
     /// The operation. [`goes_to_replica`] returns true for it.
     pub op: OpCode,
-    /// The encoded request body.
     pub body: &'a [u8],
     /// The decoded body. It is left out if it is very large, or if this member is a learner.
     pub prepared: Option<PreparedWrite<'a>>,
@@ -71,11 +67,8 @@ pub struct WriteRequest<'a> {
 /// other writes that are still outstanding. The replica answers them right before it applies the write.
 #[derive(Clone, Debug)]
 pub struct ReadsWithWrite {
-    /// The connection that gets the replies.
     pub conn: ConnId,
-    /// The session that sent the reads.
     pub session: SessionId,
-    /// The identities of the client, for ACL checks.
     pub identities: Identities,
     /// The reads in order, one frame for each. There is at least one.
     pub frames: Bytes,
@@ -112,7 +105,6 @@ pub const fn goes_to_replica(op: OpCode) -> bool {
     is_write(op) || matches!(op, OpCode::Sync)
 }
 
-/// Returns true if a request creates an ephemeral node.
 pub(crate) fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
     let is_ephemeral = |create: CreateRequest<'_>| {
         CreateMode::from_flags(create.flags).is_some_and(|mode| mode.lifetime == Lifetime::Ephemeral)

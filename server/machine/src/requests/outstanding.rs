@@ -35,13 +35,9 @@ use std::ops::Range;
 /// The state of a node, as far as later txns need it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeState {
-    /// The ACL.
     pub acl: SharedAcl,
-    /// Versions, times, zxids and owner.
     pub stat: StatPersisted,
-    /// The number of children.
     pub num_children: i32,
-    /// The length of the data in bytes.
     pub data_len: usize,
     /// What the node adds to the digest, as of the last change that was recorded here or applied to the tree. 0 for a
     /// new node.
@@ -52,7 +48,6 @@ pub struct NodeState {
 }
 
 impl NodeState {
-    /// The state of a new node, which has neither children nor data yet.
     pub fn new(acl: SharedAcl, stat: StatPersisted, hint: Hint) -> NodeState {
         NodeState { acl, stat, num_children: 0, data_len: 0, digest: 0, newest_creation: None, hint }
     }
@@ -185,7 +180,6 @@ impl Changes {
     }
 }
 
-/// The states of all nodes that outstanding txns change.
 pub struct Outstanding {
     changes: Changes,
     /// The number of the newest change of each node.
@@ -198,7 +192,6 @@ pub struct Outstanding {
     /// The digest of the tree after all outstanding txns. Valid only while a txn is outstanding, and if
     /// `digests_enabled`.
     digest: TreeDigest,
-    /// Whether digests are computed.
     digests_enabled: bool,
 }
 

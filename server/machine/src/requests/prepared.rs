@@ -25,7 +25,6 @@ const PREFETCHED: usize = 2 * BATCH;
 /// [`PreparedWrites::clear`] frees the memory of more than this many bytes.
 const RETAINED_BYTES: usize = 64 << 10;
 
-/// What an operation does to its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Create(CreateOptions),
@@ -177,7 +176,6 @@ fn without_container_flag(create: CreateRequest<'_>) -> CreateRequest<'_> {
     if has_container_flag(create) { CreateRequest { flags: CreateMode::PERSISTENT.flags(), ..create } } else { create }
 }
 
-/// A range of bytes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Span {
     start: u32,
@@ -218,16 +216,13 @@ struct Stored {
 pub enum Shape {
     /// It cannot be decoded as a write of nodes.
     Malformed,
-    /// It is one operation.
     Single,
-    /// It is a multi.
     Multi {
         /// The number of its operations.
         count: u32,
         /// One of them is an extension of ClickHouse Keeper.
         has_extensions: bool,
     },
-    /// It is a `closeSession`.
     CloseSession,
 }
 
@@ -241,14 +236,12 @@ impl Shape {
     }
 }
 
-/// The result of [`PreparedWrites::decode`].
 #[derive(Clone, Copy, Debug)]
 pub struct DecodeOutcome {
     /// `None` if the operations were not stored, because they take too much memory.
     pub shape: Option<Shape>,
     /// The extensions of ClickHouse Keeper that it uses.
     pub extensions: Features,
-    /// Why its body is invalid.
     pub error: Option<JuteError>,
 }
 
@@ -276,7 +269,6 @@ pub struct PreparedWrite<'a> {
 }
 
 impl PreparedWrites {
-    /// The memory in use.
     pub fn bytes(&self) -> usize {
         size_of_val(&self.operations[..]) + self.paths.len()
     }

@@ -14,12 +14,10 @@ use std::time::Duration;
 /// Upper bound on the nodes that one step checks.
 const STEP: usize = 1024;
 
-/// The state of the reaper between two steps.
 pub struct Reaper {
     options: ReaperOptions,
     /// When the current round began. Between rounds: when the last round began.
     began: Duration,
-    /// When the next step is due.
     next: Duration,
     /// The last node that this round has checked. None between rounds.
     at: Option<NodeId>,
@@ -32,7 +30,6 @@ impl Reaper {
         Reaper { options, began: next, next, at: None }
     }
 
-    /// When the next step is due.
     pub fn deadline(&self) -> Duration {
         self.next
     }

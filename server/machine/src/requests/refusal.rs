@@ -8,7 +8,6 @@
 use super::identity::Identities;
 use corral_proto::SessionId;
 
-/// Why a request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The flags of a create contradict its opcode.
@@ -88,7 +87,6 @@ impl Refusal {
     }
 }
 
-/// How often each reason has occurred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Refusals([u64; Refusal::ALL.len()]);
 
@@ -100,12 +98,10 @@ impl Refusals {
         refusal.log(session, who);
     }
 
-    /// The count of one reason.
     pub fn count(&self, refusal: Refusal) -> u64 {
         self.0[refusal as usize]
     }
 
-    /// The sums of the counts.
     #[must_use]
     pub fn plus(&self, other: &Refusals) -> Refusals {
         Refusals(std::array::from_fn(|reason| self.0[reason] + other.0[reason]))

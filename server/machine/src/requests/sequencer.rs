@@ -56,9 +56,7 @@ pub struct Sequencer {
     options: SequencerOptions,
     /// Bytes of [`ACL_GROWTH_MAX`] that the current request has left.
     acl_growth_left: usize,
-    /// See [`Sequencer::take_search_work`].
     search_work: usize,
-    /// See [`Sequencer::take_refusal`].
     refusal: Option<Refusal>,
     quota_usage: QuotaUsage,
     quota_refusals: Namespaces,
@@ -91,13 +89,10 @@ impl MultiFailure {
 /// The zxid, time and origin of the txn that a request becomes.
 #[derive(Clone, Copy)]
 pub struct TxnContext<'a> {
-    /// The zxid of the txn.
     pub zxid: Zxid,
     /// The time of the txn, in ms since the epoch.
     pub time_ms: i64,
-    /// The session that sent the request.
     pub session: SessionId,
-    /// The identities of the client, for ACL checks.
     pub identities: &'a Identities,
 }
 
@@ -118,7 +113,6 @@ impl Decision<'_> {
     }
 }
 
-/// A create request that passed all checks.
 struct CheckedCreate<'a> {
     path: Cow<'a, str>,
     data: Option<&'a [u8]>,
@@ -176,7 +170,6 @@ impl Sequencer {
         std::mem::take(&mut self.search_work)
     }
 
-    /// Why the last request has failed, if ZooKeeper might have accepted it.
     #[inline]
     pub fn take_refusal(&mut self) -> Option<Refusal> {
         self.refusal.take()
@@ -187,7 +180,6 @@ impl Sequencer {
         self.outstanding.applied(zxid);
     }
 
-    /// The txns that were sequenced, and are not applied yet.
     pub fn outstanding(&self) -> &Outstanding {
         &self.outstanding
     }
@@ -259,9 +251,6 @@ impl Sequencer {
     }
 
     /// Checks that a client may reconfigure the ensemble, and returns the txn that writes this `configuration`.
-    ///
-    /// # Errors
-    /// The client may not write `/zookeeper/config`.
     pub fn reconfigure<'a>(
         &mut self,
         tree: &Tree,
@@ -674,7 +663,6 @@ impl Sequencer {
         self.quota_refusals = Namespaces::sharing(names);
     }
 
-    /// The writes that were refused because of a hard quota.
     pub fn quota_refusals(&self) -> &Namespaces {
         &self.quota_refusals
     }

@@ -16,12 +16,9 @@ use corral_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A client connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnId {
-    /// The core that owns the connection.
     pub core: u16,
-    /// Its index in that core's table of connections.
     pub slot: u32,
     /// The number of the connection, from a counter of its core. A late message for an earlier connection in
     /// the same slot does not match it.
@@ -45,12 +42,10 @@ struct Session {
     closing: bool,
 }
 
-/// Generates the session ids of one server.
 #[derive(Debug)]
 pub struct SessionIds(SessionId);
 
 impl SessionIds {
-    /// The first id is `first`.
     pub fn new(first: SessionId) -> SessionIds {
         SessionIds(first)
     }
@@ -71,11 +66,9 @@ impl SessionIds {
 /// A handshake that resumes a session on a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Renewal {
-    /// The new connection.
     pub conn: ConnId,
     /// `None` if the client's password is wrong.
     pub session: Option<SessionId>,
-    /// The timeout that was negotiated.
     pub timeout_ms: i32,
     /// The newest zxid that the client has seen.
     pub seen: Zxid,
@@ -139,7 +132,6 @@ impl Sessions {
         self.closing
     }
 
-    /// Returns true if this session is closing.
     pub fn is_closing(&self, id: SessionId) -> bool {
         self.sessions.get(&id).is_some_and(|session| session.closing)
     }
@@ -162,7 +154,6 @@ impl Sessions {
         }
     }
 
-    /// Returns true if there are no sessions.
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
@@ -203,11 +194,8 @@ impl Sessions {
 
     /// Checks that a learner may send requests for session `id`. After a change of leader a session may have no
     /// owner yet. Then the first learner that sends a request for it becomes its owner (Apache's
-    /// `checkSession`).
-    ///
-    /// # Errors
-    /// [`ErrorCode::SessionExpired`] if the session does not exist or is closing, [`ErrorCode::SessionMoved`]
-    /// if its client is connected elsewhere. The client behind the learner gets this error.
+    /// `checkSession`). Fails with [`ErrorCode::SessionExpired`] if the session does not exist or is closing, and with
+    /// [`ErrorCode::SessionMoved`] if its client is connected elsewhere. The client behind the learner gets this error.
     pub fn check_learner(&mut self, link: LinkId, id: SessionId) -> Result<(), ErrorCode> {
         self.claim(Owner::Learner(link), id)
     }

@@ -49,11 +49,8 @@ fn spend(left: &mut usize, amount: usize) -> Result<(), ErrorCode> {
 }
 
 /// The paths of `root` and all its descendants, in which each node precedes its children. Empty if `root` does not
-/// exist.
-///
-/// # Errors
-/// The error of `authorize` for a node with children, or [`TOO_LARGE`] if there are more than `limit` or the budget is
-/// exhausted.
+/// exist. Fails with the error of `authorize` for a node with children, or with [`TOO_LARGE`] if there are more than
+/// `limit` or the budget is exhausted.
 pub(super) fn collect(
     tree: &Tree,
     outstanding: &Outstanding,
@@ -81,7 +78,6 @@ pub(super) fn collect(
     Ok(search.found)
 }
 
-/// The state of one call of [`collect`].
 struct Search<'a, F> {
     tree: &'a Tree,
     outstanding: &'a Outstanding,

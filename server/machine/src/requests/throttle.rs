@@ -16,10 +16,8 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::time::Duration;
 
-/// The state of a throttle, for the metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ThrottleState {
-    /// The number of refused handshakes.
     pub refused: u64,
     /// The tokens that were missing in the bucket after the last handshake.
     pub missing: u32,
@@ -27,7 +25,6 @@ pub struct ThrottleState {
     pub random_share: f64,
 }
 
-/// Decides which handshakes are refused.
 #[derive(Debug)]
 pub struct Throttle {
     options: ThrottleOptions,
@@ -96,7 +93,6 @@ impl Throttle {
         self.random.random::<f64>() < self.random_share
     }
 
-    /// The current state.
     pub fn state(&self) -> ThrottleState {
         let Throttle { refused, random_share, .. } = *self;
         ThrottleState { refused, missing: self.options.tokens - self.tokens, random_share }

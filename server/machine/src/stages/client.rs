@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 const IDENTITY_BYTES_MAX: usize = 96;
 
-/// A session, and where it is connected from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Client {
     /// The id in hexadecimal, because JSON numbers often lose its low bits.

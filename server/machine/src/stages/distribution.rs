@@ -14,18 +14,14 @@ const HIGHEST: u64 = (1 << 36) - 1;
 /// Number, sum and extremes of some values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// How many there are.
     pub count: u64,
-    /// Their sum.
     pub sum: u64,
     /// The smallest one. 0 if there are none.
     pub min: u64,
-    /// The largest one.
     pub max: u64,
 }
 
 impl Tally {
-    /// Adds one value.
     #[inline]
     pub fn add(&mut self, value: u64) {
         self.min = if self.count == 0 { value } else { self.min.min(value) };
@@ -43,7 +39,6 @@ impl Tally {
         *self = self.plus(&Tally { count, sum: value.saturating_mul(count), min: value, max: value });
     }
 
-    /// The tally of the values of both.
     pub fn plus(&self, other: &Tally) -> Tally {
         match (self.count, other.count) {
             (0, _) => *other,
@@ -72,7 +67,6 @@ impl Default for Distribution {
 }
 
 impl Distribution {
-    /// Records the same value `count` times.
     pub fn record_n(&mut self, value: u64, count: u64) {
         if count > 0 {
             self.all.add_n(value, count);
@@ -80,7 +74,6 @@ impl Distribution {
         }
     }
 
-    /// Records one value.
     pub fn record(&mut self, value: u64) {
         self.record_n(value, 1);
     }
@@ -90,12 +83,10 @@ impl Distribution {
         self.record(micros(took));
     }
 
-    /// Number, sum and extremes of all values.
     pub fn all(&self) -> Tally {
         self.all
     }
 
-    /// Adds all values of another distribution.
     pub fn add(&mut self, other: &Distribution) {
         self.all = self.all.plus(&other.all);
         self.counts.add(&other.counts).expect("the buckets grow as needed");

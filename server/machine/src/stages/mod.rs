@@ -72,19 +72,16 @@ impl Stage {
 pub struct Stages([Histogram; 7]);
 
 impl Stages {
-    /// Records `count` writes that each spent `time` in `stage`.
     pub fn record(&mut self, stage: Stage, time: Duration, count: u64) {
         self.0[stage as usize].record_n(nanos(time), count);
     }
 
-    /// Adds the counts of another core.
     pub fn add(&mut self, other: &Stages) {
         for (histogram, other_histogram) in self.0.iter_mut().zip(&other.0) {
             histogram.add(other_histogram);
         }
     }
 
-    /// The histogram of one stage.
     pub fn of(&self, stage: Stage) -> &Histogram {
         &self.0[stage as usize]
     }
@@ -93,11 +90,8 @@ impl Stages {
 /// A write with its time in each stage. Times of day count from the server's start.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TimedWrite {
-    /// Its txn.
     pub zxid: Zxid,
-    /// The requested operation.
     pub op: OpCode,
-    /// Size of the request's body in bytes.
     pub bytes: usize,
     /// The core that has the client's connection.
     pub core: u16,
@@ -118,20 +112,15 @@ pub struct TimedWrite {
 /// Who has requested a write, and for what.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WriteOrigin {
-    /// The client.
     pub client: Arc<Client>,
     /// The path, or the first one of a multi.
     pub path: Arc<str>,
 }
 
-/// A batch of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LoggedBatch {
-    /// Its last txn.
     pub last: Zxid,
-    /// Number of txns.
     pub txns: u32,
-    /// Bytes written to the disk.
     pub bytes: usize,
 }
 
@@ -144,7 +133,6 @@ impl TimedWrite {
         time
     }
 
-    /// The time in all stages together.
     pub fn total(&self) -> Duration {
         self.until.saturating_sub(self.received)
     }
@@ -286,7 +274,6 @@ impl Timeline {
         self.committed = 0;
     }
 
-    /// The histograms recorded so far.
     pub fn stages(&self) -> &Stages {
         &self.stages
     }

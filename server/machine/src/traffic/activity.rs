@@ -4,7 +4,6 @@ use corral_proto::OpCode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The kind of a sampled operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Activity {
     Request(OpCode),
@@ -43,7 +42,6 @@ pub struct Doing {
     pub operation: String,
     /// The node, or the subtree as `/a/**`, that has most of these operations. Empty if there is none.
     pub path: String,
-    /// Whether the session has ended.
     pub has_ended: bool,
 }
 

@@ -62,7 +62,6 @@ pub struct Errors {
 }
 
 impl Errors {
-    /// Counts an error.
     #[inline]
     pub fn record(&mut self, now: Duration, error: ErrorCode) {
         if let Some(index) = ErrorCode::ALL.iter().position(|known| *known == error) {

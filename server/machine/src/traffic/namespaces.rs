@@ -92,7 +92,6 @@ impl Namespaces {
         Namespaces { names, ..Namespaces::default() }
     }
 
-    /// The set of names that these tallies use.
     pub(crate) fn names(&self) -> &Names {
         &self.names
     }
@@ -187,7 +186,6 @@ pub struct QuotaTotals {
 }
 
 impl QuotaTotals {
-    /// Empty totals that use these `names`.
     pub fn sharing(names: &Names) -> QuotaTotals {
         let empty = || Namespaces::sharing(names.clone());
         QuotaTotals { count_limits: empty(), bytes_limits: empty(), count_usage: empty(), bytes_usage: empty() }

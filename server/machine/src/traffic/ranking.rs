@@ -145,7 +145,6 @@ fn share(part: f64, whole: f64) -> f64 {
     if whole > 0.0 { part / whole } else { 0.0 }
 }
 
-/// How often one error occurs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ErrorRate {
     /// The protocol's name of the error.
@@ -170,9 +169,7 @@ fn by_error<'a>(rates: impl Iterator<Item = (&'a str, f64)>) -> Vec<ErrorRate> {
 /// A client, an address or a path with its load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Busy<K> {
-    /// Who or what it is.
     pub name: K,
-    /// Its load.
     pub per_second: Rates,
     /// What it does now. `None` for a path.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -218,7 +215,6 @@ fn errors_of(observations: &[Observation<'_>]) -> Vec<ErrorRate> {
 pub struct RecentLoad {
     /// The time that it covers.
     pub seconds: f64,
-    /// The load.
     pub per_second: Rates,
 }
 
@@ -227,14 +223,11 @@ pub struct RecentLoad {
 pub struct Load {
     /// The time that it covers.
     pub seconds: f64,
-    /// The whole load.
     pub per_second: Rates,
     pub recent: Option<RecentLoad>,
-    /// By session.
     pub sessions: Vec<Busy<Client>>,
     /// By IP address, which also finds clients that keep opening sessions.
     pub addresses: Vec<Busy<String>>,
-    /// By node.
     pub paths: Vec<Busy<String>>,
     /// The load on the descendants of a node.
     pub subtrees: Vec<Busy<String>>,
@@ -296,7 +289,6 @@ impl Load {
     }
 }
 
-/// Ranks the nodes and the subtrees.
 fn rank_paths(all: &[Observation<'_>], total: &Rates) -> (Vec<Busy<String>>, Vec<Busy<String>>) {
     let mut paths: BTreeMap<&str, Rates> = BTreeMap::new();
     for observation in all.iter().filter(|it| !it.path.is_empty()) {
@@ -324,7 +316,6 @@ fn rank_paths(all: &[Observation<'_>], total: &Rates) -> (Vec<Busy<String>>, Vec
     (nodes, subtrees)
 }
 
-/// Ranks sessions or addresses.
 struct Clients {
     total: Rates,
     /// Turns the rate of recent samples over the whole window into their current rate.

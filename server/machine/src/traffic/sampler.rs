@@ -55,7 +55,6 @@ impl Samples {
         Samples(Arc::new(Mutex::new(Measure::ALL.map(reservoir))))
     }
 
-    /// Their memory.
     pub fn bytes(&self) -> usize {
         self.0.lock().iter().map(Reservoir::bytes).sum()
     }
@@ -114,7 +113,6 @@ impl Stream {
     }
 }
 
-/// The sampler of one core.
 pub(crate) struct Sampler {
     shared: Samples,
     random: SmallRng,

@@ -21,7 +21,6 @@ const CONNECT: ConnectRequest<'_> = ConnectRequest {
     read_only: None,
 };
 
-/// A request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     Connect,
@@ -53,7 +52,6 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// A client that still has to connect.
     pub(crate) fn new() -> Client {
         Client {
             to_send: VecDeque::from([Operation::Connect]),
@@ -71,7 +69,6 @@ impl Client {
         self.to_send.is_empty() && self.sent.is_empty() && self.watches.values().all(|version| *version > 0)
     }
 
-    /// The next request.
     pub(crate) fn next_frame(&mut self) -> Option<Vec<u8>> {
         let operation = self.to_send.pop_front()?;
         let mut parts = Vec::new();
@@ -115,7 +112,6 @@ impl Client {
         Some(frame)
     }
 
-    /// Checks a reply or an event.
     pub(crate) fn on_frame(&mut self, frame: &[u8]) {
         if self.sent.pop_front_if(|(_, _, operation)| *operation == Operation::Connect).is_some() {
             return;

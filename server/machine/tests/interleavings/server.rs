@@ -93,7 +93,6 @@ struct Surroundings {
     now: Now,
 }
 
-/// How a scenario differs from the usual one.
 #[derive(Clone, Copy)]
 struct Setup {
     is_contended: bool,

@@ -87,7 +87,6 @@ impl<T> ArrayQueue<T> {
     }
 }
 
-/// A queue without a bound.
 pub(crate) struct SegQueue<T>(Mutex<VecDeque<T>>);
 
 impl<T> SegQueue<T> {

@@ -30,7 +30,6 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::time::Instant;
 
-/// How a check explores its scope.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Search {
     /// Visits all states, and finds short counterexamples.
@@ -42,7 +41,6 @@ pub(super) enum Search {
     Bounded { transitions: usize, may_miss: &'static [&'static str] },
 }
 
-/// The message of a failed assertion.
 pub(super) fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
     text.unwrap_or("an assertion failed").to_owned()

@@ -41,7 +41,6 @@ pub const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv
 /// A duplicate, or an observer that does not hold its id, is reported again after this many ticks.
 pub(crate) const REPORT_TICKS: u32 = 30;
 
-/// An instruction to the caller.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
     /// Give the leadership this first packet.
@@ -49,7 +48,6 @@ pub(crate) enum Decision {
     Send(LinkId, Notice),
     /// Send this to the leader of this observer master.
     Report(Notice),
-    /// Close a link, for this reason.
     Close(LinkId, String),
     /// What the previous holder of this id has promised and acknowledged no longer counts.
     Forget(ServerId),
@@ -162,7 +160,6 @@ pub(crate) struct Fencing {
     applicants: BTreeMap<LinkId, Applicant>,
     /// The observers that masters have reported, until they hold their ids.
     reported: BTreeMap<ServerId, Claim>,
-    /// See [`Fencing::record_vote`].
     voted_histories: BTreeMap<ServerId, History>,
     /// The ids whose links have ended.
     departed: BTreeSet<ServerId>,
@@ -199,12 +196,10 @@ impl Fencing {
         }
     }
 
-    /// Returns true if a link has yet to send its first packet.
     pub(crate) fn is_new(&self, link: LinkId) -> bool {
         self.addresses.contains_key(&link)
     }
 
-    /// Returns true if the learner on `link` has sent credentials.
     pub(crate) fn has_claim(&self, link: LinkId) -> bool {
         self.applicants.get(&link).is_some_and(|applicant| applicant.claim.is_some())
     }

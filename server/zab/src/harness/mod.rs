@@ -141,7 +141,6 @@ pub(crate) struct Ballot {
     annex: VoteAnnex,
 }
 
-/// Something that happens in a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// A member starts, and reads this many of its newest transactions into memory.
@@ -150,11 +149,9 @@ pub(crate) enum Step {
     Crash(ServerId, usize),
     /// A member's log becomes durable up to this many entries.
     Flush(ServerId, usize),
-    /// A member handles its expired timers.
     Tick(ServerId),
     /// A member leaves its role, as after a timeout.
     TimeOut(ServerId),
-    /// A leader proposes a write.
     Propose(ServerId),
     /// A leader is asked to transfer its leadership to the second server, which it may refuse.
     Transfer(ServerId, ServerId),
@@ -199,7 +196,6 @@ pub(crate) struct Cluster {
     pub(crate) ordered: i32,
     /// Everything that was ever committed, in order.
     pub(crate) committed: Vec<Entry>,
-    /// The epochs that were established.
     pub(crate) established: BTreeSet<u32>,
     /// The first configuration and all that were activated, oldest first.
     pub(crate) configurations: Vec<Arc<Configuration>>,

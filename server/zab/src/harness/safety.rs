@@ -10,7 +10,6 @@ use crate::{Action, Configuration, PeerPort};
 use corral_proto::{ServerId, Zxid};
 
 impl Cluster {
-    /// The newest configuration that a member has activated.
     pub(crate) fn configuration(&self) -> &Configuration {
         self.configurations.last().expect("there is a first one")
     }
@@ -88,7 +87,6 @@ impl Cluster {
         self.committed.extend_from_slice(&known[common..]);
     }
 
-    /// Checks what must be true after every step.
     pub(crate) fn check(&self) {
         // The last entry stands for all, because a member's log is compared when it commits.
         let disks = |voter| self.members.values().filter(move |host| host.options.me == voter).map(|host| &host.disk);

@@ -27,7 +27,6 @@ impl Leadership {
         self.is_reconfigurable = true;
     }
 
-    /// The members are others now, or a change is pending.
     pub(crate) fn set_membership(&mut self, membership: Membership) {
         self.quorum.set_voters(&membership);
         for learner in self.learners.values_mut() {

@@ -70,7 +70,6 @@ impl Leadership {
         !self.never_suspecting.iter().any(|voter| self.membership.is_voter(*voter))
     }
 
-    /// The newest round that a quorum has answered.
     pub fn confirmed_round(&self) -> Round {
         self.rounds.confirmed
     }
@@ -88,7 +87,6 @@ impl Leadership {
         self.confirm(self.rounds.begun, out);
     }
 
-    /// The newest round that has begun.
     pub(crate) fn current_round(&self) -> Round {
         self.rounds.begun
     }

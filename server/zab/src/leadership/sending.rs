@@ -64,12 +64,10 @@ impl From<Option<Zxid>> for LogReach {
 }
 
 impl Leadership {
-    /// Sets how many learners are synchronized at the same time.
     pub(crate) fn set_sync_limits(&mut self, limits: SyncLimits) {
         self.sync_limits = limits;
     }
 
-    /// Sets how much of the log on disk may be sent to learners.
     pub(crate) fn set_log_reach(&mut self, reach: impl Into<LogReach>) {
         self.reach = reach.into();
     }
@@ -331,7 +329,6 @@ impl Leadership {
         (self.is_established() && newest.counter() > 0).then_some(newest)
     }
 
-    /// The newest committed transaction.
     fn newest(&self) -> Zxid {
         let before = if self.committed.counter() > 0 { self.committed } else { self.epochs.last };
         self.history.newest().unwrap_or(before)

@@ -18,7 +18,6 @@ impl Leadership {
         self.is_resigning
     }
 
-    /// Stops ordering transactions, or continues.
     pub(crate) fn set_paused(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
     }

@@ -18,10 +18,7 @@ impl ZabPeer {
 
     /// Checks the leader's order to truncate the log to `upto`. The driver knows that it is `committed` up to that
     /// zxid. `read` returns the record `upto` from the log, in case it is not in memory. Returns true if this has been
-    /// a checked `TRUNC`.
-    ///
-    /// # Errors
-    /// The reason for [`ZabPeer::request_snapshot`], which the driver must call instead.
+    /// a checked `TRUNC`. An error is the reason for [`ZabPeer::request_snapshot`], which the driver must call instead.
     pub fn check_truncation(
         &self,
         upto: Zxid,

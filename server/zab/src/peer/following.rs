@@ -32,7 +32,6 @@ use std::time::Duration;
 /// Appended to the log message when the leader has not named its epoch.
 const NOT_ADMITTED_HINT: &str = ". It has no quorum, or does not accept this server's id or data; see the leader's log";
 
-/// The state of a learner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Following {
     pub(super) learner: Learner,

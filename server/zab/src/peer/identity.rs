@@ -60,7 +60,6 @@ impl ZabPeer {
         self.is_seeded = is_joining && !self.is_lost;
     }
 
-    /// The current credentials.
     pub fn credentials(&self) -> Option<&Credentials> {
         self.credentials.as_ref()
     }
@@ -75,12 +74,10 @@ impl ZabPeer {
         self.credentials.clone()
     }
 
-    /// How often this peer has reported two live processes with one id.
     pub fn duplicates(&self) -> u64 {
         self.duplicates
     }
 
-    /// How often this peer has reported a server with foreign data.
     pub fn foreign_servers(&self) -> u64 {
         self.foreign_servers
     }

@@ -21,7 +21,6 @@ impl ZabPeer {
         self.learner().is_some_and(|(own, _)| own == link)
     }
 
-    /// A learner has connected from this address.
     pub fn accepted(&mut self, now: Duration, link: LinkId, address: SocketAddr, out: &mut Vec<Action>) {
         match self.role.leading_mut() {
             Some(leading) => leading.connected(link, address, now),
@@ -40,7 +39,6 @@ impl ZabPeer {
         }
     }
 
-    /// Handles a packet that arrived on a link.
     pub fn on_message(&mut self, now: Duration, link: LinkId, message: Message, out: &mut Vec<Action>) {
         self.progress(now, link);
         let Some(message) = self.screen(now, link, message, out) else { return };
@@ -120,7 +118,6 @@ impl ZabPeer {
         self.start_election(now, ElectionCause::LinkClosed, &why, out);
     }
 
-    /// Disconnects a learner, for this reason.
     pub fn drop_learner(&mut self, now: Duration, link: LinkId, why: String, out: &mut Vec<Action>) {
         self.lead(now, out, |_, actions| actions.push(LeaderAction::Drop(link, why)));
     }

@@ -32,14 +32,11 @@ use std::time::Duration;
 /// A leader remembers when this many unconfirmed rounds of pings began.
 const PENDING_ROUNDS_MAX: usize = 64;
 
-/// The intervals and timeouts of failure detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Timing {
-    /// How often a leader pings.
     pub(super) ping_interval: Duration,
     /// How often it checks its disk and its learners.
     pub(super) check_interval: Duration,
-    /// See [`PeerOptions::suspicion_timeout`].
     pub(super) suspicion_timeout: Duration,
     /// How often a learner sends a heartbeat while no ping arrives.
     heartbeat_interval: Duration,
@@ -217,7 +214,6 @@ pub(super) struct QuorumContact {
     began_at: Duration,
     confirmed_at: Duration,
     round_trip: RoundTrip,
-    /// See [`ZabPeer::links_recover_by`].
     recovers_by: Duration,
     /// When the first of the outages ended that have followed each other before the links had recovered.
     unstable_since: Option<Duration>,

@@ -57,7 +57,6 @@ use suspicion::Suspicions;
 use transfer::Succession;
 use transitions::Connecting;
 
-/// The default of [`PeerOptions::suspicion_timeout`].
 const SUSPICION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The interval for periodic work that can wait: half a tick, but 1 ms to 1 s.
@@ -65,10 +64,8 @@ pub fn half_tick(tick: Duration) -> Duration {
     (tick / 2).clamp(Duration::from_millis(1), Duration::from_secs(1))
 }
 
-/// The settings of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PeerOptions {
-    /// The id of this member.
     pub me: ServerId,
     /// It is the only member, and leads without an election, epochs or links.
     pub is_standalone: bool,
@@ -83,7 +80,6 @@ pub struct PeerOptions {
     /// The shortest silence after which a follower suspects its leader (`failover.suspicionTimeoutMs`). Zero turns the
     /// early election off.
     pub suspicion_timeout: Duration,
-    /// The timing of elections.
     pub election_timeouts: ElectionTimeouts,
     /// How long a leader waits for a voter that looks for a leader again, if it has no quorum without that voter
     /// (`leader.maxTimeToWaitForEpoch`). `None`: half a tick.
@@ -107,7 +103,6 @@ pub struct PeerOptions {
 }
 
 impl PeerOptions {
-    /// The defaults of a member of an ensemble.
     pub fn new(me: ServerId, tick: Duration) -> PeerOptions {
         PeerOptions {
             me,
@@ -134,7 +129,6 @@ impl PeerOptions {
         !self.is_standalone && self.dialect == Dialect::Corral
     }
 
-    /// Returns true if the member takes part in early elections.
     pub fn has_early_election(&self) -> bool {
         self.has_failover() && !self.suspicion_timeout.is_zero()
     }
@@ -158,7 +152,6 @@ pub struct LogState {
     pub is_behind: bool,
 }
 
-/// The phase of the protocol that a peer is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// It has no leader.
@@ -221,7 +214,6 @@ pub struct ZabPeer {
     credentials: Option<Credentials>,
     /// The driver has yet to take the credentials.
     has_new_credentials: bool,
-    /// See [`ZabPeer::declare_seeded`].
     is_seeded: bool,
     /// It establishes no earlier epoch ([`ZabPeer::set_recovery_time`]).
     least_epoch: u32,
@@ -233,7 +225,6 @@ pub struct ZabPeer {
     candidates: Candidates,
     backoff: Backoff,
     suspicions: Suspicions,
-    /// Why the next election begins.
     cause: ElectionCause,
     epochs: MemberEpochs,
     role: Role,
@@ -253,7 +244,6 @@ pub struct ZabPeer {
     succession: Succession,
     /// The leader under which it has last served, until it is synchronized again.
     former_leader: Option<ServerId>,
-    /// See [`ZabPeer::last_contact`].
     last_contact: Option<Duration>,
     /// The newest applied transactions. While this member serves learners, its leadership has them instead.
     history: CommittedLog,
@@ -336,10 +326,7 @@ impl ZabPeer {
     }
 
     /// Assigns the zxid of the next transaction, which the driver must append to the log. Returns `None` when the epoch
-    /// has used all its zxids, and then starts an election.
-    ///
-    /// # Panics
-    /// Unless [`ZabPeer::accepts_proposals`].
+    /// has used all its zxids, and then starts an election. Panics unless [`ZabPeer::accepts_proposals`].
     pub fn assign_zxid(&mut self, now: Duration, out: &mut Vec<Action>) -> Option<Zxid> {
         let Role::Leading(leading) = &mut self.role else { panic!("only a leader assigns zxids") };
         let zxid = leading.leadership.assign_zxid(self.options.epoch_max);
@@ -400,22 +387,18 @@ impl ZabPeer {
         self.unapplied.clear();
     }
 
-    /// The settings.
     pub fn options(&self) -> &PeerOptions {
         &self.options
     }
 
-    /// The members, as this peer knows them.
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// The epochs and the end of the log.
     pub fn epochs(&self) -> MemberEpochs {
         self.epochs
     }
 
-    /// The newest transaction that is durable on this member.
     pub fn durable_upto(&self) -> Zxid {
         self.durable
     }
@@ -451,7 +434,6 @@ impl ZabPeer {
         }
     }
 
-    /// The phase of the protocol.
     pub fn phase(&self) -> Phase {
         match &self.role {
             Role::AwaitingLog(_) | Role::Looking => Phase::Election,

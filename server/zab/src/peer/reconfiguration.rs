@@ -40,9 +40,6 @@ pub(super) struct Handover {
 
 impl ZabPeer {
     /// Checks a client's request on the leader, and returns the target configuration.
-    ///
-    /// # Errors
-    /// The request cannot be carried out.
     pub fn check_reconfig(&self, request: &ReconfigRequest<'_>) -> Result<Configuration, Refusal> {
         let Some(rules) = self.options.reconfig else {
             return Err(Refusal::new(ErrorCode::ReconfigDisabled, "reconfigEnabled is false"));

@@ -45,7 +45,6 @@ impl ZabPeer {
         self.credentials.as_ref().is_some_and(|own| own.lineage.lacks(seen, SKIPPED_MIN))
     }
 
-    /// The restore with which this member's history began, if there was one.
     pub fn restore(&self) -> Option<Restore> {
         self.credentials.as_ref()?.lineage.restore
     }

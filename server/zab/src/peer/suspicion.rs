@@ -72,7 +72,6 @@ pub(super) enum Step {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Suspicions {
     me: ServerId,
-    /// See [`PeerOptions::suspicion_timeout`].
     timeout: Duration,
     tick: Duration,
     ping_interval: Duration,
@@ -113,7 +112,6 @@ impl Suspicions {
         }
     }
 
-    /// The member leaves its role.
     pub(super) fn on_leave(&mut self, out: &mut Vec<Action>) {
         self.repeat_at = None;
         self.withdrawn_at = None;
@@ -177,7 +175,6 @@ impl Suspicions {
         member.is_connected && member.silence.is_none_or(is_early) || !self.supporters.contains(&member.chosen.leader)
     }
 
-    /// When [`Suspicions::tick`] has something to do.
     pub(super) fn deadline(&self, member: &Situation) -> Option<Duration> {
         if self.repeat_at.is_some() {
             return self.repeat_at;

@@ -214,7 +214,6 @@ impl LearnerTimeouts {
         }
     }
 
-    /// When something last came over a link.
     pub(super) fn last_seen(&self, link: LinkId) -> Duration {
         self.links.get(&link).map_or(Duration::ZERO, |timeouts| timeouts.last_seen)
     }

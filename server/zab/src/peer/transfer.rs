@@ -24,7 +24,6 @@ use std::time::Duration;
 /// A leader hands over when this many zxids of its epoch are left, which leaves time for many attempts.
 const ZXID_RESERVE: u32 = 1 << 24;
 
-/// Why the leadership stays where it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransferError {
     /// This member does not lead an established epoch.
@@ -63,7 +62,6 @@ impl fmt::Display for TransferError {
 
 impl std::error::Error for TransferError {}
 
-/// The state of a leader's latest transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransferStatus {
     /// This member does not lead, perhaps because it has handed over, or it has attempted no transfer.

@@ -33,7 +33,6 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// The target of a transfer listens before the others are told, so they give up after about 60 ms.
 const TRIES_AFTER_TRANSFER: u32 = 6;
 
-/// Why a member finds no leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// The voters whose processes have not ended are no quorum.
@@ -389,7 +388,6 @@ impl ZabPeer {
         self.election.has_gone(now, member);
     }
 
-    /// Handles expired timers.
     pub fn tick(&mut self, now: Duration, out: &mut Vec<Action>) {
         match &mut self.role {
             Role::AwaitingLog(_) => {}

@@ -20,7 +20,6 @@ const LEAF: &str = "/subtree/branch/leaf";
 pub(in super::super) const SUBTREE: [&str; 3] = [ROOT, BRANCH, LEAF];
 const EPHEMERALS: [&str; 3] = ["/subtree/branch/0", "/subtree/branch/1", "/subtree/branch/2"];
 
-/// A request with an extension.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Extended {
     /// Creates the persistent nodes unless they exist.

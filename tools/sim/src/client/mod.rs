@@ -63,7 +63,6 @@ const CHILDREN: [&str; 3] = ["/parent/0", "/parent/1", "/parent/2"];
 pub(super) const NEVER_CREATED: &str = "/never-created";
 /// The time to live of TTL nodes, in ms.
 const MORTAL_MS: i64 = 40;
-/// The most requests in flight.
 const IN_FLIGHT_MAX: usize = 64;
 
 /// The purpose of a request.
@@ -98,7 +97,6 @@ enum Purpose {
     WatchAgain(Vec<&'static str>),
     /// Sets a persistent watch.
     Persist(&'static str),
-    /// Sets a recursive watch on the root.
     WatchAll,
     Ephemeral,
     /// Looks for an ephemeral node of its session.
@@ -110,7 +108,6 @@ enum Purpose {
     EphemeralChild,
     Close,
     Reconfigure(Box<ChangeRequest>),
-    /// Reads `/zookeeper/config`.
     GetConfig,
     Extended(Extended),
 }
@@ -125,7 +122,6 @@ struct InFlight {
 
 /// What the reply to a request must show if the request succeeded.
 enum Effect {
-    /// The path of a new node.
     Creates(String),
     /// The length of a node's data.
     Writes(usize),
@@ -160,7 +156,6 @@ impl Effect {
 /// A node that only this client writes, and the values that it may have.
 #[derive(Clone, Debug)]
 pub(super) struct Promise {
-    /// The path of the node.
     pub(super) path: String,
     /// The newest number that was acknowledged, and the newest that was sent. 0 means that the node does not
     /// exist.
@@ -177,7 +172,6 @@ struct OldWrites {
     lost: Option<RangeInclusive<u64>>,
 }
 
-/// The state of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Away,
@@ -185,7 +179,6 @@ pub(super) enum Phase {
     Open,
 }
 
-/// A simulated client.
 pub(super) struct Client {
     number: usize,
     pub(super) phase: Phase,
@@ -232,7 +225,6 @@ pub(super) struct Client {
     is_quiet: bool,
     /// What is left of [`Settings::reads_first`] on this connection.
     reads_left: u32,
-    /// When it last sent something.
     sent_at: Duration,
     mortals: u64,
     accepts_read_only: bool,
@@ -340,7 +332,6 @@ impl Client {
             .then_some(self.session)
     }
 
-    /// True if it waits for a reply.
     pub(super) fn waits(&self) -> bool {
         self.phase == Phase::ShakingHands || !self.in_flight.is_empty()
     }

@@ -54,7 +54,6 @@ impl Client {
         Some(frame)
     }
 
-    /// Encodes a request of the standard protocol.
     fn encode(&self, xid: Xid, purpose: &Purpose) -> Encoded {
         let own = self.promises.last().expect("it has a session").path.clone();
         // Data of different lengths, so that their replies differ, too.
@@ -278,7 +277,6 @@ impl Encoded {
     }
 }
 
-/// An encoded list of paths.
 #[derive(Default)]
 struct PathList {
     count: u32,

@@ -72,7 +72,6 @@ use std::time::Duration;
 /// By how much the speed of a clock may be wrong.
 pub(super) const CLOCK_DRIFT_MAX: f64 = 0.05;
 
-/// Number of snapshots to keep.
 pub(super) const KEEP: usize = 2;
 /// The size of the log's memory chunks. Those of production would hide all that small bounds let through.
 pub(super) const CHUNK: usize = 16 << 10;
@@ -82,7 +81,6 @@ const PIECE_MAX: usize = 1 << 20;
 const REAPING: ReaperOptions =
     ReaperOptions { every: Duration::from_millis(30), min_pause: Duration::from_millis(1), unused_ms: Some(50) };
 
-/// A member of the ensemble.
 pub(super) struct SimulatedMember {
     pub(super) id: ServerId,
     /// Its place among the hosts. Two hosts may have one id (`twins`).
@@ -95,7 +93,6 @@ pub(super) struct SimulatedMember {
     pub(super) sim_disk: SimulatedDisk,
     /// It runs with `log.sync=none`.
     pub(super) is_unsynced: bool,
-    /// The block size of its disk.
     physical: BlockSize,
     pub(super) life: Option<Box<Life>>,
     lives: u64,
@@ -133,7 +130,6 @@ pub(super) struct SimulatedMember {
     oldest_copy: u32,
     /// The history that may lose its log (`log.acceptLoss`).
     accept_loss: Option<Identity>,
-    /// What is wrong with its disks at the next start.
     pub(super) start_fault: Option<StartFault>,
     /// Its wall clock is ahead by this much.
     wall_error_ms: i64,
@@ -236,7 +232,6 @@ impl SimulatedMember {
         }
     }
 
-    /// True if it leads and serves.
     pub(super) fn leads(&self) -> bool {
         let state = self.life.as_ref().and_then(|life| life.replica().state());
         state.is_some_and(|(state, _)| state == PeerState::Leading)
@@ -259,11 +254,8 @@ impl SimulatedMember {
     }
 
     /// Starts a process, which restores what the previous one has left on the disk. `current`: the members that the
-    /// operator gives a server that has stored none. `other`: the places of another member.
-    ///
-    /// # Errors
-    /// The server refuses to start because of its disks, as it should. The operator mends them, so the next start is
-    /// fine.
+    /// operator gives a server that has stored none. `other`: the places of another member. Fails if the server refuses
+    /// to start because of its disks, as it should. The operator mends them, so the next start is fine.
     pub(super) fn begin(
         &mut self,
         now: Duration,

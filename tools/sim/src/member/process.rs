@@ -26,7 +26,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// A running process.
 pub(in super::super) struct Life {
     /// Its cores. The first one has the member of the ensemble.
     pub(in super::super) cores: Vec<CoreMachine<SimulatedDisk, Pipe>>,
@@ -39,7 +38,6 @@ pub(in super::super) struct ProcessState {
     pub(super) began: Duration,
     /// The memory that its cores have allocated.
     pub(in super::super) account: Account,
-    /// The most client connections that it has had at once.
     pub(in super::super) connections_max: usize,
     /// It is shutting down, and is not started again before this time.
     pub(in super::super) restarts_at: Option<Duration>,
@@ -65,7 +63,6 @@ pub(in super::super) struct ProcessState {
     pub(in super::super) received_writer: Weak<QueueWriter>,
     /// Its next step is planned.
     pub(in super::super) is_writing_received: bool,
-    /// What jobs have found or done.
     pub(in super::super) job_events: VecDeque<JobEvent>,
     /// The members as `core-0` has stored them last, and their files.
     pub(in super::super) members: Members,
@@ -135,12 +132,10 @@ impl WakeUps {
         self.uptime_ns.store(uptime.as_nanos() as u64, Ordering::Relaxed);
     }
 
-    /// Wakes a core for another turn.
     pub(in super::super) fn wake(&self, core: usize) {
         self.woken.fetch_or(1 << core, Ordering::Relaxed);
     }
 
-    /// The cores that were woken since the last call.
     pub(in super::super) fn take_woken(&self) -> impl Iterator<Item = usize> + use<> {
         let woken = self.woken.swap(0, Ordering::Relaxed);
         (0..64).filter(move |core| woken & (1 << core) != 0)

@@ -275,7 +275,6 @@ impl World {
         self.check_lock();
     }
 
-    /// Closes a connection, and tells the client.
     pub(super) fn lose_conn(&mut self, id: u64) {
         let Some(conn) = self.conns.remove(&id) else { return };
         let host = &mut self.clients[conn.client];

@@ -56,7 +56,6 @@ fn is_crash_point(steps: &[Step]) -> bool {
     steps.iter().any(|step| *step != Step::Proposed)
 }
 
-/// A lit fuse.
 struct Fuse {
     /// The index of the armed chain, if there is one. A dry run only counts.
     chain: Option<usize>,
@@ -88,7 +87,6 @@ impl Crashes {
         self.armed.clear();
     }
 
-    /// True if the fuse has blown in the current turn.
     pub(super) fn has_blown(&self) -> bool {
         self.blown.is_some()
     }
@@ -110,7 +108,6 @@ impl World {
         }
     }
 
-    /// A turn of `core-0` begins.
     pub(super) fn begin_turn(&mut self, member: usize) {
         if let Some(chain) = self.crashes.armed.iter().position(|chain| chain.expires <= self.now) {
             let Chain { mut crashes, lasts, .. } = self.crashes.armed.remove(chain);
@@ -284,7 +281,6 @@ impl World {
         }
     }
 
-    /// Partitions a member from all others.
     pub(super) fn isolate(&mut self, member: usize, until: Duration) {
         self.network.divide((0..self.members.len()).map(|other| other == member).collect(), until);
     }

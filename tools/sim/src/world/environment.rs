@@ -47,7 +47,6 @@ impl World {
         self.members[index].entries.push(entry);
     }
 
-    /// A member submits a batch to its disk.
     fn submitted(&mut self, id: LifeId) {
         let member = &self.members[id.member];
         let slow = self.now < member.slow_until;
@@ -138,7 +137,6 @@ impl World {
         self.check_active(index, tree);
     }
 
-    /// A member adopts an epoch.
     fn took_over(&mut self, index: usize, epoch: u32) {
         self.trace(Some(index), || format!("adopts epoch {epoch}"));
         let member = &mut self.members[index];
@@ -194,7 +192,6 @@ impl SimulatedEnvironment<'_> {
         log_range.sid.0 as usize - 1
     }
 
-    /// Checks files at once.
     fn scrub(&mut self, order: ScrubOrder) {
         let before = self.file_calls();
         let corrupt_files = self.process.scrub(order);

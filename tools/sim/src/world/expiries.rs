@@ -37,7 +37,6 @@ pub(super) struct Expiries {
     pub(super) closed_by_client: BTreeSet<SessionId>,
     /// When bytes from the second member last arrived at the first.
     pub(super) heard: BTreeMap<(usize, usize), Duration>,
-    /// When each epoch was established.
     pub(super) established: BTreeMap<u32, Duration>,
 }
 

@@ -105,14 +105,12 @@ fn voters(count: i64, random: &mut SmallRng) -> Vec<(ServerId, Voter)> {
     voters
 }
 
-/// An event on the timeline.
 enum Event {
     Start(usize),
     /// The first server, which ran alone, becomes a member of an ensemble.
     Grow,
     /// A core was woken, or has more to do.
     Turn(LifeId, usize),
-    /// The timer of a core fires.
     Wake(LifeId, usize),
     DiskDone(LifeId),
     Supply(LifeId),
@@ -139,7 +137,6 @@ enum Event {
     Fault(usize),
     /// The pause of a process is over, or its disk no longer hangs.
     Resume(usize),
-    /// A member's disk has free space again.
     SpaceFreed(usize),
     /// A member loses power for at most this long.
     PowerLoss(usize, Duration),
@@ -151,10 +148,8 @@ enum Event {
     Inspection,
 }
 
-/// A client with its side of the connection.
 struct ClientHost {
     client: Client,
-    /// The id of its connection, if it has one.
     conn: Option<u64>,
     /// When it last received a frame, or began to wait for one.
     last_received: Duration,
@@ -184,18 +179,13 @@ struct Conn {
     stalled_until: Duration,
 }
 
-/// The statistics of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Number of events.
     pub steps: u64,
-    /// Simulated time.
     pub time: Duration,
-    /// Number of committed transactions.
     pub commits: u64,
-    /// Number of established epochs.
     pub epochs: u64,
-    /// Number of reconfigurations that have become active.
     pub changes: u64,
     /// Number of replies to clients.
     pub answers: u64,
@@ -205,36 +195,28 @@ pub struct Counts {
     pub extended_answers: u64,
     /// Number of edits of the voters that became active before all of them had stored the new list.
     pub partial_edits: u64,
-    /// Number of processes that died.
     pub process_crashes: u64,
     /// Number of aimed crashes, each of one or more processes.
     pub aimed_crashes: u64,
-    /// Number of truncated histories.
     pub truncations: u64,
     /// Number of snapshots sent to learners.
     pub snapshots: u64,
     /// Number of ranges of the log sent to learners.
     pub log_ranges: u64,
-    /// Number of members that lost their history.
     pub lost_histories: u64,
     /// Number of files in which a bit flipped while they were in use.
     pub corrupted_files: u64,
     /// Number of these that a running server has replaced.
     pub repairs: u64,
-    /// Number of faults of the plan that happened.
     pub faults: u64,
-    /// The longest time from one commit to the next.
     pub longest_commit_gap: Duration,
     /// The longest time from the end of all faults until there was a leader, and until all members served.
     pub longest_election: Duration,
-    /// See [`Counts::longest_election`].
     pub longest_time_until_all_serve: Duration,
 }
 
-/// The simulated world.
 pub(super) struct World {
     plan: Plan,
-    /// The directory of the disks.
     dir: String,
     pub(super) now: Duration,
     random: SmallRng,
@@ -419,7 +401,6 @@ impl World {
         self.counts
     }
 
-    /// Runs until the members have replaced all corrupt files.
     fn await_repairs(&mut self) {
         let timeout = self.plan.settings.scaled(REPAIR);
         let deadline = self.now + timeout;

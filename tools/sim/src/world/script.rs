@@ -16,14 +16,10 @@ const WAIT_MAX: Duration = Duration::from_millis(1500);
 /// Longer than any script.
 const FOREVER: Duration = Duration::from_secs(3600);
 
-/// How a learner is synchronized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncKind {
-    /// `DIFF` from the leader's memory.
     Diff,
-    /// `TRUNC`.
     Trunc,
-    /// `SNAP`.
     Snap,
     /// `DIFF` from the leader's on-disk log.
     Log,
@@ -34,7 +30,6 @@ pub enum SyncKind {
 /// The synchronization that a script leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Setup {
-    /// How the learner is synchronized.
     pub kind: SyncKind,
     /// The leader has a quorum without the learner.
     pub is_established: bool,
@@ -54,7 +49,6 @@ impl Setup {
         Plan { seed, size, grows: false, settings, faults: Vec::new() }
     }
 
-    /// The probe of this synchronization.
     fn probe(self) -> &'static str {
         match self.kind {
             SyncKind::Diff => "SyncByDiff",

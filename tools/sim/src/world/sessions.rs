@@ -74,7 +74,6 @@ impl LiveSessions {
         }
     }
 
-    /// The client has closed its session.
     pub(super) fn closes(&mut self, session: SessionId) {
         self.activity.remove(&session);
     }

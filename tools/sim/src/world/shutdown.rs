@@ -52,7 +52,6 @@ impl World {
         self.members[index].life = Some(life);
     }
 
-    /// Ends a process if its shutdown is complete.
     pub(super) fn exit_if_drained(&mut self, index: usize) {
         let Some(Life { cores, process }) = self.members[index].life.as_deref_mut() else { return };
         let Some(back) = process.restarts_at else { return };

@@ -23,14 +23,12 @@ const RESTLESS_MAX: u32 = 300;
 /// If a timer fires this soon after the last turn, the core did not sleep.
 const AT_ONCE: Duration = Duration::from_micros(100);
 
-/// Why a core takes a turn.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
     /// Input from outside.
     Event,
     /// The core was woken, or has more to do.
     WakeUp,
-    /// Its timer has fired.
     Timer,
 }
 

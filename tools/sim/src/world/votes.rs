@@ -106,7 +106,6 @@ impl World {
         self.votes_turn(id);
     }
 
-    /// `core-0` gives the thread an order.
     pub(super) fn command_votes(&mut self, process: &mut ProcessState, command: VoteCommand) {
         process.votes.as_mut().expect("only members of an ensemble have votes").commands.push_back(command);
         let at = self.within(40);
@@ -118,7 +117,6 @@ impl World {
         process.votes.as_mut().expect("only members of an ensemble have votes")
     }
 
-    /// The thread does everything that waits for it.
     pub(super) fn votes_turn(&mut self, id: LifeId) {
         let mut life = self.members[id.member].life.take().expect("the caller has checked that the member runs");
         let now = life.process.now(self.now).uptime;

@@ -17,14 +17,11 @@ use crate::coverage::Probe;
 use corral_proto::{OpCode, SessionId};
 use std::time::Duration;
 
-/// The sessions that a worker reports as active.
 #[derive(Debug, Default)]
 pub struct ActiveSessions {
-    /// The worker's core.
     pub core: usize,
     /// The number with which the replica confirms the report.
     pub number: ReportNumber,
-    /// The sessions.
     pub sessions: Vec<SessionId>,
 }
 
@@ -156,7 +153,6 @@ impl Worker {
         Some(ActiveSessions { core: self.options.core.into(), number: self.activity.reported, sessions })
     }
 
-    /// Returns true if there are such sessions.
     pub fn has_urgent_sessions(&self) -> bool {
         !self.activity.urgent.is_empty()
     }

@@ -47,7 +47,6 @@ pub(super) fn first_path(op: OpCode, body: &[u8]) -> &[u8] {
     &path[..path.len().min(PATH_BYTES_MAX + 1)]
 }
 
-/// The client of a connection.
 pub(super) struct Requester<'a> {
     pub(super) session: SessionId,
     pub(super) identities: &'a Identities,
@@ -117,7 +116,6 @@ impl SampledMultis {
     }
 }
 
-/// What one worker records.
 pub(super) struct Attribution {
     pub(super) sampler: Sampler,
     pub(super) namespace_reads: Namespaces,
@@ -195,7 +193,6 @@ impl Attribution {
         }
     }
 
-    /// Records a `sync`, or a write other than a multi.
     #[inline(always)]
     pub(super) fn write(&mut self, now: Duration, by: &mut Requester<'_>, op: OpCode, path: &[u8], body: &[u8]) {
         let what = Operation::request(op, path);
@@ -203,7 +200,6 @@ impl Attribution {
         self.record(now, by, Measure::Bytes, what, REQUEST_HEADER_BYTES + body.len());
     }
 
-    /// Records a multi.
     #[inline(always)]
     pub(super) fn multi(
         &mut self,

@@ -29,7 +29,6 @@ const READS_MAX: usize = 64;
 /// How far the login of a connection is.
 #[derive(Debug, Default)]
 pub(super) enum Login {
-    /// It has not begun.
     #[default]
     None,
     /// The client has a token, or another thread has the acceptor.
@@ -38,7 +37,6 @@ pub(super) enum Login {
     Over,
 }
 
-/// The phase of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Phase {
     /// No handshake yet.
@@ -59,11 +57,8 @@ pub(super) enum Phase {
 pub(super) enum PendingRequest {
     /// The replica has the request.
     Sent {
-        /// The client's number for the request.
         xid: Xid,
-        /// When the request was read.
         since: Duration,
-        /// Size of the request in bytes.
         bytes: usize,
         /// An extended write has an entry in [`Conn::extended_writes`].
         kind: RequestKind,
@@ -71,13 +66,10 @@ pub(super) enum PendingRequest {
     /// The request waits for earlier requests or for capacity in the replica's queue. Its frame is in
     /// [`Conn::frames`].
     Queued {
-        /// The client's number for the request.
         xid: Xid,
         /// `None` if no such operation exists.
         op: Option<OpCode>,
-        /// When the request was read.
         since: Duration,
-        /// Size of the request in bytes.
         bytes: usize,
         /// Whether it can go to the replica before earlier requests are answered.
         kind: RequestKind,
@@ -85,17 +77,13 @@ pub(super) enum PendingRequest {
     /// A step of the client's login runs elsewhere, or a long read is executed for it. There is no request before it,
     /// and those behind it wait.
     Deferred {
-        /// The client's number for the request.
         xid: Xid,
-        /// When the request was read.
         since: Duration,
-        /// Size of the request in bytes.
         bytes: usize,
     },
 }
 
 impl PendingRequest {
-    /// The size of the request in bytes.
     pub(super) fn bytes(&self) -> usize {
         let (PendingRequest::Sent { bytes, .. }
         | PendingRequest::Queued { bytes, .. }
@@ -115,7 +103,6 @@ impl PendingRequest {
 pub struct UnsentReplies {
     /// When the oldest one was applied.
     pub applied: Duration,
-    /// How many there are.
     pub count: u64,
     /// The slowest of these writes, if it was also the slowest one of its core in its step.
     pub slowest: Option<Box<TimedWrite>>,
@@ -152,9 +139,7 @@ impl RequestKind {
 /// The counters of a connection that `cons` and `stat` show.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnCounters {
-    /// Requests received.
     pub received: u64,
-    /// Replies and events sent.
     pub sent: u64,
     /// Latencies of all requests in µs, from reading each to its reply.
     pub latency: Tally,
@@ -165,9 +150,7 @@ pub struct ConnCounters {
     pub active_at: Duration,
     /// Latency of the last request in µs.
     pub last_us: u64,
-    /// The operation of the last reply.
     pub last_op: Option<OpCode>,
-    /// The xid of the last reply.
     pub last_xid: Xid,
     /// The highest zxid in a reply so far. It never goes back.
     pub last_zxid: Zxid,
@@ -215,7 +198,6 @@ pub(super) struct Conn {
     pub(super) session: Option<(SessionId, i32)>,
     /// The client's identities, as far as the handled requests have proved them.
     pub(super) identities: Identities,
-    /// How far its login with SASL is.
     pub(super) login: Login,
     /// Output that the socket has not taken yet.
     pub(super) out: ByteQueue,
@@ -264,7 +246,6 @@ pub(super) struct Conn {
     pub(super) kept: usize,
     /// The session was active since the last report.
     pub(super) is_active: bool,
-    /// When its handshake was handed to the replica.
     pub(super) opened_at: Duration,
     /// `None` unless its session is global.
     pub(super) lease: Option<SessionLease>,
@@ -318,7 +299,6 @@ impl Conn {
         }
     }
 
-    /// The id by which the replica addresses this connection.
     pub(super) fn id(&self, core: u16, slot: u32) -> ConnId {
         ConnId { core, slot, generation: self.generation }
     }
@@ -345,7 +325,6 @@ impl Conn {
         Some(self.sent + reads)
     }
 
-    /// The queued request at `index`.
     pub(super) fn queued_at(&self, index: usize) -> Incoming<'_> {
         let PendingRequest::Queued { xid, op, .. } = self.waiting[index] else { unreachable!("the replica has it") };
         Incoming {
@@ -449,7 +428,6 @@ impl Conn {
         Some(requests + self.out.capacity() + self.frames.capacity() + paths)
     }
 
-    /// Frees the unused capacity of its queues.
     pub(super) fn shrink(&mut self) {
         self.out.shrink();
         self.frames.shrink();

@@ -36,7 +36,6 @@ use std::time::Duration;
 /// The watches of a closed connection that are removed in one step. That takes about 0.1 ms.
 pub(super) const CLOSE_STEP: usize = 1024;
 
-/// The connections of one worker, indexed by slot.
 pub(super) struct Connections {
     slots: Slab<Conn>,
     generations: u32,
@@ -72,7 +71,6 @@ impl Connections {
         }
     }
 
-    /// Adds a connection, and returns its slot.
     pub(super) fn insert(&mut self, who: Identities, bounds: &Bounds) -> u32 {
         let conn = Conn::new(self.next_generation(), who, bounds);
         self.slots.insert(conn) as u32
@@ -94,7 +92,6 @@ impl Connections {
         self.slots.contains(slot as usize)
     }
 
-    /// The connections with their slots, including tombstones.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &Conn)> {
         self.slots.iter().map(|(slot, conn)| (slot as u32, conn))
     }
@@ -113,7 +110,6 @@ impl Connections {
         self.slots.get_mut(slot as usize)
     }
 
-    /// Hangs up on every connection that satisfies the predicate.
     pub(super) fn hang_up_if(&mut self, predicate: impl Fn(&Conn) -> bool) {
         for (slot, conn) in &mut self.slots {
             if predicate(conn) {
@@ -189,7 +185,6 @@ impl Connections {
         reserved > 0
     }
 
-    /// Queues a request behind the others of its connection.
     pub(super) fn enqueue(&mut self, slot: u32, kind: RequestKind, request: Incoming<'_>, since: Duration) {
         let Incoming { xid, op, frame } = request;
         let conn = &mut self.slots[slot as usize];
@@ -199,7 +194,6 @@ impl Connections {
         self.unanswered.add(frame.len());
     }
 
-    /// Adds a request to the queue of a connection.
     #[inline]
     pub(super) fn insert_request(&mut self, slot: u32, index: usize, request: PendingRequest) {
         let bytes = request.bytes();
@@ -207,7 +201,6 @@ impl Connections {
         self.unanswered.add(bytes);
     }
 
-    /// Removes the oldest request from the queue of a connection.
     #[inline]
     pub(super) fn pop_request(&mut self, slot: u32) -> Option<PendingRequest> {
         let request = self[slot].waiting.pop_front()?;
@@ -238,7 +231,6 @@ impl Connections {
         Some((xid, since))
     }
 
-    /// The number of unanswered requests.
     pub(super) fn outstanding(&self) -> usize {
         self.unanswered.count
     }
@@ -399,13 +391,11 @@ impl Connections {
 
 /// Metrics.
 impl Connections {
-    /// See [`Attribution::read`].
     #[inline]
     pub(super) fn attribute_read(&mut self, now: Duration, slot: u32, op: OpCode, path: &[u8], result_bytes: usize) {
         self.attribution.read(now, &mut self.slots[slot as usize].requester(), op, path, result_bytes);
     }
 
-    /// See [`Attribution::fail`].
     pub(super) fn attribute_error(&mut self, now: Duration, slot: u32, op: OpCode, path: &[u8], error: ErrorCode) {
         self.attribution.fail(now, &mut self.slots[slot as usize].requester(), op, path, error);
     }
@@ -422,7 +412,6 @@ impl Connections {
         self.counters.refusals.record(refusal, session, &conn.identities);
     }
 
-    /// Records the size of a reply.
     #[inline]
     pub(super) fn measure_reply(&mut self, bytes: usize) {
         self.counters.largest_reply = self.counters.largest_reply.max(bytes as u64);
@@ -471,7 +460,6 @@ impl IndexMut<u32> for Connections {
     }
 }
 
-/// The unanswered requests of all connections.
 #[derive(Debug)]
 struct Unanswered {
     count: usize,

@@ -22,7 +22,6 @@ use corral_proto::keeper::Features;
 use corral_proto::{ErrorCode, JuteError, OpCode};
 use std::time::Duration;
 
-/// What happens to a request next.
 pub(super) enum Decision {
     /// It waits for earlier requests of its connection or for the end of a hold, or the decision needs the tree.
     Wait,
@@ -36,7 +35,6 @@ pub(super) enum Decision {
     Execute,
 }
 
-/// Why a request fails without being executed.
 pub(super) enum Rejection {
     Unauthenticated,
     /// It has waited longer than `throttled_op_wait_time`.
@@ -50,7 +48,6 @@ pub(super) enum Rejection {
 /// A request for the replica that has passed all checks.
 pub(super) struct DecodedWrite {
     pub(super) kind: RequestKind,
-    /// See [`DecodeOutcome::shape`].
     pub(super) shape: Option<Shape>,
     pub(super) extended: Option<ExtendedWrite>,
 }
@@ -60,7 +57,6 @@ pub(super) struct Situation<'a, P> {
     pub(super) request: Incoming<'a>,
     /// The number of unanswered requests before it.
     pub(super) index: usize,
-    /// When it was read.
     pub(super) since: Duration,
     pub(super) now: Duration,
     pub(super) conn: &'a Conn,

@@ -27,7 +27,6 @@ use corral_proto::acl::perms;
 use corral_proto::{AclList, EventType, Jute, OpCode, ReplyHeader, SessionId, WatcherEvent, Xid, Zxid};
 use std::time::Duration;
 
-/// An [`Item::Reply`] with its bytes.
 struct Reply<'a> {
     xid: Xid,
     op: OpCode,
@@ -38,7 +37,6 @@ struct Reply<'a> {
 }
 
 impl Reply<'_> {
-    /// The header and the body.
     fn payload(&self) -> &[u8] {
         &self.frame[4..]
     }

@@ -37,7 +37,6 @@ struct Candidate<'a> {
     slot: u32,
     /// Its index in [`Conn::waiting`].
     index: usize,
-    /// When it was read.
     since: Duration,
     /// The request itself, or `None` if it is queued at `index`.
     request: Option<Incoming<'a>>,
@@ -184,7 +183,6 @@ impl Worker {
         if self.wants_more(slot) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     }
 
-    /// Handles a new request.
     fn on_request(&mut self, tree: &Tree, port: &mut impl Port, now: Duration, slot: u32, frame: &[u8]) {
         if !self.count_request(slot, frame) {
             return;
@@ -396,7 +394,6 @@ impl Worker {
         }
     }
 
-    /// Queues a read that exceeds one slice.
     fn defer_read(&mut self, slot: u32, xid: Xid, read: Request<'_>) {
         match read {
             Request::GetChildren(list) | Request::GetChildren2(list) => {

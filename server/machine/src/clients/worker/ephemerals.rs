@@ -20,7 +20,6 @@ use std::collections::BTreeSet;
 /// Upper bound in bytes for the paths in the reply. A client with more can request them by prefix.
 const BYTES_MAX: usize = 64 << 20;
 
-/// A getEphemerals request in progress.
 pub(super) struct EphemeralScan {
     prefix: String,
     /// The last node that was visited.
@@ -38,7 +37,6 @@ impl EphemeralScan {
         EphemeralScan { prefix, cursor: NodeId::ROOT, paths: BTreeSet::new(), bytes: 0, created: Vec::new() }
     }
 
-    /// Accounts for a change of the tree.
     pub(super) fn on_change(&mut self, change: ChangeRef<'_>) {
         if change.kind == EventType::NodeCreated && change.path.starts_with(&self.prefix) {
             self.created.push(change.path.into());
@@ -47,10 +45,7 @@ impl EphemeralScan {
         }
     }
 
-    /// Executes one slice.
-    ///
-    /// # Errors
-    /// The reply would exceed [`BYTES_MAX`].
+    /// Executes one slice. Fails if the reply would exceed [`BYTES_MAX`].
     pub(super) fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
         let tree = view.tree;
         for path in std::mem::take(&mut self.created) {
@@ -85,7 +80,6 @@ impl EphemeralScan {
         }
     }
 
-    /// The number of bytes that [`EphemeralScan::encode`] appends.
     pub(super) fn encoded_len(&self) -> usize {
         size_of::<i32>() + self.bytes
     }

@@ -14,7 +14,6 @@ use std::time::Duration;
 /// A check also closes the connections whose hold ends this soon, so that many different timeouts cause few checks.
 const CHECK_STEP: Duration = Duration::from_millis(5);
 
-/// A hold in progress.
 #[derive(Clone, Copy)]
 pub(super) struct Hold {
     limits: HoldLimits,
@@ -33,7 +32,6 @@ fn is_counted(conn: &Conn) -> bool {
 }
 
 impl Worker {
-    /// Returns true during a hold.
     pub fn is_holding(&self) -> bool {
         self.hold.is_some()
     }

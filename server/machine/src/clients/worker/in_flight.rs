@@ -10,7 +10,6 @@
 use super::conn::Conn;
 use crate::budget::{Budget, BudgetState};
 
-/// The requests that the replica has not answered yet.
 pub(super) struct InFlight {
     count: usize,
     count_max: usize,
@@ -22,13 +21,11 @@ impl InFlight {
         InFlight { count: 0, count_max, bytes: Budget::new(bytes_max) }
     }
 
-    /// Adds `count` requests with a total of `bytes`.
     pub(super) fn on_send(&mut self, count: usize, bytes: usize) {
         self.count += count;
         self.bytes.charge(bytes);
     }
 
-    /// Releases a request that the replica has answered.
     pub(super) fn on_reply(&mut self, bytes: usize) {
         self.count -= 1;
         self.bytes.uncharge(bytes);

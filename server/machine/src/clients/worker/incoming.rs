@@ -5,13 +5,10 @@
 use corral_proto::keeper::{CHECK_NOT_EXISTS, FILTERED_LIST, Operation, REMOVE_RECURSIVE};
 use corral_proto::{Decoder, OpCode, RequestHeader, Xid};
 
-/// The size of an encoded header in bytes.
 const HEADER_BYTES: usize = 8;
 
-/// A request as it arrived.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Incoming<'a> {
-    /// The client's number for the request.
     pub(super) xid: Xid,
     /// `None` if no such operation exists.
     pub(super) op: Option<OpCode>,
@@ -48,7 +45,6 @@ impl<'a> Incoming<'a> {
         T::decode(self.keeper_op()?, &mut Decoder::new(self.body())).ok()
     }
 
-    /// The encoded body.
     pub(super) fn body(&self) -> &'a [u8] {
         &self.frame[HEADER_BYTES..]
     }

@@ -44,7 +44,6 @@ pub(super) enum ExtendedRead<'a> {
     Multi(Batch<'a, Read<'a>>),
 }
 
-/// Returns true if the frame is a multiRead.
 pub fn is_multi_read(frame: &[u8]) -> bool {
     Incoming::read(frame).is_some_and(|request| request.op == Some(OpCode::MultiRead))
 }

@@ -173,12 +173,10 @@ impl LargeReads {
         self.next_check = Some(now + POLL);
     }
 
-    /// Returns true if no connection holds or awaits a share.
     pub(super) fn is_empty(&self) -> bool {
         self.holders.is_empty()
     }
 
-    /// When the next review is due, if there are shares.
     pub(super) fn next_check(&self) -> Option<Duration> {
         self.next_check
     }

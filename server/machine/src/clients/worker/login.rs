@@ -26,7 +26,6 @@ use std::time::Duration;
 /// How clients log in with SASL.
 #[derive(Clone, Debug)]
 pub struct LoginOptions {
-    /// Who is accepted.
     pub acceptors: Acceptors,
     /// How Kerberos principals become names.
     pub rules: Arc<NameRules>,
@@ -49,10 +48,8 @@ impl LoginOptions {
     }
 }
 
-/// The logins of one worker. No two of them have the same nonce.
 #[derive(Default)]
 pub(super) struct Logins {
-    /// How many logins have begun.
     count: u64,
     /// The steps that another thread has to do.
     steps: Vec<LoginStep>,
@@ -83,7 +80,6 @@ pub struct LoginStep {
     token: Vec<u8>,
 }
 
-/// The result of a step.
 #[derive(Debug)]
 pub struct LoginStepDone {
     conn: ConnId,
@@ -92,19 +88,16 @@ pub struct LoginStepDone {
 }
 
 impl LoginStepDone {
-    /// The connection that waits for this result.
     pub(super) fn conn(&self) -> ConnId {
         self.conn
     }
 }
 
 impl LoginStep {
-    /// The core whose worker waits for the result.
     pub fn core(&self) -> usize {
         self.conn.core.into()
     }
 
-    /// Does the step.
     pub fn run(self) -> LoginStepDone {
         let LoginStep { conn, mut acceptor, token } = self;
         let outcome = acceptor.step(&token);
@@ -119,13 +112,11 @@ pub(super) struct AuthExchange<'a> {
     pub(super) logins: &'a mut Logins,
     pub(super) slot: u32,
     pub(super) xid: Xid,
-    /// When the request was read.
     pub(super) since: Duration,
     pub(super) now: Duration,
 }
 
 impl AuthExchange<'_> {
-    /// Handles an `auth` request.
     pub(super) fn authenticate(&mut self, request: Incoming<'_>) {
         let Ok(Request::Auth { scheme, auth }) = Request::decode(OpCode::Auth, request.body()) else {
             return self.conns.hang_up(self.slot);

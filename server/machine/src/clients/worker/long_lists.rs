@@ -36,7 +36,6 @@ const OVERSIZED: usize = 64 << 20;
 /// number.
 const FRAME_MAX: usize = i32::MAX as usize - Stat::LEN;
 
-/// A request for a long list.
 struct ListRequest {
     xid: Xid,
     op: OpCode,
@@ -95,7 +94,6 @@ pub(super) struct SizeLimits {
     pub(super) frame_max: usize,
 }
 
-/// The long lists of one worker.
 pub(super) struct LongLists {
     waiting: BTreeMap<u32, ListRequest>,
     /// The requests with oversized replies that wait for `oversized` to be released.
@@ -164,7 +162,6 @@ impl LongLists {
         self.listing.take_if(|listing| listing.slot == slot);
     }
 
-    /// Accounts for a change of the tree.
     pub(super) fn on_change(&mut self, change: ChangeRef<'_>) {
         if let Some(listing) = &mut self.listing {
             listing.children.observe(change, &mut listing.frame);

@@ -34,7 +34,6 @@ pub(super) enum Query {
 }
 
 impl Query {
-    /// Executes one slice.
     fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
         match self {
             Query::Multi(multi) => multi.step(view, limits),
@@ -139,7 +138,6 @@ impl LongReads {
         self.queue.iter().any(LongRead::has_share)
     }
 
-    /// Queues the request of a connection.
     pub(super) fn push(&mut self, slot: u32, query: Query) {
         self.queue.push_back(LongRead {
             slot,
@@ -164,7 +162,6 @@ impl LongReads {
         self.queue.retain(|read| read.slot != slot);
     }
 
-    /// Accounts for a change of the tree.
     pub(super) fn on_change(&mut self, change: ChangeRef<'_>) {
         for (index, read) in self.queue.iter_mut().enumerate() {
             let has_begun = index == 0 || read.has_share();

@@ -102,16 +102,12 @@ use std::time::Duration;
 /// Upper bound for the unanswered requests of one connection.
 pub const QUEUED_MAX: usize = 2000;
 
-/// Options of a worker.
 #[derive(Clone, Debug)]
 pub struct WorkerOptions {
-    /// The index of the worker's core.
     pub core: u16,
     /// Seeds the hash of watched paths ([`Watches::new`]).
     pub seed: u64,
-    /// The shortest session timeout.
     pub min_timeout_ms: i32,
-    /// The longest session timeout.
     pub max_timeout_ms: i32,
     /// Upper bound for the requests at the replica, over all connections (`globalOutstandingLimit`). At the
     /// bound, only connections without unanswered requests are read.
@@ -122,7 +118,6 @@ pub struct WorkerOptions {
     pub bounds: Bounds,
     /// The limit on large requests of all workers (`largeRequestMaxBytes`).
     pub large_requests: LargeRequests,
-    /// The rules for authentication and access.
     pub access: AccessOptions,
     /// How clients log in with SASL. `None`: they cannot.
     pub login: Option<LoginOptions>,
@@ -195,7 +190,6 @@ pub struct Worker {
 
 /// Setup, and the lifecycle of connections.
 impl Worker {
-    /// A worker without connections.
     pub fn new(options: WorkerOptions) -> Worker {
         let watches = Watches::new(options.seed);
         let in_flight = InFlight::new(options.outstanding_max, options.bounds.writes);
@@ -225,7 +219,6 @@ impl Worker {
         }
     }
 
-    /// Replaces [`SliceLimits::PRODUCTION`].
     pub fn set_slice_limits(&mut self, limits: SliceLimits) {
         self.slice.set_limits(limits);
     }
@@ -235,7 +228,6 @@ impl Worker {
         self.session_passwords = passwords;
     }
 
-    /// Replaces [`MultiReadLimits::DEFAULT`].
     pub fn set_multi_read_limits(&mut self, limits: MultiReadLimits) {
         self.multi_read_limits = limits;
     }
@@ -261,12 +253,10 @@ impl Worker {
         self.conns.attribution = Attribution::new(samples, names, seed);
     }
 
-    /// Adds a connection from this address.
     pub fn open(&mut self, remote: IpAddr) -> ConnId {
         self.open_as(Identities::from_address(remote))
     }
 
-    /// Adds a connection whose client already has these identities.
     pub fn open_as(&mut self, who: Identities) -> ConnId {
         let slot = self.conns.insert(who, &self.options.bounds);
         self.conns[slot].id(self.options.core, slot)
@@ -305,7 +295,6 @@ impl Worker {
         self.conns.iter().all(|(_, conn)| !conn.awaits_replies() && conn.out.rest().is_empty())
     }
 
-    /// Removes a connection that is gone.
     pub fn close(&mut self, slot: u32) {
         let conn = self.conns.remove(slot, &mut self.watches, &self.options.bounds);
         for key in &conn.expected_watches {
@@ -446,7 +435,6 @@ impl Worker {
         self.logins.take_steps()
     }
 
-    /// Returns true if there are such steps.
     pub fn has_login_steps(&self) -> bool {
         self.logins.has_steps()
     }
@@ -493,17 +481,14 @@ impl Worker {
         !matches!(self.conns[slot].phase, Phase::New)
     }
 
-    /// The number of unanswered requests.
     pub fn outstanding(&self) -> usize {
         self.conns.outstanding()
     }
 
-    /// The watches of this worker's connections.
     pub fn watches(&self) -> &Watches {
         &self.watches
     }
 
-    /// The same, for a listing.
     pub fn watches_mut(&mut self) -> &mut Watches {
         &mut self.watches
     }
@@ -531,17 +516,14 @@ impl Worker {
         &self.conns.attribution.namespace_reads
     }
 
-    /// The errors in its replies.
     pub fn errors(&self) -> &Errors {
         &self.conns.attribution.errors
     }
 
-    /// The statistics for operators.
     pub fn stats(&self) -> &WorkerStats {
         self.conns.stats()
     }
 
-    /// The counters over all connections.
     pub fn counters(&self) -> WorkerCounters {
         self.conns.counters()
     }
@@ -558,7 +540,6 @@ impl Worker {
         }
     }
 
-    /// The budgets of the clients.
     pub fn budgets(&self) -> impl Iterator<Item = BudgetState> {
         let per_connection = self.conns.iter().flat_map(|(_, conn)| conn.budgets_for_client());
         per_connection.chain([

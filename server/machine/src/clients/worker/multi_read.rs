@@ -56,7 +56,6 @@ fn key(path: &str, is_list: bool) -> u64 {
     }
 }
 
-/// The encoding of the reply.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReplyForm {
     /// ZooKeeper's multiRead.
@@ -82,7 +81,6 @@ enum Cursor {
     Filtered(ChildWalk, ListFilter),
 }
 
-/// One operation of the request.
 struct Read {
     /// The range of its path in [`MultiRead::paths`].
     path: Range<usize>,
@@ -97,7 +95,6 @@ struct Read {
 }
 
 impl Read {
-    /// Encodes the result.
     fn encode(&self, form: ReplyForm, result: Result<Response<'_>, ErrorCode>) -> Vec<u8> {
         let op = self.kind.result_op().code();
         match (form, result) {
@@ -113,7 +110,6 @@ impl Read {
     }
 }
 
-/// A multiRead in progress.
 pub(super) struct MultiRead {
     form: ReplyForm,
     paths: String,
@@ -200,7 +196,6 @@ impl MultiRead {
         self.left_in_round = self.round;
     }
 
-    /// Invalidates the results that a change of the tree affects.
     pub(super) fn on_change(&mut self, change: ChangeRef<'_>) {
         if mutation::is_on(Mutation::SlicedReadsIgnoreChanges) {
             return;
@@ -227,10 +222,8 @@ impl MultiRead {
         }
     }
 
-    /// Executes one slice.
-    ///
-    /// # Errors
-    /// BADARGUMENTS if the reply exceeds the configured limit, and MARSHALLINGERROR if it exceeds the memory limit.
+    /// Executes one slice. Fails with BADARGUMENTS if the reply exceeds the configured limit, and with MARSHALLINGERROR
+    /// if it exceeds the memory limit.
     pub(super) fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
         let acl_changes = view.tree.acl_changes();
         if self.acl_changes != acl_changes {
@@ -363,7 +356,6 @@ impl MultiRead {
         self.payload
     }
 
-    /// The number of reads.
     pub(super) fn read_count(&self) -> usize {
         self.reads.len()
     }
@@ -378,7 +370,6 @@ impl MultiRead {
         if self.form == ReplyForm::Single { self.reads[0].error } else { None }
     }
 
-    /// Upper bound for the number of bytes that [`MultiRead::encode`] appends.
     pub(super) fn encoded_len(&self) -> usize {
         self.reads.iter().map(|read| read.result.len()).sum::<usize>() + MultiResult::encoded_len_all(&[])
     }

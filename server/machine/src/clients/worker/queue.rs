@@ -27,7 +27,6 @@ const SHARED_MAX: usize = 4 << 20;
 const MOVED_MAX: usize = 8 << 20;
 
 impl ByteQueue {
-    /// Appends a frame with this body.
     pub fn put_frame(&mut self, body: impl FnOnce(&mut Vec<u8>)) {
         self.compact();
         put_frame(&mut self.bytes, body);
@@ -55,7 +54,6 @@ impl ByteQueue {
         }
     }
 
-    /// The bytes in the queue.
     pub fn rest(&self) -> &[u8] {
         &self.bytes[self.consumed..]
     }
@@ -103,7 +101,6 @@ pub(super) struct SpareBuffers {
 }
 
 impl SpareBuffers {
-    /// Keeps at most `max` bytes.
     pub(super) fn new(max: usize) -> SpareBuffers {
         SpareBuffers { buffers: Vec::new(), budget: Budget::new(max), kept: 0 }
     }

@@ -32,13 +32,9 @@ const TOO_LONG: ErrorCode = ErrorCode::MarshallingError;
 /// The tree as one client may see it.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
-    /// The whole tree.
     pub tree: &'a Tree,
-    /// The access rules.
     pub access: &'a Authorizer,
-    /// The client's identities.
     pub who: &'a Identities,
-    /// The client's session.
     pub session: SessionId,
 }
 

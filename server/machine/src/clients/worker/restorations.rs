@@ -95,7 +95,6 @@ impl Restorations {
         waiting > BACKLOG_SLICES * limits.bytes
     }
 
-    /// Queues the request of a connection.
     pub(super) fn push(&mut self, slot: u32, op: OpCode, request: &SetWatchesRequest<'_>) {
         let first_path = StrList::EMPTY.encoded_len();
         let lists = lists_of(request).map(|(list, paths)| (list, paths.to_vec(), first_path));

@@ -7,7 +7,6 @@
 //!
 //! **Not here**: the pass itself ([`super::Worker::retry`]).
 
-/// The slots of the connections to retry.
 #[derive(Default)]
 pub(super) struct RetryQueue {
     /// Connections with queued requests for which the replica had no capacity.

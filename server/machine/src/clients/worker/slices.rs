@@ -59,7 +59,6 @@ impl ReadSlice {
         self.limits = limits;
     }
 
-    /// Accounts for the work of a read that was answered.
     pub(super) fn charge(&mut self, work: usize) {
         self.work += work;
     }

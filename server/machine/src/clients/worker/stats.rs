@@ -11,11 +11,9 @@ use corral_proto::EventType;
 /// Counters over all connections of this worker.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WorkerCounters {
-    /// Requests received.
     pub received: u64,
     /// Bytes of requests and handshakes received.
     pub received_bytes: u64,
-    /// Handshakes received.
     pub handshakes: u64,
     /// Replies and events sent.
     pub sent: u64,
@@ -46,12 +44,10 @@ pub struct WorkerCounters {
 }
 
 impl WorkerCounters {
-    /// Latencies of all requests.
     pub fn latency(&self) -> Tally {
         self.reads.plus(&self.writes)
     }
 
-    /// The sum of the counters of two workers.
     pub fn plus(&self, other: &WorkerCounters) -> WorkerCounters {
         WorkerCounters {
             received: self.received + other.received,
@@ -94,7 +90,6 @@ pub struct WorkerStats {
 }
 
 impl WorkerStats {
-    /// Adds the statistics of another worker.
     pub fn add(&mut self, other: &WorkerStats) {
         self.reads.add(&other.reads);
         self.writes.add(&other.writes);
@@ -118,7 +113,6 @@ impl WorkerStats {
         }
     }
 
-    /// Records the latency of a request.
     #[inline]
     pub(super) fn record_latency(&mut self, is_write: bool, us: u64) {
         if is_write {
@@ -128,7 +122,6 @@ impl WorkerStats {
         }
     }
 
-    /// A connection is gone.
     pub(super) fn close(&mut self, conn: &Conn) {
         self.abandoned += conn.sent as u64;
         self.dropped += (conn.waiting.len() - conn.sent) as u64;

@@ -75,7 +75,6 @@ impl WithheldWatches {
         WithheldWatches { watches: Default::default(), budget: Budget::new(bytes_max), is_due: false, seen: None }
     }
 
-    /// The replica has answered a request, and that reply shows its own zxid.
     #[inline]
     pub(super) fn on_write(&mut self) {
         self.seen = None;

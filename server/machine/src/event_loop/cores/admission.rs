@@ -92,12 +92,10 @@ impl Admission {
         !exchange.session_inbox.is_empty() || can_refill() || self.has_admissible_writes(replica, log)
     }
 
-    /// The size of the writes that wait here.
     pub(in crate::event_loop) fn waiting_bytes(&self) -> usize {
         self.local_writes.bytes.len() + self.current.bytes.len().saturating_sub(self.current.taken)
     }
 
-    /// Returns true if the next write to admit is a learner's.
     pub(super) fn is_learners_turn(&self) -> bool {
         self.has_deferred && (self.cores_lead >= 0 || self.current.is_empty())
     }

@@ -88,7 +88,6 @@ impl CoreQueues {
 }
 
 impl CoreExchange {
-    /// Makes the shared state for this many cores.
     pub fn new(host: Box<dyn Host>, tree: Tree, cores: usize, watch_filter: Option<WatchFilter>) -> CoreExchange {
         let of_core = || CoreQueues {
             deliveries: ArrayQueue::new(DELIVERIES),
@@ -114,7 +113,6 @@ impl CoreExchange {
         }
     }
 
-    /// The number of cores.
     pub fn cores(&self) -> usize {
         self.queues.len()
     }
@@ -163,7 +161,6 @@ impl CoreExchange {
         self.is_restored.store(is_restored, Ordering::Relaxed);
     }
 
-    /// Wakes all cores.
     pub fn wake_all(&self) {
         for core in 0..self.cores() {
             self.host.wake(core);

@@ -41,7 +41,6 @@ pub struct Clients {
     ended_lease: Duration,
     /// The interest that the last run has published.
     published: Interest,
-    /// The worker that handles the clients' connections.
     pub worker: Worker,
     /// The times that writes spent in the stages before the log and after the tree.
     pub stages: Stages,
@@ -171,7 +170,6 @@ impl Clients {
             || exchange.session_inbox.can_push(self.core, session_batch)
     }
 
-    /// The budgets of this core's clients.
     pub(in crate::event_loop) fn budgets(&self) -> impl Iterator<Item = BudgetState> {
         self.worker.budgets().chain([self.request_batch.budget_state()])
     }

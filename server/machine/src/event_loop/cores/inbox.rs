@@ -104,7 +104,6 @@ pub(super) struct RequestBatch {
 }
 
 impl RequestBatch {
-    /// An empty batch that counts as full at `max` bytes.
     pub(super) fn new(max: usize) -> RequestBatch {
         RequestBatch {
             messages: VecDeque::new(),
@@ -119,17 +118,14 @@ impl RequestBatch {
         self.messages.is_empty()
     }
 
-    /// Returns true if nothing more should be added.
     pub(super) fn is_full(&self) -> bool {
         self.budget.is_full()
     }
 
-    /// The bytes charged for this batch, with their upper bound.
     pub(super) fn budget_state(&self) -> BudgetState {
         self.budget.of("request batch")
     }
 
-    /// Returns true if the requests of both batches fit into one.
     fn has_capacity_for(&self, later: &RequestBatch) -> bool {
         self.budget_state().bytes + later.budget_state().bytes <= self.budget.max()
     }
@@ -181,7 +177,6 @@ impl RequestBatch {
     }
 }
 
-/// One request from a core to the replica.
 pub(super) enum ReplicaRequest {
     Write {
         conn: ConnId,

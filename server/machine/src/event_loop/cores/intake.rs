@@ -32,7 +32,6 @@ pub(in crate::event_loop) struct Intake<'a> {
 }
 
 impl Intake<'_> {
-    /// See [`Admission::is_clear`].
     pub(super) fn is_clear(&self) -> bool {
         self.admission.is_clear(self.replica, self.log)
     }

@@ -15,7 +15,6 @@ use std::time::Duration;
 /// How long `core-0` answers the reads of one run before it returns to its event loop, where writes may be waiting.
 const READ_RUN_MAX: Duration = Duration::from_micros(500);
 
-/// One of the two ways to the replica.
 pub(super) enum Route<'a> {
     Direct(Intake<'a>),
     /// Requests collected for the replica, handed over at the end of the run.
@@ -33,7 +32,6 @@ pub struct ReplicaPort<'a> {
 }
 
 impl ReplicaPort<'_> {
-    /// Counts the next frame of the run.
     #[inline]
     pub fn next_frame(&mut self) {
         self.timer.frames += 1;

@@ -50,7 +50,6 @@ impl ChangeCollector<'_> {
         }
     }
 
-    /// The changes that were kept, if there are any.
     pub(in crate::event_loop) fn finish(self) -> Option<Arc<Changes>> {
         (!self.changes.is_empty()).then(|| Arc::new(self.changes))
     }

@@ -14,7 +14,6 @@ use std::time::Duration;
 /// next stage: a clock read takes a third of that time.
 const DECODES_TIMED: u32 = 4;
 
-/// The timing of one run of requests.
 pub(super) struct RunTimer<'a> {
     stages: &'a mut Stages,
     pub(super) began: Duration,
@@ -22,7 +21,6 @@ pub(super) struct RunTimer<'a> {
     pub(super) mark: Duration,
     /// Frames received since `mark`.
     pub(super) frames: u32,
-    /// Writes in this run.
     writes: u32,
 }
 

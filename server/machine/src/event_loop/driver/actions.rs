@@ -427,7 +427,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.peers().stream(link, |chunks, wanted| environment.send(request, chunks, wanted))
     }
 
-    /// See [`crate::replica::Replica::check_position`].
     fn check_position(&mut self) {
         if self.peers().arrival.is_none() {
             self.replica.check_position(&self.exchange.tree.read());

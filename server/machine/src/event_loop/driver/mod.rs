@@ -40,7 +40,6 @@ use std::time::Duration;
 pub struct ReplicaDriver<D: Disk, S> {
     exchange: Arc<CoreExchange>,
     options: DriverOptions,
-    /// The state machine that makes the decisions.
     pub replica: Replica,
     history: LocalHistory<D>,
     timeline: Timeline,
@@ -51,16 +50,12 @@ pub struct ReplicaDriver<D: Disk, S> {
     notices: Notices,
     last_turn: Duration,
     pub(super) no_expiry_before: Duration,
-    /// The number of sessions that have expired.
     expired: u64,
 }
 
 impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Makes the driver of a replica and its log. `epochs` are the member's promises to its ensemble; `None`
     /// for a standalone server.
-    ///
-    /// # Errors
-    /// One line for the operator: the snapshot directory cannot be read.
     pub fn new(
         exchange: Arc<CoreExchange>,
         options: DriverOptions,
@@ -140,7 +135,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         &self.history.files
     }
 
-    /// The open log.
     pub fn log(&self) -> &Log<D> {
         self.history.log()
     }
@@ -150,7 +144,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.history.log_mut().disk()
     }
 
-    /// Returns true on a leader that serves.
     fn leads(&self) -> bool {
         self.replica.is_serving() && self.replica.zab().state() == PeerState::Leading
     }
@@ -176,7 +169,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
-    /// Closes expired sessions.
     pub(super) fn expire(&mut self, now: Now) {
         // After this core or the whole host has paused, no session expires for one tick. Clients get that
         // time to be heard.
@@ -210,7 +202,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         }
     }
 
-    /// Deletes empty containers and expired TTL nodes.
     pub(super) fn reap_expired_nodes(&mut self, now: Now) {
         if self.replica.next_reaping().is_some_and(|at| at <= now.uptime) {
             self.replica.reap(&self.exchange.tree.read(), &mut self.history.log_mut().group, now);
@@ -268,7 +259,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         &self.timeline
     }
 
-    /// Resets the counters of proposal sizes.
     pub fn reset_counters(&mut self) {
         self.replica.reset_proposal_bytes();
     }
@@ -317,10 +307,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.maintenance.scrubbing.replace_deleted_files(self.history.log_mut(), newest, now.uptime);
     }
 
-    /// Records the end of the log when the server stops. No job may run any more.
-    ///
-    /// # Errors
-    /// The directory was replaced, or the disk refuses it. That does no harm.
+    /// Records the end of the log when the server stops. No job may run any more. A failure does no harm.
     pub fn persist_log_end(&self) -> Result<(), StorageError> {
         let durable = self.replica.durable_upto();
         if self.history.log.is_none() || durable <= Zxid::ZERO {

@@ -46,7 +46,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.replica.confirm_commit_point(&self.exchange.tree.read(), &mut self.history.log_mut().group, now, request)
     }
 
-    /// The counters of checks and repairs.
     pub fn scrub_stats(&self) -> ScrubStats {
         self.maintenance.scrubbing.stats
     }

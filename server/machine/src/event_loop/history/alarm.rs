@@ -15,7 +15,6 @@ use std::time::Duration;
 /// Interval at which an unchanged warning is repeated.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The severity of the shortage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
     #[default]

@@ -21,11 +21,9 @@ use std::time::Duration;
 
 const OPEN: &str = "the log is closed only while the history is replaced";
 
-/// This member's history.
 pub(super) struct LocalHistory<D: Disk> {
     /// `None` only while the history on the disk is being replaced.
     pub(super) log: Option<Log<D>>,
-    /// What is on the disk, and where.
     pub(super) files: History,
     /// The promises to the ensemble. `None` for a standalone server.
     pub(super) epochs: Option<Epochs>,
@@ -56,7 +54,6 @@ impl<D: Disk> LocalHistory<D> {
         self.epochs.as_mut().expect("only a member of an ensemble has epochs")
     }
 
-    /// Warns if the log lacks space.
     pub(super) fn check_space(&mut self, now: Duration) {
         self.alarm.check(self.log.as_ref().expect(OPEN), now);
     }

@@ -40,7 +40,6 @@ const RECHECK: Duration = Duration::from_millis(500);
 /// quarter of the volume. A reserve that the volume cannot have would cost a snapshot for each segment.
 const WINDOW_SEGMENTS_MAX: u64 = 4;
 
-/// What is known about the free space.
 #[derive(Default)]
 pub(super) struct DiskSpace {
     /// `None` if a check is due.
@@ -172,7 +171,6 @@ impl Maintenance {
         affordable
     }
 
-    /// Begins a purge if one is due.
     pub(super) fn check_space<D: Disk>(&mut self, member: &mut MemberState<'_, D>, now: Duration, jobs: &mut dyn Jobs) {
         let segments = member.history.log().counters().segments;
         let is_short = member.history.log().shortage().is_some();
@@ -226,7 +224,6 @@ impl Maintenance {
         }
     }
 
-    /// Acts on the result of a purge.
     pub(super) fn purged<D: Disk>(
         &mut self,
         member: &mut MemberState<'_, D>,

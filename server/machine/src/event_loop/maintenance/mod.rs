@@ -49,11 +49,9 @@ pub(super) struct Maintenance {
     uncompressed_bytes: u64,
     /// The newest transaction for which a high-water mark was requested.
     marked_upto: Zxid,
-    /// The time of the next high-water mark.
     next_mark_at: Duration,
     /// The first segment that was not given to a compaction yet.
     first_uncompacted: u32,
-    /// The earliest time of the next compaction.
     next_compaction_at: Duration,
     /// Segments of a superseded history, for the next compaction.
     pub(super) superseded: Vec<PathBuf>,
@@ -63,7 +61,6 @@ pub(super) struct Maintenance {
     pub(super) snapshots: Histogram,
     pub(super) failures: u64,
     pub(super) has_last_failed: bool,
-    /// The total size of the completed snapshots.
     pub(super) written_bytes: u64,
     /// The duration of all snapshot jobs that have ended, and the start of the running one.
     active: Duration,
@@ -123,7 +120,6 @@ impl Maintenance {
         self.scrubbing.reset();
     }
 
-    /// Makes the next high-water mark due now.
     pub(super) fn hasten_high_water_mark(&mut self) {
         self.marked_upto = Zxid::ZERO;
         self.next_mark_at = Duration::ZERO;
@@ -131,9 +127,6 @@ impl Maintenance {
 
     /// Begins with a newly opened log, whose counters start at zero. Reads the snapshot directory again, whose files
     /// may not come from this process.
-    ///
-    /// # Errors
-    /// The directory cannot be read.
     pub(super) fn restart<D: Disk>(&mut self, member: &MemberState<'_, D>) -> Result<(), StorageError> {
         let dir = &member.options.snapshots.dir;
         let start = snapshot::list(dir)?.first().map(|(start, _)| *start);

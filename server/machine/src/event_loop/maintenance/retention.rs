@@ -48,12 +48,10 @@ impl Retention {
         *self = Retention { covered: covered.unwrap_or(Zxid::ZERO), is_unchecked: true, ..Retention::default() };
     }
 
-    /// Makes the last release due again.
     pub(super) fn release_again(&mut self) {
         self.released = Zxid::ZERO;
     }
 
-    /// A snapshot has failed for lack of space.
     pub(super) fn snapshot_lacked_space(&mut self) {
         self.is_short_of_space = true;
     }

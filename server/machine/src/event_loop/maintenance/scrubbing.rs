@@ -39,7 +39,6 @@ use std::time::Duration;
 /// checked too, and the members of an ensemble do not all read at the same time.
 const FIRST_WITHIN: Duration = Duration::from_secs(3600);
 
-/// Progress of a repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Repair {
     /// Nothing is corrupt.
@@ -53,7 +52,6 @@ enum Repair {
     Deleting(Zxid),
 }
 
-/// The state of checks and repairs.
 pub(in crate::event_loop) struct Scrubbing {
     options: ScrubOptions,
     next: Duration,
@@ -152,7 +150,6 @@ impl Scrubbing {
         self.corrupt_files.iter().filter(|path| snapshot::start(path).is_some()).cloned().collect()
     }
 
-    /// A snapshot begins.
     pub(super) fn snapshot_begins(&mut self, applied: Zxid) {
         self.is_replaced = self.wants_snapshot(applied);
     }
@@ -162,7 +159,6 @@ impl Scrubbing {
         self.is_replaced = false;
     }
 
-    /// A snapshot is durable.
     pub(super) fn snapshot_taken(&mut self) {
         if !std::mem::take(&mut self.is_replaced) {
             return;

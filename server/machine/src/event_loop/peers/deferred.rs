@@ -38,7 +38,6 @@ pub(super) struct DeferredRequests {
     congested_since: Option<Duration>,
 }
 
-/// The memory of a deferred request.
 pub(in crate::event_loop) fn bytes_of(message: &Message) -> usize {
     size_of::<Message>() + message.bytes().len() + message.auth.as_ref().map_or(0, Bytes::len)
 }
@@ -49,7 +48,6 @@ pub(in crate::event_loop) fn session_of(message: &Message) -> SessionId {
 }
 
 impl DeferredRequests {
-    /// An empty queue that is full at `max` bytes.
     pub(super) fn new(max: usize) -> DeferredRequests {
         DeferredRequests {
             requests: VecDeque::new(),
@@ -65,7 +63,6 @@ impl DeferredRequests {
         self.requests.is_empty()
     }
 
-    /// Returns true if a request of this session waits.
     pub(super) fn has(&self, session: SessionId) -> bool {
         self.sessions.contains_key(&session)
     }

@@ -25,7 +25,6 @@ struct Schedule {
     resolved: Option<IpAddr>,
 }
 
-/// The pending attempts at fallback addresses.
 pub(super) struct Fallbacks {
     /// [`super::votes::VoteOptions::retry`], of which the delays are fractions.
     retry: Duration,
@@ -105,7 +104,6 @@ impl Fallbacks {
         self.used.remove(&id);
     }
 
-    /// When the next attempt is due.
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.schedules.values().map(|schedule| schedule.at).min()
     }

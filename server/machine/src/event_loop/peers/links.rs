@@ -85,7 +85,6 @@ pub(in crate::event_loop) type Watch<'a, S> = &'a mut dyn FnMut(&mut S, LinkId) 
 
 /// What has arrived on a link.
 pub(in crate::event_loop) enum LinkEvent {
-    /// A packet.
     Message(Message),
     /// The link was closed, for this reason.
     End(String),
@@ -93,7 +92,6 @@ pub(in crate::event_loop) enum LinkEvent {
     StreamFailed(String),
 }
 
-/// All links of this member.
 pub(in crate::event_loop) struct Links<S> {
     links: BTreeMap<LinkId, Link<S>>,
     next: u64,
@@ -122,7 +120,6 @@ impl<S: Read + Write> Links<S> {
         }
     }
 
-    /// The number of open links.
     pub(in crate::event_loop) fn len(&self) -> usize {
         self.links.len()
     }
@@ -177,17 +174,14 @@ impl<S: Read + Write> Links<S> {
         Ok(id)
     }
 
-    /// The address of the other side. `None` if the link is closed.
     pub(in crate::event_loop) fn remote(&self, id: LinkId) -> Option<SocketAddr> {
         self.links.get(&id).map(|link| link.remote)
     }
 
-    /// The bytes that wait to be sent on a link.
     pub(in crate::event_loop) fn queued(&self, id: LinkId) -> usize {
         self.links.get(&id).map_or(0, |link| link.outbound.budget.charged())
     }
 
-    /// Records that a link is readable or writable.
     pub(in crate::event_loop) fn event(&mut self, id: LinkId, readable: bool, half_closed: bool) {
         if let Some(link) = self.links.get_mut(&id) {
             link.half_closed |= half_closed;
@@ -225,7 +219,6 @@ impl<S: Read + Write> Links<S> {
         }
     }
 
-    /// Keeps a forwarded request until it is admitted.
     pub(in crate::event_loop) fn defer(&mut self, id: LinkId, message: Message) {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.turn = link.turn.max(self.turn);
@@ -384,7 +377,6 @@ impl<S: Read + Write> Links<S> {
         self.links.get_mut(&id).is_some_and(|link| link.outbound.take_start_failure())
     }
 
-    /// The bytes that were sent on a link.
     pub(in crate::event_loop) fn sent_bytes(&self, id: LinkId) -> u64 {
         self.links.get(&id).map_or(0, |link| link.outbound.sent)
     }

@@ -29,7 +29,6 @@ use std::io::{Read, Write};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Chunks of a snapshot or log range that may be queued for a link.
 const QUEUED_CHUNKS_MAX: usize = 4;
 
 /// How often a paused arrival checks whether the queue of its file has space again.

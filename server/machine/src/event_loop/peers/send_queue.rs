@@ -25,7 +25,6 @@ const SLICES: usize = 256;
 /// The encoding of a packet's list of identities, if it has none.
 const NO_FIELDS: [u8; 4] = (-1i32).to_be_bytes();
 
-/// A part of the queue.
 enum Part {
     /// Bytes in shared memory, such as a proposal in the log's memory, and the number of bytes that this part
     /// keeps alive.
@@ -42,27 +41,21 @@ enum Part {
 
 /// A chunk of a stream that another thread makes.
 pub enum StreamChunk {
-    /// The next bytes.
     Bytes(Bytes),
-    /// The stream is complete.
     End,
     /// The stream ended early, for this reason. Nothing may be sent after it.
     Broken(String),
 }
 
-/// The send queue of one link.
 pub(super) struct SendQueue {
     parts: VecDeque<Part>,
     own: BytesMut,
     /// Bytes of memory that the parts keep alive.
     pub(super) budget: Budget,
-    /// Bytes sent over the link so far.
     pub(super) sent: u64,
     /// Whether a chunk of the stream at the front has been taken.
     begun: bool,
-    /// A stream was sent completely.
     pub(super) has_streamed: bool,
-    /// Why a stream ended early.
     pub(super) broken: Option<String>,
     /// A stream ended before its first chunk. The queue was emptied, and the replica must send something
     /// else. Until then nothing is sent: what was queued since follows the stream.
@@ -70,7 +63,6 @@ pub(super) struct SendQueue {
 }
 
 impl SendQueue {
-    /// An empty queue with a budget of `max` bytes.
     pub(super) fn new(max: usize) -> SendQueue {
         SendQueue {
             parts: VecDeque::new(),
@@ -101,7 +93,6 @@ impl SendQueue {
         self.parts.push_back(Part::Stream(chunks, wanted));
     }
 
-    /// Returns true if nothing is queued.
     pub(super) fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
@@ -125,7 +116,6 @@ impl SendQueue {
         matches!(self.parts.front(), Some(Part::Stream(chunks, _)) if !chunks.is_empty())
     }
 
-    /// Queues a packet.
     pub(super) fn packet(&mut self, message: Message) {
         let Message { kind, zxid, data, auth, charge } = message;
         match data {

@@ -6,9 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long attempts fail before there is a warning.
 const WARN_AFTER: Duration = Duration::from_secs(10);
-/// After this time the warning is repeated.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// After so long without an attempt, the next failure has nothing to do with the earlier ones.
 const RESET_AFTER: Duration = Duration::from_secs(15);
@@ -49,7 +47,6 @@ impl<P: Ord> Unreached<P> {
         self.0.iter().filter(move |(_, failures)| now <= failures.last + RESET_AFTER).map(|(target, _)| target)
     }
 
-    /// The target was reached.
     pub(super) fn reached(&mut self, target: &P) {
         self.0.remove(target);
     }

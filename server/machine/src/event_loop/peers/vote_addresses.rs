@@ -111,7 +111,6 @@ impl Addresses {
             .retain(|id, _| is_connected(*id) || now < *self.missing_since.entry(*id).or_insert(now) + SEEN_LIFETIME);
     }
 
-    /// The addresses at which a member was seen.
     pub(super) fn seen(&self, id: ServerId) -> Vec<IpAddr> {
         let mut all: Vec<_> = self.seen.get(&id).into_iter().flat_map(BTreeMap::values).copied().collect();
         all.sort();

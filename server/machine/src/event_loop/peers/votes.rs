@@ -56,15 +56,9 @@ const REPORT_TIMEOUTS: u32 = 12;
 /// A stream to another member, which may still be opening.
 pub trait PeerStream: Read + Write {
     /// Returns true once the stream is open.
-    ///
-    /// # Errors
-    /// Why it cannot be opened.
     fn is_open(&self) -> io::Result<bool>;
 
     /// Says who this member is, in one chunk. A stream on which members prove that first has sent it already.
-    ///
-    /// # Errors
-    /// The other side has hung up.
     fn introduce(&mut self, hello: &[u8]) -> io::Result<()> {
         self.write_all(hello)
     }
@@ -77,7 +71,6 @@ pub enum Attempt<S> {
     /// The member's name is looked up first. [`VoteConns::looked_up`] follows, or
     /// [`VoteConns::fallback_dialed`] for a fallback address.
     LookingUp,
-    /// It cannot be opened.
     Failed(io::Error),
 }
 
@@ -90,16 +83,11 @@ pub trait VoteEnvironment<S> {
     /// `host`, if members authenticate each other.
     fn dial_fallback(&mut self, to: ServerId, port: PeerPort, address: SocketAddr, host: &str) -> Attempt<S>;
     /// Registers a stream for events, which are reported with this number.
-    ///
-    /// # Errors
-    /// The error of the operating system.
     fn watch(&mut self, stream: &mut S, conn: usize) -> io::Result<()>;
 }
 
-/// The settings of the connections.
 #[derive(Clone, Debug)]
 pub struct VoteOptions {
-    /// This member.
     pub me: ServerId,
     /// The membership can change (`reconfigEnabled`).
     pub is_reconfigurable: bool,
@@ -112,7 +100,6 @@ pub struct VoteOptions {
     pub connect_timeout: Duration,
 }
 
-/// The state of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// This member is opening it.
@@ -155,7 +142,6 @@ struct Redial {
     backoff: Duration,
 }
 
-/// All connections for votes.
 pub struct VoteConns<S> {
     options: VoteOptions,
     /// The first message on a connection that this member has opened.
@@ -173,7 +159,6 @@ pub struct VoteConns<S> {
     /// The newest vote for each member. It is sent again over a new connection, because the old one may have
     /// lost it.
     last: BTreeMap<ServerId, Notification<'static>>,
-    /// This member looks for a leader.
     is_looking: bool,
     /// The members that had a connection for votes. One of these that refuses another connection has ended.
     known: BTreeSet<ServerId>,
@@ -310,7 +295,6 @@ impl<S: PeerStream> VoteConns<S> {
         failing.map(|(id, _)| *id).filter(|id| !self.open.contains_key(id))
     }
 
-    /// When [`VoteConns::tick`] has something to do.
     pub fn deadline(&self) -> Duration {
         let attempts = self.redial.map(|redial| redial.at).into_iter().chain(self.fallbacks.deadline());
         attempts.fold(self.next_check, Duration::min)
@@ -342,7 +326,6 @@ impl<S: PeerStream> VoteConns<S> {
         true
     }
 
-    /// Sends a vote to a member.
     pub fn send(
         &mut self,
         now: Duration,
@@ -406,7 +389,6 @@ impl<S: PeerStream> VoteConns<S> {
             && now > conn.since + self.options.connect_timeout
     }
 
-    /// Starts to open a connection.
     pub fn dial(&mut self, now: Duration, to: ServerId, port: PeerPort, environment: &mut dyn VoteEnvironment<S>) {
         let mut addresses = self.addresses.listed(to, port);
         match (port, self.options.observer_master_port) {

@@ -159,10 +159,8 @@ impl<D: Disk, S> Resync<'_, D, S> {
         has_history && epochs.is_founding() && !epochs.is_incomplete()
     }
 
-    /// Returns true if the leader's `tree` provably has all that this member has written as a standalone server.
-    ///
-    /// # Errors
-    /// These writes have never been in an ensemble, and this one is known to lack them.
+    /// Returns true if the leader's `tree` provably has all that this member has written as a standalone server. Fails
+    /// if these writes have never been in an ensemble, and this one is known to lack them.
     fn check_standalone_writes(
         &self,
         own: WriteSummary,

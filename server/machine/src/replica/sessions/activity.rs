@@ -78,7 +78,6 @@ impl Reports {
 }
 
 impl Replica {
-    /// Takes a worker's report.
     pub fn on_active_sessions(&mut self, report: &ActiveSessions, now: Duration) {
         let has_global = self.touch(&report.sessions, now);
         if self.is_serving() {
@@ -115,7 +114,6 @@ impl Replica {
         }
     }
 
-    /// The number of reports that wait for their confirmation.
     pub fn unconfirmed_reports(&self) -> usize {
         self.reports.queue.len()
     }

@@ -112,14 +112,12 @@ impl Replica {
         }
     }
 
-    /// Returns true if [`Replica::continue_closing`] has something to do.
     pub fn can_continue_closing(&self) -> bool {
         let Role::Leading(leading) = &self.role else { return false };
         let Closings { queue, last_step, .. } = &leading.closings;
         !queue.is_empty() && self.can_propose() && self.proposals.front().is_none_or(|next| next.zxid > *last_step)
     }
 
-    /// Takes the next step of closing a session.
     pub fn continue_closing(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now) {
         if self.can_continue_closing() {
             self.take_closing_steps(tree, log, now, 0, 1);

@@ -51,7 +51,6 @@ impl ExpiryGuard {
         }
     }
 
-    /// Returns true if no ZooKeeper member can be serving.
     pub(in crate::replica) fn excludes_zookeeper(&self) -> bool {
         self.zookeeper_serves_until.is_none() && !self.has_zookeeper_learner
     }

@@ -50,10 +50,6 @@ impl Replica {
         self.awaited_end.is_some()
     }
 
-    /// See [`ZabPeer::transfer_leadership`](corral_zab::ZabPeer::transfer_leadership).
-    ///
-    /// # Errors
-    /// The transfer cannot begin.
     pub fn transfer_leadership(&mut self, now: Duration, target: Option<ServerId>) -> Result<ServerId, TransferError> {
         self.step(now, |zab, out| zab.transfer_leadership(now, target, out))
     }

@@ -71,7 +71,6 @@ impl SessionGate {
 }
 
 impl Replica {
-    /// Opens a new session for a client.
     pub fn open_session(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, conn: ConnId, timeout_ms: i32) {
         let is_local = self.options.local_sessions != LocalSessions::Off || self.clients.is_read_only();
         // A local session is not ordered behind the end of a backup's sessions, so it would see their nodes.

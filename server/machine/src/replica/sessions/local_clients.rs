@@ -19,7 +19,6 @@ impl LocalClients {
         self.attachments.connection(session).or_else(|| self.local_sessions.connection(session))
     }
 
-    /// The open sessions that only this member knows.
     pub fn local_sessions(&self) -> &Sessions {
         &self.local_sessions
     }
@@ -103,7 +102,6 @@ impl LocalClients {
         }
     }
 
-    /// Opens a local session.
     pub(in crate::replica) fn open_local(&mut self, now: Duration, conn: ConnId, session: SessionId, timeout_ms: i32) {
         self.local_sessions.open(session, millis(timeout_ms), Some(Owner::Client(conn)), now);
         self.output().accept_session(conn, session, timeout_ms);
@@ -127,7 +125,6 @@ impl LocalClients {
         self.output().accept_session(conn, session, timeout_ms);
     }
 
-    /// Ends a local session. Returns true if a connection had it.
     pub(in crate::replica) fn end_local(&mut self, session: SessionId) -> bool {
         let Some(Owner::Client(conn)) = self.local_sessions.close(session) else { return false };
         self.output().close(conn);

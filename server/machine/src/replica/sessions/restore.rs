@@ -25,7 +25,6 @@ impl Replica {
         self.standalone_restore = Some(restore);
     }
 
-    /// The restore with which this server's history began, if there was one.
     pub fn restore(&self) -> Option<Restore> {
         self.standalone_restore.or_else(|| self.zab.restore())
     }

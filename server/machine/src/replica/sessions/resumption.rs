@@ -108,7 +108,6 @@ impl Replica {
         })
     }
 
-    /// Decides and logs the resumptions that wait.
     pub fn order_resumptions(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now) {
         while self.can_order_resumptions()
             && let Role::Leading(leading) = &mut self.role

@@ -4,7 +4,6 @@ use super::*;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 
-/// A step in a random test with four connections and a few sessions.
 #[derive(Clone, Debug)]
 enum Step {
     Open(u32),

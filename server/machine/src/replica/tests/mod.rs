@@ -48,7 +48,6 @@ const TIMEOUT_MS: i32 = 9000;
 const FIRST: SessionId = SessionId(0x100);
 const CORES: usize = 2;
 
-/// The settings of a rig.
 #[derive(Clone, Copy)]
 struct RigOptions {
     depth: usize,
@@ -268,7 +267,6 @@ fn lines(delivery: &Delivery) -> Vec<String> {
     delivery.items.iter().filter(|item| !matches!(item, Item::Lease { .. })).map(line).collect()
 }
 
-/// A directory for the segments of a log.
 fn dir() -> TempDir {
     tempfile::tempdir().expect("there is space for temporary files")
 }

@@ -11,7 +11,6 @@ use corral_proto::{TxnEntry, TxnHeader};
 
 const SESSION: SessionId = SessionId(77);
 
-/// The packets that a member has sent since the last call.
 fn sent(member: &mut TestMember, kind: PacketKind) -> Vec<Message> {
     let commands = member.replica.take_actions().into_iter();
     let sent = commands.filter_map(|command| match command {
@@ -21,7 +20,6 @@ fn sent(member: &mut TestMember, kind: PacketKind) -> Vec<Message> {
     sent.collect()
 }
 
-/// The transaction that creates a node.
 fn creation(zxid: Zxid, cxid: Xid, path: &str) -> Message {
     let header = TxnHeader { session: SESSION, cxid, zxid, time_ms: 0 };
     let create = CreateTxn { path, data: None, acl: AclList::OPEN, ephemeral: false, parent_cversion: 1 };

@@ -153,7 +153,6 @@ impl TestMember {
         self.open.contains(&link)
     }
 
-    /// Lets time pass.
     pub(super) fn pass(&mut self, time: Duration) {
         self.now += time;
         self.replica.tick(self.now);
@@ -194,7 +193,6 @@ impl TestMember {
         self.carry_out();
     }
 
-    /// Applies what is committed to the tree.
     pub(super) fn apply(&mut self) {
         self.replica.apply(&mut self.tree, ApplyLimits { txns: usize::MAX, bytes: usize::MAX }, self.now, None);
     }

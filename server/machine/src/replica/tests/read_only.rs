@@ -6,7 +6,6 @@ use corral_proto::peer::PacketKind;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// A member that has just begun to serve read-only clients.
 fn read_only() -> TestMember {
     let mut member = TestMember::new();
     member.pass(READ_ONLY_AFTER);

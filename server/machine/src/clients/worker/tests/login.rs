@@ -15,7 +15,6 @@ fn jaas() -> Jaas {
     Jaas::parse(Path::new("jaas.conf"), JAAS, &|_| None).unwrap()
 }
 
-/// How the server treats logins.
 #[derive(Default)]
 struct Setup {
     enforced: Vec<Scheme>,

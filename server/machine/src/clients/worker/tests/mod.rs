@@ -307,14 +307,12 @@ impl Rig {
         }
     }
 
-    /// Adds a connection without a handshake.
     fn accept(&mut self) -> u32 {
         let id = self.worker.open(REMOTE);
         self.clients.insert(id.slot, Client::new(id));
         id.slot
     }
 
-    /// Adds a connection with a new session.
     fn connect(&mut self) -> u32 {
         let slot = self.accept();
         let capacity = std::mem::replace(&mut self.port.capacity, usize::MAX);
@@ -494,12 +492,10 @@ impl Rig {
         lines
     }
 
-    /// Returns true if the connection is to be closed after its output.
     fn is_closing(&mut self, slot: u32) -> bool {
         self.worker.output(slot, self.now).expect("an open connection").1
     }
 
-    /// Closes a connection.
     fn close(&mut self, slot: u32) {
         self.worker.close(slot);
         self.clients.remove(&slot);

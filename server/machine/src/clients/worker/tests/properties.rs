@@ -2,7 +2,6 @@
 
 use super::*;
 
-/// A random step for three connections.
 #[derive(Clone, Debug)]
 enum Step {
     /// A connection writes its own node. No other client writes that node.

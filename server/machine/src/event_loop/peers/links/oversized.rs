@@ -31,9 +31,6 @@ pub(super) struct OversizedRequest {
 
 impl OversizedRequest {
     /// Removes what has arrived of the packet from `inbound`. Returns the substitute at the end of the packet.
-    ///
-    /// # Errors
-    /// The bytes are not a packet.
     pub(super) fn discard(&mut self, inbound: &mut BytesMut) -> Result<Option<Message>, JuteError> {
         loop {
             let arrived = self.bytes_left.min(inbound.len());

@@ -320,7 +320,6 @@ fn valid_requests_succeed() {
     }
 }
 
-/// An ACL with one entry.
 fn list_of(perms: i32, scheme: &str, id: &str) -> Vec<u8> {
     encode_acls([Acl { perms, scheme: Some(scheme), id: Some(id) }].into_iter())
 }

@@ -27,7 +27,6 @@ mod quotas;
 
 const US: SessionId = SessionId(0x51);
 const THEM: SessionId = SessionId(0x52);
-/// Settings that allow TTL nodes.
 const TTL: SequencerOptions = SequencerOptions {
     ttl_nodes: true,
     digests: true,
@@ -85,7 +84,6 @@ impl Rig {
         line(&TxnEntry::decode(&entry).unwrap().txn)
     }
 
-    /// Sequences a request of session `session`.
     fn by(&mut self, session: SessionId, request: Request<'_>) -> String {
         self.raw(session, request.op(), &request.to_vec())
     }
@@ -242,7 +240,6 @@ fn check(path: &str, version: i32) -> MultiOp<'_> {
     MultiOp::Check(PathVersion { path, version })
 }
 
-/// The encoded body of a multi.
 fn multi(ops: &[MultiOp<'_>]) -> Vec<u8> {
     let mut raw = Vec::new();
     for op in ops.iter() {
@@ -251,7 +248,6 @@ fn multi(ops: &[MultiOp<'_>]) -> Vec<u8> {
     MultiRequest::from_encoded(ops.len(), &raw).to_vec()
 }
 
-/// A node: path, stat, data and encoded ACL.
 type Contents = (String, Stat, Option<Vec<u8>>, Vec<u8>);
 
 /// All nodes of a tree, sorted by path.
