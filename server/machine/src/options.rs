@@ -12,7 +12,6 @@ use std::time::Duration;
 
 /// How a member holds its clients through a change of leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HoldOptions {
     /// The longest hold (`failover.holdTimeoutMs`). With zero, all connections are closed at once.
     pub timeout: Duration,
@@ -83,14 +82,12 @@ impl Hash {
     }
 
     /// Returns true if `id` ends in a hash of the right length, so that some password could produce it.
-    #[doc(hidden)]
     pub fn is_valid_id(self, id: &str) -> bool {
         let (_, hash) = id.split_once(':').unwrap_or_default();
         STANDARD.decode(hash).is_ok() && hash.len() == self.base64("").len()
     }
 
-    #[doc(hidden)]
-    pub fn base64(self, text: &str) -> String {
+    pub(crate) fn base64(self, text: &str) -> String {
         match self {
             Hash::Sha1 => STANDARD.encode(Sha1::digest(text)),
             Hash::Sha256 => STANDARD.encode(Sha256::digest(text)),
@@ -181,7 +178,6 @@ impl Default for SequencerOptions {
 
 /// The limits above which a multiRead fails with BADARGUMENTS (`multiRead.*`).
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct MultiReadLimits {
     /// The number of reads.
     pub ops: usize,

@@ -14,8 +14,7 @@
 //! server grows into three, the other two are a quorum, and would begin with an empty tree or an older copy. (Apache's
 //! servers do that.) The operator can waive this, with `db.autocreate=true` or an `initialize` file
 //! ([`BootstrapPolicy`]). A member that has had a leader never waits for this reason. A vote with a later epoch
-//! than a founder's always counts as that of an existing ensemble, although Corral 0.2.0 also casts one for a
-//! standalone history. The founder then loses, and keeps its data.
+//! than a founder's always counts as that of an existing ensemble. The founder then loses, and keeps its data.
 //!
 //! The first election after a disaster recovery needs all voters, too, and nothing waives that (`peer::recovery`).
 //!
@@ -76,8 +75,7 @@ const ANSWER_AGAIN: Duration = Duration::from_millis(50);
 
 /// The zxid in the votes of a member that has lost its history. Such votes do not count. (Apache's servers vote with
 /// this zxid if they have no database and no `initialize` file.)
-#[doc(hidden)]
-pub const LOST_HISTORY: Zxid = Zxid(-1);
+pub(crate) const LOST_HISTORY: Zxid = Zxid(-1);
 
 /// The zxid with which a standalone history without writes ranks. Any write has a greater one, because it needs a
 /// session before it.
@@ -198,10 +196,10 @@ pub struct Election {
 
 impl Election {
     /// A member that has not started an election yet.
-    pub(crate) fn new(me: ServerId, membership: impl Into<Membership>, timeouts: ElectionTimeouts) -> Election {
+    pub(crate) fn new(me: ServerId, membership: Membership, timeouts: ElectionTimeouts) -> Election {
         Election {
             me,
-            membership: membership.into(),
+            membership,
             timeouts,
             state: PeerState::Looking,
             round: 0,
@@ -352,8 +350,7 @@ impl Election {
 
     /// Returns true if the elected leader may count this member towards the quorum that establishes its epoch. False
     /// for a newcomer while a voter is missing, unless this was the ensemble's first election.
-    #[doc(hidden)]
-    pub fn may_count(&self) -> bool {
+    pub(crate) fn may_count(&self) -> bool {
         self.may_count
     }
 
@@ -367,8 +364,7 @@ impl Election {
     }
 
     /// Returns true if all other voters took part in the last election.
-    #[doc(hidden)]
-    pub fn was_complete(&self) -> bool {
+    pub(crate) fn was_complete(&self) -> bool {
         self.unheard_voters().next().is_none()
     }
 

@@ -88,8 +88,7 @@ impl Ensemble {
     }
 
     /// How a server that connects as an observer, or as a voter, contradicts this configuration. `None` if it does not.
-    #[doc(hidden)]
-    pub fn contradiction(&self, id: ServerId, is_observer: bool) -> Option<&'static str> {
+    pub(crate) fn contradiction(&self, id: ServerId, is_observer: bool) -> Option<&'static str> {
         match (self.is_voter(id), is_observer) {
             (true, true) => Some("connected as an observer, but is configured here as a voter"),
             (false, _) if !self.is_member(id) => Some("has no server line here, so it does not count for a quorum"),
@@ -108,8 +107,7 @@ impl Ensemble {
     }
 
     /// Returns true if `id` may lead: it votes and has a weight.
-    #[doc(hidden)]
-    pub fn may_lead(&self, id: ServerId) -> bool {
+    pub(crate) fn may_lead(&self, id: ServerId) -> bool {
         self.voters.get(&id).is_some_and(|voter| voter.weight > 0)
     }
 

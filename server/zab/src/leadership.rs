@@ -321,8 +321,7 @@ impl Leadership {
     }
 
     /// Returns true if the learner on `link` was sent everything that it lacks.
-    #[doc(hidden)]
-    pub fn is_sent_all(&self, link: LinkId) -> bool {
+    pub(crate) fn is_sent_all(&self, link: LinkId) -> bool {
         self.learners.get(&link).is_some_and(|learner| learner.stage >= Stage::Sent)
     }
 
@@ -337,15 +336,13 @@ impl Leadership {
     }
 
     /// Returns true if the learner on `link` takes the leader's history, and its acknowledgements count.
-    #[doc(hidden)]
-    pub fn may_acknowledge(&self, link: LinkId) -> bool {
+    pub(crate) fn may_acknowledge(&self, link: LinkId) -> bool {
         self.learners.get(&link).is_some_and(|learner| learner.votes && learner.stage > Stage::Promised)
     }
 
     /// Returns true if the epoch cannot be established without `voter`, because the other voters that are connected are
     /// no quorum.
-    #[doc(hidden)]
-    pub fn needs_for_quorum(&self, voter: ServerId) -> bool {
+    pub(crate) fn needs_for_quorum(&self, voter: ServerId) -> bool {
         let is_connected = |other: ServerId| {
             other == self.me || self.learners.values().any(|learner| learner.sid == other && learner.votes)
         };
@@ -354,8 +351,7 @@ impl Leadership {
 
     /// Returns true if all voters are connected, but too few of them may count for the first quorum. (A member without
     /// data counts only if all voters took part in the election.)
-    #[doc(hidden)]
-    pub fn needs_full_election(&self) -> bool {
+    pub(crate) fn needs_full_election(&self) -> bool {
         let has_promised = |voter: ServerId| {
             let mut learners = self.learners.values();
             voter == self.me || learners.any(|learner| learner.sid == voter && learner.stage == Stage::Promised)

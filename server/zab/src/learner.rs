@@ -271,8 +271,7 @@ impl Learner {
     }
 
     /// The newest transaction that may be applied. At first this is the end of the initial history.
-    #[doc(hidden)]
-    pub fn applicable(&self) -> Zxid {
+    pub(crate) fn applicable(&self) -> Zxid {
         self.applicable
     }
 

@@ -131,8 +131,7 @@ impl Membership {
         if next.version() > self.version() { Membership::new(next.clone(), self.pending.clone()) } else { self.clone() }
     }
 
-    #[doc(hidden)]
-    pub fn changes_quorums(&self) -> bool {
+    pub(crate) fn changes_quorums(&self) -> bool {
         self.pending.as_ref().is_some_and(|pending| pending.ensemble() != self.committed.ensemble())
     }
 
@@ -183,13 +182,6 @@ impl Membership {
         let address =
             |configuration: &Configuration| configuration.servers().get(&leader).map(ServerSpec::quorum_endpoints);
         next.ensemble().may_lead(leader) && address(next) == address(&self.committed)
-    }
-}
-
-#[cfg(test)]
-impl From<Arc<Ensemble>> for Membership {
-    fn from(ensemble: Arc<Ensemble>) -> Membership {
-        Membership::of(&ensemble)
     }
 }
 

@@ -66,8 +66,7 @@ impl Message {
 }
 
 /// The highest epoch allowed. An `ACKEPOCH` carries the epoch as an `i32`.
-#[doc(hidden)]
-pub const EPOCH_MAX: u32 = i32::MAX as u32 - 1;
+pub(crate) const EPOCH_MAX: u32 = i32::MAX as u32 - 1;
 
 /// The epochs that a member has stored, and the end of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -127,8 +127,7 @@ impl Roster {
     }
 
     /// The incarnation that was last appointed for `id`.
-    #[doc(hidden)]
-    pub fn appointed(&self, id: ServerId) -> Option<Incarnation> {
+    pub(crate) fn appointed(&self, id: ServerId) -> Option<Incarnation> {
         self.holders.get(&id).map(|holder| holder.incarnation)
     }
 
@@ -211,7 +210,7 @@ pub struct Credentials {
     /// It has been the confirmed holder of its id at some time.
     pub(crate) was_holder: bool,
     pub(crate) roster: Roster,
-    /// It is stored and sent beside the text of the other fields, whose format earlier releases must understand.
+    /// It is stored and sent beside the text of the other fields, whose format must not change.
     pub(crate) lineage: Lineage,
     /// See [`Epochs::survivors`], which is not stored from here. Only votes carry it.
     pub(crate) survivors: BTreeSet<ServerId>,

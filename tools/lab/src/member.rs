@@ -150,8 +150,7 @@ impl MemberConfig {
     }
 
     /// Returns true if so many members are a majority. Two majorities always share a member.
-    #[doc(hidden)]
-    pub fn is_majority(&self, members: usize) -> bool {
+    pub(crate) fn is_majority(&self, members: usize) -> bool {
         members > usize::from(self.members) / 2
     }
 
@@ -214,8 +213,7 @@ impl<M, R> Outbox<M, R> {
     }
 
     /// Sends a message as soon as everything that was appended so far is durable.
-    #[doc(hidden)]
-    pub fn send_durably(&mut self, to: Id, message: M) {
+    pub(crate) fn send_durably(&mut self, to: Id, message: M) {
         self.send_after(self.appended, to, message);
     }
 
@@ -229,8 +227,7 @@ impl<M, R> Outbox<M, R> {
     }
 
     /// Sends a message to each of `recipients` as soon as everything that was appended so far is durable.
-    #[doc(hidden)]
-    pub fn broadcast_durably(&mut self, recipients: impl Iterator<Item = Id>, message: M)
+    pub(crate) fn broadcast_durably(&mut self, recipients: impl Iterator<Item = Id>, message: M)
     where
         M: Clone,
     {
@@ -240,8 +237,7 @@ impl<M, R> Outbox<M, R> {
     }
 
     /// Sends a message as soon as so many records are durable.
-    #[doc(hidden)]
-    pub fn send_after(&mut self, records: u64, to: Id, message: M) {
+    pub(crate) fn send_after(&mut self, records: u64, to: Id, message: M) {
         self.after(records, Output::Send { to, message });
     }
 
@@ -264,8 +260,7 @@ impl<M, R> Outbox<M, R> {
     }
 
     /// Reports a decision that this member made alone, as soon as everything that was appended so far is durable.
-    #[doc(hidden)]
-    pub fn commit_durably(&mut self, slot: u64, decision: Decision) {
+    pub(crate) fn commit_durably(&mut self, slot: u64, decision: Decision) {
         self.after(self.appended, Output::Commit { slot, decision });
     }
 

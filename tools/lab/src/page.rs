@@ -64,8 +64,7 @@ fn across(id: Id) -> usize {
 
 /// The space-time diagram of a run: time goes down, each member is a line, and each message an arrow from where it
 /// was sent to where it arrived.
-#[doc(hidden)]
-pub fn diagram(events: &[Event], members: u8) -> Markup {
+pub(crate) fn diagram(events: &[Event], members: u8) -> Markup {
     let (shown, _) = shown(events);
     let down = |row: usize| 40 + row * ROW;
     // The row at which a message was sent: the last event until then.

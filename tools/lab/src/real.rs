@@ -46,10 +46,6 @@ pub struct Metrics {
     pub writes_per_second: f64,
 }
 
-/// The former name of [`Metrics`].
-#[deprecated(note = "renamed to `Metrics`")]
-pub type Figures = Metrics;
-
 enum InboxMessage<M> {
     Input(Input<M>),
     Stop,

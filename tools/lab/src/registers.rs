@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 /// The registers, and who has locked them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-#[doc(hidden)]
 pub struct Registers {
     values: BTreeMap<u32, u32>,
     /// The value of the transaction that holds each locked register.

@@ -49,12 +49,6 @@ impl History {
         self.requested.insert(write);
     }
 
-    /// The former name of [`History::request`].
-    #[deprecated(note = "renamed to `request`")]
-    pub fn ask(&mut self, write: Write) {
-        self.request(write);
-    }
-
     pub fn decide(&mut self, by: Id, slot: u64, decision: Decision) {
         let (first, who) = *self.decided.entry(slot).or_insert((decision, by));
         if first != decision {

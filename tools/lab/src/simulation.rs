@@ -47,10 +47,6 @@ pub struct NetworkFaults {
     pub detour: f64,
 }
 
-/// The former name of [`NetworkFaults`].
-#[deprecated(note = "renamed to `NetworkFaults`")]
-pub type Weather = NetworkFaults;
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A message between members.
@@ -210,12 +206,6 @@ impl<P: Protocol> Simulation<P> {
         self.schedule(0, Due::Request { to, write, tries: 0 });
     }
 
-    /// The former name of [`Simulation::request`].
-    #[deprecated(note = "renamed to `request`")]
-    pub fn ask(&mut self, to: Id, write: Write) {
-        self.request(to, write);
-    }
-
     /// The member stops. What was not durable is lost, except for a random part.
     pub fn crash(&mut self, id: Id) {
         self.trace_local(id, "crashes", Some(false));
@@ -296,8 +286,7 @@ impl<P: Protocol> Simulation<P> {
     }
 
     /// Runs until a member sends a message that begins with `text`. Needs [`Settings::trace`].
-    #[doc(hidden)]
-    pub fn run_until_sent(&mut self, text: &str) -> bool {
+    pub(crate) fn run_until_sent(&mut self, text: &str) -> bool {
         let seen = self.events.len();
         let begins = |event: &Event| matches!(event, Event::Message { text: sent, .. } if sent.starts_with(text));
         self.run_until(10_000, |simulation| simulation.events[seen..].iter().any(begins))
@@ -451,8 +440,7 @@ impl<P: Protocol> Simulation<P> {
     }
 
     /// What happened so far is only the preparation, and is not drawn.
-    #[doc(hidden)]
-    pub fn skip_prologue(&mut self) {
+    pub(crate) fn skip_prologue(&mut self) {
         self.prologue = self.events.len();
     }
 

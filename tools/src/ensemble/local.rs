@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::http::Route;
 use clap::Args;
 use corral_engine::proc::Stat;
-use corral_machine::requests::scheme::{DigestOptions, Hash};
+use corral_machine::options::{DigestOptions, Hash};
 use corral_net::srvr::Srvr;
 use corral_proto::ServerId;
 use corral_zab::configuration::{Configuration, parse_version};

@@ -2,7 +2,7 @@
 //!
 //! **Invariants**: only reads; a bounded number of them at a time, and of nodes in total.
 
-use corral_machine::requests::scheme::Scheme;
+use corral_machine::options::Scheme;
 use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;

@@ -66,9 +66,7 @@ pub enum Item {
         path: Range<usize>,
     },
     /// The tree has the transaction for which the connection's handshake has waited.
-    CaughtUp {
-        conn: ConnId,
-    },
+    CaughtUp { conn: ConnId },
     /// The result of a handshake: the opened or renewed session, or `None` if there is no such session.
     Session {
         conn: ConnId,
@@ -87,14 +85,10 @@ pub enum Item {
     /// This worker's reports of active sessions are confirmed up to this one.
     Confirmed(ReportNumber),
     /// The connection has lost its session and must be closed without another message.
-    Close {
-        conn: ConnId,
-    },
+    Close { conn: ConnId },
     /// This member stops serving, or serves in another way. All connections that have or request a session are
     /// closed.
-    CloseAll {
-        read_only: bool,
-    },
+    CloseAll { read_only: bool },
     /// This member has lost its leader or its leadership. Connections stay open, and get no further reply or event.
     Hold(HoldLimits),
     /// The hold is over, and the connections continue.
@@ -132,9 +126,5 @@ impl Delivery {
             }
             self.items.push(item);
         }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.items.is_empty() && self.changes.is_none()
     }
 }

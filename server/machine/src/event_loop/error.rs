@@ -7,7 +7,6 @@ use std::path::PathBuf;
 
 /// A fatal error of a core. It displays as one line for the operator.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TurnError {
     /// The log, a snapshot, the epochs or the membership cannot be read or written.
     #[error(transparent)]

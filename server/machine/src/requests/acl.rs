@@ -8,12 +8,12 @@
 //! **Not here**: how each scheme compares ids ([`super::scheme`]), and the reuse of results ([`super::authorizer`]).
 
 use super::identity::{Identities, decode_as_java};
-use super::scheme::{SUPER, Scheme};
-pub use crate::options::AccessOptions;
+use super::scheme::SUPER;
+use crate::options::{AccessOptions, Scheme};
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::identity::encode_ids;
 use corral_proto::jute::{Decoder, put_buffer};
-use corral_proto::{Acl, AclList, ErrorCode, Jute};
+use corral_proto::{Acl, AclList, Jute};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -65,19 +65,8 @@ impl AccessOptions {
 
     /// Normalizes an ACL from a client and returns it encoded. Duplicates are removed, and each `auth` entry is
     /// replaced by the identities that the client has proved. An id that is not UTF-8 gets replacement characters.
-    /// These changes may add up to `growth_max` bytes. Fails with [`ErrorCode::InvalidAcl`] if the ACL is empty, has an
-    /// unknown scheme or an invalid id, has an `auth` entry although the client has proved no identity, or needs more
-    /// than `growth_max` further bytes.
-    pub fn normalize_acl<'a>(
-        &self,
-        who: &Identities,
-        acl: AclList<'a>,
-        growth_max: usize,
-    ) -> Result<Cow<'a, [u8]>, ErrorCode> {
-        self.normalized(who, acl, growth_max).map_err(|_| ErrorCode::InvalidAcl)
-    }
-
-    /// Like [`AccessOptions::normalize_acl`], with the reason for a refusal.
+    /// These changes may add up to `growth_max` bytes. Fails if they add more, or if the ACL is empty, has an unknown
+    /// scheme or an invalid id, or has an `auth` entry although the client has proved no identity.
     pub(super) fn normalized<'a>(
         &self,
         who: &Identities,
@@ -254,7 +243,7 @@ mod tests {
         let known = client(&[("super", ""), ("digest", "a:1"), ("digest", "b:2"), ("x509", "CN=c"), ("sasl", "d")]);
         let fixed = |who: &Identities, entries: &[Acl<'_>]| {
             let bytes = list(entries);
-            let fixed = AccessOptions::default().normalize_acl(who, AclList::from_encoded(&bytes).unwrap(), 1000);
+            let fixed = AccessOptions::default().normalized(who, AclList::from_encoded(&bytes).unwrap(), 1000);
             fixed.map(Cow::into_owned)
         };
         for entries in [
@@ -268,10 +257,10 @@ mod tests {
             &[acl(1, "x509", "bob")],
             &[acl(1, "ip", "10.1.2.3/33")],
         ] {
-            assert_eq!(fixed(&known, entries), Err(ErrorCode::InvalidAcl), "{entries:?}");
+            assert_eq!(fixed(&known, entries), Err(AclError::Invalid), "{entries:?}");
         }
-        let null = AccessOptions::default().normalize_acl(&known, AclList::from_encoded(&[0xff; 4]).unwrap(), 1000);
-        assert_eq!(null, Err(ErrorCode::InvalidAcl));
+        let null = AccessOptions::default().normalized(&known, AclList::from_encoded(&[0xff; 4]).unwrap(), 1000);
+        assert_eq!(null, Err(AclError::Invalid));
         let others = [acl(perms::WRITE, "world", "anyone"), acl(31, "ip", "10.0.0.0/8"), acl(31, "digest", "x:y")];
         assert_eq!(fixed(&known, &others), Ok(list(&others)));
         assert_eq!(fixed(&known, &[ANYONE, others[0], ANYONE]), Ok(list(&[ANYONE, others[0]])));
@@ -280,7 +269,7 @@ mod tests {
         let auth = [acl(7, "auth", "whatever"), ANYONE];
         let proved = [acl(7, "digest", "a:1"), acl(7, "digest", "b:2"), acl(7, "x509", "CN=c"), ANYONE];
         assert_eq!(fixed(&known, &auth), Ok(list(&proved)));
-        assert_eq!(fixed(&client(&[]), &auth), Err(ErrorCode::InvalidAcl));
+        assert_eq!(fixed(&client(&[]), &auth), Err(AclError::Invalid));
     }
 
     #[test]
@@ -298,7 +287,7 @@ mod tests {
         let known = client(&[("digest", "a:1"), ("digest", "b:2")]);
         let bytes = list(&[acl(1, "auth", ""), acl(2, "auth", "")]);
         let grows = |growth_max| {
-            AccessOptions::default().normalize_acl(&known, AclList::from_encoded(&bytes).unwrap(), growth_max).is_ok()
+            AccessOptions::default().normalized(&known, AclList::from_encoded(&bytes).unwrap(), growth_max).is_ok()
         };
         let entry = acl(1, "digest", "a:1").encoded_len();
         assert!(grows(4 * entry));
@@ -392,12 +381,12 @@ mod tests {
         assert!(!may(&access, &bob, "ann"));
         assert!(!may(&access, &client(&[]), "anybody"));
         let auth = list(&[acl(1, "auth", "")]);
-        let fixed = access.normalize_acl(&bob, AclList::from_encoded(&auth).unwrap(), 1000).unwrap().into_owned();
+        let fixed = access.normalized(&bob, AclList::from_encoded(&auth).unwrap(), 1000).unwrap().into_owned();
         assert_eq!(fixed, list(&[acl(1, "sasl", "bob")]));
         let without = AccessOptions::default();
         let own = list(&[acl(1, "sasl", "bob")]);
         assert!(!may(&without, &bob, "bob"));
-        assert_eq!(without.normalize_acl(&bob, AclList::from_encoded(&own).unwrap(), 0), Err(ErrorCode::InvalidAcl));
+        assert_eq!(without.normalized(&bob, AclList::from_encoded(&own).unwrap(), 0), Err(AclError::Invalid));
     }
 
     #[test]

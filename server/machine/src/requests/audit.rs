@@ -5,10 +5,11 @@
 //!
 //! **Not here**: where the lines go. They are log messages with the target [`TARGET`].
 
-use super::acl::{AccessOptions, mask_hashes};
+use super::acl::mask_hashes;
 use super::identity::Identities;
 use super::is_write;
 use super::keeper::{Outcome, outcomes};
+use crate::options::AccessOptions;
 use corral_proto::acl::perms;
 use corral_proto::body::Lifetime;
 use corral_proto::keeper::{Batch, Write};

@@ -8,9 +8,9 @@
 //!
 //! **Not here**: the rules ([`super::acl`]).
 
-use super::acl::AccessOptions;
 use super::acl::AclError;
 use super::identity::Identities;
+use crate::options::AccessOptions;
 use corral_proto::acl::perms;
 use corral_proto::{AclList, ErrorCode, SharedAcl};
 use std::cell::RefCell;

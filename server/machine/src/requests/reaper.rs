@@ -6,7 +6,7 @@
 //!
 //! **Not here**: the rule for deletion ([`Tree::is_expired`]), the txn for it ([`super::sequencer`]).
 
-pub use crate::options::ReaperOptions;
+use crate::options::ReaperOptions;
 use corral_engine::Tree;
 use corral_engine::tree::NodeId;
 use std::time::Duration;

@@ -10,7 +10,7 @@
 //! ([`super::acl`]).
 
 use super::identity::{Identities, decode_as_java};
-pub use crate::options::{DigestOptions, Hash, SaslOptions, Scheme};
+use crate::options::{DigestOptions, Hash, SaslOptions, Scheme};
 use corral_net::sasl::is_principal;
 use corral_net::tls::distinguished_name;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -123,7 +123,7 @@ impl Sessions {
     }
 
     /// The number of sessions, including those that are closing.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.sessions.len()
     }
 
@@ -152,10 +152,6 @@ impl Sessions {
             Owner::Client(conn) => Some(conn),
             Owner::Learner(_) => None,
         }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.sessions.is_empty()
     }
 
     /// Adds a session that is new, or that existed before this leader began. Its full timeout starts at `now`.
@@ -353,7 +349,7 @@ mod tests {
         assert!(!sessions.is_owned_by(conn(1), SessionId(1)));
         assert_eq!(sessions.move_to(SessionId(9), secs(9), at(2), secs(1)), None);
         assert_eq!(sessions.close(SessionId(1)), Some(at(2)));
-        assert!(sessions.is_empty());
+        assert_eq!(sessions.len(), 0);
         assert!(sessions.deadline().is_none());
     }
 

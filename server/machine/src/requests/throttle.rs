@@ -11,7 +11,7 @@
 //!
 //! **Not here**: what happens to a client that is refused ([`crate::replica`] closes its connection).
 
-pub use crate::options::{RandomRefusals, ThrottleOptions};
+use crate::options::{RandomRefusals, ThrottleOptions};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::time::Duration;

@@ -6,12 +6,15 @@ use crate::ensemble::{Ensemble, Voter};
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
-use std::sync::Arc;
 
 const NOW: Duration = Duration::from_secs(1);
 
-fn ensemble(voters: i64) -> Arc<Ensemble> {
-    Arc::new(Ensemble::of_equals((1..=voters).map(ServerId)))
+fn ensemble(voters: i64) -> Ensemble {
+    Ensemble::of_equals((1..=voters).map(ServerId))
+}
+
+fn election_of(id: i64, ensemble: &Ensemble) -> Election {
+    Election::new(ServerId(id), Membership::of(ensemble), ElectionTimeouts::default())
 }
 
 fn notification(state: PeerState, vote: Vote, round: i64) -> Notification<'static> {
@@ -20,7 +23,7 @@ fn notification(state: PeerState, vote: Vote, round: i64) -> Notification<'stati
 
 /// Member 1 of three, which has started an election with zxid 10 of epoch 1.
 fn looking() -> Election {
-    let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+    let mut election = election_of(1, &ensemble(3));
     let mut out = vec![];
     election.start(NOW, Zxid(10), 1, &mut out);
     let sent: Vec<_> = out.iter().map(|(to, message)| (to.0, message.vote, message.round)).collect();
@@ -39,7 +42,7 @@ use PeerState::{Following, Leading, Looking, Observing};
 
 #[test]
 fn a_member_that_is_no_candidate_supports_only_a_history_as_new_as_its_own() {
-    let mut election = Election::new(ServerId(3), ensemble(3), ElectionTimeouts::default());
+    let mut election = election_of(3, &ensemble(3));
     election.set_candidate(false);
     election.start(NOW, Zxid(10), 1, &mut vec![]);
     assert!(election.vote() < Vote { leader: ServerId(1), zxid: Zxid(0), epoch: 0 }, "nobody adopts its placeholder");
@@ -122,8 +125,8 @@ fn a_member_waits_only_for_votes_that_can_still_come() {
 #[test]
 fn a_sole_voter_elects_itself() {
     let voter = (ServerId(1), Voter { weight: 1, group: None });
-    let ensemble = Arc::new(Ensemble::new([voter], [ServerId(2)]).unwrap());
-    let mut election = Election::new(ServerId(1), ensemble, ElectionTimeouts::default());
+    let ensemble = Ensemble::new([voter], [ServerId(2)]).unwrap();
+    let mut election = election_of(1, &ensemble);
     election.start(NOW, Zxid(5), 1, &mut vec![]);
     let ended = election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]);
     assert_eq!(ended, Some(Elected { state: Leading, vote: Vote { leader: ServerId(1), zxid: Zxid(5), epoch: 1 } }));
@@ -135,7 +138,7 @@ fn members_without_data_elect_nobody_until_all_voters_take_part() {
     let finish = ElectionTimeouts::default().finish;
     let for_2 = Vote { leader: ServerId(2), zxid: Zxid(0), epoch: 0 };
     let empty = |is_declared_new: bool| {
-        let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+        let mut election = election_of(1, &ensemble(3));
         if is_declared_new {
             election.declare_new();
         }
@@ -171,7 +174,7 @@ fn members_without_data_elect_nobody_until_all_voters_take_part() {
 fn members_without_data_do_not_elect_each_other_beside_a_leader_with_data() {
     let for_3 = Vote { leader: ServerId(3), zxid: Zxid(7), epoch: 1 };
     for (is_declared_new, round) in [(false, 1), (false, 4), (true, 1), (true, 4)] {
-        let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+        let mut election = election_of(1, &ensemble(3));
         if is_declared_new {
             election.declare_new();
         }
@@ -193,7 +196,7 @@ fn members_without_data_do_not_elect_each_other_beside_a_leader_with_data() {
 fn a_member_without_data_does_not_help_an_old_history_while_a_voter_is_missing() {
     let finish = ElectionTimeouts::default().finish;
     let elect = |found: Vote, third: Option<Vote>| {
-        let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+        let mut election = election_of(1, &ensemble(3));
         election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
         if let Some(vote) = third {
             deliver(&mut election, 3, notification(Looking, vote, 1));
@@ -217,7 +220,7 @@ fn a_member_without_data_does_not_help_an_old_history_while_a_voter_is_missing()
 #[test]
 fn formerly_standalone_servers_wait_for_all_voters_only_in_their_first_election() {
     let waits = |declarations: &[fn(&mut Election)], other: Vote| {
-        let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+        let mut election = election_of(1, &ensemble(3));
         for declare in declarations {
             declare(&mut election);
         }
@@ -236,7 +239,7 @@ fn formerly_standalone_servers_wait_for_all_voters_only_in_their_first_election(
 
 #[test]
 fn a_founder_that_has_had_a_leader_votes_with_its_epoch() {
-    let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+    let mut election = election_of(1, &ensemble(3));
     election.declare_founding();
     election.start(NOW, Zxid(5), 1, &mut vec![]);
     assert_eq!(election.vote(), Vote { leader: ServerId(1), zxid: Zxid(5), epoch: 0 });
@@ -253,7 +256,7 @@ fn the_longest_standalone_history_wins_unless_an_epoch_is_established() {
         (Vote { leader: ServerId(2), zxid: Zxid(7), epoch: 0 }, 2),
         (Vote { leader: ServerId(2), zxid: Zxid(3), epoch: 1 }, 2),
     ] {
-        let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+        let mut election = election_of(1, &ensemble(3));
         election.declare_founding();
         election.start(NOW, Zxid(5), 1, &mut vec![]);
         deliver(&mut election, 2, notification(Looking, other, 1));
@@ -265,7 +268,7 @@ fn the_longest_standalone_history_wins_unless_an_epoch_is_established() {
 /// a sign that it had not.
 #[test]
 fn a_member_without_data_does_not_rely_on_a_follower() {
-    let mut newcomer = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+    let mut newcomer = election_of(1, &ensemble(3));
     newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
     let old = Vote { leader: ServerId(2), zxid: Zxid::new(4, 7), epoch: 4 };
     deliver(&mut newcomer, 3, notification(Following, old, 1));
@@ -277,7 +280,7 @@ fn a_member_without_data_does_not_rely_on_a_follower() {
 /// Regression: the last of two new servers never counted, so the leader of an edit waited for it in every round.
 #[test]
 fn a_member_without_data_counts_for_a_leader_that_needs_all_voters() {
-    let mut newcomer = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+    let mut newcomer = election_of(1, &ensemble(3));
     newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
     let old = Vote { leader: ServerId(2), zxid: Zxid::new(4, 7), epoch: 4 };
     deliver(&mut newcomer, 3, notification(Following, old, 1));
@@ -289,7 +292,7 @@ fn a_member_without_data_counts_for_a_leader_that_needs_all_voters() {
 /// Regression: an ensemble that needed a new server for its quorum lost this race in one round after the other.
 #[test]
 fn a_member_without_data_remembers_the_vote_of_one_that_follows_it_first() {
-    let mut newcomer = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+    let mut newcomer = election_of(1, &ensemble(3));
     newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
     let old = Vote { leader: ServerId(2), zxid: Zxid::new(4, 7), epoch: 4 };
     for state in [Looking, Following, Following] {
@@ -302,7 +305,7 @@ fn a_member_without_data_remembers_the_vote_of_one_that_follows_it_first() {
 /// Member 1 has a new disk. Member 3 has led since its vote of round 1, and member 2 was away then.
 #[test]
 fn a_member_without_data_does_not_rely_on_what_another_one_said_before_it_led() {
-    let mut election = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+    let mut election = election_of(1, &ensemble(3));
     election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
     deliver(&mut election, 3, notification(Looking, Vote { leader: ServerId(3), zxid: Zxid(10), epoch: 2 }, 1));
     deliver(&mut election, 3, notification(Leading, Vote { leader: ServerId(3), zxid: Zxid(10), epoch: 3 }, 5));
@@ -352,7 +355,7 @@ fn zookeeper_1818_an_established_leader_is_joined_whatever_its_zxid_and_round() 
 
 #[test]
 fn a_leader_that_does_not_confirm_it_is_not_joined() {
-    let mut election = Election::new(ServerId(1), ensemble(5), ElectionTimeouts::default());
+    let mut election = election_of(1, &ensemble(5));
     election.start(NOW, Zxid(10), 1, &mut vec![]);
     let for_5 = Vote { leader: ServerId(5), zxid: Zxid(1), epoch: 1 };
     for from in [2, 3, 4] {
@@ -395,8 +398,8 @@ fn a_member_with_a_leader_replies_only_to_members_that_look_for_one() {
 #[test]
 fn observers_follow_the_voters_and_never_count() {
     let voters = (1..=2).map(|id| (ServerId(id), Voter { weight: 1, group: None }));
-    let ensemble = Arc::new(Ensemble::new(voters, [ServerId(8), ServerId(9)]).unwrap());
-    let mut observer = Election::new(ServerId(9), ensemble.clone(), ElectionTimeouts::default());
+    let ensemble = Ensemble::new(voters, [ServerId(8), ServerId(9)]).unwrap();
+    let mut observer = election_of(9, &ensemble);
     let mut out = vec![];
     observer.start(NOW, Zxid(500), 50, &mut out);
     assert!(out.iter().all(|(to, message)| to.0 < 3 && message.vote == Vote::NONE), "{out:?}");
@@ -409,7 +412,7 @@ fn observers_follow_the_voters_and_never_count() {
     let ended = observer.tick(NOW + Duration::from_secs(1), &mut vec![]);
     assert_eq!(ended, Some(Elected { state: Observing, vote: for_2 }));
     // A voter replies to an observer, but does not count it.
-    let mut voter = Election::new(ServerId(1), ensemble, ElectionTimeouts::default());
+    let mut voter = election_of(1, &ensemble);
     voter.start(NOW, Zxid(1), 1, &mut vec![]);
     let for_1 = Vote { leader: ServerId(1), zxid: Zxid(1), epoch: 1 };
     assert_eq!(deliver(&mut voter, 9, notification(Looking, Vote::NONE, 1)).1, [(9, for_1)]);
@@ -421,7 +424,8 @@ fn observers_follow_the_voters_and_never_count() {
 fn an_observer_asks_again_soon_while_the_voters_look_for_a_leader() {
     let voters = (1..=2).map(|id| (ServerId(id), Voter { weight: 1, group: None }));
     let timeouts = ElectionTimeouts::default();
-    let mut observer = Election::new(ServerId(9), Arc::new(Ensemble::new(voters, [ServerId(9)]).unwrap()), timeouts);
+    let mut observer =
+        Election::new(ServerId(9), Membership::of(&Ensemble::new(voters, [ServerId(9)]).unwrap()), timeouts);
     // Voters that have restarted are in an earlier round.
     for _ in 0..2 {
         observer.start(NOW, Zxid(5), 1, &mut vec![]);
@@ -460,7 +464,7 @@ fn a_member_that_lost_its_history_neither_votes_nor_is_elected() {
         deliver(&mut election, 2, notification(Looking, Vote { leader: ServerId(2), zxid: LOST_HISTORY, epoch: 9 }, 1)),
         (None, vec![])
     );
-    let mut forgotten = Election::new(ServerId(1), ensemble(3), ElectionTimeouts::default());
+    let mut forgotten = election_of(1, &ensemble(3));
     forgotten.start(NOW, LOST_HISTORY, 0, &mut vec![]);
     let for_2 = Vote { leader: ServerId(2), zxid: Zxid(5), epoch: 1 };
     deliver(&mut forgotten, 2, notification(Looking, for_2, 1));
@@ -487,8 +491,7 @@ fn a_member_that_lost_its_history_neither_votes_nor_is_elected() {
 #[test]
 fn a_server_of_weight_zero_is_never_elected() {
     let voters = [(1, 1), (2, 1), (3, 0)].map(|(id, weight)| (ServerId(id), Voter { weight, group: Some(1) }));
-    let mut election =
-        Election::new(ServerId(1), Arc::new(Ensemble::new(voters, []).unwrap()), ElectionTimeouts::default());
+    let mut election = election_of(1, &Ensemble::new(voters, []).unwrap());
     election.start(NOW, Zxid(1), 1, &mut vec![]);
     deliver(&mut election, 3, notification(Looking, Vote { leader: ServerId(3), zxid: Zxid(99), epoch: 9 }, 1));
     assert_eq!(election.vote(), Vote { leader: ServerId(1), zxid: Zxid(1), epoch: 1 });
@@ -498,8 +501,7 @@ fn a_server_of_weight_zero_is_never_elected() {
 #[test]
 fn a_server_of_weight_zero_supports_another_one_with_an_older_history() {
     let voters = [(1, 1), (2, 0)].map(|(id, weight)| (ServerId(id), Voter { weight, group: Some(1) }));
-    let mut election =
-        Election::new(ServerId(2), Arc::new(Ensemble::new(voters, []).unwrap()), ElectionTimeouts::default());
+    let mut election = election_of(2, &Ensemble::new(voters, []).unwrap());
     election.start(NOW, Zxid(9), 1, &mut vec![]);
     let for_1 = Vote { leader: ServerId(1), zxid: Zxid(8), epoch: 1 };
     assert_eq!(deliver(&mut election, 1, notification(Looking, for_1, 1)).1, [(1, for_1)]);
@@ -544,8 +546,7 @@ impl Network {
                 epoch: random.random_range(0..3),
             })
             .collect();
-        let members =
-            ensemble.voters().map(|id| Election::new(id, ensemble.clone(), ElectionTimeouts::default())).collect();
+        let members = ensemble.voters().map(|id| election_of(id.0, &ensemble)).collect();
         Network { random, now: NOW, members, histories, wires: vec![], faults }
     }
 
@@ -687,7 +688,7 @@ fn the_id_in_a_vote_says_nothing_about_the_history() {
 fn a_candidate_that_another_voter_has_just_elected_is_no_longer_passed_over() {
     let best = Vote { leader: ServerId(5), zxid: Zxid(11), epoch: 1 };
     for (candidate, round, expected) in [(Looking, 1, 5), (Looking, 0, 1), (Leading, 1, 1)] {
-        let mut election = Election::new(ServerId(1), ensemble(5), ElectionTimeouts::default());
+        let mut election = election_of(1, &ensemble(5));
         election.pass_over([ServerId(5)].into());
         election.start(NOW, Zxid(10), 1, &mut vec![]);
         deliver(&mut election, 5, notification(candidate, best, 1));

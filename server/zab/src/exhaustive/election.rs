@@ -30,7 +30,6 @@ use crate::Ensemble;
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 
 /// The limits of a check: how often each kind of event may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -66,7 +65,7 @@ enum Step {
 }
 
 struct Elections {
-    ensemble: Arc<Ensemble>,
+    ensemble: Ensemble,
     /// What the members have on disk: epoch and newest transaction. There is one list for each initial state.
     beginnings: Vec<Vec<(i64, i64)>>,
     budget: Budget,
@@ -244,7 +243,7 @@ const JOINED: &str = "a restarted member joins an established epoch";
 fn elections(search: Search, beginnings: &[&[(i64, i64)]], budget: Budget, never: &[&str]) {
     let servers = beginnings[0].len();
     let scope = format!("election, {servers} servers with {beginnings:?}: {budget:?}");
-    let ensemble = Arc::new(Ensemble::of_equals((0..servers).map(id)));
+    let ensemble = Ensemble::of_equals((0..servers).map(id));
     let beginnings = beginnings.iter().map(|disks| disks.to_vec()).collect();
     check(search, &scope, Elections { ensemble, beginnings, budget }, never, |state| format!("{:?}", state.broken));
 }

@@ -12,7 +12,6 @@ use super::super::*;
 use super::Budget;
 use crate::Ensemble;
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
 
 const NOW: Duration = Duration::ZERO;
 
@@ -115,9 +114,9 @@ impl State {
         self.act(member, |election, out| election.start(NOW, zxid, epoch, out));
     }
 
-    pub(super) fn start(&mut self, member: usize, ensemble: &Arc<Ensemble>) {
+    pub(super) fn start(&mut self, member: usize, ensemble: &Ensemble) {
         let timeouts = ElectionTimeouts { finish: NOW, repeat_min: NOW, repeat_max: NOW };
-        self.members[member].election = Some(Election::new(id(member), ensemble.clone(), timeouts));
+        self.members[member].election = Some(Election::new(id(member), Membership::of(ensemble), timeouts));
         self.start_election(member);
     }
 
@@ -217,7 +216,7 @@ impl State {
     }
 
     /// Returns true if all members soon follow one leader once all are up and no message is lost or late.
-    pub(super) fn comes_to_rest(&self, ensemble: &Arc<Ensemble>) -> bool {
+    pub(super) fn comes_to_rest(&self, ensemble: &Ensemble) -> bool {
         let mut state = self.clone();
         let all = 0..state.members.len();
         state.heal();

@@ -18,6 +18,7 @@ use crate::committed_log::{BYTES_MAX, CommittedLog};
 use crate::dialect::{Designation, Dialect, Promise};
 use crate::ensemble::Voter;
 use crate::fencing::UNKNOWN_ADDRESS;
+use crate::leadership::LogReach;
 use crate::log_range::{LogRange, LogRangeWalk};
 use crate::message::{MemberEpochs, Message};
 use crate::reconfig::{ReconfigRules, Refusal};
@@ -380,7 +381,7 @@ impl Cluster {
             }
             Step::Deliver(link, end) => {
                 let message = self.link(link).ends[end as usize].inbox.pop_front().expect("a packet is in flight");
-                let reach = run.log_reach;
+                let reach = LogReach { usual: run.log_reach, whole: run.log_reach };
                 self.call(id, run, |peer, out| {
                     peer.set_log_reach(reach);
                     peer.on_message(now, link, message, out);

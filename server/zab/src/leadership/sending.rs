@@ -57,19 +57,13 @@ pub struct LogReach {
     pub whole: Option<Zxid>,
 }
 
-impl From<Option<Zxid>> for LogReach {
-    fn from(reach: Option<Zxid>) -> LogReach {
-        LogReach { usual: reach, whole: reach }
-    }
-}
-
 impl Leadership {
     pub(crate) fn set_sync_limits(&mut self, limits: SyncLimits) {
         self.sync_limits = limits;
     }
 
-    pub(crate) fn set_log_reach(&mut self, reach: impl Into<LogReach>) {
-        self.reach = reach.into();
+    pub(crate) fn set_log_reach(&mut self, reach: LogReach) {
+        self.reach = reach;
     }
 
     /// The log does not have the range that was to be sent on `link`, and nothing of it was sent yet. The learner
@@ -352,8 +346,7 @@ impl Leadership {
     }
 
     /// The learners that will be sent the log on disk, each with the transaction after which it needs it.
-    #[doc(hidden)]
-    pub fn log_readers(&self) -> impl Iterator<Item = (LinkId, Zxid)> + '_ {
+    pub(crate) fn log_readers(&self) -> impl Iterator<Item = (LinkId, Zxid)> + '_ {
         let reads = |learner: &LearnerHandler| learner.stage == Stage::Pausing || learner.streams_to.is_some();
         self.learners.iter().filter(move |(_, learner)| reads(learner)).map(|(link, learner)| (*link, learner.have))
     }

@@ -223,7 +223,7 @@ fn acknowledgements_from_an_earlier_link_do_not_count() {
 /// Returns what server 2 is sent if it connects on link B with history up to `have`, while the log reaches
 /// back to `reach`.
 fn sync_with_log(rig: &mut Rig, have: Zxid, reach: Option<Zxid>) -> Vec<LeaderAction> {
-    rig.0.set_log_reach(reach);
+    rig.0.set_log_reach(LogReach { usual: reach, whole: reach });
     rig.comes(B, PacketKind::FollowerInfo, 2, 2);
     rig.on_message(B, ack_epoch(have, 1))
 }
@@ -393,7 +393,7 @@ fn if_the_log_lacks_the_range_the_learner_gets_a_snapshot_on_the_same_link() {
 fn a_learner_outside_the_configuration_gets_a_snapshot_if_the_log_fails() {
     let mut rig = Rig::established();
     let have = Zxid::new(1, 5);
-    rig.0.set_log_reach(Some(have));
+    rig.0.set_log_reach(LogReach { usual: Some(have), whole: Some(have) });
     rig.comes(B, PacketKind::ObserverInfo, 77, 2);
     assert!(matches!(rig.on_message(B, ack_epoch(have, 1))[0], SendLogRange(B, _)));
     let mut actions = vec![];
@@ -408,7 +408,7 @@ fn a_log_that_fails_for_many_learners_is_no_longer_read_and_the_list_of_them_is_
     let mut offered = 0;
     for stranger in 100..100 + 2 * sending::LOG_LACKS_MAX as i64 {
         let link = LinkId(stranger as u64);
-        rig.0.set_log_reach(Some(have));
+        rig.0.set_log_reach(LogReach { usual: Some(have), whole: Some(have) });
         rig.comes(link, PacketKind::ObserverInfo, stranger, 2);
         if matches!(rig.on_message(link, ack_epoch(have, 1))[0], SendLogRange(..)) {
             offered += 1;
@@ -449,7 +449,7 @@ fn the_log_is_read_only_up_to_what_is_durable() {
     let two = Zxid::new(3, 2);
     let have = Zxid::new(1, 5);
     let log_range = |rig: &Rig| rig.0.log_range(ServerId(2), have).map(|log_range| log_range.upto);
-    rig.0.set_log_reach(Some(have));
+    rig.0.set_log_reach(LogReach { usual: Some(have), whole: Some(have) });
     assert_eq!(log_range(&rig), Some(Zxid::new(2, 3)), "memory is empty, and the log has everything");
     rig.comes(B, PacketKind::FollowerInfo, 2, 2);
     rig.on_message(B, ack_epoch(Zxid::new(2, 3), 2));

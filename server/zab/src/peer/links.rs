@@ -139,7 +139,7 @@ impl ZabPeer {
     }
 
     /// Sets how much of the log on disk may be sent to learners. Call this before an `ACKEPOCH` is handled.
-    pub fn set_log_reach(&mut self, reach: impl Into<LogReach>) {
+    pub fn set_log_reach(&mut self, reach: LogReach) {
         if let Some(leading) = self.role.leading_mut() {
             leading.leadership.set_log_reach(reach);
         }

@@ -44,11 +44,8 @@ use corral_machine::budget::LargeRequests;
 use corral_machine::clients::watch_filter::WatchFilter;
 use corral_machine::clients::worker::{SliceLimits, WorkerOptions};
 use corral_machine::event_loop::{CoreExchange, CoreMachine, DriverOptions, ReplicaDriver, ScrubOptions};
-use corral_machine::options::HoldOptions;
-use corral_machine::replica::{LocalSessions, Replica, ReplicaOptions, with_logged_change};
-use corral_machine::requests::acl::AccessOptions;
-use corral_machine::requests::reaper::ReaperOptions;
-use corral_machine::requests::sequencer::SequencerOptions;
+use corral_machine::options::{AccessOptions, HoldOptions, LocalSessions, ReaperOptions, SequencerOptions};
+use corral_machine::replica::{Replica, ReplicaOptions, with_logged_change};
 use corral_machine::requests::session;
 use corral_proto::peer::PeerState;
 use corral_proto::{Jute, ServerId, SessionId};
@@ -512,8 +509,10 @@ impl SimulatedMember {
             repeat_max: self.repeat_max,
         };
         let failover = self.settings.failover;
-        let mut hold = HoldOptions::new(self.settings.scaled(failover.hold_timeout));
-        hold.changes_bytes_max = failover.changes_bytes_max;
+        let hold = HoldOptions {
+            timeout: self.settings.scaled(failover.hold_timeout),
+            changes_bytes_max: failover.changes_bytes_max,
+        };
 
         let is_zookeeper = self.settings.has_zookeeper_members && (self.lives + self.id.0 as u64).is_multiple_of(3);
         let is_strict = self.lives % 2 == 1;

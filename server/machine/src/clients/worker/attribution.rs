@@ -6,10 +6,9 @@
 //! **Invariants**: no request is decoded for this unless it is sampled. Every error in a reply is counted once.
 
 use super::queue::ByteQueue;
-use crate::options::{DigestOptions, Hash};
+use crate::options::{DigestOptions, Hash, Scheme};
 use crate::requests::identity::Identities;
 use crate::requests::is_write;
-use crate::requests::scheme::Scheme;
 use crate::stages::client::Client;
 use crate::traffic::errors::Errors;
 use crate::traffic::namespaces::{Names, Namespaces};

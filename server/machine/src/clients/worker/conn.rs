@@ -76,11 +76,7 @@ pub(super) enum PendingRequest {
     },
     /// A step of the client's login runs elsewhere, or a long read is executed for it. There is no request before it,
     /// and those behind it wait.
-    Deferred {
-        xid: Xid,
-        since: Duration,
-        bytes: usize,
-    },
+    Deferred { xid: Xid, since: Duration, bytes: usize },
 }
 
 impl PendingRequest {

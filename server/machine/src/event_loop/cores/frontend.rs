@@ -222,7 +222,7 @@ mod tests {
     use crate::clients::delivery::Item;
     use crate::clients::worker::Port;
     use crate::event_loop::Host;
-    use crate::requests::acl::AccessOptions;
+    use crate::options::AccessOptions;
     use crate::requests::prepared::PreparedWrites;
     use corral_engine::Tree;
     use corral_proto::jute::{StrList, put_string};

@@ -116,7 +116,7 @@ fn a_write_is_dropped_if_its_session_has_ended() {
 }
 
 #[test]
-fn a_leader_of_an_earlier_release_is_sent_nothing_again() {
+fn a_zookeeper_leader_is_sent_nothing_again() {
     let (mut member, _) = holding(Duration::ZERO);
     join(&mut member, 3, &[], Message::about(PacketKind::NewLeader, Zxid::new(3, 0)));
     assert_eq!(forwarded(&mut member), []);

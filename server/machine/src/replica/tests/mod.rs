@@ -288,12 +288,12 @@ fn write_request(conn: ConnId, session: SessionId, xid: i32, op: OpCode, body: &
     }
 }
 
-/// Connection `conn`. Numbers from 10 on belong to core 1, the others to core 0.
 /// The handshake of a client that has seen nothing.
 fn renewal(conn: ConnId, session: Option<SessionId>, timeout_ms: i32) -> Renewal {
     Renewal { conn, session, timeout_ms, seen: Zxid::ZERO }
 }
 
+/// Connection `conn`. Numbers from 10 on belong to core 1, the others to core 0.
 fn id(conn: u32) -> ConnId {
     ConnId { core: (conn / 10) as u16, slot: conn, generation: conn + 1 }
 }

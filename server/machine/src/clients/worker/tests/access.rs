@@ -92,7 +92,7 @@ fn sasl_is_answered_as_by_an_apache_server_without_sasl() {
 /// This includes pings, closeSession and unknown operations. None of them is carried out.
 #[test]
 fn enforced_auth_refuses_every_request_before_it() {
-    let access = AccessOptions { enforced: vec![crate::requests::scheme::Scheme::Digest], ..AccessOptions::default() };
+    let access = AccessOptions { enforced: vec![crate::options::Scheme::Digest], ..AccessOptions::default() };
     let refused = ErrorCode::SessionClosedRequireSaslAuth.code();
     for op in [OpCode::Ping, OpCode::Create, OpCode::CloseSession, OpCode::GetData, OpCode::Error] {
         let mut rig = Rig::with(1000, access.clone());

@@ -16,9 +16,10 @@ use super::*;
 use crate::clients::changes::Changes;
 use crate::clients::delivery::{Delivery, Item};
 use crate::clients::watch::WatchKind;
+use crate::options::SequencerOptions;
 use crate::requests::answer::build_reply;
 use crate::requests::refusal::Refusal;
-use crate::requests::sequencer::{Sequencer, SequencerOptions, TxnContext};
+use crate::requests::sequencer::{Sequencer, TxnContext};
 use corral_net::{put_frame, split_frames};
 use corral_proto::acl::encode_acls;
 use corral_proto::jute::{StrList, put_string};
@@ -415,7 +416,7 @@ impl Rig {
         let mut delivery = std::mem::take(&mut self.open);
         let changes = std::mem::take(&mut self.changes);
         delivery.changes = (!changes.is_empty()).then(|| changes.into());
-        if !delivery.is_empty() {
+        if !delivery.items.is_empty() || delivery.changes.is_some() {
             self.queued.push_back(delivery);
         }
     }

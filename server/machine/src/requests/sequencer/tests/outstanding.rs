@@ -280,8 +280,8 @@ fn a_parent_with_its_last_number_keeps_a_pzxid_from_the_future() {
     assert_eq!(rig.stat("/q").pzxid, Zxid(1000));
 }
 
-/// A version wraps like Java's `int`, but skips -1 (ZOOKEEPER-4743). An older leader does assign -1, which must be
-/// applied as it is.
+/// A version wraps like Java's `int`, but skips -1 (ZOOKEEPER-4743). A ZooKeeper leader without that fix does assign
+/// -1, which must be applied as it is.
 #[test]
 fn versions_wrap_and_skip_minus_one() {
     for applied in [false, true] {
