@@ -136,26 +136,14 @@ fn the_promise_of_a_member_that_lost_its_history_does_not_count() {
     assert_eq!(rig.on_message(about(PacketKind::UpToDate, Zxid(-1))), [UpToDate, ack(z(0)), ack(z(1)), Serve]);
 }
 
-/// Also ZOOKEEPER-3911 and 3023: what a learner claims to have must be durable.
+/// Also ZOOKEEPER-3911 and 3023: what a learner claims to have must be durable. ZOOKEEPER-4643 and 4785: a member that
+/// claims to be in the new epoch must have the history of that epoch.
 #[test]
 fn zookeeper_4646_newleader_is_acknowledged_when_the_history_is_durable_and_not_before() {
     let mut rig = with_history();
     assert_eq!(rig.on_message(about(PacketKind::NewLeader, z(0))), []);
     assert_eq!(rig.durable(Zxid::new(4, 9)), []);
     assert_eq!(rig.durable(z(1)), [AdoptEpoch(EPOCH), ack(z(0))]);
-}
-
-/// Also ZOOKEEPER-4785: a member that claims to be in the new epoch must have the history of that epoch.
-#[test]
-fn zookeeper_4643_the_epoch_is_taken_over_after_the_history_is_durable_and_before_it_is_said() {
-    let mut rig = with_history();
-    let actions = rig.on_message(about(PacketKind::NewLeader, z(0)));
-    assert!(!actions.contains(&AdoptEpoch(EPOCH)));
-    let actions = rig.durable(z(1));
-    assert!(
-        actions.iter().position(|action| *action == AdoptEpoch(EPOCH))
-            < actions.iter().position(|action| *action == ack(z(0)))
-    );
 }
 
 #[test]

@@ -172,16 +172,6 @@ fn designation(successor: i64, timeout: Option<Duration>) -> Message {
     Designation { successor: ServerId(successor), timeout }.to_message()
 }
 
-/// Regression: it took over and exited, and the others tried to reach it for two seconds.
-#[test]
-fn a_member_that_is_stopping_declines_the_leadership() {
-    let (mut member, link) = with_client();
-    member.replica.on_zab_event(member.now, |peer, _| peer.begin_shutdown());
-    member.on_message(link, designation(1, Some(Duration::from_millis(TICK_MS))));
-    assert_eq!(member.sent.last(), Some(&designation(3, None)));
-    assert!(member.replica.is_serving());
-}
-
 /// Regression: after a late designation it waited for followers for the whole `initLimit`.
 #[test]
 fn a_designated_leader_to_which_nobody_comes_starts_an_election_after_a_tick() {

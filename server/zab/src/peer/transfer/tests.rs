@@ -75,6 +75,7 @@ fn a_transfer_that_cannot_begin_says_why() {
     assert_eq!(try_transfer(cluster, LEADER, None), Err(TransferError::Busy));
 }
 
+/// Regression: it took over and exited, and the others tried to reach it for two seconds.
 #[test]
 fn a_member_that_is_stopping_declines_the_leadership() {
     let cluster = &mut ensemble(&[]);

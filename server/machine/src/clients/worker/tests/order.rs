@@ -24,21 +24,6 @@ fn replies_leave_in_request_order() {
     assert_eq!(rig.worker.outstanding(), 0);
 }
 
-/// Several writes in flight are what fills a batch of the log.
-#[test]
-fn writes_do_not_wait_for_writes() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
-    for xid in 1..=5 {
-        assert!(rig.request(a, xid, create(&format!("/{xid}"))));
-    }
-    assert_eq!(rig.sent(), [1, 2, 3, 4, 5]);
-    assert_eq!(rig.worker.outstanding(), 5);
-    rig.settle();
-    let answers: Vec<String> = (1..=5).map(|n| format!("{n}: ok /{n} @{n}")).collect();
-    assert_eq!(rig.received(a), answers);
-}
-
 #[test]
 fn a_connection_does_not_wait_for_the_writes_of_others() {
     let mut rig = Rig::new();

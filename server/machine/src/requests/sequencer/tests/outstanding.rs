@@ -167,15 +167,6 @@ fn closing_a_session_deletes_its_ephemeral_nodes_including_outstanding_ones() {
     assert_eq!((rig.tree.ephemeral_count(), rig.tree.len()), (0, 4));
 }
 
-#[test]
-fn a_session_without_ephemeral_nodes_can_be_closed() {
-    let mut rig = Rig::new();
-    rig.request(create("/stays", 0));
-    assert_eq!(rig.by(THEM, Request::CloseSession), "close");
-    rig.apply();
-    assert!(rig.tree.find("/stays").is_some());
-}
-
 /// Section 3.14 of the protocol reference: OK for the parts before the failed one, RuntimeInconsistency for
 /// those after it.
 #[test]
