@@ -10,7 +10,7 @@
 //! ([`super::acl`]).
 
 use super::identity::{Identities, decode_as_java};
-use crate::options::{DigestOptions, Hash, SaslOptions, Scheme};
+use crate::options::{DigestOptions, Scheme};
 use corral_net::sasl::is_principal;
 use corral_net::tls::distinguished_name;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -125,6 +125,7 @@ impl DigestOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::options::Hash;
 
     /// The expected values come from the protocol reference and from a JDK.
     #[test]
