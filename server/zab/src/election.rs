@@ -21,7 +21,7 @@
 //! A *newcomer* is a member that has neither synchronized with a leader nor run standalone, so its `currentEpoch` is 0.
 //! It does not help to elect the history of an existing ensemble while a voter is missing. Its disk may have
 //! been replaced, and before that it may have acknowledged transactions that now survive only on the missing voter
-//! ([`Election::may_count`]).
+//! (`Election::may_count`).
 //!
 //! A member whose tree is known to be wrong is no candidate, but it still has acknowledged transactions in its log. So
 //! it starts with a placeholder that nobody adopts, and then supports only a history that is at least as new as its own

@@ -16,7 +16,8 @@ pub struct Message {
     /// The transaction or epoch that the packet refers to. Its meaning depends on `kind`.
     pub zxid: Zxid,
     pub data: Option<Bytes>,
-    /// An encoded [`corral_proto::IdList`]: the identities of the client whose request is forwarded, or Corral's fields.
+    /// An encoded [`corral_proto::IdList`]: the identities of the client whose request is forwarded, or Corral's
+    /// fields.
     pub auth: Option<Bytes>,
     /// Bytes of memory that `data` keeps allocated. For a slice of a log batch this includes its share of the
     /// batch's header and padding.

@@ -213,7 +213,7 @@ impl<M, R> Outbox<M, R> {
     }
 
     /// Sends a message as soon as everything that was appended so far is durable.
-    pub(crate) fn send_durably(&mut self, to: Id, message: M) {
+    pub fn send_durably(&mut self, to: Id, message: M) {
         self.send_after(self.appended, to, message);
     }
 

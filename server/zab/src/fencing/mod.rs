@@ -13,8 +13,8 @@
 //! **Invariant**: no voter is admitted while the leader, or a voter that it counts, is not the confirmed holder of its
 //! id. So a member that knows of a reassignment never completes a quorum with the old server.
 //!
-//! **Not here**: the packets ([`crate::dialect`]), edited voters (`edits`), servers with foreign data (`foreign`), and the
-//! learner's side (`crate::peer`).
+//! **Not here**: the packets ([`crate::dialect`]), edited voters (`edits`), servers with foreign data (`foreign`), and
+//! the learner's side (`crate::peer`).
 
 mod edits;
 mod foreign;

@@ -6,8 +6,8 @@
 //!
 //! Commits are announced in ranges. A range ends where a `sync` is answered, and a reconfiguration is announced alone.
 //!
-//! **Not here**: counting acknowledgements (`quorum`), the packets for a range ([`crate::dialect`]), and the rules that make a
-//! change safe ([`crate::membership`]).
+//! **Not here**: counting acknowledgements (`quorum`), the packets for a range ([`crate::dialect`]), and the rules that
+//! make a change safe ([`crate::membership`]).
 
 use super::{LeaderAction, Leadership, LearnerHandler, LinkId, Phase, Stage};
 use crate::configuration::Configuration;
