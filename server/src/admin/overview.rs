@@ -219,8 +219,7 @@ fn load_section(load: &Load, whose: &str, rejects: bool) -> Section {
 }
 
 fn load_summary(load: &Load, whose: &str) -> String {
-    let whole = RecentLoad { seconds: load.seconds, per_second: load.per_second };
-    let RecentLoad { seconds, per_second: rates } = load.recent.unwrap_or(whole);
+    let RecentLoad { seconds, per_second: rates } = load.recent;
 
     let mut parts = vec![format!("{} reads", short(rates.reads)), format!("{} writes", short(rates.write_requests()))];
     for (rate, what) in [
@@ -292,11 +291,7 @@ impl Ranking<'_> {
     fn row<K>(&self, busy: &Busy<K>, named: Row) -> Row {
         let [reads, writes, bytes, ..] = busy.per_second.shares(self.total);
         let mut cells = Vec::from([reads, writes, bytes].map(percent));
-        cells.push(if busy.errors.is_some() {
-            percent(busy.per_second.failed_share())
-        } else {
-            NOT_MEASURED.to_owned()
-        });
+        cells.push(percent(busy.per_second.failed_share()));
 
         let mut notes = Vec::new();
         if let Some(now) = &busy.now {
@@ -318,10 +313,9 @@ impl Ranking<'_> {
 
 /// Names the main error of a row, and its main rejection if that is another one.
 fn error_note<K>(busy: &Busy<K>) -> Option<String> {
-    let errors = busy.errors.as_ref()?;
-    let main = errors.first()?;
+    let main = busy.errors.first()?;
     let is_rejection = |name: &str| REJECTIONS.iter().any(|rejection| rejection.name() == name);
-    Some(match errors.iter().find(|error| is_rejection(&error.name)) {
+    Some(match busy.errors.iter().find(|error| is_rejection(&error.name)) {
         Some(rejection) if rejection.name != main.name => format!("main error: {}, also {}", main.name, rejection.name),
         _ => format!("main error: {}", main.name),
     })

@@ -159,7 +159,7 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, overview: &Ove
     let window_ms = now.at_ms.saturating_sub(earlier.at_ms);
 
     // The overview is a moment older than the report, and the page names one length for the window.
-    let recent = overview.load.as_ref().and_then(|load| load.recent);
+    let recent = overview.load.as_ref().map(|load| load.recent);
     let seconds = recent.map_or(window_ms as f64 / 1e3, |recent| recent.seconds);
     let when = format!("in the last {}", duration(seconds.round() as u64));
     let rate = |of: fn(&Rates) -> f64| recent.map_or("–".to_owned(), |recent| short(of(&recent.per_second)));

@@ -287,7 +287,7 @@ mod tests {
         let overview = knows.map(|roles| Overview {
             server_id: Some(port.into()),
             members: roles.into_iter().zip(1..).map(member).collect(),
-            load: Some(Load { per_second, recent: Some(RecentLoad { seconds: 5.0, per_second }), ..Load::default() }),
+            load: Some(Load { per_second, recent: RecentLoad { seconds: 5.0, per_second }, ..Load::default() }),
             ..Overview::default()
         });
         let status = MemberStatus { host: format!("same:{port}"), role, ..MemberStatus::default() };
@@ -347,7 +347,7 @@ mod tests {
     #[test]
     fn the_recent_load_is_the_sum_of_the_members() {
         let member = |id, role| answer(id, role, Some([Role::Follower, Role::Follower, Role::Leader]));
-        let recent_reads = |view: &View| view.overview.load.as_ref()?.recent.map(|recent| recent.per_second.reads);
+        let recent_reads = |view: &View| view.overview.load.as_ref().map(|load| load.recent.per_second.reads);
         assert_eq!(recent_reads(&merge(vec![member(1, Role::Follower), member(3, Role::Leader)])), Some(20.0));
     }
 

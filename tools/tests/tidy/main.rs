@@ -21,8 +21,7 @@ fn the_source_tree_follows_its_rules() {
         let name = path.strip_prefix(root).unwrap().to_string_lossy().replace('\\', "/");
         (name, fs::read_to_string(&path).unwrap())
     });
-    // Released programs must stay as they are.
-    let files: Vec<(String, String)> = files.filter(|(name, _)| !name.contains("/released/")).collect();
+    let files: Vec<(String, String)> = files.collect();
     complaints.extend(files.iter().flat_map(|(name, text)| rules::violations(name, text)));
     complaints.extend(rules::unknown_names(&files));
     for (krate, _) in rules::ALLOWED_DEPENDENCIES {

@@ -175,7 +175,7 @@ pub struct Busy<K> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub now: Option<Doing>,
     /// Its errors, the most frequent one first.
-    pub errors: Option<Vec<ErrorRate>>,
+    pub errors: Vec<ErrorRate>,
 }
 
 impl<K> Busy<K> {
@@ -188,10 +188,8 @@ impl<K> Busy<K> {
             (Some(_), None) => {}
         }
 
-        if let Some(more) = &other.errors {
-            let all = self.errors.iter().flatten().chain(more);
-            self.errors = Some(by_error(all.map(|error| (&*error.name, error.per_second))));
-        }
+        let all = self.errors.iter().chain(&other.errors);
+        self.errors = by_error(all.map(|error| (&*error.name, error.per_second)));
     }
 }
 
@@ -224,7 +222,7 @@ pub struct Load {
     /// The time that it covers.
     pub seconds: f64,
     pub per_second: Rates,
-    pub recent: Option<RecentLoad>,
+    pub recent: RecentLoad,
     pub sessions: Vec<Busy<Client>>,
     /// By IP address, which also finds clients that keep opening sessions.
     pub addresses: Vec<Busy<String>>,
@@ -266,20 +264,15 @@ impl Load {
         all.retain(|observation| observation.client.session != no_session);
         let sessions = clients.rank(&mut all, |client| &client.session, Client::clone);
 
-        Load { seconds, per_second: total, recent: Some(recent), sessions, addresses, paths, subtrees }
+        Load { seconds, per_second: total, recent, sessions, addresses, paths, subtrees }
     }
 
     /// Adds the load of another member.
     pub fn merge(&mut self, other: &Load) {
         self.seconds = self.seconds.max(other.seconds);
         self.per_second.add(other.per_second);
-        match (&mut self.recent, &other.recent) {
-            (Some(recent), Some(other)) => {
-                recent.seconds = recent.seconds.max(other.seconds);
-                recent.per_second.add(other.per_second);
-            }
-            _ => self.recent = None,
-        }
+        self.recent.seconds = self.recent.seconds.max(other.recent.seconds);
+        self.recent.per_second.add(other.recent.per_second);
 
         let total = &self.per_second;
         merge_rows(&mut self.sessions, &other.sessions, |client| &client.session, total);
@@ -303,7 +296,7 @@ fn rank_paths(all: &[Observation<'_>], total: &Rates) -> (Vec<Busy<String>>, Vec
     let row = |name: &str, per_second, first: &str, belongs: &dyn Fn(&str) -> bool| {
         let from_first = &failures[failures.partition_point(|failure| failure.path < first)..];
         let own = &from_first[..from_first.partition_point(|failure| belongs(failure.path))];
-        Busy { name: name.to_owned(), per_second, now: None, errors: Some(errors_of(own)) }
+        Busy { name: name.to_owned(), per_second, now: None, errors: errors_of(own) }
     };
     let node_row = |(node, rates): (&str, Rates)| row(node, rates, node, &|path| path == node);
     let subtree_row = |(root, rates): (&str, Rates)| {
@@ -334,7 +327,7 @@ impl Clients {
             name: name(group[group.len() - 1].client),
             per_second,
             now: Some(self.doing(group)),
-            errors: Some(errors_of(group)),
+            errors: errors_of(group),
         };
         ranked(groups, |(_, rates)| rates, &self.total).into_iter().map(row).collect()
     }

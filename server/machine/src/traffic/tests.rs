@@ -161,7 +161,7 @@ fn a_flood_of_errors_hides_no_rejected_client() {
     let load = samples.load(Duration::from_secs(30));
     let main_error = |name: &str| {
         let row = load.subtrees.iter().find(|row| row.name == name).unwrap();
-        row.errors.as_ref().unwrap()[0].name.clone()
+        row.errors[0].name.clone()
     };
     assert_eq!(["/flags", "/secret"].map(main_error), ["NoNode", "NoAuth"]);
 
@@ -186,9 +186,9 @@ fn the_errors_of_members_are_added_by_name() {
     use ErrorCode::{BadVersion, NoAuth, NoNode};
     let mut load = member(&[NoNode, NoNode, NoNode, NoAuth, NoAuth]);
     load.merge(&member(&[BadVersion, BadVersion, BadVersion, NoAuth, NoAuth]));
-    let main = &load.paths[0].errors.as_ref().unwrap()[0];
+    let main = &load.paths[0].errors[0];
     assert_eq!((&*main.name, main.per_second), ("NoAuth", 4.0));
-    assert_eq!(load.recent.unwrap().per_second.errors, 10.0);
+    assert_eq!(load.recent.per_second.errors, 10.0);
 }
 
 /// Regression: rates were averages since the last look, or since the start.
@@ -201,7 +201,7 @@ fn the_recent_load_forgets_a_burst_within_ten_seconds() {
         read(&mut sampler, 20, &client, "/a", None);
     }
 
-    let reads = |second| samples.load(Duration::from_secs(second)).recent.unwrap().per_second.reads.round();
+    let reads = |second| samples.load(Duration::from_secs(second)).recent.per_second.reads.round();
     assert_eq!([24, 25, 29, 30].map(reads), [100.0, 180.0, 100.0, 0.0]);
 }
 

@@ -54,7 +54,7 @@ pub(super) const SUCCESSOR: &str = "corral-successor";
 pub(super) const SUCCESSOR_TIMEOUT: &str = "corral-successor-timeout";
 pub(super) const ZOOKEEPER_OBSERVER: &str = "corral-older-observer";
 
-// `PROPOSAL`, `INFORM` and `REVALIDATE`.
+// Proposals, `INFORM` and `REVALIDATE`.
 pub(super) const LAST_SEEN: &str = "corral-last-seen";
 pub(super) const RUN: &str = "corral-run";
 

@@ -17,7 +17,7 @@ fn counted(rig: &Rig) -> Vec<(ErrorCode, u64)> {
 fn failing_paths(rig: &Rig, samples: &Samples) -> Vec<String> {
     let load = samples.load(rig.now);
     let lines = load.paths.iter().filter_map(|row| {
-        let main = row.errors.as_ref()?.first()?;
+        let main = row.errors.first()?;
         Some(format!("{} {:.0} % {}", row.name, 100.0 * row.per_second.failed_share(), main.name))
     });
     let mut lines = Vec::from_iter(lines);
