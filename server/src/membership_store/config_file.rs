@@ -126,9 +126,10 @@ fn with_pointer(before: &[u8], settings: &[Setting], own: &ServerSpec, dynamic_f
 /// The file without the `outdated` settings, and with `new_lines` at its end. All other lines stay byte for byte.
 fn rewritten(before: &[u8], outdated: &[&Setting], new_lines: &[String]) -> Vec<u8> {
     let outdated_lines = Vec::from_iter(outdated.iter().filter_map(|setting| setting.line()));
-    // The new lines are UTF-8, so a file in UTF-16 must be converted.
+    // The file is converted if it is not UTF-8 like the new lines, or if its lines are not those that `\n` ends.
     let decoded = text::decode(before);
-    let source = if before.contains(&0) { decoded.as_bytes() } else { before };
+    let has_same_lines = decoded.matches('\n').count() == before.iter().filter(|byte| **byte == b'\n').count();
+    let source = if has_same_lines && !before.contains(&0) { before } else { decoded.as_bytes() };
 
     let mut after = Vec::new();
     let mut drops_next = false;
@@ -207,7 +208,7 @@ mod tests {
     #[test]
     fn the_new_line_is_a_setting_of_its_own_in_any_file() {
         let utf_16: Vec<u8> = "\u{feff}a=b\nserver.1=a:1:2".encode_utf16().flat_map(u16::to_be_bytes).collect();
-        for before in [&b"a=b"[..], b"a=b\\", b"a=b\\\n", b"\xef\xbb\xbfa=b", &utf_16] {
+        for before in [&b"a=b"[..], b"a=b\\", b"a=b\\\n", b"a=b\rserver.1=a:1:2\r", b"\xef\xbb\xbfa=b", &utf_16] {
             let after = file::parse(Path::new("zoo.cfg"), &text::decode(&rewrite(before, "a:1:2"))).unwrap();
             let after: Vec<_> = after.iter().map(|setting| (&*setting.key, &*setting.value)).collect();
             assert_eq!(after, [("a", "b"), ("dynamicConfigFile", "/é\\/zoo.cfg.dynamic.1f")], "{before:?}");

@@ -5,17 +5,17 @@
 use std::io;
 use std::path::Path;
 
-/// The text of a file, without its byte order mark, and with `\n` for `\r\n`. Bytes that are no text become
-/// [`char::REPLACEMENT_CHARACTER`].
+/// The text of a file, without its byte order mark, and with `\n` for all that ends a line of a properties file. Bytes
+/// that are no text become [`char::REPLACEMENT_CHARACTER`].
 pub fn decode(bytes: &[u8]) -> String {
     let (text, ..) = encoding_rs::UTF_8.decode(bytes);
-    text.replace("\r\n", "\n")
+    text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
 /// Reads a file with [`decode`]. Fails on a line that is no text.
 pub fn read(path: &Path) -> io::Result<String> {
     let text = decode(&std::fs::read(path)?);
-    match text.lines().position(|line| line.contains(char::REPLACEMENT_CHARACTER)) {
+    match text.lines().position(|line| line.contains([char::REPLACEMENT_CHARACTER, '\0'])) {
         None => Ok(text),
         Some(line) => {
             let why = format!("line {} is not UTF-8: save the file as UTF-8", line + 1);
@@ -33,7 +33,7 @@ mod tests {
     fn all_editors_save_the_same_text() {
         let text = "# f\u{fc}r alle \u{1f980}\na=b\n\nc=d\n";
         let all = editors::saved(text);
-        assert_eq!(all.len(), 16);
+        assert_eq!(all.len(), 24);
         for bytes in all.iter() {
             assert_eq!(decode(bytes).trim(), text.trim(), "{bytes:?}");
         }
@@ -46,6 +46,8 @@ mod tests {
         let path = dir.path().join("file");
         std::fs::write(&path, b"a\nf\xfcr\n").unwrap();
         assert_eq!(read(&path).unwrap_err().to_string(), "line 2 is not UTF-8: save the file as UTF-8");
+        std::fs::write(&path, b"a\0\n\0").unwrap();
+        assert_eq!(read(&path).unwrap_err().to_string(), "line 1 is not UTF-8: save the file as UTF-8");
         std::fs::write(&path, b"\xff\xfea\0\r\0\n\0").unwrap();
         assert_eq!(read(&path).unwrap(), "a\n");
     }

@@ -3,10 +3,10 @@
 //! **Not here**: what must come of it. Whoever reads a file has a test for that: the same result, or one line that
 //! names the cause.
 
-/// LF and CRLF, in plain UTF-8 and in each encoding that has a byte order mark, also with blank lines around the text.
+/// All line ends, in plain UTF-8 and in each encoding with a byte order mark, also with blank lines around the text.
 pub fn saved(text: &str) -> Vec<Vec<u8>> {
     let spaced = format!("\n\n{text}\n \n\n");
-    let ends = [text, &spaced].into_iter().flat_map(|text| ["\n", "\r\n"].map(|end| text.replace('\n', end)));
+    let ends = [text, &spaced].into_iter().flat_map(|text| ["\n", "\r\n", "\r"].map(|end| text.replace('\n', end)));
 
     let encode = |text: String| {
         let units = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();

@@ -189,7 +189,7 @@ impl HeldDisk {
     }
 
     /// Writes some of the held writes, chosen at random.
-    pub(crate) fn land_some(&self, rng: &mut impl rand::Rng) {
+    pub(crate) fn land_some(&self, rng: &mut impl rand::RngExt) {
         let count = self.0.borrow().len();
         let mut chosen = Vec::new();
         for index in 0..count {

@@ -123,7 +123,8 @@ impl Sessions {
     }
 
     /// The number of sessions, including those that are closing.
-    pub(crate) fn len(&self) -> usize {
+    #[expect(clippy::len_without_is_empty, reason = "it is only a metric")]
+    pub fn len(&self) -> usize {
         self.sessions.len()
     }
 

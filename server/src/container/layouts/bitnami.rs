@@ -143,10 +143,8 @@ fn generate_files(
 /// The settings that the server gets from the generated file and from Java's flags. There are none if those are
 /// invalid, which the server then reports.
 fn with_java_flags(variables: &mut Variables<'_>, properties: &Properties) -> Result<Vec<Setting>, String> {
-    let mut flags = Environment::new();
-    for name in ["JVMFLAGS", "SERVER_JVMFLAGS"] {
-        flags.insert(name.to_owned(), variables.get_or(name, "")?);
-    }
+    let mut flags = variables.environment.clone();
+    flags.insert("JVMFLAGS".into(), variables.get_or("JVMFLAGS", "")?);
 
     let settings = config::parse(Path::new(FILE), &properties.text());
     Ok(settings.and_then(|settings| config::with_java_flags(settings, &flags)).unwrap_or_default())

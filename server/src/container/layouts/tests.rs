@@ -83,6 +83,7 @@ fn bitnamis_logins_are_required_unless_the_user_has_chosen() {
         ("ZOO_CFG_sessionRequireClientSASLAuth=false", false),
         ("JVMFLAGS=-Dzookeeper.sessionRequireClientSASLAuth=false", false),
         ("JVMFLAGS=-Dzookeeper.enforce.auth.enabled=true|ZOO_CFG_enforce_auth_enabled=false", true),
+        ("JVMFLAGS=-Dzookeeper.enforce.auth.enabled=true|_JAVA_OPTIONS=-Dzookeeper.enforce.auth.enabled=false", true),
         ("ZOO_CFG_enforce_auth_enabled=true|ZOO_CFG_enforce_auth_schemes=digest", false),
     ] {
         let settings = settings(&plan(&format!("ZOO_ENABLE_AUTH=yes|{more}"), &[]).unwrap());

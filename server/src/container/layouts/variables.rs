@@ -17,7 +17,7 @@ const PREFIXES: [&str; 6] = ["ZOO_", "ZOOKEEPER_", "KAFKA_", "JMX", "ALLOW_ANONY
 pub(super) type Mapping = (&'static str, &'static str, &'static str);
 
 pub(super) struct Variables<'a> {
-    environment: &'a Environment,
+    pub(super) environment: &'a Environment,
     container: &'a dyn Container,
     layout: Layout,
     used: BTreeSet<String>,

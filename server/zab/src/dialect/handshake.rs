@@ -10,7 +10,8 @@
 //! A link is [`Dialect::Corral`] if both packets announce runs and session leases. An observer master whose own leader
 //! is ZooKeeper can confirm no report, so it greets its observers as ZooKeeper does.
 //!
-//! **Invariant**: a learner accepts only what it was offered, so both ends come to the same dialect.
+//! **Invariant**: a learner accepts only what it was offered, so both ends come to the same dialect. The exception
+//! is a release that has runs but no leases. Its acknowledgements are cumulative, which a leader allows on any link.
 
 use super::fields::{
     CHECKS_TRUNC, DIGEST, EARLY_COMMIT, FENCES_SESSIONS, HOLDS_CLIENTS, INTACT_LOG, KEEPER_FEATURES, LOG_END,
