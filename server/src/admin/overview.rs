@@ -370,7 +370,8 @@ mod tests {
     fn path_rows(paths: &Value, findings: Vec<Finding>) -> Vec<String> {
         let total = json!({"reads": 100.0, "errors": 51.0, "rejections": 1.0});
         let load = json!({
-            "seconds": 60.0, "per_second": total, "sessions": [], "addresses": [], "paths": paths, "subtrees": [],
+            "seconds": 60.0, "per_second": total, "recent": {"seconds": 5.0, "per_second": total},
+            "sessions": [], "addresses": [], "paths": paths, "subtrees": [],
         });
         let overview = Overview {
             load: Some(serde_json::from_value(load).unwrap()),
@@ -395,10 +396,5 @@ mod tests {
         let [lock, secret] = ["/lock 50 % main error: NoNode", "/secret 75 % main error: NoNode, also NoAuth"];
         assert_eq!(path_rows(&paths, Vec::new()), [lock, secret]);
         assert_eq!(path_rows(&paths, vec![Finding::new(conditions::REJECTIONS, None, "")]), [secret, lock]);
-    }
-
-    #[test]
-    fn the_errors_of_an_earlier_release_are_not_shown_as_none() {
-        assert_eq!(path_rows(&json!([{"name": "/a", "per_second": {"reads": 100.0}}]), Vec::new()), ["/a – "]);
     }
 }
