@@ -191,8 +191,8 @@ mod tests {
     #[test]
     fn the_last_release_is_corral() {
         let new_leader = [("corral-takes-runs", "1"), ("corral-session-leases", "7d0"), ("corral-digest", "a")];
-        let (tick, digest) = (Duration::from_secs(2), Some(TreeDigest(10)));
-        let greeting = Greeting::Corral { tick, digest, keeper_features: Features::NONE };
+        let digest = Some(TreeDigest(10));
+        let greeting = Greeting::Corral { tick: Duration::from_secs(2), digest, keeper_features: Features::NONE };
         assert_eq!(Greeting::of(&packet(&new_leader)), greeting);
         assert_eq!(Greeting::of(&greeting.attach(packet(&[]))), greeting);
 
