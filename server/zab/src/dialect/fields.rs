@@ -97,23 +97,28 @@ impl Number for Duration {
     }
 }
 
-impl Message {
-    pub(super) fn with_field(self, name: &str, value: &str) -> Message {
-        let mut fields = Vec::new();
-        if let Some(encoded) = &self.auth
-            && let Ok(existing) = IdList::from_encoded(encoded)
-        {
-            fields.extend(existing.iter());
-        }
-        fields.push((name, value));
+pub(super) fn parse_number<N: Number>(value: &str) -> Option<N> {
+    u64::from_str_radix(value, 16).ok().map(N::decode)
+}
 
+impl Message {
+    /// Each call validates the whole list, so a frequent packet with several fields is read in one pass.
+    pub(super) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.auth
+            .as_deref()
+            .and_then(|encoded| IdList::from_encoded(encoded).ok())
+            .into_iter()
+            .flat_map(|ids| ids.iter())
+    }
+
+    pub(super) fn with_field(self, name: &str, value: &str) -> Message {
+        let fields = Vec::from_iter(self.fields().chain([(name, value)]));
         let encoded = encode_ids(fields.into_iter());
         Message { auth: Some(encoded.into()), ..self }
     }
 
     pub(super) fn field(&self, name: &str) -> Option<&str> {
-        let mut ids = IdList::from_encoded(self.auth.as_deref()?).ok()?.iter();
-        Some(ids.find(|(scheme, _)| *scheme == name)?.1)
+        self.fields().find_map(|(found, value)| (found == name).then_some(value))
     }
 
     pub(super) fn with_flag(self, name: &str, is_set: bool) -> Message {
@@ -132,6 +137,6 @@ impl Message {
     }
 
     pub(super) fn number<N: Number>(&self, name: &str) -> Option<N> {
-        u64::from_str_radix(self.field(name)?, 16).ok().map(N::decode)
+        parse_number(self.field(name)?)
     }
 }

@@ -7,7 +7,7 @@
 
 use super::fields::{
     CONDITIONAL_STAMP, CONFIRMATION, EXCLUDES_ZOOKEEPER, LAST_SEEN, OPERATOR_NOTICE, REPORT, SERVE_FROM, SESSION_MOVED,
-    STAMP, SUCCESSOR, SUCCESSOR_TIMEOUT, SUSPICION_TIMEOUT, TAKES_NOTICES, UNHEARD, ZOOKEEPER_OBSERVER,
+    STAMP, SUCCESSOR, SUCCESSOR_TIMEOUT, SUSPICION_TIMEOUT, TAKES_NOTICES, UNHEARD, ZOOKEEPER_OBSERVER, parse_number,
 };
 use crate::message::Message;
 use corral_proto::{ServerId, SessionId, Zxid};
@@ -43,14 +43,22 @@ impl Heartbeat {
     }
 
     pub fn of(ping: &Message) -> Heartbeat {
-        Heartbeat {
-            stamp: ping.number(STAMP),
-            takes_notices: ping.flag(TAKES_NOTICES),
-            conditional_stamp: ping.number(SERVE_FROM).zip(ping.number(CONDITIONAL_STAMP)),
-            suspicion_timeout: ping.number(SUSPICION_TIMEOUT),
-            unheard: ping.number(UNHEARD),
-            excludes_zookeeper: ping.flag(EXCLUDES_ZOOKEEPER),
+        let mut heartbeat = Heartbeat::default();
+        let mut proposal = None;
+        let mut conditional_stamp = None;
+        for (name, value) in ping.fields() {
+            match name {
+                STAMP => heartbeat.stamp = parse_number(value),
+                TAKES_NOTICES => heartbeat.takes_notices = true,
+                SERVE_FROM => proposal = parse_number(value),
+                CONDITIONAL_STAMP => conditional_stamp = parse_number(value),
+                SUSPICION_TIMEOUT => heartbeat.suspicion_timeout = parse_number(value),
+                UNHEARD => heartbeat.unheard = parse_number(value),
+                EXCLUDES_ZOOKEEPER => heartbeat.excludes_zookeeper = true,
+                _ => {}
+            }
         }
+        Heartbeat { conditional_stamp: proposal.zip(conditional_stamp), ..heartbeat }
     }
 }
 
@@ -128,7 +136,7 @@ impl Message {
     }
 
     pub fn operator_notice(&self) -> Option<&str> {
-        self.field(OPERATOR_NOTICE)
+        if self.is_notice() { self.field(OPERATOR_NOTICE) } else { None }
     }
 
     /// A `REVALIDATE` with the newest zxid that the client has seen.

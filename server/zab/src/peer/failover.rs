@@ -24,6 +24,8 @@ impl ZabPeer {
         self.options.has_early_election() && !self.is_lost && self.epochs.current > 0
     }
 
+    /// Every turn needs it, but few need more than the silence.
+    #[inline(always)]
     pub(super) fn situation(&self) -> Situation {
         let waits_since = |since: Option<Duration>| Some((since?, Duration::ZERO));
         let silence = match (&self.role, self.serving) {

@@ -155,6 +155,7 @@ impl Suspicions {
     }
 
     /// From when this member suspects the leader, which may be itself. `None` if there is no early election.
+    #[inline(always)]
     fn suspects_from(&self, member: &Situation) -> Option<Duration> {
         if self.timeout.is_zero() {
             return None;

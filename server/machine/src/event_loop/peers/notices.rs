@@ -163,8 +163,9 @@ impl Notices {
         let now = intake.now.uptime;
         let neighbour = self.neighbours.entry(link).or_default();
         neighbour.heard_at = now;
-        neighbour.takes_notices |= Heartbeat::of(ping).takes_notices || ping.operator_notice().is_some();
-        let Some(text) = ping.operator_notice() else { return false };
+        let text = ping.operator_notice();
+        neighbour.takes_notices = neighbour.takes_notices || text.is_some() || Heartbeat::of(ping).takes_notices;
+        let Some(text) = text else { return false };
 
         match serde_json::from_str(text) {
             Ok(Notice::Status(members)) => {
