@@ -100,6 +100,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses a server with foreign data; its log has the address"
           runbook: docs/troubleshooting.md#foreign-server
+      - alert: CorralMemberRolledBack
+        expr: increase(rolled_back_member_count{job!=""}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found that a member has gone back in time; its log has the id"
+          runbook: docs/troubleshooting.md#a-member-has-gone-back-in-time
+      - alert: CorralCommittedWritesLost
+        expr: committed_writes_lost_count{job!=""} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has given up committed writes that the other members lack"
+          runbook: docs/troubleshooting.md#committed-writes-were-given-up
       - alert: CorralMemberListMismatch
         expr: member_list_mismatch{job!=""} > 0
         for: 15m

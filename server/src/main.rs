@@ -57,6 +57,9 @@ struct Options {
     /// Convert the data of this stopped server back into Apache ZooKeeper's format, in place, and exit.
     #[arg(long, conflicts_with = "check_config")]
     revert: bool,
+    /// Revert even if ZooKeeper cannot verify the passwords of some sessions, which their clients then lose.
+    #[arg(long, conflicts_with = "check_config")]
+    end_sessions: bool,
     #[command(flatten)]
     logging: LoggingOptions,
 }
@@ -84,10 +87,11 @@ fn main() -> ExitCode {
         ControlFlow::Break(code) => return code,
     };
     let arguments = std::iter::once("corral-server".into()).chain(launch.arguments.clone());
-    let Options { config, file, settings, check_config, revert, logging } = match Options::try_parse_from(arguments) {
-        Ok(options) => options,
-        Err(error) => return usage::explain("corral-server", &error),
-    };
+    let Options { config, file, settings, check_config, revert, end_sessions, logging } =
+        match Options::try_parse_from(arguments) {
+            Ok(options) => options,
+            Err(error) => return usage::explain("corral-server", &error),
+        };
 
     let file = config.or(file);
     let defaults = host_defaults();
@@ -119,7 +123,7 @@ fn main() -> ExitCode {
 
     if reverts {
         warn_of_settings(session_secrets::revert_warning(&config).as_slice());
-        let report = match storage::revert(&config) {
+        let report = match storage::revert(&config, end_sessions) {
             Ok(report) => report,
             Err(error) => return fail(&logger, EXIT_UNUSABLE_DATA, &error.to_string()),
         };

@@ -31,11 +31,14 @@ pub struct Options {
     /// The server's dataLogDir, if it has one
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
+    /// Export even if ZooKeeper cannot verify the passwords of some sessions, which their clients then lose
+    #[arg(long)]
+    end_sessions: bool,
 }
 
 /// Leaves nothing new if it fails.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
-    let Options { from, to, log_dir } = options;
+    let Options { from, to, log_dir, end_sessions } = options;
     refuse_inside(to, from)?;
     if let Some(log_dir) = log_dir {
         refuse_inside(to, log_dir)?;
@@ -56,6 +59,9 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
         )));
     };
     let export = read(&server, warn)?;
+    if !end_sessions {
+        export.check_sessions(from)?;
+    }
 
     let target = NewDir::create(to)?;
     let unfinished = to.join("version-2.new");

@@ -23,7 +23,9 @@ mod maintenance;
 mod start;
 mod stored;
 
-pub use files::{catalog, cluster_id, epochs, from_backup, high_water_mark, identity, layout, log_location};
+pub use files::{
+    catalog, cluster_id, epochs, from_backup, high_water_mark, identity, layout, log_location, retired, session_secret,
+};
 pub use maintenance::{adoption, compaction, purge, quarantine, retention, scrub, superseded, truncation};
 pub use start::{base_snapshot, inventory, recovery, refusal, restore, start_plan};
 
@@ -154,6 +156,11 @@ impl History {
     /// How much of the log was committed at its last high-water mark. Zero if that is not known.
     pub fn recorded_commit_point(&self) -> Zxid {
         HighWaterMark::commit_point(&self.layout.data_dir, self.identity).unwrap_or_default()
+    }
+
+    /// The floors of the members at that mark, as a line that only the protocol interprets.
+    pub fn recorded_floors(&self) -> String {
+        HighWaterMark::floors(&self.layout.data_dir, self.identity).unwrap_or_default()
     }
 
     /// Recreates the identity files that another program has deleted. The directories must be in place.

@@ -92,6 +92,13 @@ mutations! {
         ElectionsWaitForTheSuspect,
         TransfersWaitForASilentTarget,
         ObserversDialTheFormerLeader,
+        RolledBackMembersCount,
+        RollbacksEndAtTheFloor,
+        VotersForgetTheirCommits,
+        ImportsAreBelieved,
+        UnsyncedCommitsAreDefended,
+        DroppedMembersGoOn,
+        RecoveredCopiesAreBelieved,
     ]
     engine: [
         TruncationNeedsNoProof,

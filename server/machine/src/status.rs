@@ -120,6 +120,8 @@ pub struct ReplicaReport {
     pub sessions: usize,
     /// Number of open sessions in the whole ensemble.
     pub all_sessions: usize,
+    /// Those of them that have a public password.
+    pub public_sessions: usize,
     /// Number of sessions that only this member knows.
     pub local_sessions: usize,
     /// Number of sessions that this member ended because their clients were silent.
@@ -144,6 +146,10 @@ pub struct ReplicaReport {
     pub duplicate_ids: u64,
     /// Reports of a server with the data of another ensemble or of a forked clone.
     pub foreign_servers: u64,
+    /// How often it has found, as a leader, that a voter has gone back in time.
+    pub rollbacks: u64,
+    /// How often it has given up committed transactions for a leader's history.
+    pub committed_losses: u64,
     /// The memory of the cached names of listed directories.
     pub name_cache_bytes: usize,
     /// The handshakes of clients that are ahead of this leader.

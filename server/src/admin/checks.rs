@@ -50,6 +50,8 @@ struct Counters {
     digest_mismatches: u64,
     duplicate_ids: u64,
     foreign_servers: u64,
+    rollbacks: u64,
+    committed_losses: u64,
 }
 
 impl Counters {
@@ -69,6 +71,8 @@ impl Counters {
             digest_mismatches: replica.digest_mismatches,
             duplicate_ids: replica.duplicate_ids,
             foreign_servers: replica.foreign_servers,
+            rollbacks: replica.rollbacks,
+            committed_losses: replica.committed_losses,
         }
     }
 }
@@ -148,6 +152,8 @@ impl Checks {
             (conditions::DIVERGED, gained(FIVE_MINUTES, |counters| counters.digest_mismatches) > 0),
             (conditions::DUPLICATE_ID, gained(FIVE_MINUTES, |counters| counters.duplicate_ids) > 0),
             (conditions::FOREIGN, gained(FIVE_MINUTES, |counters| counters.foreign_servers) > 0),
+            (conditions::ROLLBACK, gained(FIVE_MINUTES, |counters| counters.rollbacks) > 0),
+            (conditions::LOST_WRITES, now.committed_losses > 0),
             (
                 conditions::CORRUPTION,
                 scrub.corrupt > scrub.repaired || gained(WINDOW_MAX, |counters| counters.corrupt_files) > 0,

@@ -70,6 +70,10 @@ conditions! {
         "has a configuration that lists other members than those in force";
     25 CRASHED: "crashed", Some("CorralCrashed"), "The server is down", "has restarted after an unclean shutdown";
     26 REJECTIONS: "requests_rejected", Some("CorralRequestsRejected"), "Requests fail", "keeps rejecting requests";
+    27 ROLLBACK: "rolled_back_member", Some("CorralMemberRolledBack"), "A member has gone back in time",
+        "has found that a member has gone back in time";
+    28 LOST_WRITES: "committed_writes_lost", Some("CorralCommittedWritesLost"), "Committed writes were given up",
+        "has given up committed writes that the other members lack";
 }
 
 /// A condition that holds for a member.

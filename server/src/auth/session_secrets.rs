@@ -30,9 +30,9 @@ pub fn load(config: &Config) -> Result<SessionPasswords, String> {
     SessionPasswords::parse(&list).map_err(|why| format!("{origin}: {key}: {why}; allowed: {allowed}"))
 }
 
-/// A warning if ZooKeeper would not accept the passwords that clients have received from this server.
+/// A warning if ZooKeeper would not accept the passwords from the configured secrets.
 pub fn revert_warning(config: &Config) -> Option<String> {
-    if load(config).is_ok_and(|passwords| passwords.issues_public()) {
+    if load(config).is_ok_and(|passwords| !passwords.issues_configured_secret()) {
         return None;
     }
 

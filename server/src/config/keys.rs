@@ -515,7 +515,7 @@ pub const KEYS: &[Key] = &[
     java("intBufferStartingSizeBytes"),
 
     // Ensemble, election, learners.
-    supported("tcpKeepAlive", Kind::Bool, "false", "enables TCP keep-alive on election connections"),
+    ignored("tcpKeepAlive", Kind::Bool, "election connections always have TCP keep-alive"),
     supported("cnxTimeout", Kind::Int(1, I32), "5000", "timeout for connecting to another member, in milliseconds"),
     ignored("quorumCnxnTimeoutMs", INT, "cnxTimeout also limits the peer handshake"),
     supported("electionPortBindRetry", COUNT, "3",
@@ -550,7 +550,7 @@ pub const KEYS: &[Key] = &[
         "refuses clients that have not authenticated with one of enforce.auth.schemes"),
     supported("enforce.auth.schemes", Kind::Text, "(none)",
         "schemes accepted by enforce.auth.enabled, separated by commas: digest, ip, sasl, x509"),
-    supported("sessionPassword.secrets", Kind::Text, "public",
+    supported("sessionPassword.secrets", Kind::Text, "(an automatic secret)",
         "secrets for session passwords, separated by commas; the first issues them, and all are accepted; public is \
          ZooKeeper's scheme, with which anyone can take over a session"),
     supported("sessionPassword.secretsPath", Kind::Path, "(none)", "file with that list; overrides the inline one"),

@@ -14,11 +14,13 @@ use corral_engine::disk::replace_file::{make_dir, replace_file};
 use corral_engine::disk::thresholds::Thresholds;
 use corral_engine::history::epochs::Promised;
 use corral_engine::history::restore::Progress;
+use corral_engine::history::session_secret;
 use corral_engine::history::start_plan::Effect;
 use corral_engine::history::{StartPlan, StoredHistory};
 use corral_engine::snapshot::reader;
 use corral_engine::txnlog::recover_after;
 use corral_engine::{StorageError, Tree};
+use corral_machine::clients::session_passwords::marked_sessions;
 use corral_proto::{ErrorCode, Jute, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use std::path::{Path, PathBuf};
 
@@ -68,6 +70,20 @@ impl Export {
             snapshot: restored.snapshot.map(|(path, _)| path),
             log: files.log.clone(),
         })
+    }
+
+    /// Fails if ZooKeeper would end sessions of the server in `data_dir`, because it cannot verify their passwords.
+    pub fn check_sessions(&self, data_dir: &Path) -> Result<(), ConversionError> {
+        let count = marked_sessions(&self.tree).count();
+        if count == 0 || !data_dir.join(session_secret::FILE).exists() {
+            return Ok(());
+        }
+        Err(ConversionError::Failed(format!(
+            "{}: ZooKeeper cannot verify the passwords of {count} of the sessions, so their clients would lose them. \
+             First run all members with sessionPassword.secrets=public until the clients have reconnected, or add \
+             --end-sessions",
+            data_dir.display()
+        )))
     }
 
     /// Returns true for a member of an ensemble, whose last transactions may be uncommitted.

@@ -69,7 +69,7 @@ pub(super) fn access(config: &Config, passwords: &SessionPasswords, is_root_open
         parts.push(format!("members: {}", members(config)));
     }
 
-    let policy = Policy::new(config, passwords.has_secret());
+    let policy = Policy::new(config, passwords.has_configured_secret());
     let operators = match is_root_open {
         Some(false) => operators_with_restricted_acl(config, &policy),
         Some(true) => operators_with_open_acl(config, &policy),
@@ -126,17 +126,19 @@ fn operators_with_restricted_acl(config: &Config, policy: &Policy<'_>) -> String
 
 /// Who may resume a session. `None` for a server that trusts its network anyway.
 fn sessions(config: &Config, passwords: &SessionPasswords) -> Option<String> {
-    let who = if passwords.accepts_public() { "any client that knows the id" } else { "only their owners" };
-    if passwords.has_secret() {
+    if passwords.has_configured_secret() {
+        let who = if passwords.accepts_public() { "any client that knows the id" } else { "only their owners" };
         return Some(format!("{who} (secrets {})", passwords.fingerprints()));
     }
 
-    config.authenticates_clients().then(|| format!("{who} (set sessionPassword.secrets)"))
+    let automatic = "only their owners, once all members support the automatic secret";
+    let public = "any client that knows the id (sessionPassword.secrets is public)";
+    config.authenticates_clients().then(|| if passwords.is_automatic() { automatic } else { public }.to_owned())
 }
 
 /// A warning if clients or sessions are protected, but admin commands need nothing except an open ACL on `/`.
 pub(super) fn open_commands(config: &Config, passwords: &SessionPasswords) -> Option<String> {
-    let policy = Policy::new(config, passwords.has_secret());
+    let policy = Policy::new(config, passwords.has_configured_secret());
     if !policy.is_secured || needs_operator_certificate(config) {
         return None;
     }
@@ -175,7 +177,7 @@ fn leadership_words(config: &Config) -> Option<String> {
 /// A warning if clients or sessions are protected, but a four-letter word lets anyone move the leadership.
 pub(super) fn open_words(config: &Config, passwords: &SessionPasswords) -> Option<String> {
     let words = leadership_words(config)?;
-    if !Policy::new(config, passwords.has_secret()).is_secured || config.needs_client_certificate() {
+    if !Policy::new(config, passwords.has_configured_secret()).is_secured || config.needs_client_certificate() {
         return None;
     }
 
@@ -297,7 +299,7 @@ mod tests {
             let line = access(&config, &SessionPasswords::default(), Some(is_root_open));
             let line = line.replace("close_connection, end_session, shed_connections, transfer_leadership", "CHANGES");
             let line = line.replace("operators who may read every node", "READERS");
-            let sessions = "; sessions: any client that knows the id (set sessionPassword.secrets)";
+            let sessions = "; sessions: only their owners, once all members support the automatic secret";
             assert_eq!(line.strip_suffix(sessions).unwrap_or(&line), expected);
             assert_eq!(line.ends_with(sessions), !config.access.enforced.is_empty());
             assert_eq!(open_commands(&config, &SessionPasswords::default()).is_some(), is_warned);

@@ -114,12 +114,12 @@ fn snapshot(
         }
         Job::Purge(dir, order) => Some(JobEvent::Purged(dir.check().and_then(|()| purge(options, &order)))),
         Job::RecordHighWaterMark(progress) => {
-            if let Err(error) = progress.store(&RealFiles) {
+            let warn = |error: &_| {
                 tracing::warn!(
                     "cannot record the end of the log, so the next start may not detect an outdated copy of it: {error}"
                 );
-            }
-            None
+            };
+            progress.store(&RealFiles).inspect_err(warn).ok()
         }
         Job::Scrub(_) | Job::Compact(_) => unreachable!("these jobs have their own threads"),
     }

@@ -15,7 +15,7 @@ use crate::conversion::in_place::import::Source;
 use crate::membership_store::{MembershipPlan, MembershipStore, check_stored_list};
 use crate::os::is_local;
 use corral_engine::StorageError;
-use corral_engine::history::{DataLayout, Inventory, StartPlan};
+use corral_engine::history::{DataLayout, Inventory, StartPlan, retired};
 use std::io::ErrorKind;
 
 /// What a start does next.
@@ -48,6 +48,9 @@ pub fn decide(inventory: &Inventory, layout: &DataLayout, config: Option<&Config
     // The command that completes a recovery predicts a start without a configuration.
     if config.is_some() && inventory.data_dir.names.contains(survivors::UNFINISHED) {
         return Err(Reason::UnfinishedRecovery.at(&layout.data_dir));
+    }
+    if config.is_some() && inventory.data_dir.names.contains(retired::FILE) {
+        return Err(Reason::Retired.at(&layout.data_dir));
     }
     let state = ConversionState::read(inventory)?;
 

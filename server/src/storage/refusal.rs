@@ -5,6 +5,7 @@
 use crate::conversion::error::ImportError;
 use crate::membership_store::MissingVoters;
 use corral_engine::disk::mode_error::ModeError;
+use corral_engine::history::retired;
 use corral_engine::{StorageError, history};
 use corral_proto::Zxid;
 use std::io;
@@ -84,6 +85,8 @@ pub enum Reason {
          are back, take zoo.cfg from before-recovery-unfinished instead, and give this server empty directories"
     )]
     UnfinishedRecovery,
+    #[error("this server has learned that another ensemble has replaced its own. {}", retired::REMEDY)]
+    Retired,
     #[error(
         "this server was recovered, but is configured as a standalone server; set the server.N lines of the survivors, \
          and standaloneEnabled=false"

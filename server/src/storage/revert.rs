@@ -13,8 +13,9 @@ use corral_engine::StorageError;
 use corral_engine::history::Inventory;
 
 /// Converts the data of the server with this configuration. Returns a line for the operator. It is safe to call this
-/// again, also after a crash. Fails if a server is running, or the data is incomplete.
-pub fn revert(config: &Config) -> Result<String, StorageError> {
+/// again, also after a crash. Fails if a server is running, the data is incomplete, or sessions would end
+/// without `ends_sessions`.
+pub fn revert(config: &Config, ends_sessions: bool) -> Result<String, StorageError> {
     let layout = layout(config);
     let volumes = volumes(&layout);
     let _locks = volumes.each().map(DirectoryLock::acquire).collect::<Result<Vec<_>, _>>()?;
@@ -39,8 +40,13 @@ pub fn revert(config: &Config) -> Result<String, StorageError> {
 
     let member = config.members.as_ref().map(|members| members.me);
     let progress = restore_progress::logger(layout.log_dir());
-    let read =
-        |files: &_| Export::read(files, member, Some(config), progress, &mut |warning| tracing::warn!("{warning}"));
+    let read = |files: &_| {
+        let export = Export::read(files, member, Some(config), progress, &mut |warning| tracing::warn!("{warning}"))?;
+        if !ends_sessions {
+            export.check_sessions(data_dir)?;
+        }
+        Ok(export)
+    };
     in_place::revert::run(volumes, config, read).map_err(|error| match error {
         ConversionError::Storage(error) => error,
         error => refused(format!("cannot convert the data: {error}")),

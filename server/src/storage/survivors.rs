@@ -3,7 +3,8 @@
 //!
 //! The lost voters may return and elect a leader of their own. Two things keep it from replacing the survivors'
 //! history. The survivors forget their cluster id, so that their first leader chooses one that the others lack. They
-//! also promise a much later epoch, which holds against servers without a cluster id, such as ZooKeeper's.
+//! also promise a much later epoch, which holds against servers without a cluster id, such as ZooKeeper's. And they
+//! remember what they have left, so that they can tell those voters to stop ([`corral_zab::retirement`]).
 //!
 //! **Invariants**: the log and the snapshots are not touched. Whatever is replaced is first copied. Only the data
 //! directories must be writable. A server does not start between the first change and the last, and an interrupted run
@@ -21,7 +22,8 @@ use corral_engine::disk::replace_file::{replace_file, sync_dir};
 use corral_engine::history::epochs::{self, Epochs};
 use corral_engine::history::layout::MEMBERSHIP_DIR;
 use corral_proto::{ServerId, Zxid};
-use corral_zab::roster::{Credentials, RECOVERY_EPOCH_GAP};
+use corral_zab::retirement::leave_ensemble;
+use corral_zab::roster::Credentials;
 use corral_zab::server_spec::ServerSpec;
 use corral_zab::{Configuration, Ensemble};
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,6 +46,7 @@ pub struct Recovery {
     pub epoch: u32,
     /// The lines of all known members, from which a repetition can choose other survivors.
     former_lines: Vec<String>,
+    own: ServerSpec,
     config_file: Option<PathBuf>,
     directories: Directories,
 }
@@ -121,7 +124,15 @@ impl Recovery {
         let known: BTreeMap<_, _> = lists.iter().rev().flat_map(|list| list.servers()).collect();
         let former_lines = known.iter().map(|(id, line)| format!("server.{id}={line}")).collect();
         let config_file = config_file.map(Path::to_owned);
-        Ok(Recovery { members, dropped, epoch: promised.current, former_lines, config_file, directories })
+        Ok(Recovery {
+            members,
+            dropped,
+            epoch: promised.current,
+            former_lines,
+            own: current.own.clone(),
+            config_file,
+            directories,
+        })
     }
 
     /// The lines that the configuration needs in place of its members.
@@ -190,10 +201,7 @@ impl Recovery {
 
         epochs.record_configured_members(self.former_lines.clone());
 
-        let mut credentials = Credentials::load(0, &epochs);
-        credentials.forget_cluster_id();
-        let survivors = self.members.servers().keys().copied().collect();
-        epochs.recover(survivors, epochs.accepted().saturating_add(RECOVERY_EPOCH_GAP), credentials.origin())?;
+        leave_ensemble(&mut epochs, self.members.servers().keys().copied().collect(), last, &self.own)?;
         if self.members.servers().len() == 1 {
             // The only voter commits whatever it has.
             epochs.set_incomplete(false)?;

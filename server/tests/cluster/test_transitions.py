@@ -8,6 +8,9 @@ from cluster import api, eventually
 from helm import CLIENT_TLS, QUORUM_SASL, QUORUM_TLS, SECURE
 from release import DOOMED, NAME, STATIC, ZOOKEEPER, Case, Release, shell
 
+# The first step of a revert.
+PUBLIC_PASSWORDS = {"extraEnvVars": [{"name": "ZOO_CFG_sessionPassword_secrets", "value": "public"}]}
+
 
 class Takeover(Case):
     def take_over_and_revert(self, version, replicas, sizes):
@@ -18,7 +21,9 @@ class Takeover(Case):
         eventually("a write succeeds", release.write)
         for size in [replicas, *sizes]:
             self.scale(size)
-        release.apply(size, {"revert": True})
+        self.refused("cannot verify secret session passwords", size, {"revert": True})
+        release.apply(size, PUBLIC_PASSWORDS)
+        release.apply(size, PUBLIC_PASSWORDS | {"revert": True})
         if size > 1:
             self.refused("is reverted", size)
         release.apply(size, old, chart=ZOOKEEPER)
@@ -60,6 +65,7 @@ class Takeover(Case):
 
     def test_zookeeper_that_has_grown_since_a_revert(self):
         release = self.release
+        release.values |= PUBLIC_PASSWORDS
         self.scale(2)
         self.scale(1)
         release.delete_claims(1)
@@ -154,6 +160,7 @@ class Membership(Case):
 
     def test_a_revert_converts_all_voters(self):
         release = self.release
+        release.values |= PUBLIC_PASSWORDS
         self.scale(1)
         release.apply(1, {"revert": True})
         release.apply(0)
@@ -213,6 +220,7 @@ class Membership(Case):
 
     def test_remedies_on_a_stopped_ensemble(self):
         release, port = self.release, {"containerPorts.client": 2182}
+        release.values |= PUBLIC_PASSWORDS
         self.scale(1)
         self.scale(2)
         eventually("a write succeeds", release.write)

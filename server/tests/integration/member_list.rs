@@ -40,7 +40,15 @@ fn assert_refused(ensemble: &mut Ensemble, id: usize, why: &str) {
 
 fn revert(ensemble: &mut Ensemble, id: usize) {
     ensemble.kill(id);
-    assert!(Command::new(&ensemble.corral).arg(ensemble.config(id)).arg("--revert").output().unwrap().status.success());
+    assert!(
+        Command::new(&ensemble.corral)
+            .arg(ensemble.config(id))
+            .args(["--revert", "--end-sessions"])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
 }
 
 /// Regression: such members served, and after the correction their history could replace the majority's.

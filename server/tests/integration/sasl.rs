@@ -57,7 +57,7 @@ fn the_users_of_a_java_server_are_taken_over() {
     let expected = "security: sessionRequireClientSASLAuth=true ($SERVER_JVMFLAGS)\n\
                     security: sasl.jaasFile=DIR/jaas.conf (DIR/java.env:1)\n\
                     access: clients: with a SASL login; snapshots: nobody; \
-                    sessions: any client that knows the id (set sessionPassword.secrets)\nsasl: DIGEST-MD5, 2 users\nok\n";
+                    sessions: only their owners, once all members support the automatic secret\nsasl: DIGEST-MD5, 2 users\nok\n";
     assert_eq!(without_data_report(&checked.stdout), expected.replace("DIR", dir.path().to_str().unwrap()));
     let server = Server::run(program());
     assert!(server.banner.contains("  access    clients: with a SASL login; snapshots: nobody"), "{}", server.banner);

@@ -1,11 +1,13 @@
 //! Session secrets: only the owner can resume a session, and rolling restarts change the secret without losing it.
 
+use corral_engine::history::session_secret::SessionSecret;
 use corral_machine::clients::session_passwords::SessionPasswords;
 use corral_net::client::{BlockingClient, ClientError, Session, four_letter_word};
-use corral_proto::Zxid;
+use corral_proto::{Request, Zxid};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::local_sessions::{WITH_UPGRADE, owner, resume};
 use corral_testkit::membership::create_with_flags;
+use corral_testkit::operator::{admin, enable_admin};
 use corral_testkit::{
     Server, WAIT_MAX, assert_refused, command, connect, eventually, get, http, set, temp_dir, wait_until,
 };
@@ -22,7 +24,7 @@ fn secrets(list: &[&str]) -> String {
 
 /// The session with the password that anyone can compute from its id.
 fn with_public_password(session: Session) -> Session {
-    Session { password: SessionPasswords::default().issue(session.id), ..session }
+    Session { password: SessionPasswords::default().issue(session.id, false), ..session }
 }
 
 #[track_caller]
@@ -32,11 +34,23 @@ fn assert_rejected(address: SocketAddr, session: Session) {
     assert!(matches!(resumed, Err(ClientError::SessionExpired { .. })), "{address}: {resumed:?}");
 }
 
+fn await_secret(ensemble: &Ensemble) {
+    for address in ensemble.addresses() {
+        wait_until("the member issues secret passwords", || {
+            let mut client = connect(&[address]);
+            let session = client.session();
+            client.request(&Request::CloseSession).unwrap();
+            session != with_public_password(session)
+        });
+    }
+}
+
 /// Tries wrong passwords on every member. The owner's write would fail if its session had moved.
 fn assert_protected(ensemble: &Ensemble, client: &mut BlockingClient) {
     let session = client.session();
     for address in ensemble.addresses() {
-        assert_rejected(address, with_public_password(session));
+        // A learner leaves it to the leader to say that an automatic secret rules this password out.
+        assert!(BlockingClient::connect(address, with_public_password(session), WAIT_MAX).is_err());
         assert_rejected(address, Session { password: connect(&[address]).session().password, ..session });
         set(client, "/", b"").unwrap();
     }
@@ -44,10 +58,12 @@ fn assert_protected(ensemble: &Ensemble, client: &mut BlockingClient) {
 
 #[test]
 fn a_failed_attempt_on_any_member_does_not_disturb_a_local_or_global_session() {
-    for settings in ["coreThreads=1", "coreThreads=2\nreplica.ownCore=true\nobserverMasterPort=2191"] {
+    let with_masters = "coreThreads=2\nreplica.ownCore=true\nobserverMasterPort=2191";
+    for (secrets, settings) in [(secrets(&[FIRST]), "coreThreads=1"), (String::new(), with_masters)] {
         let mut ensemble = Ensemble::new(4, 1);
-        ensemble.set(&format!("{}\n{WITH_UPGRADE}\n{settings}", secrets(&[FIRST])));
+        ensemble.set(&format!("{secrets}\n{WITH_UPGRADE}\n{settings}"));
         ensemble.start_each(&[&CORRAL; 4]);
+        await_secret(&ensemble);
 
         for at in 1..=4 {
             let local = connect(&[ensemble.address(at)]).session();
@@ -66,9 +82,16 @@ fn a_failed_attempt_on_any_member_does_not_disturb_a_local_or_global_session() {
 
 #[test]
 fn failed_attempts_do_not_keep_a_session_alive() {
+    for settings in [secrets(&[FIRST]), String::new()] {
+        expire_despite_attempts(&settings);
+    }
+}
+
+fn expire_despite_attempts(settings: &str) {
     let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set(&secrets(&[FIRST]));
+    ensemble.set(settings);
     ensemble.start_all(&CORRAL);
+    await_secret(&ensemble);
     let mut client = connect(&[ensemble.address(1)]);
     create_with_flags(&mut client, "/lock", EPHEMERAL).unwrap();
     resume(&ensemble, 1, Session { timeout_ms: 2000, ..client.session() }).unwrap();
@@ -76,7 +99,7 @@ fn failed_attempts_do_not_keep_a_session_alive() {
     let mut reader = connect(&[ensemble.address(1)]);
     wait_until("the session expires", || {
         for address in ensemble.addresses() {
-            assert_rejected(address, with_public_password(client.session()));
+            assert!(BlockingClient::connect(address, with_public_password(client.session()), WAIT_MAX).is_err());
         }
         get(&mut reader, "/lock").is_none()
     });
@@ -110,10 +133,30 @@ fn reconnect(address: SocketAddr, session: Session) -> Session {
 #[test]
 fn rolling_restarts_turn_the_secret_on_rotate_it_and_turn_it_off() {
     let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set(&secrets(&["public"]));
+    enable_admin(&ensemble);
     ensemble.start_all(&CORRAL);
     let mut client = connect(&[ensemble.address(1)]);
     create_with_flags(&mut client, "/lock", EPHEMERAL).unwrap();
     let mut session = Session { timeout_ms: 60_000, ..client.session() };
+
+    for id in 1..=3 {
+        ensemble.unset(id, &["sessionPassword"]);
+        ensemble.restart(id, &CORRAL);
+    }
+    ensemble.await_all();
+    await_secret(&ensemble);
+    let count = || http::get(admin(&ensemble, 1), "/metrics").1;
+    wait_until("it counts the session", || count().contains("\npublic_password_sessions 1\n"));
+
+    // The reply to the first handshake is lost.
+    let public = session;
+    reconnect(ensemble.address(3), public);
+    let mut client = resume(&ensemble, 2, public).unwrap();
+    assert!(get(&mut client, "/lock").is_some());
+    wait_until("no session is left", || count().contains("\npublic_password_sessions 0\n"));
+    assert_rejected(ensemble.address(ensemble.leader()), public);
+    session = client.session();
 
     for (old, new) in [("public", FIRST), (FIRST, SECOND), (SECOND, "public")] {
         let before = session;
@@ -135,6 +178,26 @@ fn rolling_restarts_turn_the_secret_on_rotate_it_and_turn_it_off() {
 
     assert_eq!(session, with_public_password(session));
     assert_eq!(owner(&ensemble, 1, "/lock"), Some(session.id));
+}
+
+#[test]
+fn a_standalone_server_keeps_its_secret_and_reverts_only_sessions_with_public_passwords() {
+    let dir = temp_dir();
+    let revert = |settings| command(dir.path(), settings).arg("--revert").output().unwrap();
+    let mut server = Server::start(dir.path(), &[]);
+    let mut session = server.client().session();
+    assert_rejected(server.address, with_public_password(session));
+    server.terminate(libc::SIGTERM);
+    assert!(String::from_utf8_lossy(&revert(&[]).stderr).contains("--end-sessions"));
+
+    for settings in [&[][..], &["sessionPassword.secrets=public"]] {
+        let mut server = Server::start(dir.path(), settings);
+        session = reconnect(server.address, session);
+        assert_eq!(session == with_public_password(session), !settings.is_empty());
+        server.terminate(libc::SIGTERM);
+    }
+    assert!(!SessionSecret::read(dir.path()).unwrap().unwrap().is_active, "an earlier release may run next");
+    assert!(revert(&[]).status.success());
 }
 
 #[test]

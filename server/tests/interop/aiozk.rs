@@ -6,7 +6,7 @@
 use corral_net::srvr::Srvr;
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
+use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER};
 use corral_testkit::membership::read_at;
 use corral_testkit::output::run;
 use corral_testkit::suites::{run_suite, script};
@@ -76,6 +76,7 @@ fn compare_migrations(method: Method, expected: Cost) {
     for has_load in [false, true] {
         let mut ensemble = Ensemble::new(3, 0);
         ensemble.set(LONG_HISTORY);
+        ensemble.set(PUBLIC_PASSWORDS);
         ensemble.start_each(&[&ZOOKEEPER; 3]);
         let loaded: &[usize] = if has_load { &MEMBERS } else { &[] };
         let mut writers: Vec<Writer> = loaded.iter().map(|id| Writer::start(&ensemble, *id)).collect();
@@ -135,7 +136,7 @@ fn replace(ensemble: &mut Ensemble, id: usize, method: Method, newcomer: &Implem
 
     if method == Method::Live {
         ensemble.wipe(id);
-        ensemble.set_for_member(id, LONG_HISTORY);
+        ensemble.set_for_member(id, &format!("{LONG_HISTORY}\n{PUBLIC_PASSWORDS}"));
     } else if *newcomer == ZOOKEEPER {
         succeed(Command::new(&ensemble.corral).arg(ensemble.config(id)).arg("--revert"));
     }

@@ -161,7 +161,7 @@ fn the_check_and_the_import_find_a_zookeeper_member_that_really_differs() {
     create(&mut connect(&[ensemble.address(1)]), "/altered", b"as it was").unwrap();
     ensemble.kill(1);
     ensemble.alter_tree(1, "/altered");
-    succeed(Command::new(&ensemble.corral).arg(ensemble.config(1)).arg("--revert"));
+    succeed(Command::new(&ensemble.corral).arg(ensemble.config(1)).args(["--revert", "--end-sessions"]));
     ensemble.start(1, &ZOOKEEPER);
     ensemble.await_all();
 

@@ -112,7 +112,7 @@ fn a_converted_copy_that_has_had_no_leader_does_not_outrank_zookeeper() {
             for id in [2, 3] {
                 ensemble.kill(id);
             }
-            succeed(Command::new(&ensemble.corral).arg(ensemble.config(3)).arg("--revert"));
+            succeed(Command::new(&ensemble.corral).arg(ensemble.config(3)).args(["--revert", "--end-sessions"]));
             ensemble.start(3, &ZOOKEEPER);
         }
         ensemble.start(1, &ZOOKEEPER);

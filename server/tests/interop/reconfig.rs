@@ -2,7 +2,7 @@
 //! Apache's servers, with either kind leading. A JVM takes long to start, so each test takes one ensemble through many
 //! steps.
 
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, rounds};
+use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER, rounds};
 use corral_testkit::load::Load;
 use corral_testkit::local_sessions::{WITH_UPGRADE, check_with_upgrade, check_without_upgrade};
 use corral_testkit::membership::{NO_CHANGE, OBSERVER, PARTICIPANT, add, bulk, remove};
@@ -15,6 +15,7 @@ const CORRAL: Implementation = Implementation::Corral;
 #[test]
 fn each_kind_reconfigures_the_other_and_hands_over_to_it() {
     let mut ensemble = Ensemble::reconfigurable(4);
+    ensemble.set(PUBLIC_PASSWORDS);
     ensemble.grow(&[&ZOOKEEPER, &CORRAL, &ZOOKEEPER, &CORRAL], 4);
     let load = Load::start(&ensemble, &[1, 2, 3, 4]);
     for _ in 0..rounds(1) {

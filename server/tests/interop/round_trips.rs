@@ -130,7 +130,7 @@ fn round_trip(release: Release, settings: &str, role: Role, Files { has_log_dir,
         ensemble.kill(*id);
     }
     for id in converted.iter() {
-        succeed(Command::new(&ensemble.corral).arg(ensemble.config(*id)).arg("--revert"));
+        succeed(Command::new(&ensemble.corral).arg(ensemble.config(*id)).args(["--revert", "--end-sessions"]));
     }
 
     for id in others {

@@ -3,7 +3,7 @@
 //!
 //! **Not here**: crashes during a conversion (`system/in_place.rs`); new members that start empty ([`super::mixed`]).
 
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, ZOOKEEPER_3_8};
+use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER, ZOOKEEPER_3_8};
 use corral_testkit::load::Load;
 use corral_testkit::{connect, create, dump, eventually, is_logged};
 use std::fs;
@@ -43,6 +43,7 @@ fn rolling_swap(apache: &Implementation) {
     for id in [1, 3] {
         ensemble.set_for_member(id, &format!("dataLogDir={}", ensemble.dir(id).with_extension("datalog").display()));
     }
+    ensemble.set(PUBLIC_PASSWORDS);
     ensemble.start_each(&[apache; 3]);
 
     let load = Load::start(&ensemble, &[1, 2, 3]);
@@ -69,6 +70,7 @@ fn rolling_swap(apache: &Implementation) {
 fn an_uncommitted_tail_is_truncated_after_each_conversion() {
     for (before, after) in [(&CORRAL, &ZOOKEEPER), (&ZOOKEEPER, &CORRAL)] {
         let mut ensemble = Ensemble::new(3, 0);
+        ensemble.set(PUBLIC_PASSWORDS);
         ensemble.start_each(&[&CORRAL, &CORRAL, before]);
         let mut client = connect(&[ensemble.address(3)]);
         create(&mut client, "/committed", b"").unwrap();
@@ -101,6 +103,7 @@ fn an_uncommitted_tail_is_truncated_after_each_conversion() {
 
 fn forgotten_revert(apache: &Implementation) {
     let mut server = Ensemble::new(1, 0);
+    server.set(PUBLIC_PASSWORDS);
     let address = server.address(1);
     let fence = server.dir(1).join("version-2");
     let write = |server: &mut Ensemble, kind, path| {

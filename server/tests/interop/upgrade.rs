@@ -1,11 +1,13 @@
 //! Rolling upgrades from the last release, and downgrades to it. `.ci/full upgrade` builds that release and runs these
 //! tests.
 
+use corral_net::client::{BlockingClient, Session};
+use corral_proto::Zxid;
 use corral_testkit::backups::assert_confirmed_backup_has;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS};
 use corral_testkit::load::Load;
 use corral_testkit::membership::NO_CHANGE;
-use corral_testkit::{built, connect, create};
+use corral_testkit::{WAIT_MAX, built, connect, create};
 use std::path::PathBuf;
 
 const CORRAL: Implementation = Implementation::Corral;
@@ -24,6 +26,16 @@ fn members_are_upgraded_and_downgraded_under_load() {
     // The leader comes first, and then last.
     for first in [0, 1] {
         for program in [built("corral-server"), released()] {
+            for id in 1..=3 {
+                if program == released() {
+                    ensemble.set_for_member(id, PUBLIC_PASSWORDS);
+                    ensemble.restart(id, &CORRAL);
+                    load.await_more(20);
+                } else {
+                    ensemble.unset(id, &[PUBLIC_PASSWORDS]);
+                }
+            }
+
             ensemble.corral = program;
             let leader = ensemble.leader();
             for id in (0..3).map(|step| (leader - 1 + first + step) % 3 + 1) {
@@ -36,6 +48,26 @@ fn members_are_upgraded_and_downgraded_under_load() {
         }
     }
     load.finish(&ensemble);
+}
+
+/// Regression: its floor from the trial counted, so a client that moved to it lost its session.
+#[test]
+#[ignore = "needs the released server; part of `.ci/full upgrade`"]
+fn no_secret_is_used_while_a_member_is_back_on_the_last_release() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start(3, &CORRAL);
+    ensemble.start(1, &CORRAL);
+    ensemble.corral = released();
+    ensemble.start(2, &CORRAL);
+    ensemble.await_all();
+    ensemble.restart(1, &CORRAL);
+    ensemble.corral = built("corral-server");
+    ensemble.restart(2, &CORRAL);
+
+    let mut client = connect(&[ensemble.address(3)]);
+    create(&mut client, "/node", b"").unwrap();
+    let session = Session { last_zxid_seen: Zxid::ZERO, ..client.session() };
+    BlockingClient::connect(ensemble.address(1), session, WAIT_MAX).unwrap();
 }
 
 /// The new server 1 must keep its id after the released leader that admitted it has gone.

@@ -179,7 +179,7 @@ class Run:
 
         server.kill()
         filled = server.data.rename(server.data.with_name("filled"))
-        subprocess.run([self.programs / "corral-tool", "export", filled, server.data], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([self.programs / "corral-tool", "export", "--end-sessions", filled, server.data], check=True, stdout=subprocess.DEVNULL)
         shutil.rmtree(filled)
         server.command = command
         server.start()

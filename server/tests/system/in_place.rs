@@ -61,7 +61,7 @@ fn a_revert_that_is_killed_at_any_step_loses_nothing() {
         create(&mut server.client(), "/later", b"").unwrap();
         let tree = dump(server.address);
         server.kill();
-        let is_killed = kill_at(&volumes, step, nth, can_exchange, &["--revert"]);
+        let is_killed = kill_at(&volumes, step, nth, can_exchange, &["--revert", "--end-sessions"]);
         let is_reverted = volumes.data.join("version-2").is_dir();
         assert!(is_reverted || volumes.is_fenced() || !can_exchange, "{step} {nth}");
         assert!(!is_reverted || volumes.log.join("version-2").is_dir(), "{step} {nth}");

@@ -76,6 +76,8 @@ pub enum Action {
     Commit(Zxid),
     /// A packet about sessions or requests has arrived on this link. The driver handles it.
     Deliver(LinkId, Message),
+    /// Stop for good, because another ensemble has replaced this one. This is the evidence.
+    Retire(String),
     /// The role of the peer has changed.
     Transition(Transition),
     /// Another member has said something on which sessions or digests depend.

@@ -4,6 +4,7 @@
 //! **Invariant**: a reader ignores the lines that it does not understand.
 
 use crate::ensemble::list;
+use crate::lineage::Lineage;
 use crate::membership::Membership;
 use crate::roster::Credentials;
 use corral_engine::history::cluster_id::ClusterId;
@@ -61,7 +62,9 @@ impl VoteAnnex {
 
         let mut credentials = value("credentials").and_then(Credentials::parse);
         if let Some(credentials) = &mut credentials {
-            credentials.lineage.cluster_id = value("cluster").and_then(ClusterId::parse);
+            let cluster_id = value("cluster").and_then(ClusterId::parse);
+            credentials.lineage = Lineage::parse(cluster_id, value("lineage").unwrap_or_default());
+            credentials.is_seeded = value("seeded").is_some();
             credentials.survivors = ids("survivors").collect();
         }
 
@@ -111,6 +114,10 @@ impl fmt::Display for VoteAnnex {
             if !credentials.survivors.is_empty() {
                 writeln!(f, "survivors={}", list(credentials.survivors.iter().copied(), " "))?;
             }
+            if credentials.is_seeded {
+                writeln!(f, "seeded=1")?;
+            }
+            writeln!(f, "lineage={}", credentials.lineage)?;
             writeln!(f, "credentials={credentials}")?;
         }
         Ok(())

@@ -29,6 +29,8 @@ pub(crate) struct Candidates {
     answers_by: Option<Duration>,
     /// And by when they must have elected a leader.
     elected_by: Option<Duration>,
+    /// Since when the election has been [split](crate::election::Election::is_split).
+    pub(crate) split_since: Option<Duration>,
 }
 
 impl Candidates {

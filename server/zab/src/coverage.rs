@@ -43,6 +43,10 @@ corral_engine::probes! {
     LaterEpochSeen,
     /// A member has stopped waiting for the target of a transfer.
     DesignatedLeaderGivenUp,
+    /// A leader has found that a voter has gone back in time.
+    RollbackFound,
+    /// A voter has rejected a candidate that lacks a committed write.
+    CandidateRejected,
     /// An epoch has used all its zxids.
     EpochExhausted,
     /// A member with a full log has stopped voting.

@@ -158,6 +158,8 @@ pub struct Election {
     /// The candidates that this member does not vote for (`crate::candidates`). It still joins one that others have
     /// elected.
     passed_over: BTreeSet<ServerId>,
+    /// The same for those that lack a write which it knows to be committed.
+    rejected: BTreeSet<ServerId>,
     /// The voters whose pending configuration makes this observer a voter, until the next leader has decided that
     /// change.
     promoted_by: BTreeSet<ServerId>,
@@ -206,6 +208,7 @@ impl Election {
             own: Vote::NONE,
             is_candidate: true,
             passed_over: BTreeSet::new(),
+            rejected: BTreeSet::new(),
             promoted_by: BTreeSet::new(),
             vote: Vote::NONE,
             ballots: BTreeMap::new(),
@@ -313,6 +316,29 @@ impl Election {
     /// Sets the candidates that this member does not vote for.
     pub(crate) fn pass_over(&mut self, candidates: BTreeSet<ServerId>) {
         self.passed_over = candidates;
+    }
+
+    /// Records whether this member refuses to vote for `voter` because of its history.
+    pub(crate) fn set_rejected(&mut self, voter: ServerId, is_rejected: bool) {
+        if is_rejected && self.membership.is_voter(voter) {
+            self.rejected.insert(voter);
+        } else {
+            self.rejected.remove(&voter);
+        }
+    }
+
+    /// Returns true if this member votes for another, and would have a quorum with the voters that keep a worse vote.
+    pub(crate) fn is_split(&self) -> bool {
+        let is_no_better = |ballot: &ReceivedVote| {
+            ballot.state == PeerState::Looking && ballot.vote <= self.vote && ballot.vote.epoch != NO_CANDIDATE
+        };
+        self.vote.leader != self.me
+            && !self.agree(&self.ballots, &self.ballot())
+            && self.membership.is_quorum(|voter| self.ballots.get(&voter).is_some_and(is_no_better))
+    }
+
+    fn is_ruled_out(&self, candidate: ServerId) -> bool {
+        self.passed_over.contains(&candidate) || self.rejected.contains(&candidate)
     }
 
     /// Returns true if `voter` has taken part in this election, and is not known to have ended since.
@@ -553,7 +579,7 @@ impl Election {
     fn wait(&self) -> Duration {
         let mine = self.ballot();
         let agrees = |voter| self.ballots.get(&voter).is_some_and(|ballot| ballot.agrees_with(&mine));
-        let is_ignored = |voter| self.gone.contains(&voter) || self.passed_over.contains(&voter);
+        let is_ignored = |voter| self.gone.contains(&voter) || self.is_ruled_out(voter);
         let is_unanimous = self.membership.voters().all(|voter| agrees(voter) || is_ignored(voter));
         if is_unanimous { Duration::ZERO } else { self.timeouts.finish }
     }
@@ -641,7 +667,7 @@ impl Election {
 
         let covers_own_history = (vote.epoch, vote.zxid) >= (self.own.epoch, self.own.zxid);
         let is_acceptable = self.is_candidate || vote.leader != self.me && covers_own_history;
-        ensemble.may_lead(vote.leader) && !self.passed_over.contains(&vote.leader) && is_better && is_acceptable
+        ensemble.may_lead(vote.leader) && !self.is_ruled_out(vote.leader) && is_better && is_acceptable
     }
 
     /// Stops passing over a candidate that a voter has just elected, and that still lacks a quorum itself. That voter

@@ -58,6 +58,7 @@ pub mod configuration;
 pub mod ensemble;
 pub mod membership;
 pub mod reconfig;
+pub mod retirement;
 pub mod roster;
 pub mod server_spec;
 
@@ -65,6 +66,7 @@ mod candidates;
 pub mod committed_log;
 pub mod dialect;
 pub mod election;
+pub mod floors;
 mod last_voters;
 pub mod leadership;
 pub mod learner;

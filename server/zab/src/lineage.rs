@@ -4,8 +4,8 @@
 //! voters have stored it. Only confirmed ids are compared, and a missing id matches any. A quorum would not be enough,
 //! because ZooKeeper servers and downgraded ones forget the id, and could then help to confirm a second one.
 //!
-//! **The epochs** tell a learner whether a leader's snapshot contains its own transactions. Zxids cannot, because a
-//! clone or a restored ensemble reuses them. No server is refused because of them.
+//! **The epochs** tell a member whether another history contains its own transactions. Zxids cannot, because a clone or
+//! a restored ensemble reuses them.
 //!
 //! **A restore** is recorded here because the lineage travels with the history: an empty member learns of it from its
 //! leader, and a restored member forgets it when it joins an ensemble that has kept its data.
@@ -20,7 +20,9 @@ use corral_engine::snapshot::holds_more;
 use corral_proto::Zxid;
 use std::fmt;
 
-const EPOCHS_MAX: usize = 16;
+const EPOCHS_MAX: usize = 128;
+/// Release 0.5.0 reads only this many, so the text has the newest ones first.
+const RECENT_EPOCHS: usize = 16;
 
 /// What a learner loses when it replaces its history by its leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +94,8 @@ impl Lineage {
         let mut words = text.split(' ');
         let proposed_id = words.next().and_then(ClusterId::parse);
         let restore = words.clone().next_back().and_then(Restore::parse);
-        let epochs = words.take(EPOCHS_MAX).filter_map(EpochStart::parse).collect();
+        let mut epochs: Vec<_> = words.take(EPOCHS_MAX).filter_map(EpochStart::parse).collect();
+        epochs.sort_by_key(|start| start.epoch);
         Lineage { cluster_id, proposed_id, restore, epochs }
     }
 
@@ -115,7 +118,7 @@ impl Lineage {
         if self.start_of(previous.epoch()).is_none() {
             self.epochs.clear();
         }
-        if self.epochs.len() == EPOCHS_MAX {
+        if self.is_full() {
             self.epochs.remove(0);
         }
         self.epochs.push(EpochStart { epoch, nonce, previous });
@@ -153,6 +156,26 @@ impl Lineage {
         self.epochs
             .iter()
             .any(|own| leaders.skips(own.previous) || leaders.start_of(own.epoch).is_some_and(|start| start != own))
+    }
+
+    /// Returns true if this history lacks a part of another, which is `committed` up to that zxid.
+    pub(crate) fn lacks_commits_of(&self, other: &Lineage, committed: Zxid) -> bool {
+        other.has_forked_from(self) || self.skips(committed)
+    }
+
+    /// Returns true if the record shows what has become of `epoch`.
+    pub(crate) fn reaches(&self, epoch: u32) -> bool {
+        self.epochs.first().is_some_and(|oldest| oldest.epoch <= epoch)
+    }
+
+    /// Returns true if the oldest epochs may have been dropped from the record.
+    pub(crate) fn is_full(&self) -> bool {
+        self.epochs.len() == EPOCHS_MAX
+    }
+
+    /// Returns true if the oldest recorded epoch has begun without any data.
+    pub(crate) fn has_begun_empty(&self) -> bool {
+        self.epochs.first().is_some_and(|oldest| oldest.previous == Zxid::ZERO)
     }
 
     /// Returns true if this history, which ends with `last`, cannot be a part of the leader's. Without a confirmed id
@@ -200,7 +223,7 @@ impl fmt::Display for Lineage {
             Some(id) => write!(f, "{id}")?,
             None => write!(f, "-")?,
         }
-        for EpochStart { epoch, nonce, previous } in &self.epochs {
+        for EpochStart { epoch, nonce, previous } in self.epochs.rchunks(RECENT_EPOCHS).flatten() {
             write!(f, " {epoch:x}:{nonce:x}:{:x}", previous.0)?;
         }
         if let Some(Restore { upto, is_fresh }) = self.restore {
@@ -298,10 +321,11 @@ mod tests {
         lineage.establish(3, 0xc, Zxid::new(1, 5));
         assert_eq!(lineage.to_string(), "- 1:a:0 3:c:100000005");
 
-        for epoch in 4..100 {
+        for epoch in 4..200 {
             lineage.establish(epoch, 7, Zxid::new(epoch - 1, 1));
         }
         assert_eq!(lineage.epochs.len(), EPOCHS_MAX);
+        assert!(lineage.to_string().starts_with("- b8:7:b700000001 b9:"), "0.5.0 finds the newest 16");
         assert_eq!(Lineage::parse(None, &lineage.to_string()), lineage);
     }
 }

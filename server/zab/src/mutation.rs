@@ -63,6 +63,13 @@ pub enum Mutation {
     ElectionsWaitForTheSuspect,
     TransfersWaitForASilentTarget,
     ObserversDialTheFormerLeader,
+    RolledBackMembersCount,
+    RollbacksEndAtTheFloor,
+    VotersForgetTheirCommits,
+    ImportsAreBelieved,
+    UnsyncedCommitsAreDefended,
+    DroppedMembersGoOn,
+    RecoveredCopiesAreBelieved,
 }
 
 #[cfg(not(feature = "mutations"))]

@@ -19,6 +19,8 @@
 use crate::ensemble::Ensemble;
 use crate::last_voters::{GENERATIONS_PER_EPOCH, LastVoters};
 use crate::lineage::{Lineage, Restore};
+use crate::retirement::{FormerEnsemble, Retirement};
+use crate::server_spec::ServerSpec;
 use corral_engine::StorageError;
 use corral_engine::history::cluster_id::{ClusterId, Origin};
 use corral_engine::history::epochs::Epochs;
@@ -146,6 +148,11 @@ impl Roster {
         !self.is_holder(id, incarnation) && self.excludes(id, Incarnation::NONE)
     }
 
+    /// Returns true if it names no other id than `id`.
+    pub(crate) fn knows_only(&self, id: ServerId) -> bool {
+        self.holders.keys().all(|known| *known == id)
+    }
+
     /// Returns true if some id may have had another holder.
     pub(crate) fn has_replacement(&self) -> bool {
         self.holders.values().any(|holder| holder.replaced_at != History::default())
@@ -214,6 +221,10 @@ pub struct Credentials {
     pub(crate) lineage: Lineage,
     /// See [`Epochs::survivors`], which is not stored from here. Only votes carry it.
     pub(crate) survivors: BTreeSet<ServerId>,
+    /// See [`Epochs::former_ensemble`], which is not stored from here either.
+    pub(crate) former_ensemble: Option<FormerEnsemble>,
+    /// See [`crate::ZabPeer::declare_seeded`]. It is sent, but not stored.
+    pub(crate) is_seeded: bool,
 }
 
 impl Credentials {
@@ -228,6 +239,8 @@ impl Credentials {
             roster: Roster::default(),
             lineage: Lineage::default(),
             survivors: BTreeSet::new(),
+            former_ensemble: None,
+            is_seeded: false,
         };
         stored.and_then(|stored| Credentials::parse(&format!("{random:x} {stored}"))).unwrap_or(new)
     }
@@ -239,7 +252,12 @@ impl Credentials {
         // A backup may have been restored to an earlier point.
         lineage.truncate(epochs.accepted());
 
-        Credentials { lineage, survivors: epochs.survivors().clone(), ..Credentials::new(random, epochs.credentials()) }
+        Credentials {
+            lineage,
+            survivors: epochs.survivors().clone(),
+            former_ensemble: epochs.former_ensemble().and_then(FormerEnsemble::parse),
+            ..Credentials::new(random, epochs.credentials())
+        }
     }
 
     /// Makes these credentials durable.
@@ -272,14 +290,7 @@ impl Credentials {
         let voters = words.next_if(|word| word.starts_with("voters:")).and_then(LastVoters::parse).unwrap_or_default();
         let holders = words.take(IDS_MAX).map(Holder::parse).collect::<Option<_>>()?;
         let roster = Roster { holders, voters };
-        Some(Credentials {
-            process,
-            incarnation,
-            was_holder,
-            roster,
-            lineage: Lineage::default(),
-            survivors: BTreeSet::new(),
-        })
+        Some(Credentials { incarnation, was_holder, roster, ..Credentials::new(process, None) })
     }
 
     pub fn incarnation(&self) -> Incarnation {
@@ -307,10 +318,23 @@ impl Credentials {
         self.lineage.cluster_id
     }
 
-    /// Leaves the ensemble of that id. The next leader of servers that have all done so chooses a new one.
-    pub fn forget_cluster_id(&mut self) {
+    /// Leaves the ensemble of that id with this `history`, at the address in the line `own`. The next leader of servers
+    /// that have all done so chooses a new id.
+    pub fn leave_ensemble(&mut self, history: History, own: &ServerSpec) -> Option<FormerEnsemble> {
+        let news = self.lineage.stored_id().map(|cluster_id| Retirement { cluster_id, history });
         self.lineage.cluster_id = None;
         self.lineage.proposed_id = None;
+        news.map(|news| FormerEnsemble::new(news, own)).or(self.former_ensemble)
+    }
+
+    /// Returns true if `other` belongs to the ensemble that this server has left in a recovery.
+    pub fn has_left(&self, other: &Credentials) -> bool {
+        self.former_ensemble.is_some_and(|former| other.lineage.stored_id() == Some(former.retirement.cluster_id))
+    }
+
+    /// The ensemble that this server has left in a recovery, once it has had a new leader.
+    pub fn former_ensemble(&self) -> Option<FormerEnsemble> {
+        self.former_ensemble.filter(|_| self.survivors.is_empty())
     }
 
     /// Returns true if the two servers have different cluster ids. A missing id matches any.

@@ -394,6 +394,7 @@ impl Zab {
             Action::SendLogRange(..) | Action::Verify(..) | Action::StoreMembership(_) => {
                 unreachable!("these members offer no log on the disk, have no tree, and never change")
             }
+            Action::Retire(why) => panic!("no server is replaced here: {why}"),
             Action::ShowSuspicion(_) | Action::Deliver(..) | Action::Transition(_) | Action::Learn(_) => {}
         }
     }

@@ -49,6 +49,8 @@ corral_engine::probes! {
     LeaderElectedDuringOutage,
     /// A replaced host has run beside its successor.
     PredecessorReturned,
+    /// A voter that a recovery has dropped has returned, and stopped.
+    DroppedMemberStopped,
     /// Edited files have changed the voters.
     EditActivated,
     /// A power cut has taken committed transactions from logs that were not synced.

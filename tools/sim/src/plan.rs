@@ -444,6 +444,8 @@ fn draw_drill(seed: u64, settings: &Settings, random: &mut SmallRng) -> Option<D
         3 => Some(Drill::Foreign),
         6 | 9 => Some(Drill::PowerCuts),
         12 => Some(Drill::Fork),
+        1 | 14 => Some(Drill::Rollback),
+        7 => Some(Drill::Recovery),
         _ => None,
     }
 }

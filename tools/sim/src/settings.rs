@@ -124,8 +124,12 @@ pub enum Drill {
     Edit,
     /// A follower returns with a later epoch, and with the cluster id of another ensemble.
     Foreign,
-    /// A follower returns with a later epoch, from a clone of this ensemble.
+    /// A follower returns with a later epoch, from a clone of this ensemble or from an import.
     Fork,
+    /// A voter returns with an older copy of its disks, beside those that have missed the last writes.
+    Rollback,
+    /// Two servers are recovered from the loss of the others, which then return.
+    Recovery,
     /// All servers restart with `log.sync=none`, and then lose power together several times.
     PowerCuts,
 }

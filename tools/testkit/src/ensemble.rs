@@ -43,6 +43,9 @@ pub enum Implementation {
 pub const ZOOKEEPER: Implementation = Implementation::Apache(Release::V3_9);
 pub const ZOOKEEPER_3_8: Implementation = Implementation::Apache(Release::V3_8);
 
+/// The setting that the manual asks for before ZooKeeper or 0.5.0 replaces a member.
+pub const PUBLIC_PASSWORDS: &str = "sessionPassword.secrets=public";
+
 /// The number of rounds of a test: `CORRAL_ENSEMBLE_ROUNDS`, or `few` if it is not set.
 pub fn rounds(few: usize) -> usize {
     std::env::var("CORRAL_ENSEMBLE_ROUNDS").map_or(few, |text| text.parse().expect("a number"))

@@ -212,7 +212,7 @@ pub fn tool(words: &[&str], dir: &Path) -> Result<String, String> {
 
 /// Runs a command of `corral-tool` that has a source and a target.
 pub fn copy(command: &str, from: &Path, to: &Path) -> Run {
-    let done = run(Command::new(built("corral-tool")).arg(command).args([from, to]));
+    let done = run(Command::new(built("corral-tool")).args(command.split(' ')).args([from, to]));
     assert_eq!(done.code, Some(0), "{done:?}");
     done
 }

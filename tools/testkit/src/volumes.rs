@@ -65,6 +65,6 @@ impl Volumes {
     }
 
     pub fn revert(&self) -> Output {
-        command(&self.data, &self.settings()).arg("--revert").output().unwrap()
+        command(&self.data, &self.settings()).args(["--revert", "--end-sessions"]).output().unwrap()
     }
 }

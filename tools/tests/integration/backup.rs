@@ -17,6 +17,7 @@ use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_server::conversion::log_writer::Writer;
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use corral_testkit::backups::{CAVEAT, back_up};
+use corral_testkit::ensemble::PUBLIC_PASSWORDS;
 use corral_testkit::output::{Run, run};
 use corral_testkit::{StopGuard, build_dir, succeed, temp_dir, wait_until};
 use corral_tools::backup::manifest::Manifest;
@@ -257,7 +258,7 @@ fn copy_dir(from: &Path, to: &Path) {
 
 /// Makes a log of several segments, and records its end.
 fn write_some(data: &Path) {
-    let settings = ["preAllocSize=64", "autopurge.snapRetainCount=3"].map(str::to_owned).to_vec();
+    let settings = ["preAllocSize=64", "autopurge.snapRetainCount=3", PUBLIC_PASSWORDS].map(str::to_owned).to_vec();
     let server = common::embedded(EmbeddedOptions { dir: data.to_owned(), settings });
     under_load(&server, |more| more(200));
     server.stop().unwrap();
@@ -439,7 +440,8 @@ fn only_the_log_that_the_server_writes_is_copied() {
     fs::create_dir(&fast).unwrap();
     copy_dir(&data.join("corral-log"), &fast.join("corral-log"));
     fs::copy(data.join("corral-identity"), fast.join("corral-identity")).unwrap();
-    let settings = vec![format!("dataLogDir={}", fast.display()), "preAllocSize=64".to_owned()];
+    let settings =
+        vec![format!("dataLogDir={}", fast.display()), "preAllocSize=64".to_owned(), PUBLIC_PASSWORDS.to_owned()];
     let server = common::embedded(EmbeddedOptions { dir: data.clone(), settings });
     under_load(&server, |more| more(100));
     let copied = back_up(&data, &copies).expect_success();

@@ -116,7 +116,7 @@ fn the_tools_accept_mixed_data_once_the_server_has_continued_it() {
 fn a_revert_follows_the_setting_that_accepts_mixed_data() {
     let dir = with_foreign_snapshot(20);
 
-    let revert = run(corral_testkit::command(dir.path(), &[NO_DIGESTS]).arg("--revert"));
+    let revert = run(corral_testkit::command(dir.path(), &[NO_DIGESTS]).args(["--revert", "--end-sessions"]));
 
     assert_eq!(revert.code, Some(0), "{revert:#?}");
     assert!(revert.err.contains(MIXED), "{revert:#?}");

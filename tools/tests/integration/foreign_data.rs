@@ -1,11 +1,15 @@
-//! Members that are given a backup or a copy: of another ensemble, of a clone, or of the only survivor.
+//! Members that are given a backup or a copy: of another ensemble, of a clone, of the only survivor, or of their own
+//! past.
 
 use corral_engine::history::restore::restore;
+use corral_proto::ServerId;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::{connect, create, dump, metric, temp_dir, wait_until};
+use corral_zab::floors::Floors;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 const CORRAL: Implementation = Implementation::Corral;
 
@@ -23,7 +27,26 @@ fn restore_member(ensemble: &mut Ensemble, id: usize, source: &Path, command: &[
     tool(command, &backup, &restored);
 
     ensemble.wipe(id);
-    assert!(Command::new("cp").arg("-aT").args([&restored, ensemble.dir(id)]).status().unwrap().success());
+    copy(&restored, ensemble.dir(id));
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
+}
+
+/// Writes a node, and waits until the `members` have stored floors that include it.
+fn commit(ensemble: &Ensemble, members: &[usize], path: &str) {
+    let mut client = connect(&[ensemble.address(members[0])]);
+    create(&mut client, path, b"").unwrap();
+    let written = client.session().last_zxid_seen;
+
+    for id in members {
+        wait_until("the floors are stored", || {
+            let mark = fs::read_to_string(ensemble.dir(*id).join("corral-log-end")).unwrap_or_default();
+            let floors = Floors::parse(mark.lines().find_map(|line| line.strip_prefix("floors=")).unwrap_or_default());
+            members.iter().all(|member| floors.of(ServerId(*member as i64)).1 >= written)
+        });
+    }
 }
 
 /// Starts all members, and creates a node that member 1 has.
@@ -37,7 +60,7 @@ fn start_and_write(ensemble: &mut Ensemble, path: &str) {
 }
 
 fn stop(ensemble: &mut Ensemble) {
-    for id in 1..=3 {
+    for id in ensemble.running() {
         ensemble.kill(id);
     }
 }
@@ -52,7 +75,7 @@ fn with_a_backup_from_staging(command: &[&str]) -> Ensemble {
         restore_member(&mut staging, id, production.dir(1), command);
     }
     start_and_write(&mut staging, "/staging");
-    create(&mut connect(&[production.address(2)]), "/production", b"").unwrap();
+    commit(&production, &[2, 3], "/production");
 
     assert_eq!(production.leader(), 3);
     let elections = metric(production.address(3), "zk_looking_count");
@@ -80,21 +103,75 @@ fn the_backup_of_another_ensemble_wins_no_election() {
     assert_eq!(ensemble.mode(1), None);
 }
 
-/// Regression: one shared node counted as the same history, so the writes were deleted silently.
+/// Regression: the clone won the next rolling restart.
 #[test]
-fn members_keep_a_copy_of_the_writes_that_a_forked_clone_replaces() {
+fn a_clone_wins_no_election_even_after_the_other_members_have_restarted() {
     let mut ensemble = with_a_backup_from_staging(&["restore"]);
-    let commit_point = || {
-        let mark = fs::read_to_string(ensemble.dir(3).join("corral-log-end")).ok()?;
-        u64::from_str_radix(mark.lines().find_map(|line| line.strip_prefix("committed="))?, 16).ok()
-    };
-    wait_until("the leader records that the fourth transaction is committed", || commit_point() >= Some(0x1_0000_0004));
+    ensemble.kill(2);
+    ensemble.kill(3);
+    ensemble.start(2, &CORRAL);
+    ensemble.await_log(2, "it lacks writes that this server knows to be committed");
 
-    ensemble.restart(3, &CORRAL);
+    ensemble.start(3, &CORRAL);
+    ensemble.await_serving(2);
+    assert!(dump(ensemble.address(2)).contains_key("/production"));
+    assert_eq!(ensemble.mode(1), None);
+}
+
+/// Regression: the member and an outdated one elected a leader, and the last writes were lost.
+#[test]
+fn a_member_that_has_gone_back_in_time_counts_like_an_empty_one() {
+    let mut ensemble = Ensemble::new(3, 0);
+    start_and_write(&mut ensemble, "/early");
+    let old_volume = temp_dir();
+    ensemble.kill(2);
+    copy(ensemble.dir(2), old_volume.path());
+    ensemble.start(2, &CORRAL);
     ensemble.await_all();
-    assert!(dump(ensemble.address(2)).contains_key("/staging"));
-    ensemble.await_log(2, "it lacks committed transactions");
-    assert!(copy_has_production(&ensemble, 2));
+    commit(&ensemble, &[1, 2], "/seen-by-all");
+    ensemble.kill(1);
+    create(&mut connect(&[ensemble.address(3)]), "/production", b"").unwrap();
+    stop(&mut ensemble);
+
+    ensemble.wipe(2);
+    copy(old_volume.path(), ensemble.dir(2));
+    ensemble.start(1, &CORRAL);
+    ensemble.start(2, &CORRAL);
+    ensemble.await_log(1, "server 2 has gone back in time");
+    ensemble.assert_nobody_serves_for(Duration::from_millis(500));
+
+    ensemble.start(3, &CORRAL);
+    ensemble.await_all();
+    assert!(dump(ensemble.address(2)).contains_key("/production"));
+}
+
+#[test]
+fn a_member_keeps_the_writes_that_a_quorum_of_old_volumes_lacks() {
+    let mut ensemble = Ensemble::new(3, 0);
+    start_and_write(&mut ensemble, "/early");
+    stop(&mut ensemble);
+    let old_volumes = [1, 2].map(|id| (id, temp_dir()));
+    for (id, volume) in &old_volumes {
+        copy(ensemble.dir(*id), volume.path());
+    }
+    start_and_write(&mut ensemble, "/later");
+    commit(&ensemble, &[3], "/production");
+    stop(&mut ensemble);
+
+    for (id, volume) in &old_volumes {
+        ensemble.wipe(*id);
+        copy(volume.path(), ensemble.dir(*id));
+    }
+    // They pass the epoch of the third.
+    for _ in 0..2 {
+        stop(&mut ensemble);
+        ensemble.start(1, &CORRAL);
+        ensemble.start(2, &CORRAL);
+        ensemble.await_all();
+    }
+    ensemble.start(3, &CORRAL);
+    ensemble.await_all();
+    assert_eq!(metric(ensemble.address(3), "zk_committed_writes_lost_count"), 1.0);
     assert!(copy_has_production(&ensemble, 3));
 }
 
@@ -115,9 +192,8 @@ fn the_step_in_the_message_lets_a_survivor_and_its_copy_serve() {
     assert!(!ensemble.dir(2).join("initialize").exists(), "a copy of this directory would inherit it");
 }
 
-/// Regression: the copy was purged like that of an uncommitted tail.
 #[test]
-fn members_keep_a_copy_if_a_backup_without_a_cluster_id_wins() {
+fn a_backup_without_a_cluster_id_wins_no_election() {
     let mut other = Ensemble::new(3, 0);
     for path in ["/first", "/second"] {
         start_and_write(&mut other, path);
@@ -130,10 +206,10 @@ fn members_keep_a_copy_if_a_backup_without_a_cluster_id_wins() {
     restore_member(&mut ensemble, 2, other.dir(1), &["restore", "--new-cluster-id"]);
     ensemble.start(2, &CORRAL);
     ensemble.start(1, &CORRAL);
-    ensemble.await_log(2, "is not admitted yet");
+    ensemble.await_log(1, "server 2 at");
     ensemble.start(3, &CORRAL);
-    ensemble.await_all();
-    assert!(copy_has_production(&ensemble, 1));
+    ensemble.await_serving(1);
+    assert!(dump(ensemble.address(1)).contains_key("/production"));
 }
 
 /// Regression: the reused zxids counted as proof that the leader had these writes.

@@ -415,7 +415,7 @@ fn the_verdict_on_a_data_directory_includes_its_snapshot() {
         server.kill();
     };
     write(&first, "/a");
-    succeed(Command::new(built("corral-tool")).arg("export").args([&first, &exported]));
+    succeed(Command::new(built("corral-tool")).args(["export", "--end-sessions"]).args([&first, &exported]));
     succeed(Command::new(built("corral-tool")).arg("import").arg(exported.join("version-2/snapshot.2")).arg(&data));
     assert!(run_on_dir("verify", &data, &[]).expect_success().ends_with(" up to 0x2\n"));
     write(&data, "/b");

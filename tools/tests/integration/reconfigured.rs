@@ -23,7 +23,7 @@ fn a_restored_ensemble_ignores_the_old_members() {
     let backup = old.dir.join("backup");
     copy("backup", &source, &backup);
     old.tool(&["stop"]).unwrap();
-    let exported = copy("export", &source, &old.dir.join("exported"));
+    let exported = copy("export --end-sessions", &source, &old.dir.join("exported"));
     assert!(exported.out.contains("1/membership/zoo.cfg.dynamic"), "{exported:?}");
     let peer_ports = (1..=3).flat_map(|id| [1000, 2000].map(|more| old.address(id).port() + more));
     let listeners: Vec<_> = peer_ports.map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap()).collect();

@@ -10,7 +10,7 @@ use corral_proto::{Request, Zxid};
 use corral_testkit::backups::back_up;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::output::{Run, run};
-use corral_testkit::{WAIT_MAX, connect, create, create_many, get, temp_dir, wait_until};
+use corral_testkit::{WAIT_MAX, connect, create, create_many, eventually, get, temp_dir, wait_until};
 use std::fs;
 use std::process::Command;
 
@@ -57,10 +57,11 @@ fn assert_expires(ensemble: &Ensemble, id: usize, session: Session, path: &str) 
     wait_until("the session's node is deleted", || get(&mut other, path).is_none());
 }
 
-fn assert_resumes(ensemble: &Ensemble, id: usize, session: Session, path: &str) {
+fn assert_resumes(ensemble: &Ensemble, id: usize, session: Session, path: &str) -> Session {
     synchronize(ensemble, id);
     let mut client = BlockingClient::connect(ensemble.address(id), session, WAIT_MAX).unwrap();
     assert!(get(&mut client, path).is_some());
+    client.session()
 }
 
 #[test]
@@ -284,6 +285,89 @@ fn a_session_expires_if_its_client_has_seen_a_write_that_the_survivors_lack() {
     assert_resumes(&ensemble, 4, unaffected, "/unaffected");
 }
 
+/// Regression: the new leader used the lost zxids again, so the client resumed its session without its lock.
+#[test]
+fn a_session_expires_if_its_client_has_seen_a_write_that_only_two_replaced_volumes_had() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.set(&format!("maxSessionTimeout={}", 2 * WAIT_MAX.as_millis()));
+    ensemble.start_all(&CORRAL);
+    let unaffected = owner_of(&ensemble, 1, "/unaffected").session();
+    let holder = owner_of(&ensemble, 1, "/holder").session();
+    ensemble.kill(1);
+    ensemble.restart(3, &CORRAL);
+    ensemble.await_all();
+    let mut holder = BlockingClient::connect(ensemble.address(3), holder, WAIT_MAX).unwrap();
+    create_many(&mut holder, &["/lock".to_owned()], EPHEMERAL);
+    kill_all(&mut ensemble);
+
+    ensemble.wipe(2);
+    ensemble.wipe(3);
+    ensemble.start_all(&CORRAL);
+    create_many(&mut connect(&[ensemble.address(1)]), &Vec::from_iter((0..20).map(|at| format!("/n{at}"))), 0);
+    assert_expires(&ensemble, 1, holder.session(), "/holder");
+    assert_resumes(&ensemble, 1, unaffected, "/unaffected");
+}
+
+fn assert_retires(ensemble: &mut Ensemble, id: usize) {
+    ensemble.start(id, &CORRAL);
+    assert!(!eventually("the server exits", || ensemble.try_wait(id)).success());
+    assert!(ensemble.log_text(id).lines().last().unwrap().contains("delete corral-retired"));
+}
+
+/// Regression: they served as a second ensemble.
+#[test]
+fn dropped_members_stop_when_they_return_and_do_not_start_again() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start_all(&CORRAL);
+    create(&mut connect(&[ensemble.address(2)]), "/node", b"kept").unwrap();
+    kill_all(&mut ensemble);
+    recover(&ensemble, 2, "--survivors 2 --apply").expect_success();
+    ensemble.start(2, &CORRAL);
+    ensemble.await_all();
+
+    assert_retires(&mut ensemble, 1);
+    assert_retires(&mut ensemble, 3);
+    assert_eq!(get(&mut connect(&[ensemble.address(2)]), "/node").unwrap(), b"kept");
+    ensemble.kill(2);
+    assert_retires(&mut ensemble, 1);
+}
+
+/// Regression: it had an open connection, so it never asked again.
+#[test]
+fn a_dropped_member_that_connects_before_the_survivors_have_a_leader_stops_afterwards() {
+    let mut ensemble = Ensemble::new(5, 0);
+    ensemble.start_all(&CORRAL);
+    kill_all(&mut ensemble);
+    for id in [1, 2] {
+        recover(&ensemble, id, "--survivors 1,2 --apply").expect_success();
+    }
+    // Server 3 can reach only server 1.
+    ensemble.unset(3, &["server.2"]);
+    ensemble.set_for_member(3, &ensemble.line_with_ports(2, "participant", [2889, 3889, 2182]));
+    ensemble.start(1, &CORRAL);
+    ensemble.start(3, &CORRAL);
+    ensemble.await_log(1, "server 3 ");
+
+    ensemble.start(2, &CORRAL);
+    eventually("server 3 exits", || ensemble.try_wait(3));
+    assert!(ensemble.log_text(3).contains("server 1 was recovered"));
+}
+
+/// Regression: it served an empty tree beside its ensemble.
+#[test]
+fn the_first_server_of_a_grown_ensemble_stops_if_it_returns_empty_with_its_old_configuration() {
+    let mut ensemble = Ensemble::new(3, 0);
+    ensemble.start_all(&CORRAL);
+    create(&mut connect(&[ensemble.address(2)]), "/node", b"kept").unwrap();
+    ensemble.kill(1);
+    ensemble.wipe(1);
+    ensemble.unset(1, &["server.2", "server.3"]);
+    ensemble.set_for_member(1, "standaloneEnabled=false");
+
+    assert_retires(&mut ensemble, 1);
+    assert_eq!(get(&mut connect(&[ensemble.address(2)]), "/node").unwrap(), b"kept");
+}
+
 /// Regression: the ephemeral nodes of a backup came back, so that a former leader believed that it still led.
 #[test]
 fn a_restore_ends_every_session() {
@@ -306,7 +390,7 @@ fn a_restore_ends_every_session() {
             if id <= restored { ensemble.restore(id, backup.path()) } else { ensemble.wipe(id) }
         }
         ensemble.start_all(&CORRAL);
-        let new = owner_of(&ensemble, count, "/new").session();
+        let mut new = owner_of(&ensemble, count, "/new").session();
 
         // A restart ends no session of the new history.
         for _ in 0..2 {
@@ -315,7 +399,7 @@ fn a_restore_ends_every_session() {
                 assert_eq!([get(&mut client, "/idle"), get(&mut client, "/holder")], [None, None]);
                 assert_expires(&ensemble, id, idle, "/idle");
                 assert_expires(&ensemble, id, holder.session(), "/holder");
-                assert_resumes(&ensemble, id, new, "/new");
+                new = assert_resumes(&ensemble, id, new, "/new");
             }
             kill_all(&mut ensemble);
             ensemble.start_all(&CORRAL);

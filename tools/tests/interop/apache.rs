@@ -141,7 +141,8 @@ fn data_moves_to_corral_and_back(release: Release, compression: &str) {
 
     let out = tool(words).expect_success();
     assert!(out.contains("the tree has the digest that the server computed"), "{out}");
-    let options = EmbeddedOptions { dir: corral.clone(), settings: vec!["preAllocSize=1024".to_owned()] };
+    let settings = ["preAllocSize=1024", "sessionPassword.secrets=public"].map(str::to_owned).to_vec();
+    let options = EmbeddedOptions { dir: corral.clone(), settings };
     let server = Embedded::start(&options).unwrap();
     let mut client = connect(server.address(), session);
     assert_eq!(client.session().id, session.id, "the session goes on");

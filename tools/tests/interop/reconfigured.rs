@@ -47,7 +47,7 @@ fn data_and_members_move_to_corral_and_back() {
     let members = ensemble.config(2);
     ensemble.tool(&["stop"]).unwrap();
 
-    ensemble.exchange_data("2", "export", None).expect_success();
+    ensemble.exchange_data("2", "export --end-sessions", None).expect_success();
     ensemble.tool(&["start"]).unwrap();
     assert_eq!(ensemble.config(2), members);
     assert!(ensemble.exists(2, "/apache"));

@@ -8,7 +8,7 @@ use super::from_backup;
 use super::high_water_mark;
 use super::identity;
 use super::layout::{LOG_DIR, MEMBERSHIP_DIR, SNAPSHOT_DIR};
-use super::log_location;
+use super::{log_location, retired, session_secret};
 use crate::disk::trial;
 use crate::snapshot::fuzzy_range;
 use Location::{DataDir, Log, LogHome, Membership, Snapshots};
@@ -160,7 +160,7 @@ pub const ENTRIES: &[Entry] = &[
         class: Class::History,
         purpose: "The high-water mark: a transaction that the log has reached, which reveals an older copy of the \
                   log. It is recorded every 30 ticks, at shutdown, and by a restore or an import, with the commit \
-                  point and the log's identity",
+                  point, the floors of the members, and the log's identity",
     },
     Entry {
         names: &[epochs::FILE],
@@ -168,7 +168,7 @@ pub const ENTRIES: &[Entry] = &[
         class: Class::History,
         purpose: "A member's accepted and current epoch, its roster, its cluster id, where its recent epochs began, \
                   the members with which it last started, the survivors of a recovery until their first leader, \
-                  and whether its history is lost or incomplete. The newer copy counts",
+                  the ensemble that they have left, and whether its history is lost or incomplete. The newer copy counts",
     },
     Entry {
         names: &["epochs.spare"],
@@ -188,6 +188,20 @@ pub const ENTRIES: &[Entry] = &[
         class: Class::History,
         purpose: "The last transaction that was imported in place. It reveals later writes of a ZooKeeper server \
                   that was still running",
+    },
+    Entry {
+        names: &[session_secret::FILE],
+        locations: &[DataDir],
+        class: Class::History,
+        purpose: "The secret for [session passwords](../security.md#session-passwords). A member that lacks it gets it \
+                  from its leader",
+    },
+    Entry {
+        names: &[retired::FILE],
+        locations: &[DataDir],
+        class: Class::State,
+        purpose: "A marker that [another ensemble has replaced](../troubleshooting.md#a-server-has-been-replaced) the \
+                  server's own, so it does not start",
     },
     Entry { names: &["myid"], locations: &[DataDir], class: Class::State, purpose: "The id of a member" },
     Entry {

@@ -61,6 +61,7 @@ struct Record {
     origin: Origin,
     standalone_from: Option<Zxid>,
     survivors: BTreeSet<ServerId>,
+    former_ensemble: Option<String>,
     configured_members: Vec<String>,
     /// How often the file has changed.
     change: u64,
@@ -213,10 +214,22 @@ impl Epochs {
         &self.record.survivors
     }
 
-    /// Stores the [survivors](Epochs::survivors), promises `epoch`, and replaces the origin, all atomically.
-    pub fn recover(&mut self, survivors: BTreeSet<ServerId>, epoch: u32, origin: Origin) -> Result<(), StorageError> {
+    /// The ensemble that this member has left in its last recovery, as a line that only the protocol interprets.
+    pub fn former_ensemble(&self) -> Option<&str> {
+        self.record.former_ensemble.as_deref()
+    }
+
+    /// Stores the [survivors](Epochs::survivors) and the [former ensemble](Epochs::former_ensemble), promises `epoch`,
+    /// and replaces the origin, all atomically.
+    pub fn recover(
+        &mut self,
+        survivors: BTreeSet<ServerId>,
+        former_ensemble: Option<String>,
+        epoch: u32,
+        origin: Origin,
+    ) -> Result<(), StorageError> {
         assert!(epoch >= self.accepted(), "epoch {epoch} is promised after {}", self.accepted());
-        self.replace(Record { accepted: epoch, survivors, origin, ..self.record.clone() })
+        self.replace(Record { accepted: epoch, survivors, former_ensemble, origin, ..self.record.clone() })
     }
 
     /// The member's incarnation, and the incarnations that it knows for the other server ids. They are promises, too,
@@ -529,6 +542,7 @@ fn read(dir: &Path) -> Result<Option<Record>, StorageError> {
         origin: Origin::parse(&file)?,
         standalone_from: file.optional("standalone", parse_zxid)?,
         survivors: file.optional("survivors", ids)?.unwrap_or_default(),
+        former_ensemble: file.optional("former", |text| Some(text.to_owned()))?,
         configured_members: file.optional("members", words)?.unwrap_or_default(),
         change: file.optional("change", |count| count.parse().ok())?.unwrap_or_default(),
     }))
@@ -573,6 +587,9 @@ impl Record {
         if !self.survivors.is_empty() {
             let ids: Vec<_> = self.survivors.iter().map(ServerId::to_string).collect();
             lines += &format!("survivors={}\n", ids.join(" "));
+        }
+        if let Some(former_ensemble) = &self.former_ensemble {
+            lines += &format!("former={former_ensemble}\n");
         }
         if !self.configured_members.is_empty() {
             lines += &format!("members={}\n", self.configured_members.join(" "));

@@ -61,7 +61,7 @@ impl HighWaterMark {
     /// Writes the mark into `dir` and makes it durable. The segments' directory must not have another identity. After
     /// an error, the mark is the old or the new one.
     pub fn write(self, files: &dyn Files, dir: &Path) -> Result<(), StorageError> {
-        self.write_with_commit_point(files, dir, Zxid::ZERO, None)
+        self.write_with_commit_point(files, dir, Zxid::ZERO, "", None)
     }
 
     /// Returns true if a standalone server has written the mark in `dir`.
@@ -72,24 +72,37 @@ impl HighWaterMark {
 
     /// The commit point that was written with the mark of `history` in `dir`.
     pub(crate) fn commit_point(dir: &Path, history: Identity) -> Option<Zxid> {
-        let file = MetadataFile::read(dir, FILE).ok()??;
-        let committed = file.required("committed", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid)).ok()?;
-        let owner = file.required("history", Identity::parse).ok()?;
-        (owner == history).then_some(committed)
+        HighWaterMark::value(dir, history, "committed", |digits| i64::from_str_radix(digits, 16).ok().map(Zxid))
     }
 
-    /// Like [`HighWaterMark::write`], and records how much of the log is `committed`, and the writer's `role`.
+    /// The same for the floors of the members.
+    pub(crate) fn floors(dir: &Path, history: Identity) -> Option<String> {
+        HighWaterMark::value(dir, history, "floors", |text| Some(text.to_owned()))
+    }
+
+    fn value<T>(dir: &Path, history: Identity, name: &str, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
+        let file = MetadataFile::read(dir, FILE).ok()??;
+        let owner = file.required("history", Identity::parse).ok()?;
+        if owner == history { file.required(name, parse).ok() } else { None }
+    }
+
+    /// Like [`HighWaterMark::write`], and records how much of the log is `committed`, the members' `floors`, and
+    /// the writer's `role`.
     pub(super) fn write_with_commit_point(
         self,
         files: &dyn Files,
         dir: &Path,
         committed: Zxid,
+        floors: &str,
         role: Option<&str>,
     ) -> Result<(), StorageError> {
         let HighWaterMark { history, logged } = self;
         let mut lines = format!("history={history}\nlogged={:016x}\nsegments={history}\n", logged.0);
         if committed > Zxid::ZERO {
             lines += &format!("committed={:016x}\n", committed.min(logged).0);
+        }
+        if !floors.is_empty() {
+            lines += &format!("floors={floors}\n");
         }
         if let Some(role) = role {
             lines += &format!("role={role}\n");

@@ -8,4 +8,6 @@ pub mod high_water_mark;
 pub mod identity;
 pub mod layout;
 pub mod log_location;
+pub mod retired;
+pub mod session_secret;
 pub(super) mod snapshot_dir;

@@ -46,10 +46,17 @@ impl SnapshotDir {
         self.snapshots.check()
     }
 
-    /// Writes the high-water mark, and records how much of the log is `committed`. Fails if `dataDir` was replaced.
-    pub fn store_progress(&self, files: &dyn Files, mark: HighWaterMark, committed: Zxid) -> Result<(), StorageError> {
+    /// Writes the high-water mark, and records how much of the log is `committed`, and the members' `floors`.
+    /// Fails if `dataDir` was replaced.
+    pub fn store_progress(
+        &self,
+        files: &dyn Files,
+        mark: HighWaterMark,
+        committed: Zxid,
+        floors: &str,
+    ) -> Result<(), StorageError> {
         self.data.check()?;
-        mark.write_with_commit_point(files, self.data.path(), committed, self.role)
+        mark.write_with_commit_point(files, self.data.path(), committed, floors, self.role)
     }
 
     /// The periodic check. Makes a deleted snapshot directory again, and logs every other problem once. Returns

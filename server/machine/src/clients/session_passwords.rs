@@ -6,15 +6,24 @@
 //! A member issues passwords with one key and may accept further keys. Clients adopt the password in every handshake
 //! reply, so a rolling restart moves all sessions to the issuing key.
 //!
+//! By default, the key is the *automatic* secret, once all members have it. The history then records which sessions have
+//! such a password, and those refuse the public one. A session has no other state than its timeout, so that is *marked*:
+//! it is rounded up to end in the digit 7, which no other timeout does. The reply to a handshake may be lost, so an older
+//! session is marked only when its client has sent a request after that reply, or has used the new password.
+//!
 //! **Invariants**: passwords are compared in constant time. No error or description contains any part of a secret.
 //!
 //! **Not here**: reading the settings (`corral_server::auth::session_secrets`), the handshake ([`super::worker`]).
 
+use corral_engine::Tree;
+use corral_engine::history::session_secret::SessionSecret;
 use corral_proto::SessionId;
 use hmac::{Hmac, KeyInit, Mac};
+use parking_lot::RwLock;
 use sha2::Sha256;
 use std::fmt;
-use subtle::{Choice, ConstantTimeEq};
+use std::sync::Arc;
+use subtle::ConstantTimeEq;
 
 /// The entry that stands for ZooKeeper's public function.
 const PUBLIC: &str = "public";
@@ -23,9 +32,38 @@ const SECRET_CHARS_MIN: usize = 32;
 /// Bounds the work of a handshake. A rotation needs two keys.
 const KEYS_MAX: usize = 4;
 
-#[derive(Clone, Default)]
+const MARK: i32 = 7;
+
+/// Returns true if a session with this timeout has a password from the automatic secret.
+pub fn is_marked(timeout_ms: i32) -> bool {
+    timeout_ms % 10 == MARK
+}
+
+/// The timeout that the history has for a session with this one.
+pub fn with_mark(timeout_ms: i32, has_mark: bool) -> i32 {
+    if has_mark {
+        timeout_ms + (MARK - timeout_ms % 10).rem_euclid(10)
+    } else {
+        timeout_ms - i32::from(is_marked(timeout_ms))
+    }
+}
+
+pub fn marked_sessions(tree: &Tree) -> impl Iterator<Item = SessionId> {
+    tree.sessions().iter().filter(|(_, timeout_ms)| is_marked(**timeout_ms)).map(|(id, _)| *id)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Wrong,
+    Right,
+    /// It is right unless the session is marked. Only the leader knows that, or the member that has it as a local one.
+    Public,
+    /// This member cannot tell, for example because it has yet to learn the secret. The client must try again.
+    Unknown,
+}
+
+#[derive(Clone)]
 enum Key {
-    #[default]
     Public,
     Secret(Box<Hmac<Sha256>>),
 }
@@ -45,9 +83,15 @@ impl Key {
         if entry.len() < SECRET_CHARS_MIN {
             return Err(format!("has fewer than {SECRET_CHARS_MIN} characters"));
         }
+        Ok(Key::secret(entry.as_bytes()))
+    }
 
-        let mac = Hmac::new_from_slice(entry.as_bytes()).expect("HMAC accepts keys of any length");
-        Ok(Key::Secret(Box::new(mac)))
+    fn secret(bytes: &[u8]) -> Key {
+        Key::Secret(Box::new(Hmac::new_from_slice(bytes).expect("HMAC accepts keys of any length")))
+    }
+
+    fn gives(&self, id: SessionId, password: &[u8]) -> bool {
+        self.password(id).as_slice().ct_eq(password).into()
     }
 
     fn password(&self, id: SessionId) -> [u8; 16] {
@@ -74,11 +118,13 @@ impl fmt::Display for Key {
     }
 }
 
-/// The keys of one member. The default issues and accepts only ZooKeeper's public passwords.
+/// The keys of one member. The default uses the automatic secret.
 #[derive(Clone, Default)]
 pub struct SessionPasswords {
-    issuing: Key,
-    also_accepted: Vec<Key>,
+    /// The first one issues the passwords.
+    configured: Vec<Key>,
+    /// All cores of a server share it.
+    automatic: Arc<RwLock<Option<SessionSecret>>>,
 }
 
 impl SessionPasswords {
@@ -103,43 +149,73 @@ impl SessionPasswords {
         if keys.is_empty() {
             return Err("the list is empty".to_owned());
         }
-        Ok(SessionPasswords { issuing: keys.remove(0), also_accepted: keys })
+        Ok(SessionPasswords { configured: keys, automatic: Arc::default() })
     }
 
-    /// The password for the client that has opened or resumed this session.
-    pub fn issue(&self, id: SessionId) -> [u8; 16] {
-        self.issuing.password(id)
+    /// Returns true if the operator has configured no keys.
+    pub fn is_automatic(&self) -> bool {
+        self.configured.is_empty()
     }
 
-    /// Returns true if any of the keys gives the session this password.
-    pub fn verify(&self, id: SessionId, password: &[u8]) -> bool {
-        let mut is_valid = Choice::from(0);
-        for key in self.keys() {
-            is_valid |= key.password(id).as_slice().ct_eq(password);
+    pub fn secret(&self) -> Option<SessionSecret> {
+        *self.automatic.read()
+    }
+
+    pub fn set_secret(&self, secret: SessionSecret) {
+        *self.automatic.write() = Some(secret);
+    }
+
+    fn automatic_key(&self) -> Option<Key> {
+        self.secret().map(|secret| Key::secret(&secret.key.to_be_bytes()))
+    }
+
+    /// The number of sessions that have no password from the automatic secret, unless public ones are refused anyway.
+    pub fn public_sessions(&self, tree: &Tree) -> usize {
+        if self.accepts_public() { tree.sessions().len() - marked_sessions(tree).count() } else { 0 }
+    }
+
+    /// Returns true if a handshake gets an automatic password now.
+    pub fn issues_automatic(&self) -> bool {
+        self.is_automatic() && self.secret().is_some_and(|secret| secret.is_active)
+    }
+
+    /// The password for the client that has opened or resumed this session, with or without a mark.
+    pub fn issue(&self, id: SessionId, has_mark: bool) -> [u8; 16] {
+        let automatic = if has_mark || self.issues_automatic() { self.automatic_key() } else { None };
+        self.configured.first().or(automatic.as_ref()).unwrap_or(&Key::Public).password(id)
+    }
+
+    /// Checks the password of a session. It `has_mark` in this member's tree.
+    pub fn verify(&self, id: SessionId, password: &[u8], has_mark: bool) -> Verdict {
+        let accepts_automatic = has_mark || self.accepts_public();
+        let automatic = if accepts_automatic { self.automatic_key() } else { None };
+        if self.configured.iter().chain(&automatic).any(|key| key.gives(id, password)) {
+            Verdict::Right
+        } else if self.is_automatic() && Key::Public.gives(id, password) {
+            if self.issues_automatic() { Verdict::Public } else { Verdict::Right }
+        } else if has_mark && self.is_automatic() && !self.issues_automatic() {
+            Verdict::Unknown
+        } else {
+            Verdict::Wrong
         }
-        is_valid.into()
     }
 
-    /// Returns true if ZooKeeper can verify the passwords that this member issues.
-    pub fn issues_public(&self) -> bool {
-        matches!(self.issuing, Key::Public)
+    /// Returns true if the operator has chosen passwords that ZooKeeper cannot verify.
+    pub fn issues_configured_secret(&self) -> bool {
+        matches!(self.configured.first(), Some(Key::Secret(_)))
     }
 
     pub fn accepts_public(&self) -> bool {
-        self.keys().any(|key| matches!(key, Key::Public))
+        self.is_automatic() || self.configured.iter().any(|key| matches!(key, Key::Public))
     }
 
-    pub fn has_secret(&self) -> bool {
-        self.keys().any(|key| matches!(key, Key::Secret(_)))
+    pub fn has_configured_secret(&self) -> bool {
+        self.configured.iter().any(|key| matches!(key, Key::Secret(_)))
     }
 
     /// The list with a fingerprint in place of each secret, by which operators can compare members.
     pub fn fingerprints(&self) -> String {
-        self.keys().map(Key::to_string).collect::<Vec<_>>().join(",")
-    }
-
-    fn keys(&self) -> impl Iterator<Item = &Key> {
-        std::iter::once(&self.issuing).chain(&self.also_accepted)
+        self.configured.iter().map(Key::to_string).collect::<Vec<_>>().join(",")
     }
 }
 
@@ -170,7 +246,8 @@ mod tests {
     /// Members of different releases must agree. The values come from `java.util.Random` and from Python's `hmac`.
     #[test]
     fn passwords_match_other_implementations() {
-        let issued = |list| format!("{:032x}", u128::from_be_bytes(SessionPasswords::parse(list).unwrap().issue(ID)));
+        let issued =
+            |list| format!("{:032x}", u128::from_be_bytes(SessionPasswords::parse(list).unwrap().issue(ID, false)));
         assert_eq!(issued("public"), "11131215ca951454d70e903523c481f1");
         assert_eq!(issued(SECRET), "02b24398046b573b9ed26ed31f5d864f");
     }
@@ -178,13 +255,48 @@ mod tests {
     #[test]
     fn only_the_whole_password_of_the_same_session_is_accepted() {
         let passwords = SessionPasswords::parse(SECRET).unwrap();
-        let right = passwords.issue(ID);
-        assert!(passwords.verify(ID, &right));
+        let right = passwords.issue(ID, false);
+        assert_eq!(passwords.verify(ID, &right, false), Verdict::Right);
 
         let longer = [&right[..], &[0]].concat();
-        for wrong in [&[][..], &right[..15], &longer, &public_password(ID), &passwords.issue(SessionId(ID.0 + 1))] {
-            assert!(!passwords.verify(ID, wrong), "{wrong:?}");
+        for wrong in
+            [&[][..], &right[..15], &longer, &public_password(ID), &passwords.issue(SessionId(ID.0 + 1), false)]
+        {
+            assert_eq!(passwords.verify(ID, wrong, false), Verdict::Wrong, "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn a_marked_session_has_only_its_automatic_password_unless_public_ones_are_configured() {
+        use Verdict::{Public, Right, Wrong};
+        let automatic = Key::secret(&5_u128.to_be_bytes()).password(ID);
+        // The automatic and the public password, each with and without a mark.
+        for (list, is_active, expected) in [
+            ("", false, [Right, Right, Right, Right]),
+            ("", true, [Right, Right, Public, Public]),
+            ("public", true, [Right, Right, Right, Right]),
+            (SECRET, true, [Right, Wrong, Wrong, Wrong]),
+        ] {
+            let passwords = SessionPasswords::parse(list).unwrap_or_default();
+            passwords.set_secret(SessionSecret { key: 5, is_active });
+            let cases =
+                [(automatic, true), (automatic, false), (public_password(ID), true), (public_password(ID), false)];
+            assert_eq!(cases.map(|(password, has_mark)| passwords.verify(ID, &password, has_mark)), expected, "{list}");
+        }
+    }
+
+    /// Regression: a leader that had lost its file expired the sessions before a follower had sent it the secret.
+    #[test]
+    fn a_member_without_the_secret_does_not_judge_a_marked_session() {
+        let verdicts = [true, false].map(|has_mark| SessionPasswords::default().verify(ID, &[1; 16], has_mark));
+        assert_eq!(verdicts, [Verdict::Unknown, Verdict::Wrong]);
+    }
+
+    #[test]
+    fn a_mark_changes_a_timeout_by_less_than_10_ms() {
+        let timeouts = [30_000, 30_007, 30_008, i32::MAX];
+        assert_eq!(timeouts.map(|ms| with_mark(ms, true)), [30_007, 30_007, 30_017, i32::MAX]);
+        assert_eq!(timeouts.map(|ms| with_mark(ms, false)), [30_000, 30_006, 30_008, i32::MAX - 1]);
     }
 
     #[test]

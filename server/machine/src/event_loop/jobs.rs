@@ -35,8 +35,7 @@ pub enum Job {
         /// The barrier of the log.
         barrier: SyncBarrier,
     },
-    /// Write down how far the log has reached, and its commit point. It has no result, and may fail without
-    /// consequences.
+    /// Write down how far the log has reached, and its commit point. It may fail without consequences.
     RecordHighWaterMark(LogProgress),
     /// Delete the snapshots that are not retained. It never runs beside a snapshot.
     Purge(SnapshotDir, PurgeOrder),
@@ -49,14 +48,16 @@ pub struct LogProgress {
     pub(super) dir: SnapshotDir,
     pub(super) mark: HighWaterMark,
     pub(super) committed: Zxid,
+    pub(super) floors: String,
     pub(super) barrier: SyncBarrier,
 }
 
 impl LogProgress {
     /// Syncs the log if necessary, and then writes the mark.
-    pub fn store(self, files: &dyn Files) -> Result<(), StorageError> {
+    pub fn store(self, files: &dyn Files) -> Result<JobEvent, StorageError> {
         self.barrier.sync()?;
-        self.dir.store_progress(files, self.mark, self.committed)
+        self.dir.store_progress(files, self.mark, self.committed, &self.floors)?;
+        Ok(JobEvent::Marked(self.committed.min(self.mark.logged)))
     }
 }
 
@@ -64,6 +65,8 @@ impl LogProgress {
 pub enum JobEvent {
     Snapshot(SnapshotOutcome),
     Purged(Result<Purged, StorageError>),
+    /// A high-water mark is stored, so the log is synced and committed up to here.
+    Marked(Zxid),
     /// A check has come further.
     Scrub(ScrubEvent),
     /// A compaction has ended early, because the disk lacks the free space for a compacted segment.

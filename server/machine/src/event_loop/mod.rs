@@ -60,6 +60,7 @@ use corral_proto::{ServerId, Zxid};
 use corral_zab::LinkId;
 use corral_zab::Membership;
 use corral_zab::log_range::LogRange;
+use corral_zab::retirement::Retirement;
 use corral_zab::roster::Credentials;
 use corral_zab::{Suspicion, VoteAnnex};
 use crossbeam::channel::Sender;
@@ -79,6 +80,8 @@ pub enum PeerEvent<S> {
     Vote((ServerId, SocketAddr), Notification<'static>, Option<String>, VoteAnnex),
     /// The peer with this id is at the first address, and another process at the second one uses its id.
     Duplicate(ServerId, SocketAddr, SocketAddr),
+    /// The peer with this id, which this member has dialled, has survived a disaster recovery.
+    Recovered(ServerId, Retirement),
     /// The process of the peer with this id has ended.
     Gone(ServerId),
     /// The result of dialling this leader or observer master: the connection, or `None` if that failed.

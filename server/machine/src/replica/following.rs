@@ -213,7 +213,7 @@ impl FollowerState {
 
         let body = ActiveSession { session, timeout_ms: renewal.timeout_ms }.to_vec();
         let message = Message::with(PacketKind::Revalidate, Zxid(-1), body).with_last_seen(renewal.seen);
-        actions.send(self.link, message);
+        actions.send(self.link, message.with_public_password(renewal.has_public_password));
     }
 
     /// Passes the result of a revalidation to whoever waits for it. Returns the session with its client, if that is

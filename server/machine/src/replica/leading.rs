@@ -14,6 +14,7 @@ use super::sessions::resumption::{Resumer, Resumption};
 use super::unanswered::Unanswered;
 use super::{ReplicaOptions, TxnSource, WaitingSync, grace_period, millis};
 use crate::clients::hold::ReleaseReason;
+use crate::clients::session_passwords::is_marked;
 use crate::mutation::{self, Mutation};
 use crate::requests::reaper::Reaper;
 use crate::requests::sequencer::Sequencer;
@@ -115,10 +116,13 @@ impl LeaderState {
         self.renewals.len()
     }
 
-    /// A member has reported this global session as active.
-    pub(super) fn on_active_session(&mut self, session: SessionId, now: Duration) {
+    /// A member has reported this global session as active. A mark on its timeout says that the client has its automatic
+    /// password, unless the client has moved on.
+    pub(super) fn on_active_session(&mut self, session: SessionId, timeout_ms: i32, by: Owner, now: Duration) {
         if !self.sessions.touch(session, now) {
             self.expiry.on_dead_session();
+        } else if is_marked(timeout_ms) && self.sessions.lacks_mark(session, by) {
+            self.queue_resumption(Resumption::of_mark(session));
         }
     }
 

@@ -86,6 +86,7 @@ use crate::requests::{ReadsWithWrite, WriteRequest};
 use actions::ActionQueue;
 use barrier::Barrier;
 use corral_engine::Tree;
+use corral_engine::history::session_secret::SessionSecret;
 use corral_engine::tree::{Applied, OnChange};
 use corral_engine::txnlog::GroupCommit;
 use corral_engine::txnlog::RecordRun;
@@ -656,6 +657,10 @@ impl Replica {
 
     pub fn take_credentials(&mut self) -> Option<Credentials> {
         self.zab.take_credentials()
+    }
+
+    pub fn take_secret(&mut self) -> Option<SessionSecret> {
+        self.zab.take_secret()
     }
 
     /// Takes the peer's actions since the last call that need sockets or files.

@@ -400,7 +400,7 @@ impl Replica {
             PacketKind::Ping if mutation::is_on(Mutation::ActivityIsLostOnTheWay) => {}
             PacketKind::Ping => {
                 for active in ActiveSession::list(message.bytes()) {
-                    leading.on_active_session(active.session, now.uptime);
+                    leading.on_active_session(active.session, active.timeout_ms, Owner::Learner(link), now.uptime);
                 }
             }
             PacketKind::Revalidate => self.revalidate(now.uptime, link, message),

@@ -10,6 +10,7 @@
 //! **Not here**: the txns that open and close sessions (the replica sequences them), clocks (`now` is an
 //! argument).
 
+use crate::clients::session_passwords::{is_marked, with_mark};
 use crate::mutation::{self, Mutation};
 use corral_proto::{ErrorCode, ServerId, SessionId, Zxid};
 use corral_zab::LinkId;
@@ -72,6 +73,8 @@ pub struct Renewal {
     pub timeout_ms: i32,
     /// The newest zxid that the client has seen.
     pub seen: Zxid,
+    /// Its password is right only if the session is not [marked](crate::clients::session_passwords).
+    pub has_public_password: bool,
 }
 
 /// A table of sessions. The leader has one with all global sessions, and each member one with its local sessions.
@@ -175,6 +178,23 @@ impl Sessions {
         let bucket = self.bucket(now, timeout);
         self.put_into_bucket(id, bucket);
         Some(before)
+    }
+
+    /// Adds or removes the [mark](crate::clients::session_passwords) of an open session. Returns its new timeout, if
+    /// that has changed.
+    pub(crate) fn set_mark(&mut self, id: SessionId, has_mark: bool) -> Option<i32> {
+        let session = self.sessions.get_mut(&id).filter(|session| !session.closing)?;
+        let before = session.timeout.as_millis() as i32;
+        let timeout_ms = with_mark(before, has_mark);
+        session.timeout = Duration::from_millis(timeout_ms as u64);
+        (timeout_ms != before).then_some(timeout_ms)
+    }
+
+    /// Returns true if session `id` is not marked, and has no other owner than `sender`.
+    pub(crate) fn lacks_mark(&self, id: SessionId, sender: Owner) -> bool {
+        self.sessions.get(&id).is_some_and(|session| {
+            !is_marked(session.timeout.as_millis() as i32) && session.owner.is_none_or(|owner| owner == sender)
+        })
     }
 
     /// Returns true if `conn` owns session `id` and the session is not closing. Only then `conn` may send

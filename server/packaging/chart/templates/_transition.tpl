@@ -138,4 +138,9 @@ paused or broken release can always be corrected.
 {{- else if and (not $installed) $surplus }}
   {{- fail (printf "the claim %s may have writes that the reverted members lack; start the ensemble before you revert it" $surplus) }}
 {{- end }}
+{{- /* A pod that refuses to end sessions would stall the rollout. Settings in other resources are not checked. */}}
+{{- $running := lookup "apps/v1" "StatefulSet" (include "corral.namespace" .) (include "corral.fullname" .) | dig "spec" dict | toJson }}
+{{- if and $installed (not (regexMatch "sessionPassword|envFrom" $running)) (not .Values.configuration) (not .Values.existingConfigmap) }}
+  {{- fail "ZooKeeper cannot verify secret session passwords; first roll out ZOO_CFG_sessionPassword_secrets=public in extraEnvVars, and wait for maxSessionTimeout" }}
+{{- end }}
 {{- end }}

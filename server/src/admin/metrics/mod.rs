@@ -232,7 +232,15 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport, listing: Listing
         let help = "Resumptions of sessions that this leader has yet to log.";
         all.push(gauge("resumptions_waiting", help, replica.resumptions_waiting));
     }
+    if replica.rollbacks + replica.committed_losses > 0 || listing == Listing::Complete {
+        let help = "Reports of a voter that has gone back in time.";
+        all.push(counter("rolled_back_member_count", help, replica.rollbacks));
+        let help = "Times that this server has given up committed writes for a leader's history.";
+        all.push(counter("committed_writes_lost_count", help, replica.committed_losses));
+    }
     if listing == Listing::Complete {
+        let help = "Global sessions with a public password, which any client can derive.";
+        all.push(gauge("public_password_sessions", help, replica.public_sessions));
         let help = "Reports of active sessions that wait for a confirmation by the leader and a quorum.";
         all.push(gauge("session_reports_waiting", help, replica.session_reports_waiting));
     }

@@ -386,7 +386,7 @@ impl Conn {
         let info = shared.info();
         let host_name = info.environment.iter().find(|(key, _)| *key == "host.name").map_or("", |(_, name)| name);
 
-        let policy = Policy::new(&shared.config, shared.session_passwords.has_secret());
+        let policy = Policy::new(&shared.config, shared.session_passwords.has_configured_secret());
         let checked = policy.authorize(command, request, &sender, host_name, &shared.exchange.tree.read());
         if let Err(response) = &checked {
             let subject = sender.subject.as_ref().map_or(String::new(), |subject| format!(" ({subject:.200})"));

@@ -152,6 +152,7 @@ impl CoreZeroIo {
         driver.on_corruption(corruptions);
         // Other servers see this number, so it must not reveal the seed of the hash functions.
         driver.identify(rand::make_rng::<rand::rngs::SmallRng>().random(), now.wall_ms);
+        driver.load_secret(&shared.session_passwords, rand::make_rng::<rand::rngs::SmallRng>().random());
         driver.complete_restore(now);
         Ok((driver, CoreZeroIo { jobs, directory_monitor, heap_trimmer, peer_sockets, _locks: locks }))
     }

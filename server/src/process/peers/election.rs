@@ -371,7 +371,7 @@ impl ElectionThread {
     fn send_event(&self, event: PeerEvent<PeerSocket>) {
         // A vote may be lost, because it is sent again. The result of dialling must not be lost.
         match event {
-            PeerEvent::Vote(..) | PeerEvent::Gone(_) | PeerEvent::Duplicate(..) => {
+            PeerEvent::Vote(..) | PeerEvent::Gone(_) | PeerEvent::Duplicate(..) | PeerEvent::Recovered(..) => {
                 let _ = self.outbox.try_send(event);
             }
             PeerEvent::Dialed(leader, link) => {
@@ -451,6 +451,9 @@ fn connect(address: SocketAddr) -> Attempt<PeerSocket> {
     }
 }
 
+/// How long an election connection is idle before it is probed.
+const KEEP_ALIVE_TIME: Duration = Duration::from_secs(2);
+
 /// Begins to watch a connection to or from another member.
 fn watch(registry: &Registry, stream: &mut PeerSocket, conn: usize, config: &Config) -> io::Result<()> {
     registry.register(stream.socket_mut(), Token(conn), Interest::READABLE | Interest::WRITABLE)?;
@@ -460,9 +463,9 @@ fn watch(registry: &Registry, stream: &mut PeerSocket, conn: usize, config: &Con
     // A peer that acknowledges nothing for so long is gone. A new connection is better than waiting for
     // this one.
     let _ = socket.set_tcp_user_timeout(Some(config.peer_connect_timeout));
-    if config.peer_keep_alive {
-        let _ = socket.set_keepalive(true);
-    }
+    // Members that have a leader send no votes. They must notice a dead connection, to learn if they have been replaced.
+    let probes = socket2::TcpKeepalive::new().with_time(KEEP_ALIVE_TIME).with_interval(Duration::from_secs(1));
+    let _ = socket.set_tcp_keepalive(&probes);
     Ok(())
 }
 
@@ -470,7 +473,9 @@ fn watch(registry: &Registry, stream: &mut PeerSocket, conn: usize, config: &Con
 fn hand_over(registry: &Registry, mut stream: PeerSocket) -> PeerSocket {
     let _ = registry.deregister(stream.socket_mut());
     // From now on, `syncLimit` says how long the leader may be silent.
-    let _ = socket2::SockRef::from(stream.socket()).set_tcp_user_timeout(None);
+    let socket = socket2::SockRef::from(stream.socket());
+    let _ = socket.set_tcp_user_timeout(None);
+    let _ = socket.set_keepalive(false);
     stream
 }
 

@@ -90,7 +90,7 @@ fn there_and_back(image: &Image, release: Release) {
 
     let command = image.command.map_or_else(|| entry_point(""), words);
     let hostname = "zookeeper".into();
-    let variables = words(image.variables);
+    let variables = words(&format!("JVMFLAGS=-Dzookeeper.sessionPassword.secrets=public {}", image.variables));
     let mut spec = Spec { host: 1, hostname, uid: image.uid, variables, mounts, command };
     let corral = runtime.start(&spec);
     corral.await_success(&words(image.health_check));

@@ -3,7 +3,7 @@
 
 use super::trial::{OBSERVATION, Outcome, Trial};
 use corral_testkit::ensemble::{Ensemble, Implementation};
-use corral_testkit::{built, poll, succeed};
+use corral_testkit::{built, eventually, poll, succeed};
 use std::process::Command;
 
 const FIRST_SITE: [usize; 3] = [1, 2, 3];
@@ -13,8 +13,8 @@ pub(super) fn fail_over(implementation: Implementation, settings: &str) -> Outco
     on_second_site(implementation, settings).finish()
 }
 
-/// The old voters start with their old data, and elect a leader of their own. A survivor's old configuration is then
-/// put back by mistake, as a configuration management system would do.
+/// The old voters start with their old data. Corral's exit, and ZooKeeper's elect a leader of their own. A survivor's
+/// old configuration is then put back by mistake, as a configuration management system would do.
 pub(super) fn lost_site_returns(implementation: Implementation) -> Outcome {
     let mut trial = on_second_site(implementation, "");
     let survivor = trial.leader_last()[0];
@@ -22,7 +22,11 @@ pub(super) fn lost_site_returns(implementation: Implementation) -> Outcome {
         trial.start(id);
     }
     for id in FIRST_SITE {
-        trial.ensemble.await_serving(id);
+        if trial.is_corral() {
+            eventually("the old voter exits", || trial.ensemble.try_wait(id));
+        } else {
+            trial.ensemble.await_serving(id);
+        }
     }
 
     trial.take_down(survivor);
@@ -35,7 +39,7 @@ pub(super) fn lost_site_returns(implementation: Implementation) -> Outcome {
     let has_joined = poll(OBSERVATION, || trial.ensemble.mode(survivor)).is_some();
     assert!(!has_joined || !trial.is_corral(), "a survivor has followed the old voters");
 
-    for id in FIRST_SITE.into_iter().chain([survivor]) {
+    for id in trial.ensemble.running().into_iter().filter(|id| *id == survivor || FIRST_SITE.contains(id)) {
         trial.kill(id);
     }
     trial.set_voters(survivor, &SECOND_SITE);

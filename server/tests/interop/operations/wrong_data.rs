@@ -38,7 +38,7 @@ pub(super) fn forked_clone(implementation: Implementation) -> Outcome {
     trial.finish()
 }
 
-/// A clone has the same cluster id, so it wins the election. Corral's members must keep a copy of what they give up.
+/// The clone wins ZooKeeper's election. Corral's members know that it lacks their writes.
 pub(super) fn forked_clone_and_election(implementation: Implementation) -> Outcome {
     let mut trial = Trial::with_three_voters(implementation);
     let before_fork = Instant::now();
@@ -47,18 +47,13 @@ pub(super) fn forked_clone_and_election(implementation: Implementation) -> Outco
 
     let leader = trial.ensemble.leader();
     trial.kill(leader);
-    trial.allow_loss_since(before_fork);
-    trial.await_writes_at(&[follower]);
-    trial.join(leader);
-
     if trial.is_corral() {
-        for id in (1..=3).filter(|&id| id != follower) {
-            assert!(trial.ensemble.dir(id).join("corral-log.given-up-1").is_dir(), "server {id} kept no copy");
-
-            let log = trial.ensemble.log_text(id);
-            let is_reported = log.lines().any(|line| line.contains("ERROR") && line.contains("given-up"));
-            assert!(is_reported, "server {id} logged no error that names the copy");
-        }
+        trial.join(leader);
+        repair(&mut trial, follower);
+    } else {
+        trial.allow_loss_since(before_fork);
+        trial.await_writes_at(&[follower]);
+        trial.join(leader);
     }
 
     trial.finish()

@@ -11,12 +11,16 @@ use std::time::Duration;
 // `FOLLOWERINFO`, `OBSERVERINFO`, and the notices about server ids.
 pub(super) const CLUSTER_ID: &str = "corral-cluster-id";
 pub(super) const CREDENTIALS: &str = "corral-credentials";
+pub(super) const FLOORS: &str = "corral-floors";
 pub(super) const HISTORY: &str = "corral-history";
 pub(super) const LINEAGE: &str = "corral-lineage";
 pub(super) const OBSERVER: &str = "corral-observer";
 pub(super) const RENEW: &str = "corral-renew";
 pub(super) const RESET: &str = "corral-reset";
+pub(super) const SEEDED: &str = "corral-seeded";
+pub(super) const SESSION_SECRET: &str = "corral-session-secret";
 pub(super) const SIGHTING: &str = "corral-sighting";
+pub(super) const WAIVES_FLOOR: &str = "corral-waives-floor";
 
 // `ACKEPOCH` and `TRUNC`.
 pub(super) const CHECKS_TRUNC: &str = "corral-checks-trunc";
@@ -56,6 +60,7 @@ pub(super) const ZOOKEEPER_OBSERVER: &str = "corral-older-observer";
 
 // Proposals, `INFORM` and `REVALIDATE`.
 pub(super) const LAST_SEEN: &str = "corral-last-seen";
+pub(super) const PUBLIC_PASSWORD: &str = "corral-public-password";
 pub(super) const RUN: &str = "corral-run";
 
 /// A list with only [`RUN`]. It is a constant, so that sending a run allocates nothing.

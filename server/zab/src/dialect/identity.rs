@@ -3,17 +3,24 @@
 //! **Invariant**: a [`Notice`] is sent only to a peer that has shown credentials on that link, because others would
 //! take it for a heartbeat.
 
-use super::fields::{CLUSTER_ID, CREDENTIALS, HISTORY, LINEAGE, OBSERVER, RENEW, RESET, SIGHTING};
+use super::fields::{
+    CLUSTER_ID, CREDENTIALS, FLOORS, HISTORY, LINEAGE, OBSERVER, RENEW, RESET, SEEDED, SESSION_SECRET, SIGHTING,
+    WAIVES_FLOOR,
+};
+use crate::floors::Floors;
 use crate::lineage::Lineage;
 use crate::message::Message;
 use crate::roster::{Credentials, Incarnation, Renewal, Roster, hex};
 use corral_engine::history::cluster_id::ClusterId;
+use corral_engine::history::session_secret::SessionSecret;
 use corral_proto::{ServerId, Zxid};
 use std::net::SocketAddr;
 
 fn with_credentials(message: Message, credentials: &Credentials) -> Message {
-    let message =
-        message.with_field(CREDENTIALS, &credentials.to_string()).with_field(LINEAGE, &credentials.lineage.to_string());
+    let message = message
+        .with_field(CREDENTIALS, &credentials.to_string())
+        .with_field(LINEAGE, &credentials.lineage.to_string())
+        .with_flag(SEEDED, credentials.is_seeded);
     match credentials.cluster_id() {
         Some(cluster_id) => message.with_field(CLUSTER_ID, &cluster_id.to_string()),
         None => message,
@@ -24,7 +31,7 @@ fn credentials_in(message: &Message) -> Option<Credentials> {
     let credentials = Credentials::parse(message.field(CREDENTIALS)?)?;
     let cluster_id = message.field(CLUSTER_ID).and_then(ClusterId::parse);
     let lineage = Lineage::parse(cluster_id, message.field(LINEAGE)?);
-    Some(Credentials { lineage, ..credentials })
+    Some(Credentials { lineage, is_seeded: message.flag(SEEDED), ..credentials })
 }
 
 /// What a learner adds to its first packet.
@@ -36,6 +43,10 @@ pub(crate) struct Claim {
     /// It is empty or restored, and the operator has declared that it counts all the same
     /// ([`crate::election::BootstrapPolicy::IsNew`], [`crate::ZabPeer::declare_seeded`]).
     pub(crate) is_declared_new: bool,
+    /// `None` if it does not take [`Notice::Progress`].
+    pub(crate) floors: Option<Floors>,
+    /// The operator lets it count without its data, and so also if it has gone back in time.
+    pub(crate) waives_floor: bool,
 }
 
 impl Claim {
@@ -47,7 +58,11 @@ impl Claim {
 
     pub(crate) fn attach(&self, message: Message) -> Message {
         let history = format!("{:x} {:x} {}", self.history.0, self.history.1.0, u8::from(self.is_declared_new));
-        with_credentials(message, &self.credentials).with_field(HISTORY, &history)
+        let message = with_credentials(message, &self.credentials).with_field(HISTORY, &history);
+        match &self.floors {
+            Some(floors) => message.with_field(FLOORS, &floors.to_string()).with_flag(WAIVES_FLOOR, self.waives_floor),
+            None => message,
+        }
     }
 
     pub(crate) fn of(message: &Message) -> Option<Claim> {
@@ -56,6 +71,8 @@ impl Claim {
             credentials: credentials_in(message)?,
             history: (numbers.next()??.try_into().ok()?, Zxid(numbers.next()?? as i64)),
             is_declared_new: numbers.next()?? == 1,
+            floors: message.field(FLOORS).map(Floors::parse),
+            waives_floor: message.flag(WAIVES_FLOOR),
         })
     }
 }
@@ -89,6 +106,13 @@ impl Sighting {
     }
 }
 
+/// What a leader and its learners keep telling each other.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Progress {
+    pub(crate) floors: Floors,
+    pub(crate) secret: Option<SessionSecret>,
+}
+
 /// A packet about server ids. It may be sent in any phase of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Notice {
@@ -102,6 +126,7 @@ pub(crate) enum Notice {
     Sighting(Sighting),
     /// From an observer master: it has admitted this observer.
     Observer(ServerId, Claim),
+    Progress(Progress),
 }
 
 impl Notice {
@@ -110,6 +135,10 @@ impl Notice {
         match self {
             Notice::Credentials(credentials) => with_credentials(ping, credentials),
             Notice::Observer(id, claim) => claim.attach(ping).with_field(OBSERVER, &id.to_string()),
+            Notice::Progress(Progress { floors, secret }) => {
+                let secret = secret.as_ref().map(SessionSecret::encode).unwrap_or_default();
+                ping.with_field(FLOORS, &floors.to_string()).with_field(SESSION_SECRET, &secret)
+            }
             Notice::Renew(Renewal::Incumbent) => ping.with_field(RENEW, "incumbent"),
             Notice::Renew(Renewal::Takeover) => ping.with_field(RENEW, "takeover"),
             Notice::Reset => ping.with_field(RESET, "roster"),
@@ -132,6 +161,10 @@ impl Notice {
         }
         if let Some(credentials) = credentials_in(message) {
             return Some(Notice::Credentials(credentials));
+        }
+        if let Some(floors) = message.field(FLOORS) {
+            let secret = message.field(SESSION_SECRET).and_then(SessionSecret::parse);
+            return Some(Notice::Progress(Progress { floors: Floors::parse(floors), secret }));
         }
         if let Some(sighting) = message.field(SIGHTING).and_then(Sighting::parse) {
             return Some(Notice::Sighting(sighting));

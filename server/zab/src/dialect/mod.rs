@@ -6,7 +6,7 @@
 //! - `handshake`: what the two ends of a link say while they synchronize, which decides the link's [`Dialect`];
 //! - `framing`: how ranges of transactions travel in each dialect;
 //! - `pings`: heartbeats, and the notices about transfers, sessions and operators;
-//! - `identity`: credentials, and the notices about server ids.
+//! - `identity`: credentials, floors, the session secret, and the notices about server ids.
 //!
 //! **Invariants**: only this module knows the name or the encoding of a field. Each end decides the dialect of a link
 //! once, and treats the other as ZooKeeper until then.
@@ -23,7 +23,7 @@ mod pings;
 pub(crate) use framing::run_of;
 pub use handshake::Greeting;
 pub(crate) use handshake::{Acceptance, Promise};
-pub(crate) use identity::{Claim, Notice, Sighting};
+pub(crate) use identity::{Claim, Notice, Progress, Sighting};
 pub use pings::{Designation, Heartbeat, SessionNotice};
 
 use crate::message::Message;

@@ -6,8 +6,9 @@
 //! **Not here**: the notices about server ids ([`super::identity`]).
 
 use super::fields::{
-    CONDITIONAL_STAMP, CONFIRMATION, EXCLUDES_ZOOKEEPER, LAST_SEEN, OPERATOR_NOTICE, REPORT, SERVE_FROM, SESSION_MOVED,
-    STAMP, SUCCESSOR, SUCCESSOR_TIMEOUT, SUSPICION_TIMEOUT, TAKES_NOTICES, UNHEARD, ZOOKEEPER_OBSERVER, parse_number,
+    CONDITIONAL_STAMP, CONFIRMATION, EXCLUDES_ZOOKEEPER, LAST_SEEN, OPERATOR_NOTICE, PUBLIC_PASSWORD, REPORT,
+    SERVE_FROM, SESSION_MOVED, STAMP, SUCCESSOR, SUCCESSOR_TIMEOUT, SUSPICION_TIMEOUT, TAKES_NOTICES, UNHEARD,
+    ZOOKEEPER_OBSERVER, parse_number,
 };
 use crate::message::Message;
 use corral_proto::{ServerId, SessionId, Zxid};
@@ -142,6 +143,15 @@ impl Message {
     /// A `REVALIDATE` with the newest zxid that the client has seen.
     pub fn with_last_seen(self, seen: Zxid) -> Message {
         self.with_number(LAST_SEEN, Some(seen))
+    }
+
+    /// A `REVALIDATE` of a client whose password is valid only if its session has never had a secret one.
+    pub fn with_public_password(self, is_public: bool) -> Message {
+        self.with_flag(PUBLIC_PASSWORD, is_public)
+    }
+
+    pub fn has_public_password(&self) -> bool {
+        self.flag(PUBLIC_PASSWORD)
     }
 
     /// Zero if the learner is ZooKeeper.

@@ -22,6 +22,9 @@ use std::fmt;
 const IF_VOTERS_WERE_LOST: &str =
     "If all voters were replaced by empty ones, stop them, and run `corral-tool ensemble recover` on the observers";
 
+const ENDS_THE_WAIT: &str = "Start the other voters. If they elect no leader, stop the server that has the wrong data, \
+                             and give it empty directories";
+
 /// The evidence that a server has foreign data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Foreign {
@@ -32,6 +35,10 @@ pub(crate) enum Foreign {
     /// It is an observer with this id, whose history is not a part of the leader's. One of the two ids is unconfirmed.
     NewVoters(ClusterId),
     LaterHistory(History),
+    /// One of the two histories lacks a committed part of the other.
+    Fork,
+    /// Nothing shows that its history continues this one.
+    Unproven,
     Roster,
 }
 
@@ -66,8 +73,18 @@ impl fmt::Display for Foreign {
             Foreign::LaterHistory((epoch, last)) => write!(
                 f,
                 "it has a later history than the leader that a quorum follows (epoch {epoch}, up to {last}), so its \
-                 data is from another ensemble, from a clone, or from before a restore. Stop it now, because it could \
-                 win the next election, and give it empty directories. {IF_VOTERS_WERE_LOST}"
+                 data is from another ensemble, from a clone, or from before a restore. Stop it, and give it empty \
+                 directories. {IF_VOTERS_WERE_LOST}"
+            ),
+            Foreign::Fork => write!(
+                f,
+                "it lacks writes that this server knows to be committed, so one of the two has the data of a clone, or \
+                 has served without the other's writes. {ENDS_THE_WAIT}"
+            ),
+            Foreign::Unproven => write!(
+                f,
+                "it has a later history, but cannot show that it contains this server's, so it may have imported data \
+                 or that of a clone. {ENDS_THE_WAIT}"
             ),
         }
     }

@@ -13,11 +13,12 @@
 //! **Invariant**: no voter is admitted while the leader, or a voter that it counts, is not the confirmed holder of its
 //! id. So a member that knows of a reassignment never completes a quorum with the old server.
 //!
-//! **Not here**: the packets ([`crate::dialect`]), edited voters (`edits`), servers with foreign data (`foreign`), and
-//! the learner's side (`crate::peer`).
+//! **Not here**: the packets ([`crate::dialect`]), edited voters (`edits`), servers with foreign data (`foreign`),
+//! floors (`histories`), and the learner's side (`crate::peer`).
 
 mod edits;
 mod foreign;
+mod histories;
 
 pub(crate) use foreign::Foreign;
 
@@ -56,6 +57,8 @@ pub(crate) enum Decision {
     Duplicate(Sighting, Option<SocketAddr>),
     /// Report that this process is refused.
     Foreign(Sighting, Foreign),
+    /// Report that this voter has returned with this history, which is below its floor.
+    RolledBack(ServerId, History),
     /// Let one of the former voters lead instead, for this reason.
     Yield(String),
 }
@@ -83,6 +86,12 @@ impl Context<'_> {
     /// The newest transaction that this leader, or a server with this id, may have committed.
     fn committed_as(&self, id: ServerId) -> Option<Zxid> {
         self.leadership.possibly_committed_by(id).or(self.leadership.last_committed())
+    }
+
+    /// What a server must reach to have all that its predecessor as `id` may have acknowledged.
+    fn replaced_at(&self, id: ServerId) -> History {
+        let (epoch, last) = self.own.history;
+        (epoch, if self.leadership.is_established() { self.committed_as(id).unwrap_or_default() } else { last })
     }
 
     /// Takes the roster of server `id` if it is a voter. Any other may be left over from an earlier ensemble.
@@ -164,6 +173,8 @@ pub(crate) struct Fencing {
     /// The ids whose links have ended.
     departed: BTreeSet<ServerId>,
     has_recorded_voters: bool,
+    /// The voters that have gone back in time, each with what it had, and whether that was reported.
+    rolled_back: BTreeMap<ServerId, (History, bool)>,
     /// The incarnation whose promise and acknowledgements the leadership has for each voter. These outlive a link.
     counted: BTreeMap<ServerId, Incarnation>,
     /// [`Applicant::contested_from`] for this server.
@@ -202,6 +213,14 @@ impl Fencing {
 
     pub(crate) fn has_claim(&self, link: LinkId) -> bool {
         self.applicants.get(&link).is_some_and(|applicant| applicant.claim.is_some())
+    }
+
+    /// Returns true if the learner on `link` takes [`Notice::Progress`].
+    pub(crate) fn takes_progress(&self, link: LinkId) -> bool {
+        self.applicants
+            .get(&link)
+            .and_then(|applicant| applicant.claim.as_ref())
+            .is_some_and(|claim| claim.floors.is_some())
     }
 
     /// Returns true if the learner on `link` came empty or as a replacement, so that it could not help to elect a
@@ -256,8 +275,13 @@ impl Fencing {
             if context.has_foreign_roster(claim) {
                 new.refuse(context, Foreign::Roster);
                 new.needs_reset = true;
+            } else if !context.leadership.is_established() && context.conflicts_with(id, claim) {
+                // Only a quorum without it can overrule it.
+                new.refuse(context, Foreign::Fork);
+                new.needs_reset = true;
             } else {
                 context.merge(id, &claim.credentials);
+                context.merge_floors(id, claim);
             }
         }
 
@@ -292,9 +316,12 @@ impl Fencing {
 
     /// Checks the history in the `ACKEPOCH` of a learner without credentials. Returns false if the packet must be
     /// ignored.
-    pub(crate) fn check_history(&mut self, context: &Context<'_>, link: LinkId, ack: &Message) -> bool {
+    pub(crate) fn check_history(&mut self, context: &mut Context<'_>, link: LinkId, ack: &Message) -> bool {
         if !context.is_leader {
             return true;
+        }
+        if let Some(Applicant { id, claim: Some(claim), .. }) = self.applicants.get(&link) {
+            self.report_rollback(context, *id, claim.history);
         }
         let Some(Applicant { id, address, claim: None, state, unrecorded, .. }) = self.applicants.get_mut(&link) else {
             return true;
@@ -387,6 +414,10 @@ impl Fencing {
             let is_direct = incumbents.contains_key(id) || context.membership.is_voter(*id);
             !is_direct && !context.roster().is_holder(*id, claim.credentials.incarnation)
         });
+
+        if context.is_leader {
+            self.find_rollbacks(context, &incumbents);
+        }
 
         // Only a quorum knows the holders.
         let has_quorum = context.membership.is_quorum(|id| id == context.me || incumbents.contains_key(&id));
@@ -519,16 +550,13 @@ impl Fencing {
         }
 
         if is_immediate || self.is_fenced(context, incumbents, id) {
-            let (epoch, own_last) = context.own.history;
-            let committed = context.committed_as(id);
             let replaced_at = if is_vacant {
-                if last == Zxid::ZERO { committed } else { None }
-            } else if context.leadership.is_established() {
-                Some(committed.unwrap_or_default())
+                let committed = if last == Zxid::ZERO { context.committed_as(id) } else { None };
+                committed.map(|last| (context.own.history.0, last))
             } else {
-                Some(own_last)
+                Some(context.replaced_at(id))
             };
-            context.own.credentials.roster.confirm(id, replaced_at.map(|last| (epoch, last)));
+            context.own.credentials.roster.confirm(id, replaced_at);
         }
     }
 
@@ -539,7 +567,7 @@ impl Fencing {
         let roster = context.roster();
         let is_established = context.leadership.is_established();
         let is_sound =
-            |claim: &Claim| claim.has_history_of(voter, roster) || self.has_newest_of_all(context, incumbents);
+            |claim: &Claim| context.has_history_of(voter, claim) || self.has_newest_of_all(context, incumbents);
         if voter == context.me {
             let may_witness = !context.own.credentials.is_displaced(voter) && is_sound(context.own);
             return is_established || may_witness;
@@ -633,7 +661,7 @@ impl Fencing {
         let roster = context.roster();
         // Elections have a rule of their own for a server without a history. It trusts votes, which a replaced host may
         // send.
-        let is_behind = (claim.history.0 > 0 || roster.has_replacement()) && !claim.has_history_of(id, roster);
+        let is_behind = (claim.history.0 > 0 || roster.has_replacement()) && !context.has_history_of(id, claim);
         roster.is_holder(id, claim.credentials.incarnation)
             && (!is_behind || context.leadership.is_established() || self.can_fence(context, incumbents, id))
     }
@@ -731,9 +759,10 @@ fn warn_of_unconfirmed_holder(context: &Context<'_>, applicant: &Applicant, unco
     } else {
         tracing::warn!(
             "server {id} at {address} is not admitted yet: server {unconfirmed} is not confirmed as the holder of its \
-             id, or has not been synchronized yet, so it needs a quorum of the other voters. Start the missing ones, \
-             and stop any host that was replaced. If they are lost for good, create a file named initialize in the \
-             dataDir of server {unconfirmed} and restart it; writes that only they had are then lost"
+             id, has gone back in time, or has not been synchronized yet, so it needs a quorum of the other voters. \
+             Start the missing ones, and stop any host that was replaced. If they are lost for good, create a file \
+             named initialize in the dataDir of server {unconfirmed} and restart it; writes that only they had are \
+             then lost"
         );
     }
 }

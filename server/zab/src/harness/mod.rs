@@ -600,6 +600,7 @@ impl Cluster {
                     self.votes.push(Ballot { to, ..ballot });
                 }
             }
+            Action::Retire(why) => panic!("no server is replaced here: {why}"),
             Action::ShowSuspicion(suspicion) => member.suspicion = suspicion,
             Action::Dial(to, port) => self.member(id).dials = Some((self.host_of(to), port)),
             Action::Transition(Transition::Left) => member.dials = None,

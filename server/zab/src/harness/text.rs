@@ -79,6 +79,7 @@ pub(crate) fn action(id: ServerId, action: &Action) -> Option<String> {
         Action::Transition(Transition::Elected(leader, PeerState::Observing)) => format!("observes {leader}"),
         Action::Transition(Transition::Elected(leader, _)) => format!("follows {leader}"),
         Action::ShowSuspicion(_)
+        | Action::Retire(_)
         | Action::Listen(_)
         | Action::Verify(..)
         | Action::Deliver(..)

@@ -7,17 +7,20 @@
 //! **Not here**: the rules ([`crate::roster`]), and a leader's decisions (`crate::fencing`).
 
 use super::leading::Leading;
+use super::recovery::first_epoch_after;
 use super::{Role, ZabPeer};
 use crate::action::{Action, PeerPort};
 use crate::cause::ElectionCause;
 use crate::coverage::Probe;
-use crate::dialect::{Claim, Notice, Sighting};
+use crate::dialect::{Claim, Dialect, Notice, Sighting};
 use crate::election::BootstrapPolicy;
 use crate::fencing::{Context, Decision, Fencing, Foreign, REPORT_TICKS};
+use crate::floors::Floors;
 use crate::leadership::LinkId;
 use crate::lineage::{Lineage, Loss};
 use crate::message::Message;
 use crate::roster::{Credentials, Roster};
+use corral_engine::history::session_secret::SessionSecret;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::LearnerInfo;
 use corral_proto::{ServerId, Zxid};
@@ -36,7 +39,11 @@ pub(super) struct Exchange {
     /// The newest lineage that the leader has sent.
     leaders_lineage: Lineage,
     /// This learner has adopted the leader's epoch.
-    has_leaders_history: bool,
+    pub(super) has_leaders_history: bool,
+    /// The leader has sent floors, so it knows of the session secret.
+    pub(super) has_progress: bool,
+    /// The leader's history may lack a write that this learner knows to be committed.
+    is_rejected: bool,
     /// It was sent a snapshot for that.
     pub(super) is_replaced: bool,
 }
@@ -56,8 +63,9 @@ impl ZabPeer {
     /// lost. This has no effect on any other server, and ends with the first synchronization.
     pub fn declare_seeded(&mut self) {
         let history = (self.epochs.current, self.epochs.last);
-        let is_joining = self.credentials.as_ref().is_some_and(|own| own.is_joining(self.options.me, history));
-        self.is_seeded = is_joining && !self.is_lost;
+        if let Some(own) = &mut self.credentials {
+            own.is_seeded = own.is_joining(self.options.me, history) && !self.is_lost;
+        }
     }
 
     pub fn credentials(&self) -> Option<&Credentials> {
@@ -131,12 +139,15 @@ impl ZabPeer {
 
     /// What this peer tells a leader about itself.
     pub(super) fn claim(&self) -> Option<Claim> {
-        let is_new = self.options.newcomer == BootstrapPolicy::IsNew && self.epochs.current == 0;
+        let credentials = self.credentials.clone()?;
+        let counts_without_data = self.options.newcomer == BootstrapPolicy::IsNew;
         Some(Claim {
-            credentials: self.credentials.clone()?,
             // A member that has lost its history votes without one.
             history: if self.is_lost { Default::default() } else { (self.epochs.current, self.epochs.last) },
-            is_declared_new: is_new || self.is_seeded,
+            is_declared_new: counts_without_data && self.epochs.current == 0 || credentials.is_seeded,
+            floors: (self.options.dialect == Dialect::Corral).then(|| self.floors().clone()),
+            waives_floor: counts_without_data,
+            credentials,
         })
     }
 
@@ -188,11 +199,23 @@ impl ZabPeer {
             None => Foreign::Roster,
         };
 
-        if self.next_rejection_report <= now {
-            self.next_rejection_report = now + self.options.tick * REPORT_TICKS;
+        self.report_rejected_vote(now, seen, evidence);
+        true
+    }
+
+    pub(super) fn report_rejected_vote(&mut self, now: Duration, seen: Sighting, evidence: Foreign) {
+        if self.is_rejection_report_due(now) {
             self.report_foreign(seen, evidence);
         }
-        true
+    }
+
+    /// Returns true at most once in [`REPORT_TICKS`], because votes are repeated.
+    pub(super) fn is_rejection_report_due(&mut self, now: Duration) -> bool {
+        let is_due = self.next_rejection_report <= now;
+        if is_due {
+            self.next_rejection_report = now + self.options.tick * REPORT_TICKS;
+        }
+        is_due
     }
 
     fn report_foreign(&mut self, Sighting { id, address, .. }: Sighting, evidence: Foreign) {
@@ -229,6 +252,15 @@ impl ZabPeer {
         let keeps_id = following.keeps_cluster_id();
         let is_unrecorded = following.port == PeerPort::Quorum && !following.exchange.is_mutual;
 
+        if following.exchange.is_rejected {
+            self.progress.shared.floors = Floors::default();
+        }
+        // That leader, and perhaps other members, could not verify the passwords.
+        if !following.exchange.has_progress {
+            let inactive = self.progress.shared.secret.map(|secret| SessionSecret { is_active: false, ..secret });
+            self.progress.set_secret(inactive);
+        }
+
         let me = self.options.me;
         let epoch = self.epochs.accepted;
         self.change_credentials(out, |own| {
@@ -246,6 +278,7 @@ impl ZabPeer {
     }
 
     /// Handles the packets that concern server ids, and returns any other.
+    #[inline]
     pub(super) fn screen(
         &mut self,
         now: Duration,
@@ -281,9 +314,20 @@ impl ZabPeer {
 
     fn on_notice(&mut self, now: Duration, link: LinkId, notice: Notice, out: &mut Vec<Action>) {
         let me = self.options.me;
+        let is_rejected = match notice {
+            Notice::Progress(theirs) => return self.on_progress(now, link, theirs, out),
+            Notice::Credentials(ref theirs) => self.objection_to(self.election.vote().leader, theirs).is_some(),
+            _ => false,
+        };
+
         match &mut self.role {
             Role::Following(following) if following.link == link => {
                 following.exchange.is_mutual = true;
+                // A leader of the last release does not check this itself.
+                if is_rejected && following.learner.is_in_discovery() {
+                    following.exchange.is_rejected = true;
+                    following.learner = following.learner.clone().with_lost_history();
+                }
                 if let Notice::Credentials(leaders) = &notice {
                     following.exchange.leaders_lineage.clone_from(&leaders.lineage);
                 }
@@ -304,7 +348,7 @@ impl ZabPeer {
                     // It remembers that it was a holder, because it may be a host that was replaced.
                     Notice::Reset => own.roster = Roster::default(),
                     Notice::Renew(renewal) => own.renew(me, renewal),
-                    Notice::Sighting(_) | Notice::Observer(..) => {}
+                    Notice::Sighting(_) | Notice::Observer(..) | Notice::Progress(_) => {}
                 });
             }
             _ => {
@@ -312,7 +356,7 @@ impl ZabPeer {
                     Notice::Credentials(credentials) => fencing.update(context, link, credentials),
                     Notice::Sighting(seen) => fencing.sight(context, seen),
                     Notice::Observer(id, claim) => fencing.report(id, claim),
-                    Notice::Renew(_) | Notice::Reset => {}
+                    Notice::Renew(_) | Notice::Reset | Notice::Progress(_) => {}
                 });
             }
         }
@@ -335,7 +379,7 @@ impl ZabPeer {
         let me = self.options.me;
         let tick = self.options.tick;
         let is_leader = self.leadership().is_some();
-        let Leading { leadership, timeouts, fencing, .. } = self.role.leading_mut()?;
+        let Leading { leadership, timeouts, fencing, may_skip_epochs, .. } = self.role.leading_mut()?;
         let mut context = Context {
             me,
             own: &mut own,
@@ -351,10 +395,17 @@ impl ZabPeer {
         let result = step(fencing, &mut context);
         fencing.review(&mut context);
 
+        let skips_epochs = *may_skip_epochs && leadership.epoch().is_none() && fencing.may_lack_writes(&context);
         let mut decisions = context.decisions;
+        let least_epoch = if skips_epochs { first_epoch_after(self.epochs.current) } else { 0 };
+        leadership.set_least_epoch(self.least_epoch.max(least_epoch));
+
         // The leadership must see a learner's new link before it loses the old one, or it may give up for lack of a
         // quorum.
         decisions.sort_by_key(|decision| matches!(decision, Decision::Close(..)));
+        if let Some(floors) = own.floors {
+            self.progress.shared.floors = floors;
+        }
         self.change_credentials(out, |credentials| *credentials = own.credentials);
         self.act_on_decisions(now, decisions, out);
         Some(result)
@@ -364,6 +415,10 @@ impl ZabPeer {
         for decision in decisions {
             match decision {
                 Decision::Admit(link, first) => {
+                    // The learner must have the secret before it serves.
+                    if self.role.leading().is_some_and(|leading| leading.fencing.takes_progress(link)) {
+                        self.send_progress(link, out);
+                    }
                     self.lead(now, out, |leading, actions| leading.leadership.on_message(link, first, actions));
                 }
                 Decision::Send(link, notice) => out.push(Action::Send(link, notice.to_message())),
@@ -376,6 +431,7 @@ impl ZabPeer {
                 }
                 Decision::Close(link, why) => self.drop_learner(now, link, why, out),
                 Decision::Foreign(seen, evidence) => self.report_foreign(seen, evidence),
+                Decision::RolledBack(id, history) => self.report_rollback(id, history),
                 Decision::Yield(why) => {
                     if self.role.leading_mut().is_some_and(|leading| leading.timeouts.is_connect_grace_over(now)) {
                         self.candidates.failed(self.options.me, true);

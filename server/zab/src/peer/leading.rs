@@ -15,8 +15,10 @@ use crate::fencing::Fencing;
 use crate::leadership::{LeaderAction, Leadership, LinkId, Round};
 use crate::membership::Membership;
 use corral_engine::txnlog::RecordRun;
+use corral_proto::ServerId;
 use corral_proto::Zxid;
 use corral_proto::peer::PacketKind;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -27,12 +29,23 @@ pub(super) struct Leading {
     pub(super) timeouts: LearnerTimeouts,
     pub(super) fencing: Fencing,
     pub(super) transfers: Transfers,
+    /// It has had a leader as this server. A restored or imported one knows nothing of the other voters.
+    pub(super) may_skip_epochs: bool,
+    /// The learners that last joined as ZooKeeper or 0.5.0, whatever floors they have had before.
+    pub(super) without_secret: BTreeSet<ServerId>,
 }
 
 impl Leading {
     pub(super) fn new(leadership: Leadership, options: &PeerOptions, now: Duration) -> Leading {
         let timeouts = LearnerTimeouts::new(options, now);
-        Leading { leadership, timeouts, fencing: Fencing::default(), transfers: Transfers::new(options) }
+        Leading {
+            leadership,
+            timeouts,
+            fencing: Fencing::default(),
+            transfers: Transfers::new(options),
+            may_skip_epochs: false,
+            without_secret: BTreeSet::new(),
+        }
     }
 
     pub(super) fn connected(&mut self, link: LinkId, address: SocketAddr, now: Duration) {
@@ -70,6 +83,7 @@ impl ZabPeer {
         if serves {
             // The members record this leader's voters before its first proposal.
             self.review_applicants(now, out);
+            self.broadcast_progress(now, out);
         }
     }
 
@@ -157,6 +171,7 @@ impl ZabPeer {
 
         if is_due {
             self.review_applicants(now, out);
+            self.broadcast_progress_if_due(now, out);
         }
     }
 

@@ -50,6 +50,9 @@ impl ZabPeer {
         }
 
         let ends_synchronization = message.acknowledges_epoch();
+        if ends_synchronization {
+            self.check_secret_is_supported(link);
+        }
         self.lead(now, out, |leading, actions| {
             if matches!(message.kind, PacketKind::Ping | PacketKind::Ack) {
                 // The leader echoes the learner's timestamp in its next ping, which renews the learner's lease.
@@ -59,6 +62,7 @@ impl ZabPeer {
         });
         if ends_synchronization {
             self.review_applicants(now, out);
+            self.broadcast_progress(now, out);
         }
         self.repeat_election_if_due(now, out);
 

@@ -10,6 +10,7 @@
 //!
 //! **Not here**: what a transaction means, sessions, and any I/O.
 
+mod candidacy;
 mod checked_trunc;
 mod failover;
 mod following;
@@ -18,6 +19,7 @@ mod identity;
 mod leading;
 mod links;
 mod liveness;
+mod progress;
 mod reconfiguration;
 mod recovery;
 mod repetition;
@@ -50,6 +52,7 @@ use corral_proto::{ServerId, Zxid};
 use following::Following;
 use fuzzy_snapshot::FuzzySnapshot;
 use leading::Leading;
+use progress::OwnProgress;
 use reconfiguration::Handover;
 use repetition::Backoff;
 use std::time::Duration;
@@ -214,11 +217,12 @@ pub struct ZabPeer {
     credentials: Option<Credentials>,
     /// The driver has yet to take the credentials.
     has_new_credentials: bool,
-    is_seeded: bool,
+    progress: OwnProgress,
     /// It establishes no earlier epoch ([`ZabPeer::set_recovery_time`]).
     least_epoch: u32,
     duplicates: u64,
     foreign_servers: u64,
+    rollbacks: u64,
     /// A rejected vote is not reported before this time.
     next_rejection_report: Duration,
     election: Election,
@@ -276,10 +280,11 @@ impl ZabPeer {
             membership,
             credentials: None,
             has_new_credentials: false,
-            is_seeded: false,
+            progress: OwnProgress::default(),
             least_epoch: 0,
             duplicates: 0,
             foreign_servers: 0,
+            rollbacks: 0,
             next_rejection_report: Duration::ZERO,
             election,
             candidates: Candidates::default(),
@@ -505,11 +510,11 @@ impl ZabPeer {
         self.former_leader = None;
         self.needs_snapshot_from = None;
         self.is_lost = false;
-        self.is_seeded = false;
         self.election.end_founding();
-        if self.survivors().is_some() {
-            self.change_credentials(out, |own| own.survivors.clear());
-        }
+        self.change_credentials(out, |own| {
+            own.survivors.clear();
+            own.is_seeded = false;
+        });
         if !mutation::is_on(Mutation::CurrentEpochIsNotStored) {
             out.push(Action::AdoptEpoch(epoch));
         }

@@ -14,7 +14,6 @@ use crate::annex::Edit;
 use crate::cause::ElectionCause;
 use crate::configuration::Configuration;
 use crate::coverage::Probe;
-use crate::fencing::REPORT_TICKS;
 use crate::membership::Membership;
 use crate::mutation::{self, Mutation};
 use crate::reconfig::{self, Refusal};
@@ -139,8 +138,7 @@ impl ZabPeer {
         let would_usurp = next.ensemble().is_quorum_alone(self.options.me)
             && !self.may_have_activated(&next, notification.vote.epoch, credentials);
         if would_usurp && !mutation::is_on(Mutation::WipedServersBecomeTheOnlyVoter) {
-            if self.next_rejection_report <= now {
-                self.next_rejection_report = now + self.options.tick * REPORT_TICKS;
+            if self.is_rejection_report_due(now) {
                 tracing::warn!(
                     "configuration {:x} in the vote of server {from} is ignored: it makes this server a quorum by itself, but this server \
                      may not be the one that activated it. Stop it if it was replaced or is a copy. Otherwise keep its predecessor \

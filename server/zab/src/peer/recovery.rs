@@ -15,7 +15,6 @@ use super::{Role, ZabPeer};
 use crate::annex::VoteAnnex;
 use crate::configuration::Configuration;
 use crate::ensemble::list;
-use crate::fencing::REPORT_TICKS;
 use crate::lineage::Restore;
 use crate::membership::Membership;
 use crate::roster::RECOVERY_EPOCH_GAP;
@@ -40,9 +39,10 @@ impl ZabPeer {
     }
 
     /// Returns true if a client that has `seen` this zxid has seen a state that this history lacks, as far as that is
-    /// known. The answer is complete only on an established leader.
+    /// known. Only an established leader can tell. One that was deposed may be wrong, but cannot commit anything.
     pub fn has_lost(&self, seen: Zxid) -> bool {
-        self.credentials.as_ref().is_some_and(|own| own.lineage.lacks(seen, SKIPPED_MIN))
+        seen > self.epochs.last.max(Zxid::new(self.epochs.current, 0))
+            || self.credentials.as_ref().is_some_and(|own| own.lineage.lacks(seen, SKIPPED_MIN))
     }
 
     pub fn restore(&self) -> Option<Restore> {
@@ -95,8 +95,7 @@ impl ZabPeer {
         }
         let Some(objection) = self.objection(survivors, notification, annex) else { return false };
 
-        if self.next_rejection_report <= now {
-            self.next_rejection_report = now + self.options.tick * REPORT_TICKS;
+        if self.is_rejection_report_due(now) {
             tracing::warn!("server {from} {objection}");
         }
         true
@@ -111,7 +110,10 @@ impl ZabPeer {
         annex: &VoteAnnex,
     ) -> Option<String> {
         let theirs = notification.config.and_then(|text| Configuration::parse(text).ok());
-        let has_had_leader = notification.vote.epoch >= first_epoch_after(self.epochs.current).into();
+        // The former ensemble skips epochs, too, if it goes on with replaced voters.
+        let is_former =
+            self.credentials.as_ref().zip(annex.credentials.as_ref()).is_some_and(|(own, theirs)| own.has_left(theirs));
+        let has_had_leader = notification.vote.epoch >= first_epoch_after(self.epochs.current).into() && !is_former;
         let has_same_list = annex.credentials.as_ref().is_some_and(|theirs| theirs.survivors == *survivors);
 
         let difference = match theirs {
@@ -143,7 +145,7 @@ pub fn precedes_recovery(membership: &Membership, current: u32) -> bool {
 }
 
 /// Every leader of survivors whose history has the epoch `current` has at least this epoch, and no earlier leader has.
-fn first_epoch_after(current: u32) -> u32 {
+pub(super) fn first_epoch_after(current: u32) -> u32 {
     current.saturating_add(RECOVERY_EPOCH_GAP)
 }
 

@@ -86,6 +86,9 @@ impl ZabPeer {
 
     /// Ends the current role. The next one begins with the `designated` leader, or else with an election.
     pub(super) fn leave(&mut self, now: Duration, designated: Option<ServerId>, why: &str, out: &mut Vec<Action>) {
+        if self.serving {
+            self.raise_floor();
+        }
         if self.serving && self.options.has_failover() {
             self.last_contact = self.contact(now);
             self.former_leader = Some(self.election.vote().leader);
@@ -282,8 +285,14 @@ impl ZabPeer {
     ) {
         let seen = Sighting::new(from, annex.credentials.as_ref(), address);
         let is_looking = notification.state == PeerState::Looking;
-        if let Some(theirs) = &annex.credentials
-            && self.rejects_as_foreign(now, seen, theirs, is_looking)
+        let theirs = annex.credentials.as_ref();
+        if theirs.is_some_and(|theirs| self.retire_if_outgrown(from, theirs, notification, out)) {
+            return;
+        }
+
+        // A rejected candidate that leads may have a quorum without this member, which then joins it.
+        if theirs.is_some_and(|theirs| self.rejects_as_foreign(now, seen, theirs, is_looking))
+            || self.rejects_candidate(now, seen, theirs, notification, out) && is_looking
         {
             // The reply lets that server find the leader, or report the mismatch in its own log.
             if self.serving && is_looking {
@@ -370,6 +379,7 @@ impl ZabPeer {
         self.election.set_promoted_by(from, annex.promoted.contains(&self.options.me));
         let elected = self.election.on_notification(now, from, notification, &mut votes);
         self.send_votes(now, votes, elected, out);
+        self.end_split_election(now, out);
     }
 
     /// Sends the votes of a step of the election, and takes its result, if it has one.
@@ -507,6 +517,8 @@ impl ZabPeer {
         }
 
         let mut leading = Leading::new(leadership, &self.options, now);
+        leading.may_skip_epochs =
+            self.credentials.as_ref().is_some_and(|own| own.was_holder) && self.epochs.last.epoch() > 0;
         if let Some(timeout) = self.succession.timeout {
             // The old leader may have given up on the transfer, and then nobody connects.
             leading.timeouts.expect_followers(now + timeout, now + timeout.max(self.options.tick));

@@ -16,6 +16,7 @@ mod twins;
 pub(super) use corruption::WrongTree;
 pub(super) use model::Replacement;
 pub(super) use process::{Life, ProcessState, Stream, StreamSource};
+pub(super) use twins::ForeignHistory;
 
 use super::history::{Entry, fingerprint};
 use super::network::{LifeId, Pipe};
@@ -41,6 +42,7 @@ use corral_engine::txnlog::allocator::{SegmentAllocator, SegmentMaker};
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_machine::budget::LargeRequests;
+use corral_machine::clients::session_passwords::SessionPasswords;
 use corral_machine::clients::watch_filter::WatchFilter;
 use corral_machine::clients::worker::{SliceLimits, WorkerOptions};
 use corral_machine::event_loop::{CoreExchange, CoreMachine, DriverOptions, ReplicaDriver, ScrubOptions};
@@ -84,6 +86,8 @@ pub(super) struct SimulatedMember {
     pub(super) index: usize,
     /// The operator has stopped it for good.
     pub(super) is_decommissioned: bool,
+    /// The members with which it starts after a recovery has dropped it.
+    pub(super) former_members: Option<Arc<Configuration>>,
     /// Its disks, or the only one.
     data_dir: PathBuf,
     log_home: PathBuf,
@@ -179,6 +183,7 @@ impl SimulatedMember {
             id: ServerId(index as i64 + 1),
             index,
             is_decommissioned: false,
+            former_members: None,
             data_dir,
             log_home,
             sim_disk,
@@ -466,9 +471,15 @@ impl SimulatedMember {
         &self,
         cores: usize,
         exchange: &Arc<CoreExchange>,
-        voter: ReplicaDriver<SimulatedDisk, Pipe>,
+        mut voter: ReplicaDriver<SimulatedDisk, Pipe>,
         access: &AccessOptions,
     ) -> Vec<CoreMachine<SimulatedDisk, Pipe>> {
+        let passwords = match self.settings.has_zookeeper_members {
+            true => SessionPasswords::parse("public").expect("the list is valid"),
+            false => SessionPasswords::default(),
+        };
+        voter.load_secret(&passwords, fingerprint((self.lives, self.index)).into());
+
         let mut voter = Some(voter);
         let mut machines = Vec::with_capacity(cores);
         for core in 0..cores {
@@ -486,6 +497,7 @@ impl SimulatedMember {
             };
 
             let mut machine = CoreMachine::new(exchange.clone(), options, voter.take(), self.settings.tick());
+            machine.clients.worker.set_session_passwords(passwords.clone());
             if self.settings.is_contended {
                 machine.clients.worker.set_slice_limits(SliceLimits::MIN);
             }

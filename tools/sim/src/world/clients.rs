@@ -83,7 +83,7 @@ impl World {
         has_timed_out || self.random.random_ratio(1, self.client_moves)
     }
 
-    fn disconnect_client(&mut self, index: usize, id: u64) {
+    pub(super) fn disconnect_client(&mut self, index: usize, id: u64) {
         let host = &mut self.clients[index];
         host.client.disconnected();
         host.conn = None;

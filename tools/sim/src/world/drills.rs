@@ -10,7 +10,6 @@ use super::super::coverage::Probe;
 use super::super::plan::{Firewall, Kind};
 use super::super::settings::{Drill, pick};
 use super::*;
-use corral_engine::history::cluster_id::ClusterId;
 use corral_zab::ZabPeer;
 use rand::seq::{IndexedRandom, SliceRandom};
 
@@ -39,6 +38,8 @@ impl World {
             Drill::PowerCuts => self.cut_power_without_syncs(),
             Drill::Edit => self.edit_the_voters(),
             Drill::Foreign | Drill::Fork => self.attach_the_wrong_volume(drill == Drill::Fork),
+            Drill::Rollback => self.roll_back_a_voter(),
+            Drill::Recovery => self.let_dropped_members_return(),
         }
     }
 
@@ -57,7 +58,7 @@ impl World {
         self.wait_for(until - self.now, |_| false);
     }
 
-    fn peer(&self, index: usize) -> Option<&ZabPeer> {
+    pub(super) fn peer(&self, index: usize) -> Option<&ZabPeer> {
         Some(self.members[index].life.as_ref()?.replica().zab())
     }
 
@@ -134,7 +135,7 @@ impl World {
 
     /// True if the servers outside `cut_off` are a quorum of every configuration that may be active, as far as they can
     /// tell.
-    fn has_healthy_quorum(&self, cut_off: &BTreeSet<usize>) -> bool {
+    pub(super) fn has_healthy_quorum(&self, cut_off: &BTreeSet<usize>) -> bool {
         let current = self.configurations.current();
         let is_healthy = |id: ServerId| {
             let SimulatedMember { config, is_lost, newcomer, entries, .. } = &self.members[id.0 as usize - 1];
@@ -233,63 +234,7 @@ impl World {
         is_known_to_all
     }
 
-    /// Gives a follower data with a later epoch. The leader must refuse it and stay in office. Unless it `is_fork`, it
-    /// must not win the next election either, which would lose the writes that were committed meanwhile.
-    fn attach_the_wrong_volume(&mut self, is_fork: bool) {
-        let current = self.configurations.current().clone();
-        if current.ensemble().voters().len() < 3
-            || current.is_hierarchical()
-            || self.plan.settings.epoch_max != u32::MAX
-        {
-            return;
-        }
-
-        let limit = self.plan.settings.init_time() * DETECTION;
-        self.quiet_until = Duration::MAX;
-        self.run_for_ticks(&[8]);
-        let cluster_id = |world: &World, index| world.peer(index)?.credentials()?.cluster_id();
-        let is_ready = self.wait_for(limit, |world| {
-            world.current_members().all(|member| member.serves() && cluster_id(world, member.index).is_some())
-        });
-        assert!(is_ready, "foreign data: the members have not agreed on a cluster id");
-
-        let voters = self.configurations.current().ensemble().voters().map(|id| id.0 as usize - 1);
-        let (leaders, followers): (Vec<_>, Vec<_>) = voters.partition(|index| self.members[*index].leads());
-        let leader = leaders[0];
-        let follower = pick(&mut self.random, &followers);
-        let ClusterId(own_id) = cluster_id(self, leader).expect("all members have one");
-        let epoch = self.members[leader].epochs.0;
-
-        let intruder = self.members.len();
-        // After a power loss, the files have only what is durable.
-        self.die(follower, true, self.now);
-        self.decommission(follower);
-        let mut host = SimulatedMember::new(intruder, Path::new(&self.dir), self.plan.settings, self.random.random());
-        host.become_clone_of(&self.members[follower]);
-        host.move_to_epoch(epoch + 100, ClusterId(if is_fork { own_id } else { !own_id }));
-        self.members.push(host);
-        self.trace(Some(intruder), || format!("is server {} with foreign data", follower + 1));
-        self.quiet_until = Duration::ZERO;
-        self.release(intruder, self.now);
-
-        let is_refused = |world: &World| world.peer(leader).is_some_and(|peer| peer.foreign_servers() > 0);
-        self.wait_for(limit, |world| is_refused(world) || !world.members[leader].leads());
-        assert!(self.members[leader].leads(), "foreign data: server {} has stopped leading", leader + 1);
-        assert!(is_refused(self), "foreign data: the leader does not report server {}", follower + 1);
-
-        if !is_fork {
-            let back = self.within(20_000);
-            self.die(leader, true, back);
-            let has_leader = |world: &World| world.members[..intruder].iter().any(SimulatedMember::leads);
-            let is_elected = self.wait_for(2 * limit + 3 * self.sending_time(), has_leader);
-            assert!(is_elected, "foreign data: the healthy quorum has no leader");
-        }
-        self.decommission(intruder);
-        self.members[follower].is_decommissioned = false;
-        self.release(follower, self.now);
-    }
-
-    fn decommission(&mut self, index: usize) {
+    pub(super) fn decommission(&mut self, index: usize) {
         self.members[index].is_decommissioned = true;
         self.die(index, false, self.now);
     }

@@ -415,7 +415,8 @@ impl Jobs for SimulatedEnvironment<'_> {
             Job::RecordHighWaterMark(progress) => {
                 let before = self.file_calls();
                 // A full disk refuses the high-water mark, which does no harm.
-                let _ = progress.store(&self.world.members[self.index()].sim_disk);
+                let marked = progress.store(&self.world.members[self.index()].sim_disk);
+                self.process.job_events.extend(marked.ok());
                 self.elsewhere += self.file_calls() - before;
             }
             Job::Purge(_, order) => {

@@ -13,6 +13,7 @@
 //! - `faults`: the faults, and the recovery that must follow. `crashes`: the aimed ones. `shutdown`: graceful stops.
 //! - `operator`: requests changes of the members. `membership`: checks what the servers make of them.
 //! - `drills`: lasting outages, replaced and cloned hosts, and edited files. `power_cuts`: logs without syncs.
+//! - `old_volumes`: rolled-back volumes, clones, and the members that a recovery has dropped.
 //! - `gray_failures`: silent and frozen hosts, and how soon the others replace a leader.
 //! - `script`: leads three members to a given synchronization.
 //!
@@ -30,6 +31,7 @@ mod faults;
 mod gray_failures;
 mod links;
 mod membership;
+mod old_volumes;
 mod operator;
 mod power_cuts;
 mod properties;
@@ -643,7 +645,7 @@ impl World {
             return;
         }
 
-        let current = self.configurations.current().clone();
+        let current = self.members[index].former_members.as_ref().unwrap_or(self.configurations.current()).clone();
         let is_alone = self.plan.settings.reconfig.is_none() && current.ensemble().is_alone(self.members[index].id);
         self.members[index].is_dark = false;
         let other = self.members[(index + 1) % self.members.len()].layout(false);

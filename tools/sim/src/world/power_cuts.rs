@@ -31,6 +31,37 @@ impl World {
             }
             self.cut_all_power();
         }
+        self.outvote_a_synced_server();
+    }
+
+    /// Lets one server sync its log right before a cut, and return when the others have gone on without those writes.
+    /// It must then help to replace their leader.
+    fn outvote_a_synced_server(&mut self) {
+        let limit = self.election_limit();
+        let Some(voters) = self.plain_voters() else { return };
+        let is_ready = |world: &World| world.current_members().all(|member| member.serves() && !member.is_lost);
+        if self.plan.settings.reconfig.is_some() || !self.wait_for(limit, is_ready) {
+            return;
+        }
+
+        self.run_for_ticks(&[1, 4]);
+        let synced = pick(&mut self.random, &voters);
+        let Some(driver) = self.members[synced].life.as_ref().and_then(|life| life.cores[0].driver.as_ref()) else {
+            return;
+        };
+        _ = driver.persist_log_end();
+        self.cut_all_power();
+        self.members[synced].kept_down_until = Duration::MAX;
+
+        let others_serve =
+            |world: &World| voters.iter().all(|voter| *voter == synced || world.members[*voter].serves());
+        let is_elected = self.wait_for(limit, others_serve);
+        self.release(synced, self.now);
+        let Some(leader) = self.members.iter().position(SimulatedMember::leads).filter(|_| is_elected) else { return };
+        self.members[leader].kept_down_until = Duration::MAX;
+        self.die(leader, false, self.now);
+        let has_leader = self.wait_for(limit, World::has_leader);
+        assert!(has_leader, "liveness: a quorum has no leader after a power cut");
     }
 
     /// Lets a server fall behind and return. If it needs a snapshot, this ends when it has stored that, and lacks the

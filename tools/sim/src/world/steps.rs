@@ -6,6 +6,7 @@
 use super::super::aim::{Operation, Step};
 use super::super::member::{KEEP, Life, ProcessState};
 use super::super::network::{LifeId, Pipe};
+use super::super::settings::Drill;
 use super::environment::SimulatedEnvironment;
 use super::*;
 use corral_engine::disk::simulated::SimulatedDisk;
@@ -73,6 +74,8 @@ impl World {
         self.check_spinning(process, core, cause, is_due);
 
         let epochs_before = machine.driver.as_ref().map(epochs);
+        let secret = |member: &ReplicaDriver<SimulatedDisk, Pipe>| member.replica.zab().secret();
+        let secret_before = machine.driver.as_ref().map(secret);
         let leader_before = machine.driver.as_ref().and_then(|member| member.replica.zab().leader());
         if core == 0 {
             self.begin_turn(index);
@@ -121,7 +124,10 @@ impl World {
 
         let calls = self.members[index].sim_disk.file_calls() - calls_before - elsewhere;
         let syncs_a_change = self.members[index].is_unsynced && machine.driver.as_ref().is_some_and(is_reconfiguring);
-        let has_reason = changes_history || syncs_a_change || machine.driver.as_ref().map(epochs) != epochs_before;
+        let has_reason = changes_history
+            || syncs_a_change
+            || machine.driver.as_ref().map(epochs) != epochs_before
+            || machine.driver.as_ref().map(secret) != secret_before;
         assert!(calls == 0 || has_reason, "waiting: a core makes {calls} calls on files, and has nothing new to store");
         if calls > 0 {
             process.busy_until[core] = self.now + FILE_TIME * calls as u32;
@@ -140,6 +146,11 @@ impl World {
             if epochs_before.is_some_and(|(accepted, _)| accepted < voter.replica.epochs().accepted) {
                 self.crashes.steps.push(Step::Promised);
             }
+            let has_old_copies = matches!(self.plan.settings.drill, Some(Drill::Rollback | Drill::Clone));
+            assert!(
+                has_old_copies || voter.replica.zab().rollbacks() == 0,
+                "R9: an intact server counts as rolled back"
+            );
             self.update_model(process, voter);
         }
 
@@ -213,9 +224,13 @@ impl World {
         }
     }
 
-    /// A process stops with an error, which is allowed only if its disk is full or corrupt. It is restarted later.
+    /// A process stops with an error, which is allowed only if its disk is full or corrupt. It is restarted later,
+    /// unless a recovery has dropped it.
     fn stops(&mut self, index: usize, why: &TurnError) {
         let member = &self.members[index];
+        if member.former_members.is_some() {
+            return self.decommission(index);
+        }
         assert!(member.sim_disk.is_full() || member.is_lost, "R5: server {} cannot go on: {why}", index + 1);
         self.trace(Some(index), || format!("cannot go on: {why}"));
         self.crashes.steps.clear();

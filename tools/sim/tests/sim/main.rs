@@ -146,6 +146,19 @@ fn power_cuts_without_syncs_cost_only_the_last_writes() {
     assert!(!coverage.unreached().contains(&"UnsyncedCommitsLost"));
 }
 
+#[test]
+fn committed_writes_survive_old_volumes_clones_and_dropped_members() {
+    assert_reaches("RollbackFound", 3, |seed| plans::with_static_drill(seed, Drill::Rollback));
+    assert_reaches("CandidateRejected", 3, |seed| plans::with_static_drill(seed, Drill::Fork));
+    assert_reaches("DroppedMemberStopped", 3, |seed| plans::with_static_drill(seed, Drill::Recovery));
+}
+
+/// Regression: the first packet of an abandoned link arrived after the member had synchronized on its next one.
+#[test]
+fn seed_279_reports_no_rollback_for_a_late_packet() {
+    run_seed(279, scratch().path());
+}
+
 /// Regression: a member led with a snapshot that held parts of transactions which no log had any more.
 #[test]
 fn a_snapshot_whose_fuzzy_range_a_power_cut_has_taken_is_replaced() {

@@ -121,6 +121,13 @@ pub(crate) fn with_drill(seed: u64, drill: Drill) -> Plan {
     }
 }
 
+/// The same without reconfiguration, and with five voters for every third seed.
+pub(crate) fn with_static_drill(seed: u64, drill: Drill) -> Plan {
+    let plan = with_drill(seed, drill);
+    let size = Size { servers: if seed.is_multiple_of(3) { 5 } else { 3 }, ..plan.size };
+    Plan { size, settings: Settings { reconfig: None, has_equal_voters: true, ..plan.settings }, ..plan }
+}
+
 /// Power cuts in an ensemble whose returning members always need a snapshot, which takes long enough to be fuzzy.
 pub(crate) fn with_power_cuts_after_snapshots(seed: u64) -> Plan {
     let plan = with_drill(seed, Drill::PowerCuts);
@@ -493,7 +500,14 @@ fn plan_for_core(mutation: Mutation, seed: u64) -> Plan {
         Mutation::FilesOutrunAnUnsyncedLog => with_drill(seed, Drill::PowerCuts),
         Mutation::FuzzyRangesAreIgnored => with_power_cuts_after_snapshots(seed),
         Mutation::ClusterIdsAreIgnored => with_drill(seed, Drill::Foreign),
-        Mutation::LeadersResignForForeignHistories => with_drill(seed, Drill::Fork),
+        Mutation::LeadersResignForForeignHistories
+        | Mutation::VotersForgetTheirCommits
+        | Mutation::ImportsAreBelieved => with_drill(seed, Drill::Fork),
+        Mutation::RolledBackMembersCount | Mutation::RollbacksEndAtTheFloor | Mutation::RecoveredCopiesAreBelieved => {
+            with_static_drill(seed, Drill::Rollback)
+        }
+        Mutation::DroppedMembersGoOn => with_static_drill(seed, Drill::Recovery),
+        Mutation::UnsyncedCommitsAreDefended => with_static_drill(seed, Drill::PowerCuts),
         Mutation::AnyServerMayUseAnId => with_drill(seed, Drill::Predecessor),
         Mutation::DuplicatesEvictEachOther | Mutation::ClonesKeepTheIncarnation => with_drill(seed, Drill::Clone),
         Mutation::FailedCandidatesKeepWinning
@@ -536,6 +550,26 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
             let chain = [Restart::Last(0), Restart::Last(0), Restart::LeaderLast].map(crash).to_vec();
             let round = |count| vec![(Kind::Aimed(chain.clone()), 100), (Kind::Death(count % 3), 1)];
             Some(in_rounds(seed, SIZE, 250, round))
+        }
+        // A leader crashes with a transaction that only it has, and again while it truncates that.
+        "InterruptedTruncationCompleted" => {
+            let first = Crash {
+                trigger: Trigger::After(Step::Proposed),
+                skip: 0,
+                delay: Duration::ZERO,
+                victims: Victims::All,
+                power: false,
+                corrupts: false,
+                restart: Restart::LeaderLast,
+            };
+            let second = |count| Crash {
+                trigger: Trigger::During(Operation::Replacement),
+                skip: (seed as u32 + 7 * count as u32) % 60,
+                victims: Victims::Subject,
+                restart: Restart::Random,
+                ..first
+            };
+            Some(in_rounds(seed, SIZE, 400, |count| vec![(Kind::Aimed(vec![first, second(count)]), 100)]))
         }
         // An observer has seen a change, and moves to a master whose slow disk has kept it from applying that.
         "NewerConfigurationRefused" => {

@@ -23,6 +23,8 @@ pub struct ActiveSessions {
     /// The number with which the replica confirms the report.
     pub number: ReportNumber,
     pub sessions: Vec<SessionId>,
+    /// Those of them that may be [marked](crate::clients::session_passwords) from now on.
+    pub to_mark: Vec<SessionId>,
 }
 
 /// The unreported activity, in addition to that which each open connection records itself.
@@ -32,6 +34,7 @@ pub(super) struct SessionActivity {
     disconnected: Vec<SessionId>,
     /// Sessions that must not wait for the next full report: they were silent for long, or need a new lease.
     urgent: Vec<SessionId>,
+    to_mark: Vec<SessionId>,
     /// The connections whose output waits for a new lease. Some may have been closed since.
     awaiting_lease: Vec<u32>,
     reported: ReportNumber,
@@ -45,8 +48,16 @@ impl SessionActivity {
     #[inline]
     pub(super) fn record(&mut self, conn: &mut Conn, now: Duration) {
         if conn.record_activity(now) {
-            self.report_at_once(conn, now);
+            self.on_urgent_activity(conn, now);
         }
+    }
+
+    #[cold]
+    fn on_urgent_activity(&mut self, conn: &mut Conn, now: Duration) {
+        if conn.out.rest().is_empty() && std::mem::take(&mut conn.awaits_mark) {
+            self.to_mark.extend(conn.session.map(|(session, _)| session));
+        }
+        self.report_at_once(conn, now);
     }
 
     #[cold]
@@ -150,7 +161,8 @@ impl Worker {
 
         self.activity.reported = self.activity.reported.next();
         let sessions = std::mem::take(&mut self.activity.urgent);
-        Some(ActiveSessions { core: self.options.core.into(), number: self.activity.reported, sessions })
+        let to_mark = std::mem::take(&mut self.activity.to_mark);
+        Some(ActiveSessions { core: self.options.core.into(), number: self.activity.reported, sessions, to_mark })
     }
 
     pub fn has_urgent_sessions(&self) -> bool {

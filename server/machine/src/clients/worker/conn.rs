@@ -45,7 +45,12 @@ pub(super) enum Phase {
     Queued,
     /// The handshake waits for the replica, and nothing is read until it has answered. `read_only` is the
     /// flag from the handshake, or `None` if the client does not know it.
-    Opening { read_only: Option<bool>, is_renewal: bool },
+    Opening {
+        read_only: Option<bool>,
+        is_renewal: bool,
+        /// The negotiated timeout, without a mark.
+        timeout_ms: i32,
+    },
     /// The connection belongs to this session.
     Open(SessionId),
     /// No more requests are read or answered. The connection is closed when all output is sent.
@@ -242,6 +247,8 @@ pub(super) struct Conn {
     pub(super) kept: usize,
     /// The session was active since the last report.
     pub(super) is_active: bool,
+    /// The reply to the handshake has an automatic password, and the client has not shown yet that it has received it.
+    pub(super) awaits_mark: bool,
     pub(super) opened_at: Duration,
     /// `None` unless its session is global.
     pub(super) lease: Option<SessionLease>,
@@ -286,6 +293,7 @@ impl Conn {
             waits_for_share: false,
             kept: 0,
             is_active: false,
+            awaits_mark: false,
             opened_at: Duration::ZERO,
             lease: None,
             has_new_reply: false,
@@ -406,7 +414,8 @@ impl Conn {
         self.counters.active_at = now;
         self.is_active = true;
 
-        !was_active && self.session.is_some_and(|(_, timeout_ms)| silence.as_millis() * 2 > timeout_ms.max(0) as u128)
+        let is_late = |(_, timeout_ms): (_, i32)| silence.as_millis() * 2 > timeout_ms.max(0) as u128;
+        !was_active && (self.awaits_mark || self.session.is_some_and(is_late))
     }
 
     /// The capacity of its queues in bytes, if all are empty.

@@ -13,6 +13,7 @@
 use super::conn::{Phase, RequestKind};
 use super::incoming::Incoming;
 use super::{Port, Worker};
+use crate::clients::session_passwords::{Verdict, is_marked, with_mark};
 use crate::mutation::{self, Mutation};
 use crate::requests::session::Renewal;
 use crate::traffic::activity::Activity;
@@ -29,6 +30,7 @@ impl Worker {
         let id = conn.id(self.options.core, slot);
         let Ok(request) = ConnectRequest::decode(frame) else { return self.conns.hang_up(slot) };
         let is_renewal = request.session_id != SessionId::NONE;
+        let timeout_ms = request.timeout_ms.clamp(self.options.min_timeout_ms, self.options.max_timeout_ms);
 
         if self.hold.is_some() {
             conn.phase = Phase::Queued;
@@ -37,15 +39,16 @@ impl Worker {
         }
 
         // A client that has seen a newer state than this server must not see the older one (R2). It waits, or tries
-        // another server. But if a restore has ended its session, no server has that state. This member may merely lag
-        // behind the creation of the session, so the leader decides.
+        // another server. But if that state is lost, its session must end before the zxids are used again, and a restore
+        // has ended it already. This member may merely lag behind the creation of the session, so the leader decides.
         let is_ahead = request.last_zxid_seen > tree.last_applied();
         let may_have_ended = || {
-            is_renewal && port.is_restored() && !self.read_only && !tree.sessions().contains_key(&request.session_id)
+            let is_open = tree.sessions().contains_key(&request.session_id);
+            is_renewal && !self.read_only && if is_open { port.leads() } else { port.is_restored() }
         };
         if is_ahead && !may_have_ended() && !mutation::is_on(Mutation::ClientsFromTheFutureAreServed) {
             if port.await_txn(tree, id, request.last_zxid_seen) {
-                conn.phase = Phase::Opening { read_only: request.read_only, is_renewal };
+                conn.phase = Phase::Opening { read_only: request.read_only, is_renewal, timeout_ms };
                 return self.conns.enqueue(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
             }
 
@@ -77,23 +80,36 @@ impl Worker {
             return self.conns.enqueue(slot, RequestKind::Handshake, Incoming::without_header(frame), now);
         }
 
-        let timeout_ms = request.timeout_ms.clamp(self.options.min_timeout_ms, self.options.max_timeout_ms);
-        conn.phase = Phase::Opening { read_only: request.read_only, is_renewal };
+        conn.phase = Phase::Opening { read_only: request.read_only, is_renewal, timeout_ms };
         conn.opened_at = now;
+
+        let is_automatic = self.session_passwords.issues_automatic();
         match request.session_id {
-            SessionId::NONE => port.open_session(tree, id, timeout_ms),
-            _ => {
-                let session = self.verified_session(slot, &request);
-                port.renew_session(Renewal { conn: id, session, timeout_ms, seen: request.last_zxid_seen });
+            SessionId::NONE => port.open_session(tree, id, with_mark(timeout_ms, is_automatic)),
+            session => {
+                let verdict = self.verify_password(tree, port, slot, &request);
+                if verdict == Verdict::Unknown {
+                    return self.conns.hang_up(slot);
+                }
+                port.renew_session(Renewal {
+                    conn: id,
+                    session: (verdict != Verdict::Wrong).then_some(session),
+                    timeout_ms: with_mark(timeout_ms, is_automatic && verdict == Verdict::Right),
+                    seen: request.last_zxid_seen,
+                    has_public_password: verdict == Verdict::Public,
+                });
             }
         }
     }
 
-    /// The session that a client wants to resume, if its password is right.
-    fn verified_session(&self, slot: u32, request: &ConnectRequest<'_>) -> Option<SessionId> {
+    /// Checks the password of a client that wants to resume a session.
+    fn verify_password(&self, tree: &Tree, port: &impl Port, slot: u32, request: &ConnectRequest<'_>) -> Verdict {
         let session = request.session_id;
-        if self.session_passwords.verify(session, request.password.unwrap_or_default()) {
-            return Some(session);
+        let has_mark = tree.sessions().get(&session).is_some_and(|timeout_ms| is_marked(*timeout_ms));
+        let verdict = self.session_passwords.verify(session, request.password.unwrap_or_default(), has_mark);
+        let is_guess = verdict == Verdict::Public && has_mark;
+        if verdict != Verdict::Wrong && !is_guess {
+            return verdict;
         }
 
         tracing::warn!(
@@ -101,7 +117,8 @@ impl Worker {
              members have the same sessionPassword.secrets",
             self.conns[slot].identities
         );
-        None
+        // A learner may lag behind the removal of the mark, and asking the leader would disconnect the owner.
+        if is_guess && !port.leads() { Verdict::Unknown } else { verdict }
     }
 
     /// Offers the replica a handshake that was queued. It is queued again if there is still no capacity.
@@ -127,19 +144,20 @@ impl Worker {
     /// The replica has opened or resumed the session, or there is none (`None`).
     pub(super) fn finish_handshake(&mut self, now: Duration, slot: u32, opened: Option<(SessionId, i32)>) {
         let conn = &mut self.conns[slot];
-        let Phase::Opening { read_only, is_renewal } = conn.phase else { return };
+        let Phase::Opening { read_only, is_renewal, timeout_ms } = conn.phase else { return };
 
         let read_only = read_only.map(|_| self.read_only);
         let response = match opened {
-            Some((session_id, timeout_ms)) => {
+            Some((session_id, logged_ms)) => {
                 conn.phase = Phase::Open(session_id);
                 conn.session = Some((session_id, timeout_ms));
                 conn.counters.active_at = now;
                 conn.has_new_reply = true;
+                conn.awaits_mark = !is_marked(logged_ms) && self.session_passwords.issues_automatic();
                 ConnectResponse {
                     timeout_ms,
                     session_id,
-                    password: self.session_passwords.issue(session_id),
+                    password: self.session_passwords.issue(session_id, is_marked(logged_ms)),
                     read_only,
                 }
             }

@@ -139,6 +139,11 @@ pub trait Port {
     fn is_restored(&self) -> bool {
         false
     }
+
+    /// Returns true if this member is a leader or a standalone server.
+    fn leads(&self) -> bool {
+        false
+    }
     /// Returns true if the worker should stop reading for now, because it delays writes.
     fn should_yield(&self) -> bool {
         false

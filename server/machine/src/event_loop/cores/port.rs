@@ -62,6 +62,10 @@ impl Port for ReplicaPort<'_> {
         self.exchange.leads()
     }
 
+    fn leads(&self) -> bool {
+        self.exchange.leads()
+    }
+
     fn is_restored(&self) -> bool {
         self.exchange.is_restored()
     }

@@ -20,6 +20,7 @@ use crate::replica::Now;
 use crate::requests::prefetch;
 use bytes::Buf;
 use corral_engine::disk::Disk;
+use corral_engine::history::retired;
 use corral_engine::tree::prefetch::BATCH;
 use corral_proto::Zxid;
 use corral_proto::peer::{PacketKind, PeerState};
@@ -307,6 +308,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     fn execute_actions(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
         loop {
+            self.store_secret();
             if let Some(credentials) = self.replica.take_credentials() {
                 self.history.barrier().sync()?;
                 retry_while_full(environment, |_| Ok(credentials.store(self.history.epochs())))?;
@@ -394,6 +396,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
                 self.replica.verify(&mut self.exchange.tree.write(), log, now, link, upto, digest);
             }
             Action::Truncate(upto) => self.resync(environment).truncate(upto, now)?,
+            Action::Retire(why) => {
+                return Err(retired::mark(&*self.options.log.files, &self.history.files.layout().data_dir, &why).into());
+            }
             Action::Serve => self.serve(environment)?,
             Action::Append(..) | Action::Commit(_) | Action::Deliver(..) | Action::Transition(_) | Action::Learn(_) => {
                 unreachable!("the replica carries out {action:?}")

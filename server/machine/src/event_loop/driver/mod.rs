@@ -7,6 +7,7 @@
 
 mod actions;
 mod report;
+mod secret;
 mod writes;
 
 use super::CoreEnvironment;
@@ -20,10 +21,11 @@ use super::peers::Peers;
 use super::peers::links::Links;
 use super::peers::notices::Notices;
 use crate::budget::BudgetState;
+use crate::clients::session_passwords::SessionPasswords;
 use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica};
 use crate::stages::Timeline;
-use corral_engine::disk::Disk;
+use corral_engine::disk::{Disk, LogSync};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::{History, SnapshotDir};
 use corral_engine::txnlog::Log;
@@ -31,6 +33,7 @@ use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
 use corral_proto::peer::PeerState;
 use corral_zab::Restore;
+use corral_zab::floors::Floors;
 use corral_zab::roster::Credentials;
 use std::io::{Read, Write};
 use std::sync::Arc;
@@ -48,6 +51,7 @@ pub struct ReplicaDriver<D: Disk, S> {
     peers: Option<Peers<S>>,
     maintenance: Maintenance,
     notices: Notices,
+    session_passwords: SessionPasswords,
     last_turn: Duration,
     pub(super) no_expiry_before: Duration,
     expired: u64,
@@ -86,6 +90,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             replica,
             timeline: Timeline::default(),
             notices: Notices::default(),
+            session_passwords: SessionPasswords::default(),
             last_turn: Duration::ZERO,
             no_expiry_before: Duration::ZERO,
             expired: 0,
@@ -110,7 +115,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         if let (None, Some(upto)) = (epochs.credentials(), self.history.files.restored_upto()) {
             credentials.set_restore(Restore::new(upto, self.replica.epochs().last));
         }
-        self.replica.on_zab_event(Duration::ZERO, |peer, _| peer.identify(credentials));
+        let floors = Floors::parse(&self.history.files.recorded_floors());
+        let syncs = self.options.log.mode.sync != LogSync::None;
+        self.replica.on_zab_event(Duration::ZERO, |peer, _| {
+            peer.identify(credentials);
+            peer.restore_floors(floors, self.history.served, syncs);
+        });
 
         if epochs.is_founding() {
             self.replica.declare_founding(self.exchange.host.uptime());
@@ -128,6 +138,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     pub fn complete_restore(&mut self, now: Now) {
         self.exchange.set_restored(self.replica.is_serving() && self.replica.restore().is_some());
         self.replica.end_restored_sessions(&self.exchange.tree.read(), &mut self.history.log_mut().group, now);
+        self.activate_secret_if_due(now);
     }
 
     /// What is on the disk, and where.
@@ -277,6 +288,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         maintenance.maintain(&mut member, now, environment);
         let window = maintenance.affordable_window(&member);
         self.admission.window = window;
+        self.activate_secret_if_due(now);
     }
 
     /// Takes a snapshot in the next turn, or after the one that is running.
@@ -302,6 +314,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             epochs.keep();
         }
 
+        if has_snapshots {
+            self.keep_secret();
+        }
+
         let newest = if has_snapshots { self.maintenance.newest } else { None };
         let newest = newest.map(|start| (&*self.options.snapshots.dir, start));
         self.maintenance.scrubbing.replace_deleted_files(self.history.log_mut(), newest, now.uptime);
@@ -313,6 +329,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         if self.history.log.is_none() || durable <= Zxid::ZERO {
             return Ok(());
         }
-        self.history.progress(durable).store(&*self.options.log.files)
+        self.history.progress(durable, self.replica.zab().floors()).store(&*self.options.log.files).map(drop)
     }
 }

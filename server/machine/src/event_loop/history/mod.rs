@@ -17,6 +17,7 @@ use corral_engine::history::History;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::txnlog::{Durable, Log, SyncBarrier};
 use corral_proto::Zxid;
+use corral_zab::floors::Floors;
 use std::time::Duration;
 
 const OPEN: &str = "the log is closed only while the history is replaced";
@@ -29,6 +30,8 @@ pub(super) struct LocalHistory<D: Disk> {
     pub(super) epochs: Option<Epochs>,
     /// The newest transaction of this history that is known to be committed and was applied.
     pub(super) served: Zxid,
+    /// How often it has given up committed transactions for a leader's history.
+    pub(super) committed_losses: u64,
     pub(super) alarm: Alarm,
     /// The latencies of the log writes, and the number of slow ones.
     pub(super) syncs: Histogram,
@@ -39,7 +42,16 @@ impl<D: Disk> LocalHistory<D> {
     pub(super) fn new(log: Log<D>, files: History, epochs: Option<Epochs>) -> LocalHistory<D> {
         let served = files.recorded_commit_point();
         let syncs = Histogram::default();
-        LocalHistory { log: Some(log), files, epochs, served, alarm: Alarm::default(), syncs, slow_syncs: 0 }
+        LocalHistory {
+            log: Some(log),
+            files,
+            epochs,
+            served,
+            committed_losses: 0,
+            alarm: Alarm::default(),
+            syncs,
+            slow_syncs: 0,
+        }
     }
 
     pub(super) fn log(&self) -> &Log<D> {
@@ -81,11 +93,12 @@ impl<D: Disk> LocalHistory<D> {
     }
 
     /// The high-water mark for a log that is `durable` so far.
-    pub(super) fn progress(&self, durable: Zxid) -> LogProgress {
+    pub(super) fn progress(&self, durable: Zxid, floors: &Floors) -> LogProgress {
         LogProgress {
             dir: self.files.snapshots().clone(),
             mark: self.files.high_water_mark(durable),
             committed: self.served,
+            floors: floors.to_string(),
             barrier: self.barrier(),
         }
     }

@@ -20,6 +20,7 @@ use corral_engine::txnlog::log::LogCounters;
 use corral_engine::txnlog::sync_horizon::REACH_MAX;
 use corral_engine::{Corruption, StorageError, snapshot};
 use corral_proto::Zxid;
+use corral_zab::floors::Floors;
 use corral_zab::leadership::LogReach;
 use disk_space::DiskSpace;
 use retention::Retention;
@@ -49,6 +50,7 @@ pub(super) struct Maintenance {
     uncompressed_bytes: u64,
     /// The newest transaction for which a high-water mark was requested.
     marked_upto: Zxid,
+    marked_floors: Floors,
     next_mark_at: Duration,
     /// The first segment that was not given to a compaction yet.
     first_uncompacted: u32,
@@ -79,6 +81,7 @@ impl Maintenance {
             newest_bytes: None,
             uncompressed_bytes: 0,
             marked_upto: Zxid::ZERO,
+            marked_floors: Floors::default(),
             next_mark_at: Duration::ZERO,
             first_uncompacted: 0,
             next_compaction_at: Duration::ZERO,
@@ -116,7 +119,7 @@ impl Maintenance {
 
     /// The history on the disk is about to be replaced, and with it its high-water mark.
     pub(super) fn forget_files(&mut self) {
-        self.marked_upto = Zxid::ZERO;
+        self.hasten_high_water_mark();
         self.scrubbing.reset();
     }
 
@@ -186,6 +189,7 @@ impl Maintenance {
                 }
                 JobEvent::Snapshot(outcome) => self.snapshot_ended(member, outcome, now.uptime),
                 JobEvent::Purged(purged) => self.purged(member, purged, now, jobs),
+                JobEvent::Marked(upto) => member.replica.on_zab_event(now.uptime, |peer, _| peer.set_synced(upto)),
                 JobEvent::CompactionLackedSpace => self.restart_compaction(now.uptime + COMPACTION_RETRY),
             }
         }
@@ -297,12 +301,15 @@ impl Maintenance {
         }
     }
 
-    /// Records now and then how far the log has reached.
+    /// Records now and then how far the log has reached, and how far the other members have.
     fn record_high_water_mark<D: Disk>(&mut self, member: &MemberState<'_, D>, now: Duration, jobs: &mut dyn Jobs) {
         let durable = member.replica.durable_upto();
-        let is_due = now >= self.next_mark_at && durable > self.marked_upto;
-        if is_due && jobs.begin(Job::RecordHighWaterMark(member.history.progress(durable))) {
+        let floors = member.replica.zab().floors();
+        let has_news = || durable > self.marked_upto || durable > Zxid::ZERO && *floors != self.marked_floors;
+        let is_due = now >= self.next_mark_at && has_news();
+        if is_due && jobs.begin(Job::RecordHighWaterMark(member.history.progress(durable, floors))) {
             self.marked_upto = durable;
+            self.marked_floors = floors.clone();
             self.next_mark_at = now + HIGH_WATER_MARK_TICKS * member.options.tick;
         }
     }

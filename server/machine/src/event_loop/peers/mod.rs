@@ -129,6 +129,9 @@ impl<S: Read + Write> Peers<S> {
                     peer.found_duplicate(now.uptime, id, [incumbent, rival], out)
                 });
             }
+            PeerEvent::Recovered(from, news) => {
+                replica.on_zab_event(now.uptime, |peer, out| peer.on_retirement(now.uptime, from, news, out));
+            }
             PeerEvent::Gone(member) => replica.on_zab_event(now.uptime, |peer, _| peer.has_gone(now.uptime, member)),
             PeerEvent::Dialed(leader, connection) => {
                 let link = connection.and_then(|(stream, remote)| self.links.dialed(stream, remote, watch).ok());

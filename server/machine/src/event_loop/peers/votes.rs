@@ -2,10 +2,11 @@
 //! leader's quorum port.
 //!
 //! Two members share one connection for votes, opened by the member with the larger id. A member that dials a
-//! larger id says who it is, hangs up, and is dialled back (Apache's `QuorumCnxManager`). For a member that
-//! cannot be reached, only the newest vote is kept. While this member looks for a leader, it tries again in each
-//! [`VoteOptions::retry`], so that an election begins as soon as the network is back. When a connection breaks, it
-//! tries at once: a member that refuses has ended, and the election need not wait for its vote.
+//! larger id says who it is, and is dialled back (Apache's `QuorumCnxManager`). For a member that
+//! cannot be reached, only the newest vote is kept. This member tries again in each [`VoteOptions::retry`], so that an
+//! election begins as soon as the network is back, and so that one of the two learns if it has been replaced
+//! ([`corral_zab::retirement`]). When a connection breaks during an election, it tries at once: a member that refuses
+//! has ended, and the election need not wait for its vote.
 //!
 //! The addresses follow the membership ([`VoteConns::set_membership`]). If that can change, a server that is not a
 //! member yet, or has moved, is dialled back at the addresses that it has announced.
@@ -38,6 +39,7 @@ use bytes::{Buf, BufMut, BytesMut};
 use corral_proto::peer::vote::FRAME_MAX;
 use corral_proto::peer::{Hello, Notification, Parsed, PeerState};
 use corral_proto::{Jute, ServerId, Zxid};
+use corral_zab::retirement::Retirement;
 use corral_zab::server_spec::{Endpoint, ServerSpec};
 use corral_zab::{Configuration, Membership, PeerPort, Suspicion, VoteAnnex};
 use slab::Slab;
@@ -108,6 +110,8 @@ enum Stage {
     DialingFallback(ServerId, PeerPort),
     /// It is open at a fallback address, but no vote has shown yet that this member is there.
     Unverified(ServerId),
+    /// This member has asked to be dialled back, and waits until the other side answers or hangs up.
+    Asking(ServerId),
     /// The other side opened it and has not yet identified itself.
     Called,
     Open(ServerId),
@@ -117,6 +121,7 @@ struct Conn<S> {
     stream: S,
     remote: SocketAddr,
     stage: Stage,
+    is_dialed_at_listed_address: bool,
     since: Duration,
     inbound: BytesMut,
     outbound: Vec<u8>,
@@ -124,6 +129,8 @@ struct Conn<S> {
     next: Option<Notification<'static>>,
     /// The state and the incarnation in the last vote that has arrived.
     sender: Option<(PeerState, Incarnation)>,
+    /// That vote came from the ensemble that this server has left in a recovery.
+    is_former_member: bool,
 }
 
 /// An unbroken series of requests to be dialled back, under an id that has a connection.
@@ -146,6 +153,7 @@ pub struct VoteConns<S> {
     options: VoteOptions,
     /// The first message on a connection that this member has opened.
     hello: Vec<u8>,
+    own: ServerSpec,
     /// The committed configuration, as votes carry it.
     config_text: String,
     annex: VoteAnnex,
@@ -160,6 +168,9 @@ pub struct VoteConns<S> {
     /// lost it.
     last: BTreeMap<ServerId, Notification<'static>>,
     is_looking: bool,
+    /// Empty unless this member votes. They get votes only on request, but may be the survivors of a recovery.
+    observers: Vec<ServerId>,
+    is_alone: bool,
     /// The members that had a connection for votes. One of these that refuses another connection has ended.
     known: BTreeSet<ServerId>,
     /// The members whose last connection was opened at a fallback address. Their names may be stale, so only a refusal
@@ -185,6 +196,7 @@ impl<S: PeerStream> VoteConns<S> {
             fallbacks: Fallbacks::new(options.retry),
             options,
             hello: Vec::new(),
+            own: own.clone(),
             config_text: String::new(),
             annex: VoteAnnex::default(),
             roster: Roster::default(),
@@ -194,6 +206,8 @@ impl<S: PeerStream> VoteConns<S> {
             callbacks: BTreeMap::new(),
             last: BTreeMap::new(),
             is_looking: false,
+            observers: Vec::new(),
+            is_alone: false,
             known: BTreeSet::new(),
             reached_at: BTreeMap::new(),
             anonymous: BTreeSet::new(),
@@ -213,6 +227,12 @@ impl<S: PeerStream> VoteConns<S> {
     /// addresses are closed.
     pub fn set_membership(&mut self, membership: &Membership, own: &ServerSpec) {
         self.hello = hello(self.options.me, own);
+        self.own = own.clone();
+        self.is_alone = membership.ensemble().is_alone(self.options.me);
+        self.observers = membership.ensemble().members().filter(|id| !membership.is_voter(*id)).collect();
+        if !membership.is_voter(self.options.me) {
+            self.observers.clear();
+        }
         self.annex.set_membership(membership);
         let committed = Configuration::clone(membership.committed());
         self.config_text = if self.options.is_reconfigurable {
@@ -319,9 +339,11 @@ impl<S: PeerStream> VoteConns<S> {
         }
         self.next_check = now + self.options.retry;
         self.close_late(now);
+        self.close_former_members(now);
         self.addresses.expire_seen(now, |id| self.open.contains_key(&id));
         if !mutation::is_on(Mutation::LostVotesAreNotSentAgain) {
             self.dial_missing(now, environment);
+            self.dial_absent(now, environment);
         }
         true
     }
@@ -381,6 +403,19 @@ impl<S: PeerStream> VoteConns<S> {
         }
     }
 
+    /// Dials the members without a connection that no election needs now.
+    fn dial_absent(&mut self, now: Duration, environment: &mut dyn VoteEnvironment<S>) {
+        let voters = if self.is_looking { None } else { Some(self.last.keys()) };
+        let members: BTreeSet<_> = voters.into_iter().flatten().chain(&self.observers).copied().collect();
+        for to in members {
+            let is_dialed = self.conns.iter().any(|(_, conn)| conn.stage == Stage::Dialing(to, PeerPort::Election));
+            if !is_dialed && !self.open.contains_key(&to) {
+                let addresses = self.addresses.listed(to, PeerPort::Election);
+                self.dial_at(now, to, PeerPort::Election, addresses, environment);
+            }
+        }
+    }
+
     /// Returns true if a connection is older than the connect timeout, and its process is known not to hold `id`.
     fn is_outsider(&self, now: Duration, id: ServerId, conn: &Conn<S>) -> bool {
         let Some((_, incarnation)) = conn.sender else { return false };
@@ -432,7 +467,7 @@ impl<S: PeerStream> VoteConns<S> {
             let is_attempt = match conn.stage {
                 Stage::Dialing(id, dialed) | Stage::DialingFallback(id, dialed) => (id, dialed) == (to, port),
                 Stage::Unverified(id) | Stage::Open(id) => (id, PeerPort::Election) == (to, port),
-                Stage::Called => false,
+                Stage::Asking(_) | Stage::Called => false,
             };
             if is_attempt && now < conn.since + self.options.retry {
                 addresses.retain(|address| *address != conn.remote.ip());
@@ -532,6 +567,8 @@ impl<S: PeerStream> VoteConns<S> {
                     stream,
                     remote,
                     stage,
+                    is_dialed_at_listed_address: matches!(stage, Stage::Dialing(to, _) if self.addresses.announced(to).is_empty()),
+                    is_former_member: false,
                     since: now,
                     inbound: BytesMut::new(),
                     outbound: Vec::new(),
@@ -585,6 +622,10 @@ impl<S: PeerStream> VoteConns<S> {
 
     fn close(&mut self, now: Duration, conn: usize, why: &str) {
         let Some(Conn { stage, since, remote, .. }) = self.conns.try_remove(conn) else { return };
+        if let Stage::Asking(to) = stage {
+            let why = "it connects back to this server; if it reaches another one, one of the two has a wrong myid";
+            return self.dial_failed(now, Stage::Dialing(to, PeerPort::Election), &format!("{remote}: {why}"));
+        }
         if let Stage::Open(sid) = stage
             && let Some(open) = self.open.get_mut(&sid)
         {
@@ -604,6 +645,22 @@ impl<S: PeerStream> VoteConns<S> {
         }
 
         self.dial_failed(now, stage, &format!("{remote}: {why}"));
+    }
+
+    /// What this server tells the members that a recovery has dropped.
+    fn retirement(&self) -> Option<Retirement> {
+        let former = self.annex.credentials.as_ref()?.former_ensemble()?;
+        if self.is_looking { None } else { former.retirement_at(&self.own) }
+    }
+
+    /// Makes the dropped members dial again, in case they have connected while this server had no leader.
+    fn close_former_members(&mut self, now: Duration) {
+        if self.retirement().is_some() {
+            let former = self.conns.iter().filter(|(_, conn)| conn.is_former_member);
+            for slot in Vec::from_iter(former.map(|(slot, _)| slot)) {
+                self.close(now, slot, "a recovery has dropped it");
+            }
+        }
     }
 
     /// Closes connections that took too long to open, or whose other side has not identified itself in time.
@@ -645,11 +702,11 @@ impl<S: PeerStream> VoteConns<S> {
             return self.close(now, conn, "it closed the connection");
         }
         if to > self.options.me {
-            return self.close(
-                now,
-                conn,
-                "it connects back to this server; if it reaches another one, one of the two has a wrong myid",
-            );
+            if self.conns[conn].stage == Stage::Dialing(to, port) {
+                self.conns[conn].stage = Stage::Asking(to);
+                return;
+            }
+            return self.close(now, conn, "it connects back to this server");
         }
 
         let conn_state = &mut self.conns[conn];
@@ -796,7 +853,7 @@ impl<S: PeerStream> VoteConns<S> {
 
         loop {
             let Some(conn) = self.conns.get_mut(slot) else { return Ok(()) };
-            let (Stage::Open(sid) | Stage::Unverified(sid)) = conn.stage else { return Ok(()) };
+            let (Stage::Open(sid) | Stage::Unverified(sid) | Stage::Asking(sid)) = conn.stage else { return Ok(()) };
             let Some(prefix) = conn.inbound.first_chunk::<4>() else { return Ok(()) };
             let Ok(len @ 1..=FRAME_MAX) = usize::try_from(i32::from_be_bytes(*prefix)) else {
                 return Err("it sent a frame of invalid length".to_owned());
@@ -806,7 +863,13 @@ impl<S: PeerStream> VoteConns<S> {
             }
 
             let frame = conn.inbound.split_to(4 + len);
-            self.receive_vote(now, slot, sid, &frame[4..])?;
+            if let Some(news) = Retirement::decode(&frame[4..]) {
+                if conn.is_dialed_at_listed_address {
+                    self.events.push(PeerEvent::Recovered(sid, news));
+                }
+            } else if conn.stage != Stage::Asking(sid) {
+                self.receive_vote(now, slot, sid, &frame[4..])?;
+            }
         }
     }
 
@@ -832,8 +895,21 @@ impl<S: PeerStream> VoteConns<S> {
             );
             return Err("it has this server's own id".to_owned());
         }
+
+        if let Some(news) = self.retirement() {
+            let conn = &mut self.conns[slot];
+            let body = news.encode();
+            conn.outbound.put_u32(body.len() as u32);
+            conn.outbound.put_slice(&body);
+            self.flush(now, slot);
+            if !self.conns.contains(slot) {
+                return Ok(());
+            }
+        }
+
         if sid < self.options.me {
-            if self.options.is_reconfigurable {
+            // An only voter must hear from an ensemble that has grown from it.
+            if self.options.is_reconfigurable || self.is_alone {
                 self.addresses.announce(sid, addresses);
             }
             self.addresses.see(self.options.me, sid, remote.ip().to_canonical());
@@ -910,6 +986,12 @@ impl<S: PeerStream> VoteConns<S> {
         // A failed write has closed the connection if it is gone.
         let Some(conn) = self.conns.get_mut(slot) else { return Ok(()) };
         conn.sender = Some((notification.state, incarnation));
+        conn.is_former_member = self
+            .annex
+            .credentials
+            .as_ref()
+            .zip(annex.credentials.as_ref())
+            .is_some_and(|(own, theirs)| own.has_left(theirs));
         if let Some(address) = self.connected_at(sid) {
             self.addresses.see(self.options.me, sid, address);
         }

@@ -301,6 +301,7 @@ impl<D: Disk, S> Resync<'_, D, S> {
         let why = match self.replica.zab().loss(committed, zxid) {
             _ if self.replica.zab().has_diverged() => "this server's tree had diverged from the leader's",
             Loss::Committed => {
+                self.history.committed_losses += 1;
                 self.environment.observe(TurnEvent::LosesCommitted(zxid));
                 "the leader does not have this server's data: it lacks committed transactions, so one of the two has \
                  the data of a clone, of a backup or of another ensemble, or has lost power with forceSync=no"
@@ -316,8 +317,8 @@ impl<D: Disk, S> Resync<'_, D, S> {
             Loss::Nothing => return self.supersede(segments),
             Loss::Unknown => {
                 tracing::warn!(
-                    "the leader's snapshot may lack a part of this server's log, which ends at {last}. That is normal \
-                     after a failover or with a ZooKeeper leader; if writes are missing, save the superseded copy"
+                    "the leader's snapshot may lack a part of this server's log, which ends at {last}. This server cannot \
+                     tell whether a quorum had that part; if writes are missing, save the superseded copy"
                 );
                 return self.supersede(segments);
             }
@@ -379,6 +380,7 @@ impl<D: Disk, S> Resync<'_, D, S> {
     fn close_log(&mut self) -> Result<(), TurnError> {
         self.history.barrier().sync()?;
         self.history.log = None;
+        self.replica.on_zab_event(self.environment.now().uptime, |peer, _| peer.set_synced(Zxid::ZERO));
         self.maintenance.forget_files();
         self.environment.cancel_jobs(&mut self.history.files);
         self.history.files.check_directories().map_err(TurnError::Storage)

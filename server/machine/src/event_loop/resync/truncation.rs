@@ -50,6 +50,7 @@ impl<D: Disk, S> Resync<'_, D, S> {
 
         let loses_committed = self.replica.zab().loss(committed, upto) == Loss::Committed;
         if loses_committed {
+            self.history.committed_losses += 1;
             self.environment.observe(TurnEvent::LosesCommitted(upto));
             let log = retry_while_full(self.environment, |_| Ok(self.history.files.keep_copy()))?;
             tracing::error!(
@@ -59,8 +60,8 @@ impl<D: Disk, S> Resync<'_, D, S> {
             );
         } else if discards {
             tracing::warn!(
-                "the leader lacks this server's transactions after {upto}. That is normal after a failover; if writes \
-                 are missing, save the superseded copy"
+                "the leader lacks this server's transactions after {upto}. This server has not seen them committed, but \
+                 cannot rule that out; if writes are missing, save the superseded copy"
             );
             self.supersede(&segments)?;
         }

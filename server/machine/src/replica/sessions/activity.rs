@@ -13,6 +13,7 @@ use crate::clients::delivery::ReportNumber;
 use crate::clients::worker::ActiveSessions;
 use crate::mutation::{self, Mutation};
 use crate::replica::{Replica, Role};
+use crate::requests::session::Owner;
 use corral_proto::{SessionId, Zxid};
 use corral_zab::dialect::{Dialect, SessionNotice};
 use corral_zab::{LinkId, Round};
@@ -79,6 +80,11 @@ impl Reports {
 
 impl Replica {
     pub fn on_active_sessions(&mut self, report: &ActiveSessions, now: Duration) {
+        for session in &report.to_mark {
+            self.clients.local_sessions.set_mark(*session, true);
+            self.clients.attachments.mark(*session);
+        }
+
         let has_global = self.touch(&report.sessions, now);
         if self.is_serving() {
             self.take_report(Reporter::Core(report.core, report.number), has_global, now);
@@ -94,7 +100,9 @@ impl Replica {
             has_global |= client.is_some();
 
             match (&mut self.role, client) {
-                (Role::Leading(leading), Some(_)) => leading.on_active_session(*session, now),
+                (Role::Leading(leading), Some(client)) => {
+                    leading.on_active_session(*session, client.timeout_ms, Owner::Client(client.conn), now);
+                }
                 (Role::Leading(leading), None) => _ = leading.sessions.touch(*session, now),
                 (Role::Following(following), Some(client)) => {
                     following.touched_sessions.insert(*session, client.timeout_ms);

@@ -8,6 +8,7 @@
 //!
 //! **Not here**: the ownership in the whole ensemble, which the leader decides ([`crate::requests::session`]).
 
+use crate::clients::session_passwords::with_mark;
 use crate::requests::session::ConnId;
 use corral_proto::{ErrorCode, SessionId, Txn, TxnEntry, Zxid};
 use std::collections::BTreeMap;
@@ -49,6 +50,13 @@ impl Attachments {
     ) -> Option<ConnId> {
         let attachment = Attachment { client, since, has_moved: false, is_move_unlogged: !is_logged };
         self.0.insert(session, attachment).map(|former| former.client.conn).filter(|former| *former != client.conn)
+    }
+
+    /// Marks the timeout with which a session is reported to the leader.
+    pub(in crate::replica) fn mark(&mut self, session: SessionId) {
+        if let Some(Attachment { client, .. }) = self.0.get_mut(&session) {
+            client.timeout_ms = with_mark(client.timeout_ms, true);
+        }
     }
 
     /// Takes a session from its connection, and returns that.

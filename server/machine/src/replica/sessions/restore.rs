@@ -10,10 +10,9 @@
 //! **Not here**: the steps of closing ([`super::closing`]), and the clients that have seen more than the backup
 //! ([`crate::clients::worker`]).
 
-use crate::replica::{Now, Replica, Role, TxnSource};
+use crate::replica::{Now, Replica, Role};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
-use corral_proto::Txn;
 use corral_zab::Restore;
 
 /// The timeout that marks all sessions as those of a backup. No client can negotiate it.
@@ -52,9 +51,6 @@ impl Replica {
         leading.closings.close_all(sessions.clone().rev());
 
         let lowest = sessions.min().expect("the backup has sessions");
-        self.append_txn(log, now, TxnSource::of_session(lowest), |leading, _, append| {
-            let txn = Txn::CreateSession { timeout_ms: RESTORED_TIMEOUT_MS };
-            append(txn, leading.sequencer.digest(tree, &txn));
-        });
+        self.log_timeout(tree, log, now, lowest, RESTORED_TIMEOUT_MS);
     }
 }

@@ -5,13 +5,15 @@
 //! client is told that its session has expired only when that is committed. The history has the longest negotiated
 //! timeout. Each link gets its replies in the order of its requests.
 //!
-//! A standalone server has no other epochs, so it logs nothing, and only waits for the writes that it has ordered. A
-//! ZooKeeper leader logs nothing either.
+//! A standalone server has no other epochs, so it logs only a change of the password's mark, and waits for the writes
+//! that it has ordered. A ZooKeeper leader logs nothing.
 //!
 //! **Not here**: how a move is noticed ([`super::attachments`]), and new sessions ([`super::life_cycle`]).
 
 use super::attachments::SessionClient;
+use crate::clients::session_passwords::{is_marked, marked_sessions, with_mark};
 use crate::mutation::{self, Mutation};
+use crate::replica::leading::LeaderState;
 use crate::replica::{Now, Replica, Role, TxnSource, millis};
 use crate::requests::session::{Owner, Renewal};
 use corral_engine::Tree;
@@ -35,19 +37,39 @@ pub(in crate::replica) struct Resumption {
     timeout_ms: i32,
     /// The newest zxid that the client has seen.
     seen: Zxid,
+    has_public_password: bool,
 }
 
 #[derive(Clone, Copy)]
 pub(in crate::replica) enum Resumer {
     Client(Renewal),
     Learner(LinkId),
+    /// The session is only marked, before any later attempt with its public password.
+    Nobody,
+}
+
+impl Resumption {
+    pub(in crate::replica) fn of_mark(session: SessionId) -> Resumption {
+        Resumption { by: Resumer::Nobody, session, timeout_ms: 0, seen: Zxid::ZERO, has_public_password: false }
+    }
+}
+
+impl LeaderState {
+    /// Returns false if too many wait already.
+    pub(in crate::replica) fn queue_resumption(&mut self, resumption: Resumption) -> bool {
+        let has_space = self.resumptions.len() < WAITING_MAX;
+        if has_space {
+            self.resumptions.push_back(resumption);
+        }
+        has_space
+    }
 }
 
 impl Replica {
     /// Resumes a session on another connection, and closes its former one. Only a member that serves tells a client
     /// that its password is wrong, because the client then gives up its session.
     pub fn renew_session(&mut self, now: Now, renewal: Renewal) {
-        let Renewal { conn, session: id, timeout_ms, seen } = renewal;
+        let Renewal { conn, session: id, timeout_ms, seen, has_public_password } = renewal;
         if let Some(hold) = self.clients.hold_mut() {
             return hold.unanswered.renewals.push(renewal);
         }
@@ -59,7 +81,8 @@ impl Replica {
         }
 
         self.stats.count_resumption();
-        let Some(session) = id else { return self.clients.output().reject_session(conn) };
+        let is_guessed = |id| has_public_password && has_mark(self.clients.local_sessions.timeout(id));
+        let Some(session) = id.filter(|id| !is_guessed(*id)) else { return self.clients.output().reject_session(conn) };
         match &mut self.role {
             Role::Following(following) if is_global => {
                 following.request_revalidation(session, renewal, &self.options.peer, &mut self.actions);
@@ -68,7 +91,8 @@ impl Replica {
                 self.clients.close_attached(session);
             }
             Role::Leading(_) if is_global => {
-                let resumption = Resumption { by: Resumer::Client(renewal), session, timeout_ms, seen };
+                let resumption =
+                    Resumption { by: Resumer::Client(renewal), session, timeout_ms, seen, has_public_password };
                 if !self.queue_resumption(resumption, now.uptime) {
                     self.clients.output().close(conn);
                 }
@@ -84,7 +108,13 @@ impl Replica {
         };
         self.stats.count_revalidation();
 
-        let resumption = Resumption { by: Resumer::Learner(link), session, timeout_ms, seen: request.last_seen() };
+        let resumption = Resumption {
+            by: Resumer::Learner(link),
+            session,
+            timeout_ms,
+            seen: request.last_seen(),
+            has_public_password: request.has_public_password(),
+        };
         if !self.queue_resumption(resumption, now) {
             self.refuse(now, link, "more REVALIDATE packets than can wait");
         }
@@ -92,12 +122,10 @@ impl Replica {
 
     fn queue_resumption(&mut self, resumption: Resumption, now: Duration) -> bool {
         let Role::Leading(leading) = &mut self.role else { return false };
-        let has_space = leading.resumptions.len() < WAITING_MAX;
-        if has_space {
+        if !(resumption.has_public_password && has_mark(leading.sessions.timeout(resumption.session))) {
             leading.sessions.touch(resumption.session, now);
-            leading.resumptions.push_back(resumption);
         }
-        has_space
+        leading.queue_resumption(resumption)
     }
 
     /// Returns true if [`Replica::order_resumptions`] has something to do. They do not wait for the write window.
@@ -119,41 +147,44 @@ impl Replica {
     }
 
     fn order_resumption(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, resumption: Resumption) {
-        let Resumption { by, session, timeout_ms, seen } = resumption;
+        let Resumption { by, session, timeout_ms, seen, has_public_password } = resumption;
+        let owner = match by {
+            Resumer::Client(renewal) => Owner::Client(renewal.conn),
+            Resumer::Learner(link) => Owner::Learner(link),
+            Resumer::Nobody if self.zab.has_active_secret() => return self.log_mark(tree, log, now, session, true),
+            Resumer::Nobody => return,
+        };
         let Role::Leading(leading) = &mut self.role else { return };
-        let is_open = leading.sessions.timeout(session).is_some() && !leading.is_closing(session);
+        let before = leading.sessions.timeout(session);
+        // A wrong password leaves no trace in the history.
+        let is_guessed = has_public_password && has_mark(before);
+        let is_open = before.is_some() && !leading.is_closing(session) && !is_guessed;
         // The lost write may be the creation of a lock. Only the leader knows where every earlier epoch has ended.
         let is_valid = is_open && !self.zab.has_lost(seen);
 
         // This handshake may have waited in a socket, while a newer connection has a lease for a longer timeout.
-        let kept = match leading.sessions.timeout(session) {
-            Some(timeout) if self.options.peer.has_failover() => timeout,
-            _ => Duration::ZERO,
-        };
-        let has_longer_timeout = is_valid && millis(timeout_ms) > kept;
+        let has_failover = self.options.peer.has_failover();
+        let kept_ms = if has_failover { before.unwrap_or_default().as_millis() as i32 } else { 0 };
+        // A mark may have added up to 9 ms, which must not add up.
+        let is_covered = is_marked(kept_ms) && with_mark(timeout_ms, true) >= kept_ms;
+        let longest_ms =
+            if is_covered { timeout_ms } else { with_mark(kept_ms.max(timeout_ms), is_marked(timeout_ms)) };
+        let is_changed = has_failover && longest_ms != kept_ms || has_mark(before) != is_marked(longest_ms);
         if is_valid {
-            let owner = match by {
-                Resumer::Client(renewal) => Owner::Client(renewal.conn),
-                Resumer::Learner(link) => Owner::Learner(link),
-            };
-            leading.sessions.move_to(session, kept.max(millis(timeout_ms)), owner, now.uptime);
+            leading.sessions.move_to(session, millis(longest_ms), owner, now.uptime);
         } else if is_open {
             tracing::warn!("session {session} expires, because its client has seen {seen}, which was lost");
             self.order_expiry(tree, log, now, session);
         }
 
         // Each of these transactions may be the last of the epoch.
-        let is_logged = self.options.peer.has_failover() && !mutation::is_on(Mutation::MovesAreNotLogged);
-        let source = || TxnSource::of_session(session);
-        if is_logged && has_longer_timeout {
-            self.append_txn(log, now, source(), |leading, _, append| {
-                let txn = Txn::CreateSession { timeout_ms };
-                append(txn, leading.sequencer.digest(tree, &txn));
-            });
+        let is_logged = has_failover && !is_guessed && !mutation::is_on(Mutation::MovesAreNotLogged);
+        if is_valid && is_changed {
+            self.log_timeout(tree, log, now, session, longest_ms);
         }
         if is_logged && self.zab.accepts_proposals() {
             let error = if is_valid { ErrorCode::BadArguments } else { ErrorCode::SessionExpired };
-            self.append_error(log, now, source(), error);
+            self.append_error(log, now, TxnSource::of_session(session), error);
         }
 
         let last = self.zab.epochs().last;
@@ -175,7 +206,49 @@ impl Replica {
                     self.clients.close_attached(session);
                 }
             }
-            (Resumer::Learner(_), _) => {}
+            (Resumer::Learner(_) | Resumer::Nobody, _) => {}
+        }
+    }
+
+    /// Logs an open session again, with another timeout.
+    pub(in crate::replica) fn log_timeout(
+        &mut self,
+        tree: &Tree,
+        log: &mut GroupCommit,
+        now: Now,
+        session: SessionId,
+        timeout_ms: i32,
+    ) {
+        self.append_txn(log, now, TxnSource::of_session(session), |leading, _, append| {
+            let txn = Txn::CreateSession { timeout_ms };
+            append(txn, leading.sequencer.digest(tree, &txn));
+        });
+    }
+
+    fn log_mark(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, session: SessionId, has_mark: bool) {
+        if self.zab.accepts_proposals()
+            && let Role::Leading(leading) = &mut self.role
+            && !leading.is_closing(session)
+            && let Some(timeout_ms) = leading.sessions.set_mark(session, has_mark)
+        {
+            self.log_timeout(tree, log, now, session, timeout_ms);
+        }
+    }
+
+    /// Activates the automatic secret, unless a session has a mark by chance, from a server that knows none. That mark is
+    /// removed first, because the session would refuse its public password.
+    pub fn activate_secret(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now) {
+        let Some(leading) = self.leading() else { return };
+        if !self.is_serving() {
+            return;
+        }
+
+        let marked: Vec<_> = marked_sessions(tree).filter(|id| !leading.is_closing(*id)).take(LOGGED_MAX).collect();
+        if marked.is_empty() {
+            self.step(now.uptime, |zab, out| zab.activate_secret(now.uptime, out));
+        }
+        for session in marked {
+            self.log_mark(tree, log, now, session, false);
         }
     }
 
@@ -192,4 +265,8 @@ impl Replica {
         self.clients.attach_resumed(session, client, since, is_logged);
         self.clients.answer_when_applied(reply.zxid, renewal, true);
     }
+}
+
+fn has_mark(timeout: Option<Duration>) -> bool {
+    timeout.is_some_and(|timeout| is_marked(timeout.as_millis() as i32))
 }

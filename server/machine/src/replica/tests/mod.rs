@@ -290,7 +290,7 @@ fn write_request(conn: ConnId, session: SessionId, xid: i32, op: OpCode, body: &
 
 /// The handshake of a client that has seen nothing.
 fn renewal(conn: ConnId, session: Option<SessionId>, timeout_ms: i32) -> Renewal {
-    Renewal { conn, session, timeout_ms, seen: Zxid::ZERO }
+    Renewal { conn, session, timeout_ms, seen: Zxid::ZERO, has_public_password: false }
 }
 
 /// Connection `conn`. Numbers from 10 on belong to core 1, the others to core 0.

@@ -522,7 +522,7 @@ fn frame(xid: i32, op: i32, body: &[u8]) -> Vec<u8> {
 }
 
 fn hello(session_id: SessionId) -> ConnectRequest<'static> {
-    static PASSWORD_OF_5: LazyLock<[u8; 16]> = LazyLock::new(|| SessionPasswords::default().issue(SessionId(5)));
+    static PASSWORD_OF_5: LazyLock<[u8; 16]> = LazyLock::new(|| SessionPasswords::default().issue(SessionId(5), false));
     ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid::ZERO,

@@ -145,13 +145,13 @@ fn the_reply_has_a_read_only_flag_only_if_the_request_had_one() {
     for (read_only, len) in [(None, 36), (Some(false), 37), (Some(true), 37)] {
         let mut rig = Rig::new();
         let a = rig.accept();
-        rig.raw(a, &ConnectRequest { read_only, ..hello(SessionId::NONE) }.to_vec());
+        rig.raw(a, &ConnectRequest { read_only, timeout_ms: 8000, ..hello(SessionId::NONE) }.to_vec());
         rig.welcome(a, Some((SessionId(0x77), 8000)));
         let bytes = rig.bytes(a);
         assert_eq!(bytes.len(), 4 + len);
         let answer = ConnectResponse::decode(&bytes[4..]).unwrap();
         assert_eq!((answer.session_id, answer.timeout_ms), (SessionId(0x77), 8000));
-        assert_eq!(answer.password, SessionPasswords::default().issue(SessionId(0x77)));
+        assert_eq!(answer.password, SessionPasswords::default().issue(SessionId(0x77), false));
         assert_eq!(answer.read_only, read_only.map(|_| false), "this server takes writes");
         assert!(rig.worker.wants_more(a));
     }
