@@ -515,7 +515,8 @@ pub const KEYS: &[Key] = &[
     java("intBufferStartingSizeBytes"),
 
     // Ensemble, election, learners.
-    ignored("tcpKeepAlive", Kind::Bool, "election connections always have TCP keep-alive"),
+    supported("tcpKeepAlive", Kind::Bool, "true",
+        "enables TCP keep-alive on election connections, so that a replaced server learns it after a partition"),
     supported("cnxTimeout", Kind::Int(1, I32), "5000", "timeout for connecting to another member, in milliseconds"),
     ignored("quorumCnxnTimeoutMs", INT, "cnxTimeout also limits the peer handshake"),
     supported("electionPortBindRetry", COUNT, "3",

@@ -20,7 +20,7 @@ use corral_engine::history::{StartPlan, StoredHistory};
 use corral_engine::snapshot::reader;
 use corral_engine::txnlog::recover_after;
 use corral_engine::{StorageError, Tree};
-use corral_machine::clients::session_passwords::marked_sessions;
+use corral_machine::requests::session_mark::marked_sessions;
 use corral_proto::{ErrorCode, Jute, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use std::path::{Path, PathBuf};
 

@@ -7,13 +7,9 @@
 //!
 //! **Not here**: the connections, and stopping (the server).
 
-use crate::roster::{Credentials, History, RECOVERY_EPOCH_GAP, hex};
 use crate::server_spec::ServerSpec;
-use corral_engine::StorageError;
 use corral_engine::history::cluster_id::ClusterId;
-use corral_engine::history::epochs::Epochs;
-use corral_proto::{ServerId, Zxid};
-use std::collections::BTreeSet;
+use corral_proto::Zxid;
 use std::fmt;
 
 const MAGIC: &[u8] = b"RTRD";
@@ -23,8 +19,8 @@ const MAGIC: &[u8] = b"RTRD";
 pub struct Retirement {
     /// The confirmed or proposed id of that ensemble.
     pub(crate) cluster_id: ClusterId,
-    /// What the survivor had when it was recovered.
-    pub(crate) history: History,
+    /// The epoch and the last transaction that the survivor had when it was recovered.
+    pub(crate) history: (u32, Zxid),
 }
 
 impl Retirement {
@@ -62,7 +58,7 @@ impl FormerEnsemble {
 
     /// Parses what `Display` has written.
     pub(crate) fn parse(text: &str) -> Option<FormerEnsemble> {
-        let mut numbers = text.split(' ').map(hex);
+        let mut numbers = text.split(' ').map(|digits| u64::from_str_radix(digits, 16).ok());
         let cluster_id = ClusterId(numbers.next()??);
         let history = (numbers.next()??.try_into().ok()?, Zxid(numbers.next()?? as i64));
         Some(FormerEnsemble { retirement: Retirement { cluster_id, history }, address: numbers.next()?? })
@@ -74,18 +70,6 @@ impl fmt::Display for FormerEnsemble {
         let Retirement { cluster_id, history: (epoch, Zxid(last)) } = self.retirement;
         write!(f, "{cluster_id} {epoch:x} {last:x} {:x}", self.address)
     }
-}
-
-/// Makes the stopped server with these `epochs`, the line `own`, and a log that ends with `last` one of the `survivors`.
-pub fn leave_ensemble(
-    epochs: &mut Epochs,
-    survivors: BTreeSet<ServerId>,
-    last: Zxid,
-    own: &ServerSpec,
-) -> Result<(), StorageError> {
-    let mut credentials = Credentials::load(0, epochs);
-    let former = credentials.leave_ensemble((epochs.current(), last), own).map(|former| former.to_string());
-    epochs.recover(survivors, former, epochs.accepted().saturating_add(RECOVERY_EPOCH_GAP), credentials.origin())
 }
 
 fn checksum(own: &ServerSpec) -> u64 {

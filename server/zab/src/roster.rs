@@ -378,6 +378,19 @@ impl fmt::Display for Credentials {
     }
 }
 
+/// Makes the stopped server with these `epochs`, the line `own`, and a log that ends with `last` one of the
+/// `survivors`.
+pub fn leave_ensemble(
+    epochs: &mut Epochs,
+    survivors: BTreeSet<ServerId>,
+    last: Zxid,
+    own: &ServerSpec,
+) -> Result<(), StorageError> {
+    let mut credentials = Credentials::load(0, epochs);
+    let former = credentials.leave_ensemble((epochs.current(), last), own).map(|former| former.to_string());
+    epochs.recover(survivors, former, epochs.accepted().saturating_add(RECOVERY_EPOCH_GAP), credentials.origin())
+}
+
 pub(crate) fn hex(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }

@@ -193,8 +193,7 @@ pub const ENTRIES: &[Entry] = &[
         names: &[session_secret::FILE],
         locations: &[DataDir],
         class: Class::History,
-        purpose: "The secret for [session passwords](../security.md#session-passwords). A member that lacks it gets it \
-                  from its leader",
+        purpose: "The automatic secret for session passwords. A member that lacks it gets it from its leader",
     },
     Entry {
         names: &[retired::FILE],

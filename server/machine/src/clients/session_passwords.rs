@@ -6,15 +6,15 @@
 //! A member issues passwords with one key and may accept further keys. Clients adopt the password in every handshake
 //! reply, so a rolling restart moves all sessions to the issuing key.
 //!
-//! By default, the key is the *automatic* secret, once all members have it. The history then records which sessions have
-//! such a password, and those refuse the public one. A session has no other state than its timeout, so that is *marked*:
-//! it is rounded up to end in the digit 7, which no other timeout does. The reply to a handshake may be lost, so an older
-//! session is marked only when its client has sent a request after that reply, or has used the new password.
+//! By default, the key is the *automatic* secret, once all members have it. Sessions with such a password get a
+//! [mark](crate::requests::session_mark), and then refuse the public one. The reply to a handshake may be lost, so an
+//! older session is marked only when its client has sent a request after that reply, or has used the new password.
 //!
 //! **Invariants**: passwords are compared in constant time. No error or description contains any part of a secret.
 //!
 //! **Not here**: reading the settings (`corral_server::auth::session_secrets`), the handshake ([`super::worker`]).
 
+use crate::requests::session_mark::marked_sessions;
 use corral_engine::Tree;
 use corral_engine::history::session_secret::SessionSecret;
 use corral_proto::SessionId;
@@ -31,26 +31,6 @@ const PUBLIC: &str = "public";
 const SECRET_CHARS_MIN: usize = 32;
 /// Bounds the work of a handshake. A rotation needs two keys.
 const KEYS_MAX: usize = 4;
-
-const MARK: i32 = 7;
-
-/// Returns true if a session with this timeout has a password from the automatic secret.
-pub fn is_marked(timeout_ms: i32) -> bool {
-    timeout_ms % 10 == MARK
-}
-
-/// The timeout that the history has for a session with this one.
-pub fn with_mark(timeout_ms: i32, has_mark: bool) -> i32 {
-    if has_mark {
-        timeout_ms + (MARK - timeout_ms % 10).rem_euclid(10)
-    } else {
-        timeout_ms - i32::from(is_marked(timeout_ms))
-    }
-}
-
-pub fn marked_sessions(tree: &Tree) -> impl Iterator<Item = SessionId> {
-    tree.sessions().iter().filter(|(_, timeout_ms)| is_marked(**timeout_ms)).map(|(id, _)| *id)
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -290,13 +270,6 @@ mod tests {
     fn a_member_without_the_secret_does_not_judge_a_marked_session() {
         let verdicts = [true, false].map(|has_mark| SessionPasswords::default().verify(ID, &[1; 16], has_mark));
         assert_eq!(verdicts, [Verdict::Unknown, Verdict::Wrong]);
-    }
-
-    #[test]
-    fn a_mark_changes_a_timeout_by_less_than_10_ms() {
-        let timeouts = [30_000, 30_007, 30_008, i32::MAX];
-        assert_eq!(timeouts.map(|ms| with_mark(ms, true)), [30_007, 30_007, 30_017, i32::MAX]);
-        assert_eq!(timeouts.map(|ms| with_mark(ms, false)), [30_000, 30_006, 30_008, i32::MAX - 1]);
     }
 
     #[test]

@@ -14,11 +14,11 @@ use super::sessions::resumption::{Resumer, Resumption};
 use super::unanswered::Unanswered;
 use super::{ReplicaOptions, TxnSource, WaitingSync, grace_period, millis};
 use crate::clients::hold::ReleaseReason;
-use crate::clients::session_passwords::is_marked;
 use crate::mutation::{self, Mutation};
 use crate::requests::reaper::Reaper;
 use crate::requests::sequencer::Sequencer;
 use crate::requests::session::{ConnId, Owner, Sessions};
+use crate::requests::session_mark::is_marked;
 use crate::traffic::namespaces::{Names, Namespaces};
 use corral_engine::Tree;
 use corral_proto::{SessionId, Zxid};
@@ -31,6 +31,8 @@ use std::time::Duration;
 /// Upper bound for the handshakes that wait for a transaction.
 /// Further clients are refused, and try another server. Each waiting one takes 24 bytes.
 const WAITING_MAX: usize = 4096;
+/// Upper bound for waiting resumptions, which take 16 MiB. Further clients are refused, and further learners dropped.
+const RESUMPTIONS_MAX: usize = 1 << 18;
 
 /// The reply to a learner's revalidation, which waits until everything up to `zxid` is applied.
 struct WaitingRenewal {
@@ -116,14 +118,23 @@ impl LeaderState {
         self.renewals.len()
     }
 
-    /// A member has reported this global session as active. A mark on its timeout says that the client has its automatic
-    /// password, unless the client has moved on.
+    /// A member has reported this global session as active. A mark on its timeout says that the client has its
+    /// automatic password, unless the client has moved on.
     pub(super) fn on_active_session(&mut self, session: SessionId, timeout_ms: i32, by: Owner, now: Duration) {
         if !self.sessions.touch(session, now) {
             self.expiry.on_dead_session();
         } else if is_marked(timeout_ms) && self.sessions.lacks_mark(session, by) {
             self.queue_resumption(Resumption::of_mark(session));
         }
+    }
+
+    /// Returns false if too many wait already.
+    pub(super) fn queue_resumption(&mut self, resumption: Resumption) -> bool {
+        let has_space = self.resumptions.len() < RESUMPTIONS_MAX;
+        if has_space {
+            self.resumptions.push_back(resumption);
+        }
+        has_space
     }
 
     /// Lets a handshake wait until `seen` is applied. Closes its connection if too many wait already.

@@ -29,6 +29,7 @@ pub mod refusal;
 pub mod scheme;
 pub mod sequencer;
 pub mod session;
+pub mod session_mark;
 pub mod shared_block;
 mod subtree;
 pub mod throttle;

@@ -10,8 +10,8 @@
 //! **Not here**: the txns that open and close sessions (the replica sequences them), clocks (`now` is an
 //! argument).
 
-use crate::clients::session_passwords::{is_marked, with_mark};
 use crate::mutation::{self, Mutation};
+use crate::requests::session_mark::{is_marked, with_mark};
 use corral_proto::{ErrorCode, ServerId, SessionId, Zxid};
 use corral_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,7 +73,7 @@ pub struct Renewal {
     pub timeout_ms: i32,
     /// The newest zxid that the client has seen.
     pub seen: Zxid,
-    /// Its password is right only if the session is not [marked](crate::clients::session_passwords).
+    /// Its password is right only if the session is not [marked](crate::requests::session_mark).
     pub has_public_password: bool,
 }
 
@@ -180,7 +180,7 @@ impl Sessions {
         Some(before)
     }
 
-    /// Adds or removes the [mark](crate::clients::session_passwords) of an open session. Returns its new timeout, if
+    /// Adds or removes the [mark](crate::requests::session_mark) of an open session. Returns its new timeout, if
     /// that has changed.
     pub(crate) fn set_mark(&mut self, id: SessionId, has_mark: bool) -> Option<i32> {
         let session = self.sessions.get_mut(&id).filter(|session| !session.closing)?;

@@ -59,7 +59,8 @@ impl Context<'_> {
             && !mutation::is_on(Mutation::RolledBackMembersCount)
     }
 
-    /// Returns true if the server with this `claim` has everything that was acknowledged under `id`, as far as is known.
+    /// Returns true if the server with this `claim` has everything that was acknowledged under `id`, as far as is
+    /// known.
     pub(super) fn has_history_of(&self, id: ServerId, claim: &Claim) -> bool {
         claim.has_history_of(id, self.roster()) && (claim.waives_floor || !self.is_below_floor(id, claim))
     }
@@ -136,8 +137,8 @@ impl Fencing {
         }
     }
 
-    /// Returns true if a quorum consists of voters that are absent or lack their history. They may have committed writes
-    /// that this leader lacks, in epochs that it does not know.
+    /// Returns true if a quorum consists of voters that are absent or lack their history. They may have committed
+    /// writes that this leader lacks, in epochs that it does not know.
     pub(crate) fn may_lack_writes(&self, context: &Context<'_>) -> bool {
         let is_intact = |id, claim: &Claim| {
             claim.history.0 > 0

@@ -51,8 +51,8 @@ impl ZabPeer {
         true
     }
 
-    /// Passes over the candidate of this peer if other voters have kept it from winning for a tick. They may know that it
-    /// lacks a write, and need this peer to elect another.
+    /// Passes over the candidate of this peer if other voters have kept it from winning for a tick. They may know that
+    /// it lacks a write, and need this peer to elect another.
     pub(super) fn end_split_election(&mut self, now: Duration, out: &mut Vec<Action>) {
         if !matches!(self.role, Role::Looking) || !self.election.is_split() {
             self.candidates.split_since = None;

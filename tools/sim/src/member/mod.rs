@@ -474,9 +474,10 @@ impl SimulatedMember {
         mut voter: ReplicaDriver<SimulatedDisk, Pipe>,
         access: &AccessOptions,
     ) -> Vec<CoreMachine<SimulatedDisk, Pipe>> {
-        let passwords = match self.settings.has_zookeeper_members {
-            true => SessionPasswords::parse("public").expect("the list is valid"),
-            false => SessionPasswords::default(),
+        let passwords = if self.settings.has_zookeeper_members {
+            SessionPasswords::parse("public").expect("the list is valid")
+        } else {
+            SessionPasswords::default()
         };
         voter.load_secret(&passwords, fingerprint((self.lives, self.index)).into());
 

@@ -11,8 +11,8 @@ use corral_engine::history::cluster_id::{ClusterId, Origin};
 use corral_engine::history::epochs::Epochs;
 use corral_proto::{ServerId, Zxid};
 use corral_zab::election::BootstrapPolicy;
-use corral_zab::retirement::{Retirement, leave_ensemble};
-use corral_zab::roster::Credentials;
+use corral_zab::retirement::Retirement;
+use corral_zab::roster::{Credentials, leave_ensemble};
 use std::collections::BTreeSet;
 use std::fs;
 

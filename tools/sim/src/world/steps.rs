@@ -11,6 +11,7 @@ use super::environment::SimulatedEnvironment;
 use super::*;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::retention::{SnapshotOutcome, conclude};
+use corral_engine::history::session_secret::SessionSecret;
 use corral_engine::snapshot::format::Footer;
 use corral_engine::snapshot::writer::{Beginning, LogDependency, write_from};
 use corral_machine::event_loop::{CoreMachine, Job, JobEvent, ReplicaDriver, TurnError};
@@ -31,6 +32,10 @@ pub(super) enum Cause {
     /// The core was woken, or has more to do.
     WakeUp,
     Timer,
+}
+
+fn secret(member: &ReplicaDriver<SimulatedDisk, Pipe>) -> Option<SessionSecret> {
+    member.replica.zab().secret()
 }
 
 /// The accepted and the current epoch of a member.
@@ -74,8 +79,7 @@ impl World {
         self.check_spinning(process, core, cause, is_due);
 
         let epochs_before = machine.driver.as_ref().map(epochs);
-        let secret = |member: &ReplicaDriver<SimulatedDisk, Pipe>| member.replica.zab().secret();
-        let secret_before = machine.driver.as_ref().map(secret);
+        let secret_before = machine.driver.as_ref().and_then(secret);
         let leader_before = machine.driver.as_ref().and_then(|member| member.replica.zab().leader());
         if core == 0 {
             self.begin_turn(index);
@@ -124,10 +128,9 @@ impl World {
 
         let calls = self.members[index].sim_disk.file_calls() - calls_before - elsewhere;
         let syncs_a_change = self.members[index].is_unsynced && machine.driver.as_ref().is_some_and(is_reconfiguring);
-        let has_reason = changes_history
-            || syncs_a_change
-            || machine.driver.as_ref().map(epochs) != epochs_before
-            || machine.driver.as_ref().map(secret) != secret_before;
+        let before = (epochs_before, secret_before);
+        let has_new_state = (machine.driver.as_ref().map(epochs), machine.driver.as_ref().and_then(secret)) != before;
+        let has_reason = changes_history || syncs_a_change || has_new_state;
         assert!(calls == 0 || has_reason, "waiting: a core makes {calls} calls on files, and has nothing new to store");
         if calls > 0 {
             process.busy_until[core] = self.now + FILE_TIME * calls as u32;
@@ -140,17 +143,7 @@ impl World {
             {
                 self.live_sessions.record_closing(began, |session| leading.is_closing(session));
             }
-            if voter.replica.zab().leader().is_some_and(|leader| Some(leader) != leader_before) {
-                self.crashes.steps.push(Step::Elected);
-            }
-            if epochs_before.is_some_and(|(accepted, _)| accepted < voter.replica.epochs().accepted) {
-                self.crashes.steps.push(Step::Promised);
-            }
-            let has_old_copies = matches!(self.plan.settings.drill, Some(Drill::Rollback | Drill::Clone));
-            assert!(
-                has_old_copies || voter.replica.zab().rollbacks() == 0,
-                "R9: an intact server counts as rolled back"
-            );
+            self.record_election(voter, leader_before, epochs_before.map(|(accepted, _)| accepted));
             self.update_model(process, voter);
         }
 
@@ -176,6 +169,23 @@ impl World {
             self.crash_if_due(index);
         }
         self.exit_if_drained(index);
+    }
+
+    /// Records the steps of an election that a turn has taken, and checks what it has concluded.
+    fn record_election(
+        &mut self,
+        voter: &ReplicaDriver<SimulatedDisk, Pipe>,
+        leader_before: Option<ServerId>,
+        accepted_before: Option<u32>,
+    ) {
+        if voter.replica.zab().leader().is_some_and(|leader| Some(leader) != leader_before) {
+            self.crashes.steps.push(Step::Elected);
+        }
+        if accepted_before.is_some_and(|accepted| accepted < voter.replica.epochs().accepted) {
+            self.crashes.steps.push(Step::Promised);
+        }
+        let has_old_copies = matches!(self.plan.settings.drill, Some(Drill::Rollback | Drill::Clone));
+        assert!(has_old_copies || voter.replica.zab().rollbacks() == 0, "R9: an intact server counts as rolled back");
     }
 
     /// Counts the turns that a core takes in a row without input, and checks their bound.

@@ -23,7 +23,7 @@ pub struct ActiveSessions {
     /// The number with which the replica confirms the report.
     pub number: ReportNumber,
     pub sessions: Vec<SessionId>,
-    /// Those of them that may be [marked](crate::clients::session_passwords) from now on.
+    /// Those of them that may be [marked](crate::requests::session_mark) from now on.
     pub to_mark: Vec<SessionId>,
 }
 

@@ -13,9 +13,10 @@
 use super::conn::{Phase, RequestKind};
 use super::incoming::Incoming;
 use super::{Port, Worker};
-use crate::clients::session_passwords::{Verdict, is_marked, with_mark};
+use crate::clients::session_passwords::Verdict;
 use crate::mutation::{self, Mutation};
 use crate::requests::session::Renewal;
+use crate::requests::session_mark::{is_marked, with_mark};
 use crate::traffic::activity::Activity;
 use crate::traffic::ranking::Measure;
 use crate::traffic::sampler::Operation;
@@ -39,8 +40,9 @@ impl Worker {
         }
 
         // A client that has seen a newer state than this server must not see the older one (R2). It waits, or tries
-        // another server. But if that state is lost, its session must end before the zxids are used again, and a restore
-        // has ended it already. This member may merely lag behind the creation of the session, so the leader decides.
+        // another server. But if that state is lost, its session must end before the zxids are used again, and a
+        // restore has ended it already. This member may merely lag behind the creation of the session, so the leader
+        // decides.
         let is_ahead = request.last_zxid_seen > tree.last_applied();
         let may_have_ended = || {
             let is_open = tree.sessions().contains_key(&request.session_id);

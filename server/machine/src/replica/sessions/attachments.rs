@@ -8,8 +8,8 @@
 //!
 //! **Not here**: the ownership in the whole ensemble, which the leader decides ([`crate::requests::session`]).
 
-use crate::clients::session_passwords::with_mark;
 use crate::requests::session::ConnId;
+use crate::requests::session_mark::with_mark;
 use corral_proto::{ErrorCode, SessionId, Txn, TxnEntry, Zxid};
 use std::collections::BTreeMap;
 

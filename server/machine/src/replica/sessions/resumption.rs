@@ -11,11 +11,10 @@
 //! **Not here**: how a move is noticed ([`super::attachments`]), and new sessions ([`super::life_cycle`]).
 
 use super::attachments::SessionClient;
-use crate::clients::session_passwords::{is_marked, marked_sessions, with_mark};
 use crate::mutation::{self, Mutation};
-use crate::replica::leading::LeaderState;
 use crate::replica::{Now, Replica, Role, TxnSource, millis};
 use crate::requests::session::{Owner, Renewal};
+use crate::requests::session_mark::{is_marked, marked_sessions, with_mark};
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
 use corral_proto::peer::PacketKind;
@@ -27,8 +26,6 @@ use std::time::Duration;
 
 /// Upper bound for the resumptions that are logged and not answered. Further ones wait.
 const LOGGED_MAX: usize = 4096;
-/// Upper bound for those that wait, which take 16 MiB. Further clients are refused, and further learners dropped.
-const WAITING_MAX: usize = 1 << 18;
 
 /// A resumption that the leader has yet to decide.
 pub(in crate::replica) struct Resumption {
@@ -51,17 +48,6 @@ pub(in crate::replica) enum Resumer {
 impl Resumption {
     pub(in crate::replica) fn of_mark(session: SessionId) -> Resumption {
         Resumption { by: Resumer::Nobody, session, timeout_ms: 0, seen: Zxid::ZERO, has_public_password: false }
-    }
-}
-
-impl LeaderState {
-    /// Returns false if too many wait already.
-    pub(in crate::replica) fn queue_resumption(&mut self, resumption: Resumption) -> bool {
-        let has_space = self.resumptions.len() < WAITING_MAX;
-        if has_space {
-            self.resumptions.push_back(resumption);
-        }
-        has_space
     }
 }
 
@@ -235,8 +221,8 @@ impl Replica {
         }
     }
 
-    /// Activates the automatic secret, unless a session has a mark by chance, from a server that knows none. That mark is
-    /// removed first, because the session would refuse its public password.
+    /// Activates the automatic secret, unless a session has a mark by chance, from a server that knows none. That mark
+    /// is removed first, because the session would refuse its public password.
     pub fn activate_secret(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now) {
         let Some(leading) = self.leading() else { return };
         if !self.is_serving() {
