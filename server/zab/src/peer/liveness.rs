@@ -258,6 +258,11 @@ impl QuorumContact {
         }
     }
 
+    /// Returns true if a quorum has answered within one and a half of the longest intervals of pings and heartbeats.
+    pub(super) fn is_current(&self, now: Duration) -> bool {
+        now <= self.confirmed_at + self.timing.check_interval * 3 / 2
+    }
+
     /// When a quorum has last answered, and after how long the leader suspects that it was deposed.
     pub(super) fn suspicion(&self) -> (Duration, Duration) {
         (self.confirmed_at, self.timing.suspects_after(&self.round_trip))

@@ -234,16 +234,25 @@ impl LearnerTimeouts {
     }
 
     /// Keeps the stamp in a learner's packet, if it has one, and measures the round trip.
-    pub(super) fn record_reply(&mut self, leadership: &Leadership, link: LinkId, message: &Message, now: Duration) {
+    pub(super) fn record_reply(
+        &mut self,
+        leadership: &Leadership,
+        is_leader: bool,
+        link: LinkId,
+        message: &Message,
+        now: Duration,
+    ) {
         if message.kind == PacketKind::Ping
             && let Some(timeouts) = self.links.get_mut(&link)
         {
             timeouts.round_trip.on_reply(message.zxid, now);
         }
 
+        // Another leader may be committing writes while no quorum answers this one.
+        let renews = if self.is_stale { self.has_observer_masters } else { !is_leader || self.contact.is_current(now) };
         if let Some(stamp) = Heartbeat::of(message).stamp
             && let Some(timeouts) = self.links.get_mut(&link)
-            && (!self.is_stale || self.has_observer_masters || timeouts.stamps.newest.is_none())
+            && (renews || timeouts.stamps.newest.is_none())
         {
             timeouts.stamps.record(stamp, leadership.possibly_committed().unwrap_or(leadership.committed()));
         }

@@ -159,6 +159,20 @@ fn seed_279_reports_no_rollback_for_a_late_packet() {
     run_seed(279, scratch().path());
 }
 
+/// Regression: a leader without a quorum went on renewing leases, so its learners lagged by up to twice `syncLimit`.
+#[test]
+fn seeds_1080_and_4807_end_the_leases_of_a_minority() {
+    for seed in [1080, 4807] {
+        run_seed(seed, scratch().path());
+    }
+}
+
+/// Regression: an observer took another server for its former leader, and dialled the silent one.
+#[test]
+fn seed_1299_moves_an_observer_to_a_master_that_answers() {
+    run_seed(1299, scratch().path());
+}
+
 /// Regression: a member led with a snapshot that held parts of transactions which no log had any more.
 #[test]
 fn a_snapshot_whose_fuzzy_range_a_power_cut_has_taken_is_replaced() {
