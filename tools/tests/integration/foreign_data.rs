@@ -145,6 +145,28 @@ fn a_member_that_has_gone_back_in_time_counts_like_an_empty_one() {
     assert!(dump(ensemble.address(2)).contains_key("/production"));
 }
 
+/// Regression: only the first one was reported.
+#[test]
+fn each_rollback_to_the_same_copy_is_counted() {
+    let mut ensemble = Ensemble::new(3, 0);
+    start_and_write(&mut ensemble, "/early");
+    let old_volume = temp_dir();
+    ensemble.kill(1);
+    copy(ensemble.dir(1), old_volume.path());
+    ensemble.start(1, &CORRAL);
+
+    for count in [1.0, 2.0] {
+        ensemble.await_all();
+        let leader = ensemble.leader();
+        commit(&ensemble, &[leader, 1], &format!("/before-{count}"));
+        ensemble.wipe(1);
+        copy(old_volume.path(), ensemble.dir(1));
+        ensemble.start(1, &CORRAL);
+        ensemble.await_all();
+        assert_eq!(metric(ensemble.address(leader), "zk_rolled_back_member_count"), count);
+    }
+}
+
 #[test]
 fn a_member_keeps_the_writes_that_a_quorum_of_old_volumes_lacks() {
     let mut ensemble = Ensemble::new(3, 0);

@@ -108,8 +108,14 @@ impl Fencing {
         let found = claims.chain([(context.me, &*context.own)]).filter(has_gone_back);
         let found: Vec<_> = found.map(|(id, claim)| (id, claim.history, claim.waives_floor)).collect();
 
+        if is_established {
+            let has_caught_up = |id| incumbents.get(&id).is_some_and(|link| context.leadership.is_synchronized(*link));
+            self.rolled_back.retain(|id, _| !has_caught_up(*id));
+        }
         for (id, history, waives_floor) in found {
-            if context.roster().covers_predecessors(id, history)
+            // Otherwise it has not caught up since it was replaced, or since its last rollback.
+            let floor = context.own.floors.as_ref().map(|floors| floors.of(id)).unwrap_or_default();
+            if context.roster().covers_predecessors(id, floor)
                 && self.rolled_back.get(&id).is_none_or(|(known, _)| *known != history)
             {
                 self.rolled_back.insert(id, (history, false));

@@ -3,8 +3,8 @@
 //!
 //! **Not here**: the roles ([`super::leading`], [`super::following`]).
 
+use super::ZabPeer;
 use super::repetition::newcomer_hint;
-use super::{Role, ZabPeer};
 use crate::action::{Action, PeerNews};
 use crate::cause::ElectionCause;
 use crate::dialect::{Designation, Dialect};
@@ -53,11 +53,10 @@ impl ZabPeer {
         if ends_synchronization {
             self.check_secret_is_supported(link);
         }
-        let is_leader = matches!(self.role, Role::Leading(_));
         self.lead(now, out, |leading, actions| {
             if matches!(message.kind, PacketKind::Ping | PacketKind::Ack) {
                 // The leader echoes the learner's timestamp in its next ping, which renews the learner's lease.
-                leading.timeouts.record_reply(&leading.leadership, is_leader, link, &message, now);
+                leading.timeouts.record_reply(&leading.leadership, link, &message, now);
             }
             leading.leadership.on_message(link, message, actions);
         });

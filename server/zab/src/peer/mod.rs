@@ -248,6 +248,8 @@ pub struct ZabPeer {
     succession: Succession,
     /// The leader under which it has last served, until it is synchronized again.
     former_leader: Option<ServerId>,
+    /// It has served in the role that it has left last.
+    has_just_served: bool,
     last_contact: Option<Duration>,
     /// The newest applied transactions. While this member serves learners, its leadership has them instead.
     history: CommittedLog,
@@ -303,6 +305,7 @@ impl ZabPeer {
             commits_early: false,
             succession: Succession::default(),
             former_leader: None,
+            has_just_served: false,
             last_contact: None,
             history,
             unapplied: RunQueue::default(),

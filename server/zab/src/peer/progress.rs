@@ -166,16 +166,21 @@ impl ZabPeer {
             role => role.leading().is_some_and(|leading| leading.leadership.is_synchronized(link)),
         };
 
+        let is_admitted = self.role.leading().is_some_and(|it| it.leadership.learners().any(|(own, ..)| own == link));
         let before = self.progress.shared.secret;
         let takes_secret = match theirs.secret {
             None => false,
             Some(secret) if self.progress.has_active_secret() => is_from_leader && shares_history && secret.is_active,
-            Some(secret) => is_from_leader || shares_history && secret.is_active,
+            Some(secret) => is_from_leader || is_admitted && secret.is_active,
         };
         if takes_secret {
             self.progress.set_secret(theirs.secret);
         }
         if !shares_history {
+            // A leader that has lost the secret must have it before it judges a password.
+            if is_from_leader && self.progress.has_active_secret() && !theirs.secret.is_some_and(|it| it.is_active) {
+                self.send_progress(link, out);
+            }
             return;
         }
 

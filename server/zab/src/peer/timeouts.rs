@@ -74,6 +74,8 @@ pub(super) struct LearnerTimeouts {
     /// The leader serves no clients, because its tree may be more than `syncLimit` behind: one of those proposals is
     /// that old, or its quorum depends on a silent replacement, so that it may have been deposed.
     pub(super) is_stale: bool,
+    /// It leads a synchronized quorum. A voter that is being synchronized answers no rounds of pings.
+    expects_rounds: bool,
     /// A stale leader goes on renewing leases only then, because an observer master without one would leave it.
     has_observer_masters: bool,
 }
@@ -121,6 +123,7 @@ impl LearnerTimeouts {
             behind_since: None,
             unconfirmed: VecDeque::new(),
             is_stale: false,
+            expects_rounds: false,
             has_observer_masters: options.has_observer_masters,
         }
     }
@@ -234,14 +237,7 @@ impl LearnerTimeouts {
     }
 
     /// Keeps the stamp in a learner's packet, if it has one, and measures the round trip.
-    pub(super) fn record_reply(
-        &mut self,
-        leadership: &Leadership,
-        is_leader: bool,
-        link: LinkId,
-        message: &Message,
-        now: Duration,
-    ) {
+    pub(super) fn record_reply(&mut self, leadership: &Leadership, link: LinkId, message: &Message, now: Duration) {
         if message.kind == PacketKind::Ping
             && let Some(timeouts) = self.links.get_mut(&link)
         {
@@ -249,7 +245,11 @@ impl LearnerTimeouts {
         }
 
         // Another leader may be committing writes while no quorum answers this one.
-        let renews = if self.is_stale { self.has_observer_masters } else { !is_leader || self.contact.is_current(now) };
+        let renews = if self.is_stale {
+            self.has_observer_masters
+        } else {
+            !self.expects_rounds || self.contact.is_current(now)
+        };
         if let Some(stamp) = Heartbeat::of(message).stamp
             && let Some(timeouts) = self.links.get_mut(&link)
             && (renews || timeouts.stamps.newest.is_none())
@@ -451,6 +451,7 @@ impl LearnerTimeouts {
 
         let may_lag = self.unconfirmed.front().is_some_and(|(_, since)| now >= *since + self.sync_timeout);
         self.is_stale = may_lag || !leadership.has_quorum_on(is_alive);
+        self.expects_rounds = leadership.has_quorum_on(|link| leadership.is_synchronized(link));
     }
 
     /// The end of the leader's own lease. If it sends no more pings, all learners have left it by then.

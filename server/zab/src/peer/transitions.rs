@@ -118,7 +118,7 @@ impl ZabPeer {
             self.candidates = Candidates::default();
             self.backoff = Backoff::default();
         }
-        self.serving = false;
+        self.has_just_served = std::mem::take(&mut self.serving);
         self.handover = None;
         out.push(Action::Transition(Transition::Left));
         self.resume_if_ready(now, out);
@@ -538,13 +538,15 @@ impl ZabPeer {
             return (leader, PeerPort::Quorum);
         }
 
+        // The host of the former leader may be gone, and then an attempt would last until its timeout.
         let mut masters: Vec<ServerId> = self.membership.ensemble().voters().filter(|voter| *voter != leader).collect();
-        // The host of the former leader or master may be gone, and then an attempt would last until its timeout. An
-        // observer cannot tell which one that is, because a master does not name its leader.
         let has_answered = |master: &ServerId| self.election.has_answered(*master);
-        let is_wary = self.former_leader.is_some() && tries + 1 < TRIES;
-        if is_wary && masters.iter().any(has_answered) && !mutation::is_on(Mutation::ObserversDialTheFormerLeader) {
-            masters.retain(has_answered);
+        if masters.len() > 1 && !mutation::is_on(Mutation::ObserversDialTheFormerLeader) {
+            masters.retain(|master| self.former_leader != Some(*master) || has_answered(master));
+            // A master does not name its leader, so that may have been another server.
+            if self.has_just_served && tries < TRIES_AFTER_TRANSFER && masters.iter().any(has_answered) {
+                masters.retain(has_answered);
+            }
         }
 
         let turn = self.options.me.0.wrapping_add(self.election.round()).wrapping_add(tries.into());
