@@ -212,7 +212,7 @@ impl Lineage {
     }
 
     /// Returns true if a later epoch has begun without the transaction `zxid`.
-    fn skips(&self, zxid: Zxid) -> bool {
+    pub(crate) fn skips(&self, zxid: Zxid) -> bool {
         zxid.counter() > 0 && self.epochs.iter().any(|start| start.previous < zxid && zxid.epoch() < start.epoch)
     }
 }

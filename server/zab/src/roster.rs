@@ -177,6 +177,11 @@ impl Roster {
         self.holders.get(&id).is_none_or(|holder| history >= holder.replaced_at)
     }
 
+    /// Returns true if only the present holder of `id` can have reached `history`.
+    pub(crate) fn is_past_predecessors(&self, id: ServerId, history: History) -> bool {
+        self.holders.get(&id).is_none_or(|holder| history > holder.replaced_at)
+    }
+
     /// Gives `id` to `incarnation`, unconfirmed. `epoch` is that of the leader's history.
     ///
     /// The appointment outranks all in this roster, and all that were made before `epoch`. A downgrade makes a server

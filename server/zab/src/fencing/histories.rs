@@ -54,8 +54,15 @@ impl Claim {
 }
 
 impl Context<'_> {
+    fn floor(&self, id: ServerId) -> History {
+        self.own.floors.as_ref().map(|floors| floors.of(id)).unwrap_or_default()
+    }
+
+    /// A floor does not count if the ensemble has gone on without it, as after a power cut with `forceSync=no`.
     fn is_below_floor(&self, id: ServerId, claim: &Claim) -> bool {
-        self.own.floors.as_ref().is_some_and(|floors| claim.history < floors.of(id))
+        let floor = self.floor(id);
+        claim.history < floor
+            && !self.own.credentials.lineage.skips(floor.1)
             && !mutation::is_on(Mutation::RolledBackMembersCount)
     }
 
@@ -114,8 +121,7 @@ impl Fencing {
         }
         for (id, history, waives_floor) in found {
             // Otherwise it has not caught up since it was replaced, or since its last rollback.
-            let floor = context.own.floors.as_ref().map(|floors| floors.of(id)).unwrap_or_default();
-            if context.roster().covers_predecessors(id, floor)
+            if context.roster().is_past_predecessors(id, context.floor(id))
                 && self.rolled_back.get(&id).is_none_or(|(known, _)| *known != history)
             {
                 self.rolled_back.insert(id, (history, false));

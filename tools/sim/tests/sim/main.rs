@@ -153,10 +153,13 @@ fn committed_writes_survive_old_volumes_clones_and_dropped_members() {
     assert_reaches("DroppedMemberStopped", 3, |seed| plans::with_static_drill(seed, Drill::Recovery));
 }
 
-/// Regression: the first packet of an abandoned link arrived after the member had synchronized on its next one.
+/// Regressions: the first packet of an abandoned link arrived late; a member gave up what a power cut had taken from
+/// the others, and reconnected; and a replacement was compared with the floor of its predecessor.
 #[test]
-fn seed_279_reports_no_rollback_for_a_late_packet() {
-    run_seed(279, scratch().path());
+fn seeds_279_793_and_1737_report_no_rollback() {
+    for seed in [279, 793, 1737] {
+        run_seed(seed, scratch().path());
+    }
 }
 
 /// Regression: a leader without a quorum went on renewing leases, so its learners lagged by up to twice `syncLimit`.
