@@ -159,6 +159,7 @@ fn each_rollback_to_the_same_copy_is_counted() {
         ensemble.await_all();
         let leader = ensemble.leader();
         commit(&ensemble, &[leader, 1], &format!("/before-{count}"));
+        ensemble.kill(1);
         ensemble.wipe(1);
         copy(old_volume.path(), ensemble.dir(1));
         ensemble.start(1, &CORRAL);
