@@ -10,7 +10,6 @@ use super::disks::verdict::best::Best;
 use super::disks::{DisksReport, Standing};
 use super::factors::{self, Factors};
 use super::judge::rule::{Disk, ranks};
-use super::probe::floors::DirReport;
 use super::probe::metrics::Floor;
 use super::saved::ReportBody;
 use crate::numbers::time;
@@ -105,19 +104,10 @@ fn read(name: &str, body: &ReportBody) -> Option<(Vec<Entry>, Vec<String>)> {
         }
         ReportBody::Floors(floors) if let Some(why) = &floors.limit => left_out(why),
         ReportBody::Floors(floors) => {
-            // The report has the risks of all its directories together, and each names its device.
-            let risks = |dir: &DirReport| {
-                let is_own = |risk: &String| {
-                    risk.split([' ', ':']).any(|word| {
-                        dir.storage.iter().any(|system| system.device.rsplit('/').next() == word.rsplit('/').next())
-                            || dir.drives.contains(word)
-                    })
-                };
-                Vec::from_iter(floors.environment.data_risks().into_iter().filter(is_own))
-            };
+            let all_risks = floors.environment.data_risks();
             let entries = floors.dir_reports.iter().map(|dir| Entry {
                 name: format!("{name}: {}", dir.dir.display()),
-                standing: standing(dir.why_volatile.is_some(), &risks(dir)),
+                standing: standing(dir.why_volatile.is_some(), dir.risks.as_ref().unwrap_or(&all_risks)),
                 ..floor_entry(
                     &dir.floor,
                     dir.block_device.as_ref(),

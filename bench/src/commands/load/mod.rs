@@ -41,7 +41,7 @@ use crate::commands::load::plan::LoadPlan;
 use crate::host::volume::VolumeGuard;
 use crate::host::{live_servers, warn_if_debug};
 use crate::results::load::checks::Check;
-use crate::results::load::threshold::Objective;
+use crate::results::load::threshold::Limits;
 use crate::results::load::{Outcome, Status};
 use crate::results::warnings::Concern;
 use corral_engine::disk::filesystem::FileSystem;
@@ -198,9 +198,9 @@ fn find_rate(
     output: Output,
     page: Option<PageFile>,
 ) -> Result<u8, Failure> {
-    let objective = Objective { p99: options.p99, thresholds: options.fail_if.clone() };
+    let limits = Limits { p99: options.p99, thresholds: options.fail_if.clone() };
     let search =
-        |run: &Run<'_>| run.with_nodes(|prepared| sweep::sweep(prepared, options, &objective, &run.progress, stop));
+        |run: &Run<'_>| run.with_nodes(|prepared| sweep::sweep(prepared, options, &limits, &run.progress, stop));
     let (mut report, Incidents { server_failed, out_of_space, warnings }) = with_workers(options, stop, search)?;
 
     let out_of_space = if report.interrupted { out_of_space } else { None };

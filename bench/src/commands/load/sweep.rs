@@ -10,7 +10,7 @@ use super::run::Prepared;
 use crate::cli::progress::Progress;
 use crate::results::load::server::Server;
 use crate::results::load::sweep::{Point, SweepReport, next_rate};
-use crate::results::load::threshold::Objective;
+use crate::results::load::threshold::Limits;
 use crate::results::load::{Outcome, members};
 use corral_measure::load::worker::OpenLoop;
 use std::sync::atomic::AtomicBool;
@@ -23,7 +23,7 @@ const FIRST: f64 = 1_000.0;
 pub(crate) fn sweep(
     prepared: &Prepared<'_>,
     options: &LoadOptions,
-    objective: &Objective,
+    limits: &Limits,
     progress: &Progress,
     stop: &AtomicBool,
 ) -> Result<SweepReport, String> {
@@ -35,7 +35,7 @@ pub(crate) fn sweep(
 
     while let Some(rate) = next_rate(&points, options.rate.unwrap_or(FIRST)) {
         let mut plan =
-            options.plan().at_rate(OpenLoop { rate, arrivals: options.arrivals() }, objective.highest_latency_limit());
+            options.plan().at_rate(OpenLoop { rate, arrivals: options.arrivals() }, limits.highest_latency_limit());
         plan.outstanding = options.outstanding.unwrap_or(plan.outstanding);
         plan.shape.seed = options.seed.wrapping_add(points.len() as u64);
         let report = match prepared.load(&plan) {
@@ -66,12 +66,12 @@ pub(crate) fn sweep(
             break;
         }
 
-        let point = Point::new(report, rate, objective);
-        progress.print_above(&point.line(objective));
+        let point = Point::new(report, rate, limits);
+        progress.print_above(&point.line(limits));
         points.push(point);
     }
 
-    let report = SweepReport::new(objective, points, interrupted, prepared.environment(&options.plan()));
+    let report = SweepReport::new(limits, points, interrupted, prepared.environment(&options.plan()));
     let incomplete = if interrupted { None } else { incomplete.or(report.incomplete.clone()) };
     Ok(SweepReport { incomplete, lost_write, servers, ..report })
 }

@@ -10,7 +10,7 @@ use crate::cli::arguments::parse_options;
 use crate::commands::load::plan::LoadPlan;
 use crate::results::load::sweep::{Point, SweepReport, next_rate};
 use crate::results::load::tests::{measured, report};
-use crate::results::load::threshold::Objective;
+use crate::results::load::threshold::Limits;
 use crate::results::load::{Environment, Kind, LoadReport, Outcome};
 use corral_measure::load::client::{Clock, Context, Pipeline, reconnect_delay};
 use corral_measure::load::intervals::Window;
@@ -115,13 +115,13 @@ pub(crate) fn sweep<S: FnMut(u64) -> u64>(
     first: f64,
     mut server: impl FnMut() -> S,
 ) -> SweepReport {
-    let objective = Objective::p99(p99);
+    let limits = Limits::p99(p99);
     let mut points = Vec::new();
     while let Some(rate) = next_rate(&points, first) {
         let report = run(&format!("{arguments} --rate {rate}"), Faults::default(), server());
-        points.push(Point::new(report, rate, &objective));
+        points.push(Point::new(report, rate, &limits));
     }
-    SweepReport::new(&objective, points, false, ENVIRONMENT.clone())
+    SweepReport::new(&limits, points, false, ENVIRONMENT.clone())
 }
 
 /// A server that replies after 1 ms, or at the end of the stall in which the request was sent.
@@ -268,7 +268,7 @@ fn a_step_with_too_few_samples_does_not_pass() {
     let point = Point::new(
         run("--duration 1s --rate 3", Faults::default(), |ms| ms + 1),
         3.0,
-        &Objective::p99(Duration::from_secs(1)),
+        &Limits::p99(Duration::from_secs(1)),
     );
     assert!(!point.held && point.undecided.is_some(), "{point:?}");
 }
@@ -286,7 +286,7 @@ fn a_growing_backlog_is_valid_but_not_sustained() {
         free_at = sent.max(free_at) + 4;
         free_at
     });
-    let point = Point::new(report.clone(), 300.0, &Objective::p99(Duration::from_secs(1)));
+    let point = Point::new(report.clone(), 300.0, &Limits::p99(Duration::from_secs(1)));
     assert_eq!((problems(&report), point.held, point.undecided), (vec![], false, None));
 }
 
@@ -295,7 +295,7 @@ fn a_sweep_does_not_take_its_limit_of_requests_in_flight_for_the_servers() {
     let bound = Duration::from_millis(100);
     let step = |outstanding: usize| {
         let arguments = format!("--duration 1s --rate 4000 --connections 1 --outstanding {outstanding}");
-        let point = Point::new(run(&arguments, Faults::default(), |sent| sent + 30), 4_000.0, &Objective::p99(bound));
+        let point = Point::new(run(&arguments, Faults::default(), |sent| sent + 30), 4_000.0, &Limits::p99(bound));
         (point.held, point.limit)
     };
     assert_eq!(step(64), (false, Some("--outstanding 64 held requests back; raise or omit it".to_owned())));

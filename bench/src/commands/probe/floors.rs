@@ -16,7 +16,9 @@ use std::sync::atomic::Ordering::Relaxed;
 impl DirReport {
     /// `None` if no round is complete.
     fn new(dir: &Path, rounds: &FloorRounds) -> Option<DirReport> {
-        let Storage { file_system, block_device, format, devices, durability, stack, .. } = Storage::inspect(dir);
+        let storage = Storage::inspect(dir);
+        let risks = Some(Machine::inspect().with_logs_on([&storage]).data_risks());
+        let Storage { file_system, block_device, format, devices, durability, stack, .. } = storage;
         let (floor, _) = rounds.floor()?;
 
         Some(DirReport {
@@ -29,6 +31,7 @@ impl DirReport {
             floor,
             stalled_time: rounds.stalled_time(),
             why_volatile: durability.volatile.map(|why| why.to_string()),
+            risks,
         })
     }
 }

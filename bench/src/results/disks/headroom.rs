@@ -39,6 +39,13 @@ pub(crate) struct Step {
     pub is_excused: bool,
 }
 
+impl Step {
+    /// A step in which no write was answered, so that each took at least its `duration`.
+    pub(crate) fn unanswered(rate_per_s: f64, duration: Duration, is_excused: bool) -> Step {
+        Step { rate_per_s, latencies: Distribution::new(&[(duration.as_nanos() as u64, 1)]), held: false, is_excused }
+    }
+}
+
 /// The result of a cell.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

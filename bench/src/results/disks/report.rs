@@ -134,9 +134,9 @@ pub(crate) struct DisksReport {
     /// See `measurements`.
     #[serde(default)]
     pub disturbed: usize,
-    /// With an objective: the measurements that began before the server had purged a snapshot.
+    /// With an objective: the number of measurements that began before the server had purged a snapshot.
     #[serde(default)]
-    pub unaged: usize,
+    pub aging_timeouts: usize,
     #[serde(default)]
     pub interrupted: bool,
     /// The cause of that: a signal, a lost host, or a volume that ran low on space.

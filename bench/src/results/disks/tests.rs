@@ -1,8 +1,10 @@
-//! Tests the decision rule on the rows of a comparison.
+//! Tests the decision rule and the search for the highest rate on scripted rounds.
 
+use super::headroom::{Objective, Search, Step};
 use super::metrics::Series;
 use super::metrics::tests::round;
 use crate::results::judge::rule::{Criterion, Rule};
+use std::time::Duration;
 
 /// A cell that freezes for 250 ms, `freezes` times per round, in `rounds` of ten rounds.
 #[derive(Clone, Copy)]
@@ -100,4 +102,20 @@ fn a_peer_can_win_but_does_not_decide_among_the_others() {
     let beside = |peer| best_with_stalls(&[own[0], own[1], peer], 2);
     assert_eq!(beside((280.0, 5_000.0)), [0, 1]);
     assert_eq!(beside((100.0, 3_000.0)), [2]);
+}
+
+#[test]
+fn a_step_without_replies_limits_the_highest_rate() {
+    let latencies = round(&[(500.0, 4_000)]).latencies;
+    let step = |rate_per_s, duration| match rate_per_s {
+        ..=2_000.0 => Step { rate_per_s, latencies: latencies.clone(), held: true, is_excused: false },
+        _ => Step::unanswered(rate_per_s, duration, false),
+    };
+    let duration = Duration::from_secs(4);
+    let mut search = Search::new(Objective { rate_per_s: 1_000.0, p99_us: 5_000.0 }, false);
+    for _ in 0..5 {
+        search = search.continued(step(1_000.0, duration), duration, |rate, time| Ok(step(rate, time))).unwrap();
+    }
+    let result = search.headroom();
+    assert_eq!((result.fits, result.sustained_per_s, result.is_lower_bound), (Some(true), Some(2_000.0), false));
 }

@@ -90,11 +90,11 @@ impl DisksReport {
             let cause = self.why_interrupted.as_ref().map_or(String::new(), |why| format!(" ({why})"));
             lines.push(format!("interrupted: some rounds are missing{cause}"));
         }
-        if self.unaged > 0 {
+        if self.aging_timeouts > 0 {
             lines.push(format!(
                 "in {}, the warm-up ended before the server had purged a snapshot, so a long-running server may be \
                  slower: increase --duration",
-                counted(self.unaged, "measurement", "measurements")
+                counted(self.aging_timeouts, "measurement", "measurements")
             ));
         }
         if self.has_too_few_rounds() && self.time_series.is_empty() {

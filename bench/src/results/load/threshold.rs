@@ -91,15 +91,15 @@ impl FromStr for Threshold {
 
 /// What a step of a sweep must meet: `--p99`, `--fail-if`, or both.
 #[derive(Clone, Debug)]
-pub(crate) struct Objective {
+pub(crate) struct Limits {
     pub p99: Option<Duration>,
     pub thresholds: Vec<Threshold>,
 }
 
-impl Objective {
+impl Limits {
     #[cfg(test)]
-    pub(crate) fn p99(limit: Duration) -> Objective {
-        Objective { p99: Some(limit), thresholds: Vec::new() }
+    pub(crate) fn p99(limit: Duration) -> Limits {
+        Limits { p99: Some(limit), thresholds: Vec::new() }
     }
 
     /// The conditions of `--fail-if`, and then that of `--p99`.

@@ -145,6 +145,8 @@ pub(crate) struct DirReport {
     #[serde(default)]
     pub stalled_time: StalledTime,
     pub why_volatile: Option<String>,
+    /// How it can lose writes. Without this list, any risk of the report may be its own.
+    pub risks: Option<Vec<String>>,
 }
 
 impl FloorsReport {

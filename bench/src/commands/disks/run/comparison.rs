@@ -70,7 +70,7 @@ pub(crate) struct Comparison<'a> {
     rounds: usize,
     measurements: usize,
     disturbed: usize,
-    unaged: usize,
+    aging_timeouts: usize,
     /// A failed teardown, which ends the run because it may affect all further measurements.
     pub why_stopped: Option<String>,
 }
@@ -113,7 +113,7 @@ impl<'a> Comparison<'a> {
             rounds: 0,
             measurements: 0,
             disturbed: 0,
-            unaged: 0,
+            aging_timeouts: 0,
             why_stopped: None,
         }
     }
@@ -202,7 +202,7 @@ impl<'a> Comparison<'a> {
                 live.measures(&Names { cells: &self.cells, dir_reports: &self.testbed.dir_reports() }.plain(index));
             }
 
-            match set_up.err().or_else(|| self.testbed.why_unusable(cell)) {
+            match set_up.err().or_else(|| self.testbed.why_replaced(cell)) {
                 _ if self.stop.load(Relaxed) => {}
                 Some(why) => self.entries[at].failed = Some(why),
                 None => self.measure_with_retry(at, pass, round, live, measure),
@@ -255,11 +255,11 @@ impl<'a> Comparison<'a> {
                 entry.pending.clear();
             }
             // An interrupt looks like a failure.
-            if self.stop.load(Relaxed) { Ok(()) } else { Err(testbed.why_unusable(cell).unwrap_or(why)) }
+            if self.stop.load(Relaxed) { Ok(()) } else { Err(testbed.why_replaced(cell).unwrap_or(why)) }
         };
         let Err(why) = attempt() else { return };
 
-        let can_retry = !self.plan.is_steady && testbed.why_unusable(cell).is_none();
+        let can_retry = !self.plan.is_steady && testbed.why_replaced(cell).is_none();
         if can_retry && attempt().is_ok() && !self.stop.load(Relaxed) {
             self.retries.push(Failure::new(entry.cell, entry.scenario, why));
         } else {
@@ -275,7 +275,7 @@ impl<'a> Comparison<'a> {
                 entry.samples[load].extend(measurement.members);
                 self.time_series.extend(measurement.time_series);
                 self.measurements += 1;
-                self.unaged += usize::from(measurement.is_unaged);
+                self.aging_timeouts += usize::from(measurement.aging_timed_out);
                 self.disturbed += usize::from(measurement.was_disturbed);
             }
         }
@@ -364,7 +364,7 @@ impl<'a> Comparison<'a> {
             },
             measurements: self.measurements,
             disturbed: self.disturbed,
-            unaged: self.unaged,
+            aging_timeouts: self.aging_timeouts,
             interrupted: self.stop.load(Relaxed),
             dir_reports,
             ..DisksReport::default()

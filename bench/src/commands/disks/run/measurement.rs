@@ -30,7 +30,7 @@ use crate::results::disks::sampling::Sampling;
 use crate::results::disks::steady::{self, TimeSeries};
 use crate::results::disks::{metrics, snapshots};
 use crate::results::load::sweep::Point;
-use crate::results::load::threshold::Objective;
+use crate::results::load::threshold::Limits;
 use crate::results::load::{Kind, Outcome};
 use corral_measure::load::intensity::Load;
 use corral_measure::load::plan::Arrivals;
@@ -51,8 +51,7 @@ pub(crate) struct Measurement {
     pub time_series: Option<TimeSeries>,
     /// True if the disks did not become idle before it, because another program used them.
     pub was_disturbed: bool,
-    /// True if the server should have been aged, and that took too long.
-    pub is_unaged: bool,
+    pub aging_timed_out: bool,
 }
 
 /// How long Apache's server is warmed up, with many requests at once.
@@ -120,9 +119,9 @@ pub(crate) fn measure(
             driver.fill_deep_tree(filling)?;
         }
     }
-    let mut is_unaged = false;
+    let mut aging_timed_out = false;
     if !is_java && subject.search.is_some() {
-        is_unaged = !driver.age((subject.samplings[0].min * 3).min(AGING_MAX))?;
+        aging_timed_out = !driver.age((subject.samplings[0].min * 3).min(AGING_MAX))?;
     } else if !is_java {
         servers.use_segment(round.segment_used, stop).map_err(|why| driver.explain(why))?;
     } else if is_new {
@@ -130,13 +129,12 @@ pub(crate) fn measure(
     }
 
     for (nth, (load, sampling)) in subject.loads.iter().zip(subject.samplings).enumerate() {
-        let first = driver.measure(*load, *sampling, round.seed, results)?;
-        if nth == 0
-            && let (Some(search), Some(first), Some(result)) = (subject.search, first, results.last_mut())
-        {
-            let step = |rate, duration| driver.step(rate, duration, round.seed);
+        let outcomes = driver.measure(*load, *sampling, round.seed, results)?;
+        if let (0, Some(search), Some(result)) = (nth, subject.search, results.last_mut()) {
+            let first = driver.judge(search.objective.rate_per_s, outcomes, &result.round);
+            let step = |rate, duration| driver.step(rate, duration, round.seed, &mut result.round);
             result.round.search = Some(search.continued(first, sampling.min, step)?);
-            result.is_unaged = is_unaged;
+            result.aging_timed_out = aging_timed_out;
         }
     }
 
@@ -170,6 +168,7 @@ struct Samples {
     outcomes: Vec<Outcome>,
     members: Vec<MemberSample>,
     ops: u64,
+    was_disturbed: bool,
 }
 
 struct LoadDriver<'a> {
@@ -227,57 +226,68 @@ impl LoadDriver<'_> {
         Ok(false)
     }
 
-    /// Measures one step of the search.
-    fn step(&self, rate: f64, duration: Duration, seed: u64) -> Result<Step, String> {
-        let step = self.measure(Load::Open(rate), Sampling { min: duration, max: duration }, seed, &mut Vec::new())?;
-        Ok(step.expect("a search has a limit"))
+    /// Measures one step of the search, which follows `round`.
+    fn step(&self, rate_per_s: f64, duration: Duration, seed: u64, round: &mut metrics::Round) -> Result<Step, String> {
+        let mut samples = Samples::default();
+        self.sample_when_idle(Load::Open(rate_per_s), Sampling { min: duration, max: duration }, seed, &mut samples)?;
+        if samples.ops == 0 {
+            return Ok(Step::unanswered(rate_per_s, duration, self.stop.load(Relaxed)));
+        }
+
+        let own = self.summary(&samples);
+        // A step may overload the server on purpose, which explains all its other warnings and its failed writes.
+        round.problems.extend(own.problems.get(&Kind::SharedDisk));
+        Ok(self.judge(rate_per_s, samples.outcomes, &own))
     }
 
-    /// Measures one load, and judges it if it is a rate and there is a limit. If any write has succeeded, the result is
-    /// added to `results` even after an error.
+    /// Judges the loads at one rate, which `round` sums up.
+    fn judge(&self, rate_per_s: f64, outcomes: Vec<Outcome>, round: &metrics::Round) -> Step {
+        let limits = Limits { p99: self.options.p99, thresholds: Vec::new() };
+        let judged = outcomes.into_iter().map(|outcome| Point::new(outcome.report, rate_per_s, &limits));
+        // A part with too few writes for a p99 is no miss. Its latencies still count.
+        let missed: Vec<Point> = judged.filter(|point| !point.held && point.undecided.is_none()).collect();
+        let is_excused = self.stop.load(Relaxed)
+            || round.problems.contains(&Kind::SharedDisk)
+            || missed.iter().all(|point| point.generator_was_limit);
+        Step { rate_per_s, latencies: round.latencies.clone(), held: missed.is_empty(), is_excused }
+    }
+
+    /// Measures one load. If any write has succeeded, the result is added to `results` even after an error.
     fn measure(
         &self,
         load: Load,
         sampling: Sampling,
         seed: u64,
         results: &mut Vec<Measurement>,
-    ) -> Result<Option<Step>, String> {
-        let Subject { cell, index, scenario, .. } = self.subject;
-        let was_disturbed = !self.servers.settle(cell)?;
-
-        let plan = self.plan(load, sampling, seed);
+    ) -> Result<Vec<Outcome>, String> {
         let mut samples = Samples::default();
-        let ended = self.servers.with_noise(scenario.noise, cell, || self.sample(&plan, sampling, &mut samples));
+        let ended = self.sample_when_idle(load, sampling, seed, &mut samples);
         if samples.ops == 0 {
-            let no_writes = self.explain(format!("no write succeeded under the load {load}"));
-            ended?;
-            return Err(no_writes);
+            return ended.and(Err(self.explain(format!("no write succeeded under the load {load}"))));
         }
 
-        let time_series = match samples.outcomes.last() {
-            Some(outcome) if self.options.steady.is_some() => Some(TimeSeries::of(index, scenario, load, outcome)),
-            _ => None,
-        };
+        let round = self.summary(&samples);
+        let Samples { outcomes, members, was_disturbed, .. } = samples;
+        let steady = outcomes.last().filter(|_| self.options.steady.is_some());
+        let time_series =
+            steady.map(|outcome| TimeSeries::of(self.subject.index, self.subject.scenario, load, outcome));
+        results.push(Measurement { round, members, time_series, was_disturbed, aging_timed_out: false });
+        ended.map(|()| outcomes)
+    }
+
+    fn sample_when_idle(&self, load: Load, sampling: Sampling, seed: u64, samples: &mut Samples) -> Result<(), String> {
+        let Subject { cell, scenario, .. } = self.subject;
+        samples.was_disturbed = !self.servers.settle(cell)?;
+        let plan = self.plan(load, sampling, seed);
+        self.servers.with_noise(scenario.noise, cell, || self.sample(&plan, sampling, samples))
+    }
+
+    fn summary(&self, samples: &Samples) -> metrics::Round {
         let mut round = metrics::Round::of(&samples.outcomes);
-        if matches!(scenario.noise, Noise::Writer(_) | Noise::Filler) {
+        if matches!(self.subject.scenario.noise, Noise::Writer(_) | Noise::Filler) {
             round.problems.remove(&Kind::SharedDisk);
         }
-        let step = match (load, self.options.p99) {
-            (Load::Open(rate_per_s), p99 @ Some(_)) => {
-                let objective = Objective { p99, thresholds: Vec::new() };
-                let judged =
-                    samples.outcomes.into_iter().map(|outcome| Point::new(outcome.report, rate_per_s, &objective));
-                // A part with too few writes for a p99 is no miss. Its latencies still count.
-                let missed: Vec<Point> = judged.filter(|point| !point.held && point.undecided.is_none()).collect();
-                let is_excused = self.stop.load(Relaxed)
-                    || round.problems.contains(&Kind::SharedDisk)
-                    || missed.iter().all(|point| point.generator_was_limit);
-                Some(Step { rate_per_s, latencies: round.latencies.clone(), held: missed.is_empty(), is_excused })
-            }
-            _ => None,
-        };
-        results.push(Measurement { round, members: samples.members, time_series, was_disturbed, is_unaged: false });
-        ended.map(|()| step)
+        round
     }
 
     fn plan(&self, load: Load, sampling: Sampling, seed: u64) -> LoadPlan {

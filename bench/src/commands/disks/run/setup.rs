@@ -49,18 +49,17 @@ impl Mount {
 
 /// A configuration whose teardown is pending. That runs at the latest when this is dropped.
 #[derive(Debug)]
-pub(super) struct Active {
+pub(super) struct Setup {
     configuration: Configuration,
     /// `None` after the teardown.
     before: Option<Mount>,
-    mount_table: Vec<u8>,
     is_set_up: bool,
     stop: Arc<AtomicBool>,
 }
 
-impl Active {
+impl Setup {
     /// Runs nothing yet. Fails if the commands would format or unmount what somebody else has mounted.
-    pub(super) fn new(configuration: &Configuration, stop: &Arc<AtomicBool>) -> Result<Active, String> {
+    pub(super) fn new(configuration: &Configuration, stop: &Arc<AtomicBool>) -> Result<Setup, String> {
         let Configuration { name, dir, setup, teardown } = configuration;
         let before = Mount::of(dir)?;
         let is_destructive = |command: &String| command.contains("umount") || command.contains("mkfs");
@@ -70,13 +69,7 @@ impl Active {
                 "{dir} is already mounted: the commands of {name:?} would erase or unmount it; if you want that, unmount it first"
             ));
         }
-        Ok(Active {
-            configuration: configuration.clone(),
-            before: Some(before),
-            mount_table: mount_table(),
-            is_set_up: false,
-            stop: stop.clone(),
-        })
+        Ok(Setup { configuration: configuration.clone(), before: Some(before), is_set_up: false, stop: stop.clone() })
     }
 
     pub(super) fn name(&self) -> &str {
@@ -106,8 +99,9 @@ impl Active {
         let may_unmount = teardown
             .iter()
             .any(|command| command.contains("umount") || before.is_mount_point && !self.stop.load(Relaxed));
-        if !self.is_set_up && may_unmount && mount_table() == self.mount_table {
-            print_stderr(&format!("WARNING: skipped the teardown of {name:?}, because its setup has mounted nothing"));
+        if !self.is_set_up && may_unmount && Mount::of(dir)?.id == before.id {
+            let dir = dir.display();
+            print_stderr(&format!("WARNING: skipped the teardown of {name:?}: its setup has mounted nothing at {dir}"));
             return Ok(());
         }
         let ended = teardown.as_ref().map_or(Ok(()), |command| run(command, &self.stop, TEARDOWN_GRACE));
@@ -122,16 +116,12 @@ impl Active {
     }
 }
 
-impl Drop for Active {
+impl Drop for Setup {
     fn drop(&mut self) {
         if let Err(why) = self.tear_down() {
             print_stderr(&format!("WARNING: {why}"));
         }
     }
-}
-
-fn mount_table() -> Vec<u8> {
-    std::fs::read("/proc/self/mountinfo").unwrap_or_default()
 }
 
 /// Runs a command in a shell that ends at the first error. It is terminated if it outlasts `stop` by `grace`. An error
@@ -180,9 +170,9 @@ fn run(command: &str, stop: &AtomicBool, grace: Duration) -> Result<(), String> 
 mod tests {
     use super::*;
 
-    fn active(dir: &Path, setup: &str, teardown: &str, is_stopped: bool) -> Result<Active, String> {
+    fn commands(dir: &Path, setup: &str, teardown: &str, is_stopped: bool) -> Result<Setup, String> {
         let [setup, teardown] = [setup, teardown].map(|command| Some(command.to_owned()));
-        Active::new(&Configuration { name: "a".into(), dir: dir.into(), setup, teardown }, &Arc::new(is_stopped.into()))
+        Setup::new(&Configuration { name: "a".into(), dir: dir.into(), setup, teardown }, &Arc::new(is_stopped.into()))
     }
 
     #[test]
@@ -196,7 +186,7 @@ mod tests {
             let trace = dir.path().join("torn down");
             let teardown = format!("touch {}", corral_engine::shell::quoted(&trace.to_string_lossy()));
 
-            let why = active(dir.path(), setup, &teardown, is_stopped).unwrap().set_up().unwrap_err();
+            let why = commands(dir.path(), setup, &teardown, is_stopped).unwrap().set_up().unwrap_err();
             assert!(why.starts_with(expected), "{why}");
             assert!(trace.exists(), "{setup}");
         }
@@ -204,12 +194,12 @@ mod tests {
 
     #[test]
     fn nothing_runs_on_a_mount_that_the_commands_would_destroy() {
-        let why = active("/proc".as_ref(), "true", "echo umount", false).unwrap_err();
+        let why = commands("/proc".as_ref(), "true", "echo umount", false).unwrap_err();
         assert!(why.starts_with("/proc is already mounted: "), "{why}");
-        assert_eq!(active("/proc".as_ref(), "true", "true", false).unwrap().set_up(), Ok(()));
+        assert_eq!(commands("/proc".as_ref(), "true", "true", false).unwrap().set_up(), Ok(()));
 
         let dir = corral_testkit::temp_dir();
-        let mut refused = active(dir.path(), "false", "echo umount; false", false).unwrap();
+        let mut refused = commands(dir.path(), "false", "echo umount; false", false).unwrap();
         assert!(refused.set_up().is_err());
         assert_eq!(refused.tear_down(), Ok(()), "the teardown has not run");
     }

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: one directory ([`crate::results::disks::directory`]); the servers.
 
-use super::setup::Active;
+use super::setup::Setup;
 use crate::commands::probe::FloorRounds;
 use crate::host::Machine;
 use crate::host::placement::Placement;
@@ -109,10 +109,10 @@ pub(crate) struct TargetDirs {
     target_dirs: Vec<TargetDir>,
     /// The description of each cell.
     pub cells: Vec<CellReport>,
-    /// It watches the volumes of `active`, and so is dropped first.
+    /// It watches the volumes of `setup`, and so is dropped first.
     guard: Option<VolumeGuard>,
     /// The named configuration whose setup has begun.
-    active: Option<Active>,
+    setup: Option<Setup>,
     stop: Arc<AtomicBool>,
 }
 
@@ -126,20 +126,20 @@ impl TargetDirs {
         let reports = cells.iter().map(|cell| CellReport::new(cell, None, None)).collect();
         let mut all = TargetDirs { cells: reports, stop: stop.clone(), ..TargetDirs::default() };
         for configuration in once(cells.iter().map(|cell| cell.configuration.as_ref())) {
-            let mut active = configuration.map(|configuration| Active::new(configuration, stop)).transpose()?;
-            active.as_mut().map(Active::set_up).transpose()?;
+            let mut setup = configuration.map(|configuration| Setup::new(configuration, stop)).transpose()?;
+            setup.as_mut().map(Setup::set_up).transpose()?;
             let is_own = |cell: &&Cell| cell.configuration.as_ref() == configuration;
             for dir in once(cells.iter().filter(is_own).flat_map(Cell::dirs)) {
                 check(dir, is_steady)?;
                 let mut target_dir = TargetDir::new(dir, log_block);
                 target_dir.has_log = cells.iter().filter(is_own).flat_map(Cell::log_dirs).any(|log| log == dir);
-                target_dir.dir_report.configuration = active.as_ref().map(|active| active.name().to_owned());
+                target_dir.dir_report.configuration = setup.as_ref().map(|setup| setup.name().to_owned());
                 all.target_dirs.push(target_dir);
             }
             for (index, cell) in cells.iter().enumerate().filter(|(_, cell)| is_own(cell)) {
                 all.cells[index] = all.describe(cell);
             }
-            active.as_mut().map(Active::tear_down).transpose()?;
+            setup.as_mut().map(Setup::tear_down).transpose()?;
         }
 
         // All floors have the same size, so that the disks can be compared.
@@ -156,7 +156,7 @@ impl TargetDirs {
     pub(super) fn set_up(&mut self, cell: &Cell) -> Result<(), String> {
         let Some(configuration) = &cell.configuration else { return Ok(()) };
         let before: Vec<_> = self.target_dirs.iter().map(|target_dir| mounted(&target_dir.dir)).collect();
-        self.active.insert(Active::new(configuration, &self.stop)?).set_up()?;
+        self.setup.insert(Setup::new(configuration, &self.stop)?).set_up()?;
 
         // A file system that is mounted again may get another number.
         for (target_dir, before) in self.target_dirs.iter_mut().zip(before) {
@@ -171,7 +171,7 @@ impl TargetDirs {
 
     pub(super) fn tear_down(&mut self) -> Result<(), String> {
         self.guard = None;
-        self.active.take().map_or(Ok(()), |mut active| active.tear_down())
+        self.setup.take().map_or(Ok(()), |mut setup| setup.tear_down())
     }
 
     pub(super) fn dir_reports(&self) -> Vec<DirReport> {
@@ -185,9 +185,9 @@ impl TargetDirs {
 
     /// Measures the logs of the configuration that is set up, or else those that belong to none.
     pub(super) fn measure_floors(&mut self, seed: u64) {
-        let active = self.active.as_ref().map(Active::name);
+        let setup = self.setup.as_ref().map(Setup::name);
         for target_dir in &mut self.target_dirs {
-            if target_dir.has_log && target_dir.dir_report.place().configuration == active {
+            if target_dir.has_log && target_dir.dir_report.place().configuration == setup {
                 target_dir.measure_floor(seed, &self.stop);
             }
         }

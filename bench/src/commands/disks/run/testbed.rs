@@ -42,9 +42,9 @@ impl Testbed {
         }
     }
 
-    /// Why `cell` cannot use its directories. Other hosts check theirs when they connect, and whenever they start a
+    /// Says so if a directory of `cell` has been replaced. Other hosts check theirs when they connect, and whenever they start a
     /// server.
-    pub(super) fn why_unusable(&self, cell: &Cell) -> Option<String> {
+    pub(super) fn why_replaced(&self, cell: &Cell) -> Option<String> {
         match self {
             Testbed::Local(target_dirs) => target_dirs.why_replaced(cell),
             Testbed::Remote(_) => None,

@@ -8,7 +8,7 @@ pub(crate) use step::Point;
 
 use super::members;
 use super::server::Server;
-use super::threshold::Objective;
+use super::threshold::Limits;
 use super::{Environment, Status};
 use crate::cli::output::SCHEMA;
 use crate::numbers::{listed, rate, time};
@@ -61,12 +61,7 @@ pub(crate) struct SweepReport {
 }
 
 impl SweepReport {
-    pub(crate) fn new(
-        objective: &Objective,
-        points: Vec<Point>,
-        interrupted: bool,
-        environment: Environment,
-    ) -> SweepReport {
+    pub(crate) fn new(limits: &Limits, points: Vec<Point>, interrupted: bool, environment: Environment) -> SweepReport {
         let (sustained_per_s, broken_per_s) = course::bounds(&points);
         let at_limit = |point: &&Point| Some(point.target_per_s) == broken_per_s && !point.held;
         let mut report = SweepReport {
@@ -74,8 +69,8 @@ impl SweepReport {
             schema: SCHEMA,
             command: String::new(),
             loop_kind: "open".to_owned(),
-            p99_bound_us: objective.p99.map(|limit| limit.as_secs_f64() * 1e6),
-            fail_if: objective.thresholds.iter().map(|threshold| threshold.text.clone()).collect(),
+            p99_bound_us: limits.p99.map(|limit| limit.as_secs_f64() * 1e6),
+            fail_if: limits.thresholds.iter().map(|threshold| threshold.text.clone()).collect(),
             sustained_per_s,
             broken_per_s,
             generator_was_limit: points.iter().filter(at_limit).any(|point| point.generator_was_limit),
@@ -119,7 +114,7 @@ impl SweepReport {
     }
 
     /// What a rate had to meet, such as `set.p99 <= 5ms and errors <= 0.1%`.
-    fn objective(&self) -> String {
+    fn limits(&self) -> String {
         let p99 = self.p99_bound_us.map(|us| format!("p99 <= {}", time(us)));
         listed(&Vec::from_iter(
             p99.into_iter().chain(self.fail_if.iter().map(|condition| condition.replace('>', "<="))),
@@ -187,7 +182,7 @@ impl SweepReport {
         let is_plural = self.environment.storage.is_none() && self.environment.hosts.len() > 1;
         let sustains = if is_plural { "sustain" } else { "sustains" };
         let what = self.environment.parameters.operations();
-        let within = self.objective();
+        let within = self.limits();
         let fact = match (self.why_not_valid(), self.sustained_per_s.map(rate), self.broken_per_s.map(rate)) {
             _ if let Some(loss) = &self.lost_write => loss.clone(),
             (Some(why), Some(low), _) if self.has_valid_lower_bound() => {
@@ -222,20 +217,20 @@ mod tests {
     use std::time::Duration;
 
     /// A step of 1,000 requests with a p99 of 990 µs, and without problems.
-    fn step(rate: f64, objective: &Objective) -> Point {
+    fn step(rate: f64, limits: &Limits) -> Point {
         let mut report = report(Some(500.0), |_| ());
         report.problems.clear();
-        Point::new(report, rate, objective)
+        Point::new(report, rate, limits)
     }
 
-    fn text(objective: &Objective, points: Vec<Point>) -> String {
+    fn text(limits: &Limits, points: Vec<Point>) -> String {
         let environment = report(Some(500.0), |_| ()).environment;
-        SweepReport::new(objective, points, false, environment).document().text(true, None, usize::MAX)
+        SweepReport::new(limits, points, false, environment).document().text(true, None, usize::MAX)
     }
 
     #[test]
     fn a_search_that_the_generator_limited_states_a_lower_bound() {
-        let bound = &Objective::p99(Duration::from_millis(5));
+        let bound = &Limits::p99(Duration::from_millis(5));
         for is_limited in [true, false] {
             let outage = Point::new(report(Some(500.0), |_| ()), 520.0, bound);
             let failed = Point { generator_was_limit: is_limited, ..outage };
@@ -249,29 +244,29 @@ mod tests {
 
     #[test]
     fn a_search_during_which_a_member_restarted_is_not_valid() {
-        let objective = Objective::p99(Duration::from_millis(5));
-        let mut points = vec![step(400.0, &objective), step(500.0, &objective)];
+        let limits = Limits::p99(Duration::from_millis(5));
+        let mut points = vec![step(400.0, &limits), step(500.0, &limits)];
         points[0].by_server = vec![Member { host: "b".into(), down_at_end: true, ..Member::default() }];
 
-        let sweep = SweepReport::new(&objective, points, false, report(None, |_| ()).environment);
+        let sweep = SweepReport::new(&limits, points, false, report(None, |_| ()).environment);
         let why = sweep.why_not_valid().unwrap();
         assert!(why.starts_with("server b was not serving"), "{why}");
     }
 
     #[test]
     fn the_verb_agrees_with_several_servers() {
-        let objective = Objective::p99(Duration::from_millis(5));
+        let limits = Limits::p99(Duration::from_millis(5));
         let mut environment = report(None, |_| ()).environment;
         environment.storage = None;
         environment.hosts = vec!["a:1".to_owned(), "b:1".to_owned()];
 
-        let (headline, _) = SweepReport::new(&objective, vec![step(500.0, &objective)], false, environment).headline();
+        let (headline, _) = SweepReport::new(&limits, vec![step(500.0, &limits)], false, environment).headline();
         assert!(headline.starts_with("a:1 and b:1 sustain at least 500 "), "{headline}");
     }
 
     #[test]
     fn a_search_with_short_loads_says_so() {
-        let bound = &Objective::p99(Duration::from_millis(5));
+        let bound = &Limits::p99(Duration::from_millis(5));
         for (log_segments, is_short) in [(Some(0), true), (Some(1), false), (None, false)] {
             let table = text(bound, vec![Point { log_segments, ..step(500.0, bound) }]);
             assert_eq!(table.contains("a longer --duration may find a lower rate"), is_short, "{table}");
@@ -287,18 +282,18 @@ mod tests {
             ("set.p99.9 > 5ms", "undecided: set.p99.9 was not measured (limit 5 ms): 100 samples are too few"),
             ("list.p50 > 1s", "undecided: list.p50 was not measured"),
         ] {
-            let objective = Objective { p99: None, thresholds: vec![condition.parse().unwrap()] };
-            let found = step(500.0, &objective).verdict(None);
+            let limits = Limits { p99: None, thresholds: vec![condition.parse().unwrap()] };
+            let found = step(500.0, &limits).verdict(None);
             assert!(found.starts_with(verdict), "{condition}: {found}");
         }
     }
 
     #[test]
     fn too_few_samples_raise_the_first_rate_and_end_a_descent() {
-        let rare = Objective { p99: None, thresholds: vec!["list.p99 > 5ms".parse().unwrap()] };
+        let rare = Limits { p99: None, thresholds: vec!["list.p99 > 5ms".parse().unwrap()] };
         assert_eq!(next_rate(&[step(10.0, &rare)], 10.0), Some(40.0));
 
-        let strict = Objective::p99(Duration::from_micros(500));
+        let strict = Limits::p99(Duration::from_micros(500));
         let points = vec![step(40.0, &strict), step(40.0, &strict), step(20.0, &rare)];
         assert_eq!(next_rate(&points, 40.0), None);
         let table = text(&strict, points);
@@ -311,7 +306,7 @@ mod tests {
     /// Regression: the rate grew until the server was overloaded.
     #[test]
     fn a_first_step_whose_writes_could_not_be_checked_ends_the_search() {
-        let passed = step(10.0, &Objective::p99(Duration::from_millis(5)));
+        let passed = step(10.0, &Limits::p99(Duration::from_millis(5)));
         let unchecked = Point { held: false, undecided: Some("the writes were not checked".to_owned()), ..passed };
         assert_eq!(next_rate(&[unchecked], 10.0), None);
     }
@@ -319,7 +314,7 @@ mod tests {
     /// Regression: the search halved the rate until the few requests of a step missed the stalls.
     #[test]
     fn a_latency_that_does_not_fall_with_the_rate_ends_the_search() {
-        let strict = Objective::p99(Duration::from_micros(500));
+        let strict = Limits::p99(Duration::from_micros(500));
         let search = |first| {
             let mut points = Vec::new();
             while let Some(rate) = next_rate(&points, first) {
@@ -338,7 +333,7 @@ mod tests {
     /// Regression: a sweep on a busy machine had no warnings.
     #[test]
     fn the_warnings_of_the_deciding_steps_appear_once() {
-        let bound = &Objective::p99(Duration::from_millis(5));
+        let bound = &Limits::p99(Duration::from_millis(5));
         let busy = |rate| {
             let mut point = step(rate, bound);
             point.warnings.add(Concern::SharedCores, ["the CPUs were busy".to_owned()]);

@@ -5,7 +5,7 @@
 use crate::numbers::{counted, rate, short, time};
 use crate::results::load::checks::{Check, Unit};
 use crate::results::load::members::Member;
-use crate::results::load::threshold::Objective;
+use crate::results::load::threshold::Limits;
 use crate::results::load::{LoadReport, Parameters, Status};
 use crate::results::warnings::{Concern, Warnings};
 use corral_measure::load::latency::Latency;
@@ -54,8 +54,8 @@ pub(crate) struct Point {
 
 impl Point {
     /// Judges a load with this target `rate`.
-    pub(crate) fn new(mut report: LoadReport, rate: f64, objective: &Objective) -> Point {
-        report.conditions = objective.all().map(|threshold| Check::of_run(&threshold, &report)).collect();
+    pub(crate) fn new(mut report: LoadReport, rate: f64, limits: &Limits) -> Point {
+        report.conditions = limits.all().map(|threshold| Check::of_run(&threshold, &report)).collect();
         let checks = &report.conditions;
         let held = report.verdict().status == Status::Passed && !report.fell_behind();
 
@@ -71,7 +71,7 @@ impl Point {
         };
         let limit = match report.quota() {
             Some(quota) => Some(quota.why.clone()),
-            None => held_back(&report, rate, objective).or(excused),
+            None => held_back(&report, rate, limits).or(excused),
         };
         let is_generator_slow = report.problems.iter().any(|problem| problem.kind.is_generators());
 
@@ -96,7 +96,7 @@ impl Point {
             errors: report.errors.total,
             reconnects: Some(report.reconnects),
             log_segments: report.log_segments(),
-            conditions: checks[..objective.thresholds.len()].to_vec(),
+            conditions: checks[..limits.thresholds.len()].to_vec(),
             by_server: report.by_server.clone(),
             failures: failures.map(|problem| problem.why.clone()).collect(),
             warnings,
@@ -135,20 +135,20 @@ impl Point {
     }
 
     /// The point as one line.
-    pub(crate) fn line(&self, objective: &Objective) -> String {
+    pub(crate) fn line(&self, limits: &Limits) -> String {
         let [median, p99] = [self.latency_us.p50, self.latency_us.p99].map(|us| us.map_or("n/a".to_owned(), time));
-        let verdict = self.verdict(objective.p99.map(|limit| limit.as_secs_f64() * 1e6));
+        let verdict = self.verdict(limits.p99.map(|limit| limit.as_secs_f64() * 1e6));
         format!("{} requests/s: median {median}, p99 {p99}: {verdict}", rate(self.target_per_s))
     }
 }
 
 /// Says so if the server met the latency limit for the requests that it received, and more of them could have been in
 /// flight within that limit.
-fn held_back(report: &LoadReport, rate: f64, objective: &Objective) -> Option<String> {
+fn held_back(report: &LoadReport, rate: f64, limits: &Limits) -> Option<String> {
     let Parameters { connections, outstanding, .. } = report.environment.parameters;
     let from_send_s = report.latency_from_send_us.as_ref()?.p99_or_max()? / 1e6;
 
-    let is_within = from_send_s <= objective.lowest_latency_limit().as_secs_f64();
+    let is_within = from_send_s <= limits.lowest_latency_limit().as_secs_f64();
     let is_full = rate * from_send_s >= (connections * outstanding) as f64 / 2.0;
     (is_within && is_full).then(|| format!("--outstanding {outstanding} held requests back; raise or omit it"))
 }
