@@ -4,11 +4,10 @@
 //! ranking are those of production.
 
 use super::disk::{BATCH_MAX, Disk, Model, Spec, log_normal};
+use crate::cli::arguments::parse_options;
 use crate::commands::disks::DisksOptions;
 use crate::commands::disks::run::comparison::Comparison;
-use crate::commands::disks::run::measurement::Measurement;
 use crate::commands::disks::run::target_dirs::TargetDirs;
-use crate::commands::disks::run::testbed::Testbed;
 use crate::host::Machine;
 use crate::results::disks::DisksReport;
 use crate::results::disks::headroom::{Objective, Step};
@@ -17,9 +16,6 @@ use crate::results::disks::plan::Plan;
 use crate::results::disks::ranking::CellReport;
 use corral_measure::load::intensity::Load;
 use corral_measure::statistics::latencies::Distribution;
-
-use crate::{Cli, Command};
-use clap::Parser;
 use hdrhistogram::Histogram;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -46,8 +42,7 @@ pub(super) struct Simulation {
 
 impl Simulation {
     pub(super) fn new(arguments: &str, specs: &[Spec], is_noisy: bool) -> Simulation {
-        let cli = Cli::parse_from(format!("corral-bench disks {arguments}").split(' '));
-        let Command::Disks(options) = cli.command else { unreachable!() };
+        let options: DisksOptions = parse_options(arguments).unwrap();
         let mut plan = options.plan().unwrap();
         // A host with many cores would have a third default load.
         plan.loads.truncate(2);
@@ -115,19 +110,19 @@ impl Simulation {
                     let first = judged(rate_per_s, round.latencies.clone(), p99_us);
                     round.search = Some(search.continued(first, sampling.min, step)?);
                 }
-                results.push(Measurement { round, ..Measurement::default() });
+                results.push(round);
             }
             Ok(())
         });
 
-        comparison.report(Machine::default(), Vec::new()).concluded()
+        comparison.report(Machine::default()).concluded()
     }
 }
 
-fn testbed(plan: &Plan) -> Testbed {
+fn testbed(plan: &Plan) -> Box<TargetDirs> {
     let mut target_dirs = TargetDirs::default();
-    target_dirs.cells = plan.cells.iter().map(|cell| CellReport::new(cell, None, None)).collect();
-    Testbed::Local(Box::new(target_dirs))
+    target_dirs.cells = plan.cells.iter().map(CellReport::new).collect();
+    Box::new(target_dirs)
 }
 
 /// The latencies of an open loop, and whether their p99 meets the limit.
@@ -207,10 +202,10 @@ fn an_interrupted_pass_counts_for_no_cell() {
     comparison.run(None, |_| (), &mut |_, _, _, _, results| {
         visits += 1;
         stop.store(visits == 6, std::sync::atomic::Ordering::Relaxed);
-        results.push(Measurement { round: Round::new(&[(1_000, 10)], 10, 1.0), ..Measurement::default() });
+        results.push(Round::new(&[(1_000, 10)], 10, 1.0));
         Ok(())
     });
-    let report = comparison.report(Machine::default(), Vec::new());
+    let report = comparison.report(Machine::default());
     assert_eq!((report.parameters.rounds, report.measurements, report.interrupted), (2, 4, true));
 }
 

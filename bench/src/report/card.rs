@@ -7,8 +7,8 @@
 //! **Not here**: which result that is ([`crate::results::disks::verdict::best`]).
 
 use super::charts::axis::Axis;
-use super::table::NONE;
-use crate::numbers::time;
+use super::table::duration;
+use crate::results::disks::metrics::CellMetrics;
 use crate::results::disks::verdict::best::Best;
 use corral_table::is_terminal_control;
 use maud::{PreEscaped, html};
@@ -33,7 +33,8 @@ const LINE_MAX: usize = 70;
 pub(crate) fn draw(best: &Best<'_>) -> String {
     let device = plain(best.device.unwrap_or("unknown device"), NAME_MAX);
     let setup: Vec<&str> = best.file_system.into_iter().chain([best.mode]).collect();
-    let metrics = [("median", best.p50.us), ("p99", best.p99.us), ("p99.9", best.p99_9.us), ("floor", best.floor_us)];
+    let CellMetrics { p50_us, p99_us, p99_9_us, .. } = *best.metrics;
+    let metrics = [("median", Some(p50_us)), ("p99", p99_us), ("p99.9", p99_9_us), ("floor", best.floor_us)];
     let axis = Axis::log(metrics.iter().filter_map(|(_, us)| *us));
     let x = |us: f64| format!("{:.1}", MARGIN + axis.at(us) * (WIDTH - 2.0 * MARGIN));
 
@@ -41,8 +42,7 @@ pub(crate) fn draw(best: &Best<'_>) -> String {
         "1x1" => "one durable write at a time".to_owned(),
         load => format!("load {load}"),
     };
-    let text = |us: Option<f64>| us.map_or(NONE.to_owned(), time);
-    let words = metrics.map(|(name, us)| format!("{name} {}", text(us))).join(", ");
+    let words = metrics.map(|(name, us)| format!("{name} {}", duration(us))).join(", ");
 
     let svg = html! {
         svg xmlns="http://www.w3.org/2000/svg" role="img" width=(WIDTH) height="168" viewBox="0 0 480 168" {
@@ -53,13 +53,13 @@ pub(crate) fn draw(best: &Best<'_>) -> String {
             text x=(MARGIN) y="54" { (plain(&setup.join(", "), LINE_MAX)) }
             @for (nth, (name, us)) in (0..).zip(metrics) {
                 text x=(MARGIN as u32 + 115 * nth) y="82" { (name) }
-                text.value x=(MARGIN as u32 + 115 * nth) y="103" { (text(us)) }
+                text.value x=(MARGIN as u32 + 115 * nth) y="103" { (duration(us)) }
             }
             line.track x1=(MARGIN) x2=(WIDTH - MARGIN) y1="124" y2="124" {}
             @if let Some(us) = best.floor_us { line.floor x1=(x(us)) x2=(x(us)) y1="115" y2="133" {} }
-            @if let Some(us) = best.p99_9.us { line.bar x1=(x(us)) x2=(x(us)) y1="118" y2="130" {} }
-            @if let Some(us) = best.p99.us { circle.ring cx=(x(us)) cy="124" r="4" {} }
-            @if let Some(us) = best.p50.us { circle.disc cx=(x(us)) cy="124" r="5" {} }
+            @if let Some(us) = p99_9_us { line.bar x1=(x(us)) x2=(x(us)) y1="118" y2="130" {} }
+            @if let Some(us) = p99_us { circle.ring cx=(x(us)) cy="124" r="4" {} }
+            circle.disc cx=(x(p50_us)) cy="124" r="5" {}
             text x=(MARGIN) y="153" { (plain(&load, LINE_MAX / 2)) }
             text x=(WIDTH - MARGIN) y="153" text-anchor="end" { "corral-bench " (plain(best.version, LINE_MAX / 4)) }
         }
@@ -80,25 +80,18 @@ pub(crate) fn plain(text: &str, most: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::results::disks::verdict::best::Percentile;
+    use crate::results::disks::{example, verdict::DisksVerdict};
 
     #[test]
     fn the_picture_has_the_whole_result_and_no_markup_of_others() {
+        let mut report = example();
+        report.tables[0].rows[1].metrics.p99_us = Some(751.0);
         let best = Best {
-            cell: 0,
-            unlike_others: None,
-            method: String::new(),
-            tail_us: None,
             device: Some("<b>Fast & One</b>\u{7}"),
-            firmware: None,
             file_system: Some("ext4"),
-            mode: "uring-direct/dsync",
-            load: "1x1".into(),
-            p50: Percentile { us: Some(119.0), interval: None },
-            p99: Percentile { us: Some(751.0), interval: None },
-            p99_9: Percentile { us: None, interval: None },
             floor_us: Some(74.0),
             version: "1.2.3",
+            ..Best::of(&DisksVerdict::new(&report)).unwrap()
         };
         let svg = draw(&best).replace('\u{202f}', " ");
         for part in [

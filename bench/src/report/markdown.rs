@@ -6,7 +6,7 @@
 //! **Not here**: which result that is ([`crate::results::disks::verdict::best`]).
 
 use crate::numbers::{cell, grouped};
-use crate::results::disks::verdict::best::{Best, Percentile};
+use crate::results::disks::verdict::best::Best;
 use corral_table::is_terminal_control;
 
 /// The head of the table. Times are in µs.
@@ -19,9 +19,9 @@ pub(crate) fn row(best: &Best<'_>) -> String {
         code(best.firmware),
         code(best.file_system),
         code(Some(best.mode)),
-        time(best.p50, 1),
-        time(best.p99, 0),
-        time(best.p99_9, 0),
+        time(Some(best.metrics.p50_us), best.metrics.p50_interval_us, 1),
+        time(best.metrics.p99_us, best.metrics.p99_interval_us, 0),
+        time(best.metrics.p99_9_us, best.metrics.p99_9_interval_us, 0),
         cell(best.floor_us, 1),
         code(Some(best.version)),
     ];
@@ -29,8 +29,7 @@ pub(crate) fn row(best: &Best<'_>) -> String {
 }
 
 /// A time with its interval, such as `751 (640–900)`.
-fn time(percentile: Percentile, decimals: usize) -> String {
-    let Percentile { us, interval } = percentile;
+fn time(us: Option<f64>, interval: Option<(f64, f64)>, decimals: usize) -> String {
     let ends = interval.map(|(low, high)| format!(" ({}–{})", grouped(low, decimals), grouped(high, decimals)));
     cell(us, decimals) + &ends.unwrap_or_default()
 }

@@ -3,11 +3,10 @@
 use crate::results::disks::DisksReport;
 use crate::results::disks::plan::Cell;
 use crate::results::disks::report::tests::{cell, report};
-use crate::results::disks::verdict::tests::{in_dir, measured, zookeeper};
+use crate::results::disks::verdict::tests::{in_dir, measured, mounted, zookeeper};
 use crate::results::load;
 use crate::results::load::checks::Check;
 use crate::results::probe::metrics::Floor;
-use corral_engine::disk::filesystem::FileSystem;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -154,8 +153,7 @@ fn each_factor_has_a_column_and_a_risk_is_never_the_best() {
     let mut report = measured(&cells, &[("1x1", &[100.0, 200.0, 400.0].map(|us| (us, 900.0)))]);
     report.cells[0].risks = vec!["the blocks are too small".to_owned()];
     for (place, options) in report.dir_reports.iter_mut().zip(["rw,noatime", "rw,noatime,discard"]) {
-        let [dir, kind, device, options] = ["", "xfs", "sda", options].map(str::to_owned);
-        place.file_system = Some(FileSystem { dir, kind, device, options });
+        place.file_system = mounted("xfs", "sda", options);
     }
 
     let table = report.concluded().document().summary.table;
@@ -182,8 +180,7 @@ fn a_single_disk_is_first_judged_by_its_class_and_its_stalls() {
     ] {
         let mut report = measured(&[in_dir("/a")], &[("1x1", &[(p50_us, stall_us)])]);
         report.dir_reports[0].floor = Some(Floor { p50_us, ..Floor::default() });
-        let [dir, kind, device, options] = ["/a", "xfs", "sda", ""].map(str::to_owned);
-        report.dir_reports[0].file_system = Some(FileSystem { dir, kind, device, options });
+        report.dir_reports[0].file_system = mounted("xfs", "sda", "");
         assert_has(&report.document().headline, &[&format!("This disk (sda) {verdict}")]);
         let has_caveat = report.document().headline.contains("confirm it on an idle machine");
         assert_eq!(has_caveat, verdict == "stalls too long");

@@ -139,9 +139,9 @@ fn read_disks(name: &str, disks: &DisksReport) -> (Vec<Entry>, Vec<String>) {
         factors,
         highest_rate: highest_rate.unwrap_or_default(),
         method: best.method,
-        p50_us: best.p50.us.unwrap_or_default(),
-        p50_range_us: best.p50.interval,
-        tail_us: best.tail_us,
+        p50_us: best.metrics.p50_us,
+        p50_range_us: best.metrics.p50_interval_us,
+        tail_us: best.metrics.corrected_p99_us.or(best.metrics.p99_us),
         standing: standing(false, &disks.cells[best.cell].risks),
     };
     let (mut warnings, _) = disks.warnings.split(|concern| disks.is_minor(concern));

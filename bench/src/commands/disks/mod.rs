@@ -95,9 +95,9 @@ fn measure(options: &DisksOptions, plan: &Plan) -> Result<DisksReport, String> {
         Some(hosts) => hosts.prepare(plan)?,
         None => skip_unavailable(plan),
     };
-    let testbed = match &hosts {
-        Some(hosts) => Testbed::Remote(hosts.clone()),
-        None => Testbed::Local(Box::new(TargetDirs::new(&plan.cells, plan.is_steady, &stop)?)),
+    let testbed: Box<dyn Testbed> = match &hosts {
+        Some(hosts) => Box::new(hosts.clone()),
+        None => Box::new(TargetDirs::new(&plan.cells, plan.is_steady, &stop)?),
     };
 
     let mut guard =
@@ -171,7 +171,7 @@ fn compare(
     options: &DisksOptions,
     plan: &Plan,
     skipped: &[String],
-    testbed: Testbed,
+    testbed: Box<dyn Testbed>,
     output: &Output,
     stop: &Arc<AtomicBool>,
 ) -> (DisksReport, Option<String>) {
@@ -186,15 +186,12 @@ fn compare(
     let entries = plan.cells.len() * plan.scenarios.len();
     print_expected_duration(options, plan, entries);
 
-    let report = |comparison: &Comparison<'_>, cpu_busy_max_percent| {
-        let (environment, hosts) = comparison.testbed.machines();
-        DisksReport {
-            cpu_busy_percent,
-            cpu_busy_max_percent,
-            load_average: load_average.clone(),
-            skipped: skipped.to_vec(),
-            ..comparison.report(environment, hosts)
-        }
+    let report = |comparison: &Comparison<'_>, cpu_busy_max_percent| DisksReport {
+        cpu_busy_percent,
+        cpu_busy_max_percent,
+        load_average: load_average.clone(),
+        skipped: skipped.to_vec(),
+        ..comparison.report(comparison.testbed.machine())
     };
     let checkpoint = |comparison: &Comparison<'_>| {
         cpu_busy_max_percent = cpu_busy_max_percent.into_iter().chain(cpu_usage::busy_percent()).reduce(f64::max);

@@ -388,70 +388,69 @@ mod tests {
     use super::*;
     use crate::cli::arguments::parse_options;
 
-    fn options(arguments: &[&str]) -> Result<DisksOptions, String> {
-        parse_options(&arguments.join(" ")).map_err(|error| error.to_string())
+    fn options(arguments: &str) -> Result<DisksOptions, String> {
+        parse_options(arguments).map_err(|error| error.to_string())
     }
 
-    fn plan(arguments: &[&str]) -> Result<Plan, String> {
+    fn plan(arguments: &str) -> Result<Plan, String> {
         options(arguments)?.plan()
     }
 
     #[test]
     fn cells_are_all_combinations_of_the_options() {
-        let default = plan(&[]).unwrap();
+        let default = plan("").unwrap();
         assert_eq!((default.cells.len(), default.scenarios.len(), default.loads), (6, 1, default_loads(usable_cpus())));
-        assert_eq!(plan(&["--workload", "production"]).unwrap().scenarios[0].nodes, 1_000_000);
-        let many =
-            ["--log-io", "pwrite", "--log-sync", "dsync,none", "-o", "log.pipelineDepth=1,2", "-o", "snapCount=9000"];
-        assert_eq!(plan(&many).unwrap().cells.len(), 4);
-        assert_eq!(plan(&["--nodes", "10,1000", "--noise", "--load", "1x1"]).unwrap().scenarios.len(), 4);
-        assert_eq!(plan(&["--nodes", "10", "--noise", "snapshots"]).unwrap().scenarios[0].noise, Noise::Snapshots);
+        assert_eq!(plan("--workload production").unwrap().scenarios[0].nodes, 1_000_000);
+        let many = "--log-io pwrite --log-sync dsync,none -o log.pipelineDepth=1,2 -o snapCount=9000";
+        assert_eq!(plan(many).unwrap().cells.len(), 4);
+        assert_eq!(plan("--nodes 10,1000 --noise --load 1x1").unwrap().scenarios.len(), 4);
+        assert_eq!(plan("--nodes 10 --noise snapshots").unwrap().scenarios[0].noise, Noise::Snapshots);
     }
 
     #[test]
     fn invalid_options_are_refused() {
         let has_cores = usable_cpus() > 1;
-        assert_eq!(plan(&["-o", "replica.ownCore=true"]).is_ok(), has_cores, "it needs a second core");
+        assert_eq!(plan("-o replica.ownCore=true").is_ok(), has_cores, "it needs a second core");
         for (arguments, words) in [
-            (&["--log-io", "paper"][..], "paper"),
-            (&["-o", "log.pipelineDpth=1"], "log.pipelineDepth"),
-            (&["-o", "log.sync=none"], "--log-sync"),
-            (&["--duration", "0"], "--duration"),
-            (&["--max-duration", "0"], "--max-duration"),
-            (&["--duration", "2s", "--max-duration", "1s"], "--max-duration"),
-            (&["--noise", "snapshots"], "--nodes"),
-            (&["--p99", "5ms"], "--load 5000/s"),
-            (&["--ensemble", "a,b", "/log"], "3 to 7 different hosts"),
-            (&["--ensemble", "a,b,a", "/log"], "3 to 7 different hosts"),
-            (&["--ensemble", "a,b,c"], "absolute"),
-            (&["--ensemble", "a,b,c", "/log", "--peer", "apache=lib"], "absolute"),
-            (&["--ensemble", "a,b,c", "/log", "--peer", "ensemble=/log"], "--peer ensemble="),
-            (&["--ensemble", "a,b,c", "/log", "--ssh-timeout", "0"], "--ssh-timeout"),
-            (&["--workload", "get"], "set, multi or production"),
-            (&["--workload", "production", "--tree", "flat"], "--tree deep"),
-            (&["--tree", "deep", "--nodes", "0"], "--nodes"),
+            ("--log-io paper", "paper"),
+            ("-o log.pipelineDpth=1", "log.pipelineDepth"),
+            ("-o log.sync=none", "--log-sync"),
+            ("--duration 0", "--duration"),
+            ("--max-duration 0", "--max-duration"),
+            ("--duration 2s --max-duration 1s", "--max-duration"),
+            ("--noise snapshots", "--nodes"),
+            ("--p99 5ms", "--load 5000/s"),
+            ("--ensemble a,b /log", "3 to 7 different hosts"),
+            ("--ensemble a,b,a /log", "3 to 7 different hosts"),
+            ("--ensemble a,b,c", "absolute"),
+            ("--ensemble a,b,c /log --peer apache=lib", "absolute"),
+            ("--ensemble a,b,c /log --peer ensemble=/log", "--peer ensemble="),
+            ("--ensemble a,b,c /log --ssh-timeout 0", "--ssh-timeout"),
+            ("--workload get", "set, multi or production"),
+            ("--workload production --tree flat", "--tree deep"),
+            ("--tree deep --nodes 0", "--nodes"),
         ] {
             let why = plan(arguments).unwrap_err();
             assert!(why.contains(words), "{why}");
             assert!(why.lines().count() == 1, "{why}");
         }
-        assert!(plan(&["--load", "many"]).is_err());
+        assert!(plan("--load many").is_err());
     }
 
     #[test]
     fn an_explicit_duration_is_not_extended() {
-        let millis = |arguments: &[&str]| {
+        let millis = |arguments: &str| {
             let sampling = options(arguments).unwrap().sampling();
             (sampling.min.as_millis(), sampling.max.as_millis())
         };
-        assert_eq!([millis(&[]), millis(&["--rounds", "3"])], [(400, 6_000); 2]);
-        assert_eq!([millis(&["--duration", "100ms"]), millis(&["--max-duration", "100ms"])], [(100, 100); 2]);
-        let first = |arguments: &[&str]| plan(arguments).unwrap().samplings[0].min.as_millis();
+        assert_eq!([millis(""), millis("--rounds 3")], [(400, 6_000); 2]);
+        assert_eq!([millis("--duration 100ms"), millis("--max-duration 100ms")], [(100, 100); 2]);
+        let first = |arguments: &str| plan(arguments).unwrap().samplings[0].min.as_millis();
         assert_eq!(
-            [first(&[]), first(&["/a", "/b"]), first(&["/a", "/b", "--duration", "1s"]), first(&["--steady", "1s"])],
+            [first(""), first("/a /b"), first("/a /b --duration 1s"), first("--steady 1s")],
             [400, 4_000, 1_000, 1_000]
         );
-        assert_eq!(millis(&["--duration", "1s", "--max-duration", "1m"]), (1_000, 60_000));
+        assert_eq!(millis("--duration 1s --max-duration 1m"), (1_000, 60_000));
     }
 
     #[test]
@@ -465,19 +464,19 @@ mod tests {
 
     #[test]
     fn directories_without_a_name_are_the_question() {
-        let cells = |arguments: &[&str]| {
+        let cells = |arguments: &str| {
             let cells = plan(arguments).unwrap().cells;
             cells.iter().map(|cell| format!("{} in {}", cell.mode(), cell.log_dir.display())).collect::<Vec<_>>()
         };
-        assert_eq!(cells(&["/a", "/b"]), ["auto/auto in /a", "auto/auto in /b"]);
-        assert_eq!(cells(&["/a"]).len(), 6, "the best way to write there");
-        assert_eq!(cells(&["--log-dir", "/a", "--log-dir", "/b"]).len(), 12, "every mode in each");
-        assert_eq!(cells(&["/a", "/b", "--log-io", "pwrite"]), ["pwrite/auto in /a", "pwrite/auto in /b"]);
+        assert_eq!(cells("/a /b"), ["auto/auto in /a", "auto/auto in /b"]);
+        assert_eq!(cells("/a").len(), 6, "the best way to write there");
+        assert_eq!(cells("--log-dir /a --log-dir /b").len(), 12, "every mode in each");
+        assert_eq!(cells("/a /b --log-io pwrite"), ["pwrite/auto in /a", "pwrite/auto in /b"]);
     }
 
     #[test]
     fn a_steady_run_measures_each_directory_once() {
-        let of = |arguments: &[&str]| {
+        let of = |arguments: &str| {
             let options = options(arguments).unwrap();
             let plan = options.plan().unwrap();
             let resolved = options.resolved();
@@ -487,10 +486,10 @@ mod tests {
             assert!(resolved.rounds == 1, "{resolved:?}");
             (dirs.join(","), load, resolved.sampling().max.as_secs())
         };
-        assert_eq!(of(&["--steady"]), (".".into(), "10x1".into(), 1_800));
-        assert_eq!(of(&["/a", "--steady", "10m", "--load", "1x1"]), ("/a".into(), "1x1".into(), 600));
-        assert_eq!(of(&["--steady", "/a", "/b"]), ("/a,/b".into(), "10x1".into(), 1_800));
-        for wrong in [&["--steady", "0"][..], &["--steady", "soon"], &["--steady", "--rounds", "3"]] {
+        assert_eq!(of("--steady"), (".".into(), "10x1".into(), 1_800));
+        assert_eq!(of("/a --steady 10m --load 1x1"), ("/a".into(), "1x1".into(), 600));
+        assert_eq!(of("--steady /a /b"), ("/a,/b".into(), "10x1".into(), 1_800));
+        for wrong in ["--steady 0", "--steady soon", "--steady --rounds 3"] {
             let why = plan(wrong).unwrap_err();
             assert!(why.contains("--steady"), "{why}");
         }

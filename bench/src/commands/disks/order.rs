@@ -37,21 +37,10 @@ mod tests {
 
     #[test]
     fn the_main_load_comes_first_and_nothing_is_left_out() {
-        struct Case {
-            rounds: usize,
-            loads: usize,
-            takes_long: bool,
-        }
-
-        let of = |Case { rounds, loads, takes_long }| -> Vec<(usize, Range<usize>)> {
-            passes(rounds, loads, takes_long).into_iter().map(|pass| (pass.round, pass.loads)).collect()
-        };
-        assert_eq!(
-            of(Case { rounds: 4, loads: 3, takes_long: false }),
-            [(0, 0..1), (1, 0..1), (0, 1..3), (1, 1..3), (2, 0..3), (3, 0..3)]
-        );
-        assert_eq!(of(Case { rounds: 1, loads: 2, takes_long: false }), [(0, 0..1), (0, 1..2)]);
-        assert_eq!(of(Case { rounds: 2, loads: 1, takes_long: false }), [(0, 0..1), (1, 0..1)]);
-        assert_eq!(of(Case { rounds: 2, loads: 2, takes_long: true }), [(0, 0..2), (1, 0..2)]);
+        let of = |passes: Vec<Pass>| Vec::from_iter(passes.into_iter().map(|pass| (pass.round, pass.loads)));
+        assert_eq!(of(passes(4, 3, false)), [(0, 0..1), (1, 0..1), (0, 1..3), (1, 1..3), (2, 0..3), (3, 0..3)]);
+        assert_eq!(of(passes(1, 2, false)), [(0, 0..1), (0, 1..2)]);
+        assert_eq!(of(passes(2, 1, false)), [(0, 0..1), (1, 0..1)]);
+        assert_eq!(of(passes(2, 2, true)), [(0, 0..2), (1, 0..2)]);
     }
 }

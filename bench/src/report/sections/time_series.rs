@@ -9,9 +9,9 @@ use crate::report::charts::axis::{Annotation, Axis};
 use crate::report::charts::lines::{Chart, Line};
 use crate::report::document::Section;
 use crate::report::table::{Table, duration, number};
+use crate::results::disks::metrics::median_of;
 use crate::results::load::events::Event;
 use corral_measure::load::intervals::IntervalSample;
-use corral_measure::statistics::median;
 use maud::html;
 
 /// Most parts of a time series. A steady run has as many intervals.
@@ -32,7 +32,6 @@ fn summed_up(intervals: &[IntervalSample]) -> Vec<IntervalSample> {
     let size = intervals.len().div_ceil(INTERVALS).max(1);
     let sum_up = |part: &[IntervalSample]| {
         let highest = |pick: Pick| part.iter().filter_map(pick).reduce(f64::max);
-        let medians: Vec<f64> = part.iter().filter_map(|sample| sample.p50_us).collect();
         IntervalSample {
             at_s: part[0].at_s,
             ops_per_s: part
@@ -41,7 +40,7 @@ fn summed_up(intervals: &[IntervalSample]) -> Vec<IntervalSample> {
                 .sum::<Option<f64>>()
                 .map(|sum| sum / part.len() as f64),
             mean_us: None,
-            p50_us: (!medians.is_empty()).then(|| median(medians)),
+            p50_us: median_of(part.iter().filter_map(|sample| sample.p50_us)),
             p99_us: highest(|sample| sample.p99_us),
             max_us: highest(|sample| sample.max_us),
             errors: part.iter().map(|sample| sample.errors).sum(),

@@ -32,29 +32,24 @@ impl Fit {
         let from_before = before.len();
         let all: Vec<(&Path, Saved)> = before.into_iter().chain(after).collect();
 
-        let why = |at: usize| {
-            let (_, report) = &all[at];
-            let same = all[..at].iter().find(|(_, other)| other.json == report.json);
-            let same = same.map(|(name, _)| format!("is the same run as {}", name.display()));
-            same.or_else(|| why_unfit(&report.body))
-        };
-        let reasons: Vec<Option<String>> = (0..all.len()).map(why).collect();
-
-        for (at, ((name, report), why)) in all.into_iter().zip(reasons).enumerate() {
+        for (at, (name, report)) in all.iter().enumerate() {
             let name = name.display();
             if let Some(why) = why_unfit(&report.body).or_else(|| why_incomplete(&report.body)) {
                 fit.omissions.push(format!("{name} {why}"));
             }
-            if let Some(why) = why {
+
+            let same = all[..at].iter().find(|(_, other)| other.json == report.json);
+            let same = same.map(|(name, _)| format!("is the same run as {}", name.display()));
+            if let Some(why) = same.or_else(|| why_unfit(&report.body)) {
                 fit.left_out.push(format!("{name} {why}"));
                 continue;
             }
 
-            fit.warnings.extend(warnings(&report).iter().map(|warning| format!("{name}: {warning}")));
+            fit.warnings.extend(warnings(report).iter().map(|warning| format!("{name}: {warning}")));
             if at < from_before {
-                fit.before.push(report);
+                fit.before.push(report.clone());
             } else {
-                fit.after.push(report);
+                fit.after.push(report.clone());
             }
         }
 
@@ -103,7 +98,7 @@ fn why_cells_are_incomplete(disks: &DisksReport) -> Option<String> {
     let unreliable = (0..disks.cells.len()).find_map(|cell| Some((cell, disks.why_unreliable(cell)?)));
     let failure = unreliable.or_else(|| disks.retries.first().map(|retry| (retry.cell, retry.why.clone())));
     if let Some((cell, why)) = failure {
-        return Some(format!("has a failed measurement of {}: {why}", disks.stable_name(cell)));
+        return Some(format!("has a failed measurement of {}: {why}", disks.names().stable(cell)));
     }
 
     for table in &disks.tables {

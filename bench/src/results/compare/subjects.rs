@@ -161,7 +161,7 @@ fn disk_measurements(disks: &DisksReport) -> Vec<Measurement> {
     let mut measurements = Vec::new();
     for table in disks.tables.iter().filter(|table| table.limit.is_none()) {
         for row in &table.rows {
-            let subject = format!("{}: {}", title(table), disks.stable_name(row.cell));
+            let subject = format!("{}: {}", title(table), disks.names().stable(row.cell));
             // Short rounds have no p99.
             let p99s_us: Option<Vec<f64>> = row.rounds.p99_us.iter().copied().collect();
             let metrics = [

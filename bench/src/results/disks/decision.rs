@@ -45,13 +45,6 @@ pub(crate) enum Reservation<'a> {
     SlowMember(String),
 }
 
-/// One of the best cells, with what decides between them.
-struct Finalist {
-    cell: usize,
-    zoo_cfg: Vec<String>,
-    reservations: usize,
-}
-
 impl DisksReport {
     /// Ranks the cells, and adds the recommendation and the warnings.
     pub(crate) fn concluded(mut self) -> DisksReport {
@@ -211,22 +204,16 @@ impl DisksReport {
         let fewest = configs.iter().map(|(_, zoo_cfg)| zoo_cfg.len()).min()?;
         configs.retain(|(_, zoo_cfg)| zoo_cfg.len() == fewest);
 
-        let finalists: Vec<Finalist> = configs
-            .into_iter()
-            .map(|(cell, zoo_cfg)| Finalist { cell, zoo_cfg, reservations: self.reservations(cell).len() })
-            .collect();
-        let winner = finalists.iter().min_by_key(|finalist| finalist.reservations)?;
-
-        let equals = finalists.iter().filter(|other| other.reservations == 0 && other.zoo_cfg != winner.zoo_cfg);
+        let (cell, zoo_cfg) = configs.iter().min_by_key(|(cell, _)| self.reservations(*cell).len())?.clone();
+        configs.retain(|(other, lines)| *lines != zoo_cfg && self.reservations(*other).is_empty());
         let alternatives =
-            if self.has_too_few_rounds() { Vec::new() } else { once(equals.map(|other| other.zoo_cfg.clone())) };
+            if self.has_too_few_rounds() { Vec::new() } else { once(configs.into_iter().map(|(_, lines)| lines)) };
         let is_best_everywhere = tables.iter().all(|table| {
             let best = self.rule(table).best(self.eligible(table));
-            best.iter().any(|row| self.can_replace(table, winner.cell, row))
+            best.iter().any(|row| self.can_replace(table, cell, row))
         });
-        let is_undecided = self.choice_of_dirs(winner.cell).is_undecided();
-        let zoo_cfg = winner.zoo_cfg.clone();
-        Some(Advice { cell: winner.cell, zoo_cfg, is_best_everywhere, is_undecided, alternatives })
+        let is_undecided = self.choice_of_dirs(cell).is_undecided();
+        Some(Advice { cell, zoo_cfg, is_best_everywhere, is_undecided, alternatives })
     }
 
     /// True if `cell` is that of `best`, or differs only in that it saves the disk for snapshots at little cost.

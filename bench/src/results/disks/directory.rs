@@ -41,7 +41,7 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct DirReport {
     /// Path as given in the options.
@@ -81,7 +81,6 @@ impl DirReport {
         let Storage { file_system, block_device, journal, format, space, devices, durability, stack, .. } = storage;
         DirReport {
             dir: as_text(dir),
-            configuration: None,
             why_volatile: durability.volatile.as_ref().map(ToString::to_string),
             file_system,
             block_device,
@@ -91,10 +90,7 @@ impl DirReport {
             format,
             space,
             devices,
-            why_unusable: None,
-            floor: None,
-            echo_p50_us: None,
-            why_no_floor: None,
+            ..DirReport::default()
         }
     }
 

@@ -6,6 +6,7 @@
 //! **Invariants**: no I/O. Scripts rely on the names in the JSON.
 
 use super::directory::{DirReport, Place};
+use super::metrics::{median_of, tally};
 use super::noise::Noise;
 use super::plan::Scenario;
 use crate::host::Machine;
@@ -14,7 +15,7 @@ use crate::results::load::server::Server;
 use crate::results::probe::floors::{self, DiskFloor};
 use corral_measure::host::origin::Origin;
 use corral_measure::load::intensity::Load;
-use corral_measure::statistics::{median, tenths};
+use corral_measure::statistics::tenths;
 use corral_table::printable;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -96,27 +97,21 @@ impl MemberSample {
 
 impl HostReport {
     /// Adds the results of this host, which has the index `host`, from the `samples` of all hosts.
-    pub(crate) fn add_member(
+    pub(crate) fn add_member<'a>(
         &mut self,
         host: usize,
         cell: usize,
         scenario: Scenario,
         load: Load,
-        samples: &[MemberSample],
+        samples: impl IntoIterator<Item = &'a MemberSample>,
     ) {
-        let own: Vec<&MemberSample> = samples.iter().filter(|sample| sample.host == host).collect();
+        let own: Vec<&MemberSample> = samples.into_iter().filter(|sample| sample.host == host).collect();
         if own.is_empty() {
             return;
         }
 
-        let p50s: Vec<f64> = own.iter().filter_map(|sample| Some(sample.device?.p50_us)).collect();
         let mut maxima: Vec<f64> = own.iter().filter_map(|sample| Some(sample.device?.max_us)).collect();
         maxima.sort_by(|a, b| b.total_cmp(a));
-
-        let mut stall_origins = BTreeMap::new();
-        for origin in own.iter().flat_map(|sample| &sample.origins) {
-            *stall_origins.entry(*origin).or_default() += 1;
-        }
 
         self.members.push(MemberReport {
             cell,
@@ -124,10 +119,10 @@ impl HostReport {
             noise: scenario.noise.to_string(),
             load: load.to_string(),
             leader_share: own.iter().filter(|sample| sample.is_leader).count() as f64 / own.len() as f64,
-            device_p50_us: (!p50s.is_empty()).then(|| tenths(median(p50s))),
+            device_p50_us: median_of(own.iter().filter_map(|sample| Some(sample.device?.p50_us))).map(tenths),
             device_max_us: maxima.first().copied().map(tenths),
             device_recurring_max_us: maxima.get(RECURRENCES - 1).copied().map(tenths),
-            stall_origins,
+            stall_origins: tally(own.iter().flat_map(|sample| &sample.origins)),
         });
     }
 
@@ -297,6 +292,13 @@ pub(crate) mod tests {
     use crate::host::storage::Storage;
     use crate::results::probe::metrics::Floor;
 
+    /// A directory whose floor has these rounds.
+    pub(crate) fn with_floor(dir: &str, rounds_us: &[f64]) -> DirReport {
+        let p50_us = median_of(rounds_us.iter().copied()).unwrap();
+        let floor = Floor { p50_us, rounds_p50_us: rounds_us.to_vec(), ..Floor::default() };
+        DirReport { floor: Some(floor), ..DirReport::new(dir.as_ref(), Storage::default()) }
+    }
+
     /// Adds a member to each host, with the longest log write of each of its measurements.
     pub(crate) fn add_members(hosts: &mut [HostReport], cell: usize, maxima_us: [[f64; 4]; 3]) {
         for (host, (report, maxima)) in hosts.iter_mut().zip(maxima_us).enumerate() {
@@ -309,16 +311,12 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn hosts(floors: [&[f64]; 3]) -> Vec<HostReport> {
-        let host = |(at, rounds): (usize, &[f64])| {
-            let floor = Floor { p50_us: median(rounds.to_vec()), rounds_p50_us: rounds.to_vec(), ..Floor::default() };
-            let dir_report = DirReport { floor: Some(floor), ..DirReport::new("/log".as_ref(), Storage::default()) };
-            HostReport {
-                name: format!("zk{}", at + 1),
-                address: [192, 0, 2, at as u8].into(),
-                environment: Machine::default(),
-                dir_reports: vec![dir_report],
-                members: Vec::new(),
-            }
+        let host = |(at, rounds): (usize, &[f64])| HostReport {
+            name: format!("zk{}", at + 1),
+            address: [192, 0, 2, at as u8].into(),
+            environment: Machine::default(),
+            dir_reports: vec![with_floor("/log", rounds)],
+            members: Vec::new(),
         };
         floors.into_iter().enumerate().map(host).collect()
     }

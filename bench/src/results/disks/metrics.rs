@@ -6,7 +6,9 @@
 //! **Not here**: running, the comparison of cells ([`corral_measure::statistics`]), formatting.
 
 use super::headroom::{Headroom, Search};
+use super::hosts::MemberSample;
 use super::snapshots;
+use super::steady::TimeSeries;
 use crate::results::judge::rule::{Contender, Criterion};
 use crate::results::load::budget::Part;
 use crate::results::load::slow_writes::{SlowWrite, slowest};
@@ -33,8 +35,8 @@ pub(crate) struct Round {
     /// The longest wait in each stall, in ns.
     stalls: Vec<u64>,
     pub pauses_s: Vec<f64>,
-    /// How many long stalls came from each origin.
-    origins: BTreeMap<Origin, u64>,
+    /// The origin of each long stall.
+    origins: Vec<Origin>,
     errors: u64,
     cpu: CpuTime,
     parts: Option<Parts>,
@@ -46,6 +48,13 @@ pub(crate) struct Round {
     log_segments: Option<u64>,
     log_bytes_per_op: Option<f64>,
     snapshots: Option<SnapshotActivity>,
+    /// The members on other hosts.
+    pub members: Vec<MemberSample>,
+    /// Only in a steady run.
+    pub time_series: Option<TimeSeries>,
+    /// True if the disks did not become idle before it, because another program used them.
+    pub was_disturbed: bool,
+    pub aging_timed_out: bool,
 }
 
 /// CPU time of the servers, and the writes that took it. The system counts it in steps that are too long for one
@@ -83,34 +92,18 @@ impl Round {
     /// Sums up the loads of a round, which had at least one successful write.
     pub(crate) fn of(loads: &[Outcome]) -> Round {
         let mut latencies = histogram();
-        let mut ops = 0;
-        let mut seconds = 0.0;
-        let mut errors = 0;
         let mut cpu = CpuTime::default();
-        let mut log_segments = None;
-        let mut stalls = Vec::new();
-        let mut origins = BTreeMap::new();
-
-        for Outcome { report, latencies: own, stalls_ns, .. } in loads {
+        for Outcome { report, latencies: own, .. } in loads {
             latencies.add(own).expect("all histograms have the same bounds");
-            ops += report.ops;
-            seconds += report.seconds;
-            errors += report.errors.total;
-
-            stalls.extend(stalls_ns);
-            for stall in &report.longest_stalls {
-                *origins.entry(stall.origin).or_default() += 1;
-            }
-
             if let Some(cpu_us) = report.cpu_us_per_op.server {
                 cpu.us += cpu_us * report.ops as f64;
                 cpu.ops += report.ops;
             }
-            if let Some(segments) = report.log_segments() {
-                log_segments = Some(log_segments.unwrap_or(0) + segments);
-            }
         }
 
+        let reports = || loads.iter().map(|load| &load.report);
+        let ops = reports().map(|report| report.ops).sum();
+        let seconds = reports().map(|report| report.seconds).sum();
         let round = Round::new(&counts(&latencies), ops, seconds);
         let parts = loads.last().map(|Outcome { report, .. }| {
             let part = |name: &str| report.server_p50_us(name).map(|us| us / round.percentile_us(0.5));
@@ -121,19 +114,19 @@ impl Round {
             }
         });
 
-        let servers = loads.iter().flat_map(|load| &load.report.servers);
+        let servers = reports().flat_map(|report| &report.servers);
         Round {
             pauses_s: loads.iter().flat_map(|load| load.pauses_s.clone()).collect(),
-            stalls,
-            origins,
-            errors,
+            stalls: loads.iter().flat_map(|load| load.stalls_ns.clone()).collect(),
+            origins: reports().flat_map(|report| &report.longest_stalls).map(|stall| stall.origin).collect(),
+            errors: reports().map(|report| report.errors.total).sum(),
             cpu,
             parts,
             slowest_writes: slowest(servers.flat_map(|server| server.slowest_writes.iter().cloned())),
             // A problem of several loads in the same round is one.
             problems: loads.iter().flat_map(|load| load.report.validity_warnings()).collect(),
             limit: loads.iter().find_map(|load| load.report.limit()),
-            log_segments,
+            log_segments: reports().filter_map(|report| report.log_segments()).reduce(u64::saturating_add),
             log_bytes_per_op: loads.last().and_then(|load| load.report.log_bytes_per_op()),
             snapshots: snapshots::during(loads),
             ..round
@@ -170,65 +163,38 @@ impl Rounds {
 /// The results of one cell under one load, one in each complete round.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Series {
-    rounds: Rounds,
+    pub rounds: Vec<Round>,
     pub search: Option<Search>,
-    seconds: f64,
-    /// One for each round that had one.
-    limits: Vec<String>,
-    latencies: Latencies,
-    pauses_s: Vec<f64>,
-    stalls: Vec<u64>,
-    origins: BTreeMap<Origin, u64>,
-    errors: u64,
-    cpu: CpuTime,
-    parts: Vec<Parts>,
-    slowest_writes: Vec<SlowWrite>,
-    problems: BTreeMap<Kind, u64>,
-    log_segments: Option<u64>,
-    log_bytes_per_op: Vec<f64>,
-    snapshots: Vec<SnapshotActivity>,
 }
 
 /// CPU time in µs that a mean needs. The system counts it in steps of 10 ms, and less than ten of them are mostly luck.
 const CPU_MIN_US: f64 = 100_000.0;
 
 impl Series {
-    pub(crate) fn add(&mut self, round: Round) {
-        self.rounds.p50_us.push(round.percentile_us(0.5));
-        self.rounds.p99_us.push((round.latencies.len() >= ROUND_MIN).then(|| round.percentile_us(0.99)));
-        self.rounds.ops_per_s.push(round.ops_per_s);
-        self.latencies.push(round.latencies);
-        self.search = round.search;
-        self.seconds += round.seconds;
-        self.limits.extend(round.limit);
+    pub(crate) fn add(&mut self, mut round: Round) {
+        // A search includes all earlier ones, so only the last is kept.
+        self.search = round.search.take();
+        self.rounds.push(round);
+    }
 
-        self.stalls.extend(round.stalls);
-        self.pauses_s.extend(round.pauses_s);
-        for (origin, count) in round.origins {
-            *self.origins.entry(origin).or_default() += count;
-        }
-        self.errors += round.errors;
-        self.cpu.us += round.cpu.us;
-        self.cpu.ops += round.cpu.ops;
-
-        self.log_bytes_per_op.extend(round.log_bytes_per_op);
-        self.snapshots.extend(round.snapshots);
-        self.parts.extend(round.parts);
-        self.slowest_writes = slowest(std::mem::take(&mut self.slowest_writes).into_iter().chain(round.slowest_writes));
-        for kind in round.problems {
-            *self.problems.entry(kind).or_default() += 1;
-        }
-        if let Some(segments) = round.log_segments {
-            self.log_segments = Some(self.log_segments.unwrap_or(0) + segments);
-        }
+    fn each<'a, T>(&'a self, value: impl Fn(&'a Round) -> T) -> impl Iterator<Item = T> {
+        self.rounds.iter().map(value)
     }
 
     /// The row of `cell` under `load`; `None` if there are no rounds.
     pub(crate) fn row(&self, cell: usize, load: Load) -> Option<Row> {
         let weight = if matches!(load, Load::Open(_)) { Weight::Count } else { Weight::Duration };
         let (corrected_p99_us, corrected_mean_us) =
-            self.latencies.rounds.chunks(1).map(|round| p99_and_mean_us(round, weight)).unzip();
-        let rounds = Rounds { corrected_p99_us, corrected_mean_us, ..self.rounds.clone() };
+            self.each(|round| p99_and_mean_us(std::slice::from_ref(&round.latencies), weight)).unzip();
+        let rounds = Rounds {
+            p50_us: self.each(|round| round.percentile_us(0.5)).collect(),
+            p99_us: self
+                .each(|round| (round.latencies.len() >= ROUND_MIN).then(|| round.percentile_us(0.99)))
+                .collect(),
+            ops_per_s: self.each(|round| round.ops_per_s).collect(),
+            corrected_p99_us,
+            corrected_mean_us,
+        };
         let metrics = self.metrics(weight)?;
         let objective = self.search.as_ref().map(Search::headroom);
         Some(Row { cell, metrics, to_winner: None, to_floor: None, rounds, objective })
@@ -236,32 +202,35 @@ impl Series {
 
     /// What limited at least a quarter of the rounds, other than the server and its disk.
     pub(crate) fn limit(&self) -> Option<&String> {
-        if self.limits.len() * 4 >= self.rounds.p50_us.len() { self.limits.first() } else { None }
+        let limits = || self.each(|round| &round.limit).flatten();
+        if limits().count() * 4 >= self.rounds.len() { limits().next() } else { None }
     }
 
     fn metrics(&self, weight: Weight) -> Option<CellMetrics> {
-        if self.rounds.p50_us.is_empty() {
-            return None;
-        }
+        let ops_per_s = median_of(self.each(|round| round.ops_per_s))?;
+        let latencies = pooled(self.each(|round| &round.latencies));
+        let seconds = self.each(|round| round.seconds).sum();
+        let cpu_us: f64 = self.each(|round| round.cpu.us).sum();
+        let ops: u64 = self.each(|round| round.cpu.ops).sum();
 
-        let p50_us = self.latencies.p50_us();
+        let p50_us = latencies.p50_us();
         let part = |pick: fn(&Parts) -> Option<f64>| {
-            let all: Vec<f64> = self.parts.iter().filter_map(pick).collect();
-            (!all.is_empty()).then(|| tenths(median(all) * p50_us))
+            median_of(self.each(|round| &round.parts).flatten().filter_map(pick)).map(|share| tenths(share * p50_us))
         };
-        let CpuTime { us: cpu_us, ops } = self.cpu;
 
-        let p99_us = self.latencies.percentile_us(0.99);
-        let p99_9_us = self.latencies.percentile_us(0.999);
-        let interval = |us: Option<f64>, quantile| us.and_then(|_| self.latencies.interval_us(quantile));
-        let stalls = |us: Option<f64>| us.map(|us| behind(&self.stalls, us));
-        let (corrected_p99_us, corrected_mean_us) = p99_and_mean_us(&self.latencies.rounds, weight);
+        let p99_us = latencies.percentile_us(0.99);
+        let p99_9_us = latencies.percentile_us(0.999);
+        let interval = |us: Option<f64>, quantile| us.and_then(|_| latencies.interval_us(quantile));
+        let stalls_ns: Vec<u64> = self.each(|round| round.stalls.clone()).flatten().collect();
+        let stalls = |us: Option<f64>| us.map(|us| behind(&stalls_ns, us));
+        let pauses_s: Vec<f64> = self.each(|round| round.pauses_s.clone()).flatten().collect();
+        let (corrected_p99_us, corrected_mean_us) = p99_and_mean_us(&latencies.rounds, weight);
 
         Some(CellMetrics {
             p50_us,
             corrected_p99_us: Some(corrected_p99_us),
             corrected_mean_us: Some(corrected_mean_us),
-            seconds: Some(tenths(self.seconds)),
+            seconds: Some(tenths(seconds)),
             p99_us,
             p99_9_us,
             p50_interval_us: interval(Some(p50_us), 0.5),
@@ -269,35 +238,60 @@ impl Series {
             p99_9_interval_us: interval(p99_9_us, 0.999),
             p99_stalls: stalls(p99_us),
             p99_9_stalls: stalls(p99_9_us),
-            stall_origins: self.origins.clone(),
-            machine_pauses: Pauses::of(&self.pauses_s, self.seconds),
-            max_us: self.latencies.max_us(),
-            ops_per_s: tenths(median(self.rounds.ops_per_s.clone())),
-            writes: self.latencies.count,
-            errors: self.errors,
+            stall_origins: tally(self.each(|round| &round.origins).flatten()),
+            machine_pauses: Pauses::of(&pauses_s, seconds),
+            max_us: latencies.max_us(),
+            ops_per_s: tenths(ops_per_s),
+            writes: latencies.count,
+            errors: self.each(|round| round.errors).sum(),
             cpu_us_per_op: (cpu_us >= CPU_MIN_US).then(|| (cpu_us / ops as f64 * 100.0).round() / 100.0),
             log_p50_us: part(|parts| parts.log),
             device_p50_us: part(|parts| parts.device),
-            percentiles_us: self.latencies.curve_us(),
-            corrected_percentiles_us: self.latencies.weighted_curve_us(weight),
+            percentiles_us: latencies.curve_us(),
+            corrected_percentiles_us: latencies.weighted_curve_us(weight),
             budget: self.budget(),
-            slowest_writes: self.slowest_writes.clone(),
-            problems: self.problems.clone(),
-            log_segments: self.log_segments,
-            log_bytes_per_op: (!self.log_bytes_per_op.is_empty())
-                .then(|| median(self.log_bytes_per_op.clone()).round()),
-            snapshots: SnapshotActivity::total(self.snapshots.iter().copied()),
+            slowest_writes: slowest(self.each(|round| round.slowest_writes.clone()).flatten()),
+            problems: tally(self.each(|round| &round.problems).flatten()),
+            log_segments: self.each(|round| round.log_segments).flatten().reduce(u64::saturating_add),
+            log_bytes_per_op: median_of(self.each(|round| round.log_bytes_per_op).flatten()).map(f64::round),
+            snapshots: SnapshotActivity::total(self.each(|round| round.snapshots).flatten()),
         })
     }
 
     /// The budget of the round in the middle. The parts of one round add up, and medians of parts would not.
     fn budget(&self) -> Vec<Part> {
         let sum = |budget: &[Part]| budget.iter().map(|part| part.us).sum::<f64>();
-        let mut budgets: Vec<&Vec<Part>> =
-            self.parts.iter().map(|parts| &parts.budget).filter(|budget| !budget.is_empty()).collect();
+        let mut budgets: Vec<&Vec<Part>> = self
+            .each(|round| &round.parts)
+            .flatten()
+            .map(|parts| &parts.budget)
+            .filter(|budget| !budget.is_empty())
+            .collect();
         budgets.sort_by(|a, b| sum(a).total_cmp(&sum(b)));
         budgets.get(budgets.len() / 2).map_or(Vec::new(), |budget| budget.to_vec())
     }
+}
+
+pub(super) fn pooled<'a>(rounds: impl Iterator<Item = &'a Distribution>) -> Latencies {
+    let mut latencies = Latencies::default();
+    for round in rounds {
+        latencies.push(round.clone());
+    }
+    latencies
+}
+
+/// How often each value occurs.
+pub(super) fn tally<'a, T: Copy + Ord + 'a>(values: impl Iterator<Item = &'a T>) -> BTreeMap<T, u64> {
+    let mut counts = BTreeMap::new();
+    for value in values {
+        *counts.entry(*value).or_default() += 1;
+    }
+    counts
+}
+
+pub(crate) fn median_of(values: impl Iterator<Item = f64>) -> Option<f64> {
+    let values: Vec<f64> = values.collect();
+    (!values.is_empty()).then(|| median(values))
 }
 
 /// One cell in a table.
@@ -422,20 +416,21 @@ pub(crate) mod tests {
         Round {
             ops_per_s: 1e6 / p50_us,
             stalls: vec![latencies.max()],
-            origins: [(Origin::Device, 1)].into(),
-            errors: 0,
+            origins: vec![Origin::Device],
             cpu: CpuTime { us: 123_400.0, ops: 100_000 },
             parts: Some(Parts { log: Some(0.5), device: None, budget: vec![Part { part: "log".into(), us: p50_us }] }),
             ..Round::new(&counts(&latencies), 1, 1.0)
         }
     }
 
+    pub(crate) fn series_of(rounds: impl IntoIterator<Item = Round>) -> Series {
+        Series { rounds: Vec::from_iter(rounds), search: None }
+    }
+
     /// Rounds with these p50s, of `count` writes each.
     pub(crate) fn series(p50s_us: &[f64], count: u64) -> Series {
-        let mut series = Series { slowest_writes: slow_writes::tests::example(), ..Series::default() };
-        for p50_us in p50s_us.iter() {
-            series.add(round(&[(*p50_us, count)]));
-        }
+        let mut series = series_of(p50s_us.iter().map(|p50_us| round(&[(*p50_us, count)])));
+        series.rounds[0].slowest_writes = slow_writes::tests::example();
         series
     }
 
@@ -453,30 +448,30 @@ pub(crate) mod tests {
     #[test]
     fn a_few_steps_of_the_cpu_clock_are_no_mean() {
         let with = |(us, ops)| {
-            Series { cpu: CpuTime { us, ops }, ..series(&[100.0], 900) }.metrics(Weight::Count).unwrap().cpu_us_per_op
+            let round = Round { cpu: CpuTime { us, ops }, ..round(&[(100.0, 900)]) };
+            series_of([round]).metrics(Weight::Count).unwrap().cpu_us_per_op
         };
         assert_eq!((with((0.0, 60)), with((20_000.0, 60)), with((180_000.0, 2_000))), (None, None, Some(90.0)));
     }
 
     #[test]
     fn the_tail_has_an_interval_and_the_number_of_its_stalls() {
-        let mut series = Series::default();
-        for nth in 0..10 {
-            let slow = if nth < 3 { 60_000.0 } else { 150.0 };
-            series.add(round(&[(100.0, 1900), (slow, 100)]));
-        }
-        let found = series.metrics(Weight::Count).unwrap();
+        let slow_us = |nth| if nth < 3 { 60_000.0 } else { 150.0 };
+        let series = series_of((0..10).map(|nth| round(&[(100.0, 1900), (slow_us(nth), 100)])));
+        let Row { metrics: found, rounds, .. } = series.row(0, Load::Open(1.0)).unwrap();
         assert_eq!((found.p99_us.map(|us| (us / 1e3).round()), found.p99_stalls), (Some(60.0), Some(3)));
         let (low, high) = found.p99_interval_us.unwrap();
         assert!(low < 151.0, "three of ten rounds stalled: {low} to {high}");
         assert!(high > 59_000.0, "three of ten rounds stalled: {low} to {high}");
-        assert_eq!((series.rounds.p99_us.len(), found.writes), (10, 20_000));
+        assert_eq!((rounds.p99_us.len(), found.writes), (10, 20_000));
     }
 
     #[test]
     fn the_tail_does_not_depend_on_whether_a_server_reports_rollovers() {
-        let with =
-            |log_segments| Series { log_segments, ..series(&[100.0, 104.0], 20_000) }.metrics(Weight::Count).unwrap();
+        let with = |log_segments| {
+            let rounds = [100.0, 104.0].map(|us| Round { log_segments, ..round(&[(us, 20_000)]) });
+            series_of(rounds).metrics(Weight::Count).unwrap()
+        };
         let zookeeper = with(None);
         let corral = with(Some(0));
         assert!(corral.p99_9_us.is_some(), "{corral:?}");
@@ -487,9 +482,8 @@ pub(crate) mod tests {
 
     #[test]
     fn a_saturated_server_is_judged_by_its_throughput() {
-        let mut series = series(&[100.0, 200.0], 10);
-        series.rounds.ops_per_s = vec![500_000.0, 250_000.0];
-        assert_eq!(series.rounds.times_us("16x64".parse().unwrap()), [2.0, 4.0]);
-        assert_eq!(series.rounds.times_us("1x1".parse().unwrap()), series.rounds.p50_us);
+        let rounds = Rounds { p50_us: vec![100.0, 200.0], ops_per_s: vec![500_000.0, 250_000.0], ..Rounds::default() };
+        assert_eq!(rounds.times_us("16x64".parse().unwrap()), [2.0, 4.0]);
+        assert_eq!(rounds.times_us("1x1".parse().unwrap()), rounds.p50_us);
     }
 }

@@ -53,7 +53,8 @@ impl Names<'_> {
     /// The name of a cell. If all cells have the same directories, it omits them. If nothing else differs, the
     /// directories are the name. In a comparison with ZooKeeper, it begins with the name of the server.
     pub(crate) fn full(&self, cell: usize) -> String {
-        self.name(cell, &self.picked(cell))
+        let picked = self.cells[cell].picked.as_ref().map_or(String::new(), |picked| format!(" ({picked})"));
+        self.name(cell, &picked)
     }
 
     /// [`Names::full`] without the mode that `auto` has selected, for narrow tables.
@@ -75,13 +76,10 @@ impl Names<'_> {
         listed(&Vec::from_iter(cells.iter().map(|cell| self.in_sentence(*cell))))
     }
 
-    /// A name that does not depend on whether ZooKeeper was measured, too, or on the mode that `auto` has selected.
+    /// The name by which a cell is matched with that of another report. It does not depend on whether ZooKeeper was
+    /// measured, too, or on the mode that `auto` has selected.
     pub(crate) fn stable(&self, cell: usize) -> String {
         self.by_mode(cell, "")
-    }
-
-    fn picked(&self, cell: usize) -> String {
-        self.cells[cell].picked.as_ref().map_or(String::new(), |picked| format!(" ({picked})"))
     }
 
     fn name(&self, cell: usize, picked: &str) -> String {

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct CellReport {
     pub mode: String,
@@ -53,7 +53,7 @@ pub(crate) struct CellReport {
 }
 
 impl CellReport {
-    pub(crate) fn new(cell: &Cell, picked: Option<String>, why_not_durable: Option<String>) -> CellReport {
+    pub(crate) fn new(cell: &Cell) -> CellReport {
         CellReport {
             mode: cell.mode(),
             name: cell.name().map(str::to_owned),
@@ -61,13 +61,8 @@ impl CellReport {
             log_dirs: cell.log_dirs().iter().map(|dir| as_text(dir)).collect(),
             data_dir: as_text(&cell.data_dir),
             settings: cell.settings().iter().map(|setting| without_secret(setting)).collect(),
-            placements: Vec::new(),
             is_corral: cell.server == Server::Corral,
-            picked,
-            is_default: false,
-            risks: Vec::new(),
-            why_excluded: None,
-            why_not_durable,
+            ..CellReport::default()
         }
     }
 
@@ -405,36 +400,17 @@ pub(crate) fn floors(cells: &[CellReport], dir_reports: &[DirReport]) -> Vec<Dis
 
 #[cfg(test)]
 mod tests {
-    use super::super::report::tests::cell;
+    use super::super::hosts::tests::with_floor;
+    use super::super::verdict::tests::in_dir;
     use super::*;
-    use crate::host::storage::Storage;
-    use crate::results::probe::metrics::Floor;
 
     #[test]
     fn floors_tell_disks_apart() {
-        let dir_report = |dir: &str, rounds_p50_us: &[f64]| {
-            let floor = Floor {
-                mode: "uring-direct/dsync".into(),
-                state: "zeroed".into(),
-                bytes: 4096,
-                p50_us: rounds_p50_us[0],
-                p99_us: None,
-                paced_p50_us: None,
-                mean_us: Some(rounds_p50_us[0]),
-                rounds_p50_us: rounds_p50_us.to_vec(),
-            };
-            let mut dir_report = DirReport::new(dir.as_ref(), Storage::default());
-            dir_report.floor = Some(floor);
-            dir_report.why_volatile = None;
-            dir_report
-        };
         // The machine is slower in some rounds, and the last one was interrupted.
         let fast = [74.0, 80.0, 150.0, 73.0, 75.0, 70.0, 76.0, 74.0];
         let slow = fast.map(|us| us * 1.9);
-        let dir_reports = [dir_report("slow", &slow[..7]), dir_report("fast", &fast), dir_report("unused", &[1.0; 7])];
-        let in_dir =
-            |dir: &str| CellReport { log_dirs: vec![dir.into()], ..CellReport::new(&cell("auto", "auto"), None, None) };
-        let cells = ["fast", "slow"].map(in_dir);
+        let dir_reports = [with_floor("slow", &slow[..7]), with_floor("fast", &fast), with_floor("unused", &[1.0; 7])];
+        let cells = ["fast", "slow"].map(|dir| CellReport::new(&in_dir(dir)));
         let found = floors(&cells, &dir_reports);
         let order: Vec<(&str, bool)> =
             found.iter().map(|floor| (floor.dir.to_str().unwrap(), floor.to_fastest.is_slower())).collect();

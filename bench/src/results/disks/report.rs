@@ -188,11 +188,6 @@ impl DisksReport {
         self.names().full(cell)
     }
 
-    /// The name by which a cell is matched with that of another report.
-    pub(crate) fn stable_name(&self, cell: usize) -> String {
-        self.names().stable(cell)
-    }
-
     /// Checks a report from a file: every index must belong to a cell. The error continues a sentence that begins with
     /// the name of the file.
     pub(crate) fn check(&self) -> Result<(), String> {
@@ -224,6 +219,7 @@ impl DisksReport {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use super::super::metrics::Row;
     use super::super::metrics::tests::series;
     use super::super::noise::Noise;
     use super::super::plan::{Cell, Server};
@@ -245,9 +241,8 @@ pub(crate) mod tests {
     pub(crate) fn report() -> DisksReport {
         let cells =
             [("pwrite", "none"), ("uring-direct", "dsync"), ("pwrite", "dsync"), ("pwrite", "fsync"), ("a", "b")];
-        let durable = |sync: &str| (sync == "none").then(|| "log.sync=none".to_owned());
-        let cells: Vec<CellReport> =
-            cells.iter().map(|(io, sync)| CellReport::new(&cell(io, sync), None, durable(sync))).collect();
+        let mut cells: Vec<CellReport> = cells.iter().map(|(io, sync)| CellReport::new(&cell(io, sync))).collect();
+        cells[0].why_not_durable = Some("log.sync=none".to_owned());
         let rounds = |p50: f64| series(&[p50, p50 + 3.0, p50 + 1.0, p50 + 2.0, p50, p50, p50, p50 + 1.0], 500);
         let mut equal = [120.0; 8];
         equal[3] = 130.0;
@@ -290,6 +285,13 @@ pub(crate) mod tests {
         assert_eq!((table.winner, table.as_good.as_slice()), (Some(1), &[2][..]));
         assert_eq!(table.rows.iter().map(|row| row.cell).collect::<Vec<_>>(), [0, 1, 2, 3]);
         assert!(table.rows[3].to_winner.unwrap().is_slower());
+        assert_eq!((&*table.load, table.nodes, table.best_tail), ("1x1", 0, Some(1)));
+
+        let Row { metrics, rounds, to_winner, .. } = &table.rows[1];
+        assert!(to_winner.unwrap().interval.is_some());
+        assert!(metrics.p99_interval_us.is_some());
+        assert!(metrics.p99_stalls.is_some());
+        assert_eq!((metrics.p99_9_us, rounds.p99_us[0], rounds.p50_us.len()), (None, None, 8));
     }
 
     #[test]
@@ -299,23 +301,5 @@ pub(crate) mod tests {
         let json = serde_json::to_value(report).unwrap();
         let read: DisksReport = serde_json::from_value(json.clone()).unwrap();
         assert_eq!(serde_json::to_value(read).unwrap(), json);
-    }
-
-    #[test]
-    fn the_json_keeps_its_names() {
-        let json = serde_json::to_value(report()).unwrap();
-        let table = &json["tables"][0];
-        assert_eq!((&json["benchmark"], &table["winner"]), (&"disks".into(), &1.into()));
-        assert_eq!((&table["load"], &table["nodes"]), (&"1x1".into(), &0.into()));
-        let row = &table["rows"][1];
-        assert_eq!((&row["cell"], row["rounds"]["p50_us"].as_array().unwrap().len()), (&1.into(), 8));
-        assert!(row["p50_us"].is_number());
-        assert!(row["p99_9_us"].is_null());
-        assert!(row["to_winner"]["interval"].is_array());
-        assert_eq!(json["cells"][0]["why_not_durable"], "log.sync=none");
-        assert!(row["p99_interval_us"].is_array(), "{row:#}");
-        assert!(row["p99_stalls"].is_number(), "{row:#}");
-        assert_eq!((&table["best_tail"], row["rounds"]["p99_us"][0].is_null()), (&1.into(), true));
-        assert_eq!((&json["failures"][0]["cell"], &json["failures"][0]["why"]), (&4.into(), &"no such luck".into()));
     }
 }

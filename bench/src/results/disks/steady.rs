@@ -10,6 +10,7 @@
 //! **Not here**: finding the changes ([`corral_measure::statistics::trends`]); measuring
 //! ([`crate::commands::disks::run::measurement`]).
 
+use super::metrics::median_of;
 use super::plan::Scenario;
 use crate::numbers::grouped;
 use crate::results::load::{LongStall, Outcome};
@@ -17,8 +18,8 @@ use corral_measure::host::origin::{Origin, Record};
 use corral_measure::load::intensity::Load;
 use corral_measure::load::intervals::IntervalSample;
 use corral_measure::statistics::change_points::SIDE_MIN;
+use corral_measure::statistics::tenths;
 use corral_measure::statistics::trends::{Throughput, Trend, collapses, slowest};
-use corral_measure::statistics::{median, tenths};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ pub(crate) fn interval(duration: Duration) -> Duration {
 }
 
 /// How a configuration did over time.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct TimeSeries {
     /// Index into the report's cells.
@@ -155,8 +156,8 @@ fn phases(intervals: &[IntervalSample], trends: &Trends, seconds: f64, record: &
             from_s: tenths(from_s),
             until_s: tenths(until_s),
             ops_per_s,
-            p50_us: median_of(part, |interval| interval.p50_us),
-            p99_us: median_of(part, |interval| interval.p99_us),
+            p50_us: median_of(part.iter().filter_map(|interval| interval.p50_us)).map(tenths),
+            p99_us: median_of(part.iter().filter_map(|interval| interval.p99_us)).map(tenths),
             max_us: part.iter().filter_map(|interval| interval.max_us).reduce(f64::max),
             written_gib: record
                 .between(0.0, from_s.max(1e-3))
@@ -165,11 +166,6 @@ fn phases(intervals: &[IntervalSample], trends: &Trends, seconds: f64, record: &
         });
     }
     phases
-}
-
-fn median_of(intervals: &[IntervalSample], metric: fn(&IntervalSample) -> Option<f64>) -> Option<f64> {
-    let values: Vec<f64> = intervals.iter().filter_map(metric).collect();
-    if values.is_empty() { None } else { Some(tenths(median(values))) }
 }
 
 /// What happened, as a sentence without a full stop: the largest slowdown, and the worst interval.
@@ -348,23 +344,17 @@ mod tests {
         summary(phases, intervals, &Trends::of(intervals)).split("; the worst interval").next().unwrap().to_owned()
     }
 
-    /// A stretch of equal intervals.
-    struct Part {
-        count: usize,
-        rate: f64,
-        p99_us: f64,
-    }
+    const FAST: (f64, f64) = (30_000.0, 600.0);
+    const SLOW: (f64, f64) = (9_000.0, 600.0);
 
-    fn run_parts(parts: &[Part]) -> (Vec<Phase>, Vec<IntervalSample>) {
-        run(parts.iter().flat_map(|part| std::iter::repeat_n((part.rate, part.p99_us), part.count)))
+    /// Each part is a number of intervals with the same metrics.
+    fn run_parts(parts: &[(usize, (f64, f64))]) -> (Vec<Phase>, Vec<IntervalSample>) {
+        run(parts.iter().flat_map(|&(count, metrics)| std::iter::repeat_n(metrics, count)))
     }
 
     #[test]
     fn a_disk_whose_credits_are_used_up_is_slower_from_then_on() {
-        let found = run_parts(&[
-            Part { count: 72, rate: 30_800.0, p99_us: 600.0 },
-            Part { count: 108, rate: 3_600.0, p99_us: 4_000.0 },
-        ]);
+        let found = run_parts(&[(72, (30_800.0, 600.0)), (108, (3_600.0, 4_000.0))]);
         let phases = &found.0;
         assert_eq!((phases.len(), phases[1].from_s, phases[1].until_s), (2, 720.0, 1_800.0));
         assert_eq!((phases[1].p50_us, phases[1].written_gib), (Some(2_777.8), None));
@@ -376,33 +366,24 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_time_in_the_middle_has_an_end() {
-        let found = run_parts(&[
-            Part { count: 60, rate: 30_000.0, p99_us: 600.0 },
-            Part { count: 18, rate: 9_000.0, p99_us: 600.0 },
-            Part { count: 102, rate: 30_000.0, p99_us: 600.0 },
-        ]);
-        let summary_text = headline(&found);
-        assert!(summary_text.starts_with("after 10 min 3."), "{summary_text}");
-        assert!(summary_text.contains(" times slower, until 13 min: "), "{summary_text}");
+    fn a_lasting_change_is_named_with_its_beginning_and_its_end() {
+        for (parts, start, words) in [
+            (&[(60, FAST), (18, SLOW), (102, FAST)][..], "after 10 min 3.", " times slower, until 13 min: "),
+            // A slow start does not make the later slowdown the usual speed.
+            (&[(9, SLOW), (93, FAST), (78, SLOW)], "after 17 min 3.", " times slower: "),
+            // Slow writes alone are a change, too.
+            (&[(90, FAST), (90, (30_000.0, 9_000.0))], "after 15 min the p99 was 1", " times as high: "),
+        ] {
+            let found = headline(&run_parts(parts));
+            assert!(found.starts_with(start), "{found}");
+            assert!(found.contains(words), "{found}");
+        }
     }
 
     #[test]
     fn the_end_of_a_short_fast_time_is_no_slowdown() {
-        let summary_of = |parts: [Part; 3]| headline(&run_parts(&parts));
-        let found = summary_of([
-            Part { count: 73, rate: 4_000.0, p99_us: 9_000.0 },
-            Part { count: 16, rate: 12_700.0, p99_us: 3_000.0 },
-            Part { count: 91, rate: 3_500.0, p99_us: 9_500.0 },
-        ]);
-        assert_eq!(found, "as fast after 30 min as at the start, and faster in between");
-        let found = summary_of([
-            Part { count: 9, rate: 9_000.0, p99_us: 600.0 },
-            Part { count: 93, rate: 30_000.0, p99_us: 600.0 },
-            Part { count: 78, rate: 9_000.0, p99_us: 600.0 },
-        ]);
-        assert!(found.starts_with("after 17 min 3."), "a slow start: {found}");
-        assert!(found.contains(" times slower: "), "a slow start: {found}");
+        let found = run_parts(&[(73, (4_000.0, 9_000.0)), (16, (12_700.0, 3_000.0)), (91, (3_500.0, 9_500.0))]);
+        assert_eq!(headline(&found), "as fast after 30 min as at the start, and faster in between");
     }
 
     #[test]
@@ -427,22 +408,9 @@ mod tests {
     }
 
     #[test]
-    fn slow_writes_alone_are_a_change_too() {
-        let summary_text = headline(&run_parts(&[
-            Part { count: 90, rate: 30_000.0, p99_us: 600.0 },
-            Part { count: 90, rate: 30_000.0, p99_us: 9_000.0 },
-        ]));
-        assert!(summary_text.starts_with("after 15 min the p99 was 1"), "{summary_text}");
-        assert!(summary_text.contains(" times as high: "), "{summary_text}");
-    }
-
-    #[test]
     fn a_steady_disk_and_a_slow_beginning_are_told_apart() {
-        assert_eq!(headline(&run_parts(&[Part { count: 180, rate: 30_000.0, p99_us: 600.0 }])), "steady for 30 min");
-        let summary_text = headline(&run_parts(&[
-            Part { count: 9, rate: 9_000.0, p99_us: 600.0 },
-            Part { count: 171, rate: 30_000.0, p99_us: 600.0 },
-        ]));
+        assert_eq!(headline(&run_parts(&[(180, FAST)])), "steady for 30 min");
+        let summary_text = headline(&run_parts(&[(9, SLOW), (171, FAST)]));
         assert!(summary_text.starts_with("after 90 s 3."), "{summary_text}");
         assert!(summary_text.ends_with(" times faster than at the start"), "{summary_text}");
         assert_eq!(headline(&run([])), "nothing was measured");

@@ -1,87 +1,45 @@
 //! Tests the decision rule and the search for the highest rate on scripted rounds.
 
 use super::headroom::{Objective, Search, Step};
-use super::metrics::Series;
-use super::metrics::tests::round;
+use super::metrics::Round;
+use super::metrics::tests::{round, series_of};
 use crate::results::judge::rule::{Criterion, Rule};
 use std::time::Duration;
 
-/// A cell that freezes for 250 ms, `freezes` times per round, in `rounds` of ten rounds.
-#[derive(Clone, Copy)]
-struct Behavior {
-    median_us: f64,
-    freezes: u64,
-    rounds: usize,
+/// The best of cells on different disks, each with its rounds. Those after the first `own` are peers.
+fn best(criterion: Criterion, cells: &[Vec<Round>], own: usize) -> Vec<usize> {
+    let load = "1x1".parse().unwrap();
+    let rows = cells.iter().enumerate().map(|(cell, rounds)| series_of(rounds.clone()).row(cell, load).unwrap());
+    let rows = Vec::from_iter(rows);
+    let rule = Rule { criterion, load, rows: rows.iter().collect(), disks: (0..cells.len()).collect(), tables: 1 };
+    rule.best_beside(rule.rows[..own].to_vec(), &rule.rows[own..]).iter().map(|row| row.cell).collect()
 }
 
-fn best(criterion: Criterion, cells: [Behavior; 2]) -> Vec<usize> {
-    let load = "1x1".parse().unwrap();
-    let rows = [0, 1].map(|cell| {
-        let Behavior { median_us: us, freezes, rounds } = cells[cell];
-        let mut series = Series::default();
-        let latencies = [(us, (3e6 / us) as u64), (250_000.0, freezes)];
-        for nth in 0..10 {
-            series.add(round(&latencies[..=usize::from(nth < rounds)]));
-        }
-        series.row(cell, load).unwrap()
-    });
-    let rule = Rule { criterion, load, rows: rows.iter().collect(), disks: vec![0, 1], tables: 1 };
-    rule.best(rule.rows.clone()).iter().map(|row| row.cell).collect()
+/// A cell that freezes for 250 ms, `freezes` times per round, in `rounds` of ten rounds.
+fn freezing(median_us: f64, freezes: u64, rounds: usize) -> Vec<Round> {
+    let latencies = [(median_us, (3e6 / median_us) as u64), (250_000.0, freezes)];
+    (0..10).map(|nth| round(&latencies[..=usize::from(nth < rounds)])).collect()
 }
 
 #[test]
 fn the_steadier_cell_wins_if_the_stalls_repeat() {
-    let winners = [10, 3, 2].map(|rounds| {
-        best(
-            Criterion::P99,
-            [
-                Behavior { median_us: 2_000.0, freezes: 4, rounds },
-                Behavior { median_us: 7_000.0, freezes: 0, rounds: 0 },
-            ],
-        )
-    });
-    assert_eq!(winners, [[1], [1], [0]]);
-    assert_eq!(
-        best(
-            Criterion::Median,
-            [
-                Behavior { median_us: 2_000.0, freezes: 4, rounds: 10 },
-                Behavior { median_us: 7_000.0, freezes: 0, rounds: 0 }
-            ]
-        ),
-        [0]
-    );
-    assert_eq!(best(Criterion::P99, [Behavior { median_us: 2_000.0, freezes: 4, rounds: 10 }; 2]), [0, 1]);
+    let cells = |rounds| [freezing(2_000.0, 4, rounds), freezing(7_000.0, 0, 0)];
+    assert_eq!([10, 3, 2].map(|rounds| best(Criterion::P99, &cells(rounds), 2)), [[1], [1], [0]]);
+    assert_eq!(best(Criterion::Median, &cells(10), 2), [0]);
+    assert_eq!(best(Criterion::P99, &vec![freezing(2_000.0, 4, 10); 2], 2), [0, 1]);
 }
 
 #[test]
 fn with_the_same_p99_the_cell_that_is_frozen_for_longer_loses() {
-    assert_eq!(
-        best(
-            Criterion::P99,
-            [
-                Behavior { median_us: 1_000.0, freezes: 8, rounds: 10 },
-                Behavior { median_us: 2_000.0, freezes: 1, rounds: 10 }
-            ]
-        ),
-        [1]
-    );
+    assert_eq!(best(Criterion::P99, &[freezing(1_000.0, 8, 10), freezing(2_000.0, 1, 10)], 2), [1]);
 }
 
-/// The best of cells on different disks. Each has a median and one stall per round, in µs. Those after the first
-/// `own` are peers.
+/// The [`best`] of cells that each have a median and one stall per round, in µs.
 fn best_with_stalls(cells: &[(f64, f64)], own: usize) -> Vec<usize> {
-    let load = "1x1".parse().unwrap();
-    let rows = Vec::from_iter(cells.iter().enumerate().map(|(cell, &(us, stall_us))| {
-        let mut series = Series::default();
-        for nth in 0..10 {
-            series.add(round(&[(us + ((nth + cell) % 2 * 8) as f64, 1_000), (stall_us, 1)]));
-        }
-        series.row(cell, load).unwrap()
-    }));
-    let disks = (0..cells.len()).collect();
-    let rule = Rule { criterion: Criterion::P99, load, rows: rows.iter().collect(), disks, tables: 1 };
-    rule.best_beside(rule.rows[..own].to_vec(), &rule.rows[own..]).iter().map(|row| row.cell).collect()
+    let rounds = cells.iter().enumerate().map(|(cell, &(us, stall_us))| {
+        (0..10).map(|nth| round(&[(us + ((nth + cell) % 2 * 8) as f64, 1_000), (stall_us, 1)])).collect()
+    });
+    best(Criterion::P99, &Vec::from_iter(rounds), own)
 }
 
 /// Regression: the second cell was recommended, although it is slower than the first and about as steady.

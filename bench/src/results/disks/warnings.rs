@@ -204,9 +204,9 @@ impl DisksReport {
 mod tests {
     use super::super::report::tests::report;
     use super::super::steady::TimeSeries;
+    use super::super::verdict::tests::mounted;
     use super::*;
     use crate::host::storage::Storage;
-    use corral_engine::disk::filesystem::FileSystem;
 
     #[test]
     fn doubts_about_the_load_generator_are_warnings() {
@@ -241,12 +241,9 @@ mod tests {
 
     #[test]
     fn directories_on_the_same_disk_are_named() {
-        let dir_report = |dir: &str, device: &str| {
-            let kind = "ext4".to_owned();
-            let options = String::new();
-            let file_system = FileSystem { dir: dir.to_owned(), kind, device: device.to_owned(), options };
-            let dir_report = DirReport::new(dir.as_ref(), Storage::default());
-            DirReport { file_system: Some(file_system), why_volatile: None, ..dir_report }
+        let dir_report = |dir: &str, device| DirReport {
+            file_system: mounted("ext4", device, ""),
+            ..DirReport::new(dir.as_ref(), Storage::default())
         };
         let mut report = report();
         report.dir_reports =
@@ -273,21 +270,7 @@ mod tests {
         }
         let warns = |report: &DisksReport| report.clone().with_warnings().warnings.has(Concern::Rounds);
         assert!(warns(&report));
-        let mut steady = report.clone();
-        let [noise, load, summary] = ["none", "10x1", ""].map(str::to_owned);
-        let phases = vec![];
-        let intervals = vec![];
-        let longest_stalls = vec![];
-        steady.time_series.push(TimeSeries {
-            cell: 0,
-            nodes: 0,
-            noise,
-            load,
-            phases,
-            summary,
-            intervals,
-            longest_stalls,
-        });
+        let steady = DisksReport { time_series: vec![TimeSeries::default()], ..report.clone() };
         let warnings = steady.with_warnings().warnings.texts().concat();
         assert!(!warnings.contains("use more"), "it refuses --rounds: {warnings}");
         report.tables[0].rows.truncate(2);

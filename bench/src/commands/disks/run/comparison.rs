@@ -7,7 +7,7 @@
 //! **Not here**: one measurement, which the caller supplies ([`super::measurement`], or a simulated disk).
 
 use super::live::Live;
-use super::measurement::{Measurement, Round, Subject};
+use super::measurement::{Round, Subject};
 use super::servers::Servers;
 use super::testbed::Testbed;
 use crate::cli::command_line;
@@ -19,8 +19,7 @@ use crate::commands::disks::options::DisksOptions;
 use crate::commands::disks::order::{Pass, passes};
 use crate::host::Machine;
 use crate::results::disks::headroom::Search;
-use crate::results::disks::hosts::{HostReport, MemberSample};
-use crate::results::disks::metrics::Series;
+use crate::results::disks::metrics::{self, Series};
 use crate::results::disks::names::Names;
 use crate::results::disks::plan::{Plan, Scenario};
 use crate::results::disks::ranking::{self, CellReport, Table};
@@ -37,7 +36,7 @@ const FLOORS_STEADY: u64 = 5;
 
 /// Measures a subject, as [`super::measurement::measure`] does.
 pub(crate) type Measure<'a> =
-    dyn FnMut(Subject<'_>, Round, &mut Option<Servers>, Progress, &mut Vec<Measurement>) -> Result<(), String> + 'a;
+    dyn FnMut(Subject<'_>, Round, &mut Option<Servers>, Progress, &mut Vec<metrics::Round>) -> Result<(), String> + 'a;
 
 /// A cell in a scenario, with its results under each load.
 #[derive(Debug)]
@@ -45,10 +44,8 @@ struct Entry {
     cell: usize,
     scenario: Scenario,
     series: Vec<Series>,
-    /// The members on other hosts, under each load.
-    samples: Vec<Vec<MemberSample>>,
     /// The results of the current pass.
-    pending: Vec<Measurement>,
+    pending: Vec<metrics::Round>,
     /// Why it is not measured any more.
     failed: Option<String>,
     /// Servers that continue in the next round.
@@ -60,7 +57,7 @@ pub(crate) struct Comparison<'a> {
     options: &'a DisksOptions,
     plan: &'a Plan,
     cells: Vec<CellReport>,
-    pub testbed: Testbed,
+    pub testbed: Box<dyn Testbed>,
     seed: u64,
     stop: &'a AtomicBool,
     entries: Vec<Entry>,
@@ -68,9 +65,6 @@ pub(crate) struct Comparison<'a> {
     retries: Vec<Failure>,
     /// The number of complete rounds of the main load.
     rounds: usize,
-    measurements: usize,
-    disturbed: usize,
-    aging_timeouts: usize,
     /// A failed teardown, which ends the run because it may affect all further measurements.
     pub why_stopped: Option<String>,
 }
@@ -79,7 +73,7 @@ impl<'a> Comparison<'a> {
     pub(crate) fn new(
         options: &'a DisksOptions,
         plan: &'a Plan,
-        testbed: Testbed,
+        testbed: Box<dyn Testbed>,
         seed: u64,
         stop: &'a AtomicBool,
     ) -> Comparison<'a> {
@@ -88,15 +82,7 @@ impl<'a> Comparison<'a> {
             for &scenario in &plan.scenarios {
                 let mut series = vec![Series::default(); plan.loads.len()];
                 series[0].search = plan.objective.map(|objective| Search::new(objective, plan.is_steady));
-                entries.push(Entry {
-                    cell,
-                    scenario,
-                    series,
-                    samples: vec![Vec::new(); plan.loads.len()],
-                    pending: Vec::new(),
-                    failed: None,
-                    kept: None,
-                });
+                entries.push(Entry { cell, scenario, series, pending: Vec::new(), failed: None, kept: None });
             }
         }
 
@@ -111,9 +97,6 @@ impl<'a> Comparison<'a> {
             time_series: Vec::new(),
             retries: Vec::new(),
             rounds: 0,
-            measurements: 0,
-            disturbed: 0,
-            aging_timeouts: 0,
             why_stopped: None,
         }
     }
@@ -232,7 +215,7 @@ impl<'a> Comparison<'a> {
         measure: &mut Measure<'_>,
     ) {
         let entry = &mut self.entries[at];
-        let testbed = &self.testbed;
+        let testbed = &*self.testbed;
         let cell = &self.plan.cells[entry.cell];
         let subject = Subject {
             testbed,
@@ -270,13 +253,9 @@ impl<'a> Comparison<'a> {
     /// Adds the results of a complete pass, or those so far of a steady one.
     fn end_pass(&mut self, pass: &Pass) {
         for entry in &mut self.entries {
-            for (load, measurement) in pass.loads.clone().zip(entry.pending.drain(..)) {
-                entry.series[load].add(measurement.round);
-                entry.samples[load].extend(measurement.members);
-                self.time_series.extend(measurement.time_series);
-                self.measurements += 1;
-                self.aging_timeouts += usize::from(measurement.aging_timed_out);
-                self.disturbed += usize::from(measurement.was_disturbed);
+            for (load, mut round) in pass.loads.clone().zip(entry.pending.drain(..)) {
+                self.time_series.extend(round.time_series.take());
+                entry.series[load].add(round);
             }
         }
         self.rounds = self.rounds.max(pass.round + 1);
@@ -287,8 +266,8 @@ impl<'a> Comparison<'a> {
         let scenario = self.plan.scenarios[0];
         let result = |entry: &Entry| {
             let mut series = entry.series[0].clone();
-            if let Some(measurement) = entry.pending.first() {
-                series.add(measurement.round.clone());
+            if let Some(round) = entry.pending.first() {
+                series.add(round.clone());
             }
             (entry.cell, series)
         };
@@ -313,16 +292,23 @@ impl<'a> Comparison<'a> {
     }
 
     /// The report of the complete passes, without its conclusions.
-    pub(crate) fn report(&self, environment: Machine, mut hosts: Vec<HostReport>) -> DisksReport {
+    pub(crate) fn report(&self, environment: Machine) -> DisksReport {
         let Comparison { options, plan, ref cells, ref entries, seed, .. } = *self;
         let dir_reports = self.testbed.dir_reports();
         let failure = |entry: &Entry| Some(Failure::new(entry.cell, entry.scenario, entry.failed.clone()?));
         let failures = entries.iter().filter_map(failure).collect();
 
-        for Entry { cell, scenario, samples, .. } in entries {
-            for (load, samples) in plan.loads.iter().zip(samples) {
+        let mut hosts = self.testbed.hosts();
+        for Entry { cell, scenario, series, .. } in entries {
+            for (load, series) in plan.loads.iter().zip(series) {
                 for (index, host) in hosts.iter_mut().enumerate() {
-                    host.add_member(index, *cell, *scenario, *load, samples);
+                    host.add_member(
+                        index,
+                        *cell,
+                        *scenario,
+                        *load,
+                        series.rounds.iter().flat_map(|round| &round.members),
+                    );
                 }
             }
         }
@@ -336,6 +322,7 @@ impl<'a> Comparison<'a> {
             }
         }
 
+        let rounds = || entries.iter().flat_map(|entry| &entry.series).flat_map(|series| &series.rounds);
         let Sampling { min, max } = options.sampling();
         DisksReport {
             benchmark: "disks".to_owned(),
@@ -362,9 +349,9 @@ impl<'a> Comparison<'a> {
                 objective: plan.objective,
                 seed,
             },
-            measurements: self.measurements,
-            disturbed: self.disturbed,
-            aging_timeouts: self.aging_timeouts,
+            measurements: rounds().count(),
+            disturbed: rounds().filter(|round| round.was_disturbed).count(),
+            aging_timeouts: rounds().filter(|round| round.aging_timed_out).count(),
             interrupted: self.stop.load(Relaxed),
             dir_reports,
             ..DisksReport::default()

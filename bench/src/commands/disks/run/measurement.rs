@@ -42,18 +42,6 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-#[derive(Debug, Default)]
-pub(crate) struct Measurement {
-    pub round: metrics::Round,
-    /// The members on other hosts.
-    pub members: Vec<MemberSample>,
-    /// Only in a steady run.
-    pub time_series: Option<TimeSeries>,
-    /// True if the disks did not become idle before it, because another program used them.
-    pub was_disturbed: bool,
-    pub aging_timed_out: bool,
-}
-
 /// How long Apache's server is warmed up, with many requests at once.
 const WARM_UP: Duration = Duration::from_secs(15);
 
@@ -80,7 +68,7 @@ pub(crate) struct Round {
 /// The subject of a measurement: `cell` on `testbed` in `scenario`, under each of `loads`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Subject<'a> {
-    pub testbed: &'a Testbed,
+    pub testbed: &'a dyn Testbed,
     pub cell: &'a Cell,
     /// Its index in the plan.
     pub index: usize,
@@ -100,7 +88,7 @@ pub(crate) fn measure(
     kept: &mut Option<Servers>,
     filling: Progress,
     stop: &Arc<AtomicBool>,
-    results: &mut Vec<Measurement>,
+    results: &mut Vec<metrics::Round>,
 ) -> Result<(), String> {
     let is_java = matches!(subject.cell.server, Server::Apache(_));
     let is_new = kept.is_none();
@@ -116,7 +104,7 @@ pub(crate) fn measure(
         let flat_nodes = if is_deep { 0 } else { subject.scenario.nodes };
         driver.fill_flat_tree(flat_nodes, &filling)?;
         if is_deep {
-            driver.fill_deep_tree(filling)?;
+            load::prepare(&servers.hosts, &driver.base, filling, stop).map_err(|why| driver.explain(why))?;
         }
     }
     let mut aging_timed_out = false;
@@ -131,9 +119,9 @@ pub(crate) fn measure(
     for (nth, (load, sampling)) in subject.loads.iter().zip(subject.samplings).enumerate() {
         let outcomes = driver.measure(*load, *sampling, round.seed, results)?;
         if let (0, Some(search), Some(result)) = (nth, subject.search, results.last_mut()) {
-            let first = driver.judge(search.objective.rate_per_s, outcomes, &result.round);
-            let step = |rate, duration| driver.step(rate, duration, round.seed, &mut result.round);
-            result.round.search = Some(search.continued(first, sampling.min, step)?);
+            let first = driver.judge(search.objective.rate_per_s, outcomes, result);
+            let step = |rate, duration| driver.step(rate, duration, round.seed, result);
+            result.search = Some(search.continued(first, sampling.min, step)?);
             result.aging_timed_out = aging_timed_out;
         }
     }
@@ -187,10 +175,6 @@ impl LoadDriver<'_> {
             .map_err(|why| self.explain(why))?;
         progress.clear();
         Ok(())
-    }
-
-    fn fill_deep_tree(&self, progress: Progress) -> Result<(), String> {
-        load::prepare(&self.servers.hosts, &self.base, progress, self.stop).map_err(|why| self.explain(why))
     }
 
     fn warm_up_jvm(&self) -> Result<(), String> {
@@ -258,7 +242,7 @@ impl LoadDriver<'_> {
         load: Load,
         sampling: Sampling,
         seed: u64,
-        results: &mut Vec<Measurement>,
+        results: &mut Vec<metrics::Round>,
     ) -> Result<Vec<Outcome>, String> {
         let mut samples = Samples::default();
         let ended = self.sample_when_idle(load, sampling, seed, &mut samples);
@@ -266,13 +250,14 @@ impl LoadDriver<'_> {
             return ended.and(Err(self.explain(format!("no write succeeded under the load {load}"))));
         }
 
-        let round = self.summary(&samples);
-        let Samples { outcomes, members, was_disturbed, .. } = samples;
-        let steady = outcomes.last().filter(|_| self.options.steady.is_some());
-        let time_series =
+        let mut round = self.summary(&samples);
+        let steady = samples.outcomes.last().filter(|_| self.options.steady.is_some());
+        round.time_series =
             steady.map(|outcome| TimeSeries::of(self.subject.index, self.subject.scenario, load, outcome));
-        results.push(Measurement { round, members, time_series, was_disturbed, aging_timed_out: false });
-        ended.map(|()| outcomes)
+        round.members = samples.members;
+        round.was_disturbed = samples.was_disturbed;
+        results.push(round);
+        ended.map(|()| samples.outcomes)
     }
 
     fn sample_when_idle(&self, load: Load, sampling: Sampling, seed: u64, samples: &mut Samples) -> Result<(), String> {

@@ -59,7 +59,7 @@ impl Seat {
 /// A running server. It is stopped when this is dropped.
 #[derive(Debug)]
 pub(super) struct Member {
-    process: Process,
+    pub process: Process,
     pub address: SocketAddr,
     pub watched: Watched,
     /// Dropped last: the process writes there.
@@ -107,28 +107,12 @@ impl Member {
         let watched = Watched { syncs_log, ..Watched::new(process.pid(), &log_dir, &data_dir) };
         Ok(Member { process, address, watched, _dirs: [log, data] })
     }
-
-    /// Fails with its last line if it has exited.
-    pub(super) fn check(&mut self) -> Result<(), String> {
-        if self.process.has_ended() { Err(self.process.why_failed()) } else { Ok(()) }
-    }
-
-    /// Stops it. Fails with its last line if its exit code was not 0.
-    pub(super) fn stop(&mut self) -> Result<(), String> {
-        if self.process.end() { Ok(()) } else { Err(self.process.why_failed()) }
-    }
-
-    pub(super) fn last_line(&self) -> Option<String> {
-        self.process.last_line()
-    }
 }
 
 fn wait_until_listening(process: &mut Process, address: SocketAddr) -> Result<(), String> {
     let deadline = Instant::now() + START_TIMEOUT;
     while TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_err() {
-        if process.has_ended() {
-            return Err(process.why_failed());
-        }
+        process.check()?;
         if Instant::now() > deadline {
             return Err(format!("the server was not listening after {} s", START_TIMEOUT.as_secs()));
         }

@@ -114,7 +114,7 @@ impl Process {
         match line.trim().parse() {
             Ok(address) => Ok((process, address)),
             Err(_) => {
-                process.end();
+                process.stop()?;
                 Err(process.why_failed())
             }
         }
@@ -143,18 +143,19 @@ impl Process {
         self.child.id()
     }
 
-    /// True if it has ended by itself.
-    pub(crate) fn has_ended(&mut self) -> bool {
-        matches!(self.child.try_wait(), Ok(Some(_)) | Err(_))
+    /// Fails with its last line if it has exited.
+    pub(crate) fn check(&mut self) -> Result<(), String> {
+        if matches!(self.child.try_wait(), Ok(None)) { Ok(()) } else { Err(self.why_failed()) }
     }
 
-    /// Stops it. Returns false if it failed, or had to be killed because it did not end in time.
-    pub(crate) fn end(&mut self) -> bool {
+    /// Stops it. Fails with its last line if its exit code was not 0, or if it had to be killed because it did not end
+    /// in time.
+    pub(crate) fn stop(&mut self) -> Result<(), String> {
         drop(self.child.stdin.take());
         let until = Instant::now() + STOP_TIMEOUT;
         while self.is_corral && Instant::now() < until {
             if let Ok(Some(status)) = self.child.try_wait() {
-                return status.success();
+                return if status.success() { Ok(()) } else { Err(self.why_failed()) };
             }
             std::thread::sleep(Duration::from_millis(2));
         }
@@ -162,11 +163,11 @@ impl Process {
         // The data of another program is deleted anyway, so it need not end cleanly.
         let _ = self.child.kill();
         let _ = self.child.wait();
-        !self.is_corral
+        if self.is_corral { Err(self.why_failed()) } else { Ok(()) }
     }
 
     /// Why it failed: the last line that it printed.
-    pub(crate) fn why_failed(&self) -> String {
+    fn why_failed(&self) -> String {
         self.last_line().unwrap_or_else(|| "the server exited without a message".to_owned())
     }
 
@@ -183,7 +184,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        self.end();
+        let _ = self.stop();
     }
 }
 

@@ -118,7 +118,7 @@ impl Servers {
             }
 
             match &mut self.members {
-                Members::Local(members) => members.iter_mut().try_for_each(Member::check)?,
+                Members::Local(members) => members.iter_mut().try_for_each(|member| member.process.check())?,
                 Members::Remote(ensemble) => ensemble.check()?,
             }
             if Instant::now() > until {
@@ -172,14 +172,14 @@ impl Servers {
     /// Stops them. If the exit code of a server was not 0, the error is its last line.
     pub(super) fn stop(mut self) -> Result<(), String> {
         match &mut self.members {
-            Members::Local(members) => members.iter_mut().try_for_each(Member::stop),
+            Members::Local(members) => members.iter_mut().try_for_each(|member| member.process.stop()),
             Members::Remote(ensemble) => ensemble.stop(),
         }
     }
 
     pub(super) fn last_line(&self) -> Option<String> {
         match &self.members {
-            Members::Local(members) => members.iter().find_map(Member::last_line),
+            Members::Local(members) => members.iter().find_map(|member| member.process.last_line()),
             Members::Remote(ensemble) => ensemble.last_line(),
         }
     }

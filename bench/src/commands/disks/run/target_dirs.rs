@@ -2,14 +2,17 @@
 //!
 //! **Not here**: one directory ([`crate::results::disks::directory`]); the servers.
 
+use super::servers::Servers;
 use super::setup::Setup;
+use super::testbed::Testbed;
 use crate::commands::probe::FloorRounds;
 use crate::host::Machine;
 use crate::host::placement::Placement;
 use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
 use crate::results::disks::directory::DirReport;
-use crate::results::disks::plan::{Cell, Server, block_size, once};
+use crate::results::disks::hosts::HostReport;
+use crate::results::disks::plan::{Cell, Scenario, Server, block_size, once};
 use crate::results::disks::ranking::CellReport;
 use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::disk::trial::Trial;
@@ -123,7 +126,7 @@ impl TargetDirs {
         let corral_cells = cells.iter().filter(|cell| cell.server == Server::Corral);
         let log_block = corral_cells.clone().filter_map(|cell| block_size(&cell.settings())).min();
 
-        let reports = cells.iter().map(|cell| CellReport::new(cell, None, None)).collect();
+        let reports = cells.iter().map(CellReport::new).collect();
         let mut all = TargetDirs { cells: reports, stop: stop.clone(), ..TargetDirs::default() };
         for configuration in once(cells.iter().map(|cell| cell.configuration.as_ref())) {
             let mut setup = configuration.map(|configuration| Setup::new(configuration, stop)).transpose()?;
@@ -150,52 +153,6 @@ impl TargetDirs {
             target_dir.rounds = FloorRounds::new(floor_block.bytes());
         }
         Ok(all)
-    }
-
-    /// Runs the setup of a named cell. [`TargetDirs::tear_down`] must follow, also after an error.
-    pub(super) fn set_up(&mut self, cell: &Cell) -> Result<(), String> {
-        let Some(configuration) = &cell.configuration else { return Ok(()) };
-        let before: Vec<_> = self.target_dirs.iter().map(|target_dir| mounted(&target_dir.dir)).collect();
-        self.setup.insert(Setup::new(configuration, &self.stop)?).set_up()?;
-
-        // A file system that is mounted again may get another number.
-        for (target_dir, before) in self.target_dirs.iter_mut().zip(before) {
-            let now = mounted(&target_dir.dir);
-            if target_dir.dir_report.place().configuration == cell.name() && now != before {
-                target_dir.mounted = now;
-            }
-        }
-        self.guard = Some(VolumeGuard::start(cell.dirs(), &self.stop)?);
-        Ok(())
-    }
-
-    pub(super) fn tear_down(&mut self) -> Result<(), String> {
-        self.guard = None;
-        self.setup.take().map_or(Ok(()), |mut setup| setup.tear_down())
-    }
-
-    pub(super) fn dir_reports(&self) -> Vec<DirReport> {
-        self.target_dirs.iter().map(|target_dir| target_dir.dir_report.clone()).collect()
-    }
-
-    /// This machine, with its findings for these directories.
-    pub(super) fn machine(&self) -> Machine {
-        Machine::inspect().with_logs_on(self.target_dirs.iter().map(|target_dir| &target_dir.storage))
-    }
-
-    /// Measures the logs of the configuration that is set up, or else those that belong to none.
-    pub(super) fn measure_floors(&mut self, seed: u64) {
-        let setup = self.setup.as_ref().map(Setup::name);
-        for target_dir in &mut self.target_dirs {
-            if target_dir.has_log && target_dir.dir_report.place().configuration == setup {
-                target_dir.measure_floor(seed, &self.stop);
-            }
-        }
-    }
-
-    /// One line if a directory of `cell` is on another file system now.
-    pub(super) fn why_replaced(&self, cell: &Cell) -> Option<String> {
-        self.of(cell).find_map(TargetDir::why_replaced)
     }
 
     fn of(&self, cell: &Cell) -> impl Iterator<Item = &TargetDir> {
@@ -231,8 +188,8 @@ impl TargetDirs {
 
         let picked = picked.map(|mode| format!("{}/{}", mode.io, mode.sync));
         let placements = cell.log_dirs().iter().filter_map(|dir| Placement::of_server(dir, &cell.settings())).collect();
-        let report = CellReport { placements, ..CellReport::new(cell, picked, why_lost.or_else(why_volatile)) };
-        CellReport { is_default, risks, ..report }
+        let why_not_durable = why_lost.or_else(why_volatile);
+        CellReport { picked, is_default, why_not_durable, risks, placements, ..CellReport::new(cell) }
     }
 
     /// What endangers the data of a cell whose log is written in `mode`.
@@ -270,6 +227,63 @@ impl TargetDirs {
             cell.settings.push(("log.sync".to_owned(), sync.to_string()));
         }
         cell
+    }
+}
+
+impl Testbed for TargetDirs {
+    fn cells(&self) -> Vec<CellReport> {
+        self.cells.clone()
+    }
+
+    fn hosts(&self) -> Vec<HostReport> {
+        Vec::new()
+    }
+
+    fn set_up(&mut self, cell: &Cell) -> Result<(), String> {
+        let Some(configuration) = &cell.configuration else { return Ok(()) };
+        let before: Vec<_> = self.target_dirs.iter().map(|target_dir| mounted(&target_dir.dir)).collect();
+        self.setup.insert(Setup::new(configuration, &self.stop)?).set_up()?;
+
+        // A file system that is mounted again may get another number.
+        for (target_dir, before) in self.target_dirs.iter_mut().zip(before) {
+            let now = mounted(&target_dir.dir);
+            if target_dir.dir_report.place().configuration == cell.name() && now != before {
+                target_dir.mounted = now;
+            }
+        }
+        self.guard = Some(VolumeGuard::start(cell.dirs(), &self.stop)?);
+        Ok(())
+    }
+
+    fn tear_down(&mut self) -> Result<(), String> {
+        self.guard = None;
+        self.setup.take().map_or(Ok(()), |mut setup| setup.tear_down())
+    }
+
+    fn dir_reports(&self) -> Vec<DirReport> {
+        self.target_dirs.iter().map(|target_dir| target_dir.dir_report.clone()).collect()
+    }
+
+    /// This machine, with its findings for these directories.
+    fn machine(&self) -> Machine {
+        Machine::inspect().with_logs_on(self.target_dirs.iter().map(|target_dir| &target_dir.storage))
+    }
+
+    fn measure_floors(&mut self, seed: u64) {
+        let setup = self.setup.as_ref().map(Setup::name);
+        for target_dir in &mut self.target_dirs {
+            if target_dir.has_log && target_dir.dir_report.place().configuration == setup {
+                target_dir.measure_floor(seed, &self.stop);
+            }
+        }
+    }
+
+    fn why_replaced(&self, cell: &Cell) -> Option<String> {
+        self.of(cell).find_map(TargetDir::why_replaced)
+    }
+
+    fn start(&self, cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
+        Servers::start(&self.with_mode(cell), scenario)
     }
 }
 

@@ -4,18 +4,12 @@
 //! **Not here**: how it is shown, as a Markdown row or as a picture.
 
 use super::DisksVerdict;
+use crate::results::disks::metrics::CellMetrics;
 use crate::results::disks::{DisksReport, Row, Table};
 use corral_measure::load::workload::layout::Layout;
 
 /// The size of the values for all rows.
 const ROW_BYTES: usize = 100;
-
-/// A percentile in µs, and the interval in which it lies in 95 % of all runs.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Percentile {
-    pub us: Option<f64>,
-    pub interval: Option<(f64, f64)>,
-}
 
 /// The recommended Corral server with one write at a time. Without such a load, that of the first one. A table with
 /// noise comes last.
@@ -36,11 +30,7 @@ pub(crate) struct Best<'a> {
     pub unlike_others: Option<String>,
     /// Its load, its writes and its servers in words.
     pub method: String,
-    /// The corrected p99.
-    pub tail_us: Option<f64>,
-    pub p50: Percentile,
-    pub p99: Percentile,
-    pub p99_9: Percentile,
+    pub metrics: &'a CellMetrics,
     /// The least time of a durable write without a server.
     pub floor_us: Option<f64>,
     pub version: &'a str,
@@ -80,10 +70,7 @@ impl Best<'_> {
             load: table.load.clone(),
             unlike_others: unlike_others(disks, table),
             method: method(disks, table),
-            tail_us: metrics.corrected_p99_us.or(metrics.p99_us),
-            p50: Percentile { us: Some(metrics.p50_us), interval: metrics.p50_interval_us },
-            p99: Percentile { us: metrics.p99_us, interval: metrics.p99_interval_us },
-            p99_9: Percentile { us: metrics.p99_9_us, interval: metrics.p99_9_interval_us },
+            metrics,
             floor_us: dir_report.and_then(|dir_report| dir_report.floor.as_ref()).map(|floor| floor.p50_us),
             version: &disks.environment.client_version,
         })

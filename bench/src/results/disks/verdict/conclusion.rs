@@ -188,7 +188,7 @@ impl Writer<'_> {
         }
         let Some(ratio) = rule.ratio(other, row) else { return commits };
 
-        let metric = speed_metric(table);
+        let metric = if table.compares_throughput() { "throughput" } else { "median" };
         let own_value = table.speed(row);
         let their_value = table.speed(other);
         let decides = |gap: &Gap| gap.evidence > Evidence::Weak && gap.criterion >= rule.criterion;
@@ -305,10 +305,12 @@ impl Writer<'_> {
                     ""
                 };
                 format!(
-                    "With {}, {name} stalled more than {}{caveat}: {}.",
+                    "With {}, {name} stalled more than {}{caveat}: its {} is {} against {}.",
                     table.title(),
                     self.name(other.cell),
-                    self.higher_tail(gap)
+                    tail_metric(gap),
+                    time(gap.worse_us),
+                    time(gap.better_us)
                 )
             }
             Reservation::LongStall(own, other) => format!(
@@ -423,10 +425,6 @@ impl Writer<'_> {
         format!(", but its {} is {} against {}{why}", tail_metric(gap), time(own_us), time(their_us))
     }
 
-    fn higher_tail(&self, gap: Gap) -> String {
-        format!("its {} is {} against {}", tail_metric(gap), time(gap.worse_us), time(gap.better_us))
-    }
-
     /// One sentence for each load, if both Corral and ZooKeeper were measured.
     fn against_zookeeper(&self) -> Vec<String> {
         let Some((corral, zookeeper)) = self.report.corral_and_zookeeper() else { return Vec::new() };
@@ -462,10 +460,6 @@ impl Writer<'_> {
     fn name(&self, cell: usize) -> String {
         self.report.names().in_sentence(cell)
     }
-}
-
-fn speed_metric(table: &Table) -> &'static str {
-    if table.compares_throughput() { "throughput" } else { "median" }
 }
 
 fn tail_metric(gap: Gap) -> &'static str {

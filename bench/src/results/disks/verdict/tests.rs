@@ -3,8 +3,7 @@
 use super::{Conclusion, DisksVerdict};
 use crate::host::storage::Storage;
 use crate::results::disks::hosts::tests::{add_members, hosts};
-use crate::results::disks::metrics::Series;
-use crate::results::disks::metrics::tests::round;
+use crate::results::disks::metrics::tests::{round, series_of};
 use crate::results::disks::noise::Noise;
 use crate::results::disks::plan::{Cell, Scenario, Server, once};
 use crate::results::disks::ranking::CellReport;
@@ -24,25 +23,27 @@ pub(crate) fn zookeeper(dir: &str) -> Cell {
     Cell { server: Server::Apache("/jars".into()), settings: Vec::new(), ..in_dir(dir) }
 }
 
+pub(crate) fn mounted(kind: &str, device: &str, options: &str) -> Option<FileSystem> {
+    Some(FileSystem { dir: String::new(), kind: kind.into(), device: device.into(), options: options.into() })
+}
+
 /// A report of ten rounds. Each load has the median of each cell, and the latency of its slowest write in each round.
 pub(crate) fn measured(cells: &[Cell], loads: &[(&str, &[(f64, f64)])]) -> DisksReport {
     unranked(cells, loads).concluded()
 }
 
 fn unranked(cells: &[Cell], loads: &[(&str, &[(f64, f64)])]) -> DisksReport {
-    let dir_report = |dir| DirReport { why_volatile: None, ..DirReport::new(dir, Storage::default()) };
+    let dir_report = |dir| DirReport::new(dir, Storage::default());
     let dir_reports = once(cells.iter().flat_map(Cell::dirs)).into_iter().map(dir_report).collect();
-    let cells: Vec<CellReport> = cells.iter().map(|cell| CellReport::new(cell, None, None)).collect();
+    let cells: Vec<CellReport> = cells.iter().map(CellReport::new).collect();
 
+    let series = |(at, (p50_us, slow_us)): (usize, &(f64, f64))| {
+        // Neighbouring cells take turns in being 4 % slower.
+        let noises = (0..10).map(|nth| if (nth + at) % 2 == 0 { 1.0 } else { 1.04 });
+        series_of(noises.map(|noise| round(&[(p50_us * noise, 1_999), (*slow_us, 1)])))
+    };
     let table = |(load, latencies): &(&str, &[(f64, f64)])| {
-        let mut all = vec![Series::default(); latencies.len()];
-        for (at, (p50_us, slow_us)) in latencies.iter().enumerate() {
-            // Neighbouring cells take turns in being 4 % slower.
-            let noises = (0..10).map(|nth| if (nth + at) % 2 == 0 { 1.0 } else { 1.04 });
-            for noise in noises {
-                all[at].add(round(&[(p50_us * noise, 1_999), (*slow_us, 1)]));
-            }
-        }
+        let all: Vec<_> = latencies.iter().enumerate().map(series).collect();
         Table::new(SCENARIO, load.parse().unwrap(), &Vec::from_iter(all.iter().enumerate()), &cells, &[])
     };
 
@@ -275,9 +276,7 @@ fn one_long_stall_is_a_caveat() {
 /// The conclusion if the directories are on `/dev/vd0`, `/dev/vd1` and so on.
 fn on_devices(mut report: DisksReport) -> Conclusion {
     for (index, dir_report) in report.dir_reports.iter_mut().enumerate() {
-        let device = format!("/dev/vd{index}");
-        dir_report.file_system =
-            Some(FileSystem { dir: String::new(), kind: "ext4".into(), device, options: String::new() });
+        dir_report.file_system = mounted("ext4", &format!("/dev/vd{index}"), "");
     }
     DisksVerdict::new(&report.concluded()).conclusion
 }

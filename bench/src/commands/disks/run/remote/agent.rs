@@ -21,6 +21,7 @@ use crate::commands::disks::run::availability::missing_features;
 use crate::commands::disks::run::member::{Member, Seat};
 use crate::commands::disks::run::neighbour::Neighbour;
 use crate::commands::disks::run::target_dirs::TargetDirs;
+use crate::commands::disks::run::testbed::Testbed;
 use crate::host::Machine;
 use crate::host::quota::QuotaMeter;
 use crate::host::volume::VolumeGuard;
@@ -148,10 +149,7 @@ impl Agent {
                 self.listeners = ports.iter().map(|port| listen((address, *port).into())).collect::<Result<_, _>>()?;
                 reply(address)
             }
-            Request::Reach { targets, timeout } => {
-                reach(&targets, timeout)?;
-                reply(())
-            }
+            Request::Reach { targets, timeout } => reach(&targets, timeout).and_then(reply),
             Request::Unlisten => {
                 let arrived = |listener: TcpListener| listener.incoming().map_while(Result::ok).count();
                 reply(self.listeners.drain(..).map(arrived).sum::<usize>())
@@ -174,7 +172,7 @@ impl Agent {
             Request::Member { slot, action } => self.running.get_mut(&slot).ok_or("no server is running")?.act(action),
             Request::Stop { slot } => {
                 if let Some(mut running) = self.running.remove(&slot) {
-                    running.member.stop()?;
+                    running.member.process.stop()?;
                 }
                 reply(())
             }
@@ -193,8 +191,8 @@ impl Running {
     fn act(&mut self, action: Action) -> Result<Value, String> {
         let pids = [self.member.watched.pid];
         match action {
-            Action::Check => self.member.check().and_then(reply),
-            Action::LastLine => reply(self.member.last_line()),
+            Action::Check => self.member.process.check().and_then(reply),
+            Action::LastLine => reply(self.member.process.last_line()),
             Action::Settle => reply(Disks::below(self.cell.dirs()).settle(&pids)),
             Action::Disturb(noise) => {
                 self.neighbour = Neighbour::start(noise, &self.cell.log_dir)?;

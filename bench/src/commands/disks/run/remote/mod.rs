@@ -21,7 +21,10 @@ pub(crate) use agent::run as run_agent;
 
 use super::availability::skip_unavailable_on;
 use super::member::Seat;
+use super::servers::Servers;
+use super::testbed::Testbed;
 use crate::commands::disks::ensemble::EnsembleOptions;
+use crate::host::Machine;
 use crate::results::disks::directory::DirReport;
 use crate::results::disks::hosts::{HostReport, MemberSample, of_quorum};
 use crate::results::disks::noise::Noise;
@@ -165,26 +168,6 @@ impl Hosts {
         self.links.iter().find_map(Link::why_lost)
     }
 
-    pub(crate) fn measure_floors(&self, seed: u64) {
-        // The request fails only if a connection is lost, which ends the run.
-        let measured: Vec<Vec<DirReport>> = self.broadcast(|_| Request::Floors { seed }).unwrap_or_default();
-        for (facts, dir_reports) in self.facts.borrow_mut().iter_mut().zip(measured) {
-            facts.dir_reports = dir_reports;
-        }
-    }
-
-    pub(crate) fn set_up(&self, cell: &Cell) -> Result<(), String> {
-        self.broadcast::<()>(|_| Request::SetUp { cell: cell.clone() }).map(drop)
-    }
-
-    pub(crate) fn tear_down(&self) -> Result<(), String> {
-        self.broadcast::<()>(|_| Request::TearDown).map(drop)
-    }
-
-    pub(crate) fn cells(&self) -> Vec<CellReport> {
-        (0..self.facts.borrow()[0].cells.len()).map(|cell| self.describe(cell)).collect()
-    }
-
     /// The cell with this index, as the hosts run it. It is durable or a default only if it is so on every host.
     fn describe(&self, cell: usize) -> CellReport {
         let facts = self.facts.borrow();
@@ -202,14 +185,48 @@ impl Hosts {
             ..facts[0].cells[cell].clone()
         }
     }
+}
 
-    /// One report for each directory, which stands for the whole ensemble.
-    pub(crate) fn dir_reports(&self) -> Vec<DirReport> {
-        of_quorum(&self.reports())
+impl Testbed for Rc<Hosts> {
+    fn measure_floors(&mut self, seed: u64) {
+        // The request fails only if a connection is lost, which ends the run.
+        let measured: Vec<Vec<DirReport>> = self.broadcast(|_| Request::Floors { seed }).unwrap_or_default();
+        for (facts, dir_reports) in self.facts.borrow_mut().iter_mut().zip(measured) {
+            facts.dir_reports = dir_reports;
+        }
     }
 
-    /// What is known about each host, without the results of its members.
-    pub(crate) fn reports(&self) -> Vec<HostReport> {
+    fn set_up(&mut self, cell: &Cell) -> Result<(), String> {
+        self.broadcast::<()>(|_| Request::SetUp { cell: cell.clone() }).map(drop)
+    }
+
+    fn tear_down(&mut self) -> Result<(), String> {
+        self.broadcast::<()>(|_| Request::TearDown).map(drop)
+    }
+
+    fn cells(&self) -> Vec<CellReport> {
+        (0..self.facts.borrow()[0].cells.len()).map(|cell| self.describe(cell)).collect()
+    }
+
+    /// One report for each directory, which stands for the whole ensemble.
+    fn dir_reports(&self) -> Vec<DirReport> {
+        of_quorum(&self.hosts())
+    }
+
+    /// The hosts check their directories when they connect, and whenever they start a server.
+    fn why_replaced(&self, _: &Cell) -> Option<String> {
+        None
+    }
+
+    fn start(&self, cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
+        Servers::start_on(self, cell, scenario)
+    }
+
+    fn machine(&self) -> Machine {
+        Machine::inspect()
+    }
+
+    fn hosts(&self) -> Vec<HostReport> {
         let report = |(at, facts): (usize, &HostInfo)| HostReport {
             name: self.links[at].name.clone(),
             address: self.addresses[at],
