@@ -64,7 +64,7 @@ fn repeat_commits(report: &mut ProbeReport, dir: &Path, bytes: usize, stop: &Ato
 
     let measured = results.measured();
     report.floor = floor_of(&results, fastest).expect("the cell was measured");
-    report.write_p50_us = write_only(&measured, bytes).map(|metrics| metrics.p50_us);
+    report.write_p50_us = results.metrics(Item::Commits(write_only(bytes))).map(|metrics| metrics.p50_us);
     report.cells = cells(&measured);
     report.last_cells = cells(&measured);
     Ok(fastest)
@@ -73,7 +73,7 @@ fn repeat_commits(report: &mut ProbeReport, dir: &Path, bytes: usize, stop: &Ato
 fn after_pause(dir: &Path, cell: &Cell, stop: &AtomicBool) -> Result<Option<f64>, String> {
     let mut files = Files::make(dir, seed(None), stop)?;
     let mut target = files.target(cell)?;
-    let mut repeats = Repeats::none();
+    let mut repeats = Repeats::default();
     repeats.add(&commits::measure(cell, &mut target, PAUSE, Duration::from_millis(500), stop)?);
     Ok(repeats.metrics().map(|metrics| metrics.p50_us))
 }

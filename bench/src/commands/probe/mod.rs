@@ -37,8 +37,7 @@ use crate::host::volume::VolumeGuard;
 use crate::host::{Machine, cpu_usage, warn_if_debug};
 use crate::results::probe::floors::FloorsReport;
 use crate::results::probe::metrics::{Floor, Measured, Metrics, best, finalists, write_only};
-use crate::results::probe::verdict::Facts;
-use crate::results::probe::write_size::{Commits, LargerWrite};
+use crate::results::probe::write_size::LargerWrite;
 use crate::results::probe::{Parameters, ProbeReport, Refused, cells};
 use corral_measure::host::origin::watch::DiskMeter;
 use corral_measure::host::scheduler::load_average;
@@ -187,11 +186,7 @@ fn floor_of(results: &Results, cell: Cell) -> Option<Floor> {
 
 /// `None` if no larger size among `cells` is clearly faster than the first one, or one could not be measured.
 fn larger_write(results: &Results, cells: &[Cell]) -> Option<LargerWrite> {
-    let commits = |cell: &Cell| {
-        let item = Item::Commits(*cell);
-        Some(Commits { bytes: cell.bytes, p50_us: results.metrics(item)?.p50_us, rounds_p50_us: results.p50s_us(item) })
-    };
-    LargerWrite::find(&cells.iter().map(commits).collect::<Option<Vec<_>>>()?)
+    LargerWrite::find(&cells.iter().map(|cell| floor_of(results, *cell)).collect::<Option<Vec<_>>>()?)
 }
 
 fn why_no_floor(results: &Results, dir: &Path) -> String {
@@ -235,32 +230,10 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     let between: Vec<_> = results.cells().into_iter().filter(|(cell, _)| finalists.contains(cell)).collect();
     let (best, ratios) = best(&between).ok_or_else(|| why_no_floor(&first, dir))?;
     let service_times = if limit.is_none() { model_input::service_times(&results, &auto) } else { None };
-    let survey = first.measured();
     let mut last = results.measured();
     last.retain(|Measured { cell, .. }| cell.bytes == FLOOR_BYTES && cell.depth == 1);
 
-    let why_volatile = durability.volatile.as_ref().map(ToString::to_string);
-    let engine = results.metrics(Item::Engine);
-    let flush = results.metrics(Item::Flush);
-    let echo = results.metrics(Item::Echo);
-    let facts = Facts {
-        survey: &survey,
-        last: &last,
-        best: last.iter().find(|measured| measured.cell == best).expect("the final has measured it"),
-        floor: floor_of(&results, best).expect("the final has measured it"),
-        ratios: &ratios,
-        engine: engine.as_ref(),
-        flush: flush.as_ref(),
-        echo: echo.as_ref(),
-        larger_write: larger_write(&results, &sizes)
-            .filter(|larger| limit.is_none() && larger.bytes > auto.block.bytes()),
-        stack: &stack,
-        why_volatile: why_volatile.as_deref(),
-        auto: &format!("{}/{}", auto.io, auto.sync),
-        load_average: &load_average,
-    };
-
-    let p50 = |metrics: Option<&Metrics>| metrics.map(|metrics| metrics.p50_us);
+    let p50 = |item| results.metrics(item).map(|metrics| metrics.p50_us);
     let refused = first.refused.iter().filter_map(|(item, why)| match item {
         Item::Commits(cell) => Some(Refused::new(cell, why, block_device.as_ref())),
         _ => None,
@@ -269,22 +242,18 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
     let report = ProbeReport {
         benchmark: "probe".to_owned(),
         schema: SCHEMA,
-        floor: facts.floor.clone(),
-        engine_p50_us: p50(facts.engine),
-        engine_p99_us: facts.engine.and_then(|metrics| metrics.p99_us),
-        echo_p50_us: p50(facts.echo),
-        write_p50_us: p50(write_only(&last, FLOOR_BYTES)),
-        flush_p50_us: p50(facts.flush),
-        flush_is_free: facts.flush_is_free(),
+        floor: floor_of(&results, best).expect("the final has measured it"),
+        engine_p50_us: p50(Item::Engine),
+        engine_p99_us: results.metrics(Item::Engine).and_then(|metrics| metrics.p99_us),
+        echo_p50_us: p50(Item::Echo),
+        write_p50_us: p50(Item::Commits(write_only(FLOOR_BYTES))),
+        flush_p50_us: p50(Item::Flush),
         stalled_time: stalled_time(&[&first, &results]),
-        why_volatile: why_volatile.clone(),
-        auto: facts.auto.to_owned(),
+        why_volatile: durability.volatile.as_ref().map(ToString::to_string),
+        auto: format!("{}/{}", auto.io, auto.sync),
         auto_block_bytes: auto.block.bytes(),
-        larger_write: facts.larger_write,
-        verdict: match &limit {
-            Some(why) => vec![format!("no verdict: {why}")],
-            None => facts.lines().iter().map(|(name, text)| format!("{name}: {text}")).collect(),
-        },
+        larger_write: larger_write(&results, &sizes)
+            .filter(|larger| limit.is_none() && larger.bytes > auto.block.bytes()),
         limit,
         refused: refused.collect(),
         file_system,
@@ -292,7 +261,7 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
         devices,
         service_times,
         environment: Machine::inspect().with_logs_in([dir]).with_other_io(other_io),
-        load_average: load_average.clone(),
+        load_average,
         parameters: Parameters {
             extent: name.to_owned(),
             rounds: survey_plan.rounds,
@@ -302,11 +271,12 @@ fn probe(dir: &Path, extent: Extent, name: &str, seed: u64, stop: &AtomicBool) -
             seed,
         },
         interrupted: stop.load(Relaxed),
-        cells: cells(&survey),
+        cells: cells(&first.measured()),
         last_cells: cells(&last),
         block_device,
+        ..ProbeReport::default()
     };
-    Ok((report, best))
+    Ok((report.concluded(best, &ratios, &stack), best))
 }
 
 fn progress(measurements: usize) -> Progress {

@@ -1,12 +1,12 @@
 //! Selects the measurements that `predict` needs, and turns their results into [`ServiceTimes`].
 
 use super::rounds::Results;
+use super::stalled_time;
 use crate::results::probe::metrics::Metrics;
 use corral_engine::disk::{LogIo, LogSync, WriteMode};
 use corral_measure::probe::distribution::Time;
 use corral_measure::probe::plan::{Cell, FLOOR_BYTES, Item, LARGE_BYTES, NAP, REST, one_at_a_time};
 use corral_measure::probe::service_times::{REQUEST_US, ServiceTimes, TURN_US, WakeUp};
-use corral_measure::statistics::omission::StalledTime;
 
 /// The items that must be measured for a server with this log mode.
 pub(super) fn items(io: LogIo, sync: LogSync) -> Vec<Item> {
@@ -29,11 +29,9 @@ pub(super) fn service_times(results: &Results, mode: &WriteMode) -> Option<Servi
     // Both threads wake up.
     let wake = |pause| Some(Time((p50(Item::EchoAfter(pause))?.0 - p50(Item::Echo)?.0).max(0.0) / 2.0));
     let Metrics { p50_us_low, p50_us_high, cpu_us_per_commit, .. } = results.metrics(Item::Commits(cell))?;
-    let mut stalls = StalledTime::default();
-    results.add_to(&mut stalls);
 
     Some(ServiceTimes {
-        stalls: stalls.rounded(),
+        stalls: stalled_time(&[results]).rounded(),
         device: None,
         mode: cell.mode(),
         block_bytes: Some(mode.block.bytes() as u32),

@@ -32,7 +32,7 @@ pub(crate) struct Results {
 
 impl Results {
     pub(crate) fn none(plan: &Plan) -> Results {
-        let items = plan.items.iter().map(|item| (*item, Repeats::none())).collect();
+        let items = plan.items.iter().map(|item| (*item, Repeats::default())).collect();
         Results { time: plan.time, items, refused: Vec::new(), rounds: 0 }
     }
 

@@ -275,7 +275,7 @@ fn growing_file(measured: &Measured) -> Option<Finding> {
 pub(crate) mod tests {
     use super::*;
     use crate::results::probe::diagnostics::ModeStats;
-    use crate::results::probe::metrics::Floor;
+    use crate::results::probe::metrics::tests::floor;
     use crate::results::probe::write_size::LargerWrite;
     use corral_engine::disk::{BlockSize, LogIo};
     use corral_measure::statistics::omission::StalledTime;
@@ -283,19 +283,9 @@ pub(crate) mod tests {
     /// A quiet machine: half of a commit is the flush.
     pub(crate) fn measured() -> Measured {
         let mode = |mode: &str, p50_us| ModeStats { mode: mode.into(), p50_us, p50_us_low: p50_us - 2.0 };
-        let floor = Floor {
-            mode: "uring-direct/dsync".into(),
-            state: "zeroed".into(),
-            bytes: 4096,
-            p50_us: 100.0,
-            p99_us: Some(200.0),
-            paced_p50_us: None,
-            mean_us: Some(105.0),
-            rounds_p50_us: vec![],
-        };
         Measured {
             diagnostics: Diagnostics {
-                floor,
+                floor: floor(100.0),
                 floor_range_us: (98.0, 104.0),
                 write_us: Some(50.0),
                 flush_us: Some(52.0),

@@ -15,7 +15,7 @@ use corral_measure::statistics::{Candidate, Ranking, Ratio, rank, tenths};
 use serde::{Deserialize, Serialize};
 
 /// All repeats of one item, one in each round.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Repeats {
     p50s_us: Vec<f64>,
     latencies: Latencies,
@@ -26,10 +26,6 @@ pub(crate) struct Repeats {
 }
 
 impl Repeats {
-    pub(crate) fn none() -> Repeats {
-        Repeats { p50s_us: Vec::new(), latencies: Latencies::default(), counts: Vec::new(), seconds: 0.0, cpu_us: 0.0 }
-    }
-
     /// Adds a repeat with at least one commit.
     pub(crate) fn add(&mut self, sample: &Sample) {
         self.p50s_us.push(sample.latencies.value_at_quantile(0.5) as f64 / 1e3);
@@ -145,14 +141,10 @@ pub(crate) fn best<'a>(cells: &[(Cell, &'a Repeats)]) -> Option<(Cell, Vec<(Cell
     Some((cells[best].0, cells.iter().map(|(cell, _)| *cell).zip(ratios).collect()))
 }
 
-pub(crate) fn find(measured: &[Measured], cell: Cell) -> Option<&Metrics> {
-    measured.iter().find(|measured| measured.cell == cell).map(|measured| &measured.metrics)
-}
-
-/// The metrics of a direct write without a sync: the part of the floor that is not the flush. (A buffered
-/// write would not reach the disk.)
-pub(crate) fn write_only(measured: &[Measured], bytes: usize) -> Option<&Metrics> {
-    find(measured, one_at_a_time(LogIo::UringDirect, LogSync::None, bytes))
+/// A direct write without a sync: the part of the floor that is not the flush. (A buffered write would not reach the
+/// disk.)
+pub(crate) fn write_only(bytes: usize) -> Cell {
+    one_at_a_time(LogIo::UringDirect, LogSync::None, bytes)
 }
 
 #[cfg(test)]
@@ -161,8 +153,20 @@ pub(crate) mod tests {
     use corral_measure::probe::plan::State;
     use corral_measure::statistics::histogram::histogram;
 
-    pub(crate) fn metrics(p50_us: f64, cpu_us_per_commit: f64) -> Metrics {
-        Metrics {
+    pub(crate) fn floor(p50_us: f64) -> Floor {
+        let mode = "uring-direct/dsync".into();
+        Floor {
+            mode,
+            state: "zeroed".into(),
+            bytes: FLOOR_BYTES,
+            p50_us,
+            p99_us: Some(2.0 * p50_us),
+            ..Floor::default()
+        }
+    }
+
+    pub(crate) fn measured(io: LogIo, sync: LogSync, state: State, p50_us: f64, cpu_us_per_commit: f64) -> Measured {
+        let metrics = Metrics {
             commits: 3000,
             p50_us,
             mean_us: Some(p50_us * 1.05),
@@ -173,17 +177,13 @@ pub(crate) mod tests {
             p50_us_high: p50_us * 1.1,
             commits_per_s: tenths(1e6 / p50_us),
             cpu_us_per_commit,
-        }
-    }
-
-    pub(crate) fn measured(io: LogIo, sync: LogSync, state: State, p50_us: f64, cpu_us: f64) -> Measured {
-        let cell = Cell { io, sync, state, bytes: FLOOR_BYTES, depth: 1 };
-        Measured { cell, metrics: metrics(p50_us, cpu_us) }
+        };
+        Measured { cell: Cell { io, sync, state, bytes: FLOOR_BYTES, depth: 1 }, metrics }
     }
 
     /// Repeats with these p50s, of `count` commits each.
     fn repeats(p50s_us: &[u64], count: u64) -> Repeats {
-        let mut repeats = Repeats::none();
+        let mut repeats = Repeats::default();
         for p50_us in p50s_us {
             let mut latencies = histogram();
             latencies.record_n(p50_us * 1000, count).unwrap();
@@ -199,7 +199,7 @@ pub(crate) mod tests {
         assert_eq!((metrics.p50_us_low.round(), metrics.p50_us_high.round()), (90.0, 9003.0));
         assert_eq!((metrics.commits_per_s, metrics.cpu_us_per_commit), (1000.0, 30.0));
         assert_eq!((metrics.p90_us.is_some(), metrics.p99_us), (true, None), "three commits above the p99 are too few");
-        assert_eq!(Repeats::none().metrics(), None);
+        assert_eq!(Repeats::default().metrics(), None);
     }
 
     #[test]
@@ -214,7 +214,7 @@ pub(crate) mod tests {
         ];
         let picked = finalists(&survey, LogIo::UringDirect, LogSync::Dsync);
         assert_eq!(picked, [2, 3, 1].map(|at| survey[at].cell));
-        assert_eq!(write_only(&survey, FLOOR_BYTES).unwrap().p50_us, 50.0);
+        assert_eq!(write_only(FLOOR_BYTES), survey[0].cell);
     }
 
     #[test]

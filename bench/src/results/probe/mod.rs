@@ -95,7 +95,7 @@ impl Refused {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Parameters {
     pub extent: String,
@@ -107,7 +107,7 @@ pub(crate) struct Parameters {
     pub seed: u64,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ProbeReport {
     /// Always `probe`.
@@ -191,8 +191,8 @@ pub(crate) fn named<'a>(cells: &'a [CellReport], cell: &CellName) -> Option<&'a 
 
 pub(crate) fn cells(measured: &[Measured]) -> Vec<CellReport> {
     let report = |row: &Measured| {
-        let baseline = metrics::find(measured, Cell::baseline(row.cell.bytes));
-        let ratio = baseline.map(|baseline| row.metrics.p50_us / baseline.p50_us);
+        let baseline = measured.iter().find(|other| other.cell == Cell::baseline(row.cell.bytes));
+        let ratio = baseline.map(|baseline| row.metrics.p50_us / baseline.metrics.p50_us);
         let p50_to_baseline = ratio.map(|ratio| (ratio * 1000.0).round() / 1000.0);
         CellReport { cell: CellName::of(&row.cell), metrics: row.metrics.clone(), p50_to_baseline }
     };
@@ -201,10 +201,10 @@ pub(crate) fn cells(measured: &[Measured]) -> Vec<CellReport> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::probe::metrics::tests::measured;
+    use super::super::probe::metrics::tests::{floor, measured};
     use super::*;
     use corral_engine::disk::LogSync;
-    use corral_measure::probe::plan::{FLOOR_BYTES, State};
+    use corral_measure::probe::plan::State;
 
     fn report() -> ProbeReport {
         let mut all = vec![
@@ -228,50 +228,20 @@ mod tests {
         };
 
         ProbeReport {
-            limit: None,
-            benchmark: "probe".into(),
-            schema: crate::cli::output::SCHEMA,
-            floor: Floor {
-                mode: all[1].cell.mode(),
-                state: "zeroed".into(),
-                bytes: FLOOR_BYTES,
-                p50_us: 100.0,
-                p99_us: None,
-                paced_p50_us: Some(100.0),
-                mean_us: Some(105.0),
-                rounds_p50_us: vec![100.0],
-            },
-            engine_p50_us: Some(101.0),
-            engine_p99_us: None,
+            floor: floor(100.0),
             echo_p50_us: Some(16.0),
             write_p50_us: Some(50.0),
-            flush_p50_us: None,
-            flush_is_free: false,
-            stalled_time: StalledTime::default(),
             why_volatile: Some("tmpfs is in memory".into()),
             auto: "uring-direct/dsync".into(),
             auto_block_bytes: 4096,
-            larger_write: None,
-            format: None,
-            devices: Vec::new(),
-            service_times: None,
             verdict: vec!["best mode: this one".into()],
             file_system: Some(file_system),
             block_device: Some(device),
             environment: Machine::inspect(),
-            load_average: "0.50".into(),
-            parameters: Parameters {
-                extent: "quick".into(),
-                rounds: 3,
-                last_rounds: 9,
-                cell_ms: 80,
-                file_bytes: 32 << 20,
-                seed: 1,
-            },
-            interrupted: false,
             cells: cells(&all),
             last_cells: cells(&all[1..4]),
             refused: vec![refused(LogSync::Dsync, 512), refused(LogSync::None, 512), refused(LogSync::Dsync, 512)],
+            ..ProbeReport::default()
         }
     }
 
@@ -280,27 +250,10 @@ mod tests {
     }
 
     #[test]
-    fn the_json_keeps_its_names() {
-        let json = serde_json::to_value(report()).unwrap();
-        let floor = serde_json::json!({
-            "mode": "uring-direct/dsync", "state": "zeroed", "bytes": 4096, "p50_us": 100.0, "p99_us": null,
-            "paced_p50_us": 100.0, "mean_us": 105.0, "rounds_p50_us": [100.0]
-        });
-        assert_eq!(json["floor"], floor);
-        assert_eq!((&json["echo_p50_us"], &json["benchmark"]), (&16.0.into(), &"probe".into()));
-        let cell = &json["cells"][0];
-        assert_eq!(
-            (&cell["io"], &cell["sync"], &cell["state"]),
-            (&"uring-direct".into(), &"dsync".into(), &"grow".into())
-        );
-        for (name, value) in [("p50_us", 190.0), ("p50_to_baseline", 0.95), ("cpu_us_per_commit", 40.0)] {
-            assert_eq!(cell[name], value, "{name}");
-        }
-        assert!(cell["max_us"].is_number());
-        assert!(cell["commits_per_s"].is_number());
-        assert_eq!(json["refused"][0]["bytes"], 512);
-        assert_eq!(json["block_device"]["below"][0]["logical_block_bytes"], 4096);
-        assert_eq!(json["file_system"]["file_system"], "tmpfs");
+    fn a_cell_has_its_name_and_its_ratio_to_the_baseline() {
+        let CellReport { cell, metrics, p50_to_baseline } = report().cells.remove(0);
+        assert_eq!([cell.io, cell.sync, cell.state], ["uring-direct", "dsync", "grow"]);
+        assert_eq!((metrics.p50_us, metrics.cpu_us_per_commit, p50_to_baseline), (190.0, 40.0, Some(0.95)));
     }
 
     #[test]

@@ -201,19 +201,21 @@ mod tests {
     }
 
     fn report_of(latencies: &Histogram<u64>, why_volatile: Option<&str>, limit_ms: Option<u64>) -> ProgramReport {
-        let why_volatile = why_volatile.map(str::to_owned);
-        let limit = limit_ms.map(|ms| Limit { p99: Duration::from_millis(ms), source: "--p99".to_owned() });
-        let measured = Measured {
+        let measured = Measured { why_volatile: why_volatile.map(str::to_owned), ..measured(latencies, limit_ms) };
+        ProgramReport::new(&Program::Redis.needs(), measured, Machine::default())
+    }
+
+    fn measured(latencies: &Histogram<u64>, limit_ms: Option<u64>) -> Measured<'_> {
+        Measured {
             dir: "/disk",
             device: None,
             latencies,
             commit: "256 B".into(),
-            why_volatile,
+            why_volatile: None,
             why_invalid: None,
             cpu_contention: None,
-            limit,
-        };
-        ProgramReport::new(&Program::Redis.needs(), measured, Machine::default())
+            limit: limit_ms.map(|ms| Limit { p99: Duration::from_millis(ms), source: "--p99".to_owned() }),
+        }
     }
 
     #[test]
@@ -225,16 +227,8 @@ mod tests {
         for (limit_ms, fits, ending) in
             [(Some(10), Some(true), "the limit is 10 ms"), (Some(1), Some(false), caveat), (None, None, caveat)]
         {
-            let measured = Measured {
-                dir: "/disk",
-                device: None,
-                latencies: &latencies,
-                commit: "256 B".into(),
-                why_volatile: None,
-                why_invalid: None,
-                cpu_contention: Some("the CPUs were busy".into()),
-                limit: limit_ms.map(|ms| Limit { p99: Duration::from_millis(ms), source: "--p99".to_owned() }),
-            };
+            let measured =
+                Measured { cpu_contention: Some("the CPUs were busy".into()), ..measured(&latencies, limit_ms) };
             let machine =
                 Machine { findings: vec![slow("other-io", "the disk was busy", "", "")], ..Machine::default() };
             let report = ProgramReport::new(&Program::Redis.needs(), measured, machine);

@@ -2,6 +2,7 @@
 //!
 //! **Invariant**: the sizes are compared within rounds. Of those that are about as fast, the smallest is named.
 
+use super::metrics::Floor;
 use crate::numbers::time;
 use corral_measure::probe::plan::size_name;
 use corral_measure::statistics::{Candidate, rank};
@@ -14,13 +15,6 @@ const AS_FAST: f64 = 1.25;
 
 pub(crate) const CAUSE: &str = "the device probably reads and rewrites a larger unit for each small write \
     (read-modify-write), as large SSDs, parity RAID and some cloud volumes do";
-
-#[derive(Debug)]
-pub(crate) struct Commits {
-    pub bytes: usize,
-    pub p50_us: f64,
-    pub rounds_p50_us: Vec<f64>,
-}
 
 /// A size at which commits are clearly faster than with the default block.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,7 +29,7 @@ pub(crate) struct LargerWrite {
 
 impl LargerWrite {
     /// `sizes` ascend from the default block.
-    pub(crate) fn find(sizes: &[Commits]) -> Option<LargerWrite> {
+    pub(crate) fn find(sizes: &[Floor]) -> Option<LargerWrite> {
         let rounds = sizes.iter().map(|size| size.rounds_p50_us.len()).min()?;
         let candidates = sizes.iter().map(|size| Candidate {
             may_win: true,
@@ -72,7 +66,7 @@ mod tests {
     fn found(p50s_us: [f64; 4], noise: f64) -> Option<usize> {
         let size = |(nth, (bytes, p50_us)): (usize, (usize, f64))| {
             let rounds = (0..8).map(|round| p50_us * if (round + nth / 2) % 2 == 0 { noise } else { 1.0 / noise });
-            Commits { bytes, p50_us, rounds_p50_us: rounds.collect() }
+            Floor { bytes, p50_us, rounds_p50_us: rounds.collect(), ..Floor::default() }
         };
         let sizes: Vec<_> = [4096, 16_384, 32_768, 65_536].into_iter().zip(p50s_us).enumerate().map(size).collect();
         LargerWrite::find(&sizes).map(|larger| larger.bytes)
