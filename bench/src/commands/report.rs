@@ -3,14 +3,14 @@
 
 use crate::cli::failure::CommandError::{self, Failed, Usage};
 use crate::cli::input::read_as;
-use crate::cli::output::{PageFile, create, overwrite, print, width};
+use crate::cli::output::{PageFile, print, width};
 use crate::report::markdown::{self, HEAD};
 use crate::report::{card, csv};
 use crate::results::disks::verdict::DisksVerdict;
 use crate::results::disks::verdict::best::Best;
 use crate::results::league::League;
 use crate::results::saved::{ReportBody, Saved};
-use corral_measure::messages::{cannot_write, print_stderr};
+use corral_measure::messages::print_stderr;
 use std::path::{Path, PathBuf};
 
 /// The options of `corral-bench report`.
@@ -50,7 +50,7 @@ pub(crate) fn run(options: &ReportOptions) -> Result<(), CommandError> {
     let mut files = options.files.iter().zip(&reports);
     if let Some(name) = &options.csv {
         let text = csv::text(&Vec::from_iter(files.map(|(file, saved)| (file.display().to_string(), saved))));
-        return write_file(options, name, "--csv", text.as_bytes()).map_err(Failed);
+        return write_file(options, name, "--csv", &text).map_err(Failed);
     }
     if options.row || options.svg.is_some() {
         return files.try_for_each(|(file, saved)| show_best(options, file, saved));
@@ -58,14 +58,13 @@ pub(crate) fn run(options: &ReportOptions) -> Result<(), CommandError> {
 
     if let [saved] = &reports[..] {
         let page = options.html.clone().unwrap_or_else(|| options.files[0].with_extension("html"));
-        write_page(options, &page, &saved.document().html()).map_err(Failed)?;
-        return print(&format!("{}\n", page.display())).map_err(Failed);
+        return write_file(options, &page, "--html", &saved.document().html()).map_err(Failed);
     }
 
     let league = League::of(files.map(|(file, saved)| (file.display().to_string(), &saved.body))).map_err(Usage)?;
     let document = league.document();
     let page = options.html.as_deref().unwrap_or("ranking.html".as_ref());
-    write_page(options, page, &document.html()).map_err(Failed)?;
+    save(options, page, "--html", &document.html()).map_err(Failed)?;
     print(&document.text(true, Some(page), width())).map_err(Failed)
 }
 
@@ -93,7 +92,7 @@ fn show_best(options: &ReportOptions, file: &Path, saved: &Saved) -> Result<(), 
     }
 
     if let Some(name) = &options.svg {
-        write_file(options, name, "--svg", card::draw(&best).as_bytes()).map_err(Failed)?;
+        write_file(options, name, "--svg", &card::draw(&best)).map_err(Failed)?;
     }
     if options.row {
         print(&format!("{}\n", markdown::row(&best))).map_err(Failed)?;
@@ -102,25 +101,18 @@ fn show_best(options: &ReportOptions, file: &Path, saved: &Saved) -> Result<(), 
 }
 
 /// Writes the file of an `option`, and prints its name, unless standard output is for the row.
-fn write_file(options: &ReportOptions, name: &Path, option: &str, bytes: &[u8]) -> Result<(), String> {
-    check_is_no_report(options, name, option)?;
-
-    let file = create(name)?;
-    overwrite(&file, bytes).map_err(|error| cannot_write(name, &error))?;
+fn write_file(options: &ReportOptions, name: &Path, option: &str, text: &str) -> Result<(), String> {
+    save(options, name, option, text)?;
     if options.row { Ok(()) } else { print(&format!("{}\n", name.display())) }
 }
 
-fn write_page(options: &ReportOptions, name: &Path, html: &str) -> Result<(), String> {
-    check_is_no_report(options, name, "--html")?;
-    PageFile::open(name)?.write(html)
-}
-
-fn check_is_no_report(options: &ReportOptions, output: &Path, option: &str) -> Result<(), String> {
+/// Writes the file of an `option`, unless it is one of the reports.
+fn save(options: &ReportOptions, output: &Path, option: &str, text: &str) -> Result<(), String> {
     let existing = output.canonicalize().ok();
     if existing.is_some() && options.files.iter().any(|file| file.canonicalize().ok() == existing) {
         return Err(format!("{} is the report itself: choose another file with {option}", output.display()));
     }
-    Ok(())
+    PageFile::open(output)?.write(text)
 }
 
 #[cfg(test)]

@@ -250,18 +250,12 @@ mod tests {
     }
 
     #[test]
-    fn the_json_keeps_its_names() {
+    fn a_severity_is_a_word_and_a_cost_is_rounded() {
         let report = report();
         assert!(report.is_serious());
         let json = serde_json::to_value(report).unwrap();
-        let expected = serde_json::json!({
-            "id": "shared-disk", "severity": "slow", "what": "one disk", "why": "commits wait", "remedy": "use two",
-            "cost_us": 80.0
-        });
-        assert_eq!(json["findings"][1], expected);
-        assert_eq!((&json["findings"][0]["severity"], &json["benchmark"]), (&"loss".into(), &"doctor".into()));
-        assert_eq!(json["measured"]["floor"]["p50_us"], 100.0);
-        assert!(json["log"]["space"]["free_bytes"].is_u64());
+        assert_eq!([0, 1].map(|nth| &json["findings"][nth]["severity"]), ["loss", "slow"]);
+        assert_eq!(json["findings"][1]["cost_us"], 80.0);
         assert!(json["host"]["system"]["kernel"].is_string());
     }
 

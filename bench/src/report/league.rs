@@ -83,7 +83,6 @@ impl League {
         };
 
         let rows: Vec<_> = self.ranked.iter().take(CHARTED).map(row).collect();
-        let axis = Axis::log(rows.iter().flat_map(|row| &row.marks).flat_map(|mark| [mark.low, mark.high]));
-        rows::dots(&rows, &["median", "tail latency"], &axis, time, None)
+        rows::dots(&rows, &["median", "tail latency"], &Axis::log(rows::extremes(&rows)), time, None)
     }
 }

@@ -4,6 +4,7 @@ use super::document::{Document, Facts, Section, fact};
 use super::table::{NONE, Table, duration};
 use crate::host::Machine;
 use crate::numbers::{short, time};
+use crate::results::disks::plan::once;
 use crate::results::probe::metrics::{Floor, Metrics};
 use crate::results::probe::{CellName, CellReport, Parameters, ProbeReport, Refused, find, named};
 use corral_engine::disk::block::BlockDevice;
@@ -91,14 +92,8 @@ impl ProbeReport {
         let mut table = Table::default();
         table.row("mode", STATES.map(State::name));
 
-        let mut modes: Vec<&CellName> = Vec::new();
-        for cell in self.cells.iter().map(|row| &row.cell).filter(|cell| (cell.bytes, cell.depth) == (bytes, 1)) {
-            if !modes.iter().any(|known| known.mode == cell.mode) {
-                modes.push(cell);
-            }
-        }
-
-        for mode in modes {
+        let cells = self.cells.iter().map(|row| &row.cell).filter(|cell| (cell.bytes, cell.depth) == (bytes, 1));
+        for mode in &once(cells.map(|cell| CellName { state: String::new(), ..cell.clone() })) {
             let median = |state: State| {
                 let cell = CellName { state: state.name().to_owned(), ..mode.clone() };
                 match (named(&self.cells, &cell), baseline) {

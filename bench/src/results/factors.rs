@@ -1,5 +1,6 @@
 //! Finds the factors in which the rows of a table differ, so that each gets a column and no two rows look the same.
 
+use super::disks::plan::once;
 use crate::host::format::Format;
 use corral_engine::disk::filesystem::FileSystem;
 
@@ -34,13 +35,7 @@ pub(crate) struct Columns {
 impl Columns {
     pub(crate) fn of(all: &[Factors]) -> Columns {
         let mut columns = Columns { head: Vec::new(), rows: vec![Vec::new(); all.len()] };
-        let mut seen = Vec::new();
-        for (name, _) in all.iter().flatten() {
-            if seen.contains(&name) {
-                continue;
-            }
-            seen.push(name);
-
+        for name in once(all.iter().flatten().map(|(name, _)| name)) {
             let values: Vec<Option<String>> = all.iter().map(|factors| shown(factors, name, all)).collect();
             let first = values.iter().flatten().next();
             if values.iter().flatten().any(|value| Some(value) != first) {

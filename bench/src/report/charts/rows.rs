@@ -117,6 +117,11 @@ pub(crate) fn dots(
     }
 }
 
+/// The values that the axis of these rows must cover.
+pub(crate) fn extremes(rows: &[Row<Vec<Spread>>]) -> impl Iterator<Item = f64> {
+    rows.iter().flat_map(|row| &row.marks).flat_map(|mark| [mark.low, mark.high])
+}
+
 /// The place of each mark's name: above the mark, or as far to the right as the name before it needs.
 fn label_positions(marks: &[Spread], axis: &Axis) -> Vec<f64> {
     let mut positions: Vec<f64> = marks.iter().map(|mark| axis.at(mark.middle)).collect();

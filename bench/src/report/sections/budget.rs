@@ -39,32 +39,24 @@ impl Bar {
 }
 
 /// The lower bound of a write in a directory: a durable append and a TCP echo.
-pub(crate) struct LowerBound {
-    pub name: String,
-    pub append_us: f64,
-    pub echo_us: f64,
-}
-
-impl LowerBound {
-    fn chart_row(&self) -> Row<Vec<Segment>> {
-        let echo = segment("client", "TCP echo", self.echo_us);
-        let append = segment("device", "durable append", self.append_us);
-        Row::of_parts(self.name.clone(), Rank::LowerBound, vec![echo, append])
-    }
+pub(crate) fn lower_bound(name: String, append_us: f64, echo_us: f64) -> Row<Vec<Segment>> {
+    let echo = segment("client", "TCP echo", echo_us);
+    let append = segment("device", "durable append", append_us);
+    Row::of_parts(name, Rank::LowerBound, vec![echo, append])
 }
 
 fn segment(css_class: &'static str, name: &str, us: f64) -> Segment {
     Segment { css_class, length: us, text: format!("{name} {}", time(us)) }
 }
 
-pub(crate) fn section(bars: &[Bar], bounds: &[LowerBound]) -> Option<Section> {
+pub(crate) fn section(bars: &[Bar], bounds: &[Row<Vec<Segment>>]) -> Option<Section> {
     let most_detailed = bars.iter().max_by_key(|bar| bar.parts.len())?;
     // Loads of reads have no parts, and neither has a server that does not report its stages.
     if most_detailed.parts.is_empty() {
         return None;
     }
 
-    let rows: Vec<_> = bounds.iter().map(LowerBound::chart_row).chain(bars.iter().map(Bar::chart_row)).collect();
+    let rows: Vec<_> = bounds.iter().cloned().chain(bars.iter().map(Bar::chart_row)).collect();
     let axis = Axis::linear(rows.iter().map(|row| row.marks.iter().map(|part| part.length).sum()));
     let is_used = |css_class: &str| {
         bars.iter().flat_map(|bar| &bar.parts).any(|part| part.us > 0.0 && css_class_of(&part.part) == css_class)

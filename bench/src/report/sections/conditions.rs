@@ -39,7 +39,7 @@ fn chart(title: &str, condition: &Check, groups: Vec<(String, Vec<&Check>)>) -> 
     };
 
     let rows: Vec<_> = groups.into_iter().filter_map(row).collect();
-    let values = rows.iter().flat_map(|row| [row.marks[0].low, row.marks[0].high]).chain([condition.limit]);
+    let values = rows::extremes(&rows).chain([condition.limit]);
     let axis = if condition.unit == Unit::Us && rows.len() > 1 { Axis::log(values) } else { Axis::linear(values) };
     let limit = Annotation { value: condition.limit, label: format!("limit: {}", format(condition.limit)) };
 

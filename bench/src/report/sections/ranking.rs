@@ -5,7 +5,7 @@
 use super::{budget, curves, snapshots};
 use crate::numbers::{per_second, time};
 use crate::report::charts::axis::Axis;
-use crate::report::charts::rows::{self, Rank, Row, Spread};
+use crate::report::charts::rows::{self, Rank, Row, Spread, extremes};
 use crate::report::document::{Facts, Section, fact};
 use crate::report::table::{Table, duration, number};
 use crate::results::disks::metrics::CellMetrics;
@@ -151,10 +151,9 @@ impl<'a> Ranking<'a> {
         let several = self.disks.dir_reports.len() > 1;
         let bound = |report: &DirReport| {
             let name = if several { format!("lower bound in {}", report.place()) } else { "lower bound".into() };
+            let floor = report.floor.as_ref()?;
             // The bars are means.
-            let mean_us = report.floor.as_ref().and_then(|floor| floor.mean_us);
-            let (append_us, echo_us) = floor_and_echo(report)?;
-            Some(budget::LowerBound { name, append_us: mean_us.unwrap_or(append_us), echo_us })
+            Some(budget::lower_bound(name, floor.mean_us.unwrap_or(floor.p50_us), report.echo_p50_us?))
         };
         budget::section(&bars, &self.disks.dir_reports.iter().filter_map(bound).collect::<Vec<_>>())
     }
@@ -183,11 +182,6 @@ fn spread(middle: f64, rounds: &[f64]) -> Spread {
     }
 }
 
-/// The values that the axis of these rows must cover.
-fn extremes(rows: &[Row<Vec<Spread>>]) -> impl Iterator<Item = f64> {
-    rows.iter().flat_map(|row| &row.marks).flat_map(|mark| [mark.low, mark.high])
-}
-
 /// A metric of a row: its name, its value in µs, and its value in each round.
 fn latency(row: &CellRow, metric: Criterion) -> Option<(&'static str, f64, &[f64])> {
     let CellRow { metrics, rounds, .. } = row;
@@ -198,9 +192,4 @@ fn latency(row: &CellRow, metric: Criterion) -> Option<(&'static str, f64, &[f64
         // Reports of earlier versions have no corrected latencies.
         (Criterion::P99, None) => ("p99", metrics.p99_us?, &[]),
     })
-}
-
-/// The floor of a directory and the TCP echo, in µs.
-fn floor_and_echo(dir_report: &DirReport) -> Option<(f64, f64)> {
-    Some((dir_report.floor.as_ref()?.p50_us, dir_report.echo_p50_us?))
 }
