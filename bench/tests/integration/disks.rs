@@ -1,10 +1,12 @@
 //! Runs `corral-bench disks` as users do: with real server processes on real directories, also when it is
 //! interrupted or killed.
 
+use crate::{assert_contains, assert_exit, assert_refused, read_json, run_in};
 use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::disk::{LogIo, WriteMode};
 use corral_testkit::bench::{finish, servers_below};
 use corral_testkit::disks::{TINY, compare, disks, is_durable, left_in, list, text};
+use corral_testkit::output::run;
 use corral_testkit::{Process, WAIT_MAX, eventually_within, signal, temp_dir, wait_until};
 use serde_json::Value;
 use std::fs;
@@ -47,10 +49,8 @@ fn the_production_mix_runs_on_the_deep_tree() {
     let arguments = "--log-io pwrite --log-sync dsync --workload production --nodes 2000 --rounds 1 --load 100/s";
     let (table, report) = compare(dir.path(), &arguments.split(' ').collect::<Vec<_>>());
     assert!(table.contains("production mix, with values of 47 bytes on a deep tree; "), "{table}");
-    assert_eq!(
-        (&report["parameters"]["tree"], &report["parameters"]["workload"]),
-        (&"deep".into(), &"production".into())
-    );
+    assert_eq!(report["parameters"]["tree"], "deep");
+    assert_eq!(report["parameters"]["workload"], "production");
     assert_eq!(list(&report, "tables").len(), 2);
     for measured in list(&report, "tables") {
         let row = &measured["rows"][0];
@@ -61,9 +61,7 @@ fn the_production_mix_runs_on_the_deep_tree() {
     // The open loop sends 500 requests per second, and only the multis among them are counted.
     assert!(report["tables"][1]["rows"][0]["ops_per_s"].as_f64().unwrap() < 300.0, "{table}");
     fs::write(dir.path().join("deep.json"), report.to_string()).unwrap();
-    let mut page = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
-    let output = page.current_dir(dir.path()).args(["report", "deep.json", "--html", "deep.html"]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    assert_exit(run_in(&dir, "report deep.json --html deep.html"), 0, &[]);
     assert!(fs::read_to_string(dir.path().join("deep.html")).unwrap().contains("on a deep tree"));
 }
 
@@ -73,8 +71,7 @@ fn on_a_disk_snapshots_of_a_tiny_tree_give_no_verdict() {
     let dir = temp_dir();
     let arguments = ["--log-io", "pwrite", "--log-sync", "dsync", "--nodes", "10", "--noise", "snapshots"];
     let (table, report) = compare(dir.path(), &[&arguments[..], &["--rounds", "1"]].concat());
-    assert!(table.contains("\n4 clients × 8, 10 nodes, during snapshots"), "{table}");
-    assert!(table.contains("There is no recommendation, because "), "{table}");
+    assert_contains(&table, &["\n4 clients × 8, 10 nodes, during snapshots", "There is no recommendation, because "]);
     assert!(report["advice"].is_null(), "{table}");
 }
 
@@ -91,10 +88,7 @@ fn an_unusable_directory_is_refused_before_anything_is_measured() {
         ("--log-dir=/proc", "cannot write to /proc: "),
         ("--peer=apache=good", "no zookeeper-*.jar in good"),
     ] {
-        let output = disks(dir.path(), &["--log-dir", "good", bad]).output().unwrap();
-        let (table, stderr) = text(&output);
-        assert_eq!((output.status.code(), &*table, stderr.lines().count()), (Some(1), "", 1), "{stderr}");
-        assert!(stderr.contains(why), "{stderr}");
+        assert_refused(run_in(&dir, &format!("disks --log-dir good {bad}")), 1, why);
     }
 }
 
@@ -117,10 +111,7 @@ fn a_directory_in_memory_never_wins() {
 
     // A container has too little space there for a server.
     if free_bytes(memory).unwrap().is_some_and(|free| free < 512 << 20) {
-        let output = disks(dir.path(), &dirs).output().unwrap();
-        let (table, stderr) = text(&output);
-        assert_eq!((output.status.code(), table.as_str()), (Some(1), ""), "{stderr}");
-        assert!(stderr.contains("/dev/shm has only "), "{stderr}");
+        assert_refused(run(&mut disks(dir.path(), &dirs)), 1, "/dev/shm has only ");
         return;
     }
 
@@ -157,12 +148,7 @@ fn invalid_options_are_refused_before_anything_runs() {
         (&["--load", "much"], "16x64"),
         (&["--matrix", "matrix.toml"], "log-dir"),
     ] {
-        let output = disks(dir.path(), arguments).output().unwrap();
-        let (_, stderr) = text(&output);
-        assert_eq!(output.status.code(), Some(2), "{stderr}");
-        let last = stderr.lines().last().unwrap();
-        assert!(last.starts_with("corral-bench: "), "{stderr}");
-        assert!(last.contains(word), "{stderr}");
+        assert_refused(run(&mut disks(dir.path(), arguments)), 2, word);
     }
     assert_eq!(left_in(dir.path()), ["matrix.toml"]);
 }
@@ -215,18 +201,13 @@ fn a_steady_run_has_a_course_and_a_picture_of_it() {
     let dir = temp_dir();
     let page = dir.path().join("page.html");
     let arguments = ["--steady", "2s", "--warmup", "10ms", "--html", "page.html", "--json", "report.json", "-v"];
-    let output = disks(dir.path(), &arguments).output().unwrap();
-    let (table, stderr) = text(&output);
-    assert!(output.status.success(), "{table}{stderr}");
-    assert!(stderr.contains("this takes 2 s"), "{table}{stderr}");
-    let report: Value = serde_json::from_str(&fs::read_to_string(dir.path().join("report.json")).unwrap()).unwrap();
+    let table = assert_exit(run(&mut disks(dir.path(), &arguments)), 0, &["this takes 2 s"]);
+    let report = read_json(dir.path().join("report.json"));
     let [series] = list(&report, "courses") else { panic!("{report}") };
     assert!(list(series, "intervals").len() > 8, "{series}");
     assert!(!list(series, "phases").is_empty(), "{series}");
     assert_eq!((&series["load"], &report["parameters"]["rounds"]), (&"10x1".into(), &1.into()));
-    let summary = series["summary"].as_str().unwrap();
-    assert!(table.contains("\nThe phases of auto/auto ("), "{table}");
-    assert!(table.contains(summary), "{table}");
+    assert_contains(&table, &["\nThe phases of auto/auto (", series["summary"].as_str().unwrap()]);
     assert!(fs::read_to_string(page).unwrap().contains(" over time<"));
 }
 

@@ -1,19 +1,15 @@
 //! Runs `corral-bench doctor` on file systems with bad settings.
 
-use corral_testkit::bench::doctor;
+use corral_testkit::bench::{bench, doctor, outcome};
+use corral_testkit::disks::{left_in, list};
 use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
-use corral_testkit::{external, temp_dir};
+use corral_testkit::{external, succeed, temp_dir};
 use serde_json::Value;
 use std::fs;
-use std::path::Path;
-
-fn text(path: &Path) -> &str {
-    path.to_str().expect("the path is UTF-8")
-}
 
 fn ids(report: &Value) -> Vec<&str> {
-    report["findings"].as_array().expect("a list").iter().map(|one| one["id"].as_str().expect("an id")).collect()
+    list(report, "findings").iter().map(|one| one["id"].as_str().expect("an id")).collect()
 }
 
 #[test]
@@ -23,9 +19,9 @@ fn bad_mount_options_are_found() {
     image.mount_with("loop,nobarrier,data=journal");
     let dir = temp_dir();
     let config = dir.path().join("zoo.cfg");
+    fs::write(&config, format!("clientPort=2181\nforceSync=no\ndataDir={}\n", image.path().display())).unwrap();
     let json = dir.path().join("report.json");
-    fs::write(&config, format!("clientPort=2181\nforceSync=no\ndataDir={}\n", text(image.path()))).unwrap();
-    let (output, stderr) = doctor(&["--config", text(&config), "--json", text(&json)]);
+    let (output, stderr) = doctor(&["--config", config.to_str().unwrap(), "--json", json.to_str().unwrap()]);
     let table = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(1), "{table}{stderr}");
     let report: Value = serde_json::from_str(&fs::read_to_string(&json).unwrap()).unwrap();
@@ -36,7 +32,7 @@ fn bad_mount_options_are_found() {
     }
 
     // The host's file system holds the image, and may add risks of its own.
-    let findings = report["findings"].as_array().unwrap();
+    let findings = list(&report, "findings");
     let losses = findings.iter().filter(|finding| finding["severity"] == "loss").count();
     assert!(findings[..losses].iter().all(|finding| finding["severity"] == "loss"), "losses come first:\n{table}");
     for id in ["no-barriers", "no-sync"] {
@@ -44,8 +40,7 @@ fn bad_mount_options_are_found() {
     }
 
     assert_eq!(report["log"]["journal"], "journal");
-    let left: Vec<_> = fs::read_dir(image.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
-    assert_eq!(left, ["lost+found"]);
+    assert_eq!(left_in(image.path()), ["lost+found"]);
 }
 
 /// Regression test: only the overlay itself was looked at.
@@ -53,17 +48,15 @@ fn bad_mount_options_are_found() {
 fn an_overlay_in_memory_is_found() {
     isolate_mounts();
     let memory = temp_dir();
-    let path = |name: &str| text(memory.path()).to_owned() + name;
-    let run = |arguments: &[&str]| assert!(external("mount").args(arguments).status().unwrap().success());
-    run(&["-t", "tmpfs", "tmpfs", &path("")]);
+    let path = |name: &str| format!("{}{name}", memory.path().display());
+    succeed(external("mount").args(["-t", "tmpfs", "tmpfs", &path("")]));
     for name in ["/lower", "/upper", "/work", "/merged"].iter() {
         fs::create_dir(path(name)).unwrap();
     }
     let layers = format!("lowerdir={},upperdir={},workdir={}", path("/lower"), path("/upper"), path("/work"));
-    run(&["-t", "overlay", "overlay", "-o", &layers, &path("/merged")]);
-    let (output, stderr) = doctor(&[&path("/merged"), "--json", "-"]);
-    assert_eq!(output.status.code(), Some(1), "{stderr}");
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    succeed(external("mount").args(["-t", "overlay", "overlay", "-o", &layers, &path("/merged")]));
+    let (code, report, stderr) = outcome(&bench("doctor --json -").arg(path("/merged")).output().unwrap());
+    assert_eq!(code, Some(1), "{stderr}");
     assert!(["in-memory", "container-layer"].iter().all(|id| ids(&report).contains(id)), "{stderr}");
     for name in ["/merged", ""] {
         assert!(external("umount").args(["--lazy", &path(name)]).status().unwrap().success());

@@ -2,9 +2,8 @@
 
 use corral_testkit::bench::{bench, outcome};
 use corral_testkit::slow_disk::SlowDisk;
-use corral_testkit::temp_dir;
+use corral_testkit::{succeed, temp_dir};
 use serde_json::Value;
-use std::process::Command;
 use std::time::Instant;
 
 /// At 2 ms per write, 400 ms yield at most a fifth of the 1,000 writes that a p99 needs.
@@ -15,10 +14,7 @@ fn a_slow_disk_has_a_tail_latency_on_one_screen() {
     std::os::unix::fs::symlink(slow.path(), dir.path().join("slow")).unwrap();
     let arguments = "disks slow --load 1x1 --rounds 1 --max-duration 1m --log-io pwrite --log-sync fdatasync \
                      --json report.json --html report.html";
-    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-bench"));
-    let output = command.current_dir(dir.path()).args(arguments.split(' ')).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    let text = String::from_utf8(output.stdout).unwrap();
+    let text = succeed(bench(arguments).current_dir(&dir));
     assert!(text.lines().count() <= 16, "{text}");
     assert!(text.split("\n\n").nth(1).unwrap().lines().all(|row| row.chars().count() <= 100), "{text}");
     assert!(text.starts_with("This disk ("), "{text}");
