@@ -97,11 +97,7 @@ impl fmt::Display for Link {
 }
 
 impl Hardware {
-    pub(crate) fn inspect(storage: &Storage) -> Vec<Hardware> {
-        Hardware::read_all(&Root::real(), storage)
-    }
-
-    pub(super) fn read_all(root: &Root, storage: &Storage) -> Vec<Hardware> {
+    pub(crate) fn read_all(root: &Root, storage: &Storage) -> Vec<Hardware> {
         storage.disks().map(|(disk, _)| Hardware::read(root, disk)).collect()
     }
 

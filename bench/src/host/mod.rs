@@ -43,6 +43,7 @@ pub(crate) use messages::NetworkInfo;
 pub(crate) use storage_findings::other_io;
 
 use cgroup::Cgroup;
+use corral_engine::disk::ring;
 use corral_measure::host::origin::other_io::OtherIo;
 use corral_measure::host::root::Root;
 use corral_measure::messages::print_stderr;
@@ -153,7 +154,7 @@ impl Host {
         Host {
             cpu: Cpu::read(&root),
             cgroup: Cgroup::read(&root),
-            system: System::inspect(),
+            system: System::read(&root, ring::supported()),
             network: network::cards(&root),
         }
     }

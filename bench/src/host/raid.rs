@@ -44,11 +44,7 @@ pub(crate) struct MemberWrites {
 }
 
 impl MemberCounters {
-    pub(crate) fn now(storage: &Storage) -> MemberCounters {
-        MemberCounters::read(&Root::real(), storage)
-    }
-
-    pub(super) fn read(root: &Root, storage: &Storage) -> MemberCounters {
+    pub(crate) fn read(root: &Root, storage: &Storage) -> MemberCounters {
         let mut members = Vec::new();
         for (array, _) in storage.devices().filter(|(_, settings)| settings.raid.is_some()) {
             for device in &array.below {

@@ -75,11 +75,6 @@ impl Storage {
         storage
     }
 
-    /// The same for a report that names the file system elsewhere.
-    pub(crate) fn without_file_system(self) -> Storage {
-        Storage { file_system: None, ..self }
-    }
-
     /// Reads what `/proc` and `/sys` say about a file system and its device.
     pub(crate) fn read(root: &Root, file_system: Option<FileSystem>, block_device: Option<BlockDevice>) -> Storage {
         let stack = StorageStack::read(&root.path("/"), file_system.clone(), block_device);

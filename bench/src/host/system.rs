@@ -3,7 +3,6 @@
 //! **Not here**: the cores ([`super::cpu`]), the limits of a container ([`super::cgroup`]).
 
 use corral_engine::disk::block::chosen;
-use corral_engine::disk::ring;
 use corral_engine::disk::ring_support::RingRefusal;
 use corral_engine::proc::{field, number};
 use corral_measure::host::root::Root;
@@ -75,10 +74,6 @@ impl System {
             waited_percent: Waited { cpu: waited("cpu"), disk: waited("io"), memory: waited("memory") },
             runs_lazy_init: root.names("/proc").iter().any(is_lazy_init),
         }
-    }
-
-    pub(crate) fn inspect() -> System {
-        System::read(&Root::real(), ring::supported())
     }
 }
 

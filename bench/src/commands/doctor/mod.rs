@@ -37,7 +37,6 @@ use corral_measure::host::scratch::ScratchDir;
 use corral_measure::messages::print_stderr;
 use corral_measure::probe::trial::find_trial;
 use corral_server::config::Config;
-use snapshots::SnapshotWriter;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -90,7 +89,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
 
     let disk = DiskMeter::start(log_dir);
     let other_writers = OtherWriters::watch(&log.stack);
-    let members_before = MemberCounters::now(&log);
+    let members_before = MemberCounters::read(&Root::real(), &log);
     let diagnostics = Diagnostics::measure(log_dir, mode.block.bytes(), stop)?;
     let raid_members = members_before.writes_since();
     let other_io = disk.finish();
@@ -109,7 +108,7 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
         Some(before.zip(after).map_or(0.0, |(before, after)| after.since(before).stolen_percent()));
 
     // After the measurement, the disk is warm and its link has left any power-saving state.
-    let hardware = Hardware::inspect(&log);
+    let hardware = Hardware::read_all(&Root::real(), &log);
     let mut known = [host.findings(&log, Some(snapshots_or_log)), host.load_findings()].concat();
     known.extend(hardware.iter().flat_map(|disk| disk.findings(&host.cpu)).chain(raid::slow_members(&raid_members)));
     known.extend(other_io.as_ref().map(crate::host::other_io));
@@ -135,11 +134,8 @@ fn examine(server: &Config, stop: &AtomicBool) -> Result<DoctorReport, String> {
 
 /// The p50 of a commit while the server's snapshots are written, and the p99 if there were enough commits, in µs.
 fn beside_snapshots(server: &Config, mode: &WriteMode, stop: &AtomicBool) -> Result<(f64, Option<f64>), String> {
-    let writer = SnapshotWriter::start(server)?;
     let mut rounds = FloorRounds::new(mode.block.bytes());
-    let measured = (0..ROUNDS).try_for_each(|round| rounds.add(&server.log_dir, round, stop));
-    writer.stop()?;
-    measured?;
+    snapshots::beside(server, || (0..ROUNDS).try_for_each(|round| rounds.add(&server.log_dir, round, stop)))??;
 
     let (floor, _) = rounds.floor().ok_or("no commit was measured while snapshots were being written")?;
     Ok((floor.p50_us, floor.p99_us))

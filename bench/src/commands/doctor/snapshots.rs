@@ -16,46 +16,32 @@ use corral_server::config::Config;
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::thread::{self, JoinHandle};
+use std::thread;
 
 /// Size of a snapshot: nodes with random data, because compression would make other data small.
 const NODES: i64 = 512;
 const NODE_BYTES: usize = 64 << 10;
 
-/// A thread that writes snapshots until it is stopped.
-pub(crate) struct SnapshotWriter {
-    stop: Arc<AtomicBool>,
-    thread: JoinHandle<Result<(), String>>,
-}
+/// Calls `measure` while a thread writes snapshots to the server's `dataDir`, with its compression and its rate. Fails
+/// if one could not be written.
+pub(super) fn beside<T>(config: &Config, measure: impl FnOnce() -> T) -> Result<T, String> {
+    let dir = ScratchDir::make(&config.data_dir, "doctor-")?;
+    let options = SnapshotOptions {
+        files: files::real(),
+        dir: dir.path().to_owned(),
+        compression: config.snapshots.compression,
+        rate_limit: config.snapshots.rate_limit,
+    };
 
-impl SnapshotWriter {
-    /// Begins to write snapshots to the server's `dataDir`, with its compression and its rate.
-    pub(crate) fn start(config: &Config) -> Result<SnapshotWriter, String> {
-        let describe_error =
-            |error: std::io::Error| format!("cannot write snapshots to {}: {error}", config.data_dir.display());
-        let dir = ScratchDir::make(&config.data_dir, "doctor-")?;
-        let options = SnapshotOptions {
-            files: files::real(),
-            dir: dir.path().to_owned(),
-            compression: config.snapshots.compression,
-            rate_limit: config.snapshots.rate_limit,
-        };
+    let stop = Arc::new(AtomicBool::new(false));
+    let is_over = stop.clone();
+    let thread = thread::Builder::new().name("snapshots".into()).spawn(move || write_snapshots(&options, &is_over));
+    let thread = thread.map_err(|error| format!("cannot write snapshots to {}: {error}", config.data_dir.display()))?;
 
-        let stop = Arc::new(AtomicBool::new(false));
-        let is_over = stop.clone();
-        let write = move || {
-            let _dir = dir;
-            write_snapshots(&options, &is_over)
-        };
-        let thread = thread::Builder::new().name("snapshots".into()).spawn(write).map_err(describe_error)?;
-        Ok(SnapshotWriter { stop, thread })
-    }
-
-    /// Ends the current snapshot early, and removes all of them. Returns the error if one could not be written.
-    pub(crate) fn stop(self) -> Result<(), String> {
-        self.stop.store(true, Relaxed);
-        self.thread.join().expect("the snapshot thread does not panic")
-    }
+    let measured = measure();
+    stop.store(true, Relaxed);
+    thread.join().expect("the snapshot thread does not panic")?;
+    Ok(measured)
 }
 
 fn write_snapshots(options: &SnapshotOptions, stop: &AtomicBool) -> Result<(), String> {
@@ -106,13 +92,11 @@ mod tests {
         let dir = corral_testkit::temp_dir();
         let setting = format!("dataDir={}", dir.path().display());
         let (config, _) = config::load(None, &[setting], &Defaults { cores: 1 }).unwrap();
-        let writer = SnapshotWriter::start(&config).unwrap();
         let snapshots = || {
             let folders = fs::read_dir(dir.path()).unwrap().flatten();
             folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten()).count()
         };
-        wait_until("a snapshot is begun", || snapshots() > 0);
-        writer.stop().unwrap();
+        beside(&config, || wait_until("a snapshot is begun", || snapshots() > 0)).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }
