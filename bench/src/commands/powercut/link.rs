@@ -13,18 +13,8 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 const CONNECT: Duration = Duration::from_secs(5);
-/// A single-run witness may still wait for a writer that has lost its power.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const NOT_A_WITNESS: &str = "another program is listening on that port";
-
-/// What a witness knows about a location.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Lookup {
-    /// The latest run there.
-    pub(super) latest: Option<Record>,
-    /// The witness serves one writer at a time, and each run replaces the notes of the one before.
-    pub(super) is_single_run: bool,
-}
 
 #[derive(Debug)]
 pub(super) struct Link {
@@ -51,19 +41,18 @@ impl Link {
     }
 
     /// Requests the latest run at a location.
-    pub(super) fn find(witness: &str, location: Location) -> Result<Lookup, String> {
+    pub(super) fn find(witness: &str, location: Location) -> Result<Option<Record>, String> {
         let mut link = Link::open(witness, Message::with_location(Kind::Find, RunId::default(), location))?;
-        let answer @ Message { kind, run, writes } = link.receive()?;
-        let latest = match kind {
-            Kind::RunRecord | Kind::Found if run == RunId::default() => None,
-            Kind::RunRecord => Some(Record { recorded: RunRecord { run, writes }, ..Record::default() }),
+        let answer @ Message { kind, run, .. } = link.receive()?;
+        match kind {
+            Kind::Found if run == RunId::default() => Ok(None),
             Kind::Found | Kind::Cancelled => {
                 let recorded = Link::query(witness, run)?;
-                Some(Record { recorded, location: answer.location(), is_cancelled: kind == Kind::Cancelled })
+                Ok(Some(Record { recorded, location: answer.location(), is_cancelled: kind == Kind::Cancelled }))
             }
-            _ => return Err(link.failed(NOT_A_WITNESS)),
-        };
-        Ok(Lookup { latest, is_single_run: kind == Kind::RunRecord })
+            Kind::RunRecord => Err(link.failed("it is older than 0.5.0; use the same corral-bench on both machines")),
+            _ => Err(link.failed(NOT_A_WITNESS)),
+        }
     }
 
     fn open(witness: &str, first: Message) -> Result<Link, String> {

@@ -122,10 +122,6 @@ mod tests {
     use super::*;
     use crate::cli::arguments::parse_options;
 
-    fn parse(line: &str) -> Result<PowercutOptions, clap::Error> {
-        parse_options(line)
-    }
-
     #[test]
     fn the_options_choose_one_part() {
         let both = ["d", "e"].map(PathBuf::from);
@@ -138,7 +134,7 @@ mod tests {
             ("d --verify --witness w:7", Part::Verify { dirs, notes: Source::Witness("w:7") }),
             ("d --verify --notes n", Part::Verify { dirs, notes: Source::File(notes) }),
         ] {
-            assert_eq!(parse(line).unwrap().part(), Ok(part), "{line}");
+            assert_eq!(parse_options::<PowercutOptions>(line).unwrap().part(), Ok(part), "{line}");
         }
     }
 
@@ -150,7 +146,7 @@ mod tests {
             ("d --verify", "--notes FILE"),
             ("d --notes n", "--witness"),
         ] {
-            assert!(parse(line).unwrap().part().unwrap_err().contains(words), "{line}");
+            assert!(parse_options::<PowercutOptions>(line).unwrap().part().unwrap_err().contains(words), "{line}");
         }
         for line in [
             "",
@@ -160,13 +156,13 @@ mod tests {
             "d --witness w:7 --size 7",
             "d --witness w:7 --mode x/y",
         ] {
-            assert!(parse(line).is_err(), "{line}");
+            assert!(parse_options::<PowercutOptions>(line).is_err(), "{line}");
         }
     }
 
     #[test]
     fn the_write_mode_and_depth_are_parsed() {
-        let options = parse("d --witness w:7 --mode pwrite/fdatasync --depth 8").unwrap();
+        let options: PowercutOptions = parse_options("d --witness w:7 --mode pwrite/fdatasync --depth 8").unwrap();
         assert_eq!((options.mode, options.depth), (Some((LogIo::Pwrite, LogSync::Fdatasync)), 8));
     }
 }

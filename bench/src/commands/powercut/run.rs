@@ -34,8 +34,6 @@ struct Runs<'a> {
     options: &'a PowercutOptions,
     dirs: &'a [PathBuf],
     witness: &'a str,
-    /// A single-run witness cannot record that a run is cancelled.
-    is_single_run: bool,
     stop: &'a AtomicBool,
     /// The number of runs that have [`READY`] recorded writes.
     ready: AtomicUsize,
@@ -49,19 +47,13 @@ pub(super) fn write(
     options: &PowercutOptions,
     stop: &AtomicBool,
 ) -> Result<bool, String> {
-    // A single-run witness that is busy would take a queued `Begin` after the power cut, and overwrite its notes. This
-    // request is harmless, and times out instead.
-    let is_single_run = Link::find(witness, Location::default())?.is_single_run;
-    if is_single_run && dirs.len() > 1 {
-        return Err(format!(
-            "the witness at {witness} records only one run at a time; use the same corral-bench on both machines"
-        ));
-    }
+    // Preparing the files takes a while, so the witness is checked first.
+    Link::find(witness, Location::default())?;
 
     let claims = dirs.iter().map(|dir| RunDir::of(dir).claim(&RealFiles)).collect::<Result<Vec<_>, _>>()?;
     volume::check_free_space(dirs, options.size << 20)?;
 
-    let runs = &Runs { options, dirs, witness, is_single_run, stop, ready: AtomicUsize::new(0) };
+    let runs = &Runs { options, dirs, witness, stop, ready: AtomicUsize::new(0) };
     Ok(thread::scope(|scope| {
         let threads: Vec<_> =
             dirs.iter().zip(claims).map(|(dir, claim)| scope.spawn(move || runs.run(dir, claim))).collect();
@@ -137,7 +129,7 @@ impl Runs<'_> {
         let mut recorded = 0;
         while !self.stop.load(Relaxed) {
             writer.submit();
-            let confirmation = if writer.in_flight() > 0 {
+            let confirmation = if writer.in_flight > 0 {
                 if let Device::Ring(ring) = &mut writer.disk {
                     ring.wait_for_write().map_err(|error| format!("cannot wait for the disk: {error}"))?;
                 }
@@ -159,9 +151,7 @@ impl Runs<'_> {
             }
         }
 
-        if !self.is_single_run {
-            link.cancel()?;
-        }
+        link.cancel()?;
         Ok(recorded)
     }
 

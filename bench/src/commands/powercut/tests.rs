@@ -36,13 +36,13 @@ fn cut(seed: u64, lies: f64) -> Verdict {
     let mut recorded = RunRecord { run: run.run, ..RunRecord::default() };
     while recorded.writes.low < WRITES {
         writer.submit();
-        if writer.in_flight() > 0 {
+        if writer.in_flight > 0 {
             let one = random.random_range(0..disk.in_flight());
             if random.random_bool(lies) { disk.finish_too_early(one) } else { disk.finish(one) }
         }
         let acknowledged = writer.collect().unwrap();
         // The witness is behind, up to the limit.
-        if random.random_bool(0.01) || writer.in_flight() == 0 {
+        if random.random_bool(0.01) || writer.in_flight == 0 {
             recorded.writes = acknowledged;
             writer.recorded(acknowledged).unwrap();
         }

@@ -10,9 +10,6 @@
 //!
 //! Messages are cumulative. So only the newest one counts, however many have come.
 //!
-//! A *single-run witness*, of a release that knows only the first four kinds, answers `Find` with `RunRecord` for its
-//! only run.
-//!
 //! **Invariants**: a reader keeps no more than a few KiB. Bytes from outside lead to an error at most.
 //!
 //! **Not here**: who sends what ([`super::link`], [`super::witness`]).
@@ -142,16 +139,9 @@ mod tests {
         Message { kind, run: RunId(u64::MAX), writes: Acknowledged { low, above: 6 } }
     }
 
-    /// A connection that brings its bytes in pieces.
-    struct Pieces<'a>(&'a [u8], usize);
-
-    impl Read for Pieces<'_> {
-        fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-            let len = self.1.min(self.0.len());
-            into[..len].copy_from_slice(&self.0[..len]);
-            self.0 = &self.0[len..];
-            Ok(len)
-        }
+    /// A connection that brings its bytes in pieces of this size.
+    fn pieces(bytes: &[u8], size: usize) -> Box<dyn Read + '_> {
+        bytes.chunks(size).fold(Box::new(io::empty()), |earlier, piece| Box::new(earlier.chain(piece)))
     }
 
     #[test]
@@ -159,7 +149,7 @@ mod tests {
         let all = [Kind::Begin, Kind::Written, Kind::Query, Kind::RunRecord].map(|kind| message(kind, kind as u64));
         let bytes: Vec<u8> = all.iter().flat_map(|message| message.encode()).collect();
         for piece in [1, 39, 40, 41, 100, 160] {
-            let mut from = Pieces(&bytes, piece);
+            let mut from = pieces(&bytes, piece);
             let mut incoming = Incoming::default();
             let mut last = None;
             while let Some(message) = incoming.newest(&mut from).unwrap() {
@@ -172,7 +162,7 @@ mod tests {
     #[test]
     fn other_programs_and_versions_are_named() {
         let good = message(Kind::Begin, 5).encode();
-        let error_for = |bytes: &[u8]| Incoming::default().newest(&mut Pieces(bytes, 100)).unwrap_err().to_string();
+        let error_for = |mut bytes: &[u8]| Incoming::default().newest(&mut bytes).unwrap_err().to_string();
         for (at, words) in [(0, "not `corral-bench powercut`"), (11, "use the same corral-bench"), (15, "unknown kind")]
         {
             let mut bad = good.clone();
@@ -180,6 +170,6 @@ mod tests {
             assert!(error_for(&bad).contains(words), "{}", error_for(&bad));
         }
         assert!(error_for(&[b'x'; 64]).contains("not `corral-bench powercut`"));
-        assert!(Incoming::default().newest(&mut Pieces(&good[..39], 100)).unwrap().is_none(), "it ended too early");
+        assert!(Incoming::default().newest(&mut &good[..39]).unwrap().is_none(), "it ended too early");
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Writer<D> {
     files: Vec<Arc<File>>,
     /// Upper bound for writes in flight.
     depth: usize,
-    in_flight: usize,
+    pub(super) in_flight: usize,
     next: u64,
     acknowledged: Acknowledged,
     recorded: Acknowledged,
@@ -59,10 +59,6 @@ impl<D: Disk> Writer<D> {
             self.next += 1;
             self.in_flight += 1;
         }
-    }
-
-    pub(super) fn in_flight(&self) -> usize {
-        self.in_flight
     }
 
     /// Takes what the disk has acknowledged since the last call. Returns everything that it has acknowledged.
