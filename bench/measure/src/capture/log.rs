@@ -163,10 +163,7 @@ impl Log {
         }
 
         self.close();
-        match self.error {
-            Some(error) => Err(error),
-            None => Ok(self.written),
-        }
+        self.error.map_or(Ok(self.written), Err)
     }
 }
 

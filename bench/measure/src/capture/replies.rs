@@ -5,7 +5,7 @@
 //!
 //! **Not here**: framing ([`super::tap`]).
 
-use crate::load::replay::record::{Failure, Observation, Op, WriteId};
+use crate::load::replay::record::{Failure, Observation, Op, What, WriteId};
 use corral_proto::jute::StrList;
 use corral_proto::response::Response;
 use corral_proto::{Decoder, ErrorCode, MultiResult, OpCode, ReplyHeader, Xid};
@@ -31,12 +31,6 @@ impl Pending {
     fn bytes(&self) -> usize {
         ENTRY_BYTES + self.paths.iter().map(|path| ENTRY_BYTES + path.as_ref().map_or(0, String::len)).sum::<usize>()
     }
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Findings {
-    pub observations: Vec<(String, Observation)>,
-    pub failure: Option<Failure>,
 }
 
 /// The state that all connections share. Each connection has its own queue of [`Pending`] requests.
@@ -76,22 +70,27 @@ impl Replies {
         }
     }
 
-    pub(super) fn on_reply(&mut self, queue: &mut VecDeque<Pending>, header: ReplyHeader, body: &[u8]) -> Findings {
-        let mut findings = Findings::default();
-        let Some(pending) = queue.pop_front_if(|pending| pending.xid == header.xid) else { return findings };
+    /// What to record of a reply.
+    pub(super) fn on_reply(
+        &mut self,
+        queue: &mut VecDeque<Pending>,
+        header: ReplyHeader,
+        body: &[u8],
+    ) -> Vec<What<'_>> {
+        let Some(pending) = queue.pop_front_if(|pending| pending.xid == header.xid) else { return Vec::new() };
         self.pending_bytes -= pending.bytes();
 
         if let Some(write) = pending.write {
-            findings.failure =
-                failure(pending.op, header.error, body).map(|(part, code)| Failure { write, part, code });
-            return findings;
+            let failure = failure(pending.op, header.error, body);
+            return Vec::from_iter(failure.map(|(part, code)| What::Failed(Failure { write, part, code })));
         }
 
+        let mut findings = Vec::new();
         for pair in pending.paths.into_iter().zip(observe(pending.op, header.error, body)) {
             if let (Some(path), Some(observation)) = pair
                 && self.remember(&path, observation)
             {
-                findings.observations.push((path, observation));
+                findings.push(What::Reply(path.into(), observation));
             }
         }
         findings

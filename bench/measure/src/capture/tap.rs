@@ -9,7 +9,7 @@
 //! **Not here**: forwarding ([`super::proxy`]).
 
 use super::log::Log;
-use super::replies::{Findings, Pending, Replies};
+use super::replies::{Pending, Replies};
 use crate::load::replay::record::{FRAME_MAX, Op, Record, What, WriteId, is_write};
 use corral_net::frame::{FrameError, Frames};
 use corral_proto::multi::ReadOp;
@@ -187,10 +187,7 @@ impl Tap {
 
         let mut decoder = Decoder::new(frame);
         let header = ReplyHeader::decode(&mut decoder).ok()?;
-        let Findings { observations, failure } =
-            recorder.replies.on_reply(&mut self.pending, header, &frame[ReplyHeader::LEN..]);
-        let replies = observations.into_iter().map(|(path, observation)| What::Reply(path.into(), observation));
-        for what in replies.chain(failure.map(What::Failed)) {
+        for what in recorder.replies.on_reply(&mut self.pending, header, &frame[ReplyHeader::LEN..]) {
             recorder.log.put(&Record { at_us, session: self.number, what });
         }
 

@@ -5,12 +5,12 @@
 
 #![expect(clippy::disallowed_methods, reason = "another thread does the sleeping")]
 
+use super::root::reread;
 use super::scheduler::cpu_wait_ns;
 use crate::statistics::tenths;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -43,11 +43,7 @@ impl PauseMeter {
 
 fn measure(now: &dyn Fn() -> f64, stopped: &Receiver<()>) -> Option<Vec<Range<f64>>> {
     let schedstat = File::open("/proc/thread-self/schedstat").ok()?;
-    let cpu_wait_s = || {
-        let mut text = [0; 80];
-        let length = schedstat.read_at(&mut text, 0).ok()?;
-        Some(cpu_wait_ns(str::from_utf8(&text[..length]).ok()?)? as f64 / 1e9)
-    };
+    let cpu_wait_s = || Some(cpu_wait_ns(reread(&schedstat, &mut [0; 80])?)? as f64 / 1e9);
 
     let mut pauses = Vec::new();
     let mut waited_s = cpu_wait_s()?;

@@ -4,7 +4,8 @@
 //!
 //! **Not here**: what the texts mean.
 
-use std::fs;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// The directory that contains `proc` and `sys`: `/`, or a recorded sample of another machine in a test.
@@ -36,6 +37,12 @@ impl Root {
         names.sort();
         names
     }
+}
+
+/// The first bytes of a file of the kernel, which generates them for each read.
+pub(super) fn reread<'a>(file: &File, buffer: &'a mut [u8]) -> Option<&'a str> {
+    let length = file.read_at(buffer, 0).ok()?;
+    str::from_utf8(&buffer[..length]).ok()
 }
 
 pub fn text(path: &Path) -> Option<String> {

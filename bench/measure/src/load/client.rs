@@ -276,20 +276,22 @@ impl Pipeline {
 pub struct Client {
     token: Token,
     index: usize,
-    host: usize,
+    /// The index of its current host.
+    pub(super) server: usize,
     session: Session,
     connection: Option<Connection>,
     pipeline: Pipeline,
     /// Number of replies to `auth` and `setWatches` that are missing. Requests wait for them.
     pending_setup_replies: usize,
     sent_at: u64,
-    received_at: u64,
+    pub(super) received_at: u64,
     /// When the oldest unanswered ping was sent.
     pinged_at: Option<u64>,
     retry_at: u64,
     /// When its last working connection ended.
     disconnected_at: u64,
-    failures: usize,
+    /// How often it has lost its connection or failed to connect since it last got a reply.
+    pub(super) failures: usize,
 }
 
 impl Client {
@@ -298,7 +300,7 @@ impl Client {
         Client {
             token,
             index,
-            host: rank % context.hosts.len(),
+            server: rank % context.hosts.len(),
             session: Session::new(context.session_timeout),
             connection: None,
             pipeline: Pipeline::new(Source::Idle, context),
@@ -314,14 +316,6 @@ impl Client {
 
     pub(crate) fn is_ready(&self) -> bool {
         self.pending_setup_replies == 0 && self.connection.as_ref().is_some_and(Connection::is_ready)
-    }
-
-    pub fn server(&self) -> usize {
-        self.host
-    }
-
-    pub(crate) fn received_at(&self) -> u64 {
-        self.received_at
     }
 
     /// True if it is ready and expects no reply, so that it would not notice a frozen server.
@@ -345,7 +339,7 @@ impl Client {
     /// Attributes what is counted next to this client's current host, if there are several.
     pub fn select_server(&self, context: &mut Context) {
         if context.hosts.len() > 1 {
-            context.tally.select_server(self.server());
+            context.tally.select_server(self.server);
         }
     }
 
@@ -354,13 +348,8 @@ impl Client {
         self.connection.is_some()
     }
 
-    /// How often it has lost its connection or failed to connect since it last got a reply.
-    pub fn failures(&self) -> usize {
-        self.failures
-    }
-
     fn connect(&mut self, now: u64, context: &Context) -> Result<(), ClientError> {
-        let host = &context.hosts[self.server()];
+        let host = &context.hosts[self.server];
         self.received_at = now;
         self.connection = Some(Connection::start(&context.registry, self.token, host, self.session)?);
         Ok(())
@@ -559,7 +548,7 @@ impl Client {
         context.tally.connection_failed(error.kind(), now);
         context.tally.gaps().on_outage(self.disconnected_at, now);
 
-        self.host = (self.host + 1) % context.hosts.len();
+        self.server = (self.server + 1) % context.hosts.len();
         self.retry_at = now + reconnect_delay(self.failures, self.index, context.connections);
         self.failures += 1;
     }

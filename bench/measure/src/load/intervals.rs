@@ -109,22 +109,19 @@ impl Merger {
     }
 
     /// Adds the interval of one thread. Returns the merged interval when no thread is missing.
-    pub fn add(&mut self, interval: Interval) -> Option<Interval> {
-        let from = interval.from;
-        let (reported, merged) = match self.open.remove(&from) {
-            None => (1, interval),
-            Some((reported, mut merged)) => {
-                merged.replies += interval.replies;
-                merged.errors += interval.errors;
-                merged.latencies.add(&interval.latencies).expect("all histograms have the same bounds");
-                (reported + 1, merged)
-            }
-        };
+    pub fn add(&mut self, mut interval: Interval) -> Option<Interval> {
+        let mut reported = 1;
+        if let Some((earlier, other)) = self.open.remove(&interval.from) {
+            reported += earlier;
+            interval.replies += other.replies;
+            interval.errors += other.errors;
+            interval.latencies += other.latencies;
+        }
 
         if reported == self.threads {
-            return Some(merged);
+            return Some(interval);
         }
-        self.open.insert(from, (reported, merged));
+        self.open.insert(interval.from, (reported, interval));
         None
     }
 
@@ -212,17 +209,9 @@ mod tests {
         let mut other = thread(10);
         other.pop();
         assert!(one.into_iter().all(|interval| merger.add(interval).is_none()));
-        let merged: Vec<_> = other.into_iter().filter_map(|interval| merger.add(interval)).collect();
-        assert_eq!(
-            merged
-                .iter()
-                .map(|interval| (interval.from, interval.replies, interval.latencies.len()))
-                .collect::<Vec<_>>(),
-            [(0, 11, 2), (100, 11, 2)]
-        );
-        assert_eq!(
-            merger.rest().iter().map(|interval| (interval.from, interval.replies)).collect::<Vec<_>>(),
-            [(200, 1)]
-        );
+        let counts = |interval: Interval| (interval.from, interval.replies, interval.latencies.len());
+        let merged: Vec<_> = other.into_iter().filter_map(|interval| merger.add(interval)).map(counts).collect();
+        assert_eq!(merged, [(0, 11, 2), (100, 11, 2)]);
+        assert_eq!(merger.rest().into_iter().map(counts).collect::<Vec<_>>(), [(200, 1, 1)]);
     }
 }

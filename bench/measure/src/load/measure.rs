@@ -167,13 +167,10 @@ pub struct Tally {
     /// One entry for each load thread.
     pub threads: Vec<ThreadTime>,
     /// The counters of each server, in the order of the hosts. Empty if there is only one.
-    #[serde(default)]
     pub servers: Vec<ServerTally>,
     /// The gaps of the only server, which needs no other counters of its own.
     pub single_server_gaps: Unresponsiveness,
-    #[serde(default)]
     pub epochs: Epochs,
-    #[serde(default)]
     pub writes: WriteCheck,
     /// The index that [`Tally::select_server`] has set.
     #[serde(skip)]

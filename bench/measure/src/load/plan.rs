@@ -144,17 +144,9 @@ mod tests {
         std::iter::from_fn(|| plan.take(now, end)).collect()
     }
 
-    /// A connection's place among all connections, and the seed of its arrivals.
-    struct Connection {
-        index: usize,
-        connections: usize,
-        seed: u64,
-    }
-
-    const ALONE: Connection = Connection { index: 0, connections: 1, seed: 0 };
-
-    fn open(arrivals: Arrivals, rate: f64, Connection { index, connections, seed }: Connection) -> Plan {
-        Plan::Open(Schedule::new(arrivals, rate, index, connections, 0, seed))
+    /// The plan of the only connection.
+    fn open(arrivals: Arrivals, rate: f64, seed: u64) -> Plan {
+        Plan::Open(Schedule::new(arrivals, rate, 0, 1, 0, seed))
     }
 
     #[test]
@@ -166,12 +158,8 @@ mod tests {
 
     #[test]
     fn constant_arrivals_of_all_connections_have_equal_distances() {
-        let mut row: Vec<u64> = (0..3)
-            .flat_map(|index| {
-                let mut plan = open(Arrivals::Constant, 1000.0, Connection { index, connections: 3, ..ALONE });
-                starts(&mut plan, SECOND, SECOND)
-            })
-            .collect();
+        let plan = |index| Plan::Open(Schedule::new(Arrivals::Constant, 1000.0, index, 3, 0, 0));
+        let mut row: Vec<u64> = (0..3).flat_map(|index| starts(&mut plan(index), SECOND, SECOND)).collect();
         row.sort_unstable();
         assert_eq!(row.len(), 1000);
         assert!(row.iter().enumerate().all(|(n, at)| at.abs_diff(n as u64 * 1_000_000) <= 1), "{row:?}");
@@ -181,7 +169,7 @@ mod tests {
     fn gaps_with_fractions_of_a_nanosecond_do_not_drift() {
         // 3 a second: the 3,000,000th arrival is due after exactly a million seconds. Gaps rounded to whole
         // ns would add up to an error of 3,000,000 times a third of a ns.
-        let mut plan = open(Arrivals::Constant, 3.0, ALONE);
+        let mut plan = open(Arrivals::Constant, 3.0, 0);
         let mut last = 0;
         while let Some(at) = plan.take(u64::MAX, 1_000_000 * SECOND + 1) {
             last = at;
@@ -191,7 +179,7 @@ mod tests {
 
     #[test]
     fn late_requests_keep_their_planned_times() {
-        let mut plan = open(Arrivals::Constant, 10.0, ALONE);
+        let mut plan = open(Arrivals::Constant, 10.0, 0);
         assert_eq!(starts(&mut plan, 250_000_000, SECOND), [0, 100_000_000, 200_000_000]);
         assert_eq!(plan.due(SECOND), Some(300_000_000));
         assert_eq!(plan.due(300_000_000), None);
@@ -199,7 +187,7 @@ mod tests {
 
     #[test]
     fn poisson_arrivals_have_the_rate_and_the_spread() {
-        let mut plan = open(Arrivals::Poisson, 200_000.0, Connection { connections: 2, seed: 7, ..ALONE });
+        let mut plan = Plan::Open(Schedule::new(Arrivals::Poisson, 200_000.0, 0, 2, 0, 7));
         let all = starts(&mut plan, SECOND, SECOND);
         assert!(all.is_sorted());
         assert!(all.len().abs_diff(100_000) < 2_000, "{} arrivals", all.len());
@@ -212,7 +200,7 @@ mod tests {
 
     #[test]
     fn a_seed_fixes_a_poisson_plan() {
-        let of = |seed| starts(&mut open(Arrivals::Poisson, 1000.0, Connection { seed, ..ALONE }), SECOND, SECOND);
+        let of = |seed| starts(&mut open(Arrivals::Poisson, 1000.0, seed), SECOND, SECOND);
         assert_eq!(of(1), of(1));
         assert_ne!(of(1), of(2));
     }
@@ -222,7 +210,7 @@ mod tests {
         for rate in [5_000.0, 123_456.0] {
             let mut count = 0;
             let mut last = 0;
-            open(Arrivals::Constant, rate, ALONE).backlog(SECOND, |at, size| {
+            open(Arrivals::Constant, rate, 0).backlog(SECOND, |at, size| {
                 assert!(at >= last);
                 assert!(at < SECOND);
                 count += size;

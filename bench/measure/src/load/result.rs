@@ -18,12 +18,7 @@ pub fn interval(interval: &Interval, window: &Window) -> String {
 }
 
 pub fn text(tally: &Tally, intervals: &[String]) -> String {
-    let mut text = line(tally);
-    for interval in intervals {
-        text.push('\n');
-        text.push_str(interval);
-    }
-    text
+    [&[line(tally)], intervals].concat().join("\n")
 }
 
 fn line(value: &impl serde::Serialize) -> String {

@@ -177,7 +177,7 @@ impl Worker {
         let alarm = Alarm::new()?;
         alarm.register(&registry, ALARM)?;
 
-        let window = Window { begin: 0, from: 0, end: 0 };
+        let window = Window::default();
         let context = Context {
             registry,
             clock: job.clock,
@@ -306,8 +306,8 @@ impl Worker {
     /// their next arrival, no request would show that it is frozen.
     fn probe_quiet_servers(&mut self, now: u64) -> Result<(), ClientError> {
         for server in 0..self.context.hosts.len() {
-            let is_attached = |client: &Client| client.server() == server;
-            if self.clients.iter().any(|client| is_attached(client) && now < client.received_at() + PROBE_NS) {
+            let is_attached = |client: &Client| client.server == server;
+            if self.clients.iter().any(|client| is_attached(client) && now < client.received_at + PROBE_NS) {
                 continue;
             }
 
@@ -370,7 +370,7 @@ impl Worker {
         if result.is_err() || client.is_ready() != was_ready {
             checks.set(slot, client.check_at(context));
         }
-        if client.failures() >= self.failures_max {
+        if client.failures >= self.failures_max {
             result?;
         }
         if let Some(due) = client.due(context) {

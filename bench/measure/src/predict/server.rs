@@ -10,8 +10,8 @@
 //! ([`super::world`]).
 
 use super::device::Device;
+use super::hosts::Hosts;
 use super::wire::{Clock, Costs, Lane, OneWayDelay, Pipe};
-use crate::probe::service_times::ServiceTimes;
 use corral_engine::disk::files::Files;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
@@ -42,8 +42,8 @@ use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::MemberEpochs;
 use corral_zab::{Ensemble, Membership, PeerOptions, PeerPort};
 use crossbeam::channel::Sender;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 use std::collections::VecDeque;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -60,7 +60,7 @@ const RELEASE_AFTER: u64 = 5_000;
 /// The buffer for reading sockets.
 const SCRATCH: usize = 256 << 10;
 const FRAME_MAX: usize = 1 << 20;
-const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 2888);
+pub(super) const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 2888);
 
 struct Conn {
     slot: u32,
@@ -103,16 +103,14 @@ pub(super) struct Outside {
 }
 
 impl Server {
-    /// Starts server `me` of `ensemble`, with its files in a new directory inside `parent`.
-    pub(super) fn start(
-        parent: &Path,
-        me: ServerId,
-        ensemble: &Arc<Ensemble>,
-        device: Device,
-        times: &ServiceTimes,
-        costs: Costs,
-        seed: u64,
-    ) -> Result<Server, String> {
+    /// Starts the server on host `index`, with its files in a new directory inside `parent`.
+    pub(super) fn start(parent: &Path, hosts: &Hosts, index: usize, random: &mut SmallRng) -> Result<Server, String> {
+        let me = ServerId(index as i64 + 1);
+        let ensemble = &Arc::new(Ensemble::of_equals((1..=hosts.len() as i64).map(ServerId)));
+        let times = hosts.times(index);
+        let device = Device::new(times.clone(), SmallRng::seed_from_u64(random.random()));
+        let seed = random.random();
+
         let dir = parent.join(me.0.to_string());
         std::fs::create_dir_all(&dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
 
@@ -162,7 +160,7 @@ impl Server {
 
         let outside = Outside {
             clock,
-            costs,
+            costs: hosts.costs(index),
             exchange,
             disk,
             device,

@@ -6,9 +6,8 @@
 //! **Not here**: what a server does ([`super::server`]), and the clients ([`super::clients`]).
 
 use super::clients::Clients;
-use super::device::Device;
 use super::hosts::Hosts;
-use super::server::Server;
+use super::server::{REMOTE, Server};
 use super::wire::{Lane, Pipe};
 use crate::load::intensity::Load;
 use crate::load::plan::{Arrivals, Plan, Schedule};
@@ -16,16 +15,12 @@ use crate::load::workload::{Shape, Workload};
 use corral_machine::event_loop::PeerEvent;
 use corral_proto::ServerId;
 use corral_proto::peer::PeerState;
-use corral_zab::Ensemble;
 use hdrhistogram::Histogram;
+use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use rand::{RngExt, SeedableRng};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 
 /// The longest time that an ensemble may take to elect a leader.
 const ELECTION_NS: u64 = 60_000_000_000;
-const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 2888);
 
 /// The connections and the most requests in flight on each that `corral-bench load` has with a rate.
 const OPEN_LOOP_CONNECTIONS: usize = 16;
@@ -42,13 +37,9 @@ pub struct Measured {
 pub fn run(hosts: &Hosts, shape: Shape, load: Load, answers: u64, seed: u64) -> Result<Measured, String> {
     let dir = tempfile::tempdir().map_err(|error| format!("cannot create a temporary directory: {error}"))?;
     let mut random = SmallRng::seed_from_u64(seed);
-    let ensemble = Arc::new(Ensemble::of_equals((1..=hosts.len() as i64).map(ServerId)));
     let mut servers = Vec::new();
     for index in 0..hosts.len() {
-        let id = ServerId(index as i64 + 1);
-        let times = hosts.times(index);
-        let device = Device::new(times.clone(), SmallRng::seed_from_u64(random.random()));
-        servers.push(Server::start(dir.path(), id, &ensemble, device, times, hosts.costs(index), random.random())?);
+        servers.push(Server::start(dir.path(), hosts, index, &mut random)?);
     }
 
     let mut world = World { servers, clients: None, hosts, random };
@@ -140,12 +131,8 @@ impl World<'_> {
         let index_of = |server: ServerId| server.0 as usize - 1;
 
         for (to, vote) in votes {
-            let event = PeerEvent::Vote(
-                (ServerId(from as i64 + 1), ([127, 0, 0, 1], 0).into()),
-                vote,
-                None,
-                Default::default(),
-            );
+            let sender = (ServerId(from as i64 + 1), ([127, 0, 0, 1], 0).into());
+            let event = PeerEvent::Vote(sender, vote, None, Default::default());
             self.servers[index_of(to)].outside.peer_events.push_back((at, event));
         }
 

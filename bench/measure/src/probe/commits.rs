@@ -19,8 +19,6 @@ use crate::statistics::histogram::histogram;
 use corral_engine::disk::aligned::Pool;
 use corral_engine::disk::device::Device;
 use corral_engine::disk::{Completion, Disk, Write};
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use rustix::time::{ClockId, clock_gettime};
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -94,7 +92,7 @@ impl Committer {
         let pool = Pool::new(cell.bytes);
         let mut buf = pool.take(cell.bytes);
         // Random data: some disks do not store zeros, and some compress.
-        SmallRng::seed_from_u64(cell.bytes as u64).fill_bytes(buf.as_mut_slice());
+        crate::random::fill(buf.as_mut_slice(), cell.bytes as u64);
         let data = buf.freeze().slice(..cell.bytes);
         let write = Write { token: 0, file: target.file.clone(), offset: 0, data };
 
@@ -182,20 +180,8 @@ mod tests {
 
     #[test]
     fn a_slow_disk_gets_more_time_up_to_a_limit() {
-        struct Case {
-            commits: u64,
-            ms: u64,
-            is_over: bool,
-        }
-
         let until = Until { time: Duration::from_millis(100), commits: 16 };
-        let cases = [
-            Case { commits: 1000, ms: 99, is_over: false },
-            Case { commits: 16, ms: 100, is_over: true },
-            Case { commits: 15, ms: 399, is_over: false },
-            Case { commits: 1, ms: 400, is_over: true },
-        ];
-        for Case { commits, ms, is_over } in cases {
+        for (commits, ms, is_over) in [(1000, 99, false), (16, 100, true), (15, 399, false), (1, 400, true)] {
             assert_eq!(until.is_over(commits, Duration::from_millis(ms)), is_over, "{commits} in {ms} ms");
         }
         let warm_up = Until { time: Duration::ZERO, commits: 4 };

@@ -73,11 +73,7 @@ pub fn measure_message(time: Duration, stop: &AtomicBool) -> io::Result<Sample> 
 
 fn send_back(mut stream: TcpStream) {
     let mut message = [0; BYTES];
-    while stream.read_exact(&mut message).is_ok() {
-        if stream.write_all(&message).is_err() {
-            break;
-        }
-    }
+    while stream.read_exact(&mut message).and_then(|()| stream.write_all(&message)).is_ok() {}
 }
 
 #[cfg(test)]

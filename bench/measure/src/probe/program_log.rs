@@ -13,8 +13,6 @@ use crate::probe::files::{Files, Target};
 use crate::probe::plan::one_at_a_time;
 use crate::probe::sample::Sample;
 use hdrhistogram::Histogram;
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use std::fs::{self, File};
@@ -153,7 +151,7 @@ impl Log {
 
         // Random data: some disks do not store zeros, and some compress.
         let mut buffer = vec![0; pattern.page.unwrap_or(CHANGE)];
-        SmallRng::seed_from_u64(1).fill_bytes(&mut buffer);
+        crate::random::fill(&mut buffer, 1);
         Ok(Log { pattern, file, indexes, at: 0, bytes, buffer })
     }
 

@@ -69,13 +69,12 @@ pub fn measure<Facts: DeserializeOwned>(
 
     let time = round / ITEMS.len() as u32;
     let mut latencies = ITEMS.map(|_| Latencies::default());
-    for order in shuffled(&ITEMS, ROUNDS, seed) {
-        for item in order {
+    for order in shuffled(&Vec::from_iter(ITEMS.into_iter().enumerate()), ROUNDS, seed) {
+        for (at, item) in order {
             let measured = match item.per_s {
                 None => connection.in_turn(item.bytes, time),
                 Some(per_s) => connection.at_rate(item.bytes, per_s, time),
             };
-            let at = ITEMS.iter().position(|one| *one == item).expect("it is one of them");
             latencies[at].add(&measured.map_err(|error| format!("{host} {}", describe_error(&error)))?);
         }
     }

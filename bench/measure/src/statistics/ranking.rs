@@ -148,17 +148,11 @@ fn ranks_to_skip(rounds: usize, error: f64) -> Option<usize> {
         }
     }
 
-    let mut cumulative = 0.0;
-    let mut skip = None;
-    for (sum, chance) in chance.iter().enumerate() {
-        cumulative += chance;
-        if cumulative <= error {
-            skip = Some(sum);
-        } else {
-            break;
-        }
-    }
-    skip
+    let cumulative = chance.iter().scan(0.0, |total, chance| {
+        *total += chance;
+        Some(*total)
+    });
+    cumulative.take_while(|total| *total <= error).count().checked_sub(1)
 }
 
 #[cfg(test)]

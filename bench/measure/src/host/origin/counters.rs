@@ -8,9 +8,10 @@
 
 use super::ledger::{Ledger, Submitted};
 use super::other_io::{Journal, OtherIo};
-use super::process::{Activity, Process, reread};
+use super::process::{Activity, Process};
 use super::{Counts, Watched};
 use crate::host::disk_stat::DiskStat;
+use crate::host::root::reread;
 use crate::host::scheduler::CpuTicks;
 use corral_engine::disk::block::BlockDevice;
 use corral_engine::disk::stack::StorageStack;
@@ -30,7 +31,7 @@ pub(super) struct Counters {
     buffer: Vec<u8>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Server {
     process: Process,
     layout: Layout,
@@ -43,7 +44,7 @@ struct Server {
 }
 
 /// Where the writes of a server go.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Layout {
     log_disk: Option<String>,
     data_disk: Option<String>,
@@ -156,15 +157,7 @@ impl Server {
         let files = counter_files.and_then(|paths| paths.iter().map(|path| File::open(path).ok()).collect());
         let disk = files.map(|files| (files, DiskStat::default()));
         let journal = watched.log_dir.as_deref().and_then(Journal::of);
-        Server {
-            process,
-            layout,
-            disk,
-            journal,
-            writes: Ledger::default(),
-            reads: Ledger::default(),
-            sum: Counts::default(),
-        }
+        Server { process, layout, disk, journal, ..Server::default() }
     }
 
     /// Adds a sample of the log's disk. `is_complete` says that `written` and `read` cover all servers.

@@ -5,12 +5,11 @@
 //!
 //! **Invariants**: sampling never fails. The files stay open, and their number has a bound.
 
-use crate::host::root::text;
+use crate::host::root::{reread, text};
 use crate::host::scheduler::cpu_wait_ns;
 use corral_engine::proc::{Stat, number};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 /// Upper bound for the threads of each kind that are sampled.
@@ -59,7 +58,7 @@ impl Counter {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Process {
     tasks: PathBuf,
     /// The threads whose names have been checked.
@@ -78,18 +77,8 @@ pub(super) struct Process {
 impl Process {
     /// Opens the counters. The first sample covers the whole life of the process.
     pub(super) fn open(pid: u32) -> Process {
-        let io = File::open(format!("/proc/{pid}/io")).ok();
-        let mut process = Process {
-            tasks: format!("/proc/{pid}/task").into(),
-            seen: BTreeSet::new(),
-            io: io.filter(|file| reread(file, &mut [0; 64]).is_some()),
-            read_kib: 0.0,
-            written_kib: 0.0,
-            log_writers: Vec::new(),
-            preallocators: Vec::new(),
-            waits: Vec::new(),
-            appender: None,
-        };
+        let io = File::open(format!("/proc/{pid}/io")).ok().filter(|file| reread(file, &mut [0; 64]).is_some());
+        let mut process = Process { tasks: format!("/proc/{pid}/task").into(), io, ..Process::default() };
 
         let threads = process.new_threads();
         let is_appender = |name: &str| APPENDERS.iter().any(|prefix| name.starts_with(prefix));
@@ -201,12 +190,6 @@ impl Process {
     fn file(&self, tid: u32, name: &str) -> PathBuf {
         self.tasks.join(format!("{tid}/{name}"))
     }
-}
-
-/// The first bytes of a file of the kernel, which generates them for each read.
-pub(super) fn reread<'a>(file: &File, buffer: &'a mut [u8]) -> Option<&'a str> {
-    let length = file.read_at(buffer, 0).ok()?;
-    str::from_utf8(&buffer[..length]).ok()
 }
 
 fn parse_kib(io: &str, name: &str) -> Option<f64> {

@@ -12,8 +12,7 @@ use super::other_io::OtherIo;
 use super::{Counts, Readings, Record, Watched};
 use rustix::time::{ClockId, clock_gettime};
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -27,7 +26,7 @@ const IDLE_TIME: Duration = Duration::from_millis(250);
 /// The readings of a load that runs.
 #[derive(Debug)]
 pub struct Watch {
-    stop: Arc<AtomicBool>,
+    running: Sender<()>,
     thread: Option<JoinHandle<Record>>,
 }
 
@@ -37,27 +36,14 @@ impl Watch {
     pub fn start(servers: &[Watched], now: impl Fn() -> f64 + Send + 'static) -> Watch {
         let counters = Counters::open(servers);
         let count = servers.len();
-        let stop = Arc::new(AtomicBool::new(false));
-        let has_ended = stop.clone();
-        let work = move || record(counters, count, now, &has_ended);
-        Watch { stop, thread: thread::Builder::new().name("watch".to_owned()).spawn(work).ok() }
+        let (running, stopped) = mpsc::channel();
+        let work = move || record(counters, count, now, &stopped);
+        Watch { running, thread: thread::Builder::new().name("watch".to_owned()).spawn(work).ok() }
     }
 
-    pub fn end(mut self) -> Record {
-        self.join().unwrap_or_default()
-    }
-
-    fn join(&mut self) -> Option<Record> {
-        self.stop.store(true, Relaxed);
-        let thread = self.thread.take()?;
-        thread.thread().unpark();
-        thread.join().ok()
-    }
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        self.join();
+    pub fn end(self) -> Record {
+        drop(self.running);
+        self.thread.and_then(|thread| thread.join().ok()).unwrap_or_default()
     }
 }
 
@@ -91,12 +77,12 @@ impl DiskMeter {
     }
 }
 
-fn record(mut counters: Counters, servers: usize, now: impl Fn() -> f64, has_ended: &AtomicBool) -> Record {
+fn record(mut counters: Counters, servers: usize, now: impl Fn() -> f64, stopped: &Receiver<()>) -> Record {
     let mut readings = vec![Vec::new(); servers];
     let mut period = PERIOD;
+    // There is one more reading after the end.
+    let mut is_last = false;
     loop {
-        // Looked at first, so that there is a reading after the end.
-        let is_last = has_ended.load(Relaxed);
         let begin = now();
         let cpu_before = cpu_time();
         for (server, counts) in readings.iter_mut().zip(counters.read()) {
@@ -118,7 +104,7 @@ fn record(mut counters: Counters, servers: usize, now: impl Fn() -> f64, has_end
 
         // The elapsed time would include preemption, and leave long gaps just when the machine is busy.
         let cost = cpu_time().saturating_sub(cpu_before);
-        thread::park_timeout(period.max(cost * COST_SHARE));
+        is_last = stopped.recv_timeout(period.max(cost * COST_SHARE)) != Err(RecvTimeoutError::Timeout);
     }
 }
 
@@ -128,17 +114,14 @@ fn cpu_time() -> Duration {
 
 /// Leaves out every second reading. The counts are sums, so nothing is lost but precision.
 fn thin_out(readings: &mut Vec<(f64, Counts)>) {
-    let mut nth = 0;
-    readings.retain(|_| {
-        nth += 1;
-        nth % 2 == 1
-    });
+    *readings = readings.iter().step_by(2).copied().collect();
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::atomic::AtomicU64;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
     #[test]
     fn there_is_a_reading_before_and_after_everything() {

@@ -266,12 +266,9 @@ impl Reader {
         let creates = step.parts.iter_mut().chain([&mut step.op]).filter(|op| is_create(op.code));
         for (op, name) in creates.zip(names) {
             op.path = name;
-            op.flags = match op.flags {
-                2 => 0,
-                3 => 1,
-                6 => 5,
-                flags => flags,
-            };
+            if let Some(mode) = CreateMode::from_flags(op.flags) {
+                op.flags = CreateMode { sequential: false, ..mode }.flags();
+            }
         }
     }
 
@@ -421,19 +418,13 @@ mod tests {
             (200, 4, OpCode::Auth.code(), ""),
         ];
         let recording = recording(&lines, 2.0).unwrap();
-        let steps = |connection: &Vec<Step>| -> Vec<(u64, String)> {
-            connection
-                .iter()
-                .map(|step| (step.at_ns / 1_000_000, format!("{:?}{}", step.op.code, step.op.path)))
-                .collect()
-        };
+        let step = |step: &Step| format!("{} {:?}{}", step.at_ns / 1_000_000, step.op.code, step.op.path);
+        let steps: Vec<Vec<_>> = recording.connections.iter().map(|steps| steps.iter().map(step).collect()).collect();
         let expected = [
-            vec![(0, "GetData/a"), (10, "CloseSession"), (15, "GetData/c"), (30, "CloseSession"), (40, "GetData/e")],
-            vec![(5, "GetData/b"), (25, "GetData/d")],
+            vec!["0 GetData/a", "10 CloseSession", "15 GetData/c", "30 CloseSession", "40 GetData/e"],
+            vec!["5 GetData/b", "25 GetData/d"],
         ];
-        let expected =
-            expected.map(|steps| steps.into_iter().map(|(at, what)| (at, what.to_owned())).collect::<Vec<_>>());
-        assert_eq!(recording.connections.iter().map(steps).collect::<Vec<_>>(), expected);
+        assert_eq!(steps, expected);
         assert_eq!((recording.length_ns, recording.facts.pause_ms), (40_000_000, 10.0));
         assert_eq!(recording.facts.left_out, BTreeMap::from([("auth".to_owned(), 1)]));
         assert_eq!(recording.nodes.len(), 5);

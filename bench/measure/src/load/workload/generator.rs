@@ -84,9 +84,8 @@ impl RequestGenerator {
             Operation::List if spec.stat => Request::GetChildren2(self.read(workload, spec)),
             Operation::List => Request::GetChildren(self.read(workload, spec)),
             Operation::Set => {
-                let RequestGenerator { rng, path, value, .. } = self;
-                let key = workload.some_key(spec.key_choice, rng);
-                Request::SetData(write(workload, spec, key, rng, path, value))
+                let key = workload.some_key(spec.key_choice, &mut self.rng);
+                Request::SetData(self.set(workload, spec, key))
             }
             Operation::Multi if workload.is_deep() && spec.parts.is_empty() => {
                 self.encode_table_update(workload, spec);
@@ -174,6 +173,13 @@ impl RequestGenerator {
         PathWatch { path: text(&self.path), watch }
     }
 
+    #[inline]
+    fn set(&mut self, workload: &Workload, spec: &OperationSpec, key: usize) -> SetDataRequest<'_> {
+        workload.paths.put_key(key, &mut self.path);
+        let data = Some(workload.some_value(spec, &mut self.rng, &mut self.value));
+        SetDataRequest { path: text(&self.path), data, version: -1 }
+    }
+
     /// Adds, checks or removes a persistent watch. One-shot watches on the same node are not affected.
     fn watch_request(&mut self, workload: &Workload, spec: &OperationSpec) -> Request<'_> {
         let (mode, kind) = if spec.recursive {
@@ -226,9 +232,8 @@ impl RequestGenerator {
                     ReadOp::GetChildren(text(&self.path)).encode_into(&mut multi);
                 }
                 _ => {
-                    let RequestGenerator { rng, path, value, .. } = self;
-                    let key = workload.some_key(spec.key_choice, rng);
-                    MultiOp::SetData(write(workload, spec, key, rng, path, value)).encode_into(&mut multi);
+                    let key = workload.some_key(spec.key_choice, &mut self.rng);
+                    MultiOp::SetData(self.set(workload, spec, key)).encode_into(&mut multi);
                 }
             }
         }
@@ -238,27 +243,28 @@ impl RequestGenerator {
     /// Encodes a multi within one table: a check, a set, and pairs of delete and create. An odd size adds a second set,
     /// and a size of one has only the set.
     fn encode_table_update(&mut self, workload: &Workload, spec: &OperationSpec) {
-        let RequestGenerator { rng, path, multi, value, .. } = self;
         let paths = &workload.paths;
         let size = spec.multi_size;
-        let key = workload.some_key(spec.key_choice, rng);
+        let key = workload.some_key(spec.key_choice, &mut self.rng);
         let checks = usize::from(size > 1);
         let pairs = size.saturating_sub(2) / 2;
 
+        let mut multi = std::mem::take(&mut self.multi);
         multi.clear();
         if checks > 0 {
-            paths.put_directory(key, path);
-            MultiOp::Check(PathVersion { path: text(path), version: -1 }).encode_into(multi);
+            paths.put_directory(key, &mut self.path);
+            MultiOp::Check(PathVersion { path: text(&self.path), version: -1 }).encode_into(&mut multi);
         }
         for _ in 0..size - checks - 2 * pairs {
-            MultiOp::SetData(write(workload, spec, key, rng, path, value)).encode_into(multi);
+            MultiOp::SetData(self.set(workload, spec, key)).encode_into(&mut multi);
         }
         for _ in 0..pairs {
-            paths.put_key(paths.in_same_table(key, rng.random_range(0..TABLE_KEYS)), path);
-            let path = text(path);
-            MultiOp::Delete(PathVersion { path, version: -1 }).encode_into(multi);
-            MultiOp::Create(workload.create_as(path, workload.some_value(spec, rng, value), 0)).encode_into(multi);
+            let key = paths.in_same_table(key, self.rng.random_range(0..TABLE_KEYS));
+            let SetDataRequest { path, data, .. } = self.set(workload, spec, key);
+            MultiOp::Delete(PathVersion { path, version: -1 }).encode_into(&mut multi);
+            MultiOp::Create(CreateRequest { path, data, acl: workload.acl(), flags: 0 }).encode_into(&mut multi);
         }
+        self.multi = multi;
     }
 
     /// Each kind of node has its own request.
@@ -342,18 +348,6 @@ pub(crate) fn due_time(path: &str) -> Option<u64> {
     path.rsplit_once('-')?.1.parse().ok()
 }
 
-fn write<'a>(
-    workload: &'a Workload,
-    spec: &OperationSpec,
-    key: usize,
-    rng: &mut SmallRng,
-    path: &'a mut Vec<u8>,
-    value: &'a mut Vec<u8>,
-) -> SetDataRequest<'a> {
-    workload.paths.put_key(key, path);
-    SetDataRequest { path: text(path), data: Some(workload.some_value(spec, rng, value)), version: -1 }
-}
-
 fn text(path: &[u8]) -> &str {
     str::from_utf8(path).expect("digits are UTF-8")
 }
@@ -366,16 +360,10 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// How many requests to draw, and the index and seed of their generator.
-    struct Sample {
-        count: u64,
-        index: usize,
-        seed: u64,
-    }
-
-    fn requests(workload: &Workload, Sample { count, index, seed }: Sample) -> Vec<(Operation, String)> {
+    /// The requests of connection `index`.
+    fn requests(workload: &Workload, index: usize, seed: u64) -> impl Iterator<Item = (Operation, String)> {
         let mut generator = RequestGenerator::new(workload, index, seed);
-        let request = |at| {
+        (0..).map(move |at| {
             let (operation, request) = generator.next(workload, at);
             let path = match request {
                 Request::Create(create) => create.path.to_owned(),
@@ -385,18 +373,14 @@ mod tests {
                 other => format!("{other:?}"),
             };
             (operation.kind, path)
-        };
-        (0..count).map(request).collect()
+        })
     }
 
     #[test]
     fn a_mixed_workload_has_its_read_ratio() {
         let gets = |read_ratio| {
             let workload = Workload::new(Shape { read_ratio, ..shape(Mix::Mixed, 10) }, "/r");
-            requests(&workload, Sample { count: 10_000, index: 0, seed: 1 })
-                .iter()
-                .filter(|(operation, _)| *operation == Operation::Get)
-                .count()
+            requests(&workload, 0, 1).take(10_000).filter(|(operation, _)| *operation == Operation::Get).count()
         };
         assert_eq!((gets(0.0), gets(1.0)), (0, 10_000));
         assert!(gets(0.8).abs_diff(8_000) < 200, "{}", gets(0.8));
@@ -440,14 +424,14 @@ mod tests {
         let workload = Workload::new(shape(Mix::Create, 0), "/r");
         let mut paths = BTreeSet::new();
         for (index, seed) in [(0, 1), (1, 1), (0, 2)] {
-            paths.extend(requests(&workload, Sample { count: 100, index, seed }).into_iter().map(|(_, path)| path));
+            paths.extend(requests(&workload, index, seed).take(100).map(|(_, path)| path));
         }
         assert_eq!((paths.len(), &**paths.first().unwrap()), (300, "/r/c00000/1-0000000001"));
     }
 
     #[test]
     fn each_workload_has_its_operations() {
-        let of = |mix| requests(&Workload::new(shape(mix, 5), "/r"), Sample { count: 3, index: 0, seed: 1 });
+        let of = |mix| requests(&Workload::new(shape(mix, 5), "/r"), 0, 1).take(3).collect::<Vec<_>>();
         let [create, delete, next] = &of(Mix::Ephemeral)[..] else { panic!("three requests") };
         assert_eq!((create.0, delete.0, next.0), (Operation::Create, Operation::Delete, Operation::Create));
         assert!(create.1 == delete.1);
@@ -506,7 +490,7 @@ mod tests {
     #[test]
     fn the_seed_decides_the_requests() {
         let workload = Workload::new(shape(Mix::Mixed, 1000), "/r");
-        let with_seed = |seed| requests(&workload, Sample { count: 50, index: 0, seed });
+        let with_seed = |seed| requests(&workload, 0, seed).take(50).collect::<Vec<_>>();
         assert_eq!(with_seed(4), with_seed(4));
         assert_ne!(with_seed(4), with_seed(5));
     }

@@ -76,19 +76,11 @@ impl FromStr for ValueSizes {
 
 impl fmt::Display for ValueSizes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (position, Part { min, max, share }) in self.0.iter().enumerate() {
-            if position > 0 {
-                f.write_str(",")?;
-            }
-            write!(f, "{min}")?;
-            if min != max {
-                write!(f, "-{max}")?;
-            }
-            if self.0.len() > 1 {
-                write!(f, ":{share}")?;
-            }
-        }
-        Ok(())
+        let part = |Part { min, max, share }: &Part| {
+            let sizes = if min == max { min.to_string() } else { format!("{min}-{max}") };
+            if self.0.len() > 1 { format!("{sizes}:{share}") } else { sizes }
+        };
+        f.write_str(&Vec::from_iter(self.0.iter().map(part)).join(","))
     }
 }
 
