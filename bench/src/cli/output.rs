@@ -26,30 +26,27 @@ pub(crate) fn as_text(path: &Path) -> PathBuf {
 }
 
 #[derive(Debug)]
-enum Json {
-    Nowhere,
-    /// The table goes to standard error then.
+pub(crate) enum Output {
+    TableOnly,
+    /// The JSON goes to standard output, and the table to standard error.
     Stdout,
     File(PageFile),
 }
-
-#[derive(Debug)]
-pub(crate) struct Output(Json);
 
 impl Output {
     /// Opens the file of `--json`. `-` stands for standard output, and so does another name for the same file,
     /// such as `/dev/stdout`.
     pub(crate) fn open(json: Option<&Path>) -> Result<Output, String> {
-        Ok(Output(match json {
-            None => Json::Nowhere,
-            Some(file) if file == Path::new("-") || is_stdout(file) => Json::Stdout,
-            Some(file) => Json::File(PageFile::open(file)?),
-        }))
+        Ok(match json {
+            None => Output::TableOnly,
+            Some(file) if file == Path::new("-") || is_stdout(file) => Output::Stdout,
+            Some(file) => Output::File(PageFile::open(file)?),
+        })
     }
 
     /// Saves the report so far if the JSON goes to a regular file. The final write reports any error.
     pub(crate) fn checkpoint<T: Serialize>(&self, report: impl FnOnce() -> T) {
-        if let Json::File(PageFile { file, .. }) = &self.0
+        if let Output::File(PageFile { file, .. }) = self
             && let Some(old) = file.metadata().ok().filter(fs::Metadata::is_file)
         {
             // The file is overwritten in place, so that a kill never finds it empty.
@@ -64,13 +61,13 @@ impl Output {
     /// Writes the report. An error is one line.
     pub(crate) fn write(self, table: &str, report: &impl Serialize) -> Result<(), String> {
         let json = || printable_json(serde_json::to_string_pretty(report).expect("a report is JSON")) + "\n";
-        match self.0 {
-            Json::Nowhere => print(table),
-            Json::Stdout => {
+        match self {
+            Output::TableOnly => print(table),
+            Output::Stdout => {
                 let _ = io::stderr().write_all(table.as_bytes());
                 print(&json())
             }
-            Json::File(file) => file.write(&json()).and(print(table)),
+            Output::File(file) => file.write(&json()).and(print(table)),
         }
     }
 }
@@ -90,29 +87,21 @@ pub(crate) struct PageFile {
 impl PageFile {
     /// Creates or opens the file. It keeps its contents until the page is written.
     pub(crate) fn open(name: &Path) -> Result<PageFile, String> {
-        Ok(PageFile { name: name.to_owned(), file: create(name)? })
+        let opened = OpenOptions::new().create(true).write(true).truncate(false).open(name);
+        Ok(PageFile { name: name.to_owned(), file: opened.map_err(|error| cannot_write(name, &error))? })
     }
 
     pub(crate) fn write(&self, text: &str) -> Result<(), String> {
-        overwrite(&self.file, text.as_bytes()).map_err(|error| cannot_write(&self.name, &error))
+        let failed = |error: io::Error| cannot_write(&self.name, &error);
+        if self.file.metadata().map_err(failed)?.is_file() {
+            self.file.set_len(0).map_err(failed)?; // Pipes and devices have no length.
+        }
+        (&self.file).write_all(text.as_bytes()).map_err(failed)
     }
 
     pub(crate) fn name(&self) -> &Path {
         &self.name
     }
-}
-
-/// Creates or opens a file for writing. Its contents stay until [`overwrite`].
-pub(crate) fn create(file: &Path) -> Result<File, String> {
-    let opened = OpenOptions::new().create(true).write(true).truncate(false).open(file);
-    opened.map_err(|error| cannot_write(file, &error))
-}
-
-pub(crate) fn overwrite(mut file: &File, bytes: &[u8]) -> io::Result<()> {
-    if file.metadata()?.is_file() {
-        file.set_len(0)?; // Pipes and devices have no length.
-    }
-    file.write_all(bytes)
 }
 
 /// Prints `text` to standard output. A reader that has gone is no error: it has seen what it wanted.

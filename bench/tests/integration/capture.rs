@@ -303,12 +303,10 @@ fn each_side_may_use_tls() {
         let security = if secure_clients.is_empty() { ClientSecurity::default() } else { security.clone() };
         let endpoint: Endpoint = endpoints(&capture.address.to_string(), &security).unwrap().remove(0);
         let mut client = BlockingClient::connect(&endpoint, Session::new(WAIT_MAX), WAIT_MAX).unwrap();
-        match client.request(&Request::WhoAmI).unwrap() {
-            Response::WhoAmI(ids) => {
-                assert!(ids.iter().any(|(scheme, _)| scheme == "x509"), "the server knows the proxy")
-            }
-            other => panic!("{other:?}"),
-        }
+        let Response::WhoAmI(ids) = client.request(&Request::WhoAmI).unwrap() else {
+            panic!("not the reply to whoAmI")
+        };
+        assert!(ids.iter().any(|(scheme, _)| scheme == "x509"), "the server knows the proxy");
         let large = vec![7; 900_000];
         client.request(&Request::Create(create(&format!("/{number}"), &large, 0))).unwrap();
         client.close().unwrap();

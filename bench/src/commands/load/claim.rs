@@ -51,7 +51,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(crate) struct Claim {
     /// False if the server refuses ephemeral nodes.
     pub is_locked: bool,
-    path: String,
+    pub path: String,
     release: Sender<()>,
     keeper: JoinHandle<ControlSession>,
 }
@@ -129,10 +129,6 @@ impl Claim {
         Claim { is_locked, path, release, keeper }
     }
 
-    pub(crate) fn path(&self) -> String {
-        self.path.clone()
-    }
-
     /// Releases the lock. Unless `keep` is set, it removes the run's nodes first, and an empty root afterwards.
     pub(crate) fn release(self, keep: bool, progress: &Progress) -> Result<(), Leftover> {
         let Claim { path, release, keeper, .. } = self;
@@ -151,12 +147,8 @@ impl Claim {
             return Err(Leftover { path, error });
         }
 
-        let root = parent(&path);
-        let removed = session.retry(&never, |client| {
-            unlock(client, &path)?;
-            remove_root(client, root)
-        });
-        removed.map_err(|error| Leftover { path: root.to_owned(), error: error.into() })
+        let removed = session.retry(&never, |client| leave_root(client, &path));
+        removed.map_err(|error| Leftover { path: parent(&path).to_owned(), error: error.into() })
     }
 }
 
@@ -173,12 +165,7 @@ fn roll_back(session: &mut ControlSession, run: &str) -> Option<String> {
         return Some(run.to_owned());
     }
 
-    let root = parent(run);
-    let removed = session.attempt(|client| {
-        unlock(client, run)?;
-        remove_root(client, root)
-    });
-    removed.is_err().then(|| root.to_owned())
+    session.attempt(|client| leave_root(client, run)).is_err().then(|| parent(run).to_owned())
 }
 
 /// Keeps `session` alive until `released` ends. Locks `run` again if the session has expired.
@@ -261,6 +248,12 @@ pub(crate) fn remove_run(
     let nodes = remove_tree(session, run, &progress.steps("clean-up", format!("removing {run}")), stop)?;
     session.retry(stop, |client| unlock(client, run))?;
     Ok(Some(nodes))
+}
+
+/// Releases the lock of `run`, and removes the root if nothing else is left in it.
+fn leave_root(client: &mut BlockingClient, run: &str) -> Result<(), ClientError> {
+    unlock(client, run)?;
+    remove_root(client, parent(run))
 }
 
 /// Removes the root and its ancestors, as far as they are empty and a run created them.

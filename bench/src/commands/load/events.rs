@@ -19,12 +19,6 @@ struct State {
 }
 
 impl State {
-    fn parse(mntr: &str) -> State {
-        let mut state = State::default();
-        state.update(mntr);
-        state
-    }
-
     /// Applies a reply to `mntr`, and returns the events that it shows. A value that is missing, as after a timeout,
     /// keeps its previous state.
     fn update(&mut self, mntr: &str) -> Vec<String> {
@@ -64,8 +58,10 @@ pub(crate) struct EventFinder {
 impl EventFinder {
     /// Reads the state of the servers.
     pub(crate) fn new(hosts: &[Endpoint]) -> EventFinder {
-        let states = query_all(hosts, "mntr", TIMEOUT).iter().map(|mntr| State::parse(mntr)).collect();
-        EventFinder { hosts: hosts.to_vec(), states, events: Vec::new() }
+        let mut finder =
+            EventFinder { hosts: hosts.to_vec(), states: vec![State::default(); hosts.len()], events: vec![] };
+        finder.poll(0.0);
+        finder
     }
 
     /// Adds what has happened since the last call, unless that was before the measured time.
@@ -111,7 +107,8 @@ mod tests {
 
     #[test]
     fn differences_are_events() {
-        let mut state = State::parse(&mntr("follower", 1, 4));
+        let mut state = State::default();
+        state.update(&mntr("follower", 1, 4));
         assert_eq!(state.update(&mntr("leader", 2, 5)), ["leader", "snapshot", "log segment"]);
         assert_eq!(state.update("This ZooKeeper instance is not currently serving requests\n"), ["not serving"]);
         assert_eq!(state.update(&mntr("follower", 2, 5)), ["follower"]);
@@ -119,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_missing_or_truncated_reply_is_no_event() {
-        let mut state = State::parse("");
+        let mut state = State::default();
         let complete = mntr("leader", 12, 34);
         for length in 0..complete.len() {
             assert!(state.update(&complete[..length]).is_empty());

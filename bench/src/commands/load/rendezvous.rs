@@ -169,8 +169,7 @@ impl<'a> Rendezvous<'a> {
 
     /// The place of this worker in the order of all.
     pub(crate) fn index(&self) -> usize {
-        let own = self.claim.path();
-        self.workers.iter().position(|worker| worker.path == own).unwrap_or(0)
+        self.workers.iter().position(|worker| worker.path == self.claim.path).unwrap_or(0)
     }
 
     /// Host and process of each worker, in order.
@@ -189,12 +188,8 @@ impl<'a> Rendezvous<'a> {
         }
     }
 
-    /// Publishes the result of this worker, and passes those of all to `merge`. Also returns which ones are missing.
-    pub(crate) fn add_up<T>(
-        &self,
-        result: &str,
-        merge: impl FnOnce(&[String]) -> Result<T, String>,
-    ) -> Result<(T, Option<String>), String> {
+    /// Publishes the result of this worker. Returns those of all, and says which ones are missing.
+    pub(crate) fn exchange_results(&self, result: &str) -> Result<(Vec<String>, Option<String>), String> {
         // An interrupted worker has measured another time than the others.
         self.pause(Duration::ZERO)?;
 
@@ -203,8 +198,7 @@ impl<'a> Rendezvous<'a> {
         let results = self.read_all(&key)?;
 
         let missing = self.missing(&results).map(|names| format!("some workers exited without a result: {names}"));
-        let received: Vec<String> = results.into_iter().flatten().collect();
-        Ok((merge(&received)?, missing))
+        Ok((results.into_iter().flatten().collect(), missing))
     }
 
     /// The key of a text that belongs to the current load.
@@ -223,7 +217,7 @@ impl<'a> Rendezvous<'a> {
     }
 
     pub(crate) fn publish(&self, key: &str, text: &str) -> Result<(), String> {
-        let node = format!("{}/{key}", self.claim.path());
+        let node = format!("{}/{key}", self.claim.path);
         self.retry(|client| {
             for (nth, part) in text.as_bytes().chunks(PART_BYTES).enumerate() {
                 put(client, &format!("{node}-{nth}"), part)?;
@@ -283,7 +277,7 @@ impl<'a> Rendezvous<'a> {
     /// Waits briefly for all other workers to exit. Returns true if they have.
     pub(crate) fn wait_until_alone(&self) -> bool {
         let deadline = Instant::now() + EXIT_TIMEOUT;
-        for worker in self.workers.iter().filter(|worker| worker.path != self.claim.path()) {
+        for worker in self.workers.iter().filter(|worker| worker.path != self.claim.path) {
             while self.retry(|client| get(client, &lock_of(&worker.path))) != Ok(None) {
                 if Instant::now() >= deadline {
                     return false;

@@ -109,10 +109,10 @@ impl Run<'_> {
                     claim::NO_LOCK
                 ));
             }
-            self.name_leftovers(&claim.path());
+            self.name_leftovers(&claim.path);
         }
 
-        let workload = Arc::new(Workload::new(plan.shape.clone(), &claim.path()));
+        let workload = Arc::new(Workload::new(plan.shape.clone(), &claim.path));
         let filled = if is_adopted { Ok(()) } else { self.fill(&claim, &workload) };
         let is_filled = filled.is_ok();
         let done = filled.map_err(|error| self.cannot_prepare(&error)).and_then(|()| {
@@ -163,7 +163,7 @@ impl Run<'_> {
             return None;
         }
 
-        let path = claim.path();
+        let path = claim.path.clone();
         let reason_to_keep = self.reason_to_keep(is_filled);
         if reason_to_keep.is_none() && self.stop.load(Relaxed) {
             // A second interrupt ends the process without a message.
@@ -251,7 +251,7 @@ impl Prepared<'_> {
             hosts: self.run.names.clone(),
             embedded: self.run.embedded,
             storage: self.run.storage.clone(),
-            disk: dir.map(|dir| Storage::inspect(dir).without_file_system()),
+            disk: dir.map(|dir| Storage { file_system: None, ..Storage::inspect(dir) }),
             placement: dir.and_then(|dir| Placement::of_server(dir, &plan.server_settings)),
             workers: self.run.rendezvous.iter().flat_map(|rendezvous| rendezvous.names()).map(str::to_owned).collect(),
             parameters: plan.parameters(&self.workload),
@@ -335,9 +335,13 @@ impl Prepared<'_> {
             self.check_writes(&ledger, &mut tally);
         }
 
-        let incomplete = rendezvous.zip(texts).and_then(|(rendezvous, texts)| {
-            add_other_workers(rendezvous, &texts, window, empty_tally(), &mut tally, &mut interval_samples)
-        });
+        let mut incomplete = None;
+        if let Some((rendezvous, texts)) = rendezvous.zip(texts) {
+            match add_up_workers(rendezvous, &result::text(&tally, &texts), window, empty_tally()) {
+                Ok(of_all) => (tally, interval_samples, incomplete) = of_all,
+                Err(why) => incomplete = Some(format!("the results cover only this worker: {why}")),
+            }
+        }
         tally.missing_events((plan.connections - self.workload.senders(plan.connections)) as u64);
 
         let interrupted = interrupted_at.load(Relaxed) < window.end;
@@ -394,23 +398,16 @@ impl Prepared<'_> {
     }
 }
 
-/// Replaces the results of this worker by the `sum` of all. Returns why they are incomplete, if they are.
-fn add_other_workers(
+/// The `sum` of the counters of all workers, their time series, and which workers are missing.
+fn add_up_workers(
     rendezvous: &Rendezvous,
-    texts: &[String],
+    own_result: &str,
     window: Window,
     mut sum: Tally,
-    tally: &mut Tally,
-    samples: &mut Vec<IntervalSample>,
-) -> Option<String> {
-    match rendezvous.add_up(&result::text(tally, texts), |results| result::merge(results, &mut sum, window)) {
-        Ok((all_samples, missing)) => {
-            *tally = sum;
-            *samples = all_samples;
-            missing
-        }
-        Err(why) => Some(format!("the results cover only this worker: {why}")),
-    }
+) -> Result<(Tally, Vec<IntervalSample>, Option<String>), String> {
+    let (results, missing) = rendezvous.exchange_results(own_result)?;
+    let samples = result::merge(&results, &mut sum, window)?;
+    Ok((sum, samples, missing))
 }
 
 /// What the servers and the kernel reported at the start and at the end of the window.

@@ -42,11 +42,8 @@ pub(crate) fn sweep(
             Ok(Outcome { report, .. }) => report,
             Err(why) if points.is_empty() => return Err(why),
             // The steps so far are still reported.
-            Err(_) if stop.load(Relaxed) => {
-                interrupted = true;
-                break;
-            }
             Err(why) => {
+                interrupted = stop.load(Relaxed);
                 incomplete = Some(why);
                 break;
             }

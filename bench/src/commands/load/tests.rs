@@ -129,6 +129,15 @@ fn stalling(stalls: &[(u64, u64)]) -> impl Fn(u64) -> u64 {
     |sent| stalls.iter().find(|(from, to)| (*from..*to).contains(&sent)).map_or(sent + 1, |(_, to)| *to)
 }
 
+/// A server that takes one request at a time, each for `ms`.
+fn serial(ms: u64) -> impl FnMut(u64) -> u64 {
+    let mut busy_until = 0;
+    move |sent| {
+        busy_until = sent.max(busy_until) + ms;
+        busy_until
+    }
+}
+
 /// A latency of `ms` as a report has it: in µs, at the resolution of the histogram.
 fn reported(ms: u64) -> Option<f64> {
     let mut one = histogram();
@@ -142,15 +151,7 @@ fn problems(report: &LoadReport) -> Vec<Kind> {
 
 #[test]
 fn unanswered_and_unsent_requests_count_with_the_time_that_they_waited() {
-    struct Case {
-        outstanding: u32,
-        unanswered: u64,
-        unsent: u64,
-    }
-
-    let cases =
-        [Case { outstanding: 64, unanswered: 80, unsent: 0 }, Case { outstanding: 5, unanswered: 20, unsent: 60 }];
-    for Case { outstanding, unanswered, unsent } in cases {
+    for (outstanding, unanswered, unsent) in [(64, 80, 0), (5, 20, 60)] {
         let arguments = format!("--duration 1s --rate 200 --outstanding {outstanding}");
         let report = run(&arguments, Faults::default(), stalling(&[(600, NEVER)]));
         assert_eq!(report.requests, Requests { due: 200, answered: 120, unanswered, unsent, ..Requests::default() });
@@ -239,14 +240,8 @@ fn a_descheduled_generator_reports_its_own_lateness() {
 
 #[test]
 fn a_sweep_finds_the_capacity_of_the_server() {
-    let report = sweep("--duration 20s", Duration::from_millis(500), 60.0, || {
-        // The server takes one request at a time, for 5 ms: 200 per second.
-        let mut busy_until = 0;
-        move |sent: u64| {
-            busy_until = sent.max(busy_until) + 5;
-            busy_until
-        }
-    });
+    // The server takes 200 requests per second.
+    let report = sweep("--duration 20s", Duration::from_millis(500), 60.0, || serial(5));
     assert_eq!((report.sustained_per_s, report.broken_per_s), (Some(193.0), Some(202.0)));
     let headline = report.document().headline;
     assert!(headline.contains("193 operations/s at p99 <= 500 ms"), "{headline}");
@@ -265,11 +260,8 @@ fn a_sweep_stops_if_lower_rates_do_not_lower_the_latency() {
 
 #[test]
 fn a_step_with_too_few_samples_does_not_pass() {
-    let point = Point::new(
-        run("--duration 1s --rate 3", Faults::default(), |ms| ms + 1),
-        3.0,
-        &Limits::p99(Duration::from_secs(1)),
-    );
+    let report = run("--duration 1s --rate 3", Faults::default(), stalling(&[]));
+    let point = Point::new(report, 3.0, &Limits::p99(Duration::from_secs(1)));
     assert!(!point.held && point.undecided.is_some(), "{point:?}");
 }
 
@@ -281,11 +273,7 @@ fn replies_after_the_end_of_the_window_count_as_answers() {
 
 #[test]
 fn a_growing_backlog_is_valid_but_not_sustained() {
-    let mut free_at = 0;
-    let report = run("--duration 2s --rate 300", Faults::default(), |sent| {
-        free_at = sent.max(free_at) + 4;
-        free_at
-    });
+    let report = run("--duration 2s --rate 300", Faults::default(), serial(4));
     let point = Point::new(report.clone(), 300.0, &Limits::p99(Duration::from_secs(1)));
     assert_eq!((problems(&report), point.held, point.undecided), (vec![], false, None));
 }
@@ -299,14 +287,9 @@ fn a_sweep_does_not_take_its_limit_of_requests_in_flight_for_the_servers() {
         (point.held, point.limit)
     };
     assert_eq!(step(64), (false, Some("--outstanding 64 held requests back; raise or omit it".to_owned())));
-    assert_eq!(
-        step(
-            LoadPlan { connections: 1, ..LoadPlan::default() }
-                .at_rate(OpenLoop { rate: 4_000.0, arrivals: Arrivals::Constant }, bound)
-                .outstanding
-        ),
-        (true, None)
-    );
+    let open_loop = OpenLoop { rate: 4_000.0, arrivals: Arrivals::Constant };
+    let plan = LoadPlan { connections: 1, ..LoadPlan::default() }.at_rate(open_loop, bound);
+    assert_eq!(step(plan.outstanding), (true, None));
 }
 
 #[test]

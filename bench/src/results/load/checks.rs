@@ -257,10 +257,10 @@ impl LoadReport {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::report;
+    use super::super::tests::{report, request};
     use super::*;
     use corral_measure::load::intervals::Window;
-    use corral_measure::load::measure::{InFlight, Requests, Tally};
+    use corral_measure::load::measure::{Requests, Tally};
     use corral_measure::load::workload::Operation;
 
     fn exit_code(condition: &str, change: fn(&mut LoadReport)) -> u8 {
@@ -323,7 +323,7 @@ mod tests {
     fn mix_with(operation: Operation, ms: u64) -> LoadReport {
         report(None, |tally| {
             for (operation, ms) in [(Operation::Lock, 40); 5].into_iter().chain([(operation, ms)]) {
-                tally.answered(&InFlight { intended: 0, sent: 0, xid: 1, operation: operation.into() }, ms * 1_000_000);
+                tally.answered(&request(operation, 0), ms * 1_000_000);
             }
         })
     }
@@ -483,7 +483,7 @@ mod tests {
         let watchers = report(None, |_| ()).environment.parameters.connections as u64 - 1;
         let outcome = |events_per_watcher: u64| {
             let report = report(None, |tally| {
-                let create = InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::Create.into() };
+                let create = request(Operation::Create, 0);
                 tally.answered(&create, 1);
                 tally.lost(&create, "connection_loss", 1);
                 for _ in 0..events_per_watcher * watchers {
@@ -501,7 +501,7 @@ mod tests {
         let open_gap_ms = |ended_disconnected| {
             let window = Window { begin: 0, from: 0, end: 700_000_000 };
             let mut tally = Tally::new(window, false, window.end);
-            tally.unanswered(&InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::Set.into() }, window.end);
+            tally.unanswered(&request(Operation::Set, 0), window.end);
             tally.ended_disconnected = ended_disconnected;
             super::super::problems::open_gap_ms(&tally)
         };

@@ -93,13 +93,9 @@ pub(crate) struct CpuPerOp {
 
 impl CpuPerOp {
     fn of(tally: &Tally, server_cpu_us: Option<f64>) -> CpuPerOp {
-        if tally.completed == 0 {
-            return CpuPerOp { client: None, server: None };
-        }
-
-        let per_op = |us: f64| (us / tally.completed as f64 * 100.0).round() / 100.0;
+        let per_op = |us: f64| (tally.completed > 0).then(|| (us / tally.completed as f64 * 100.0).round() / 100.0);
         let client_cpu_us = tally.threads.iter().map(|thread| thread.cpu_ns).sum::<u64>() as f64 / 1e3;
-        CpuPerOp { client: Some(per_op(client_cpu_us)), server: server_cpu_us.map(per_op) }
+        CpuPerOp { client: per_op(client_cpu_us), server: server_cpu_us.and_then(per_op) }
     }
 }
 
@@ -557,6 +553,11 @@ pub(crate) mod tests {
         }
     }
 
+    /// A request that was sent when it was due.
+    pub(crate) fn request(operation: Operation, at: u64) -> InFlight {
+        InFlight { intended: at, sent: at, xid: 1, operation: operation.into() }
+    }
+
     /// The report of a run of two seconds: 1000 replies after 1 to 1000 µs, and three refused requests.
     pub(crate) fn report(rate: Option<f64>, change: impl FnOnce(&mut Tally)) -> LoadReport {
         let window = Window { begin: 0, from: 0, end: 2 * SECOND };
@@ -566,9 +567,8 @@ pub(crate) mod tests {
             let request = InFlight { intended: 0, sent: n * 500, xid: 1, operation: operation.into() };
             tally.answered(&request, n * 1000);
         }
-        let request = InFlight { intended: SECOND, sent: SECOND, xid: 1, operation: Operation::Set.into() };
         for _ in 0..3 {
-            tally.refused(&request, -101, SECOND + 7_000);
+            tally.refused(&request(Operation::Set, SECOND), -101, SECOND + 7_000);
         }
         tally.threads.push(ThreadTime { cpu_ns: 3_250_000, core_wait_ns: None });
         change(&mut tally);

@@ -354,9 +354,9 @@ pub(crate) fn describe_pauses(pauses: Pauses) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::report;
+    use super::super::tests::{report, request};
     use super::*;
-    use corral_measure::load::measure::{InFlight, Tally, ThreadTime};
+    use corral_measure::load::measure::ThreadTime;
     use corral_measure::load::workload::Operation;
 
     const MS: u64 = 1_000_000;
@@ -364,12 +364,8 @@ mod tests {
     /// A run in which a request was due and answered in each millisecond.
     fn kinds(target_rate: f64, change: impl FnOnce(&mut Tally)) -> Vec<Kind> {
         let report = report(Some(target_rate), |tally| {
-            for at in 0..2_000 {
-                let at = at * MS;
-                tally.answered(
-                    &InFlight { intended: at, sent: at, xid: 1, operation: Operation::Set.into() },
-                    at + 1_000,
-                );
+            for ms in 0..2_000 {
+                tally.answered(&request(Operation::Set, ms * MS), ms * MS + 1_000);
             }
             change(tally);
         });
@@ -377,9 +373,8 @@ mod tests {
     }
 
     fn lost(tally: &mut Tally, count: u64) {
-        let request = InFlight { intended: MS, sent: MS, xid: 1, operation: Operation::Set.into() };
         for _ in 0..count {
-            tally.lost(&request, "connection_loss", 2 * MS);
+            tally.lost(&request(Operation::Set, MS), "connection_loss", 2 * MS);
         }
     }
 
@@ -392,7 +387,7 @@ mod tests {
         assert_eq!(kinds(1_000.0, |tally| tally.threads.push(busy)), [Kind::GeneratorBusy]);
         let send_late = |tally: &mut Tally| {
             for _ in 0..9 {
-                tally.late(&InFlight { intended: 0, sent: 0, xid: 1, operation: Operation::Set.into() }, 3 * MS);
+                tally.late(&request(Operation::Set, 0), 3 * MS);
             }
         };
         assert_eq!(kinds(1_000.0, send_late), [Kind::GeneratorLate]);
@@ -402,11 +397,10 @@ mod tests {
     fn a_closed_loop_that_is_frozen_half_the_time_warns() {
         let warns = |rate, stall_ms: u64| {
             let report = report(rate, |tally| {
-                let request = |at| InFlight { intended: at, sent: at, xid: 1, operation: Operation::Set.into() };
                 for ms in 0..900 {
-                    tally.answered(&request(ms * MS), (ms + 1) * MS);
+                    tally.answered(&request(Operation::Set, ms * MS), (ms + 1) * MS);
                 }
-                tally.answered(&request(900 * MS), (900 + stall_ms) * MS);
+                tally.answered(&request(Operation::Set, 900 * MS), (900 + stall_ms) * MS);
             });
             report.warnings.has(Concern::Omission)
         };

@@ -1,5 +1,6 @@
 //! What a server has reported about itself and about a load.
 
+use crate::numbers::listed;
 use crate::results::load::server_environment::ServerEnvironment;
 use crate::results::load::server_timings::ServerTimings;
 use crate::results::load::slow_writes::SlowWrite;
@@ -58,11 +59,10 @@ impl Server {
     /// Which of its host, disk and settings are unknown, and what would reveal them. `None` if all are known.
     pub(crate) fn unknown(&self) -> Option<String> {
         let parts = [("host", self.knows_host()), ("disk", self.knows_disk()), ("settings", !self.settings.is_empty())];
-        let unknown: Vec<&str> = parts.iter().filter(|(_, is_known)| !is_known).map(|(part, _)| *part).collect();
-        let what = match unknown.split_last()? {
-            (only, []) => (*only).to_owned(),
-            (last, others) => format!("{} and {last}", others.join(", ")),
-        };
+        let unknown = Vec::from_iter(parts.iter().filter(|(_, is_known)| !is_known).map(|(part, _)| part.to_string()));
+        if unknown.is_empty() {
+            return None;
+        }
 
         let why = if self.environment.is_none() {
             "not recorded by that version of corral-bench; repeat the run".to_owned()
@@ -73,7 +73,7 @@ impl Server {
         } else {
             "no reply to envi or conf".to_owned()
         };
-        Some(format!("the server's {what} ({why})"))
+        Some(format!("the server's {} ({why})", listed(&unknown)))
     }
 
     /// The setting that would enable the latency breakdown, if the whitelist is why it is missing.

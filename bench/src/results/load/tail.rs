@@ -40,9 +40,8 @@ impl Stalls {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::report;
+    use super::super::tests::{report, request};
     use super::*;
-    use corral_measure::load::measure::InFlight;
     use corral_measure::load::workload::Operation;
 
     #[test]
@@ -52,8 +51,7 @@ mod tests {
         let report = report(Some(1_000.0), |tally| {
             for due in 0..2_000 {
                 let stalled = if (700..789).contains(&due) { 789 - due } else { 0 };
-                let request = InFlight { intended: due * MS, sent: due * MS, xid: 1, operation: Operation::Set.into() };
-                tally.answered(&request, (due + stalled) * MS + MS / 10);
+                tally.answered(&request(Operation::Set, due * MS), (due + stalled) * MS + MS / 10);
             }
         });
         assert!(report.latency_us.p99 > Some(50_000.0), "{:?}", report.latency_us);

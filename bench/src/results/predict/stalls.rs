@@ -26,24 +26,18 @@ pub(crate) fn warning(disk: &str, stalls: &StalledTime, limit: Duration) -> Opti
 mod tests {
     use super::*;
 
-    /// The stalls in a measurement of five seconds, and the limit that they are compared with.
-    struct Case {
-        stalled_s: f64,
-        longest_s: f64,
-        limit_ms: u64,
-    }
-
-    fn warns(Case { stalled_s, longest_s, limit_ms }: Case) -> bool {
-        warning("a", &StalledTime { measured_s: 5.0, stalled_s, longest_s }, Duration::from_millis(limit_ms)).is_some()
-    }
-
     #[test]
     fn stalls_count_if_they_affect_the_p99_or_the_throughput() {
-        assert!(warns(Case { stalled_s: 0.4, longest_s: 0.4, limit_ms: 150 }));
-        assert!(warns(Case { stalled_s: 2.0, longest_s: 0.1, limit_ms: 150 }));
-        assert!(!warns(Case { stalled_s: 0.4, longest_s: 0.1, limit_ms: 150 }));
-        assert!(!warns(Case { stalled_s: 0.02, longest_s: 0.02, limit_ms: 2 }));
-        assert!(!warns(Case { stalled_s: 0.0, longest_s: 0.0, limit_ms: 2 }));
+        for (stalled_s, longest_s, limit_ms, warns) in [
+            (0.4, 0.4, 150, true),
+            (2.0, 0.1, 150, true),
+            (0.4, 0.1, 150, false),
+            (0.02, 0.02, 2, false),
+            (0.0, 0.0, 2, false),
+        ] {
+            let stalls = StalledTime { measured_s: 5.0, stalled_s, longest_s };
+            assert_eq!(warning("a", &stalls, Duration::from_millis(limit_ms)).is_some(), warns, "{stalls:?}");
+        }
         assert_eq!(warning("a", &StalledTime::default(), Duration::ZERO), None);
     }
 }

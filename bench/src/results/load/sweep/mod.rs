@@ -216,6 +216,8 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
+    const LIMITS: &Limits = &Limits { p99: Some(Duration::from_millis(5)), thresholds: Vec::new() };
+
     /// A step of 1,000 requests with a p99 of 990 µs, and without problems.
     fn step(rate: f64, limits: &Limits) -> Point {
         let mut report = report(Some(500.0), |_| ());
@@ -230,11 +232,10 @@ mod tests {
 
     #[test]
     fn a_search_that_the_generator_limited_states_a_lower_bound() {
-        let bound = &Limits::p99(Duration::from_millis(5));
         for is_limited in [true, false] {
-            let outage = Point::new(report(Some(500.0), |_| ()), 520.0, bound);
+            let outage = Point::new(report(Some(500.0), |_| ()), 520.0, LIMITS);
             let failed = Point { generator_was_limit: is_limited, ..outage };
-            let table = text(bound, vec![step(500.0, bound), failed.clone(), failed]);
+            let table = text(LIMITS, vec![step(500.0, LIMITS), failed.clone(), failed]);
 
             assert_eq!(table.contains("NOT VALID"), is_limited, "{table}");
             assert!(table.contains(if is_limited { "sustains at least 500 " } else { "sustains 500 " }), "{table}");
@@ -244,31 +245,28 @@ mod tests {
 
     #[test]
     fn a_search_during_which_a_member_restarted_is_not_valid() {
-        let limits = Limits::p99(Duration::from_millis(5));
-        let mut points = vec![step(400.0, &limits), step(500.0, &limits)];
+        let mut points = vec![step(400.0, LIMITS), step(500.0, LIMITS)];
         points[0].by_server = vec![Member { host: "b".into(), down_at_end: true, ..Member::default() }];
 
-        let sweep = SweepReport::new(&limits, points, false, report(None, |_| ()).environment);
+        let sweep = SweepReport::new(LIMITS, points, false, report(None, |_| ()).environment);
         let why = sweep.why_not_valid().unwrap();
         assert!(why.starts_with("server b was not serving"), "{why}");
     }
 
     #[test]
     fn the_verb_agrees_with_several_servers() {
-        let limits = Limits::p99(Duration::from_millis(5));
         let mut environment = report(None, |_| ()).environment;
         environment.storage = None;
         environment.hosts = vec!["a:1".to_owned(), "b:1".to_owned()];
 
-        let (headline, _) = SweepReport::new(&limits, vec![step(500.0, &limits)], false, environment).headline();
+        let (headline, _) = SweepReport::new(LIMITS, vec![step(500.0, LIMITS)], false, environment).headline();
         assert!(headline.starts_with("a:1 and b:1 sustain at least 500 "), "{headline}");
     }
 
     #[test]
     fn a_search_with_short_loads_says_so() {
-        let bound = &Limits::p99(Duration::from_millis(5));
         for (log_segments, is_short) in [(Some(0), true), (Some(1), false), (None, false)] {
-            let table = text(bound, vec![Point { log_segments, ..step(500.0, bound) }]);
+            let table = text(LIMITS, vec![Point { log_segments, ..step(500.0, LIMITS) }]);
             assert_eq!(table.contains("a longer --duration may find a lower rate"), is_short, "{table}");
         }
     }
@@ -306,7 +304,7 @@ mod tests {
     /// Regression: the rate grew until the server was overloaded.
     #[test]
     fn a_first_step_whose_writes_could_not_be_checked_ends_the_search() {
-        let passed = step(10.0, &Limits::p99(Duration::from_millis(5)));
+        let passed = step(10.0, LIMITS);
         let unchecked = Point { held: false, undecided: Some("the writes were not checked".to_owned()), ..passed };
         assert_eq!(next_rate(&[unchecked], 10.0), None);
     }
@@ -333,13 +331,12 @@ mod tests {
     /// Regression: a sweep on a busy machine had no warnings.
     #[test]
     fn the_warnings_of_the_deciding_steps_appear_once() {
-        let bound = &Limits::p99(Duration::from_millis(5));
         let busy = |rate| {
-            let mut point = step(rate, bound);
+            let mut point = step(rate, LIMITS);
             point.warnings.add(Concern::SharedCores, ["the CPUs were busy".to_owned()]);
             point
         };
-        let table = text(bound, vec![busy(250.0), busy(500.0), busy(500.0)]);
+        let table = text(LIMITS, vec![busy(250.0), busy(500.0), busy(500.0)]);
         assert_eq!(table.matches("the CPUs were busy").count(), 1, "{table}");
         assert!(table.contains("WARNING    at 500 requests/s, the CPUs were busy"), "{table}");
     }
