@@ -16,13 +16,14 @@
 //! | 68–75 | 1 if the run is cancelled |
 //! | 76–79 | CRC-32C of bytes 0–47 and 52–75 |
 //!
+//! A file of the first release with this command has one slot, whose pages end after byte 51.
+//!
 //! **Invariants**: when a change returns, the file is synced. No run overwrites the notes of another.
 //!
 //! **Not here**: the connection to the writer ([`super::witness`]).
 
 use super::location::Location;
 use super::progress::{Acknowledged, RunId};
-use corral_measure::messages::cannot_write;
 use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -32,8 +33,9 @@ const MAGIC: u64 = u64::from_be_bytes(*b"CorralPn");
 const VERSION: u64 = 1;
 const PAGE: u64 = 4096;
 const SLOT: u64 = 2 * PAGE;
-/// The bytes of a page that are in use.
-const LEN: usize = 80;
+/// The length of the first part of a page without its checksum, and that of both parts.
+const LEN: usize = 48;
+const EXTENDED_LEN: usize = 80;
 /// Limits the file to 32 MiB, whoever connects to the witness.
 const RUNS_MAX: u64 = 4096;
 
@@ -77,7 +79,7 @@ impl Runs {
 
         let mut runs = Vec::new();
         for offset in (0..slots).map(|slot| slot * SLOT) {
-            let mut pages = [[0; LEN]; 2];
+            let mut pages = [[0; EXTENDED_LEN]; 2];
             for (page, at) in pages.iter_mut().zip([offset, offset + PAGE]) {
                 file.read_exact_at(page, at).map_err(failed)?;
             }
@@ -100,15 +102,20 @@ impl Runs {
         self.0.iter().position(|slot| slot.record.recorded.run == run)
     }
 
-    /// The notes of this run or, if it is unknown, those of the latest one.
-    pub(super) fn of(&self, run: RunId) -> RunRecord {
-        let slot = self.position(run).map_or(self.0.last(), |at| self.0.get(at));
-        slot.map(|slot| slot.record.recorded).unwrap_or_default()
+    fn latest(&self) -> Record {
+        self.0.last().map(|slot| slot.record).unwrap_or_default()
     }
 
-    /// The latest run in the directory of `location`.
+    /// The notes of this run or, if it is unknown, those of the latest one.
+    pub(super) fn of(&self, run: RunId) -> RunRecord {
+        self.position(run).map_or_else(|| self.latest(), |at| self.0[at].record).recorded
+    }
+
+    /// The latest run in the directory of `location`. If there is none, it may be the latest run of an unknown
+    /// location.
     pub(super) fn find(&self, location: Location) -> Option<Record> {
         let found = self.0.iter().map(|slot| slot.record).rfind(|record| record.location.dir == location.dir);
+        let found = found.or(Some(self.latest()).filter(|record| !record.location.is_known()));
         found.filter(|record| record.recorded.run != RunId::default())
     }
 }
@@ -123,15 +130,20 @@ fn encode(number: u64, record: Record) -> Vec<u8> {
     [&first[..], &first_checksum.to_be_bytes(), &second, &whole_checksum.to_be_bytes()].concat()
 }
 
-/// `None` if the page has another magic or version, or a wrong checksum.
-fn decode(page: &[u8; LEN]) -> Option<(u64, Record)> {
-    let word = |at: usize| u64::from_be_bytes(page[at..at + 8].try_into().expect("a word has eight bytes"));
-    let number = word(16);
-    let recorded = RunRecord { run: RunId(word(24)), writes: Acknowledged { low: word(32), above: word(40) } };
-    let record =
-        Record { recorded, location: Location { dir: word(52), mount: word(60) }, is_cancelled: word(68) == 1 };
+fn decode(page: &[u8; EXTENDED_LEN]) -> Option<(u64, Record)> {
+    let word = |at: usize| Some(u64::from_be_bytes(page[at..at + 8].try_into().ok()?));
+    let checksum = crc32c::crc32c(&page[..LEN]);
+    if word(0)? != MAGIC || word(8)? != VERSION || page[LEN..LEN + 4] != checksum.to_be_bytes() {
+        return None;
+    }
 
-    (encode(number, record) == page).then_some((number, record))
+    let recorded = RunRecord { run: RunId(word(24)?), writes: Acknowledged { low: word(32)?, above: word(40)? } };
+    let record = if page[76..] == crc32c::crc32c_append(checksum, &page[52..76]).to_be_bytes() {
+        Record { recorded, location: Location { dir: word(52)?, mount: word(60)? }, is_cancelled: word(68)? == 1 }
+    } else {
+        Record { recorded, ..Record::default() }
+    };
+    Some((word(16)?, record))
 }
 
 /// Why a run has not begun, as one line.
@@ -153,7 +165,7 @@ pub(super) struct AckLog {
 impl AckLog {
     /// Opens the file, or makes it. Fails if the file is something else, or if another witness uses it.
     pub(super) fn open(path: &Path) -> Result<AckLog, String> {
-        let failed = |error: io::Error| cannot_write(path, &error);
+        let failed = |error: io::Error| format!("cannot write {}: {error}", path.display());
         let opened = File::options().read(true).write(true).create(true).truncate(false).open(path);
         let file = opened.map_err(failed)?;
         file.try_lock().map_err(|error| match error {
@@ -206,7 +218,7 @@ impl AckLog {
     }
 
     fn append(&mut self, offset: u64, record: Record) -> Result<(), String> {
-        self.file.set_len(offset + SLOT).map_err(|error| cannot_write(&self.path, &error))?;
+        self.file.set_len(offset + SLOT).map_err(|error| self.failed(&error))?;
         self.runs.0.push(Slot { offset, number: 0, record });
         self.write(self.runs.0.len() - 1, record)
     }
@@ -216,11 +228,14 @@ impl AckLog {
         let number = number.wrapping_add(1);
         let page_offset = offset + number % 2 * PAGE;
 
-        let failed = |error: io::Error| cannot_write(&self.path, &error);
-        self.file.write_all_at(&encode(number, record), page_offset).map_err(failed)?;
-        self.file.sync_data().map_err(failed)?;
+        self.file.write_all_at(&encode(number, record), page_offset).map_err(|error| self.failed(&error))?;
+        self.file.sync_data().map_err(|error| self.failed(&error))?;
         self.runs.0[at] = Slot { offset, number, record };
         Ok(())
+    }
+
+    fn failed(&self, error: &io::Error) -> String {
+        format!("cannot write {}: {error}", self.path.display())
     }
 }
 
@@ -255,7 +270,7 @@ mod tests {
         let newest = ack_log.runs.0[0].number % 2 * PAGE;
         drop(ack_log);
         let good = fs::read(&path).unwrap();
-        for at in 0..LEN {
+        for at in 0..LEN + 4 {
             let mut torn = good.clone();
             torn[newest as usize + at] ^= 1;
             fs::write(&path, torn).unwrap();
@@ -270,18 +285,15 @@ mod tests {
     }
 
     #[test]
-    fn new_runs_keep_the_notes_of_a_released_witness_and_of_each_other() {
+    fn new_runs_keep_the_notes_of_the_first_format_and_of_each_other() {
         let dir = corral_testkit::temp_dir();
         let path = dir.path().join("notes");
-        let first = [&b"CorralPn"[..], &[1, 40, 7, 500, 2].map(u64::to_be_bytes).concat()].concat();
-        let second = [HERE.dir, HERE.mount, 0].map(u64::to_be_bytes).concat();
-        let checksum = |parts: &[&[u8]]| crc32c::crc32c(&parts.concat()).to_be_bytes();
-        let mut released = [&first[..], &checksum(&[&first]), &second, &checksum(&[&first, &second])].concat();
+        let mut released = [&b"CorralPn"[..], &[1, 40, 7, 500, 2].map(u64::to_be_bytes).concat()].concat();
+        released.extend(crc32c::crc32c(&released).to_be_bytes());
         released.resize(8192, 0);
         fs::write(&path, released).unwrap();
         let mut ack_log = AckLog::open(&path).unwrap();
-        let record = |run, low| Record { recorded: recorded(run, low), location: HERE, is_cancelled: false };
-        assert_eq!(ack_log.runs.find(HERE), Some(record(7, 500)));
+        assert_eq!(ack_log.runs.find(HERE), Some(Record { recorded: recorded(7, 500), ..Record::default() }));
         let elsewhere = Location { dir: 3, ..HERE };
         for (run, location) in [(8, HERE), (9, HERE), (10, elsewhere)] {
             ack_log.begin(RunId(run), location).unwrap();
@@ -291,7 +303,7 @@ mod tests {
         assert!(matches!(repeated, Err(BeginError::Refused(_))), "a repeated message must not reset a run");
         let runs = Runs::read(&path).unwrap();
         assert_eq!([7, 8, 9].map(|run| runs.of(RunId(run))), [recorded(7, 500), recorded(8, 80), recorded(9, 90)]);
-        assert_eq!(runs.find(HERE), Some(record(9, 90)));
+        assert_eq!(runs.find(HERE), Some(Record { recorded: recorded(9, 90), location: HERE, is_cancelled: false }));
         assert_eq!(runs.find(Location { dir: 4, ..HERE }), None);
     }
 }

@@ -12,7 +12,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// Where a run writes.
+/// Where a run writes. Both hashes are zero in notes that do not record it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Location {
     /// A hash of the host name and the canonical path.
@@ -31,6 +31,11 @@ impl Location {
         let mount = existing.ancestors().take_while(|ancestor| device(ancestor) == device(&existing)).last();
 
         Location { dir: hash(&existing.join(missing)), mount: hash(mount.unwrap_or(&existing)) }
+    }
+
+    /// Returns false if the notes do not record the location.
+    pub(super) fn is_known(self) -> bool {
+        self != Location::default()
     }
 }
 

@@ -109,7 +109,7 @@ fn subject(
             let is_this_run = latest.recorded.run == run.run;
             // A later run that was cancelled has not met a power cut, so it says nothing about this one.
             let ends_this_run = if latest.is_cancelled { is_this_run } else { !is_this_run };
-            !has_moved && ends_this_run
+            latest.location.is_known() && !has_moved && ends_this_run
         };
         let Some(later) = latest.filter(supersedes) else { return Ok(Subject::Present(run, recorded)) };
         // A run begins only after the verdict for the one before it on the same disk.
@@ -122,7 +122,9 @@ fn subject(
         }
     }
 
-    let Some(Record { recorded, location: then, is_cancelled }) = latest else {
+    // A run without a location may belong to any directory, so only its files can show that it was here.
+    let may_be_here = |latest: &Record| latest.location.is_known() || contents != Contents::Nothing;
+    let Some(Record { recorded, location: then, is_cancelled }) = latest.filter(may_be_here) else {
         return Err(format!(
             "neither {name} nor the witness has a run for this host and path: specify the directory of the run, and \
              mount its disk where it was"
@@ -131,7 +133,7 @@ fn subject(
 
     if is_cancelled {
         Err(format!("run {} in {name} was stopped without a power cut; start a new one", recorded.run))
-    } else if then.mount != location.mount {
+    } else if then.is_known() && then.mount != location.mount {
         Err(format!("{name} is not below the same mount point as during run {}; mount its disk", recorded.run))
     } else if recorded.writes.count() == 0 {
         Err(no_writes(recorded))
@@ -178,6 +180,7 @@ mod tests {
         };
         assert_eq!(of(Some(run(1, HERE)), record(1)), Ok(Subject::Present(run(1, HERE), recorded(1))));
         assert_eq!(of(None, record(2)), Ok(Subject::Missing(recorded(2))));
+        assert_eq!(of(None, Record { location: Location::default(), ..record(2) }), Ok(Subject::Missing(recorded(2))));
         assert_eq!(of(Some(run(1, HERE)), record(2)), Ok(Subject::Missing(recorded(2))));
         let cancelled = Record { is_cancelled: true, ..record(2) };
         assert_eq!(of(Some(run(1, HERE)), cancelled), Ok(Subject::Present(run(1, HERE), recorded(1))));
@@ -189,6 +192,7 @@ mod tests {
     fn a_mistake_of_the_user_is_no_loss() {
         for (on_disk, latest, words) in [
             (None, None, "specify the directory of the run"),
+            (None, Some(Record { location: Location::default(), ..record(1) }), "specify the directory of the run"),
             (Some((run(1, HERE), recorded(1))), Some(record(2)), "mount this disk at another path"),
             (None, Some(Record { is_cancelled: true, ..record(1) }), "was stopped without a power cut"),
             (None, Some(Record { location: Location { mount: 9, ..HERE }, ..record(1) }), "mount its disk"),
