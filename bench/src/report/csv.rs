@@ -3,8 +3,8 @@
 //! **Invariant**: a spreadsheet reads no text from a report as a formula.
 
 use super::disks::result;
-use crate::results::disks::plan::once;
 use crate::results::saved::{ReportBody, Saved};
+use corral_measure::statistics::once;
 use corral_table::printable;
 use serde_json::{Value, json};
 

@@ -11,7 +11,7 @@ use crate::numbers::{counted, factor, short};
 use crate::results::disks::headroom::{Headroom, Objective};
 use crate::results::disks::metrics::NO_ROLLOVER;
 use crate::results::disks::names::Names;
-use crate::results::disks::plan::{block_size, once};
+use crate::results::disks::plan::block_size;
 use crate::results::disks::ranking::{CellReport, Standing};
 use crate::results::disks::report::DisksReport;
 use crate::results::disks::steady::{TimeSeries, clock};
@@ -19,6 +19,7 @@ use crate::results::disks::verdict::{Conclusion, DisksVerdict};
 use crate::results::disks::{self, Phase, Row};
 use crate::results::factors::Columns;
 use crate::results::load::events::Event;
+use corral_measure::statistics::once;
 
 /// The limits of the first screen. Its first load has more rows than the others.
 const LOADS_MAX: usize = 4;

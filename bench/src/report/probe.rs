@@ -4,11 +4,11 @@ use super::document::{Document, Facts, Section, fact};
 use super::table::{NONE, Table, duration};
 use crate::host::Machine;
 use crate::numbers::{short, time};
-use crate::results::disks::plan::once;
 use crate::results::probe::metrics::{Floor, Metrics};
 use crate::results::probe::{CellName, CellReport, Parameters, ProbeReport, Refused, find, named};
 use corral_engine::disk::block::BlockDevice;
 use corral_measure::probe::plan::{Cell, STATES, State, size_name};
+use corral_measure::statistics::once;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl ProbeReport {

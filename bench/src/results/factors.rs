@@ -1,8 +1,8 @@
 //! Finds the factors in which the rows of a table differ, so that each gets a column and no two rows look the same.
 
-use super::disks::plan::once;
 use crate::host::format::Format;
 use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::statistics::once;
 
 /// The factors of one row, each with its name. A factor that does not apply to the row is left out.
 pub(crate) type Factors = Vec<(String, String)>;

@@ -158,6 +158,14 @@ pub struct Latencies {
 }
 
 impl Latencies {
+    pub fn pooled<'a>(rounds: impl Iterator<Item = &'a Distribution>) -> Latencies {
+        let mut latencies = Latencies::default();
+        for round in rounds {
+            latencies.push(round.clone());
+        }
+        latencies
+    }
+
     /// Adds a round with at least one latency.
     pub fn add(&mut self, round: &Histogram<u64>) {
         self.push(Distribution::new(&counts(round)));

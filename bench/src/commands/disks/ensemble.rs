@@ -4,7 +4,8 @@
 //! command.
 
 use crate::cli::arguments::parse_duration;
-use crate::results::disks::plan::{Cell, Server, once};
+use crate::results::disks::plan::{Cell, Server};
+use corral_measure::statistics::once;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::{Component, Path};

@@ -44,8 +44,8 @@ use run::comparison::Comparison;
 use run::live::Live;
 use run::measurement;
 use run::remote::Hosts;
+use run::servers::Launcher;
 use run::target_dirs::TargetDirs;
-use run::testbed::Testbed;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -95,7 +95,7 @@ fn measure(options: &DisksOptions, plan: &Plan) -> Result<DisksReport, String> {
         Some(hosts) => hosts.prepare(plan)?,
         None => skip_unavailable(plan),
     };
-    let testbed: Box<dyn Testbed> = match &hosts {
+    let testbed: Box<dyn Launcher> = match &hosts {
         Some(hosts) => Box::new(hosts.clone()),
         None => Box::new(TargetDirs::new(&plan.cells, plan.is_steady, &stop)?),
     };
@@ -171,7 +171,7 @@ fn compare(
     options: &DisksOptions,
     plan: &Plan,
     skipped: &[String],
-    testbed: Box<dyn Testbed>,
+    testbed: Box<dyn Launcher>,
     output: &Output,
     stop: &Arc<AtomicBool>,
 ) -> (DisksReport, Option<String>) {

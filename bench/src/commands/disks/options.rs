@@ -9,13 +9,14 @@ use crate::cli::arguments::{parse_count, parse_duration, parse_setting, parse_va
 use crate::commands::load::options::{DEEP_KEYS, DEEP_VALUE_SIZE};
 use crate::results::disks::headroom::Objective;
 use crate::results::disks::noise::Noise;
-use crate::results::disks::plan::{Axes, Configuration, Plan, Scenario, Server, once};
+use crate::results::disks::plan::{Axes, Configuration, Plan, Scenario, Server};
 use crate::results::disks::sampling::Sampling;
 use crate::results::judge::rule::Criterion;
 use corral_measure::load::intensity::Load;
 use corral_measure::load::workload::Mix;
 use corral_measure::load::workload::layout::{KEYS_MAX, Layout};
 use corral_measure::messages::value_name;
+use corral_measure::statistics::once;
 use corral_server::config;
 use corral_server::os::{host_defaults, usable_cpus};
 use std::path::{Path, PathBuf};

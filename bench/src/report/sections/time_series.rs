@@ -9,9 +9,9 @@ use crate::report::charts::axis::{Annotation, Axis};
 use crate::report::charts::lines::{Chart, Line};
 use crate::report::document::Section;
 use crate::report::table::{Table, duration, number};
-use crate::results::disks::metrics::median_of;
 use crate::results::load::events::Event;
 use corral_measure::load::intervals::IntervalSample;
+use corral_measure::statistics::median_of;
 use maud::html;
 
 /// Most parts of a time series. A steady run has as many intervals.

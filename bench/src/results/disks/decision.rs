@@ -9,13 +9,12 @@
 use super::advice::{Advice, lines};
 use super::hosts::{LongestWrites, MemberReport, avoidable_slow_disk, slow_disks_of};
 use super::metrics::Row;
-use super::plan::once;
 use super::ranking::{CellReport, Table};
 use super::report::DisksReport;
 use super::steady::TimeSeries;
 use crate::results::judge::rule::{Criterion, Evidence, Gap, MATERIAL, Rule};
 use corral_measure::host::pauses::Pauses;
-use corral_measure::statistics::median;
+use corral_measure::statistics::{median, once};
 
 /// From this factor on, a cell has declined during the run.
 const DECLINE: f64 = 1.3;

@@ -7,10 +7,9 @@
 //! **Invariants**: a cell with hardly any headroom is undecided. A short step can miss stalls by luck, so a rate is
 //! reported only if enough measurements at or below it meet the limit together.
 
-use super::metrics::pooled;
 use crate::results::judge::limit::rounds_fit;
 use crate::results::judge::search;
-use corral_measure::statistics::latencies::{Distribution, Weight, p99_and_mean_us};
+use corral_measure::statistics::latencies::{Distribution, Latencies, Weight, p99_and_mean_us};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -112,7 +111,7 @@ impl Search {
         // Nothing excuses a round whose fastest write is too slow.
         let is_own = |round: &Step| !round.is_excused || self.is_late(round, 0.0);
         let misses = self.rounds.iter().filter(|round| !round.held && is_own(round)).count();
-        let latencies = pooled(self.rounds.iter().map(|round| &round.latencies));
+        let latencies = Latencies::pooled(self.rounds.iter().map(|round| &round.latencies));
 
         let has_held = self.is_steady && self.rounds.iter().all(|round| round.held && !self.is_late(round, 0.99));
         if has_held { Some(true) } else { rounds_fit(&latencies, misses, self.objective.p99_us) }

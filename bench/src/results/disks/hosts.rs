@@ -6,7 +6,6 @@
 //! **Invariants**: no I/O. Scripts rely on the names in the JSON.
 
 use super::directory::{DirReport, Place};
-use super::metrics::{median_of, tally};
 use super::noise::Noise;
 use super::plan::Scenario;
 use crate::host::Machine;
@@ -15,7 +14,7 @@ use crate::results::load::server::Server;
 use crate::results::probe::floors::{self, DiskFloor};
 use corral_measure::host::origin::Origin;
 use corral_measure::load::intensity::Load;
-use corral_measure::statistics::tenths;
+use corral_measure::statistics::{median_of, tally, tenths};
 use corral_table::printable;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -20,7 +20,7 @@ use corral_measure::load::intensity::Load;
 use corral_measure::load::stalls::behind;
 use corral_measure::statistics::histogram::histogram;
 use corral_measure::statistics::latencies::{Distribution, Latencies, Weight, counts, p99_and_mean_us};
-use corral_measure::statistics::{Ratio, median, tenths};
+use corral_measure::statistics::{Ratio, median_of, tally, tenths};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -208,7 +208,7 @@ impl Series {
 
     fn metrics(&self, weight: Weight) -> Option<CellMetrics> {
         let ops_per_s = median_of(self.each(|round| round.ops_per_s))?;
-        let latencies = pooled(self.each(|round| &round.latencies));
+        let latencies = Latencies::pooled(self.each(|round| &round.latencies));
         let seconds = self.each(|round| round.seconds).sum();
         let cpu_us: f64 = self.each(|round| round.cpu.us).sum();
         let ops: u64 = self.each(|round| round.cpu.ops).sum();
@@ -270,28 +270,6 @@ impl Series {
         budgets.sort_by(|a, b| sum(a).total_cmp(&sum(b)));
         budgets.get(budgets.len() / 2).map_or(Vec::new(), |budget| budget.to_vec())
     }
-}
-
-pub(super) fn pooled<'a>(rounds: impl Iterator<Item = &'a Distribution>) -> Latencies {
-    let mut latencies = Latencies::default();
-    for round in rounds {
-        latencies.push(round.clone());
-    }
-    latencies
-}
-
-/// How often each value occurs.
-pub(super) fn tally<'a, T: Copy + Ord + 'a>(values: impl Iterator<Item = &'a T>) -> BTreeMap<T, u64> {
-    let mut counts = BTreeMap::new();
-    for value in values {
-        *counts.entry(*value).or_default() += 1;
-    }
-    counts
-}
-
-pub(crate) fn median_of(values: impl Iterator<Item = f64>) -> Option<f64> {
-    let values: Vec<f64> = values.collect();
-    (!values.is_empty()).then(|| median(values))
 }
 
 /// One cell in a table.

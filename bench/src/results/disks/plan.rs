@@ -12,6 +12,7 @@ use super::sampling::Sampling;
 use crate::cli::command_line::without_secret;
 use corral_engine::disk::BlockSize;
 use corral_measure::load::intensity::Load;
+use corral_measure::statistics::once;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -173,17 +174,6 @@ impl Axes {
         }
         cells
     }
-}
-
-/// Drops values that occurred before.
-pub(crate) fn once<T: PartialEq>(values: impl IntoIterator<Item = T>) -> Vec<T> {
-    let mut unique = Vec::new();
-    for value in values {
-        if !unique.contains(&value) {
-            unique.push(value);
-        }
-    }
-    unique
 }
 
 /// The conditions in which cells are measured. Cells in different scenarios are not compared.

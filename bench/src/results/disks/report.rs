@@ -12,7 +12,7 @@ use super::directory::DirReport;
 use super::headroom::Objective;
 use super::hosts::HostReport;
 use super::names::Names;
-use super::plan::{Scenario, once};
+use super::plan::Scenario;
 use super::ranking::{CellReport, Table};
 use super::steady::TimeSeries;
 use crate::host::Machine;
@@ -22,6 +22,7 @@ use crate::results::probe::floors::DiskFloor;
 use crate::results::warnings::Warnings;
 use corral_measure::load::workload::layout::Layout;
 use corral_measure::messages::value_name;
+use corral_measure::statistics::once;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

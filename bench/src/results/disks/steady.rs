@@ -10,7 +10,6 @@
 //! **Not here**: finding the changes ([`corral_measure::statistics::trends`]); measuring
 //! ([`crate::commands::disks::run::measurement`]).
 
-use super::metrics::median_of;
 use super::plan::Scenario;
 use crate::numbers::grouped;
 use crate::results::load::{LongStall, Outcome};
@@ -18,8 +17,8 @@ use corral_measure::host::origin::{Origin, Record};
 use corral_measure::load::intensity::Load;
 use corral_measure::load::intervals::IntervalSample;
 use corral_measure::statistics::change_points::SIDE_MIN;
-use corral_measure::statistics::tenths;
 use corral_measure::statistics::trends::{Throughput, Trend, collapses, slowest};
+use corral_measure::statistics::{median_of, tenths};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

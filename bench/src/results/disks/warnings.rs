@@ -5,13 +5,13 @@
 use super::directory::{DirReport, Place};
 use super::hosts::{HostReport, slow_disks};
 use super::metrics::{CellMetrics, Row};
-use super::plan::once;
 use super::report::{DisksReport, Failure};
 use crate::host::{Machine, cpu_usage, zfs};
 use crate::numbers::counted;
 use crate::results::load::Kind;
 use crate::results::probe::floors;
 use crate::results::warnings::{Concern, Warnings};
+use corral_measure::statistics::once;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 

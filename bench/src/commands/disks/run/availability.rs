@@ -3,8 +3,9 @@
 //! **Invariant**: a plan keeps at least one cell for each log directory. If none of them can run, they fail with the
 //! reason, because otherwise another disk would win without a contest.
 
-use crate::results::disks::plan::{Cell, Plan, Server, once};
+use crate::results::disks::plan::{Cell, Plan, Server};
 use corral_engine::disk::WriteMode;
+use corral_measure::statistics::once;
 use corral_server::config::{self, Defaults};
 use corral_table::printable;
 

@@ -8,8 +8,7 @@
 
 use super::live::Live;
 use super::measurement::{Round, Subject};
-use super::servers::Servers;
-use super::testbed::Testbed;
+use super::servers::{Launcher, Servers};
 use crate::cli::command_line;
 use crate::cli::output::SCHEMA;
 use corral_measure::messages::value_name;
@@ -57,7 +56,7 @@ pub(crate) struct Comparison<'a> {
     options: &'a DisksOptions,
     plan: &'a Plan,
     cells: Vec<CellReport>,
-    pub testbed: Box<dyn Testbed>,
+    pub testbed: Box<dyn Launcher>,
     seed: u64,
     stop: &'a AtomicBool,
     entries: Vec<Entry>,
@@ -73,7 +72,7 @@ impl<'a> Comparison<'a> {
     pub(crate) fn new(
         options: &'a DisksOptions,
         plan: &'a Plan,
-        testbed: Box<dyn Testbed>,
+        testbed: Box<dyn Launcher>,
         seed: u64,
         stop: &'a AtomicBool,
     ) -> Comparison<'a> {

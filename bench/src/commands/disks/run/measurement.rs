@@ -15,8 +15,7 @@
 //!
 //! **Not here**: the order of the visits; what the results say.
 
-use super::servers::Servers;
-use super::testbed::Testbed;
+use super::servers::{Launcher, Servers};
 use crate::cli::progress::Progress;
 use crate::commands::disks::options::DisksOptions;
 use crate::commands::load;
@@ -68,7 +67,7 @@ pub(crate) struct Round {
 /// The subject of a measurement: `cell` on `testbed` in `scenario`, under each of `loads`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Subject<'a> {
-    pub testbed: &'a dyn Testbed,
+    pub testbed: &'a dyn Launcher,
     pub cell: &'a Cell,
     /// Its index in the plan.
     pub index: usize,

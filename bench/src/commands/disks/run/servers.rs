@@ -7,6 +7,8 @@
 use super::member::{Member, START_TIMEOUT, Seat};
 use super::neighbour::Neighbour;
 use super::remote::{Ensemble, Hosts};
+use super::target_dirs::TargetDirs;
+use super::testbed::Testbed;
 use crate::commands::load;
 use crate::results::disks::hosts::MemberSample;
 use crate::results::disks::noise::Noise;
@@ -44,10 +46,15 @@ enum Members {
     Remote(Ensemble),
 }
 
-impl Servers {
-    /// Starts the servers of `cell` for `scenario` on this machine, and waits until they serve. An error has the
-    /// server's last line.
-    pub(super) fn start(cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
+/// A testbed on which servers can be started.
+pub(crate) trait Launcher: Testbed {
+    /// Starts the servers of `cell` for `scenario`, and waits until they serve. An error has the server's last line.
+    fn start(&self, cell: &Cell, scenario: Scenario) -> Result<Servers, String>;
+}
+
+impl Launcher for TargetDirs {
+    fn start(&self, cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
+        let cell = &self.with_mode(cell);
         let mut members = Vec::new();
         match &cell.server {
             Server::Corral => members.push(Member::start(cell, scenario, None)?),
@@ -67,13 +74,16 @@ impl Servers {
         let hosts = members.iter().map(|member| member.address).collect();
         Servers { members: Members::Local(members), hosts }.serving(cell)
     }
+}
 
-    /// The same with one member on each of `hosts`.
-    pub(super) fn start_on(hosts: &Rc<Hosts>, cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
-        let ensemble = Ensemble::start(hosts, cell, scenario)?;
+impl Launcher for Rc<Hosts> {
+    fn start(&self, cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
+        let ensemble = Ensemble::start(self, cell, scenario)?;
         Servers { hosts: ensemble.clients.clone(), members: Members::Remote(ensemble) }.serving(cell)
     }
+}
 
+impl Servers {
     /// Waits until all serve with the settings of `cell`. The leader becomes the first of the hosts.
     fn serving(mut self, cell: &Cell) -> Result<Servers, String> {
         let is_ensemble = self.hosts.len() > 1;

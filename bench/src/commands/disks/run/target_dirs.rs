@@ -2,7 +2,6 @@
 //!
 //! **Not here**: one directory ([`crate::results::disks::directory`]); the servers.
 
-use super::servers::Servers;
 use super::setup::Setup;
 use super::testbed::Testbed;
 use crate::commands::probe::FloorRounds;
@@ -12,13 +11,14 @@ use crate::host::storage::Storage;
 use crate::host::volume::VolumeGuard;
 use crate::results::disks::directory::DirReport;
 use crate::results::disks::hosts::HostReport;
-use crate::results::disks::plan::{Cell, Scenario, Server, block_size, once};
+use crate::results::disks::plan::{Cell, Server, block_size};
 use crate::results::disks::ranking::CellReport;
 use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::disk::trial::Trial;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_measure::host::scratch::ScratchDir;
 use corral_measure::probe::trial::find_trial;
+use corral_measure::statistics::once;
 use corral_server::config::{self, Choice, Defaults, LogConfig};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -280,10 +280,6 @@ impl Testbed for TargetDirs {
 
     fn why_replaced(&self, cell: &Cell) -> Option<String> {
         self.of(cell).find_map(TargetDir::why_replaced)
-    }
-
-    fn start(&self, cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
-        Servers::start(&self.with_mode(cell), scenario)
     }
 }
 

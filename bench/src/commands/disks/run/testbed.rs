@@ -2,11 +2,10 @@
 //!
 //! **Invariant**: the rounds, the ranking and the report do not depend on which it is.
 
-use super::servers::Servers;
 use crate::host::Machine;
 use crate::results::disks::directory::DirReport;
 use crate::results::disks::hosts::HostReport;
-use crate::results::disks::plan::{Cell, Scenario};
+use crate::results::disks::plan::Cell;
 use crate::results::disks::ranking::CellReport;
 use std::fmt::Debug;
 
@@ -25,5 +24,4 @@ pub(crate) trait Testbed: Debug {
     fn tear_down(&mut self) -> Result<(), String>;
     /// Measures the logs of the configuration that is set up, or else those that belong to none.
     fn measure_floors(&mut self, seed: u64);
-    fn start(&self, cell: &Cell, scenario: Scenario) -> Result<Servers, String>;
 }

@@ -4,7 +4,7 @@
 use crate::numbers::listed;
 use crate::results::disks::DisksReport;
 use crate::results::disks::directory::Place;
-use crate::results::disks::plan::once;
+use corral_measure::statistics::once;
 
 /// All devices of the run, such as `/dev/sda1 and /dev/sdb1`. `None` if unknown.
 pub(super) fn devices(report: &DisksReport) -> Option<String> {

@@ -12,10 +12,10 @@ pub(crate) mod tests;
 
 pub(crate) use conclusion::Conclusion;
 
-use super::plan::once;
 use super::{Advice, DisksReport, Row, Table};
 use crate::numbers::{counted, listed, short, time};
 use corral_measure::load::stalls::ENOUGH;
+use corral_measure::statistics::once;
 use std::collections::BTreeMap;
 
 #[derive(Debug)]

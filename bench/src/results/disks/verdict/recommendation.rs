@@ -4,7 +4,7 @@ use super::devices::with_device;
 use crate::numbers::listed;
 use crate::results::disks::DisksReport;
 use crate::results::disks::choice::Choice;
-use crate::results::disks::plan::once;
+use corral_measure::statistics::once;
 
 /// The sentence without a full stop. `None` if there is no advice, or there was nothing to choose from.
 pub(super) fn sentence(report: &DisksReport) -> Option<String> {

@@ -5,13 +5,14 @@ use crate::host::storage::Storage;
 use crate::results::disks::hosts::tests::{add_members, hosts};
 use crate::results::disks::metrics::tests::{round, series_of};
 use crate::results::disks::noise::Noise;
-use crate::results::disks::plan::{Cell, Scenario, Server, once};
+use crate::results::disks::plan::{Cell, Scenario, Server};
 use crate::results::disks::ranking::CellReport;
 use crate::results::disks::report::Failure;
 use crate::results::disks::report::tests::{cell, report};
 use crate::results::disks::{DirReport, DisksReport, Table};
 use crate::results::judge::rule::Criterion;
 use corral_engine::disk::filesystem::FileSystem;
+use corral_measure::statistics::once;
 
 const SCENARIO: Scenario = Scenario { nodes: 0, noise: Noise::None };
 

@@ -21,19 +21,19 @@ pub(crate) use agent::run as run_agent;
 
 use super::availability::skip_unavailable_on;
 use super::member::Seat;
-use super::servers::Servers;
 use super::testbed::Testbed;
 use crate::commands::disks::ensemble::EnsembleOptions;
 use crate::host::Machine;
 use crate::results::disks::directory::DirReport;
 use crate::results::disks::hosts::{HostReport, MemberSample, of_quorum};
 use crate::results::disks::noise::Noise;
-use crate::results::disks::plan::{Cell, Plan, Scenario, Server, once};
+use crate::results::disks::plan::{Cell, Plan, Scenario, Server};
 use crate::results::disks::ranking::CellReport;
 use crate::results::load::Outcome;
 use agent::{Action, HostInfo, Request, reach};
 use corral_measure::host::origin::Record;
 use corral_measure::messages::print_stderr;
+use corral_measure::statistics::once;
 use corral_table::printable;
 use jiff::Timestamp;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -216,10 +216,6 @@ impl Testbed for Rc<Hosts> {
     /// The hosts check their directories when they connect, and whenever they start a server.
     fn why_replaced(&self, _: &Cell) -> Option<String> {
         None
-    }
-
-    fn start(&self, cell: &Cell, scenario: Scenario) -> Result<Servers, String> {
-        Servers::start_on(self, cell, scenario)
     }
 
     fn machine(&self) -> Machine {
