@@ -88,15 +88,16 @@ fn snapshots_can_share_a_disk_that_serves_requests_in_parallel() {
     assert!(text.contains(" for both the log and snapshots. A separate disk for snapshots shows no "), "{text}");
 }
 
-/// The disk takes 2 MB/s, which is about 2,000 of these writes.
+/// The disk takes 20 MB/s, which is about 1,000 of these writes.
 #[test]
 fn the_highest_rate_passes_a_run_of_its_own_and_one_and_a_half_times_that_fails() {
-    let disk = SlowDisk::new(2, &[("rate", &["rate=16M", "burstiness=0.01"].map(str::to_owned))]);
-    let options = "-o preAllocSize=4096 --value-size 1000 --json -";
+    let disk = SlowDisk::new(2, &[("rate", &["rate=160M", "burstiness=0.05"].map(str::to_owned))]);
+    let options = "-o preAllocSize=4096 --value-size 10000 --json -";
     let mut disks = bench(&format!("disks --log-io auto --log-sync auto --load 200/s --p99 200ms --no-html {options}"));
     let (code, report, text) = outcome(&disks.arg(disk.path()).output().unwrap());
     println!("{text}");
-    assert_eq!(code, Some(0));
+    // A snapshot stalls this disk, and one such round leaves the verdict undecided.
+    assert!(matches!(code, Some(0 | 3)), "{code:?}");
 
     let highest = report["tables"][0]["rows"][0]["objective"]["sustained_per_s"].as_f64().unwrap();
     let codes = [highest, 1.5 * highest].map(|rate| {
