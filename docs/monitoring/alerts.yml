@@ -69,6 +69,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is close to its memory limit, at which the kernel kills it"
           runbook: docs/troubleshooting.md#memory-limit
+      - alert: CorralTreeNearlyFull
+        expr: tree_memory_bytes{job!=""} > 0.8 * tree_capacity_bytes{job!=""}
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has almost no memory left for nodes; corral-tool top shows what grows"
+          runbook: docs/troubleshooting.md#memory-limit
       - alert: CorralSnapshotsFail
         expr: increase(snapshot_failures{job!=""}[1h]) > 0
         labels: {severity: warning}

@@ -45,14 +45,7 @@ impl CgroupMemory {
 
     /// Reads the group of this process that has the least memory left. `None` if no group has a limit.
     pub fn read() -> Option<CgroupMemory> {
-        // The mount table can have thousands of lines, and its cgroups do not change.
-        static MOUNTS: LazyLock<String> = LazyLock::new(|| {
-            let table = fs::read("/proc/self/mountinfo").unwrap_or_default();
-            String::from_utf8_lossy(&table).split_inclusive('\n').filter(|line| line.contains(" - cgroup")).collect()
-        });
-
-        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-        CgroupMemory::tightest(&directories(&MOUNTS, &groups))
+        CgroupMemory::tightest(&own_directories())
     }
 
     fn tightest(groups: &[String]) -> Option<CgroupMemory> {
@@ -75,6 +68,22 @@ impl CgroupMemory {
     pub(crate) fn used_percent(self) -> u64 {
         self.used_bytes.saturating_mul(100) / self.limit_bytes.max(1)
     }
+}
+
+fn own_directories() -> Vec<String> {
+    // The mount table can have thousands of lines, and its cgroups do not change.
+    static MOUNTS: LazyLock<String> = LazyLock::new(|| {
+        let table = fs::read("/proc/self/mountinfo").unwrap_or_default();
+        String::from_utf8_lossy(&table).split_inclusive('\n').filter(|line| line.contains(" - cgroup")).collect()
+    });
+    directories(&MOUNTS, &fs::read_to_string("/proc/self/cgroup").unwrap_or_default())
+}
+
+/// The memory of the host, or the lowest limit of this process's groups if that is less.
+pub(crate) fn available_bytes() -> u64 {
+    let system = rustix::system::sysinfo();
+    let limit = |dir: String| memory_limit(|file| fs::read_to_string(Path::new(&dir).join(file)).ok());
+    own_directories().into_iter().filter_map(limit).fold(system.totalram as u64 * u64::from(system.mem_unit), u64::min)
 }
 
 /// The memory limit of the group whose files `read` returns. In version 1 it includes the limits of the groups above,

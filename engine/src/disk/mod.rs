@@ -53,6 +53,7 @@ pub mod ring;
 pub mod ring_support;
 #[cfg(feature = "simulated-disk")]
 pub mod simulated;
+pub mod socket_buffers;
 pub mod stack;
 pub mod thresholds;
 pub mod trial;

@@ -27,6 +27,8 @@ pub(super) struct AclTable {
     ids: BTreeMap<Arc<[u8]>, AclId>,
     lists: Vec<Option<Shared>>,
     free: Vec<AclId>,
+    /// The size of all encodings.
+    bytes: usize,
 }
 
 #[derive(Debug)]
@@ -51,6 +53,7 @@ impl AclTable {
             Some(slot) => *slot = shared,
             None => self.lists.push(shared),
         }
+        self.bytes += encoded.len();
         self.ids.insert(encoded, id);
         id
     }
@@ -67,6 +70,7 @@ impl AclTable {
         shared.users -= 1;
         if shared.users == 0 {
             self.ids.remove(shared.acl.encoded());
+            self.bytes -= shared.acl.encoded().len();
             *slot = None;
             self.free.push(id);
         }
@@ -92,7 +96,10 @@ impl AclTable {
         self.ids.keys()
     }
 
-    #[cfg(test)]
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) fn len(&self) -> usize {
         self.ids.len()
     }

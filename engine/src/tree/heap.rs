@@ -166,6 +166,10 @@ impl Heap {
         self.bytes
     }
 
+    pub(super) fn long_strings(&self) -> usize {
+        self.long.len()
+    }
+
     /// The head and the tail of a string. The bytes themselves are not read.
     #[inline]
     pub(super) fn get(&self, stored: StringRef) -> (&[u8], Option<&[u8]>) {

@@ -24,6 +24,7 @@ mod heap;
 mod hint;
 pub mod image;
 mod index;
+pub mod memory;
 mod name_cache;
 mod node;
 mod nodes;
@@ -225,6 +226,11 @@ impl Tree {
     /// The memory of the buffers that keep the names of listed directories together.
     pub fn name_cache_bytes(&self) -> usize {
         self.nodes.name_cache_bytes()
+    }
+
+    /// Sets the bound for [`Tree::name_cache_bytes`].
+    pub fn limit_name_cache(&self, bytes: usize) {
+        self.nodes.limit_name_cache(bytes);
     }
 
     /// Evicts cached names that nobody has listed for several calls. A call does a bounded amount of work, and should

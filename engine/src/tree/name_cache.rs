@@ -6,7 +6,7 @@
 //! nor updated. So a directory that nobody lists costs neither memory nor time.
 //!
 //! **Invariants**: a buffer has exactly what a walk would produce, oldest child first. It is at most twice as large as
-//! its names, which take at most [`BYTES_MAX`]. All buffers together take at most [`TOTAL_BYTES_MAX`].
+//! its names, which take at most [`BYTES_MAX`]. No buffer is added or grows beyond the bound of all of them.
 //!
 //! **Not here**: the walk ([`super::nodes`]), and lists that take several steps ([`super::child_list`]).
 
@@ -31,7 +31,8 @@ const WALK_COST: usize = 32;
 /// would find last.
 const SEARCHED_BYTES_MAX: usize = 32 << 10;
 const NEWEST: usize = 64;
-/// While the cache is full, further directories are walked for each list.
+/// The bound of all buffers, unless memory is short. While the cache is full, further directories are walked for each
+/// list.
 const TOTAL_BYTES_MAX: usize = 256 << 20;
 /// A buffer is evicted when the sweep has passed it this often without a read.
 const UNREAD_SWEEPS_MAX: u8 = 8;
@@ -118,6 +119,8 @@ pub(super) struct NameCache {
     pages: Vec<OnceLock<Page>>,
     /// The size of all buffers.
     bytes: AtomicUsize,
+    /// By how much their bound is below [`TOTAL_BYTES_MAX`].
+    withheld: AtomicUsize,
     /// The page at which the sweep continues.
     next_page: usize,
 }
@@ -125,6 +128,14 @@ pub(super) struct NameCache {
 impl NameCache {
     pub(super) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
+    }
+
+    pub(super) fn limit(&self, bytes: usize) {
+        self.withheld.store(TOTAL_BYTES_MAX.saturating_sub(bytes), Relaxed);
+    }
+
+    fn bytes_max(&self) -> usize {
+        TOTAL_BYTES_MAX - self.withheld.load(Relaxed)
     }
 
     /// Makes it possible to fill the entry of a new parent.
@@ -162,7 +173,7 @@ impl NameCache {
 
     /// Returns true if `count` names that take `bytes` are worth keeping, and there is space for them.
     pub(super) fn admits(&self, count: usize, bytes: usize) -> bool {
-        (CHILDREN_MIN..=CHILDREN_MAX).contains(&count) && bytes <= BYTES_MAX && self.bytes() + bytes <= TOTAL_BYTES_MAX
+        (CHILDREN_MIN..=CHILDREN_MAX).contains(&count) && bytes <= BYTES_MAX && self.bytes() + bytes <= self.bytes_max()
     }
 
     /// Keeps the result of a walk over `count` children, if it is admitted.
@@ -171,7 +182,7 @@ impl NameCache {
             return;
         }
 
-        let reserve = |bytes: usize| (bytes + encoded.len() <= TOTAL_BYTES_MAX).then_some(bytes + encoded.len());
+        let reserve = |bytes: usize| (bytes + encoded.len() <= self.bytes_max()).then_some(bytes + encoded.len());
         if self.bytes.fetch_update(Relaxed, Relaxed, reserve).is_err() {
             return;
         }
@@ -227,6 +238,7 @@ impl NameCache {
     }
 
     fn update(&mut self, RareId(parent): RareId, update: impl FnOnce(&mut Names) -> usize) {
+        let bytes_max = self.bytes_max();
         let page = &mut self.pages[parent as usize / PAGE];
         let Some(entries) = page.get_mut() else { return };
         let Some(names) = entries[parent as usize % PAGE].get_mut() else { return };
@@ -236,7 +248,7 @@ impl NameCache {
         *names.unread_cost.get_mut() = cost as u32;
 
         let has_good_size = (names.buffer.len() / 2..=BYTES_MAX).contains(&names.encoded().len());
-        let fits = *self.bytes.get_mut() + names.buffer.len() <= TOTAL_BYTES_MAX;
+        let fits = *self.bytes.get_mut() + names.buffer.len() <= bytes_max;
         if !has_good_size || !fits || cost >= WALK_COST * names.encoded().len() {
             entries[parent as usize % PAGE].take();
             free_if_empty(page);

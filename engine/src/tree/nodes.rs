@@ -89,6 +89,15 @@ impl Nodes {
         self.heap.bytes() + self.prefix_bytes
     }
 
+    pub(super) fn heaps(&self) -> [&Heap; 2] {
+        [&self.heap, &self.prefixes]
+    }
+
+    /// The number of nodes with rare fields.
+    pub(super) fn rare_len(&self) -> usize {
+        self.rare.len()
+    }
+
     pub(super) fn digest(&self) -> TreeDigest {
         self.digest
     }
@@ -140,6 +149,10 @@ impl Nodes {
 
     pub(super) fn name_cache_bytes(&self) -> usize {
         self.names.bytes()
+    }
+
+    pub(super) fn limit_name_cache(&self, bytes: usize) {
+        self.names.limit(bytes);
     }
 
     pub(super) fn sweep_name_cache(&mut self) {

@@ -17,8 +17,8 @@ use corral_proto::{Txn, TxnEntry};
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
 
-/// The planner forgets the parents when they take this much memory, which about 300,000 do.
-const PARENTS_BYTES_MAX: usize = 64 << 20;
+/// The planner forgets the parents when they take this much memory, which about 150,000 do.
+const PARENTS_BYTES_MAX: usize = 32 << 20;
 /// What a parent takes in both threads beside its path.
 const PARENT_OVERHEAD: usize = 96;
 

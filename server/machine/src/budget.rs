@@ -1,4 +1,4 @@
-//! Memory budgets: how many bytes are charged for a client, a learner or another core, and the upper bound.
+//! The budgets of single queues: the bytes that are charged for a client, a learner or another core, and their bound.
 //!
 //! A slice is *charged* for the whole buffer that it keeps alive, not only for its own length. The owner of a budget
 //! decides what happens at the bound: it makes the other side wait, or disconnects it. One more item may always exceed
@@ -15,8 +15,8 @@ const MEMBER_HISTOGRAM_BYTES: usize = 1 << 20;
 /// The same for each core.
 const CORE_HISTOGRAM_BYTES: usize = 320 << 10;
 
-/// The upper bounds in bytes that the simulator also tries with small values. The table in `docs/reference/limits.md`
-/// has the others too, each with its file and with what happens at the bound.
+/// The upper bounds in bytes that the simulator also tries with small values. A low memory limit narrows some of
+/// them ([`crate::memory::Shares::bounds`]).
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// Requests of one connection that wait for their turn.
@@ -27,8 +27,6 @@ pub struct Bounds {
     pub spare_buffers: usize,
     /// Watch events that one client has not read yet, and separately the watches that wait for its login.
     pub events: usize,
-    /// Unfinished writes of all connections of one core.
-    pub writes: usize,
     /// One batch of requests from another core to `core-0`. When it is full, the connections of that core
     /// wait.
     pub request_batch: usize,
@@ -47,7 +45,6 @@ impl Bounds {
         replies: 1 << 20,
         spare_buffers: 32 << 20,
         events: 4 << 20,
-        writes: 64 << 20,
         request_batch: 256 << 10,
         recent_txns: corral_zab::committed_log::BYTES_MAX,
         learner: 128 << 20,
@@ -67,8 +64,8 @@ impl Bounds {
         (32 * self.learner as u64).max(4 * snapshot_bytes)
     }
 
-    /// The most memory that a member takes with a tree of this size, in bytes. `docs/reference/limits.md` has this
-    /// formula with the bounds of production, and the simulator compares it with what members really allocate.
+    /// The most memory that a member takes with a tree of this size, in bytes. The simulator compares it with
+    /// what members really allocate.
     ///
     /// The factor 2 is for buffers that grow by doubling, and for chunks of the log that a large record leaves half
     /// empty.
@@ -166,6 +163,10 @@ impl Budget {
         BudgetState { what, bytes: self.charged, max: self.max }
     }
 
+    pub fn set_max(&mut self, max: usize) {
+        self.max = max;
+    }
+
     pub fn max(&self) -> usize {
         self.max
     }
@@ -228,20 +229,6 @@ impl LargeRequests {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_manual_has_the_memory_formula_of_production() {
-        let none = Shape { learners: 0, cores: 0, connections: 0, item: 1 << 20, chunk: 1 << 20, read: 2 << 20 };
-        let mib = |shape| Bounds::PRODUCTION.memory_max(0, shape).div_ceil(1 << 20);
-        let [learner, core, connection] =
-            [Shape { learners: 1, ..none }, Shape { cores: 1, ..none }, Shape { connections: 1, ..none }]
-                .map(|shape| mib(shape) - mib(none));
-        let formula = format!(
-            "1.25 × tree + {} MiB + {learner} MiB × other members + {core} MiB × core threads + {connection} MiB × busy connections",
-            mib(none)
-        );
-        assert!(include_str!("../../../docs/reference/limits.md").contains(&formula), "{formula}");
-    }
 
     #[test]
     fn one_item_may_exceed_the_bound() {

@@ -6,7 +6,7 @@
 //!
 //! Each module imports only from those listed above it:
 //! - [`mutation`], [`coverage`], `sync`: the hooks of the simulator and of the model checker;
-//! - [`options`], [`budget`]: the settings, and the bounds on memory;
+//! - [`options`], [`budget`], [`memory`]: the settings, the bounds of queues, and the division of the memory limit;
 //! - [`stages`], [`traffic`]: the timing of writes, and the attribution of requests to clients and paths;
 //! - [`streaming`]: the snapshots and log ranges that a leader sends to a learner;
 //! - [`requests`]: the processing of one request: validation, access control, sessions, transactions, replies;
@@ -24,6 +24,7 @@ pub mod budget;
 pub mod clients;
 pub mod coverage;
 pub mod event_loop;
+pub mod memory;
 pub mod mutation;
 pub mod options;
 pub mod replica;

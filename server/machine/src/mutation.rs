@@ -170,6 +170,13 @@ mutations! {
         ReportsAreConfirmedAtOnce,
         ExpiredSessionsAreConfirmed,
         SessionLeasesNeverEnd,
+        FullTreesGrow,
+        OutstandingGrowthIsIgnored,
+        OnlyTheLeadersMemoryCounts,
+        FullTreesRefuseEveryWrite,
+        LocksHaveNoReserve,
+        OneSessionTakesTheReserve,
+        ObserversOutgrowTheirMemory,
     ]
 }
 

@@ -116,6 +116,9 @@ pub struct ReplicaReport {
     pub ephemerals: usize,
     /// Bytes of all names and data.
     pub bytes: u64,
+    /// The memory of the tree in bytes, and this member's capacity for it. A leader has that of all voters.
+    pub tree_memory: usize,
+    pub tree_capacity: usize,
     /// Number of open sessions, on a learner only those of its own clients.
     pub sessions: usize,
     /// Number of open sessions in the whole ensemble.

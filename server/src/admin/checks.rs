@@ -32,6 +32,7 @@ const SLOW_WRITE: Duration = Duration::from_millis(50);
 /// The log's volume is almost full below both of these. The share keeps a small volume from always being unhealthy.
 const LOW_BYTES: u64 = 2_000_000_000;
 const LOW_SHARE: f64 = 0.2;
+const TREE_SHARE: f64 = 0.8;
 const DESCRIPTOR_SHARE: f64 = 0.8;
 const CERTIFICATE_DAYS: i64 = 14;
 const REJECTIONS_PER_SECOND_MAX: f64 = 0.1;
@@ -226,6 +227,10 @@ fn resources(report: &ServerReport) -> Found {
         found.push((conditions::DIRECTORY, phrase));
     }
 
+    if replica.tree_memory as f64 > TREE_SHARE * replica.tree_capacity as f64 {
+        let [used, capacity] = [replica.tree_memory, replica.tree_capacity].map(|size| bytes(size as u64));
+        found.push((conditions::TREE_FULL, format!("has a tree of {used}, which writes may grow only to {capacity}")));
+    }
     if let Some(memory) = report.cgroup_memory
         && memory.used_percent() >= CgroupMemory::WARN_PERCENT
     {
@@ -296,6 +301,7 @@ mod tests {
             (conditions::LOG_SLOW, format!("> {}\n", SLOW_WRITE.as_secs_f64())),
             (conditions::LOG_LOW, format!("< {LOW_BYTES} ")),
             (conditions::MEMORY, format!("> {} * ", CgroupMemory::WARN_PERCENT as f64 / 100.0)),
+            (conditions::TREE_FULL, format!("> {TREE_SHARE} * ")),
             (conditions::DESCRIPTORS, format!("> {DESCRIPTOR_SHARE} * ")),
             (conditions::CERTIFICATE, format!("< {CERTIFICATE_DAYS}\n")),
             (conditions::PEER_CERTIFICATE, format!("< {CERTIFICATE_DAYS}\n")),

@@ -74,6 +74,7 @@ conditions! {
         "has found that a member has gone back in time";
     28 LOST_WRITES: "committed_writes_lost", Some("CorralCommittedWritesLost"), "Committed writes were given up",
         "has given up committed writes that the other members lack";
+    29 TREE_FULL: "tree_nearly_full", Some("CorralTreeNearlyFull"), "Memory limit", "has almost no memory left for nodes";
 }
 
 /// A condition that holds for a member.

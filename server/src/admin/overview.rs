@@ -56,6 +56,8 @@ pub struct Overview {
     pub load: Option<Load>,
     /// `None` until the first walk is complete.
     pub tree: Option<TreeUsage>,
+    /// How much of its capacity the tree takes, on the member with the least memory.
+    pub tree_percent: Option<usize>,
     /// The sessions with the most watches, and those with the most ephemeral nodes.
     pub holders: Vec<SessionUsage>,
 }
@@ -176,8 +178,9 @@ impl Overview {
             Some(_) if fastest.is_empty() => " No subtree grows.",
             Some(_) => "",
         };
+        let full = self.tree_percent.map_or(String::new(), |percent| format!(" It is {percent} % full."));
         let about = format!(
-            "{} nodes with {} of names and data, {} ago.{growth}",
+            "{} nodes with {} of names and data, {} ago.{full}{growth}",
             short(root.nodes as f64),
             bytes(root.bytes),
             duration(tree.age_seconds)

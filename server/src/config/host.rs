@@ -1,4 +1,4 @@
-//! The settings for CPU and memory use: `coreThreads`, `replica.ownCore`, `cpu.*`, `memory.lock`.
+//! The settings for CPU and memory use: `coreThreads`, `replica.ownCore`, `cpu.*`, `memory.*`.
 //!
 //! **Not here**: applying them, which the host may refuse ([`crate::process`]).
 
@@ -18,6 +18,15 @@ pub struct HostConfig {
     pub busy_poll: Duration,
     /// Keep the memory of the server from being swapped out.
     pub locks_memory: bool,
+    /// `memory.limitMb`, in bytes.
+    pub memory_bytes: Option<usize>,
+}
+
+impl HostConfig {
+    /// The memory that the server may use now, in bytes.
+    pub(crate) fn memory_limit(&self) -> usize {
+        self.memory_bytes.unwrap_or_else(|| crate::cgroup::available_bytes() as usize)
+    }
 }
 
 pub(super) fn host(given: &EffectiveSettings, defaults: &Defaults) -> Result<HostConfig, ConfigError> {
@@ -50,6 +59,7 @@ pub(super) fn host(given: &EffectiveSettings, defaults: &Defaults) -> Result<Hos
         processors,
         busy_poll: Duration::from_micros(given.int("cpu.busyPollUs")),
         locks_memory: given.flag("memory.lock"),
+        memory_bytes: given.get("memory.limitMb").map(|_| given.int::<usize>("memory.limitMb") << 20),
     })
 }
 

@@ -310,6 +310,8 @@ pub const KEYS: &[Key] = &[
         "pins each core thread to one of these CPUs; all other threads are kept off them"),
     supported("cpu.busyPollUs", Kind::Int(0, 1_000_000), "0",
         "microseconds for which an idle core thread busy-polls before it sleeps"),
+    supported("memory.limitMb", Kind::Int(64, 1 << 24), "(the memory of the cgroup or the host)",
+        "MiB of memory that the server stays within; it refuses to grow the tree beyond a part of them"),
     supported("memory.lock", Kind::Bool, "false", "locks the server's memory so that it cannot be swapped out"),
     supported("log.io", Kind::OneOf(&["auto", "uring-direct", "uring-buffered", "pwrite"]), "auto",
         "system calls for writing the transaction log"),

@@ -29,7 +29,7 @@
 //! | `compact` | the compacted form of full segments, if purging is disabled | those segments |
 //! | `dir-monitor` | metadata files, such as `corral-identity`, if another program deletes them | the directories, once a second |
 //! | `backups` | a member's commit point, for a backup that requests one | the requests, ten times a second |
-//! | `heap-trim` | nothing; it returns free heap memory to the kernel after the tree has shrunk | |
+//! | `heap-trim` | nothing; it follows the memory limit, and returns free heap memory to the kernel | |
 //! | `transfer` | a snapshot or log range for one learner | the tree (like `snapshot`), or the log on the disk |
 //! | `tls-N` | TLS client connections, until their handshake completes | |
 //! | `login-N` | the results of SASL steps with Kerberos, which block on file I/O | |

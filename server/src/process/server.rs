@@ -10,6 +10,7 @@ use super::client_ports::listening::Listeners;
 use super::client_ports::tls_acceptor::TlsAcceptor;
 use super::core::environment::{MemberStartup, StartupState};
 use super::core::event_loop::Core;
+use super::core::memory_upkeep;
 use super::peers::handshake::PeerHandshake;
 use super::peers::ports::Ports;
 use super::pinning::Pinning;
@@ -29,6 +30,7 @@ use crate::config::Config;
 use crate::os::{descriptors_max, open_descriptors, spawn};
 use crate::storage::commit_point::Responder;
 use crate::storage::store::Store;
+use corral_engine::Tree;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::Restored;
 use corral_machine::budget::LargeRequests;
@@ -104,6 +106,13 @@ pub(super) struct Opened {
     pub(super) session_passwords: SessionPasswords,
     /// Only a member answers backups.
     pub(super) responder: Option<Responder>,
+}
+
+fn new_exchange(config: &Config, clock: Clock, cores: &[CoreHandle], tree: Tree, seed: u64) -> CoreExchange {
+    let wake_ups = WakeUps { clock, wake_ups: cores.iter().map(|core| core.wake_up.clone()).collect() };
+    let exchange = CoreExchange::new(Box::new(wake_ups), tree, cores.len(), Some(WatchFilter::new(seed)));
+    memory_upkeep::begin(&exchange.memory, &config.host);
+    exchange
 }
 
 /// Creates the epoll instance of each core, and the handle through which other threads reach it.
@@ -204,18 +213,19 @@ impl Server {
 
         let cores = config.host.core_threads;
         let (polls, handles) = open_polls(cores)?;
-        let wake_ups =
-            WakeUps { clock: Clock::start(), wake_ups: handles.iter().map(|core| core.wake_up.clone()).collect() };
+        let clock = Clock::start();
 
         let large_requests = large_requests(&config);
         let storage = read_storage_stats(&info);
+        let exchange = new_exchange(&config, clock, &handles, tree, seed);
         let shared = Arc::new(ServerState {
             unused_descriptors: (descriptors_max().saturating_sub(open_descriptors()) / 2).into(),
             config,
             pinning,
-            clock: wake_ups.clock,
-            background_activity: BackgroundActivity::new(wake_ups.clock),
-            exchange: Arc::new(CoreExchange::new(Box::new(wake_ups), tree, cores, Some(WatchFilter::new(seed)))),
+            clock,
+            background_activity: BackgroundActivity::new(clock),
+            samples: Samples::new(exchange.memory.shares().scaled(4 * Samples::CAPACITY).min(Samples::CAPACITY)),
+            exchange: Arc::new(exchange),
             cores: handles,
             clients: Mutex::default(),
             stopping: AtomicBool::new(false),
@@ -238,7 +248,6 @@ impl Server {
             logins: Logins::new(logins),
             session_passwords: opened.session_passwords,
             lanes: Default::default(),
-            samples: Samples::new(Samples::CAPACITY),
             namespaces: Default::default(),
             surveys: Default::default(),
             overview: Default::default(),

@@ -321,6 +321,7 @@ fn info(config: &Config, store: &Store) -> ServerInfo {
             if host.processors.is_empty() { "off".to_owned() } else { listed(host.processors.iter().copied()) },
         ),
         ("cpu.busyPollUs", host.busy_poll.as_micros().to_string()),
+        ("memory.limitMb", (host.memory_limit() >> 20).to_string()),
         ("memory.lock", host.locks_memory.to_string()),
         ("log.io", config.log.io.to_string()),
         ("log.sync", config.log.sync.to_string()),

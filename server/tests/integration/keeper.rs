@@ -122,7 +122,7 @@ fn a_protected_child_passes_every_filter_and_does_not_prevent_a_removal() {
 
 /// Regression: ClickHouse could not read a KeeperMap table of 80 MB.
 #[test]
-fn replies_above_64_mib_are_sent_one_at_a_time_and_are_bounded_by_the_tree() {
+fn replies_that_exceed_the_budget_are_sent_one_at_a_time_and_are_bounded_by_the_tree() {
     let (server, mut client, _dir) = start(&[]);
     for number in 0..3 {
         create(&mut server.client(), &format!("/{number}"), &[b'x'; 1_000_000]).unwrap();
@@ -135,13 +135,13 @@ fn replies_above_64_mib_are_sent_one_at_a_time_and_are_bounded_by_the_tree() {
     eventually("the first reply is built", || (server.metric("zk_held_bytes") >= 69e6).then_some(()));
     std::thread::scope(|scope| {
         let second = scope.spawn(|| values(KeeperClient::connect(server.address).multi_read(&reads(69))));
-        eventually("the second request has arrived", || (server.metric("zk_outstanding_requests") > 0.0).then_some(()));
         for _ in 0..3 {
-            assert_eq!(values(client.multi_read(&reads(30))), 30);
+            assert_eq!(values(client.multi_read(&reads(3))), 3);
         }
-        assert!(!second.is_finished());
-        drop(slow);
         assert_eq!(second.join().unwrap(), 69);
+    });
+    eventually("the slow client is closed", || {
+        server.log_text().contains("holds memory that others need").then_some(())
     });
     assert_eq!(client.multi_read(&reads(71)), "MarshallingError");
 }

@@ -91,7 +91,7 @@ fn large_multi_reads_share_one_budget() {
     let in_use = growth_by_multi_reads(&[("MALLOC_MMAP_THRESHOLD_", "131072")]);
     assert!(in_use < 200, "{in_use} MiB");
 
-    // By default, it retains freed buffers in the arena of each thread. Both bounds are those of the manual.
+    // By default, it retains freed buffers in the arena of each thread.
     let resident = growth_by_multi_reads(&[]);
     assert!(resident < 200 + 4 * 64, "{resident} MiB");
 }

@@ -1,5 +1,9 @@
 //! A server in a cgroup with a memory limit.
 
+use corral_proto::ErrorCode;
+use corral_proto::keeper::ReadKind;
+use corral_testkit::keeper::{KeeperClient, encoded, read};
+use corral_testkit::membership::{code_of, create_with_flags};
 use corral_testkit::{Server, command, create, eventually, succeed, temp_dir, wait_until};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +20,7 @@ struct Group {
 
 impl Group {
     fn new(limit: u64) -> Group {
-        let name = format!("corral-test-{}", std::process::id());
+        let name = format!("corral-test-{}-{limit}", std::process::id());
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap();
         let group = match groups.lines().find_map(|line| line.split_once(":memory:/")) {
             Some((_, own)) => {
@@ -77,4 +81,34 @@ fn the_server_warns_of_its_limit_but_not_of_the_page_cache() {
     assert_eq!(server.metric("zk_cgroup_memory_limit_bytes") as u64, lowered);
     let log = eventually("the server warns", || Some(server.log_text()).filter(|log| log.contains(WARNING)));
     assert!(log.contains(&format!("of {} MiB cannot be reclaimed", lowered / MIB)), "{log}");
+}
+
+#[test]
+fn a_server_survives_a_leak_and_clients_that_do_not_read_and_follows_its_limit() {
+    let dir = temp_dir();
+    let group = Group::new(128 * MIB);
+    let start = || Server::run(group.enter(&command(dir.path(), &["maxClientCnxns=0"])));
+    let server = start();
+    let value = vec![1; 1_000_000];
+
+    let mut client = server.client();
+    let mut codes = (0..200).map(|node| code_of(create(&mut client, &format!("/{node}"), &value)));
+    assert_eq!(codes.find(|code| *code != 0), Some(ErrorCode::QuotaExceeded.code()));
+    wait_until("the refusal is logged", || server.log_text().contains("the tree is full"));
+
+    let mut crowd = Vec::from_iter((0..300).map(|_| KeeperClient::connect(server.address)));
+    for reader in &mut crowd {
+        for _ in 0..8 {
+            reader.send(&encoded(&read(ReadKind::GetData, "/0")));
+        }
+    }
+    wait_until("a stalled client is closed", || server.log_text().contains("holds memory that others need"));
+    create_with_flags(&mut client, "/lock", 1).unwrap();
+
+    server.kill();
+    let server = start();
+    let mut client = server.client();
+    assert_eq!(code_of(create(&mut client, "/more", &value)), ErrorCode::QuotaExceeded.code());
+    group.set_limit(256 * MIB);
+    eventually("the tree may grow again", || create(&mut client, "/more", &value).ok());
 }

@@ -48,6 +48,11 @@ impl CommittedLog {
         CommittedLog { keep, entries: VecDeque::new(), bytes: 0, bytes_max: bytes, buffer: BytesMut::new() }
     }
 
+    /// Changes the limit for the size, from the next transaction on.
+    pub(crate) fn limit(&mut self, bytes: usize) {
+        self.bytes_max = bytes;
+    }
+
     pub fn push(&mut self, zxid: Zxid, record: &[u8]) {
         assert!(self.newest().is_none_or(|newest| zxid > newest), "transactions are added in the order of their zxids");
 

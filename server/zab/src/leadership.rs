@@ -277,6 +277,10 @@ impl Leadership {
         (self.history, self.outstanding)
     }
 
+    pub(crate) fn limit_history(&mut self, bytes: usize) {
+        self.history.limit(bytes);
+    }
+
     pub fn history(&self) -> &CommittedLog {
         &self.history
     }

@@ -55,6 +55,8 @@ corral_engine::probes! {
     EditActivated,
     /// A power cut has taken committed transactions from logs that were not synced.
     UnsyncedCommitsLost,
+    /// A write was refused, because the tree had no capacity for it.
+    TreeFull,
 }
 
 thread_local! {

@@ -24,6 +24,8 @@ pub struct Settings {
     pub segment_bytes: u64,
     /// The size in bytes of each member's volume, which nobody enlarges. `None` is unlimited.
     pub volume_bytes: Option<u64>,
+    /// The memory limit of each server in turn, in bytes, until the faults end. Without any, memory is unlimited.
+    pub memory_limits: &'static [usize],
     /// The most transactions between two snapshots.
     pub snapshot_after: u64,
     /// Snapshots take many ticks, so they are fuzzy and can outlast an election. Otherwise they take no time.
@@ -153,7 +155,6 @@ impl Settings {
         replies: 300,
         spare_buffers: 128 << 10,
         events: 200,
-        writes: 400,
         request_batch: 300,
         recent_txns: 6 << 10,
         learner: 48 << 10,
@@ -174,6 +175,7 @@ impl Settings {
         sync_limit: 4,
         segment_bytes: 16 << 10,
         volume_bytes: None,
+        memory_limits: &[],
         snapshot_after: 300,
         has_slow_snapshots: false,
         committed_log: 500,
@@ -201,6 +203,10 @@ impl Settings {
         has_zookeeper_members: false,
         has_equal_voters: false,
     };
+
+    pub(super) fn has_memory_limits(&self) -> bool {
+        !self.memory_limits.is_empty()
+    }
 
     /// A time that is given for short ticks, in proportion to the ticks of this run.
     pub(super) fn scaled(&self, time: Duration) -> Duration {
@@ -299,7 +305,7 @@ fn mixed_bounds(random: &mut SmallRng, value_max: usize) -> Bounds {
         (&mut bounds.requests, Settings::NARROW.requests),
         (&mut bounds.replies, Settings::NARROW.replies),
         (&mut bounds.events, Settings::NARROW.events),
-        (&mut bounds.writes, Settings::NARROW.writes),
+        (&mut bounds.spare_buffers, Settings::NARROW.spare_buffers),
         (&mut bounds.request_batch, Settings::NARROW.request_batch),
         (&mut bounds.recent_txns, Settings::NARROW.recent_txns),
         (&mut bounds.learner, Settings::NARROW.learner),

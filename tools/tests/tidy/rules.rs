@@ -94,6 +94,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 8] = [
             "sync",
             "options",
             "budget",
+            "memory",
             "stages",
             "traffic",
             "streaming",

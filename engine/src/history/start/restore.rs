@@ -54,7 +54,7 @@ const NEWEST: usize = 500;
 
 /// Upper bound for the memory of these transactions, in bytes. The last batch that was read is kept even if it
 /// is larger.
-pub const NEWEST_BYTES: usize = 64 << 20;
+pub const NEWEST_BYTES: usize = 8 << 20;
 
 /// Progress of a restore, for people who wait for it.
 #[derive(Clone, Copy, Debug)]

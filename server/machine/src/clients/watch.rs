@@ -99,6 +99,20 @@ struct Watcher {
 // its entries in the index and the filter.
 const _: () = assert!(Slots::<Watched>::SLOT_BYTES == 24 && Slots::<Watcher>::SLOT_BYTES == 28);
 
+/// The memory of a watcher, and that of a watched path beside its text.
+const WATCHER_BYTES: usize = 40;
+const WATCHED_BYTES: usize = 64;
+
+/// The watches of one connection.
+#[derive(Clone, Copy, Default)]
+struct Owned {
+    count: u32,
+    /// Their memory, if nobody else watched their paths.
+    bytes: usize,
+    /// They are about to be removed, and no longer count.
+    is_written_off: bool,
+}
+
 impl Watcher {
     /// No two watchers have the same.
     fn key(&self) -> (Number, u8, u32) {
@@ -124,8 +138,11 @@ pub struct Watches {
     /// The newest watcher of each connection.
     by_conn: BTreeMap<u32, Number>,
     count: usize,
-    /// The number of watches of each connection.
-    counts: Vec<u32>,
+    owned: Vec<Owned>,
+    /// The memory of all watches, the sum of all [`Owned::bytes`], and the part of that which is written off.
+    bytes: usize,
+    owned_bytes: usize,
+    written_off_bytes: usize,
     /// The number of the newest listing.
     listing: u16,
     /// The watcher of a connection that is listed next.
@@ -150,7 +167,10 @@ impl Watches {
             hasher: FixedState::with_seed(seed),
             by_conn: BTreeMap::new(),
             count: 0,
-            counts: Vec::new(),
+            owned: Vec::new(),
+            bytes: 0,
+            owned_bytes: 0,
+            written_off_bytes: 0,
             listing: 0,
             cursor: NONE,
             recursive: BTreeSet::new(),
@@ -266,10 +286,24 @@ impl Watches {
             self.watchers[older].newer = number;
         }
         self.by_conn.insert(slot, number);
-        if self.counts.len() <= slot as usize {
-            self.counts.resize(slot as usize + 1, 0);
+        if self.owned.len() <= slot as usize {
+            self.owned.resize(slot as usize + 1, Owned::default());
         }
+        self.charge(slot, path.len(), 1);
         number
+    }
+
+    /// Accounts for one watcher more or less, on a path of this length.
+    fn charge(&mut self, slot: u32, path_len: usize, change: isize) {
+        let bytes = change * (WATCHER_BYTES + WATCHED_BYTES + path_len) as isize;
+        let own = &mut self.owned[slot as usize];
+        own.bytes = own.bytes.strict_add_signed(bytes);
+        self.owned_bytes = self.owned_bytes.strict_add_signed(bytes);
+        self.bytes = self.bytes.strict_add_signed(change * WATCHER_BYTES as isize);
+        if own.is_written_off {
+            self.written_off_bytes = self.written_off_bytes.strict_add_signed(bytes);
+            own.is_written_off = own.bytes > 0;
+        }
     }
 
     fn find(&self, path: &str) -> Option<Number> {
@@ -279,6 +313,7 @@ impl Watches {
 
     fn insert_path(&mut self, path: &str) -> Number {
         let number = self.watched.insert(|_| Watched { path: path.into(), first: [NONE; 2] });
+        self.bytes += WATCHED_BYTES + path.len();
         let Watches { watched, index, hasher, .. } = self;
         index.insert(number, |other| hasher.hash_one(&*watched[*other].path));
         number
@@ -309,7 +344,7 @@ impl Watches {
     /// Accounts for a change of the modes of one watcher of a path.
     fn count_change(&mut self, slot: u32, watched: Number, before: u8, after: u8) {
         self.count = self.count + after.count_ones() as usize - before.count_ones() as usize;
-        let own = &mut self.counts[slot as usize];
+        let own = &mut self.owned[slot as usize].count;
         *own = *own + after.count_ones() - before.count_ones();
 
         let is_recursive = |modes: u8| modes & WatchMode::Recursive as u8 != 0;
@@ -432,6 +467,7 @@ impl Watches {
     fn unlink(&mut self, number: Number) {
         let watcher = self.watchers.remove(number);
         let Watcher { slot, watched, newer_here, older_here, newer, older, kind, .. } = watcher;
+        self.charge(slot, self.watched[watched].path.len(), -1);
         if self.cursor == number {
             self.cursor = older;
         }
@@ -468,6 +504,7 @@ impl Watches {
 
         if self.watched[watched].first == [NONE; 2] {
             let path = self.watched.remove(watched).path;
+            self.bytes -= WATCHED_BYTES + path.len();
             self.index.remove(watched, self.hasher.hash_one(&*path));
         }
     }
@@ -531,7 +568,29 @@ impl Watches {
     }
 
     pub fn count_of(&self, slot: u32) -> u32 {
-        self.counts.get(slot as usize).copied().unwrap_or(0)
+        self.owned.get(slot as usize).map_or(0, |own| own.count)
+    }
+
+    /// The memory of the watches that are not written off, in bytes.
+    #[inline]
+    pub(super) fn memory(&self) -> usize {
+        if self.written_off_bytes == 0 {
+            return self.bytes;
+        }
+        (self.bytes as f64 * (1.0 - self.written_off_bytes as f64 / self.owned_bytes as f64)) as usize
+    }
+
+    /// At most how much of that a connection causes.
+    pub(super) fn memory_of(&self, slot: u32) -> usize {
+        self.owned.get(slot as usize).filter(|own| !own.is_written_off).map_or(0, |own| own.bytes)
+    }
+
+    /// Stops counting the watches of a connection that is being closed, so that no other is closed for them.
+    pub(super) fn write_off(&mut self, slot: u32) {
+        if let Some(own) = self.owned.get_mut(slot as usize).filter(|own| own.bytes > 0 && !own.is_written_off) {
+            own.is_written_off = true;
+            self.written_off_bytes += own.bytes;
+        }
     }
 
     pub fn is_empty(&self) -> bool {

@@ -241,6 +241,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
             driver.replica.on_active_sessions(&report, now.uptime);
         }
 
+        driver.follow_memory(now);
         driver.admit(now);
         driver.expire(now);
         driver.continue_closing(now);
@@ -292,7 +293,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         if self.clients.worker.is_stalled() || self.clients.has_deliveries() {
             self.run(now, |run| run.catch_up());
         }
-        self.clients.worker.review_large_reads(now.uptime);
+        self.clients.review_memory(now.uptime);
         self.clients.worker.check_hold(now.uptime);
 
         // The disk takes longest, so its batch goes out before the replies and before the next time slice of *long

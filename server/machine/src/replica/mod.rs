@@ -15,6 +15,7 @@
 //! - `leading`, `following`, `unanswered`: what a leader or a learner keeps for clients, until its role ends;
 //! - `proposals`: the transactions that are logged but not applied;
 //! - `verification`: the checks that the tree is what the member claims;
+//! - `capacity`: the size to which the voters' memory lets the tree grow;
 //! - `outbox`, `actions`: the output for the workers and for the caller;
 //! - `stats`, `txn_ages`: the metrics.
 //!
@@ -42,6 +43,7 @@
 
 mod actions;
 mod barrier;
+mod capacity;
 mod failover;
 mod following;
 mod hold;
@@ -85,6 +87,7 @@ use crate::requests::throttle::Throttle;
 use crate::requests::{ReadsWithWrite, WriteRequest};
 use actions::ActionQueue;
 use barrier::Barrier;
+use capacity::Capacities;
 use corral_engine::Tree;
 use corral_engine::history::session_secret::SessionSecret;
 use corral_engine::tree::{Applied, OnChange};
@@ -189,6 +192,7 @@ pub struct Replica {
     block: SharedBlock,
     proposals: Proposals,
     verifier: Verifier,
+    capacities: Capacities,
     /// The output for other members and for the disk.
     actions: ActionQueue,
     stats: StatsRecorder,
@@ -288,6 +292,7 @@ impl Replica {
             block: SharedBlock::default(),
             proposals: Proposals::default(),
             verifier: Verifier::new(tree),
+            capacities: Capacities::default(),
             actions,
             stats: StatsRecorder::default(),
             options,
@@ -442,6 +447,7 @@ impl Replica {
             _ => panic!("only a leader or a learner serves"),
         }
 
+        self.update_capacity(now);
         let hold = self.clients.serve(tree);
         self.publish_features();
         self.stats.on_serving(&mut self.role, now);
@@ -628,6 +634,11 @@ impl Replica {
             Role::Leading(leading) => self.proposals.total_charge() + leading.syncs_charge,
             Role::Idle => self.proposals.total_charge(),
         }
+    }
+
+    /// `jute.maxbuffer`.
+    pub fn request_bytes_max(&self) -> usize {
+        self.options.rules.removal_bytes_max
     }
 
     pub fn last_forwarded(&self) -> Xid {

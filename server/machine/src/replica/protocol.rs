@@ -22,7 +22,7 @@ use corral_engine::txnlog::{Durable, GroupCommit};
 use corral_proto::keeper::Features;
 use corral_proto::peer::{PacketKind, PeerState};
 use corral_proto::{OpCode, ServerId, TreeDigest, TxnHeader, Zxid};
-use corral_zab::dialect::{Dialect, DriverState, Greeting, SessionNotice};
+use corral_zab::dialect::{Dialect, DriverState, Greeting, SessionNotice, TreeMemory};
 use corral_zab::message::Message;
 use corral_zab::{Action, ElectionCause, LinkId, LogState, PeerNews, Transition, ZabPeer};
 use std::time::Duration;
@@ -115,8 +115,10 @@ impl Replica {
 
     /// Queues a packet of the peer. A heartbeat for the leader reports the active sessions, as ZooKeeper's does.
     fn send(&mut self, link: LinkId, message: Message) {
+        let memory = self.own_tree_memory();
         match &mut self.role {
             Role::Following(following) if message.is_heartbeat() && following.link() == link => {
+                let message = message.with_tree_memory(memory);
                 for ping in following.with_active_sessions(&message) {
                     self.actions.send(link, ping);
                 }
@@ -288,6 +290,13 @@ impl Replica {
 
     pub fn on_message(&mut self, tree: &Tree, log: &mut GroupCommit, now: Now, link: LinkId, message: Message) {
         self.prepare_for_packet(link, message.kind, message.bytes());
+        if TreeMemory::is_carried_by(&message) {
+            self.on_memory_report(tree, link, &message, now.uptime);
+        }
+        if let Some(why) = self.why_outgrown(tree) {
+            tracing::error!("this observer does not serve, because {why}");
+            return self.step(now.uptime, |zab, out| zab.leave_for_lack_of_memory(now.uptime, out));
+        }
         match (message.kind, &mut self.role) {
             (PacketKind::Ack, _) => self.stats.on_acknowledged(&self.zab, link, message.zxid, now),
             (PacketKind::LeaderInfo, Role::Following(following)) if following.link() == link => {
@@ -460,6 +469,10 @@ impl DriverState for Replica {
 
     fn keeper_features(&self) -> Features {
         self.offered_features().intersection(WRITE_FEATURES)
+    }
+
+    fn tree_memory(&self) -> Option<TreeMemory> {
+        self.own_tree_memory()
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A write is first decoded and [`prepared`], if possible on its client's core.
 //! The [`sequencer`] checks it against the tree and all [`outstanding`] txns, and turns it into a txn. `quota_usage`
-//! has what these txns add to each quota.
+//! has what these txns add to each quota, and `growth` decides whether the tree may grow.
 //! When the txn is committed and applied, [`answer`] builds the reply. [`session`] tracks the sessions.
 //! [`identity`] holds the identities of a client, a [`scheme`] verifies them, and the [`authorizer`] checks
 //! permissions by the rules in [`acl`].
@@ -18,6 +18,7 @@ pub mod answer;
 pub mod audit;
 pub mod authorizer;
 pub mod early_check;
+pub mod growth;
 pub mod identity;
 pub mod keeper;
 pub mod outstanding;

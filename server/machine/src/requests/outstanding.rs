@@ -385,6 +385,10 @@ impl Outstanding {
         self.undo = Some(Undo { first: self.changes.end(), digest: self.digest });
     }
 
+    pub(super) fn is_in_multi(&self) -> bool {
+        self.undo.is_some()
+    }
+
     /// Ends the multi with this `zxid`. If `keep` is false, undoes all changes since [`Outstanding::begin`].
     pub fn end(&mut self, zxid: Zxid, keep: bool) {
         let undo = self.undo.take().expect("`begin` was called before");

@@ -30,11 +30,19 @@ pub enum Refusal {
     UnreadEvents,
     /// Too many restored watches wait for the client to log in.
     WithheldWatches,
+    /// The write would grow the tree beyond its capacity.
+    TreeFull,
+    /// The memory for watches is short, and the client has much of it.
+    TooManyWatches,
+    /// The client holds memory that others need.
+    MemoryShortage,
+    /// The tree is full, and sessions have used up their share.
+    TooManySessions,
 }
 
 impl Refusal {
     /// All reasons, in the order of their declaration.
-    pub const ALL: [Refusal; 10] = [
+    pub const ALL: [Refusal; 14] = [
         Refusal::CreateFlags,
         Refusal::SequenceExhausted,
         Refusal::AclTooLong,
@@ -45,6 +53,10 @@ impl Refusal {
         Refusal::ReplyTooLong,
         Refusal::UnreadEvents,
         Refusal::WithheldWatches,
+        Refusal::TreeFull,
+        Refusal::TooManyWatches,
+        Refusal::MemoryShortage,
+        Refusal::TooManySessions,
     ];
 
     /// The name in the metric and in the log.
@@ -60,6 +72,10 @@ impl Refusal {
             Refusal::ReplyTooLong => "reply_too_long",
             Refusal::UnreadEvents => "unread_events",
             Refusal::WithheldWatches => "withheld_watches",
+            Refusal::TreeFull => "tree_full",
+            Refusal::TooManyWatches => "too_many_watches",
+            Refusal::MemoryShortage => "memory_shortage",
+            Refusal::TooManySessions => "too_many_sessions",
         }
     }
 
@@ -78,10 +94,25 @@ impl Refusal {
             Refusal::InternalOperation => warn!("only servers send deleteContainer or createSession; use delete"),
             Refusal::Malformed => warn!("its request cannot be decoded, or has a null path; correct the client"),
             Refusal::TooManyIdentities => warn!("its connection has too many identities; use several connections"),
-            Refusal::ReplyTooLong => warn!("the reply exceeds its limit; read fewer nodes at once"),
+            Refusal::ReplyTooLong => warn!(
+                "the reply exceeds its limit; read fewer nodes at once, or list them with `corral-tool snapshot dump`"
+            ),
             Refusal::UnreadEvents => warn!("it does not read its watch events, so its connection is closed"),
             Refusal::WithheldWatches => {
                 warn!("too many watches wait for its login, so some miss their events; log in first")
+            }
+            // The sequencer logs it, because it knows the path.
+            Refusal::TreeFull => {}
+            Refusal::TooManyWatches => {
+                warn!("its watches take too much memory; remove some, or raise the memory limit")
+            }
+            Refusal::MemoryShortage => {
+                warn!(
+                    "it holds memory that others need, so its connection is closed; check it, or raise the memory limit"
+                )
+            }
+            Refusal::TooManySessions => {
+                warn!("there is no memory for another session; close sessions, delete nodes, or raise the memory limit")
             }
         }
     }

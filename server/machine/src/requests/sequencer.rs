@@ -5,14 +5,15 @@
 //! errors a client gets. A refused request becomes a txn too ([`Txn::Error`]). So it has a zxid, and its reply
 //! keeps its place in the order.
 //!
-//! **Invariants**: a txn depends only on the request, the tree and the txns sequenced before it. The same state
-//! and request give the same txn. A multi succeeds or fails as a whole, and a failed multi changes nothing.
+//! **Invariants**: a txn depends only on the request, the tree, its capacity and the txns sequenced before it. The same
+//! state and request give the same txn. A multi succeeds or fails as a whole, and a failed multi changes nothing.
 //!
 //! **Not here**: whether the session is alive (the replica checks this first), zxids (the replica passes them
 //! in), the log.
 
 use super::acl::AclError;
 use super::authorizer::Authorizer;
+use super::growth::{GrowthLimit, LOCK_BYTES_MAX, NodeKind};
 use super::keeper::NO_CHANGE;
 use super::outstanding::{NodeState, Outstanding, ParentUpdate};
 use super::prepared::{Action, Content, CreateOptions, Operation, PreparedWrite, PreparedWrites, Shape, Target};
@@ -23,9 +24,10 @@ use crate::mutation::{self, Mutation};
 use crate::options::{AccessOptions, SequencerOptions};
 use crate::requests::identity::Identities;
 use crate::traffic::namespaces::{Names, Namespaces};
+use crate::traffic::sampler::shortened;
 use corral_engine::Tree;
 use corral_engine::tree::quota::Quota;
-use corral_engine::tree::{BUILT_IN, CONFIG, Hint, path};
+use corral_engine::tree::{BUILT_IN, CONFIG, Hint, memory, path};
 use corral_proto::acl::perms;
 use corral_proto::jute::{StrList, put_string};
 use corral_proto::request::{Lifetime, PathVersion};
@@ -57,6 +59,7 @@ pub struct Sequencer {
     acl_growth_left: usize,
     search_work: usize,
     refusal: Option<Refusal>,
+    growth: GrowthLimit,
     quota_usage: QuotaUsage,
     quota_refusals: Namespaces,
     /// Memory for [`Sequencer::decode_and_sequence`], which is empty between its calls.
@@ -147,6 +150,7 @@ impl Sequencer {
             outstanding: Outstanding::new(options.digests),
             access: Authorizer::new(access),
             options,
+            growth: GrowthLimit::new(),
             quota_usage: QuotaUsage::default(),
             quota_refusals: Namespaces::default(),
             acl_growth_left: ACL_GROWTH_MAX,
@@ -177,6 +181,12 @@ impl Sequencer {
     /// Tells the sequencer that all txns up to `zxid` are applied to the tree.
     pub fn applied(&mut self, zxid: Zxid) {
         self.outstanding.applied(zxid);
+        self.growth.applied(zxid);
+    }
+
+    /// Sets the size up to which writes may grow the tree ([`Tree::memory`]).
+    pub fn set_capacity(&mut self, bytes: usize) {
+        self.growth.capacity = bytes;
     }
 
     pub fn outstanding(&self) -> &Outstanding {
@@ -316,6 +326,7 @@ impl Sequencer {
     ) -> R {
         let mut paths: Vec<String> = self.outstanding.ephemerals(tree, session).collect();
         paths.sort();
+        self.growth.on_close(session);
         if mutation::is_on(Mutation::ClosingTakesTheNodesOfOthers)
             && let Some(other) = tree.sessions().keys().find(|id| **id > session)
         {
@@ -331,14 +342,16 @@ impl Sequencer {
         then(txn, self.digest(tree, &txn))
     }
 
-    /// Deletes a node without children, and without permission checks.
-    fn delete_unchecked(&mut self, tree: &Tree, zxid: Zxid, path: &str) {
-        let (parent_path, _) = path::split(path).expect("the root is never deleted");
+    /// Deletes a node without children, and without permission checks. Returns its memory.
+    fn delete_unchecked(&mut self, tree: &Tree, zxid: Zxid, path: &str) -> usize {
+        let (parent_path, name) = path::split(path).expect("the root is never deleted");
         let parent = self.outstanding.get(tree, parent_path).expect("the node and its parent exist");
         let node = self.outstanding.get(tree, path).expect("the node and its parent exist");
+        let bytes = memory::of_node(name, node.data_len, &node.stat);
 
         self.unlink(tree, zxid, parent_path, parent);
         self.outstanding.remove(tree, zxid, path, node);
+        bytes
     }
 
     /// Removes one child from the state of the node at `path`.
@@ -403,6 +416,14 @@ impl Sequencer {
         let stat = StatPersisted::new(context.zxid, context.time_ms, owner);
         let node = NodeState::new(acl.clone(), stat, hint);
 
+        let bytes = memory_of(&path, request.content.data.map_or(0, <[u8]>::len), &stat)
+            + if before.created == 0 { memory::RARE_BYTES + parent_target.path.len() } else { 0 }
+            + if acl.list() == parent.acl.list() { 0 } else { tree.memory_of_acl(acl.list()) };
+        let is_empty = request.content.data.is_none_or(<[u8]>::is_empty);
+        let kind =
+            if is_empty && owner != context.session { NodeKind::Parent } else { kind_of(&stat, context.session) };
+        self.grow(tree, context, &path, bytes as isize, kind)?;
+
         let parent = ParentUpdate { path: parent_target.path, state: parent, stat_before: &before };
         self.outstanding.create(tree, context.zxid, parent, &path, node, request.content);
         let data = request.content.data;
@@ -461,6 +482,9 @@ impl Sequencer {
             return Err(ErrorCode::NotEmpty);
         }
 
+        let bytes = memory_of(request.node.path, node.data_len, &node.stat);
+        self.grow(tree, context, request.node.path, -(bytes as isize), kind_of(&node.stat, context.session))?;
+
         self.unlink(tree, context.zxid, parent_target.path, parent);
         self.outstanding.remove(tree, context.zxid, request.node.path, node);
         Ok(Decision::Ready(Txn::Delete { path: request.node.path }))
@@ -477,6 +501,10 @@ impl Sequencer {
         let data_len = request.content.data.map_or(0, <[u8]>::len);
         self.check_quota(tree, request.node.path, 0, data_len as i64 - node.data_len as i64)?;
         check_version(node.stat.version, expected)?;
+        if data_len != node.data_len {
+            let kind = kind_of(&node.stat, context.session);
+            self.grow(tree, context, request.node.path, data_len as isize - node.data_len as isize, kind)?;
+        }
 
         let version = next_version(node.stat.version);
         node.stat = StatPersisted { version, mzxid: context.zxid, mtime: context.time_ms, ..node.stat };
@@ -501,6 +529,15 @@ impl Sequencer {
         let before = node.stat;
         let version = next_version(before.aversion);
         node.stat.aversion = version;
+        let bytes = memory::of_node("", 0, &node.stat) + tree.memory_of_acl(acl.list());
+        self.grow(
+            tree,
+            context,
+            request.node.path,
+            bytes as isize - memory::of_node("", 0, &before) as isize,
+            NodeKind::Other,
+        )?;
+
         node.acl = acl.clone();
         self.outstanding.set_stat(tree, context.zxid, request.node.path, node, &before);
         Ok(Decision::SetAcl { path: request.node.path, acl, version })
@@ -525,6 +562,7 @@ impl Sequencer {
         self.outstanding.begin(tree);
         let result = self.sequence_writes(tree, context, writes, &mut budget, &mut parts);
         self.search_work += budget.spent();
+        self.growth.discard();
         self.outstanding.end(context.zxid, result.is_ok());
 
         match result {
@@ -545,6 +583,7 @@ impl Sequencer {
     ) -> Result<usize, MultiFailure> {
         let mut last_removal = None;
         let mut removed = 0;
+        let mut first_growth = None;
         for (index, write) in writes.enumerate() {
             let failure = |error| MultiFailure { index, error };
             if let Action::RemoveRecursive { limit } = write.action {
@@ -553,6 +592,9 @@ impl Sequencer {
             } else {
                 SubTxns::push(parts, &self.decide(tree, context, &write).map_err(failure)?.txn());
             }
+            if first_growth.is_none() && self.growth.is_growing() {
+                first_growth = Some((index, write.node.path));
+            }
         }
 
         if let Some(index) = last_removal
@@ -560,7 +602,39 @@ impl Sequencer {
         {
             return Err(MultiFailure { index, error: subtree::TOO_LARGE });
         }
+        let (index, path) = first_growth.unwrap_or_default();
+        self.admit_growth(tree, context, path).map_err(|error| MultiFailure { index, error })?;
         Ok(removed)
+    }
+
+    /// The last check of an operation that changes the memory of the tree by `bytes`. A multi is checked as a whole.
+    fn grow(
+        &mut self,
+        tree: &Tree,
+        context: TxnContext<'_>,
+        path: &str,
+        bytes: isize,
+        kind: NodeKind,
+    ) -> Result<(), ErrorCode> {
+        self.growth.add(bytes, if bytes > LOCK_BYTES_MAX as isize { NodeKind::Other } else { kind });
+        if self.outstanding.is_in_multi() { Ok(()) } else { self.admit_growth(tree, context, path) }
+    }
+
+    fn admit_growth(&mut self, tree: &Tree, context: TxnContext<'_>, path: &str) -> Result<(), ErrorCode> {
+        if self.growth.admit(tree, context.zxid, context.session) {
+            return Ok(());
+        }
+
+        self.refusal = Some(Refusal::TreeFull);
+        tracing::warn!(
+            "the tree is full, so session {} of a client at {} cannot write {:?}: the voter with the least memory holds \
+             {} MiB. Delete nodes (`corral-tool top` shows what grows), or raise that voter's memory limit",
+            context.session,
+            context.identities,
+            shortened(path.as_bytes()),
+            self.growth.capacity >> 20
+        );
+        Err(ErrorCode::QuotaExceeded)
     }
 
     /// Upper bound on the bytes of the parts of a multi that has a recursive removal.
@@ -630,7 +704,8 @@ impl Sequencer {
 
         let paths = subtree::collect(tree, &self.outstanding, root, limit, budget, authorize)?;
         for path in paths.iter().rev() {
-            self.delete_unchecked(tree, context.zxid, path);
+            let bytes = self.delete_unchecked(tree, context.zxid, path);
+            self.growth.add(-(bytes as isize), NodeKind::Other);
             SubTxns::push(parts, &Txn::Delete { path });
         }
         SubTxns::push(parts, &NO_CHANGE);
@@ -722,6 +797,14 @@ fn check_quota_limit(path: &str, unit: &str, usage: i64, increase: i64, soft: i6
         tracing::warn!("{path} exceeds its soft quota: {total} {unit}, limit {limit}; delete data or raise the quota");
     }
     Ok(())
+}
+
+fn kind_of(stat: &StatPersisted, session: SessionId) -> NodeKind {
+    if stat.owner == session { NodeKind::Lock } else { NodeKind::Other }
+}
+
+fn memory_of(path: &str, data_len: usize, stat: &StatPersisted) -> usize {
+    memory::of_node(path::split(path).map_or(path, |(_, name)| name), data_len, stat)
 }
 
 fn check_version(actual: i32, expected: i32) -> Result<(), ErrorCode> {

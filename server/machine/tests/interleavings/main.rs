@@ -26,7 +26,9 @@ mod sync;
 use client::Operation::{Get, GetAll, Ping, Set, SetAll, Sync, Watch};
 use corral_machine::mutation::Mutation::{self, *};
 // `event_loop` uses these modules by their paths in the library.
-use corral_machine::{budget, clients, coverage, mutation, options, replica, requests, stages, status, streaming};
+use corral_machine::{
+    budget, clients, coverage, memory, mutation, options, replica, requests, stages, status, streaming,
+};
 use libtest_mimic::{Arguments, Failed, Trial};
 use loom::sync::atomic::AtomicBool;
 use loom::thread;

@@ -204,6 +204,16 @@ pub(super) fn metrics(info: &ServerInfo, report: &ServerReport, listing: Listing
 
     all.push(health_conditions(info, report));
     all.extend(clients(report, replica));
+    if replica.tree_memory > replica.tree_capacity / 2 || listing == Listing::Complete {
+        all.extend([
+            gauge("tree_memory_bytes", "Memory of the nodes and sessions.", replica.tree_memory),
+            gauge(
+                "tree_capacity_bytes",
+                "Memory up to which this server lets writes grow the tree.",
+                replica.tree_capacity,
+            ),
+        ]);
+    }
     all.extend([
         gauge("pinned_threads", "Threads pinned to a dedicated CPU (cpu.pin).", info.host.processors.len()),
         gauge("busy_poll_us", "How long a core polls before it sleeps, in us.", info.host.busy_poll.as_micros()),

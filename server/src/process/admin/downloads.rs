@@ -194,7 +194,8 @@ impl Job<'_> {
 
         // A leader's tree may be ahead of its log.
         self.wait(|| shared.exchange.is_durable(end))?;
-        let changes = changes(&shared.info().segment_dir, start, end)?;
+        let bytes_max = shared.exchange.memory.shares().scaled(CHANGES_MAX);
+        let changes = changes(&shared.info().segment_dir, start, end, bytes_max)?;
 
         let mut out = PacedFile::create(dir, shared.config.snapshots.rate_limit)?;
         image.file.rewind().map_err(|error| write_error(dir, &error))?;
@@ -232,7 +233,7 @@ impl Job<'_> {
 }
 
 /// The encoded transactions after `start`, up to `end`.
-fn changes(dir: &Path, start: Zxid, end: Zxid) -> Result<Vec<Box<[u8]>>, String> {
+fn changes(dir: &Path, start: Zxid, end: Zxid, bytes_max: usize) -> Result<Vec<Box<[u8]>>, String> {
     if start == end {
         return Ok(Vec::new());
     }
@@ -242,7 +243,7 @@ fn changes(dir: &Path, start: Zxid, end: Zxid) -> Result<Vec<Box<[u8]>>, String>
     let mut txns = Vec::new();
     let mut bytes = 0;
     let mut keep = |zxid: Zxid, txn: &[u8]| {
-        if (start.0 + 1..=end.0).contains(&zxid.0) && bytes <= CHANGES_MAX {
+        if (start.0 + 1..=end.0).contains(&zxid.0) && bytes <= bytes_max {
             bytes += txn.len();
             txns.push(txn.into());
         }
@@ -257,8 +258,8 @@ fn changes(dir: &Path, start: Zxid, end: Zxid) -> Result<Vec<Box<[u8]>>, String>
         }
     }
 
-    if bytes > CHANGES_MAX {
-        let limit = CHANGES_MAX >> 20;
+    if bytes > bytes_max {
+        let limit = bytes_max >> 20;
         return Err(format!(
             "clients wrote more than {limit} MiB while the tree was read; try again under a lower write load"
         ));
@@ -347,15 +348,19 @@ mod tests {
             LogRange { sid, have, have_crc: None, upto, newest, continues: false }
         };
         let sent = |upto| read_log_range(dir.path(), range(upto), false, |_| Ok::<_, ()>(())).map(|walk| walk.sent());
-        assert_eq!(changes(dir.path(), Zxid(3), Zxid(9)).unwrap().len(), 6);
+        assert_eq!(changes(dir.path(), Zxid(3), Zxid(9), CHANGES_MAX).unwrap().len(), 6);
         assert!(matches!(sent(Zxid(9)), Ok(6)));
         let (_, path) = segment::list(dir.path()).unwrap().remove(0);
         // The header takes a block, and each batch another one.
         let offset = 7 * BlockSize::DEFAULT.bytes() as u64;
         File::options().write(true).open(&path).unwrap().write_all_at(b"damaged", offset + 70).unwrap();
-        assert_eq!(changes(dir.path(), Zxid(3), Zxid(6)).unwrap().len(), 3, "the corruption is behind this");
+        assert_eq!(
+            changes(dir.path(), Zxid(3), Zxid(6), CHANGES_MAX).unwrap().len(),
+            3,
+            "the corruption is behind this"
+        );
         let location = format!("{} is corrupt at offset {}", path.display(), offset + 64);
-        let why = changes(dir.path(), Zxid(3), Zxid(9)).unwrap_err();
+        let why = changes(dir.path(), Zxid(3), Zxid(9), CHANGES_MAX).unwrap_err();
         assert!(why.contains(&location), "{why}");
         match sent(Zxid(9)) {
             Err(StreamError::Lacking(why)) => assert!(why.contains(&location), "{why}"),

@@ -138,7 +138,7 @@ impl Http {
             self.accept(now);
             self.detect_protocol(shared);
             self.conns.retain_mut(|conn| conn.proceed(now, shared, &self.config, &self.readings, &mut self.downloads));
-            self.limit_memory();
+            self.limit_memory(shared.exchange.memory.shares().scaled(UNSENT_MAX));
         }
         Ok(())
     }
@@ -205,8 +205,8 @@ impl Http {
 
     /// Closes the oldest connections with a response until the rest is small enough. Those of the metrics port go
     /// first.
-    fn limit_memory(&mut self) {
-        while self.conns.iter().map(Conn::unsent).sum::<usize>() > UNSENT_MAX {
+    fn limit_memory(&mut self, bytes_max: usize) {
+        while self.conns.iter().map(Conn::unsent).sum::<usize>() > bytes_max {
             let mut sending = (0..self.conns.len()).filter(|nth| self.conns[*nth].unsent() > 0);
             let Some(oldest) = sending.next() else { return };
             if sending.next().is_none() {

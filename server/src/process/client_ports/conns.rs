@@ -7,6 +7,7 @@
 //! **Not here**: where they come from ([`crate::process::state::arrivals`]), a single socket ([`super::sockets`]), what
 //! frames mean ([`corral_machine::clients::worker`]), the loop ([`crate::process::core::event_loop`]).
 
+use super::kernel_memory::KernelMemory;
 use super::sockets::{ReadOutcome, SCRATCH, Socket, State};
 use crate::admin::report::ConnReport;
 use crate::admin::words;
@@ -42,6 +43,8 @@ pub(crate) type ProductionMachine = CoreMachine<Device, PeerSocket>;
 
 /// How long a client may take to read the remaining bytes of a closing connection.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for those in the kernel's send buffer.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Making this many bytes for a client can take a millisecond.
 const LONG_REPLY: usize = 256 << 10;
 
@@ -59,6 +62,7 @@ pub(crate) struct Conns {
     /// The slots of connections that wait for the reply to a four-letter word.
     replies: Vec<(u32, WordReply)>,
     scratch: Vec<u8>,
+    kernel_memory: KernelMemory,
     /// Connections to flush without an event. Between turns, those that have sent a chunk of their output.
     dirty: Vec<u32>,
     /// The time that writes spent in the `reply` stage.
@@ -106,6 +110,7 @@ impl Conns {
             unwatched: Vec::new(),
             replies: Vec::new(),
             scratch: vec![0; SCRATCH],
+            kernel_memory: KernelMemory::default(),
             dirty: Vec::new(),
             stages: Stages::default(),
             slowest: SlowestWrites::default(),
@@ -216,6 +221,40 @@ impl Conns {
         self.shared.release_connection(socket.remote.ip());
     }
 
+    /// Closes a connection with a reset, which discards its buffers in the kernel.
+    fn abort(&mut self, worker: &mut Worker, slot: u32) {
+        if let Some(socket) = &self.sockets[slot as usize] {
+            let _ = socket2::SockRef::from(socket.stream.socket()).set_linger(Some(Duration::ZERO));
+        }
+        self.close(worker, slot);
+    }
+
+    /// Closes a connection as soon as the kernel has sent its output.
+    fn finish(&mut self, worker: &mut Worker, slot: u32) {
+        let Some(socket) = self.sockets[slot as usize].as_mut() else { return };
+        if !self.kernel_memory.has_unsent(worker, socket, slot) {
+            return self.close(worker, slot);
+        }
+
+        if socket.state == State::Open {
+            socket.shut(Duration::ZERO);
+            worker.hang_up(slot);
+        }
+        socket.state = State::Lingering(self.shared.uptime() + LINGER_TIMEOUT);
+    }
+
+    /// Measures the buffers in the kernel, if that is due.
+    pub(crate) fn sweep(&mut self, worker: &mut Worker, now: Now) {
+        for slot in self.kernel_memory.take_due(worker, now.uptime) {
+            let Some(socket) = self.sockets[slot as usize].as_mut().filter(|socket| socket.is_due) else { continue };
+            socket.is_due = false;
+            self.kernel_memory.measure(worker, socket, slot);
+            if matches!(socket.state, State::Lingering(_)) && worker.socket_usage(slot).unsent == 0 {
+                self.close(worker, slot);
+            }
+        }
+    }
+
     pub(crate) fn event(&mut self, machine: &mut ProductionMachine, event: SocketEvent, now: Now) {
         let slot = event.number;
         if let Some(socket) = self.sockets.get_mut(slot as usize).and_then(Option::as_mut) {
@@ -243,6 +282,7 @@ impl Conns {
     pub(crate) fn has_work(&self, worker: &Worker) -> bool {
         // The last report may have come while this core was not asleep yet, so no wake-up was sent.
         !self.pending_reads.is_empty()
+            || worker.dirty() > 0
             || self.has_long_replies()
             || !self.shared.cores[self.core].shedding.is_empty()
             || self.replies.iter().any(|(slot, reply)| !worker.has_output(*slot) && reply.is_ready(&self.shared))
@@ -258,13 +298,16 @@ impl Conns {
     fn read(&mut self, machine: &mut ProductionMachine, slot: u32, now: Now) {
         let index = slot as usize;
         let Some(socket) = self.sockets[index].as_mut() else { return };
-        if let State::Draining(_) = socket.state {
-            if socket.drain(&mut self.scratch) {
-                self.close(&mut machine.clients.worker, slot);
+        if socket.state != State::Open {
+            if socket.drain(&mut self.scratch) && matches!(socket.state, State::Draining(_)) {
+                self.finish(&mut machine.clients.worker, slot);
             }
             return;
         }
         if socket.has_sent_word || !machine.clients.worker.wants_more(slot) {
+            if socket.readable {
+                self.kernel_memory.on_unread(&mut machine.clients.worker, socket, slot);
+            }
             return;
         }
 
@@ -274,11 +317,12 @@ impl Conns {
         socket.frames.set_limit(multi_read_max);
 
         // A worker that yields leaves complete frames behind. Reading further ahead would only make their buffer grow.
-        let has_backlog = kept >= SCRATCH && socket.frames.incoming().is_some_and(|len| kept >= 4 + len);
+        let limit = machine.clients.worker.read_limit(slot).min(SCRATCH);
+        let has_backlog = kept >= limit && socket.frames.incoming().is_some_and(|len| kept >= 4 + len);
         let mut chunk = 0..0;
         let mut ended = false;
         if kept < 4 + multi_read_max && !has_backlog && socket.readable {
-            match socket.read(&mut self.scratch) {
+            match socket.read(&mut self.scratch[..limit]) {
                 ReadOutcome::Bytes(start, len) => chunk = start..start + len,
                 ReadOutcome::Nothing => {}
                 ReadOutcome::End => ended = true,
@@ -290,6 +334,7 @@ impl Conns {
         }
 
         let sequences = machine.driver.as_ref().is_some_and(|driver| driver.replica.zab().leadership().is_some());
+        let received = chunk.len() as u64;
         let mut too_long = None;
         let fed = machine.run(now, |run| {
             let mut nth = 0;
@@ -326,7 +371,15 @@ impl Conns {
         if socket.fed
             && let Some(len) = socket.frames.incoming()
         {
-            if len > frame_max { worker.receives_oversized(slot, len) } else { worker.receives(slot, len) }
+            worker.receives(slot, len);
+        }
+
+        worker.update_socket(slot, |usage| {
+            usage.buffered = socket.frames.kept().len();
+            usage.transferred += received;
+        });
+        if socket.readable && !worker.wants_more(slot) {
+            self.kernel_memory.on_unread(worker, socket, slot);
         }
 
         if socket.readable || !socket.fed {
@@ -363,6 +416,9 @@ impl Conns {
 
     fn flush(&mut self, worker: &mut Worker, slot: u32, now: Now) {
         let Some(socket) = self.sockets.get_mut(slot as usize).and_then(Option::as_mut) else { return };
+        if worker.is_evicted(slot) {
+            return self.abort(worker, slot);
+        }
         let Some((out, closing)) = worker.output(slot, self.shared.uptime()) else { return };
         if socket.state != State::Open {
             return;
@@ -400,11 +456,12 @@ impl Conns {
             }
         }
         worker.sent(slot);
+        self.kernel_memory.on_written(worker, socket, slot, n);
 
         if closing && !unsent {
             socket.shut(now.uptime + DRAIN);
             if socket.drain(&mut self.scratch) {
-                self.close(worker, slot);
+                self.finish(worker, slot);
             }
         } else if !socket.listed && (socket.readable || !socket.frames.kept().is_empty()) {
             self.schedule_read(worker, slot);
@@ -416,7 +473,7 @@ impl Conns {
     fn close_if_ended(&mut self, worker: &mut Worker, slot: u32) {
         let Some(socket) = self.sockets[slot as usize].as_ref() else { return };
         if socket.ended && socket.fed && worker.is_idle(slot) {
-            self.close(worker, slot);
+            self.finish(worker, slot);
         }
     }
 
@@ -497,7 +554,7 @@ impl Conns {
         for slot in 0..self.sockets.len() as u32 {
             let Some(socket) = self.sockets[slot as usize].as_ref() else { continue };
             let late = match socket.state {
-                State::Draining(until) => now.uptime >= until,
+                State::Draining(until) | State::Lingering(until) => now.uptime >= until,
                 State::Open => {
                     let timeout_at =
                         worker.timeout_at(slot, socket.since, socket.half_closed || socket.ended, handshake_timeout);
@@ -505,8 +562,10 @@ impl Conns {
                     timeout_at.is_some_and(|at| read_until >= at) || socket.close_by.is_some_and(|by| now.uptime >= by)
                 }
             };
-            if late {
-                self.close(worker, slot);
+            if late && matches!(socket.state, State::Lingering(_)) {
+                self.abort(worker, slot);
+            } else if late {
+                self.finish(worker, slot);
             }
         }
     }
@@ -548,9 +607,9 @@ impl Conns {
         }
     }
 
-    /// When [`Conns::shed_next`] has something to do, even without an event.
-    pub(crate) fn deadline(&self) -> Option<Duration> {
-        self.shedding.as_ref().map(Part::deadline)
+    /// When [`Conns::shed_next`] or [`Conns::sweep`] has something to do, even without an event.
+    pub(crate) fn deadline(&self, worker: &Worker) -> Option<Duration> {
+        self.shedding.as_ref().map(Part::deadline).into_iter().chain(self.kernel_memory.deadline(worker)).min()
     }
 
     pub(crate) fn close_all(&mut self, worker: &mut Worker) {

@@ -1,6 +1,7 @@
 //! Client connections: the listening sockets, TLS handshakes, and the reads and writes of a core.
 
 pub(super) mod conns;
+mod kernel_memory;
 pub(super) mod listening;
 pub(super) mod rebinding;
 mod sockets;

@@ -55,6 +55,9 @@ pub(crate) struct Socket {
     pub(crate) has_sent_word: bool,
     /// The socket is on its core's list of sockets to read again.
     pub(crate) listed: bool,
+    /// The bytes that were written since its buffers in the kernel were measured, and whether that is due again.
+    pub(crate) unmeasured: usize,
+    pub(crate) is_due: bool,
     pub(crate) state: State,
 }
 
@@ -63,6 +66,9 @@ pub(crate) enum State {
     Open,
     /// This side is shut. Received bytes are discarded until the other side shuts too, or until this time.
     Draining(Duration),
+    /// Only the kernel's send buffer is left. The socket stays open until that is empty or until this time, because the
+    /// memory of a closed socket cannot be measured or freed.
+    Lingering(Duration),
 }
 
 enum Prefix {
@@ -104,6 +110,8 @@ impl Socket {
             close_by: None,
             has_sent_word: false,
             listed: false,
+            unmeasured: 0,
+            is_due: false,
             state: State::Open,
         }
     }

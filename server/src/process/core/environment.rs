@@ -3,7 +3,7 @@
 //!
 //! **Not here**: when this I/O happens ([`corral_machine::event_loop`]).
 
-use super::heap_trimmer::HeapTrimmer;
+use super::memory_upkeep::MemoryUpkeep;
 use super::peer_sockets::PeerSockets;
 use super::ring_watches::RingWatches;
 use crate::config::{Config, Members};
@@ -95,7 +95,7 @@ pub(crate) struct ThreadEnvironment {
 pub(crate) struct CoreZeroIo {
     jobs: HistoryThreads,
     directory_monitor: DirectoryMonitor,
-    heap_trimmer: HeapTrimmer,
+    memory_upkeep: MemoryUpkeep,
     peer_sockets: Option<PeerSockets>,
     /// Held as long as the server runs.
     _locks: Vec<DirectoryLock>,
@@ -116,13 +116,14 @@ impl CoreZeroIo {
 
         let jobs = HistoryThreads::start(shared, options.snapshots.clone())?;
         let directory_monitor = DirectoryMonitor::start(shared, &history)?;
-        let heap_trimmer = HeapTrimmer::start(shared)?;
+        let memory_upkeep = MemoryUpkeep::start(shared)?;
         let log = open_log(shared, &options.log, &recovered)?;
 
         let now = shared.now();
         let mut newest_txns = CommittedLog::keeping(config.commit_log_count, Bounds::PRODUCTION.recent_txns);
         let mut member_epochs = MemberEpochs { accepted: 0, current: 0, last: recovered.last };
         let mut replica = replica_options(config, false, now, seed, shared.cores.len());
+        replica.hold.changes_bytes_max = shared.exchange.memory.shares().scaled(replica.hold.changes_bytes_max);
         let mut epochs = None;
         let mut peer_sockets = None;
         if let Some(MemberStartup { mut members, epochs: mut own, newest, ports, handshake }) = membership {
@@ -154,13 +155,13 @@ impl CoreZeroIo {
         driver.identify(rand::make_rng::<rand::rngs::SmallRng>().random(), now.wall_ms);
         driver.load_secret(&shared.session_passwords, rand::make_rng::<rand::rngs::SmallRng>().random());
         driver.complete_restore(now);
-        Ok((driver, CoreZeroIo { jobs, directory_monitor, heap_trimmer, peer_sockets, _locks: locks }))
+        Ok((driver, CoreZeroIo { jobs, directory_monitor, memory_upkeep, peer_sockets, _locks: locks }))
     }
 
-    /// Starts the periodic work of other threads: a check of the directories, and a trim of the heap if one is due.
+    /// Starts the periodic work of other threads: a check of the directories, and of the memory.
     pub(crate) fn start_housekeeping(&mut self, driver: &ReplicaDriver<Device, PeerSocket>, now: Now) {
         self.directory_monitor.start_check(driver.history(), driver.log().segment_numbers(), now.uptime);
-        self.heap_trimmer.step();
+        self.memory_upkeep.step(driver.replica.is_serving());
     }
 
     /// Returns true if a check of the directories has ended.

@@ -154,6 +154,7 @@ impl Core {
             self.dispatch_events(&events, &mut ring_events, now);
             self.adopt_connections(now);
             self.environment.conns.resume_reads(&mut self.machine, now);
+            self.environment.conns.sweep(&mut self.machine.clients.worker, now);
             self.advance_logins(now);
             self.run_call(now);
 
@@ -287,8 +288,8 @@ impl Core {
     /// The uptime of the next turn if no event comes first.
     fn deadline(&self) -> Duration {
         let mut deadline = self.machine.deadline().min(self.next_housekeeping);
-        if let Some(shedding) = self.environment.conns.deadline() {
-            deadline = deadline.min(shedding);
+        if let Some(of_sockets) = self.environment.conns.deadline(&self.machine.clients.worker) {
+            deadline = deadline.min(of_sockets);
         }
         if self.shared.stopping() {
             deadline = deadline.min(self.shared.uptime() + STOP_STEP);

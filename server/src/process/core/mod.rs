@@ -4,8 +4,8 @@
 mod busy_poll;
 pub(super) mod environment;
 pub(super) mod event_loop;
-mod heap_trimmer;
 mod inspected;
+pub(super) mod memory_upkeep;
 mod peer_sockets;
 mod poller;
 mod ring_watches;

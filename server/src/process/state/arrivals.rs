@@ -89,6 +89,10 @@ const RESERVED_PER_CORE: u64 = 3;
 /// And for each member: its link, its election connections, a stream to a learner and its pending handshakes.
 const RESERVED_PER_MEMBER: u64 = 24;
 
+/// The memory of an idle connection, here and in the kernel.
+const CONNECTION_BYTES: usize = 4 << 10;
+const TLS_CONNECTION_BYTES: usize = 14 << 10;
+
 impl ServerState {
     /// The most client connections, and what sets that limit. If there are few descriptors, clients get half of the
     /// unused ones.
@@ -98,13 +102,14 @@ impl ServerState {
         let unused = self.unused_descriptors.load(Ordering::Relaxed);
         let descriptors = unused - reserved.min(unused / 2);
 
-        match self.config.max_cnxns.map(u64::from) {
-            Some(configured) if configured <= descriptors => (configured, "maxCnxns"),
-            _ => (descriptors, "the limit of open files"),
-        }
+        let bytes = if self.tls.is_some() { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
+        let memory = (self.exchange.memory.shares().connections() / bytes) as u64;
+        let configured = self.config.max_cnxns.map_or(u64::MAX, u64::from);
+        let limits = [(configured, "maxCnxns"), (descriptors, "the limit of open files"), (memory, "the memory limit")];
+        limits.into_iter().min_by_key(|(max, _)| *max).expect("there are three")
     }
 
-    fn open_conns(&self) -> u64 {
+    pub(crate) fn open_conns(&self) -> u64 {
         let handshaking = self.tls.as_ref().map_or(0, |tls| tls.stats.in_progress.load(Ordering::Relaxed));
         (self.cores.iter().map(CoreHandle::assigned).sum::<usize>() + handshaking) as u64
     }

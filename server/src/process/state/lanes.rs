@@ -190,8 +190,9 @@ impl LaneQueue {
     }
 
     /// Returns true if the running job should go on without waiting for its reader.
-    fn may_run_ahead(&self) -> bool {
-        self.backlog_bytes() < BACKLOG_MAX && self.waiting.lock().iter().any(Job::is_wanted)
+    fn may_run_ahead(&self, shared: &ServerState) -> bool {
+        self.backlog_bytes() < shared.exchange.memory.shares().scaled(BACKLOG_MAX)
+            && self.waiting.lock().iter().any(Job::is_wanted)
     }
 
     /// Waits for the next job. `None` if the server stops.
@@ -229,7 +230,7 @@ impl ChunkWriter<'_> {
             if self.chunks.len() < QUEUED_CHUNKS {
                 break Queued { bytes, is_last, backlog: None };
             }
-            if self.queue.may_run_ahead() {
+            if self.queue.may_run_ahead(self.shared) {
                 break Queued::compressed(&bytes, is_last, &self.queue.backlog)?;
             }
 

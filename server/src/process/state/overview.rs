@@ -41,6 +41,7 @@ impl ServerState {
         overview.client_ports.sort_unstable();
         overview.client_ports.dedup();
         if report.replica().mode().is_some() {
+            overview.tree_percent = Some(100 * report.replica().tree_memory / report.replica().tree_capacity.max(1));
             overview.tree = self.surveys.request(self);
             self.add_holders(&mut overview)?;
             self.mark_ended_sessions(overview.load.get_or_insert_default())?;

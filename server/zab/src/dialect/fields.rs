@@ -49,6 +49,10 @@ pub(super) const SUSPICION_TIMEOUT: &str = "corral-suspicion-timeout";
 pub(super) const TAKES_NOTICES: &str = "corral-takes-notices";
 pub(super) const UNHEARD: &str = "corral-unheard";
 
+// `LEADERINFO`, `ACKEPOCH` and heartbeats.
+pub(super) const TREE_CAPACITY: &str = "corral-tree-capacity";
+pub(super) const TREE_MEMORY: &str = "corral-tree-memory";
+
 // The other notices.
 pub(super) const CONFIRMATION: &str = "corral-confirmation";
 pub(super) const OPERATOR_NOTICE: &str = "corral-notice";

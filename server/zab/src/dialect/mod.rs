@@ -30,6 +30,7 @@ use crate::message::Message;
 use corral_proto::TreeDigest;
 use corral_proto::keeper::Features;
 use corral_proto::peer::PacketKind;
+use fields::{TREE_CAPACITY, TREE_MEMORY};
 
 /// The kind of a peer. A Corral release before 0.5.0 counts as ZooKeeper.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -41,6 +42,26 @@ pub enum Dialect {
     /// sessions, and lets only one connection write for a session. As a learner it answers clients only while such a
     /// confirmation lasts.
     Corral,
+}
+
+/// The memory of a member's tree, and what that may grow to, in bytes. A leader names the capacity of all voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TreeMemory {
+    pub used: u64,
+    pub capacity: u64,
+}
+
+impl TreeMemory {
+    /// Returns true if a Corral member sends it in this packet: before any data, and with each heartbeat.
+    #[inline]
+    pub fn is_carried_by(message: &Message) -> bool {
+        matches!(message.kind, PacketKind::LeaderInfo | PacketKind::AckEpoch) || message.is_heartbeat()
+    }
+
+    /// `None` if the sender reports no limit.
+    pub fn of(message: &Message) -> Option<TreeMemory> {
+        Some(TreeMemory { used: message.number(TREE_MEMORY)?, capacity: message.number(TREE_CAPACITY)? })
+    }
 }
 
 /// What the packets of a peer say about the state of its driver.
@@ -56,13 +77,16 @@ pub trait DriverState {
 
     /// The feature flags of ClickHouse Keeper whose writes a learner may forward.
     fn keeper_features(&self) -> Features;
+
+    /// `None` if this member has no memory limit.
+    fn tree_memory(&self) -> Option<TreeMemory>;
 }
 
 impl Message {
     /// Completes the packet of an [`Action::Send`](crate::Action::Send) with the state of the driver.
     #[inline]
     pub fn completed_by(self, driver: &impl DriverState) -> Message {
-        match self.kind {
+        let message = match self.kind {
             PacketKind::AckEpoch => {
                 Promise { holds_clients: driver.holds_clients(), ..Promise::default() }.attach(self)
             }
@@ -71,6 +95,13 @@ impl Message {
                 Heartbeat { excludes_zookeeper: driver.excludes_zookeeper(), ..Heartbeat::default() }.attach(self)
             }
             _ => self,
-        }
+        };
+
+        if TreeMemory::is_carried_by(&message) { message.with_tree_memory(driver.tree_memory()) } else { message }
+    }
+
+    pub fn with_tree_memory(self, memory: Option<TreeMemory>) -> Message {
+        let message = self.with_number(TREE_MEMORY, memory.map(|memory| memory.used));
+        message.with_number(TREE_CAPACITY, memory.map(|memory| memory.capacity))
     }
 }

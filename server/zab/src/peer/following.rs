@@ -315,6 +315,14 @@ impl ZabPeer {
         self.start_election(now, ElectionCause::History, &why, out);
     }
 
+    /// Leaves a leader whose tree this observer cannot hold, and tries again after a tick. It then requests a snapshot,
+    /// because the transactions that it has missed would lead through the large tree.
+    pub fn leave_for_lack_of_memory(&mut self, now: Duration, out: &mut Vec<Action>) {
+        self.needs_snapshot_from = Some(self.election.vote().leader);
+        self.pauses_until = now + self.options.tick;
+        self.start_election(now, ElectionCause::History, "the tree is too large for this observer", out);
+    }
+
     /// The log ends with `end`, and is fully applied.
     fn begin_at(&mut self, end: Zxid) {
         self.epochs.last = end;

@@ -242,6 +242,8 @@ pub struct ZabPeer {
     /// The leader whose `TRUNC` this member could not carry out. Only this leader is asked for a snapshot, because the
     /// request hides the end of the log, and any other leader has yet to compare that with its own.
     needs_snapshot_from: Option<ServerId>,
+    /// This member dials no leader before then.
+    pauses_until: Duration,
     fuzzy: FuzzySnapshot,
     log_state: LogState,
     commits_early: bool,
@@ -300,6 +302,7 @@ impl ZabPeer {
             is_lost: (options.is_lost || may_be_lost) && !mutation::is_on(Mutation::LostHistoriesVote),
             is_diverged: false,
             needs_snapshot_from: None,
+            pauses_until: Duration::ZERO,
             fuzzy: FuzzySnapshot::default(),
             log_state: LogState::default(),
             commits_early: false,
@@ -465,6 +468,14 @@ impl ZabPeer {
     /// What this peer leads. `None` if it does not.
     pub fn leadership(&self) -> Option<&Leadership> {
         if let Role::Leading(leading) = &self.role { Some(&leading.leadership) } else { None }
+    }
+
+    /// Limits the size of the committed transactions that are kept in memory.
+    pub fn limit_history(&mut self, bytes: usize) {
+        self.history.limit(bytes);
+        if let Some(leading) = self.role.leading_mut() {
+            leading.leadership.limit_history(bytes);
+        }
     }
 
     /// The state of the learners that this peer serves, as their leader or as an observer master.

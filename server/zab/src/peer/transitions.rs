@@ -499,8 +499,11 @@ impl ZabPeer {
             Some(timeout) if port == PeerPort::Quorum => now + timeout,
             _ => now + self.options.tick * self.options.connect_limit,
         };
-        self.role = Role::Connecting(Connecting { target: (member, port), tries: 0, again_at: None, since: now, by });
-        out.push(Action::Dial(member, port));
+        let again_at = (now < self.pauses_until).then_some(self.pauses_until);
+        self.role = Role::Connecting(Connecting { target: (member, port), tries: 0, again_at, since: now, by });
+        if again_at.is_none() {
+            out.push(Action::Dial(member, port));
+        }
     }
 
     fn start_leading(&mut self, now: Duration, out: &mut Vec<Action>) {

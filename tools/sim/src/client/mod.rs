@@ -17,6 +17,8 @@
 //! It competes for a lock (`lock`). Its ephemeral nodes are there as long as its session ([`super::world`] checks that
 //! they are not there longer).
 //!
+//! A full tree takes its deletions, and its lock unless its own session has used the reserve.
+//!
 //! Some clients accept a read-only server. Its tree must not change, and it must refuse writes. Some create one
 //! ephemeral node and then only send pings. In some runs, clients repeat the writes that a lost connection has left
 //! unanswered, or use the extensions of ClickHouse Keeper (`keeper`).
@@ -61,6 +63,8 @@ const PARENT: &str = "/parent";
 const CHILDREN: [&str; 3] = ["/parent/0", "/parent/1", "/parent/2"];
 /// A node that only failing multis create.
 pub(super) const NEVER_CREATED: &str = "/never-created";
+/// The prefix of the nodes of the largest size that stay.
+pub(super) const LEAKED: &str = "/large-";
 /// The time to live of TTL nodes, in ms.
 const MORTAL_MS: i64 = 40;
 const IN_FLIGHT_MAX: usize = 64;
@@ -81,6 +85,8 @@ enum Purpose {
     CreateTwins,
     /// Creates a node of the largest size that stays.
     Grow,
+    /// Creates an ephemeral node that is as large as a lock may be.
+    Hoard,
     SetTwins,
     GetTwins,
     /// A multi whose third operation fails, unless an earlier one does.
@@ -216,6 +222,10 @@ pub(super) struct Client {
     pub(super) promises: Vec<Promise>,
     old_writes: OldWrites,
     lock: LockState,
+    /// Its requests in this session that may have taken from the reserve of a full tree.
+    reserve_requests: u32,
+    /// The tree was too full for the own node of this session.
+    lacks_own: bool,
     pub(super) answers: u64,
     pub(super) extended_answers: u64,
     /// The ephemeral nodes of its session that were acknowledged, and the number of all that it has requested.
@@ -269,6 +279,8 @@ impl Client {
             promises: Vec::new(),
             old_writes: OldWrites::default(),
             lock: LockState::Free,
+            reserve_requests: 0,
+            lacks_own: false,
             reads_left: 0,
             answers: 0,
             extended_answers: 0,
@@ -381,8 +393,11 @@ impl Client {
         }
     }
 
-    /// Plans the creation of `nodes` nodes of the largest size.
+    /// Plans the creation of `nodes` nodes of the largest size. With memory limits, one client leaks ephemeral nodes.
     pub(super) fn plan_growth(&mut self, nodes: usize) {
+        if self.number == 0 && self.settings.has_memory_limits() && self.planned.is_empty() {
+            self.planned.extend(std::iter::repeat_n(Purpose::Hoard, 50 * nodes));
+        }
         self.planned.extend(std::iter::repeat_n(Purpose::Grow, nodes));
     }
 

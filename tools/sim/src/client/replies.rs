@@ -56,6 +56,8 @@ impl Client {
 
         if self.is_read_only {
             self.check_read_only_reply(op, header.zxid, error, response);
+        } else if error == Some(ErrorCode::QuotaExceeded) {
+            self.check_full_tree(&purpose);
         } else {
             self.check_reply(&purpose, error, response);
         }
@@ -123,6 +125,8 @@ impl Client {
             self.promises.push(Promise { path, acknowledged: 0, tried: 0 });
             self.old_writes = OldWrites::default();
             self.lock = LockState::Free;
+            self.reserve_requests = 0;
+            self.lacks_own = false;
             self.watches.clear();
             self.watches_children = false;
             self.ephemerals.clear();
@@ -156,6 +160,23 @@ impl Client {
 
         if let Some(Response::Multi(results)) = response {
             check_twins(&results);
+        }
+    }
+
+    /// Checks a write that the tree had no capacity for.
+    fn check_full_tree(&mut self, purpose: &Purpose) {
+        Probe::TreeFull.hit();
+        assert!(self.settings.has_memory_limits(), "memory: {purpose:?} is refused without a limit");
+        match purpose {
+            Purpose::CreateOwn => self.lacks_own = true,
+            Purpose::Lock(LockStep::Acquire) => {
+                assert!(self.reserve_requests >= 4, "memory: session {} gets no lock in a full tree", self.session);
+                self.lock = LockState::Free;
+            }
+            Purpose::Lock(_) | Purpose::Delete(_) | Purpose::ChangeChild(_, false) | Purpose::Close => {
+                panic!("memory: a full tree refuses {purpose:?}")
+            }
+            _ => {}
         }
     }
 

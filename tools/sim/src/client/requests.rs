@@ -41,6 +41,11 @@ impl Client {
         }
 
         self.requests += 1;
+        let is_parent =
+            matches!(purpose, Purpose::CreateParent | Purpose::ChangeChild(_, true) | Purpose::AutoDeleted(_));
+        if is_parent || matches!(purpose, Purpose::Hoard | Purpose::Ephemeral | Purpose::EphemeralChild) {
+            self.reserve_requests += 1;
+        }
         match purpose {
             Purpose::Ephemeral => self.ephemerals_tried += 1,
             Purpose::AutoDeleted(_) => self.mortals += 1,
@@ -85,9 +90,13 @@ impl Client {
                 Request::Create2(create(path, text.as_bytes(), 0))
             }
             Purpose::Grow => {
-                path = format!("/large-{}-{}", self.number, self.requests);
+                path = format!("{LEAKED}{}-{}", self.number, self.requests);
                 text = " ".repeat(self.settings.value_max);
                 Request::Create(create(&path, text.as_bytes(), 0))
+            }
+            Purpose::Hoard => {
+                path = format!("/hoarded-{}", self.requests);
+                Request::Create(create(&path, &[0; 1800], 1))
             }
             Purpose::Delete(path) => Request::Delete(PathVersion { path, version: -1 }),
             Purpose::CreateTwins => {
@@ -194,7 +203,7 @@ impl Client {
         }
 
         let promise = self.promises.last_mut().expect("it has a session");
-        let creates = promise.acknowledged == 0 && !self.is_read_only;
+        let creates = promise.acknowledged == 0 && !self.is_read_only && !self.lacks_own;
         if creates && !self.in_flight.iter().any(|request| matches!(request.purpose, Purpose::CreateOwn)) {
             promise.tried = promise.tried.max(1);
             return Purpose::CreateOwn;

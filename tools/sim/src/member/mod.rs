@@ -141,6 +141,7 @@ pub(super) struct SimulatedMember {
     pub(super) in_repair_until: Duration,
     /// It has lost power and does not run yet: it does not even refuse connections.
     pub(super) is_dark: bool,
+    pub(super) memory_limit: Option<usize>,
     pub(super) slow_until: Duration,
     /// Its disk completes no write until then.
     pub(super) hung_until: Duration,
@@ -215,6 +216,7 @@ impl SimulatedMember {
             kept_down_until: Duration::ZERO,
             in_repair_until: Duration::ZERO,
             is_dark: false,
+            memory_limit: settings.memory_limits.iter().copied().cycle().nth(index),
             slow_until: Duration::ZERO,
             hung_until: Duration::ZERO,
             random,
@@ -384,6 +386,9 @@ impl SimulatedMember {
         let wake_ups = Arc::new(WakeUps::new(is_contended));
         let filter = is_contended.then(|| WatchFilter::coarse(FINGERPRINT_BITS));
         let exchange = Arc::new(CoreExchange::new(Box::new(Shared(wake_ups.clone())), tree, cores, filter));
+        if let Some(limit) = self.memory_limit {
+            exchange.memory.set_limit(limit);
+        }
         let snapshots = SnapshotOptions {
             files: log_options.files.clone(),
             dir: snapshot_dir,

@@ -173,6 +173,15 @@ impl World {
                 continue;
             }
 
+            // A large frame arrives in parts, and its rest is read only once there is memory for it.
+            let is_large = |frame: &Vec<u8>| self.plan.settings.has_memory_limits() && frame.len() > 1 << 10;
+            if let Some(Some(frame)) = conn.unread.front()
+                && is_large(frame)
+                && machine.clients.worker.wants_more(slot)
+            {
+                machine.clients.worker.receives(slot, frame.len());
+            }
+
             if !conn.unread.is_empty() && machine.clients.worker.wants_more(slot) {
                 let applied = process.exchange.tree.read().last_applied();
                 let mut read_at_zxid = None;
@@ -186,12 +195,15 @@ impl World {
                         if was_open {
                             read_at_zxid = Some(applied);
                         }
-                        if flow.is_break() {
+                        if flow.is_break() || conn.unread.front().and_then(Option::as_ref).is_some_and(is_large) {
                             break;
                         }
                     }
                 });
                 drop(scope);
+                if self.plan.settings.has_memory_limits() {
+                    machine.clients.worker.update_socket(slot, |_| ());
+                }
 
                 let host = &self.clients[conn.client];
                 // A local session is in no tree, and may end with its connection.
@@ -318,8 +330,10 @@ impl World {
         let is_backpressured = conn.is_backpressured;
 
         let answers = frames.iter().flatten().filter(|frame| is_answer(frame));
+        // A worker polls for the memory that other cores return.
+        let may_wait = was_backpressured || self.plan.settings.has_memory_limits();
         assert!(
-            !by_timer || was_backpressured || answers.count() == 0,
+            !by_timer || may_wait || answers.count() == 0,
             "promptness: a reply has waited for nothing but a timer"
         );
 

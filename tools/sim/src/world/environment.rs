@@ -335,6 +335,9 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
                     // A leader whose epoch has run out logs its last batch when it no longer leads.
                     world.own_writes.proposes(entry, record);
                     world.expiries.proposes(entry, record);
+                    if leads {
+                        world.record_growth(index, zxid, record);
+                    }
                     world.logged(index, entry, leads);
                 }
             }

@@ -15,6 +15,7 @@
 //! - `drills`: lasting outages, replaced and cloned hosts, and edited files. `power_cuts`: logs without syncs.
 //! - `old_volumes`: rolled-back volumes, clones, and the members that a recovery has dropped.
 //! - `gray_failures`: silent and frozen hosts, and how soon the others replace a leader.
+//! - `memory_limits`: the size of the tree on members with little memory.
 //! - `script`: leads three members to a given synchronization.
 //!
 //! **Invariant**: the same plan gives the same events.
@@ -31,6 +32,7 @@ mod faults;
 mod gray_failures;
 mod links;
 mod membership;
+mod memory_limits;
 mod old_volumes;
 mod operator;
 mod power_cuts;
@@ -252,6 +254,7 @@ pub(super) struct World {
     live_sessions: LiveSessions,
     own_writes: failover::OwnWrites,
     expiries: expiries::Expiries,
+    memory_limits: memory_limits::MemoryLimits,
     /// What waits for paused processes and hung disks, each with the number of its member.
     stalled: Vec<(usize, Event)>,
     /// How long a client waits for a reply before it tries another server.
@@ -328,7 +331,7 @@ impl World {
             history: History::default(),
             counts: Counts::default(),
             is_weighted,
-            is_undisturbed: grows_into.is_none() && settings.epoch_max == u32::MAX,
+            is_undisturbed: grows_into.is_none() && settings.epoch_max == u32::MAX && !settings.has_memory_limits(),
             grows_into,
             faults_ended: false,
             crashes: Crashes::default(),
@@ -338,6 +341,7 @@ impl World {
             live_sessions: LiveSessions::new(&settings),
             own_writes: failover::OwnWrites::default(),
             expiries: expiries::Expiries::default(),
+            memory_limits: Default::default(),
             stalled: Vec::new(),
             client_timeout: settings.client_timeout,
             client_moves: settings.client_moves,
@@ -383,10 +387,12 @@ impl World {
     /// Ends all faults, and runs until the ensemble has settled.
     fn finish(&mut self) -> Counts {
         self.end_faults();
+        self.lift_memory_limits();
         self.settle();
         self.await_repairs();
         self.settle();
         self.check_end();
+        self.check_growth();
 
         // The clients send nothing but pings now, and their sessions must live. This takes many steps, so not all runs
         // do it.

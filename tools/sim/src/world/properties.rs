@@ -24,8 +24,8 @@ const STALENESS_SLACK: u32 = 2;
 const DEPOSED_LEADER_SLACK: u32 = 4;
 
 impl World {
-    /// Checks that a core with this number of client connections holds no more than each bound and its last items.
-    pub(super) fn check_bounds(&self, machine: &CoreMachine<SimulatedDisk, Pipe>, connections: usize) {
+    /// Checks that a core holds no more than each bound and its last items.
+    pub(super) fn check_bounds(&self, machine: &CoreMachine<SimulatedDisk, Pipe>) {
         let Settings { bounds, value_max, .. } = self.plan.settings;
         for BudgetState { what, bytes, max } in machine.budgets() {
             let last = match what {
@@ -35,8 +35,8 @@ impl World {
                 "backlog" => READ_MAX + READ_MAX / 2 + bounds.window() + 2 * (RECORD_MAX + value_max),
                 // The bound is enforced when a packet is queued. What was in flight then may have been committed since.
                 "learner" => bounds.window() + 2 * (RECORD_MAX + value_max),
-                // Every connection may still hand over the requests that it had read before the bound was reached.
-                "writes" => connections * (bounds.requests + ITEM_MAX + value_max),
+                // A buffer that doubles is charged afterwards, and each core may grant one item before it sees that.
+                "client_buffers" => max / 2 + 8 * (ITEM_MAX + value_max),
                 _ => ITEM_MAX + value_max,
             };
             assert!(bytes <= max + last, "bounds: {what} holds {bytes} bytes; the bound is {max}");

@@ -110,8 +110,9 @@ impl World {
             };
         }
 
-        environment.world.check_bounds(machine, environment.process.conns[core].len());
+        environment.world.check_bounds(machine);
         environment.world.check_memory(environment.process);
+        environment.world.check_observer(environment.process);
         let is_chunk_awaited = core == 0 && environment.world.queue_late_chunk(environment.process);
         assert!(machine.clients.worker.counters().misplaced_replies == 0, "R1: replies come in request order");
 

@@ -111,6 +111,11 @@ fn assert_reaches(probe: &str, few: u64, plan: fn(u64) -> Plan) {
 }
 
 #[test]
+fn members_with_unequal_memory_limits_stay_within_them() {
+    assert_reaches("TreeFull", 6, plans::with_memory_limits);
+}
+
+#[test]
 fn writes_of_many_segments_do_not_block_the_smallest_volume() {
     assert_reaches("LargeWriteWaitsForSpace", 4, plans::with_large_writes_on_small_volumes);
 }

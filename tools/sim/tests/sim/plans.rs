@@ -100,6 +100,32 @@ fn with_least_volume(settings: Settings) -> Settings {
     Settings { volume_bytes: Some(Bounds::volume_min(snapshot, settings.segment_bytes)), ..settings }
 }
 
+/// Clients leak nodes, while the leadership moves between three voters with unequal memory limits. The observer has
+/// less memory than the tree will take.
+pub(crate) fn with_memory_limits(seed: u64) -> Plan {
+    const KIB: usize = 1 << 10;
+    const LIMITS: [&[usize]; 3] = [
+        &[512 * KIB, 2048 * KIB, 1024 * KIB, 160 * KIB],
+        &[4096 * KIB, 512 * KIB, 1024 * KIB, 4096 * KIB],
+        &[2048 * KIB, 1024 * KIB, 512 * KIB, 160 * KIB],
+    ];
+    let round = |count: usize| {
+        let member = (seed as usize / 3 + count) % SIZE.servers;
+        let alone = Kind::Partition((0..4).map(|other| other == member).collect());
+        let kinds = [Kind::Transfer(member), Kind::Death(member), Kind::Transfer(member), alone, Kind::Burst(16)];
+        vec![(Kind::Growth(8), 0), (kinds[(seed as usize / 9 + count) % kinds.len()].clone(), 20 + seed % 7 * 40)]
+    };
+    let settings = Settings {
+        memory_limits: LIMITS[seed as usize % 3],
+        value_max: if seed.is_multiple_of(2) { 6 * KIB } else { 20 * KIB },
+        segment_bytes: 128 << 10,
+        has_equal_voters: true,
+        is_contended: seed.is_multiple_of(8),
+        ..Settings::PLAIN
+    };
+    Plan { settings, ..in_rounds(seed, Size { observers: 1, clients: 4, steps: 12_000, ..SIZE }, 300, round) }
+}
+
 /// A plan in which the operator requests `changes` in turn, each after the faults that `round` returns.
 fn with_changes(seed: u64, changes: &[Change], round: impl Fn(usize) -> Vec<(Kind, u64)>) -> Plan {
     let reconfig = Some(Reconfig { spares: 3, is_standalone_enabled: false, keeps_redundancy: false });
@@ -172,6 +198,13 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         Mutation::OnlyNamesAreDialed | Mutation::MisdirectedVotesAreCounted => with_stale_names(seed),
         Mutation::TheReserveIgnoresWaitingWrites => with_large_writes_on_small_volumes(seed),
         Mutation::UncommittedWritesTakeTheReserve => with_deposed_leaders_on_small_volumes(seed),
+        Mutation::FullTreesGrow
+        | Mutation::OutstandingGrowthIsIgnored
+        | Mutation::OnlyTheLeadersMemoryCounts
+        | Mutation::FullTreesRefuseEveryWrite
+        | Mutation::LocksHaveNoReserve
+        | Mutation::OneSessionTakesTheReserve
+        | Mutation::ObserversOutgrowTheirMemory => with_memory_limits(seed),
         Mutation::SnapshotsEndWithAnEpoch => with_slow_snapshots(seed),
         _ => plan_for_core(mutation, seed),
     }
@@ -571,11 +604,16 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
             };
             Some(in_rounds(seed, SIZE, 400, |count| vec![(Kind::Aimed(vec![first, second(count)]), 100)]))
         }
+        "TruncatedWholeLog" => targeted_plan("InterruptedTruncationCompleted", seed)
+            .map(|plan| Plan { settings: Settings { snapshot_after: 2, ..plan.settings }, ..plan }),
         // An observer has seen a change, and moves to a master whose slow disk has kept it from applying that.
         "NewerConfigurationRefused" => {
             let broken = |count| (0..4).map(move |more| (Kind::BrokenConnection((count + more) as u32), 0));
             let round = |count| broken(count).chain([(Kind::HungDisk((seed as usize + count / 4) % 3), 140)]).collect();
-            let plan = with_changes(seed, &[Change::Nothing], round);
+            let mut plan = with_changes(seed, &[Change::Nothing], round);
+            for fault in plan.faults.iter_mut().filter(|fault| matches!(fault.kind, Kind::BrokenConnection(_))) {
+                fault.at += Duration::from_millis(30 + fault.number as u64 % 6 * 15);
+            }
             let settings = Settings { has_observer_masters: true, ..plan.settings };
             Some(Plan { settings, size: Size { observers: 2, steps: 16_000, ..plan.size }, ..plan })
         }
@@ -589,6 +627,7 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
         "FallbackReachesLeader" | "FallbackReachesMember" | "MisdirectedConnectionClosed" => {
             Some(with_stale_names(seed))
         }
+        "TreeFull" => Some(with_memory_limits(seed)),
         "LargeWriteWaitsForSpace" => Some(with_large_writes_on_small_volumes(seed)),
         "SmallVolumeClosesWindow" | "UncommittedLogCovered" => Some(with_deposed_leaders_on_small_volumes(seed)),
         "LearnerLogLimit" => Some(plan_for(Mutation::SlowLearnersPinTheLog, seed)),

@@ -1,9 +1,10 @@
 //! The state of one client connection.
 
+use super::accounts::{Holdings, SMALL};
 use super::attribution::{Requester, SampledMultis};
 use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
-use super::piggyback::{WritesInFlight, has_small_reply};
+use super::piggyback::WritesInFlight;
 use super::queue::ByteQueue;
 use super::session_lease::SessionLease;
 use super::withheld::WithheldWatches;
@@ -241,10 +242,7 @@ pub(super) struct Conn {
     pub(super) budget: Budget,
     /// Length of the frame of which only a part has arrived. 0 if there is none.
     pub(super) receiving: usize,
-    /// The rest of that frame is not read yet ([`super::large_reads`]).
-    pub(super) waits_for_share: bool,
-    /// The bytes of its empty buffers that count as spare buffers of the core.
-    pub(super) kept: usize,
+    pub(super) holdings: Holdings,
     /// The session was active since the last report.
     pub(super) is_active: bool,
     /// The reply to the handshake has an automatic password, and the client has not shown yet that it has received it.
@@ -290,8 +288,7 @@ impl Conn {
             frames: ByteQueue::default(),
             budget: Budget::new(bounds.requests),
             receiving: 0,
-            waits_for_share: false,
-            kept: 0,
+            holdings: Holdings::default(),
             is_active: false,
             awaits_mark: false,
             opened_at: Duration::ZERO,
@@ -346,7 +343,7 @@ impl Conn {
         tree: Option<&Tree>,
         index: usize,
         kind: RequestKind,
-        is_admitted: impl Fn(Incoming<'_>) -> bool,
+        is_admitted: impl Fn(&Tree, Incoming<'_>) -> bool,
     ) -> bool {
         if self.has_sent_close {
             return false;
@@ -363,16 +360,15 @@ impl Conn {
         }
 
         let mut queued = self.waiting.range(self.sent..index).zip(split_frames(self.frames.rest()));
-        queued.all(|(request, frame)| self.piggybacked(tree, request, frame).is_some_and(&is_admitted))
+        queued.all(|(request, frame)| self.piggybacked(request, frame).is_some_and(|read| is_admitted(tree, read)))
     }
 
-    /// A queued request, if it is a read whose reply is small, even after the writes in flight.
-    fn piggybacked<'a>(&self, tree: &Tree, request: &PendingRequest, frame: &'a [u8]) -> Option<Incoming<'a>> {
+    /// A queued request, if it is a read whose reply the writes in flight cannot make large.
+    fn piggybacked<'a>(&self, request: &PendingRequest, frame: &'a [u8]) -> Option<Incoming<'a>> {
         let PendingRequest::Queued { kind: RequestKind::Read { .. }, xid, op: Some(op), .. } = *request else {
             return None;
         };
-        let read = Incoming { xid, op: Some(op), frame };
-        (!self.writes_in_flight.may_enlarge_reply(op) && has_small_reply(tree, op, read.body())).then_some(read)
+        (!self.writes_in_flight.may_enlarge_reply(op)).then_some(Incoming { xid, op: Some(op), frame })
     }
 
     /// Marks the queued reads before `index` as sent. Returns their bytes, without the length fields.
@@ -400,11 +396,6 @@ impl Conn {
         }
     }
 
-    /// Bytes of the requests that the replica has.
-    pub(super) fn sent_bytes(&self) -> usize {
-        self.waiting.iter().take(self.sent).map(PendingRequest::bytes).sum()
-    }
-
     /// The client has sent a request that keeps its session alive. Returns true if that was the first one after a
     /// silence of more than half of the session's timeout.
     #[inline]
@@ -418,19 +409,20 @@ impl Conn {
         !was_active && (self.awaits_mark || self.session.is_some_and(is_late))
     }
 
-    /// The capacity of its queues in bytes, if all are empty.
-    pub(super) fn idle_bytes(&self) -> Option<usize> {
+    pub(super) fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.out.rest().is_empty()
+    }
+
+    /// The capacity of its queues in bytes.
+    #[inline]
+    pub(super) fn buffer_bytes(&self) -> usize {
         fn bytes<T>(queue: &VecDeque<T>) -> usize {
             queue.capacity() * size_of::<T>()
         }
 
-        if !self.waiting.is_empty() || !self.out.rest().is_empty() {
-            return None;
-        }
-
         let requests = bytes(&self.waiting) + bytes(&self.audited) + bytes(&self.extended_writes);
         let paths = self.sent_paths.capacity() + self.sampled_multis.0.capacity();
-        Some(requests + self.out.capacity() + self.frames.capacity() + paths)
+        requests + self.out.capacity() + self.frames.capacity() + paths
     }
 
     pub(super) fn shrink(&mut self) {
@@ -457,6 +449,6 @@ impl Conn {
     /// Returns true if the client has too many unread replies. Its requests then wait until it reads.
     #[inline]
     pub(super) fn has_unread_replies(&self) -> bool {
-        self.out.rest().len() >= self.answers_max
+        self.out.rest().len() >= if self.holdings.is_throttled { self.answers_max.min(SMALL) } else { self.answers_max }
     }
 }

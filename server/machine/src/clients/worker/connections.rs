@@ -12,14 +12,16 @@
 //! **Not here**: when a request is executed ([`super::dispatch`]), when a socket is closed (`corral_server::process`),
 //! the end of its session ([`crate::replica`]).
 
+use super::accounts::{Charges, LONG_READ_FACTOR, Need, SMALL};
 use super::attribution::Attribution;
 use super::conn::{Conn, PendingRequest, Phase, RequestKind};
 use super::incoming::Incoming;
 use super::queue::SpareBuffers;
 use super::retry_queue::RetryQueue;
 use super::stats::{WorkerCounters, WorkerStats};
-use crate::budget::{Bounds, BudgetState, LargeRequests};
+use crate::budget::{Bounds, LargeRequests};
 use crate::clients::watch::Watches;
+use crate::memory::Account;
 use crate::requests::identity::Identities;
 use crate::requests::is_write;
 use crate::requests::refusal::Refusal;
@@ -31,10 +33,13 @@ use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, SessionId, Xid, Zxid};
 use slab::Slab;
 use std::ops::{Index, IndexMut};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The watches of a closed connection that are removed in one step. That takes about 0.1 ms.
 pub(super) const CLOSE_STEP: usize = 1024;
+/// Every idle connection may keep this many bytes, so that a ping allocates nothing.
+const IDLE_BYTES: usize = 512;
 
 pub(super) struct Connections {
     slots: Slab<Conn>,
@@ -46,6 +51,9 @@ pub(super) struct Connections {
     /// Connections that have output, must be closed, or may be read again.
     dirty: Vec<u32>,
     spare_buffers: SpareBuffers,
+    /// What was last charged for them.
+    spare_bytes: usize,
+    pub(super) charges: Charges,
     counters: WorkerCounters,
     stats: WorkerStats,
     /// A longer reply counts as a large one.
@@ -64,6 +72,8 @@ impl Connections {
             retries: RetryQueue::default(),
             dirty: Vec::new(),
             spare_buffers: SpareBuffers::new(spare_bytes_max),
+            spare_bytes: 0,
+            charges: Charges::new(Arc::default(), 1),
             counters: WorkerCounters::default(),
             stats: WorkerStats::default(),
             large_reply_bytes: usize::MAX,
@@ -121,8 +131,10 @@ impl Connections {
 
     /// Removes a connection that is gone, and the first [`CLOSE_STEP`] of its watches.
     pub(super) fn remove(&mut self, slot: u32, watches: &mut Watches, bounds: &Bounds) -> Conn {
+        self.release_memory(slot);
+        watches.write_off(slot);
         let are_watches_removed = watches.close(slot, CLOSE_STEP);
-        let mut conn = if are_watches_removed {
+        let conn = if are_watches_removed {
             self.slots.remove(slot as usize)
         } else {
             self.tombstones.push(slot);
@@ -134,7 +146,6 @@ impl Connections {
 
         self.unanswered.remove_all(&conn);
         self.stats.close(&conn);
-        self.spare_buffers.may_keep(&mut conn.kept, 0);
         conn
     }
 
@@ -172,17 +183,19 @@ impl Connections {
         if self.slots[slot as usize].receiving == 0 && self.admit(slot, len) {
             self.slots[slot as usize].receiving = len;
             self.unanswered.large.charge(len);
+            // By default, only a multiRead can be this large.
+            self.reserve(slot, Need::Request(if len > 2 << 20 { LONG_READ_FACTOR * len } else { len }));
         }
     }
 
-    /// Releases the reservation for a frame that is complete. Returns false if there was none.
+    /// Releases the reservation for a frame that is complete.
     #[inline]
-    pub(super) fn end_frame(&mut self, slot: u32) -> bool {
+    pub(super) fn end_frame(&mut self, slot: u32) {
         let reserved = std::mem::take(&mut self[slot].receiving);
         if reserved > 0 {
             self.unanswered.large.uncharge(reserved);
+            self[slot].holdings.request = 0;
         }
-        reserved > 0
     }
 
     pub(super) fn enqueue(&mut self, slot: u32, kind: RequestKind, request: Incoming<'_>, since: Duration) {
@@ -312,6 +325,22 @@ impl Connections {
             self.dirty.push(slot);
         }
         self.stats.record_latency(is_write(op), us);
+
+        if std::mem::take(&mut conn.holdings.reply) > 0 || conn.has_outgrown_charge() {
+            self.charge_spare_buffers();
+            self.recharge(slot);
+        }
+    }
+
+    #[inline]
+    pub(super) fn with_charges(&mut self, slot: u32) -> (&mut Conn, &mut Charges) {
+        (&mut self.slots[slot as usize], &mut self.charges)
+    }
+
+    #[inline]
+    fn charge_spare_buffers(&mut self) {
+        let bytes = self.spare_buffers.bytes();
+        self.charges.replace(Account::Buffers, std::mem::replace(&mut self.spare_bytes, bytes), bytes);
     }
 
     /// A connection, and the buffers that its output can borrow for a large reply.
@@ -348,21 +377,20 @@ impl Connections {
         Some(conn)
     }
 
-    /// Releases the memory of the output that the socket has taken. `was_oversized` says that the client has just read
-    /// an oversized reply, and `deferred_events` is the size of the events that wait outside of the output.
+    /// Releases the memory of the output that the socket has taken. `deferred_events` is the size of the events that
+    /// wait outside of the output.
     #[inline]
-    pub(super) fn on_sent(&mut self, slot: u32, was_oversized: bool, deferred_events: usize) {
+    pub(super) fn on_sent(&mut self, slot: u32, deferred_events: usize) {
         let conn = &mut self.slots[slot as usize];
-        self.spare_buffers.take_from(&mut conn.out);
-        if was_oversized {
-            conn.out.shrink();
-        }
-        if let Some(bytes) = conn.idle_bytes()
-            && !self.spare_buffers.may_keep(&mut conn.kept, bytes)
-        {
+        if self.charges.is_plentiful() {
+            self.spare_buffers.take_from(&mut conn.out);
+        } else if conn.out.rest().len() < SMALL && conn.buffer_bytes() > SMALL + 4 * conn.request_bytes() {
             conn.shrink();
         }
+        self.charge_spare_buffers();
+        self.recharge(slot);
 
+        let conn = &mut self.slots[slot as usize];
         // No more bytes of events can be unread than bytes in all.
         let unread = conn.out.rest().len() + deferred_events;
         let read = conn.events.charged().saturating_sub(unread);
@@ -376,16 +404,13 @@ impl Connections {
 
     pub(super) fn free_spare_buffers(&mut self) {
         self.spare_buffers.free();
-        for (_, conn) in &mut self.slots {
-            let kept = std::mem::take(&mut conn.kept);
-            if kept > 0 && conn.idle_bytes().is_some() {
-                conn.shrink();
-            }
-        }
-    }
+        self.charge_spare_buffers();
 
-    pub(super) fn spare_buffers_budget(&self) -> BudgetState {
-        self.spare_buffers.budget_state()
+        let idle = self.iter().filter(|(_, conn)| conn.is_idle() && conn.buffer_bytes() > IDLE_BYTES);
+        for slot in Vec::from_iter(idle.map(|(slot, _)| slot)) {
+            self[slot].shrink();
+            self.recharge(slot);
+        }
     }
 }
 

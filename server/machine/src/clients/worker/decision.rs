@@ -12,6 +12,7 @@
 use super::conn::{Conn, RequestKind};
 use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
+use super::piggyback::{has_small_reply, watch_flag};
 use super::{Port, WorkerOptions};
 use crate::mutation::{self, Mutation};
 use crate::requests::authorizer::Authorizer;
@@ -41,6 +42,7 @@ pub(super) enum Rejection {
     Throttled,
     /// An Apache leader would leave such a write without a reply.
     Malformed,
+    TooManyWatches,
     /// The early ACL check has failed.
     Denied(ErrorCode),
 }
@@ -65,6 +67,10 @@ pub(super) struct Situation<'a, P> {
     pub(super) offered: Features,
     /// The member is between two leaders.
     pub(super) is_holding: bool,
+    /// The client gets no further watches.
+    pub(super) refuses_watches: bool,
+    /// The largest reply to a read that may travel with a write, in bytes.
+    pub(super) piggybacked_max: usize,
     /// `None` unless this core holds the tree's lock.
     pub(super) tree: Option<&'a Tree>,
     pub(super) port: &'a P,
@@ -85,7 +91,10 @@ impl<P: Port> Situation<'_, P> {
 
         let kind = RequestKind::for_replica(request);
         let is_first = index == 0 || (mutation::is_on(Mutation::ReadsOvertakeWrites) && kind.is_none());
-        let is_admitted = |read: Incoming<'_>| self.check(read).is_ok();
+        let is_admitted = |tree: &Tree, read: Incoming<'_>| {
+            read.op.is_some_and(|op| has_small_reply(tree, op, read.body(), self.piggybacked_max))
+                && self.check(read).is_ok()
+        };
         if !is_first && !kind.is_some_and(|kind| conn.may_pass(tree, index, kind, is_admitted)) {
             return Decision::Wait;
         }
@@ -118,6 +127,11 @@ impl<P: Port> Situation<'_, P> {
             is_login || is_restoration || matches!(request.op, None | Some(OpCode::Ping | OpCode::CloseSession));
         if is_late && self.index == 0 && !is_exempt {
             return Err(Rejection::Throttled);
+        }
+
+        let sets_watch = |op| op == OpCode::AddWatch || watch_flag(op, request.body()) == Some(true);
+        if self.refuses_watches && request.op.is_some_and(sets_watch) {
+            return Err(Rejection::TooManyWatches);
         }
         Ok(())
     }

@@ -138,7 +138,7 @@ impl Worker {
         measure_reply(conn, attribution, now, delivery, reply);
         conn.sampled_multis.on_reply(xid);
         conn.on_reply(kind, bytes);
-        self.in_flight.on_reply(bytes);
+        self.in_flight -= 1;
         if matches!(kind, RequestKind::Read { sets_watch: true }) {
             // The watch itself follows in this delivery.
             self.watches.forget(conn.expected_watches.pop_front().expect("it was recorded with the read"));
@@ -257,6 +257,10 @@ impl Worker {
             let event = Operation { activity: Activity::Event, path: change.path.as_bytes() };
             self.conns.attribute(now, slot, Measure::Bytes, event, bytes);
             self.conns.mark_dirty(slot);
+            if self.conns[slot].has_outgrown_charge() {
+                self.conns.recharge(slot);
+                self.enforce_accounts();
+            }
         }
     }
 }

@@ -5,6 +5,7 @@
 //! **Not here**: the decision ([`super::decision`]), the content of replies ([`super::reads`]), the replica's results
 //! ([`super::deliver`]).
 
+use super::accounts::{Need, SMALL};
 use super::attribution::{REPLY_HEADER_BYTES, Requester, first_path};
 use super::conn::{Conn, PendingRequest, Phase, RequestKind};
 use super::decision::{Decision, DecodedWrite, Rejection, Situation};
@@ -18,6 +19,7 @@ use super::set_watches;
 use super::slices::LOOKUP_COST;
 use super::withheld::Restorer;
 use super::{Port, QUEUED_MAX, Worker, keeper, piggyback};
+use crate::memory::Account;
 use crate::mutation::{self, Mutation};
 use crate::requests::audit::{AuditedRequest, is_audited};
 use crate::requests::refusal::Refusal;
@@ -58,26 +60,21 @@ impl Worker {
             || conn.budget.is_full()
             // Only a ping can renew the lease of a client that has nothing but events to read.
             || conn.has_unread_replies() && !conn.awaits_lease
-            || conn.waits_for_share;
+            || conn.holdings.need.is_some()
+            || conn.holdings.is_throttled && conn.holdings.request == 0 && conn.request_bytes() > SMALL;
         accepts_frames && !is_full && !self.is_backpressured(conn) && !self.is_shutting_down
     }
 
     /// Returns true if the connection must wait, because the replica has too many requests.
     #[inline]
     fn is_backpressured(&self, conn: &Conn) -> bool {
-        self.in_flight.is_full() && !conn.waiting.is_empty()
+        self.in_flight >= self.options.outstanding_max && !conn.waiting.is_empty()
     }
 
     /// A part of a frame of this length has arrived. The connection is closed if it is a large request and there is no
-    /// capacity for another one.
+    /// capacity for another one (`largeRequestMaxBytes`). Otherwise the rest is read once there is memory for it.
     pub fn receives(&mut self, slot: u32, len: usize) {
         self.conns.begin_frame(slot, len);
-    }
-
-    /// Like [`Worker::receives`], for a frame above `jute.maxbuffer`. Its connection is not read until it has a share.
-    pub fn receives_oversized(&mut self, slot: u32, len: usize) {
-        self.large_reads.receives_oversized(&mut self.conns[slot], slot, len);
-        self.receives(slot, len);
     }
 
     /// Handles the next frame of a connection. Breaks if the worker wants no more frames of it for now, or if it
@@ -157,9 +154,7 @@ impl Worker {
 
     #[inline]
     fn count_frame(&mut self, slot: u32, frame: &[u8]) {
-        if self.conns.end_frame(slot) {
-            self.large_reads.received(slot);
-        }
+        self.conns.end_frame(slot);
         self.conns.counters_mut().received_bytes += 4 + frame.len() as u64;
     }
 
@@ -206,10 +201,10 @@ impl Worker {
         let candidate = Candidate { slot, index: conn.waiting.len(), since: now, request: Some(request) };
         match self.decide(Some(tree), port, now, candidate) {
             Decision::Send(write) => self.send(Some(tree), port, candidate, write),
-            Decision::Execute => self.execute(tree, now, now, slot, request),
+            Decision::Execute if self.reserve_reply(tree, candidate) => self.execute(tree, now, now, slot, request),
             Decision::Reject(why) => self.reject(tree, now, now, slot, request, why),
             Decision::WaitToFail => self.conns.enqueue(slot, RequestKind::Other, request, now),
-            wait @ (Decision::Wait | Decision::WaitForCapacity) => {
+            wait @ (Decision::Wait | Decision::WaitForCapacity | Decision::Execute) => {
                 self.conns.enqueue(slot, classify(request), request, now);
                 let conn = &mut self.conns[slot];
                 conn.waits_to_be_read |= conn.has_unread_replies();
@@ -230,8 +225,37 @@ impl Worker {
         let options = &self.options;
         let access = &self.access;
         let is_holding = self.is_holding();
-        Situation { request, index, since, now, conn, options, access, offered: self.features, is_holding, tree, port }
-            .decide(&mut self.decoded)
+        let is_tight = self.is_tight(Account::Buffers);
+        let piggybacked_max = self.conns.charges.piggybacked_max;
+        let situation = Situation {
+            request,
+            index,
+            since,
+            now,
+            conn,
+            options,
+            access,
+            offered: self.features,
+            is_holding,
+            refuses_watches: self.has_too_many_watches(slot),
+            piggybacked_max: if is_tight { 0 } else { piggybacked_max },
+            tree,
+            port,
+        };
+        situation.decide(&mut self.decoded)
+    }
+
+    /// Returns false if the reply to a request must wait for memory.
+    #[inline(always)]
+    fn reserve_reply(&mut self, tree: &Tree, Candidate { slot, index, request, .. }: Candidate<'_>) -> bool {
+        let conn = &self.conns[slot];
+        let is_short = conn.holdings.is_throttled || self.is_tight(Account::Buffers);
+        if !is_short && tree.longest_data() <= self.conns.charges.item_max {
+            return true;
+        }
+
+        let bytes = reads::expected_bytes(tree, request.unwrap_or_else(|| conn.queued_at(index)));
+        self.conns.reserve(slot, Need::Reply(bytes))
     }
 
     /// Answers a request that does not go to the replica.
@@ -301,6 +325,10 @@ impl Worker {
             Rejection::Throttled => {
                 self.conns.counters_mut().throttled += 1;
                 (tree.last_applied(), ErrorCode::ThrottledOp)
+            }
+            Rejection::TooManyWatches => {
+                self.conns.record_refusal(slot, Refusal::TooManyWatches);
+                (tree.last_applied(), ErrorCode::QuotaExceeded)
             }
             Rejection::Denied(error) => (Zxid::ZERO, error),
         };
@@ -475,7 +503,7 @@ impl Worker {
             conn.budget.uncharge(read_bytes + bytes);
         }
 
-        self.in_flight.on_send(read_count + 1, read_bytes + bytes);
+        self.in_flight += read_count + 1;
     }
 
     /// Continues with queued requests as far as possible. Breaks if the worker yields.
@@ -521,7 +549,8 @@ impl Worker {
                     continue;
                 }
                 Decision::Reject(why) => Some(why),
-                Decision::Execute => None,
+                Decision::Execute if self.reserve_reply(tree, candidate) => None,
+                Decision::Execute => return ControlFlow::Continue(()),
             };
 
             let conn = &mut self.conns[slot];

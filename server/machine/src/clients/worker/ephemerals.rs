@@ -13,12 +13,9 @@ use super::reads::{View, ephemerals_prefix};
 use super::slices::{LOOKUP_COST, SliceLimits};
 use corral_engine::tree::child_list::Progress;
 use corral_engine::tree::{ChangeRef, NodeId};
+use corral_proto::EventType;
 use corral_proto::jute::{put_string, string_len};
-use corral_proto::{ErrorCode, EventType};
 use std::collections::BTreeSet;
-
-/// Upper bound in bytes for the paths in the reply. A client with more can request them by prefix.
-const BYTES_MAX: usize = 64 << 20;
 
 pub(super) struct EphemeralScan {
     prefix: String,
@@ -37,6 +34,16 @@ impl EphemeralScan {
         EphemeralScan { prefix, cursor: NodeId::ROOT, paths: BTreeSet::new(), bytes: 0, created: Vec::new() }
     }
 
+    /// Discards the result so far.
+    pub(super) fn restart(&mut self) {
+        *self = EphemeralScan::new(Some(&self.prefix));
+    }
+
+    /// The memory of the result so far, and of its encoding.
+    pub(super) fn memory(&self) -> usize {
+        2 * self.bytes + 3 * size_of::<Box<str>>() * self.paths.len()
+    }
+
     pub(super) fn on_change(&mut self, change: ChangeRef<'_>) {
         if change.kind == EventType::NodeCreated && change.path.starts_with(&self.prefix) {
             self.created.push(change.path.into());
@@ -45,8 +52,8 @@ impl EphemeralScan {
         }
     }
 
-    /// Executes one slice. Fails if the reply would exceed [`BYTES_MAX`].
-    pub(super) fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
+    /// Executes one slice.
+    pub(super) fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Progress {
         let tree = view.tree;
         for path in std::mem::take(&mut self.created) {
             if tree.find(&path).is_some_and(|id| tree.stat(id).ephemeral_owner == view.session) {
@@ -70,7 +77,7 @@ impl EphemeralScan {
             }
         }
 
-        if self.bytes > BYTES_MAX { Err(ErrorCode::MarshallingError) } else { Ok(progress) }
+        progress
     }
 
     fn add(&mut self, path: Box<str>) {

@@ -15,6 +15,7 @@ use super::incoming::Incoming;
 use super::{Port, Worker};
 use crate::clients::session_passwords::Verdict;
 use crate::mutation::{self, Mutation};
+use crate::requests::refusal::Refusal;
 use crate::requests::session::Renewal;
 use crate::requests::session_mark::{is_marked, with_mark};
 use crate::traffic::activity::Activity;
@@ -71,6 +72,12 @@ impl Worker {
             return self.conns.hang_up(slot);
         }
 
+        if !is_renewal && !self.conns.charges.shares.admits_session(tree.sessions().len()) {
+            self.conns.record_refusal(slot, Refusal::TooManySessions);
+            return self.conns.hang_up(slot);
+        }
+
+        let conn = &mut self.conns[slot];
         let has_capacity = if is_renewal { port.has_capacity_to_renew() } else { port.has_capacity() };
         if !has_capacity {
             conn.phase = Phase::Queued;

@@ -130,7 +130,7 @@ impl Worker {
         let Phase::Open(session) = conn.phase else { return };
         let view = View { tree, access: &self.access, who: &conn.identities, session };
 
-        if multi.step(&view, self.slice.limits()) == Ok(Progress::Complete) {
+        if multi.step(&view, self.slice.limits(), usize::MAX) == Ok(Progress::Complete) {
             self.slice.charge(LOOKUP_COST * multi.read_count() + request.frame.len() + multi.encoded_len());
             multi.set_watches(&mut self.watches, slot);
             Query::Multi(Box::new(multi)).answer(&mut self.conns, now, since, slot, header);

@@ -4,9 +4,8 @@
 //! step.
 //!
 //! **Invariants**: a worker makes one list at a time, and the connections take turns; the requests behind a list wait
-//! for it; so do the events of later changes, because a client must know of a watch before it fires; a worker has at
-//! most one unsent reply above [`OVERSIZED`], and another list that reaches that size starts again once the client has
-//! read it or has timed out.
+//! for it; so do the events of later changes, because a client must know of a watch before it fires; a list that
+//! must wait for memory begins again afterwards.
 //!
 //! **Not here**: which names belong into the list ([`corral_engine::tree::child_list`]), shorter lists
 //! ([`super::reads`]), and those in a multiRead ([`super::multi_read`]).
@@ -30,8 +29,6 @@ use corral_proto::{ErrorCode, EventType, Jute, OpCode, ReplyHeader, Stat, Watche
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A reply with more bytes than this is oversized.
-const OVERSIZED: usize = 64 << 20;
 /// Upper bound in bytes for a reply without its stat. The protocol encodes the length of a frame as a signed 32-bit
 /// number.
 const FRAME_MAX: usize = i32::MAX as usize - Stat::LEN;
@@ -41,8 +38,6 @@ struct ListRequest {
     op: OpCode,
     path: String,
     watch: bool,
-    /// An earlier attempt has shown that the reply is oversized.
-    is_oversized: bool,
 }
 
 /// The list that is being made.
@@ -88,23 +83,15 @@ impl Listing {
     }
 }
 
-/// Limits for the size of a reply, in bytes.
-pub(super) struct SizeLimits {
-    pub(super) oversized: usize,
-    pub(super) frame_max: usize,
-}
-
 pub(super) struct LongLists {
     waiting: BTreeMap<u32, ListRequest>,
-    /// The requests with oversized replies that wait for `oversized` to be released.
+    /// The requests that wait for memory.
     blocked: BTreeMap<u32, ListRequest>,
     /// The slot at which the search for the next request begins.
     next_slot: u32,
     listing: Option<Listing>,
-    /// The connection whose output holds an oversized reply.
-    oversized: Option<u32>,
-    /// [`OVERSIZED`] and [`FRAME_MAX`], which tests lower.
-    pub(super) size_limits: SizeLimits,
+    /// [`FRAME_MAX`], which tests lower.
+    pub(super) frame_max: usize,
 }
 
 impl LongLists {
@@ -114,8 +101,7 @@ impl LongLists {
             blocked: BTreeMap::new(),
             next_slot: 0,
             listing: None,
-            oversized: None,
-            size_limits: SizeLimits { oversized: OVERSIZED, frame_max: FRAME_MAX },
+            frame_max: FRAME_MAX,
         }
     }
 
@@ -124,26 +110,19 @@ impl LongLists {
         self.listing.is_none() && self.waiting.is_empty()
     }
 
-    /// Returns true if a request waits for another connection to read its oversized reply.
+    /// Returns true if a request waits for memory.
     pub(super) fn has_blocked(&self) -> bool {
         !self.blocked.is_empty()
     }
 
-    /// The connection has read its replies, or is gone. Returns true if one of them was oversized.
-    pub(super) fn release(&mut self, slot: u32) -> bool {
-        if self.oversized != Some(slot) {
-            return false;
-        }
-
-        self.oversized = None;
-        self.waiting.append(&mut self.blocked);
-        self.next_slot = slot + 1;
-        true
+    /// A connection has got the memory for which it has waited.
+    pub(super) fn resume(&mut self, slot: u32) {
+        self.waiting.extend(self.blocked.remove_entry(&slot));
     }
 
     /// Lets the request of a connection wait for its turn.
     pub(super) fn push(&mut self, slot: u32, xid: Xid, op: OpCode, read: PathWatch<'_>) {
-        let request = ListRequest { xid, op, path: read.path.to_owned(), watch: read.watch, is_oversized: false };
+        let request = ListRequest { xid, op, path: read.path.to_owned(), watch: read.watch };
         let previous = self.waiting.insert(slot, request);
         assert!(previous.is_none(), "nothing passes a long list");
     }
@@ -158,7 +137,6 @@ impl LongLists {
     pub(super) fn close(&mut self, slot: u32) {
         self.waiting.remove(&slot);
         self.blocked.remove(&slot);
-        self.release(slot);
         self.listing.take_if(|listing| listing.slot == slot);
     }
 
@@ -190,10 +168,10 @@ impl LongLists {
         let progress = listing.children.step(tree, limits.children, &mut listing.frame);
 
         let bytes = listing.frame.len() - listing.headroom;
-        let is_oversized = bytes > self.size_limits.oversized;
-        let is_too_long = bytes > self.size_limits.frame_max;
-        let is_blocked = is_oversized && self.oversized.is_some();
-        if progress == Progress::Partial && !is_too_long && !is_blocked {
+        let is_too_long = bytes > self.frame_max.min(conns.charges.shares.oversized());
+        let is_open = matches!(conns[listing.slot].phase, Phase::Open(_));
+        let is_blocked = is_open && !is_too_long && !conns.grow_reply(listing.slot, bytes);
+        if progress == Progress::Partial && is_open && !is_too_long && !is_blocked {
             self.listing = Some(listing);
             return;
         }
@@ -205,9 +183,9 @@ impl LongLists {
             watches.remove(slot, path, WatcherType::Children);
         }
         if is_blocked {
-            // The other lists of this worker must not wait for the slow reader.
+            // The other lists of this worker must not wait with it.
             listing.release_events(conns, watches);
-            self.blocked.insert(slot, ListRequest { is_oversized, ..listing.request });
+            self.blocked.insert(slot, listing.request);
             return;
         }
 
@@ -230,9 +208,6 @@ impl LongLists {
         }
         end_frame(&mut frame[headroom..]);
 
-        if is_oversized {
-            self.oversized = Some(slot);
-        }
         conns.attribute_read(
             now,
             slot,
@@ -246,8 +221,7 @@ impl LongLists {
         conns[slot].out.extend(events.rest());
     }
 
-    /// Begins the list whose turn it is. `None` if there is none, or if its request is blocked or needs no list any
-    /// more.
+    /// Begins the list whose turn it is. `None` if there is none, or if its request needs no list any more.
     fn begin_listing(
         &mut self,
         tree: &Tree,
@@ -257,11 +231,6 @@ impl LongLists {
         now: Duration,
     ) -> Option<Listing> {
         let (slot, request) = self.pop()?;
-        if request.is_oversized && self.oversized.is_some() {
-            self.blocked.insert(slot, request);
-            return None;
-        }
-
         let ListRequest { xid, op, ref path, watch, .. } = request;
         let zxid = tree.last_applied();
         let conn = &conns[slot];

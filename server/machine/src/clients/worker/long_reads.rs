@@ -3,8 +3,9 @@
 //! Such a reply reflects the tree at its last slice. The events of earlier changes are sent as usual, and so precede it
 //! (R3).
 //!
-//! **Invariants**: a worker executes one such request at a time, in the order of arrival unless one waits for memory;
-//! the requests behind it on its connection wait; no delivery comes between its last slice and its reply.
+//! **Invariants**: a worker executes one such request at a time, in the order of arrival; one that must wait for
+//! memory begins again afterwards; the requests behind it on its connection wait; no delivery comes between its last
+//! slice and its reply.
 //!
 //! **Not here**: the slices ([`super::multi_read`], [`super::ephemerals`]), getChildren ([`super::long_lists`]).
 
@@ -12,7 +13,6 @@ use super::attribution::REPLY_HEADER_BYTES;
 use super::conn::Phase;
 use super::connections::Connections;
 use super::ephemerals::EphemeralScan;
-use super::large_reads::{LARGE, LargeReads, Share};
 use super::multi_read::MultiRead;
 use super::reads::View;
 use super::slices::SliceLimits;
@@ -24,8 +24,13 @@ use corral_engine::tree::ChangeRef;
 use corral_engine::tree::child_list::Progress;
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, Jute, OpCode, ReplyHeader, Zxid};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
+
+/// The most memory of a read beside twice that of the tree. A small request can name the same node thousands of times.
+const BEYOND_TREE_MAX: usize = 129 << 20;
+/// A slice ends when the reply has outgrown its reservation by this many bytes.
+const UNRESERVED_MAX: usize = 1 << 20;
 
 /// The request of a long read, and its result so far.
 pub(super) enum Query {
@@ -34,18 +39,24 @@ pub(super) enum Query {
 }
 
 impl Query {
-    fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
+    fn step(&mut self, view: &View<'_>, limits: SliceLimits, memory_max: usize) -> Result<Progress, ErrorCode> {
         match self {
-            Query::Multi(multi) => multi.step(view, limits),
-            Query::Ephemerals(scan) => scan.step(view, limits),
+            Query::Multi(multi) => multi.step(view, limits, memory_max),
+            Query::Ephemerals(scan) => Ok(scan.step(view, limits)),
         }
     }
 
-    /// About the size of its result so far.
-    fn bytes(&self) -> usize {
+    fn memory(&self) -> usize {
         match self {
-            Query::Multi(multi) => multi.payload(),
-            Query::Ephemerals(scan) => scan.encoded_len(),
+            Query::Multi(multi) => multi.memory(),
+            Query::Ephemerals(scan) => scan.memory(),
+        }
+    }
+
+    fn restart(&mut self) {
+        match self {
+            Query::Multi(multi) => multi.restart(),
+            Query::Ephemerals(scan) => scan.restart(),
         }
     }
 
@@ -94,85 +105,45 @@ impl Query {
     }
 }
 
-struct LongRead {
-    slot: u32,
-    query: Query,
-    /// Its share of the budget for replies, once it is large.
-    share: Option<Share>,
-    /// Its right to an oversized reply, once it needs that.
-    oversized: Option<Share>,
-    /// It has given up the share of its request, while it waited for that right.
-    has_released_request: bool,
-    /// How its last slice ended, and the zxid of the tree at that time.
-    outcome: Option<(Result<Progress, ErrorCode>, Zxid)>,
-}
-
-impl LongRead {
-    fn has_share(&self) -> bool {
-        self.share.is_some() || self.oversized.is_some()
-    }
-
-    fn can_continue(&self) -> bool {
-        self.share.iter().chain(&self.oversized).all(Share::is_granted)
-    }
-}
-
-/// The long reads of one worker. Only the first one has begun, and those directly behind it that have requested a
-/// share.
+/// The long reads of one worker, each with its connection. Only the first one has begun.
 #[derive(Default)]
 pub(super) struct LongReads {
-    queue: VecDeque<LongRead>,
+    queue: VecDeque<(u32, Query)>,
+    /// Those that wait for memory.
+    blocked: BTreeMap<u32, Query>,
+    /// How the last slice of the first one has ended, and the zxid of the tree at that time.
+    outcome: Option<(Result<Progress, ErrorCode>, Zxid)>,
 }
 
 impl LongReads {
     pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+        self.queue.is_empty() && self.blocked.is_empty()
     }
 
-    /// Returns true if there is a read that does not wait for its share.
     pub(super) fn can_continue(&self) -> bool {
-        self.queue.iter().any(LongRead::can_continue)
-    }
-
-    pub(super) fn has_share(&self) -> bool {
-        self.queue.iter().any(LongRead::has_share)
+        !self.queue.is_empty()
     }
 
     pub(super) fn push(&mut self, slot: u32, query: Query) {
-        self.queue.push_back(LongRead {
-            slot,
-            query,
-            share: None,
-            oversized: None,
-            has_released_request: false,
-            outcome: None,
-        });
+        self.queue.push_back((slot, query));
     }
 
-    /// Moves the first read that can continue to the front, and returns it.
-    fn schedule_next(&mut self) -> Option<&mut LongRead> {
-        let index = self.queue.iter().position(LongRead::can_continue)?;
-        let read = self.queue.remove(index)?;
-        self.queue.push_front(read);
-        self.queue.front_mut()
+    /// A connection has got the memory for which it has waited.
+    pub(super) fn resume(&mut self, slot: u32) {
+        self.queue.extend(self.blocked.remove_entry(&slot));
     }
 
     /// Drops the request of a connection that is gone.
     pub(super) fn close(&mut self, slot: u32) {
-        self.queue.retain(|read| read.slot != slot);
+        self.queue.retain(|(own, _)| *own != slot);
+        self.blocked.remove(&slot);
     }
 
     pub(super) fn on_change(&mut self, change: ChangeRef<'_>) {
-        for (index, read) in self.queue.iter_mut().enumerate() {
-            let has_begun = index == 0 || read.has_share();
-            if !has_begun {
-                break;
-            }
-
-            match &mut read.query {
-                Query::Multi(multi) => multi.on_change(change),
-                Query::Ephemerals(scan) => scan.on_change(change),
-            }
+        match self.queue.front_mut() {
+            Some((_, Query::Multi(multi))) => multi.on_change(change),
+            Some((_, Query::Ephemerals(scan))) => scan.on_change(change),
+            None => {}
         }
     }
 
@@ -182,64 +153,42 @@ impl LongReads {
         tree: &Tree,
         access: &Authorizer,
         limits: SliceLimits,
-        conns: &Connections,
+        conns: &mut Connections,
         watches: &mut Watches,
-        large_reads: &mut LargeReads,
     ) {
-        let Some(read) = self.schedule_next() else { return };
-        let conn = &conns[read.slot];
-        let progress = match conn.phase {
+        let Some(&mut (slot, ref mut query)) = self.queue.front_mut() else { return };
+        let conn = &conns[slot];
+        let mut progress = match conn.phase {
             Phase::Open(session) => {
                 let view = View { tree, access, who: &conn.identities, session };
-                read.query.step(&view, limits)
+                query.step(&view, limits, conn.holdings.reply + UNRESERVED_MAX)
             }
             _ => Ok(Progress::Lost),
         };
 
-        if progress == Ok(Progress::Complete)
-            && let Query::Multi(multi) = &read.query
-        {
-            multi.set_watches(watches, read.slot);
+        // The length of a frame is a signed 32-bit number, and the reply is half of the memory.
+        let memory_max = (BEYOND_TREE_MAX + 2 * tree.bytes() as usize).min(2 * (i32::MAX as usize - UNRESERVED_MAX));
+        if query.memory() > memory_max.min(conns.charges.shares.oversized()) {
+            progress = progress.and(Err(ErrorCode::MarshallingError));
         }
-
-        if progress == Err(ErrorCode::MarshallingError)
-            && let Query::Multi(multi) = &mut read.query
-            && read.oversized.is_none()
-        {
-            multi.allow_oversized(tree.bytes());
-            let share = read.oversized.insert(large_reads.request_oversized());
-            if !share.is_granted() {
-                // It may wait for a slow client, so it keeps no memory from the others.
-                multi.restart();
-                read.share = None;
-                read.has_released_request = true;
-                large_reads.answered(read.slot);
-            }
+        if matches!(progress, Ok(Progress::Partial | Progress::Complete)) && !conns.grow_reply(slot, query.memory()) {
+            query.restart();
+            self.blocked.extend(self.queue.pop_front());
             return;
         }
 
-        let is_finished = progress != Ok(Progress::Partial);
-        read.outcome = is_finished.then(|| (progress, tree.last_applied()));
-        if !is_finished && read.query.bytes() > LARGE && read.share.is_none() {
-            read.share = Some(large_reads.request_reply());
+        if progress == Ok(Progress::Complete)
+            && let Query::Multi(multi) = query
+        {
+            multi.set_watches(watches, slot);
         }
+        self.outcome = (progress != Ok(Progress::Partial)).then(|| (progress, tree.last_applied()));
     }
 
     /// Answers the read that [`LongReads::step`] has completed, if any.
-    pub(super) fn finish(&mut self, conns: &mut Connections, large_reads: &mut LargeReads, now: Duration) {
-        let finished = self.queue.pop_front_if(|read| read.outcome.is_some());
-        let Some(LongRead { slot, query, share, oversized, has_released_request, outcome: Some((progress, zxid)) }) =
-            finished
-        else {
-            return;
-        };
-
-        if !has_released_request {
-            large_reads.answered(slot);
-        }
-        if let Some(share) = oversized.or(share) {
-            large_reads.sends(slot, share, query.bytes());
-        }
+    pub(super) fn finish(&mut self, conns: &mut Connections, now: Duration) {
+        let Some((progress, zxid)) = self.outcome.take() else { return };
+        let (slot, query) = self.queue.pop_front().expect("the first read has the outcome");
 
         let Some((xid, since)) = conns.end_deferral(slot) else { return };
         let header = ReplyHeader { xid, zxid, error: 0 };

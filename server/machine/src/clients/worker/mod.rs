@@ -15,31 +15,31 @@
 //! - A read sees every earlier write of its connection and no later one.
 //! - Before the reply to a read, the client gets all events up to the state that the read saw. For this, the
 //!   caller passes in all queued deliveries *after* it has locked the tree and *before* it passes in frames.
-//! - The memory for one connection is bounded ([`QUEUED_MAX`], [`Bounds`]). At the bound its socket is not
-//!   read, and received requests wait. A client that does not read its events is disconnected. Its session
-//!   lives on, and after a reconnect the client learns what it has missed. (Apache's servers keep all
-//!   events.)
+//! - The memory for one connection is bounded ([`QUEUED_MAX`], [`Bounds`]), and so is that of all together
+//!   (`charges`). At a bound its socket is not read, and received requests wait. A client that does not read its
+//!   events is disconnected. Its session lives on, and after a reconnect the client learns what it has missed.
 //! - During a graceful shutdown no connection is read, and a request that the worker has accepted for a session gets
 //!   its reply before the connection is closed.
 //!
 //! **Not here**: sockets and frame limits (`corral_server::process`), how writes are carried out
 //! ([`crate::replica`]), four-letter words.
 
+mod accounts;
 mod activity;
 mod attribution;
+mod charges;
 mod conn;
 mod connections;
 mod decision;
 mod deliver;
 mod dispatch;
 mod ephemerals;
+mod eviction;
 mod extended_writes;
 mod handshake;
 mod hold;
-mod in_flight;
 mod incoming;
 mod keeper;
-mod large_reads;
 mod login;
 mod long_lists;
 mod long_reads;
@@ -56,9 +56,9 @@ mod stats;
 mod timeouts;
 mod withheld;
 
+pub use accounts::{SMALL, SocketUsage};
 pub use conn::{ConnCounters, UnsentReplies};
 pub use keeper::is_multi_read;
-pub use large_reads::ReadBudgets;
 pub use login::{LoginOptions, LoginStep, LoginStepDone};
 pub use piggyback::answer_piggybacked;
 pub use queue::ByteQueue;
@@ -70,6 +70,7 @@ use crate::budget::{Bounds, BudgetState, LargeRequests};
 use crate::clients::session_passwords::SessionPasswords;
 use crate::clients::watch::Watches;
 use crate::clients::watch_filter::{FilterEntries, Interest};
+use crate::memory::{Account, MemoryBudget};
 use crate::options::{AccessOptions, MultiReadLimits};
 use crate::requests::WriteRequest;
 use crate::requests::authorizer::Authorizer;
@@ -80,6 +81,7 @@ use crate::stages::client::Client;
 use crate::traffic::errors::Errors;
 use crate::traffic::namespaces::{Names, Namespaces};
 use crate::traffic::sampler::Samples;
+use accounts::Charges;
 pub use activity::ActiveSessions;
 use activity::SessionActivity;
 use attribution::Attribution;
@@ -89,14 +91,13 @@ use corral_engine::Tree;
 use corral_proto::keeper::Features;
 use corral_proto::{SessionId, Xid, Zxid};
 use hold::Hold;
-use in_flight::InFlight;
-use large_reads::LargeReads;
 use login::{AuthExchange, Logins};
 use long_lists::LongLists;
 use long_reads::LongReads;
 use restorations::Restorations;
 use slices::ReadSlice;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Upper bound for the unanswered requests of one connection.
@@ -172,9 +173,12 @@ pub struct Worker {
     long_lists: LongLists,
     long_reads: LongReads,
     restorations: Restorations,
-    large_reads: LargeReads,
     slice: ReadSlice,
-    in_flight: InFlight,
+    /// The requests that the replica has. Queued ones do not count, so a client that reads slowly holds up no other.
+    in_flight: usize,
+    /// When memory was last reviewed, and when stalled clients are next looked for.
+    reviewed_at: Duration,
+    next_scan: Duration,
     /// The operations of the write that is being handed over.
     decoded: PreparedWrites,
     activity: SessionActivity,
@@ -197,7 +201,6 @@ pub struct Worker {
 impl Worker {
     pub fn new(options: WorkerOptions) -> Worker {
         let watches = Watches::new(options.seed);
-        let in_flight = InFlight::new(options.outstanding_max, options.bounds.writes);
         let conns = Connections::new(options.large_requests.clone(), options.bounds.spare_buffers);
 
         Worker {
@@ -208,9 +211,10 @@ impl Worker {
             long_lists: LongLists::new(),
             long_reads: LongReads::default(),
             restorations: Restorations::default(),
-            large_reads: LargeReads::default(),
             slice: ReadSlice::new(SliceLimits::PRODUCTION),
-            in_flight,
+            in_flight: 0,
+            reviewed_at: Duration::ZERO,
+            next_scan: Duration::ZERO,
             decoded: PreparedWrites::default(),
             activity: SessionActivity::default(),
             logins: Logins::default(),
@@ -242,9 +246,9 @@ impl Worker {
         self.watches.publish_to(filter);
     }
 
-    /// Uses these budgets instead of its own. Call it before the first request.
-    pub fn share_read_budgets(&mut self, budgets: ReadBudgets) {
-        self.large_reads.set_budgets(budgets);
+    /// Shares a budget with the workers of this many cores. Call it before the first connection.
+    pub fn share_memory(&mut self, budget: Arc<MemoryBudget>, cores: usize) {
+        self.conns.charges = Charges::new(budget, cores);
     }
 
     /// Counts the replies above 80 % of `bytes`, the most that its clients are assumed to accept.
@@ -305,12 +309,11 @@ impl Worker {
         for key in &conn.expected_watches {
             self.watches.forget(*key);
         }
-        self.in_flight.on_close(&conn);
+        self.in_flight -= conn.sent;
         self.activity.on_close(&conn);
         self.long_lists.close(slot);
         self.long_reads.close(slot);
         self.restorations.close(slot);
-        self.large_reads.close(slot);
     }
 }
 
@@ -357,9 +360,8 @@ impl Worker {
     /// Called after the socket has taken output. Requests that waited for that continue with the next
     /// [`Worker::retry`].
     pub fn sent(&mut self, slot: u32) {
-        let was_oversized = !self.conns[slot].has_unread_replies() && self.long_lists.release(slot);
         let deferred_events = self.long_lists.events_of(slot).map_or(0, |events| events.rest().len());
-        self.conns.on_sent(slot, was_oversized, deferred_events);
+        self.conns.on_sent(slot, deferred_events);
     }
 
     /// The replies to writes in [`Worker::output`] since the last call.
@@ -372,6 +374,9 @@ impl Worker {
     pub fn free_spare_buffers(&mut self) {
         self.conns.free_spare_buffers();
         self.decoded.clear();
+        for account in Account::ALL {
+            self.conns.charges.publish(account);
+        }
     }
 }
 
@@ -396,13 +401,13 @@ impl Worker {
 
         self.conns.continue_closing(&mut self.watches);
         self.long_lists.step(tree, access, limits, &mut self.conns, &mut self.watches, now);
-        self.long_reads.step(tree, access, limits, &self.conns, &mut self.watches, &mut self.large_reads);
+        self.long_reads.step(tree, access, limits, &mut self.conns, &mut self.watches);
     }
 
     /// Encodes the reply to a read that [`Worker::run_long_work_slice`] has completed. Call it after releasing the
     /// tree's lock, and before the next [`Worker::deliver`].
     pub fn finish_long_read(&mut self, now: Duration) {
-        self.long_reads.finish(&mut self.conns, &mut self.large_reads, now);
+        self.long_reads.finish(&mut self.conns, now);
     }
 
     /// How often a turn calls [`Worker::restore_watches`]. It is 0 if that has no work.
@@ -422,17 +427,9 @@ impl Worker {
         }
     }
 
-    /// Returns the shares that are no longer needed, and resumes the connections whose shares are granted. Call it in
-    /// every turn.
-    pub fn review_large_reads(&mut self, now: Duration) {
-        self.large_reads.review(&mut self.conns, now);
-    }
-
-    /// When [`Worker::review_large_reads`] or [`Worker::check_hold`] must be called, even without an event.
+    /// When [`Worker::review_memory`] or [`Worker::check_hold`] must be called, even without an event.
     pub fn deadline(&self) -> Option<Duration> {
-        let has_shares = !self.large_reads.is_empty() || self.long_reads.has_share();
-        let review_at = if has_shares { self.large_reads.next_check() } else { None };
-        review_at.into_iter().chain(self.hold.and_then(|hold| hold.check_at)).min()
+        self.review_deadline().into_iter().chain(self.hold.and_then(|hold| hold.check_at)).min()
     }
 
     /// The steps that another thread has to do.
@@ -478,7 +475,7 @@ impl Worker {
     /// Returns true if the client waits for replies. One that does not read those it has got does not.
     pub fn owes_replies(&self, slot: u32) -> bool {
         let conn = &self.conns[slot];
-        (!conn.waiting.is_empty() || conn.waits_for_share) && !conn.has_unread_replies()
+        (!conn.waiting.is_empty() || conn.holdings.need.is_some()) && !conn.has_unread_replies()
     }
 
     /// Returns false while the worker waits for the connection's handshake.
@@ -547,11 +544,7 @@ impl Worker {
 
     pub fn budgets(&self) -> impl Iterator<Item = BudgetState> {
         let per_connection = self.conns.iter().flat_map(|(_, conn)| conn.budgets_for_client());
-        per_connection.chain([
-            self.in_flight.budget_state(),
-            self.conns.spare_buffers_budget(),
-            self.large_reads.budget_state(),
-        ])
+        per_connection.chain(self.conns.account_states())
     }
 
     /// The details of one connection for `cons`: its session and timeout in ms, its counters, and its

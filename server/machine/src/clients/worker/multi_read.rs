@@ -33,10 +33,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::hash::BuildHasher;
 use std::ops::{Range, RangeInclusive};
 
-/// Upper bound in bytes for the data and names in a reply, until it [may be oversized](MultiRead::allow_oversized).
-const BYTES_MAX: usize = 16 << 20;
-/// The same for a client of Keeper.
-const KEEPER_BYTES_MAX: usize = 64 << 20;
 /// Upper bound in bytes for the header and the stat of one result, and for the framing of the reply.
 const RESULT_OVERHEAD: usize = 128;
 /// The least work of checking the owner and the ACL of a child in a filtered list, in bytes.
@@ -121,8 +117,6 @@ pub(super) struct MultiRead {
     listing: Option<Listing>,
     /// The sum of all payloads.
     payload: usize,
-    /// The memory limit for that sum.
-    payload_max: usize,
     /// Its limit from `multiRead.maxResponseBytes`.
     configured_max: usize,
     /// The number of reads in the current round, and how many of them have not begun.
@@ -165,7 +159,6 @@ impl MultiRead {
             valid: BTreeSet::new(),
             listing: None,
             payload: 0,
-            payload_max: if form == ReplyForm::Standard { BYTES_MAX } else { KEEPER_BYTES_MAX },
             configured_max,
             round: reads.len(),
             left_in_round: reads.len(),
@@ -174,12 +167,6 @@ impl MultiRead {
             acl_changes: 0,
             reads,
         }
-    }
-
-    /// Raises the memory limit to 64 MiB and `tree_bytes`, as far as the signed 32-bit length of a frame allows.
-    pub(super) fn allow_oversized(&mut self, tree_bytes: u64) {
-        let frame_max = (i32::MAX as usize).saturating_sub(RESULT_OVERHEAD * (self.reads.len() + 1));
-        self.payload_max = frame_max.min(KEEPER_BYTES_MAX + tree_bytes as usize);
     }
 
     /// Each operation with its path, and the bytes of its result or its error.
@@ -222,9 +209,13 @@ impl MultiRead {
         }
     }
 
-    /// Executes one slice. Fails with BADARGUMENTS if the reply exceeds the configured limit, and with MARSHALLINGERROR
-    /// if it exceeds the memory limit.
-    pub(super) fn step(&mut self, view: &View<'_>, limits: SliceLimits) -> Result<Progress, ErrorCode> {
+    /// Executes one slice. Fails with BADARGUMENTS if the reply exceeds the configured limit.
+    pub(super) fn step(
+        &mut self,
+        view: &View<'_>,
+        limits: SliceLimits,
+        memory_max: usize,
+    ) -> Result<Progress, ErrorCode> {
         let acl_changes = view.tree.acl_changes();
         if self.acl_changes != acl_changes {
             self.acl_changes = acl_changes;
@@ -253,10 +244,11 @@ impl MultiRead {
             if self.payload > self.configured_max {
                 return Err(ErrorCode::BadArguments);
             }
-            if self.payload > self.payload_max {
-                return Err(ErrorCode::MarshallingError);
-            }
             work += LOOKUP_COST + self.payload.saturating_sub(before);
+            // Slices grow under a write load, but not beyond the memory that is reserved.
+            if self.memory() > memory_max {
+                break;
+            }
         }
 
         let is_complete = self.pending.is_empty() && self.listing.is_none();
@@ -351,9 +343,9 @@ impl MultiRead {
         }
     }
 
-    /// The bytes of data and names in the results so far.
-    pub(super) fn payload(&self) -> usize {
-        self.payload
+    /// The memory of the results so far, and of their encoding.
+    pub(super) fn memory(&self) -> usize {
+        2 * (self.payload + RESULT_OVERHEAD * self.valid.len())
     }
 
     pub(super) fn read_count(&self) -> usize {

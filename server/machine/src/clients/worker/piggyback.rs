@@ -13,40 +13,35 @@
 //!
 //! **Not here**: when a write may pass queued reads ([`super::conn`]), and the replies ([`super::reads`]).
 
+use super::accounts::SMALL_READ_BYTES_MAX;
 use super::incoming::Incoming;
-use super::reads::{View, encode, execute_read, watch_of};
+use super::reads::{View, encode, execute_read, has_short_list, watch_of};
 use crate::clients::delivery::{Delivery, Item};
 use crate::clients::watch::WatchKind;
 use crate::clients::watch_filter::FilterKey;
 use crate::requests::READS_WITH_WRITE_BYTES_MAX;
 use crate::requests::session::ConnId;
 use corral_engine::Tree;
-use corral_engine::tree::NodeId;
 use corral_net::{put_frame, split_frames};
-use corral_proto::{Decoder, ErrorCode, Jute, OpCode, Request};
-
-/// Upper bounds for the reply to a piggybacked read when it is sent: the bytes of data or names, and the number of
-/// children.
-const BYTES_MAX: usize = 64 << 10;
-const CHILDREN_MAX: i32 = 1000;
+use corral_proto::{Decoder, ErrorCode, OpCode, Request};
 
 /// The sizes of a connection's writes in flight, which bound how much they can enlarge the reply to a later read.
 #[derive(Debug, Default)]
 pub(super) struct WritesInFlight {
-    bytes: usize,
-    /// The number of writes above [`BYTES_MAX`].
+    pub(super) bytes: usize,
+    /// The number of writes above [`SMALL_READ_BYTES_MAX`].
     large: usize,
 }
 
 impl WritesInFlight {
     pub(super) fn add(&mut self, bytes: usize) {
         self.bytes += bytes;
-        self.large += usize::from(bytes > BYTES_MAX);
+        self.large += usize::from(bytes > SMALL_READ_BYTES_MAX);
     }
 
     pub(super) fn remove(&mut self, bytes: usize) {
         self.bytes -= bytes;
-        self.large -= usize::from(bytes > BYTES_MAX);
+        self.large -= usize::from(bytes > SMALL_READ_BYTES_MAX);
     }
 
     /// Returns true if the writes can make the reply to a read large. A value is replaced, whereas children accumulate.
@@ -54,7 +49,7 @@ impl WritesInFlight {
         match op {
             OpCode::Exists => false,
             OpCode::GetData => self.large > 0,
-            _ => self.bytes > BYTES_MAX,
+            _ => self.bytes > SMALL_READ_BYTES_MAX,
         }
     }
 }
@@ -84,32 +79,20 @@ fn peek_read(op: OpCode, body: &[u8]) -> Option<(WatchKind, &[u8], bool)> {
     Some((kind, body.buffer().ok()??, body.bool().ok()?))
 }
 
-/// Returns true if the reply to the read of a single node is small enough for the replica to make it.
-pub(super) fn has_small_reply(tree: &Tree, op: OpCode, body: &[u8]) -> bool {
-    if op == OpCode::Exists || (op == OpCode::GetData && tree.longest_data() <= BYTES_MAX) {
+/// Returns true if the reply to the read of a single node is known to have at most about `bytes_max`.
+pub(super) fn has_small_reply(tree: &Tree, op: OpCode, body: &[u8], bytes_max: usize) -> bool {
+    if op == OpCode::Exists || (op == OpCode::GetData && tree.longest_data() <= bytes_max) {
         return true;
     }
 
     match Request::decode(op, body) {
         Ok(Request::GetData(read)) => {
-            tree.find(read.path).is_none_or(|id| tree.stat(id).data_length as usize <= BYTES_MAX)
+            tree.find(read.path).is_none_or(|id| tree.stat(id).data_length as usize <= bytes_max)
         }
         Ok(Request::GetChildren(read) | Request::GetChildren2(read)) => {
-            tree.find(read.path).is_none_or(|id| has_short_list(tree, id))
+            tree.find(read.path).is_none_or(|id| has_short_list(tree, id, bytes_max))
         }
         _ => false,
-    }
-}
-
-fn has_short_list(tree: &Tree, id: NodeId) -> bool {
-    let cached = tree.cached_children(id);
-    if tree.num_children(id) > CHILDREN_MAX {
-        return false;
-    }
-
-    match cached {
-        Some(names) => names.encoded_len() <= BYTES_MAX,
-        None => tree.children_within(id, BYTES_MAX, &mut Vec::new()).is_some(),
     }
 }
 

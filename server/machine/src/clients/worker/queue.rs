@@ -6,7 +6,7 @@
 //!
 //! **Not here**: upper bounds for a queue. The code that appends bytes checks them.
 
-use crate::budget::{Budget, BudgetState};
+use crate::budget::Budget;
 use corral_net::put_frame;
 
 /// A queue of bytes: appended at the end, removed from the front.
@@ -16,8 +16,6 @@ pub struct ByteQueue {
     consumed: usize,
 }
 
-/// Every idle connection may keep this many bytes, so that a ping allocates nothing.
-const SMALL: usize = 512;
 /// A buffer with more bytes than this is large.
 const KEEP: usize = 64 << 10;
 /// Larger buffers are not shared. A client that does not read a short reply would keep one in memory.
@@ -96,13 +94,11 @@ pub(super) struct SpareBuffers {
     /// The last one was used last, so it is most likely in the processor's cache.
     buffers: Vec<Vec<u8>>,
     budget: Budget,
-    /// The bytes of smaller buffers that idle connections have kept. They count against the same bound.
-    kept: usize,
 }
 
 impl SpareBuffers {
     pub(super) fn new(max: usize) -> SpareBuffers {
-        SpareBuffers { buffers: Vec::new(), budget: Budget::new(max), kept: 0 }
+        SpareBuffers { buffers: Vec::new(), budget: Budget::new(max) }
     }
 
     /// Gives a buffer to a queue that becomes large with `more` bytes, if there is one.
@@ -119,7 +115,7 @@ impl SpareBuffers {
 
     /// Takes the large buffer of a queue that is empty. Frees it if it is too large, or if the budget is exhausted.
     pub(super) fn take_from(&mut self, queue: &mut ByteQueue) {
-        let free_space = SHARED_MAX.min(self.budget.max() - self.budget.charged() - self.kept);
+        let free_space = SHARED_MAX.min(self.budget.max() - self.budget.charged());
         if let Some(bytes) = queue.take_large_buffer()
             && bytes.capacity() <= free_space
         {
@@ -128,29 +124,12 @@ impl SpareBuffers {
         }
     }
 
-    /// An idle connection that had `kept` bytes of buffers has `bytes` now. Returns false if it must free them.
-    pub(super) fn may_keep(&mut self, kept: &mut usize, bytes: usize) -> bool {
-        self.kept -= std::mem::take(kept);
-        if bytes <= SMALL {
-            return true;
-        }
-
-        let kept_max = (self.budget.max() / 4).min(self.budget.max() - self.budget.charged());
-        if self.kept + bytes > kept_max {
-            return false;
-        }
-
-        *kept = bytes;
-        self.kept += bytes;
-        true
-    }
-
-    /// Frees the large buffers, and forgets those of the connections.
     pub(super) fn free(&mut self) {
         *self = SpareBuffers::new(self.budget.max());
     }
 
-    pub(super) fn budget_state(&self) -> BudgetState {
-        BudgetState { bytes: self.budget.charged() + self.kept, ..self.budget.of("spare_buffers") }
+    #[inline]
+    pub(super) fn bytes(&self) -> usize {
+        self.budget.charged()
     }
 }

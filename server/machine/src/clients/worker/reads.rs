@@ -3,6 +3,8 @@
 //! **Not here**: the order of requests. The worker decides when a request is answered. A read that exceeds one slice is
 //! only recognized here, and executed as long work ([`super::long_lists`], [`super::long_reads`]).
 
+use super::accounts::SMALL;
+use super::incoming::Incoming;
 use super::queue::{ByteQueue, SpareBuffers};
 use super::set_watches;
 use super::slices::{LOOKUP_COST, SliceLimits};
@@ -16,10 +18,14 @@ use corral_engine::Tree;
 use corral_engine::tree::NodeId;
 use corral_proto::acl::perms;
 use corral_proto::jute::{StrList, put_string};
+use corral_proto::keeper::{Batch, Read, ReadKind};
 use corral_proto::multi::{MultiReadRequest, MultiResult, ReadOp};
 use corral_proto::request::AddWatchMode;
 use corral_proto::response::Response;
-use corral_proto::{AclList, ErrorCode, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
+use corral_proto::{AclList, Decoder, ErrorCode, IdList, Jute, OpCode, ReplyHeader, Request, SessionId, Xid, Zxid};
+
+/// The most children of a list that is worth measuring.
+const SHORT_LIST_CHILDREN_MAX: i32 = 1000;
 
 /// Upper bound in bytes for the names in the reply to a piggybacked read. They were few when it was sent, but the
 /// writes in flight can add more.
@@ -71,6 +77,47 @@ pub(super) struct ReplyTarget<'a> {
     /// Gets the error in the header of the reply.
     pub(super) error: &'a mut Option<ErrorCode>,
     pub(super) on_part: &'a mut OnPart<'a>,
+}
+
+/// Returns true if the names of a node's children are few, and take at most `bytes_max`.
+pub(super) fn has_short_list(tree: &Tree, id: NodeId, bytes_max: usize) -> bool {
+    let cached = tree.cached_children(id);
+    if tree.num_children(id) > SHORT_LIST_CHILDREN_MAX {
+        return false;
+    }
+
+    match cached {
+        Some(names) => names.encoded_len() <= bytes_max,
+        None => tree.children_within(id, bytes_max, &mut Vec::new()).is_some(),
+    }
+}
+
+/// About the size of the reply to a request, as far as one slice builds it. This has no effect.
+#[cold]
+pub(super) fn expected_bytes(tree: &Tree, request: Incoming<'_>) -> usize {
+    let names = |id| match tree.cached_children(id) {
+        Some(names) => names.encoded_len(),
+        None if has_short_list(tree, id, SMALL) => 0,
+        None => SHORT_LIST_BYTES_MAX,
+    };
+    let node = || tree.find(Decoder::new(request.body()).string("a path").ok()?);
+
+    match request.op {
+        Some(OpCode::GetData) => node().map_or(0, |id| tree.data_len(id)),
+        Some(OpCode::GetAcl) => node().map_or(0, |id| tree.acl(id).encoded().len()),
+        Some(OpCode::GetChildren | OpCode::GetChildren2) => node().map_or(0, names),
+        Some(OpCode::MultiRead) => {
+            let Ok(reads) = Batch::<Read<'_>>::decode(request.body()) else { return 0 };
+            let slice = reads.iter().take(SliceLimits::PRODUCTION.bytes / LOOKUP_COST);
+            let sizes = slice.map(|read| match (read.kind, tree.find(read.path)) {
+                (ReadKind::Exists, _) | (_, None) => 0,
+                (ReadKind::GetData, Some(id)) => tree.data_len(id),
+                (_, Some(id)) => names(id),
+            });
+            sizes.sum::<usize>().min(SHORT_LIST_BYTES_MAX.max(tree.longest_data()))
+        }
+        _ => 0,
+    }
 }
 
 /// Answers one request. Returns false, and has no effect, if the request exceeds one slice.

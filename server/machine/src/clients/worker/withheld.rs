@@ -164,6 +164,11 @@ impl WithheldWatches {
         }
     }
 
+    #[inline]
+    pub(super) fn bytes(&self) -> usize {
+        self.budget.charged()
+    }
+
     pub(super) fn budget_state(&self) -> BudgetState {
         self.budget.of("withheld_watches")
     }

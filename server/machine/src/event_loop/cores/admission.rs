@@ -25,7 +25,8 @@ use corral_engine::txnlog::GroupCommit;
 
 /// The writes of this member's clients that wait on `core-0`.
 pub(in crate::event_loop) struct Admission {
-    bounds: Bounds,
+    /// The bounds in force, which follow the memory limit.
+    pub(in crate::event_loop) bounds: Bounds,
     /// The write window, which is less than [`Bounds::window`] while disk space is short.
     pub(in crate::event_loop) window: usize,
     /// Writes of the clients of `core-0` that could not be admitted at once.

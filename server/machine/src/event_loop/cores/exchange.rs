@@ -20,7 +20,7 @@ use super::reader_gate::ReaderGate;
 use super::relay::{FIRST_FAN_OUT, Relay};
 use crate::clients::delivery::Delivery;
 use crate::clients::watch_filter::{Interest, WatchFilter};
-use crate::clients::worker::ReadBudgets;
+use crate::memory::MemoryBudget;
 use crate::mutation::{self, Mutation};
 use crate::sync::{ArrayQueue, AtomicBool, AtomicI64, Ordering, RwLock};
 use corral_engine::Tree;
@@ -58,7 +58,7 @@ pub struct CoreExchange {
     pub(super) apply_waits: AtomicBool,
     pub(super) queues: Vec<CoreQueues>,
     pub(super) relay: Relay,
-    pub(super) read_budgets: ReadBudgets,
+    pub memory: Arc<MemoryBudget>,
     /// The paths that the cores watch. Without a filter, a core with watches gets all changes.
     pub(super) watch_filter: Option<Arc<WatchFilter>>,
 }
@@ -103,7 +103,7 @@ impl CoreExchange {
             tree: RwLock::new(tree).into(),
             reader_gate: CachePadded::default(),
             delivered: AtomicI64::new(DELIVERING).into(),
-            read_budgets: ReadBudgets::default(),
+            memory: Arc::default(),
             inbox: Inbox::new(cores),
             session_inbox: Inbox::new(cores),
             apply_waits: AtomicBool::new(false),

@@ -53,7 +53,7 @@ impl Clients {
         let session_batch = RequestBatch::new(options.bounds.request_batch);
 
         let mut worker = Worker::new(options);
-        worker.share_read_budgets(exchange.read_budgets.clone());
+        worker.share_memory(exchange.memory.clone(), exchange.cores());
         if let Some(filter) = &exchange.watch_filter {
             worker.publish_watches_to(FilterEntries::new(filter.clone(), core));
         }
@@ -127,6 +127,13 @@ impl Clients {
         if now >= end && self.ended_lease != end {
             self.ended_lease = end;
             self.worker.hang_up_all();
+        }
+    }
+
+    /// Grants memory and takes it back. If it is overdrawn, the other cores must do so, too.
+    pub(in crate::event_loop) fn review_memory(&mut self, now: Duration) {
+        if self.worker.review_memory(now) {
+            self.exchange.wake_all();
         }
     }
 

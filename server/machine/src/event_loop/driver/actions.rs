@@ -443,6 +443,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let now = environment.now().uptime;
         let hold = self.replica.serve(&mut self.exchange.tree.write(), now);
         self.history.served = self.exchange.tree.read().last_applied();
+        self.exchange.memory.set_tree(self.exchange.tree.read().memory());
         self.timeline.clear();
         if !self.replica.is_serving() {
             // Its tree has turned out to be wrong, or its role has ended.

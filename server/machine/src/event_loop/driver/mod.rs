@@ -52,6 +52,8 @@ pub struct ReplicaDriver<D: Disk, S> {
     maintenance: Maintenance,
     notices: Notices,
     session_passwords: SessionPasswords,
+    /// The memory limit that the bounds are derived from.
+    memory_limit: usize,
     last_turn: Duration,
     pub(super) no_expiry_before: Duration,
     expired: u64,
@@ -91,11 +93,13 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             timeline: Timeline::default(),
             notices: Notices::default(),
             session_passwords: SessionPasswords::default(),
+            memory_limit: 0,
             last_turn: Duration::ZERO,
             no_expiry_before: Duration::ZERO,
             expired: 0,
         };
 
+        driver.exchange.memory.set_tree(driver.exchange.tree.read().memory());
         let (maintenance, member) = driver.maintenance();
         maintenance.restart(&member).map_err(|error| error.to_string())?;
         Ok(driver)
@@ -177,6 +181,23 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.exchange.set_leads(self.replica.zab().leadership().is_some());
         if self.replica.clients().outbox().is_empty() {
             self.exchange.set_lease_end(self.replica.lease_end());
+        }
+    }
+
+    /// Applies the memory limit and the size of the tree as they are now.
+    pub(super) fn follow_memory(&mut self, now: Now) {
+        let shares = self.exchange.memory.shares();
+        self.replica.set_memory(shares, now.uptime);
+        if !shares.is_limited() || std::mem::replace(&mut self.memory_limit, shares.limit) == shares.limit {
+            return;
+        }
+
+        let bounds = shares.bounds(self.options.bounds, self.replica.request_bytes_max());
+        self.admission.bounds = bounds;
+        self.replica.on_zab_event(now.uptime, |peer, _| peer.limit_history(bounds.recent_txns));
+        if let Some(peers) = &mut self.peers {
+            // A learner with more memory forwards a whole window of its own.
+            peers.links.limit(bounds.learner, bounds.learner.max(2 * self.options.bounds.window()));
         }
     }
 
@@ -287,7 +308,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let (maintenance, mut member) = self.maintenance();
         maintenance.maintain(&mut member, now, environment);
         let window = maintenance.affordable_window(&member);
-        self.admission.window = window;
+        self.admission.window = window.min(self.admission.bounds.window());
         self.activate_secret_if_due(now);
     }
 

@@ -99,6 +99,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             nodes: tree.len() + 1,
             ephemerals: tree.ephemeral_count(),
             bytes: tree.bytes(),
+            tree_memory: tree.memory(),
+            tree_capacity: self
+                .replica
+                .tree_capacity()
+                .unwrap_or_else(|| self.exchange.memory.shares().tree_capacity()),
             sessions: self.replica.sessions(),
             all_sessions: tree.sessions().len(),
             public_sessions: self.session_passwords.public_sessions(&tree),

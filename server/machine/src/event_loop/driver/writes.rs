@@ -67,7 +67,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let log = self.log();
         let is_behind = leads
             && self.peers.is_some()
-            && log.group.bytes_upto(self.replica.committed()) > self.options.bounds.backlog / 2;
+            && log.group.bytes_upto(self.replica.committed()) > self.admission.bounds.backlog / 2;
         let state = LogState { waits_since: log.waits_since(), is_full: log.is_full(), is_behind };
         self.replica.on_log_state(now.uptime, state);
         Ok(())
@@ -101,7 +101,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
     /// Bytes that the log still has to write. At the bound, a learner reads no more from its leader, and no write is
     /// admitted.
     pub(in crate::event_loop) fn backlog(&self) -> BudgetState {
-        BudgetState { what: "backlog", bytes: self.log().group.bytes(), max: self.options.bounds.backlog }
+        BudgetState { what: "backlog", bytes: self.log().group.bytes(), max: self.admission.bounds.backlog }
     }
 
     /// Tells the replica which log writes have completed. An error is final.
@@ -159,6 +159,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             let upto = tree.last_applied();
             if upto > before {
                 self.history.served = upto;
+                exchange.memory.set_tree(tree.memory());
                 self.timeline.applied(upto, applied_at);
                 self.replica.record_applied(upto, Now { uptime: applied_at, ..now });
                 environment.observe(TurnEvent::Applied(&tree, self.leads()));

@@ -98,6 +98,8 @@ pub(in crate::event_loop) struct Links<S> {
     data_max: usize,
     /// Upper bound in bytes for the memory that is charged for one send queue.
     queue_max: usize,
+    /// The same for the requests of one link that wait for admission.
+    deferred_max: usize,
     /// Links that must be written or read although no event announces it.
     dirty: Vec<LinkId>,
     /// The [`Link::turn`] of the request that was admitted last.
@@ -114,9 +116,20 @@ impl<S: Read + Write> Links<S> {
             next: 1,
             data_max,
             queue_max,
+            deferred_max: queue_max,
             dirty: Vec::new(),
             turn: 0,
             scratch: vec![0; READ].into(),
+        }
+    }
+
+    /// Changes the bounds of all links.
+    pub(in crate::event_loop) fn limit(&mut self, queue_max: usize, deferred_max: usize) {
+        self.queue_max = queue_max;
+        self.deferred_max = deferred_max;
+        for link in self.links.values_mut() {
+            link.outbound.budget.set_max(queue_max);
+            link.deferred.bytes.set_max(deferred_max);
         }
     }
 
@@ -161,7 +174,7 @@ impl<S: Read + Write> Links<S> {
             inbound: BytesMut::new(),
             oversized: None,
             outbound: SendQueue::new(self.queue_max),
-            deferred: DeferredRequests::new(self.queue_max),
+            deferred: DeferredRequests::new(self.deferred_max),
             turn: 0,
             data_max: if is_accepted { HANDSHAKE_MAX } else { self.data_max },
             readable: true,

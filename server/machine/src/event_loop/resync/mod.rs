@@ -223,6 +223,9 @@ impl<D: Disk, S> Resync<'_, D, S> {
         let either: Vec<_> =
             self.replica.zab().fuzzy_ranges().iter().copied().take(FUZZY_RANGES_MAX).chain(fuzzy_range).collect();
         retry_while_full(self.environment, |_| Ok(self.history.epochs().set_fuzzy_ranges(&either)))?;
+        // Collapsing the old history loads its tree, which may be as large as the last one that was served.
+        let memory = self.exchange.memory.shares();
+        let may_collapse = memory.tree + tree.memory() <= memory.tree_max();
         *self.exchange.tree.write() = tree;
         self.history.served = Zxid::ZERO;
 
@@ -234,6 +237,7 @@ impl<D: Disk, S> Resync<'_, D, S> {
             if let Err(StorageError::Full { .. }) = &adopted
                 && let Some(order) = &order
                 && purge(snapshots, order).is_ok_and(|purged| purged.freed == 0)
+                && may_collapse
             {
                 collapse(snapshots, &log, now.wall_ms)?;
             }

@@ -407,21 +407,21 @@ fn connections_share_their_large_buffers_up_to_a_bound() {
     rig.worker.conns = Connections::new(LargeRequests::none(), 250_000);
     rig.elsewhere(create("/a"));
     rig.elsewhere(Request::SetData(SetDataRequest { path: "/a", data: Some(&[b'x'; 100_000]), version: -1 }));
-    let spare = |rig: &Rig| rig.worker.budgets().find(|budget| budget.what == "spare_buffers").unwrap().bytes;
+    let spare = |rig: &mut Rig| rig.worker.conns.with_spare_buffers(0).1.bytes();
     let [a, b, c] = [(); 3].map(|()| rig.connect());
     rig.request(a, 1, get("/a"));
     let reply = rig.bytes(a);
-    let one = spare(&rig);
+    let one = spare(&mut rig);
     assert!((100_000..250_000).contains(&one), "{one}");
 
     // What waits in the queue moves into the buffer, without what the socket has taken.
     rig.request(b, 1, get("/missing"));
     let begun = rig.some_bytes(b, 3);
-    assert_eq!(spare(&rig), one);
+    assert_eq!(spare(&mut rig), one);
     rig.request(b, 1, get("/a"));
-    assert_eq!(spare(&rig), 0);
+    assert_eq!(spare(&mut rig), 0);
     let both = [begun, rig.bytes(b)].concat();
-    assert_eq!((&both[..4], &both[20..], spare(&rig)), (&[0, 0, 0, 16][..], &reply[..], one));
+    assert_eq!((&both[..4], &both[20..], spare(&mut rig)), (&[0, 0, 0, 16][..], &reply[..], one));
 
     for slot in [a, b, c].into_iter() {
         rig.request(slot, 1, get("/a"));
@@ -429,14 +429,14 @@ fn connections_share_their_large_buffers_up_to_a_bound() {
     for slot in [a, b, c].into_iter() {
         assert_eq!(rig.bytes(slot), reply);
     }
-    assert_eq!(spare(&rig), 250_000 / one * one);
+    assert_eq!(spare(&mut rig), 250_000 / one * one);
     rig.worker.free_spare_buffers();
-    assert_eq!(spare(&rig), 0);
+    assert_eq!(spare(&mut rig), 0);
 
     let (_, spare_buffers) = rig.worker.conns.with_spare_buffers(a);
     *spare_buffers = queue::SpareBuffers::new(usize::MAX);
     rig.elsewhere(Request::SetData(SetDataRequest { path: "/a", data: Some(&vec![b'x'; 5 << 20]), version: -1 }));
     rig.request(a, 2, get("/a"));
     assert!(rig.bytes(a).len() > 5 << 20, "nobody else gets a buffer that large");
-    assert!(spare(&rig) == 0, "nobody else gets a buffer that large");
+    assert!(spare(&mut rig) == 0, "nobody else gets a buffer that large");
 }

@@ -1,7 +1,6 @@
 //! Lists that are made in steps. Here a step has two children.
 
 use super::*;
-use crate::clients::worker::long_lists::SizeLimits;
 
 /// `/p` has the children `a` to `e`, and the last zxid is 6.
 fn five_children() -> Rig {
@@ -117,7 +116,7 @@ fn events_behind_a_list_count_as_unread() {
 #[test]
 fn a_list_above_the_largest_frame_is_refused_and_changes_no_watch() {
     let mut rig = five_children();
-    rig.worker.long_lists.size_limits = SizeLimits { oversized: 30, frame_max: 40 };
+    rig.worker.long_lists.frame_max = 40;
     let a = rig.connect();
     let b = rig.connect();
     rig.hand_over();
@@ -136,7 +135,7 @@ fn a_list_above_the_largest_frame_is_refused_and_changes_no_watch() {
 #[test]
 fn a_refused_list_sends_no_event() {
     let mut rig = five_children();
-    rig.worker.long_lists.size_limits = SizeLimits { oversized: 30, frame_max: 40 };
+    rig.worker.long_lists.frame_max = 40;
     let a = rig.connect();
     rig.request(a, 1, children("/p"));
     rig.worker.run_long_work_slice(&rig.tree, Duration::ZERO);
@@ -162,48 +161,6 @@ fn few_children_with_very_long_names_are_listed_in_steps() {
     assert_eq!(rig.bytes(a).len(), 4 + ReplyHeader::LEN + 4 + 65 * (4 + 2 + (1 << 20)));
 }
 
-#[test]
-fn an_oversized_list_waits_until_the_previous_one_is_read_or_its_client_is_gone() {
-    let mut rig = five_children();
-    rig.worker.long_lists.size_limits.oversized = 30;
-    let [a, b, c] = [(); 3].map(|()| rig.connect());
-    for slot in [a, b, c].into_iter() {
-        rig.request(slot, 1, children("/p"));
-    }
-    rig.settle();
-    assert_eq!(rig.worker.outstanding(), 2);
-    rig.elsewhere(delete("/p/a"));
-    rig.hand_over();
-    assert_eq!(rig.received(a), ["1: ok [a b c d e] @6", "NodeChildrenChanged /p @7"]);
-    rig.settle();
-    assert_eq!(rig.worker.outstanding(), 1);
-    rig.close(b);
-    rig.settle();
-    assert_eq!(rig.received(c), ["1: ok [b c d e] @7"]);
-}
-
-/// Regression: a list that waited for a slow reader kept the worker from making any other.
-#[test]
-fn a_list_that_is_not_oversized_passes_one_that_waits() {
-    let mut rig = five_children();
-    for path in ["/q", "/q/a", "/q/b", "/q/c"].into_iter() {
-        rig.elsewhere(create(path));
-    }
-    rig.worker.long_lists.size_limits.oversized = 40;
-    let [a, b, c] = [(); 3].map(|()| rig.connect());
-    for (slot, path) in [(a, "/p"), (b, "/p"), (c, "/q")].into_iter() {
-        rig.request(slot, 1, children(path));
-    }
-    rig.settle();
-    assert_eq!((rig.received(b), rig.received(c)), (vec![], vec!["1: ok [a b c] @10".to_owned()]));
-    rig.elsewhere(delete("/p/a"));
-    rig.hand_over();
-    assert_eq!(rig.received(b), NOTHING, "the client has no watch before its reply");
-    rig.close(a);
-    rig.settle();
-    assert_eq!(rig.received(b), ["1: ok [b c d e] @11"]);
-}
-
 /// Regression: behind unsent output, a finished list was copied under the tree's lock.
 #[test]
 fn a_list_follows_the_output_that_is_still_unsent() {
@@ -216,26 +173,4 @@ fn a_list_follows_the_output_that_is_still_unsent() {
     rig.settle();
     bytes.extend(rig.bytes(a));
     assert_eq!(rig.read(a, &bytes), ["1: ok new v0 @6", "2: ok [a b c d e] @6"]);
-}
-
-/// Regression: the watch of the abandoned attempt fired before the reply, and a pipelining reader kept its turn
-/// forever.
-#[test]
-fn a_list_that_had_to_wait_is_next_and_has_no_event_before_it() {
-    let mut rig = five_children();
-    rig.worker.long_lists.size_limits.oversized = 40;
-    let a = rig.connect();
-    let b = rig.connect();
-    for (slot, xid) in [(a, 1), (a, 2), (b, 1)].into_iter() {
-        rig.request(slot, xid, children("/p"));
-    }
-    for _ in 0..4 {
-        rig.list_some();
-    }
-    rig.elsewhere(create("/p/f"));
-    rig.settle();
-    assert_eq!(rig.received(b), NOTHING);
-    assert_eq!(rig.received(a), ["1: ok [a b c d e] @6", "NodeChildrenChanged /p @7"]);
-    rig.settle();
-    assert_eq!(rig.received(b), ["1: ok [a b c d e f] @7"]);
 }

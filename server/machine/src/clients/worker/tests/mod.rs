@@ -44,6 +44,7 @@ mod limits;
 mod login;
 mod long_lists;
 mod long_reads;
+mod memory;
 mod order;
 mod piggyback;
 mod properties;
@@ -441,6 +442,7 @@ impl Rig {
     /// One slice of long work, as in a turn of the core.
     fn list_some(&mut self) {
         self.hand_over();
+        self.worker.review_memory(self.now);
         self.worker.run_long_work_slice(&self.tree, self.now);
         self.worker.finish_long_read(self.now);
         self.worker.restore_watches(&self.tree, self.now);

@@ -109,7 +109,7 @@ fn a_write_takes_reads_along_only_if_each_of_them_is_admitted() {
     with_queued_reads(&mut rig, slot);
 
     for (rejected, may_pass) in [(0, true), (2, false), (3, false)] {
-        let is_admitted = |read: Incoming<'_>| read.xid != Xid(rejected);
+        let is_admitted = |_: &Tree, read: Incoming<'_>| read.xid != Xid(rejected);
         assert_eq!(rig.worker.conns[slot].may_pass(Some(&rig.tree), 3, RequestKind::Write, is_admitted), may_pass);
     }
 }

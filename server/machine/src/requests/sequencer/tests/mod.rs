@@ -20,6 +20,7 @@ use proptest::test_runner::{Config, RngSeed};
 use std::collections::VecDeque;
 
 mod checks;
+mod growth;
 mod keeper;
 mod outstanding;
 mod properties;
