@@ -40,6 +40,8 @@ use std::time::Duration;
 pub(super) const CLOSE_STEP: usize = 1024;
 /// Every idle connection may keep this many bytes, so that a ping allocates nothing.
 const IDLE_BYTES: usize = 512;
+/// A connection that becomes idle frees its buffers at once if the connections of its worker hold more than this.
+const KEPT_BYTES_MAX: usize = 8 << 20;
 
 pub(super) struct Connections {
     slots: Slab<Conn>,
@@ -384,6 +386,10 @@ impl Connections {
         let conn = &mut self.slots[slot as usize];
         if self.charges.is_plentiful() {
             self.spare_buffers.take_from(&mut conn.out);
+            let has_many = self.charges.tab(Account::Buffers).own > self.spare_bytes + KEPT_BYTES_MAX;
+            if has_many && conn.is_idle() && conn.buffer_bytes() > SMALL {
+                conn.shrink();
+            }
         } else if conn.out.rest().len() < SMALL && conn.buffer_bytes() > SMALL + 4 * conn.request_bytes() {
             conn.shrink();
         }
