@@ -96,7 +96,7 @@ fn the_highest_rate_passes_a_run_of_its_own_and_one_and_a_half_times_that_fails(
     let mut disks = bench(&format!("disks --log-io auto --log-sync auto --load 200/s --p99 200ms --no-html {options}"));
     let (code, report, text) = outcome(&disks.arg(disk.path()).output().unwrap());
     println!("{text}");
-    // A snapshot stalls this disk, and one such round leaves the verdict undecided.
+    // One round with a stall leaves the verdict undecided.
     assert!(matches!(code, Some(0 | 3)), "{code:?}");
 
     let highest = report["tables"][0]["rows"][0]["objective"]["sustained_per_s"].as_f64().unwrap();

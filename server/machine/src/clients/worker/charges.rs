@@ -1,8 +1,9 @@
 //! Charges the memory of a worker's connections to the server's budget, and makes large requests and replies wait.
 //!
-//! A connection may always hold [`SMALL`] bytes, so small requests and pings never wait. A larger request is *reserved*
-//! before it is read, and a larger reply before it is built. Memory is *tight* from half of the account on, because
-//! sending a reply can double it for a moment. Then nothing more is reserved, and pipelines shrink to [`SMALL`].
+//! A connection may always hold [`SMALL`] bytes, so small requests and pings wait only behind a large one of their own
+//! connection. A larger request is *reserved* before it is read, and a larger reply before it is built. Memory is
+//! *tight* from half of the account on, because sending a reply can double it for a moment. Then nothing more is
+//! reserved, and pipelines shrink to [`SMALL`].
 //!
 //! The waiting connections of all cores form one queue. The first of them gets *the turn*, with which its request or
 //! reply is outside of the account. That serves an item that is too large for the account, and guarantees progress
