@@ -171,8 +171,16 @@ pub struct MemoryBudget {
     tree: AtomicUsize,
     overhead: AtomicUsize,
     charged: CachePadded<[AtomicUsize; Account::ALL.len()]>,
-    /// The numbers of all [`Ticket`]s.
-    queue: Mutex<BTreeSet<u64>>,
+    queue: Mutex<Queue>,
+}
+
+/// The numbers of all [`Ticket`]s.
+#[derive(Debug, Default)]
+struct Queue {
+    numbers: BTreeSet<u64>,
+    exempt: Option<u64>,
+    /// The client that was last exempt has stalled.
+    is_reversed: bool,
 }
 
 impl Default for MemoryBudget {
@@ -230,23 +238,37 @@ pub(crate) struct Ticket {
 impl Ticket {
     pub(crate) fn take(budget: &Arc<MemoryBudget>) -> Ticket {
         let mut queue = budget.queue.lock();
-        let number = queue.last().map_or(0, |last| last + 1);
-        queue.insert(number);
+        let number = queue.numbers.last().map_or(0, |last| last + 1);
+        queue.numbers.insert(number);
         Ticket { budget: budget.clone(), number }
     }
 
-    pub(crate) fn is_first(&self) -> bool {
-        self.budget.queue.lock().first() == Some(&self.number)
+    /// Takes the exemption if it is free and this ticket is next, which is usually the oldest. After a client has
+    /// stalled, it is the newest: the clients that queued up with that one may all stall, each for seconds.
+    pub(crate) fn take_exemption(&self) -> bool {
+        let mut queue = self.budget.queue.lock();
+        let next = if queue.is_reversed { queue.numbers.last() } else { queue.numbers.first() };
+        let is_next = queue.exempt.is_none() && next == Some(&self.number);
+        if is_next {
+            (queue.exempt, queue.is_reversed) = (Some(self.number), false);
+        }
+        is_next
     }
 
-    pub(crate) fn is_last(&self) -> bool {
-        self.budget.queue.lock().last() == Some(&self.number)
+    pub(crate) fn record_stall(&self) {
+        self.budget.queue.lock().is_reversed = true;
+    }
+
+    pub(crate) fn is_alone(&self) -> bool {
+        self.budget.queue.lock().numbers.len() == 1
     }
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        self.budget.queue.lock().remove(&self.number);
+        let mut queue = self.budget.queue.lock();
+        queue.numbers.remove(&self.number);
+        queue.exempt.take_if(|exempt| *exempt == self.number);
     }
 }
 

@@ -133,16 +133,9 @@ fn replies_that_exceed_the_budget_are_sent_one_at_a_time_and_are_bounded_by_the_
     let mut slow = KeeperClient::connect(server.address);
     slow.send(&request);
     eventually("the first reply is built", || (server.metric("zk_held_bytes") >= 69e6).then_some(()));
-    std::thread::scope(|scope| {
-        let second = scope.spawn(|| values(KeeperClient::connect(server.address).multi_read(&reads(69))));
-        for _ in 0..3 {
-            assert_eq!(values(client.multi_read(&reads(3))), 3);
-        }
-        assert_eq!(second.join().unwrap(), 69);
-    });
-    eventually("the slow client is closed", || {
-        server.log_text().contains("holds memory that others need").then_some(())
-    });
+    let closed = || server.metric("zk_memory_shortage_refused_requests");
+    assert_eq!((values(client.multi_read(&reads(15))), closed()), (15, 0.0), "a reply that fits does not wait");
+    assert_eq!((values(client.multi_read(&reads(69))), closed()), (69, 1.0), "this one waits for the slow client");
     assert_eq!(client.multi_read(&reads(71)), "MarshallingError");
 }
 

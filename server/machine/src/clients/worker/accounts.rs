@@ -40,14 +40,14 @@ pub(super) enum Need {
 
 /// The state of one connection.
 #[derive(Debug, Default)]
-pub(super) struct Holdings {
+pub(super) struct MemoryUse {
     pub(super) socket: SocketUsage,
     /// Reserved for the request that is being read, and for the reply that is being built.
     pub(super) request: usize,
     pub(super) reply: usize,
     pub(super) need: Option<Need>,
-    /// What it has got the turn for.
-    pub(super) turn: Option<Need>,
+    /// What it has got the exemption for.
+    pub(super) exemption: Option<Need>,
     /// Its charges to [`Account::Buffers`] and [`Account::Unread`].
     pub(super) buffers: usize,
     pub(super) unread: usize,
@@ -60,7 +60,7 @@ pub(super) struct Holdings {
 
 /// A worker's part of one account.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Tab {
+pub(super) struct LocalAccount {
     pub(super) own: usize,
     published: usize,
     /// The charges of the other workers, as last seen.
@@ -72,7 +72,7 @@ pub(super) struct Tab {
     pub(super) searched_at: usize,
 }
 
-impl Tab {
+impl LocalAccount {
     #[inline]
     pub(super) fn total(&self) -> usize {
         self.own + self.others
@@ -84,10 +84,10 @@ pub(super) struct Charges {
     pub(super) budget: Arc<MemoryBudget>,
     pub(super) cores: usize,
     pub(super) shares: Shares,
-    tabs: [Tab; Account::ALL.len()],
+    accounts: [LocalAccount; Account::ALL.len()],
     step: usize,
     pub(super) waiting: VecDeque<(u32, Ticket)>,
-    pub(super) turn: Option<(u32, Ticket)>,
+    pub(super) exemption: Option<(u32, Ticket)>,
     /// Items of up to this size count against the account.
     pub(super) item_max: usize,
     /// The replies to piggybacked reads cannot wait, so a low limit allows only smaller ones.
@@ -97,15 +97,15 @@ pub(super) struct Charges {
 impl Charges {
     pub(super) fn new(budget: Arc<MemoryBudget>, cores: usize) -> Charges {
         let shares = budget.shares();
-        let tabs = Default::default();
+        let accounts = Default::default();
         let mut charges = Charges {
             budget,
             cores,
             shares,
-            tabs,
+            accounts,
             step: 0,
             waiting: VecDeque::new(),
-            turn: None,
+            exemption: None,
             item_max: 0,
             piggybacked_max: 0,
         };
@@ -115,10 +115,10 @@ impl Charges {
 
     fn divide(&mut self) {
         for account in Account::ALL {
-            self.tabs[account as usize].max = self.shares.account(account);
-            self.tabs[account as usize].ceiling = self.shares.ceiling(account);
+            self.accounts[account as usize].max = self.shares.account(account);
+            self.accounts[account as usize].ceiling = self.shares.ceiling(account);
         }
-        let buffers = self.tab(Account::Buffers).max;
+        let buffers = self.account(Account::Buffers).max;
         self.item_max = (buffers / 4).max(SMALL);
         self.piggybacked_max = self.shares.scaled(SMALL_READ_BYTES_MAX).max(SMALL);
         self.step = (buffers / 16 / self.cores).min(PUBLISHED_STEP_MAX);
@@ -132,46 +132,46 @@ impl Charges {
             self.shares = shares;
             self.divide();
         }
-        for (tab, account) in self.tabs.iter_mut().zip(Account::ALL) {
-            tab.others = self.budget.charged(account) - tab.published;
+        for (local, account) in self.accounts.iter_mut().zip(Account::ALL) {
+            local.others = self.budget.charged(account) - local.published;
         }
     }
 
     #[inline]
-    pub(super) fn tab(&self, account: Account) -> &Tab {
-        &self.tabs[account as usize]
+    pub(super) fn account(&self, account: Account) -> &LocalAccount {
+        &self.accounts[account as usize]
     }
 
-    pub(super) fn tab_mut(&mut self, account: Account) -> &mut Tab {
-        &mut self.tabs[account as usize]
+    pub(super) fn account_mut(&mut self, account: Account) -> &mut LocalAccount {
+        &mut self.accounts[account as usize]
     }
 
     /// Replaces a part of this worker's charge.
     #[inline]
     pub(super) fn replace(&mut self, account: Account, before: usize, after: usize) {
-        let tab = &mut self.tabs[account as usize];
-        tab.own = tab.own - before + after;
-        if tab.own.abs_diff(tab.published) > self.step {
+        let local = &mut self.accounts[account as usize];
+        local.own = local.own - before + after;
+        if local.own.abs_diff(local.published) > self.step {
             self.publish(account);
         }
     }
 
     pub(super) fn publish(&mut self, account: Account) {
-        let tab = &mut self.tabs[account as usize];
-        self.budget.recharge(account, tab.published, tab.own);
-        tab.published = tab.own;
-        tab.others = self.budget.charged(account) - tab.published;
+        let local = &mut self.accounts[account as usize];
+        self.budget.recharge(account, local.published, local.own);
+        local.published = local.own;
+        local.others = self.budget.charged(account) - local.published;
     }
 
     #[inline]
     pub(super) fn is_tight(&self, account: Account) -> bool {
-        self.tab(account).total() > self.tab(account).max / 2
+        self.account(account).total() > self.account(account).max / 2
     }
 
     /// Returns true if buffers may be kept for later use.
     #[inline]
     pub(super) fn is_plentiful(&self) -> bool {
-        self.tab(Account::Buffers).total() < self.tab(Account::Buffers).max / 4
+        self.account(Account::Buffers).total() < self.account(Account::Buffers).max / 4
     }
 
     pub(super) fn has_waiting(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The state of one client connection.
 
-use super::accounts::{Holdings, SMALL};
+use super::accounts::{MemoryUse, SMALL};
 use super::attribution::{Requester, SampledMultis};
 use super::extended_writes::ExtendedWrite;
 use super::incoming::Incoming;
@@ -242,7 +242,7 @@ pub(super) struct Conn {
     pub(super) budget: Budget,
     /// Length of the frame of which only a part has arrived. 0 if there is none.
     pub(super) receiving: usize,
-    pub(super) holdings: Holdings,
+    pub(super) usage: MemoryUse,
     /// The session was active since the last report.
     pub(super) is_active: bool,
     /// The reply to the handshake has an automatic password, and the client has not shown yet that it has received it.
@@ -288,7 +288,7 @@ impl Conn {
             frames: ByteQueue::default(),
             budget: Budget::new(bounds.requests),
             receiving: 0,
-            holdings: Holdings::default(),
+            usage: MemoryUse::default(),
             is_active: false,
             awaits_mark: false,
             opened_at: Duration::ZERO,
@@ -449,6 +449,6 @@ impl Conn {
     /// Returns true if the client has too many unread replies. Its requests then wait until it reads.
     #[inline]
     pub(super) fn has_unread_replies(&self) -> bool {
-        self.out.rest().len() >= if self.holdings.is_throttled { self.answers_max.min(SMALL) } else { self.answers_max }
+        self.out.rest().len() >= if self.usage.is_throttled { self.answers_max.min(SMALL) } else { self.answers_max }
     }
 }

@@ -196,7 +196,7 @@ impl Connections {
         let reserved = std::mem::take(&mut self[slot].receiving);
         if reserved > 0 {
             self.unanswered.large.uncharge(reserved);
-            self[slot].holdings.request = 0;
+            self[slot].usage.request = 0;
         }
     }
 
@@ -328,7 +328,7 @@ impl Connections {
         }
         self.stats.record_latency(is_write(op), us);
 
-        if std::mem::take(&mut conn.holdings.reply) > 0 || conn.has_outgrown_charge() {
+        if std::mem::take(&mut conn.usage.reply) > 0 || conn.has_outgrown_charge() {
             self.charge_spare_buffers();
             self.recharge(slot);
         }
@@ -386,7 +386,7 @@ impl Connections {
         let conn = &mut self.slots[slot as usize];
         if self.charges.is_plentiful() {
             self.spare_buffers.take_from(&mut conn.out);
-            let has_many = self.charges.tab(Account::Buffers).own > self.spare_bytes + KEPT_BYTES_MAX;
+            let has_many = self.charges.account(Account::Buffers).own > self.spare_bytes + KEPT_BYTES_MAX;
             if has_many && conn.is_idle() && conn.buffer_bytes() > SMALL {
                 conn.shrink();
             }

@@ -60,8 +60,8 @@ impl Worker {
             || conn.budget.is_full()
             // Only a ping can renew the lease of a client that has nothing but events to read.
             || conn.has_unread_replies() && !conn.awaits_lease
-            || conn.holdings.need.is_some()
-            || conn.holdings.is_throttled && conn.holdings.request == 0 && conn.request_bytes() > SMALL;
+            || conn.usage.need.is_some()
+            || conn.usage.is_throttled && conn.usage.request == 0 && conn.request_bytes() > SMALL;
         accepts_frames && !is_full && !self.is_backpressured(conn) && !self.is_shutting_down
     }
 
@@ -249,7 +249,7 @@ impl Worker {
     #[inline(always)]
     fn reserve_reply(&mut self, tree: &Tree, Candidate { slot, index, request, .. }: Candidate<'_>) -> bool {
         let conn = &self.conns[slot];
-        let is_short = conn.holdings.is_throttled || self.is_tight(Account::Buffers);
+        let is_short = conn.usage.is_throttled || self.is_tight(Account::Buffers);
         if !is_short && tree.longest_data() <= self.conns.charges.item_max {
             return true;
         }

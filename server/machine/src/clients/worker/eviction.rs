@@ -20,8 +20,8 @@ use std::time::Duration;
 /// A client has stalled if it transfers less than [`PROGRESS_BYTES`] in this time, while the server waits for it.
 pub(super) const STALL: Duration = Duration::from_secs(2);
 const PROGRESS_BYTES: usize = 64 << 10;
-/// The client that has the turn must transfer a quarter of what it holds, but no more than this.
-const TURN_PROGRESS_BYTES_MAX: usize = 8 << 20;
+/// The client that has the exemption must transfer a quarter of what it holds, but no more than this.
+const EXEMPT_PROGRESS_BYTES_MAX: usize = 8 << 20;
 /// How often stalled clients are looked for.
 const SCAN: Duration = Duration::from_millis(100);
 /// How often a worker whose connections wait checks whether other cores have returned memory.
@@ -32,19 +32,19 @@ impl Worker {
     /// Changes what is known of a connection's socket, and charges it.
     #[inline]
     pub fn update_socket(&mut self, slot: u32, update: impl FnOnce(&mut SocketUsage)) {
-        update(&mut self.conns[slot].holdings.socket);
+        update(&mut self.conns[slot].usage.socket);
         self.conns.recharge(slot);
         self.enforce_accounts();
     }
 
     pub fn socket_usage(&self, slot: u32) -> SocketUsage {
-        self.conns[slot].holdings.socket
+        self.conns[slot].usage.socket
     }
 
     /// The most bytes that may be read from a socket at once.
     #[inline]
     pub fn read_limit(&self, slot: u32) -> usize {
-        if self.is_tight(Account::Buffers) { self.conns[slot].holdings.request.max(SMALL) } else { usize::MAX }
+        if self.is_tight(Account::Buffers) { self.conns[slot].usage.request.max(SMALL) } else { usize::MAX }
     }
 
     /// Returns true if more than half of an account is in use.
@@ -56,7 +56,7 @@ impl Worker {
     /// Returns true if a connection must be reset at once, which frees its buffers in the kernel.
     #[inline]
     pub fn is_evicted(&self, slot: u32) -> bool {
-        self.conns[slot].holdings.is_evicted
+        self.conns[slot].usage.is_evicted
     }
 }
 
@@ -66,7 +66,7 @@ impl Worker {
     pub fn review_memory(&mut self, now: Duration) -> bool {
         self.conns.charges.refresh();
         self.enforce_accounts();
-        let is_short = self.is_tight(Account::Buffers) || self.conns.charges.turn.is_some();
+        let is_short = self.is_tight(Account::Buffers) || self.conns.charges.exemption.is_some();
         let is_overdrawn = Account::ALL.into_iter().any(|account| self.is_overdrawn(account));
 
         let scans = (is_short || is_overdrawn) && now >= self.next_scan;
@@ -77,7 +77,7 @@ impl Worker {
             }
             self.close_stalled(now);
             for account in Account::ALL {
-                self.conns.charges.tab_mut(account).searched_at = 0;
+                self.conns.charges.account_mut(account).searched_at = 0;
             }
         }
 
@@ -98,19 +98,19 @@ impl Worker {
         if self.conns.charges.has_waiting() {
             return Some(self.reviewed_at + POLL);
         }
-        (self.is_tight(Account::Buffers) || self.conns.charges.turn.is_some()).then_some(self.reviewed_at + SCAN)
+        (self.is_tight(Account::Buffers) || self.conns.charges.exemption.is_some()).then_some(self.reviewed_at + SCAN)
     }
 
     /// Returns true if a client must not get further watches. Refusing them is gentler than closing its connection.
     #[inline]
     pub(super) fn has_too_many_watches(&self, slot: u32) -> bool {
-        let tab = self.conns.charges.tab(Account::Watches);
-        let own_max = if tab.total() > tab.max { SMALL } else { (tab.max / 4).max(SMALL) };
-        tab.total() > tab.max / 8 * 7 && self.watches.memory_of(slot) > own_max
+        let local = self.conns.charges.account(Account::Watches);
+        let own_max = if local.total() > local.max { SMALL } else { (local.max / 4).max(SMALL) };
+        local.total() > local.max / 8 * 7 && self.watches.memory_of(slot) > own_max
     }
 
     fn is_overdrawn(&self, account: Account) -> bool {
-        self.conns.charges.tab(account).total() > self.conns.charges.tab(account).ceiling
+        self.conns.charges.account(account).total() > self.conns.charges.account(account).ceiling
     }
 
     #[inline]
@@ -126,18 +126,16 @@ impl Worker {
     #[cold]
     fn close_largest(&mut self, account: Account) {
         let cores = self.conns.charges.cores;
-        let tab = *self.conns.charges.tab(account);
-        let part = tab.ceiling / cores;
-        if tab.own <= part.max(tab.searched_at + part / 16) {
+        let local = *self.conns.charges.account(account);
+        let part = local.ceiling / cores;
+        if local.own <= part.max(local.searched_at + part / 16) {
             return;
         }
 
         let size = |slot: u32| match (account, &self.conns[slot]) {
-            (Account::Buffers, conn) if conn.out.rest().len() + conn.holdings.socket.unsent > SMALL => {
-                conn.holdings.buffers
-            }
+            (Account::Buffers, conn) if conn.out.rest().len() + conn.usage.socket.unsent > SMALL => conn.usage.buffers,
             (Account::Buffers, _) => 0,
-            (Account::Unread, conn) => conn.holdings.unread,
+            (Account::Unread, conn) => conn.usage.unread,
             (Account::Watches, _) => self.watches.memory_of(slot).saturating_sub(SMALL),
         };
         let mut holders = Vec::from_iter(self.conns.iter().map(|(slot, _)| (size(slot), slot)));
@@ -145,45 +143,48 @@ impl Worker {
         holders.sort_unstable_by_key(|holder| Reverse(*holder));
 
         // Going a little below the bound saves a search for each further request.
-        let goal = part.max(tab.ceiling.saturating_sub(tab.total() - tab.own)) / 8 * 7;
+        let goal = part.max(local.ceiling.saturating_sub(local.total() - local.own)) / 8 * 7;
         for (_, slot) in holders {
-            if self.conns.charges.tab(account).own <= goal {
+            if self.conns.charges.account(account).own <= goal {
                 break;
             }
             self.evict(slot);
         }
-        let tab = self.conns.charges.tab_mut(account);
-        tab.searched_at = tab.own;
+        let local = self.conns.charges.account_mut(account);
+        local.searched_at = local.own;
     }
 
     fn close_stalled(&mut self, now: Duration) {
         let was_tight = self.is_tight(Account::Buffers);
-        let is_turn_wanted = self.conns.charges.turn.as_ref().is_some_and(|(_, ticket)| !ticket.is_last());
-        let has_charge =
-            self.conns.iter().filter(|(_, conn)| conn.holdings.buffers > 0 || conn.holdings.turn.is_some());
+        let is_exemption_wanted = self.conns.charges.exemption.as_ref().is_some_and(|(_, ticket)| !ticket.is_alone());
+        let has_charge = self.conns.iter().filter(|(_, conn)| conn.usage.buffers > 0 || conn.usage.exemption.is_some());
 
         let mut stalled = Vec::new();
         for slot in Vec::from_iter(has_charge.map(|(slot, _)| slot)) {
-            let is_sending = self.conns[slot].holdings.request > 0 && self.wants_more(slot);
+            let is_sending = self.conns[slot].usage.request > 0 && self.wants_more(slot);
             let conn = &mut self.conns[slot];
-            let socket = conn.holdings.socket;
+            let socket = conn.usage.socket;
             let is_reading = socket.unsent > 0 || !conn.out.rest().is_empty() && !conn.awaits_lease;
 
-            let held = if conn.holdings.turn.is_some() { conn.memory().0 } else { 0 };
-            let progress = (held / 4).clamp(PROGRESS_BYTES, TURN_PROGRESS_BYTES_MAX) as u64;
+            let held = if conn.usage.exemption.is_some() { conn.memory().0 } else { 0 };
+            let progress = (held / 4).clamp(PROGRESS_BYTES, EXEMPT_PROGRESS_BYTES_MAX) as u64;
             let position = socket.transferred.saturating_sub(socket.unsent as u64);
-            conn.holdings.stall.take_if(|(_, before)| !is_sending && !is_reading || position >= *before + progress);
+            conn.usage.stall.take_if(|(_, before)| !is_sending && !is_reading || position >= *before + progress);
             if is_sending || is_reading {
-                let (since, _) = *conn.holdings.stall.get_or_insert((now, position));
+                let (since, _) = *conn.usage.stall.get_or_insert((now, position));
                 stalled.extend((now >= since + STALL).then_some((since, slot)));
             }
         }
 
         stalled.sort_unstable();
         for (_, slot) in stalled {
-            let has_turn = self.conns[slot].holdings.turn.is_some();
-            let is_needed = if has_turn { is_turn_wanted } else { was_tight && !self.conns.charges.is_plentiful() };
+            let is_exempt = self.conns[slot].usage.exemption.is_some();
+            let is_needed =
+                if is_exempt { is_exemption_wanted } else { was_tight && !self.conns.charges.is_plentiful() };
             if is_needed {
+                if let Some((_, ticket)) = self.conns.charges.exemption.as_ref().filter(|_| is_exempt) {
+                    ticket.record_stall();
+                }
                 self.evict(slot);
             }
         }
@@ -201,7 +202,7 @@ impl Worker {
 
     #[inline]
     fn charge_watches(&mut self) {
-        let before = self.conns.charges.tab(Account::Watches).own;
+        let before = self.conns.charges.account(Account::Watches).own;
         self.conns.charges.replace(Account::Watches, before, self.watches.memory());
     }
 }

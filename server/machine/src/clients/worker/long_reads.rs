@@ -161,7 +161,7 @@ impl LongReads {
         let mut progress = match conn.phase {
             Phase::Open(session) => {
                 let view = View { tree, access, who: &conn.identities, session };
-                query.step(&view, limits, conn.holdings.reply + UNRESERVED_MAX)
+                query.step(&view, limits, conn.usage.reply + UNRESERVED_MAX)
             }
             _ => Ok(Progress::Lost),
         };

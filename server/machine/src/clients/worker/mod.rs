@@ -475,7 +475,7 @@ impl Worker {
     /// Returns true if the client waits for replies. One that does not read those it has got does not.
     pub fn owes_replies(&self, slot: u32) -> bool {
         let conn = &self.conns[slot];
-        (!conn.waiting.is_empty() || conn.holdings.need.is_some()) && !conn.has_unread_replies()
+        (!conn.waiting.is_empty() || conn.usage.need.is_some()) && !conn.has_unread_replies()
     }
 
     /// Returns false while the worker waits for the connection's handshake.

@@ -8,7 +8,7 @@ fn limited() -> Rig {
     with_budget().0
 }
 
-/// `/large` has a value that is served only with the turn.
+/// `/large` has a value that is served only with the exemption.
 fn with_budget() -> (Rig, Arc<MemoryBudget>) {
     let mut rig = Rig::new();
     let budget = Arc::new(MemoryBudget::default());
@@ -44,7 +44,7 @@ fn large_replies_take_turns_and_small_requests_pass_them() {
     rig.settle();
     assert_eq!(rig.received(other), ["1: ok new v0 @2", "-2: ok @2", "3: ok v1 @3"]);
 
-    // A client that pipelines does not keep the turn.
+    // A client that pipelines does not keep the exemption.
     for next in [a, b, c, a] {
         let has_output = [a, b, c].map(|slot| rig.worker.has_output(slot));
         assert_eq!(has_output, [a, b, c].map(|slot| slot == next));
@@ -68,6 +68,21 @@ fn a_client_that_does_not_read_is_closed_only_when_another_waits() {
     assert_eq!(rig.received(other).len(), 1);
     assert_eq!(rig.zxid, 2, "its session lives on");
     assert_eq!(rig.worker.counters().refusals.count(Refusal::MemoryShortage), 1);
+}
+
+/// Regression: a reader waited for seconds behind each of a thousand clients that never read.
+#[test]
+fn after_a_stall_the_newest_client_is_served() {
+    let mut rig = limited();
+    let slots = [(); 5].map(|()| rig.connect());
+    for slot in slots {
+        rig.request(slot, 1, get("/large"));
+    }
+    rig.settle();
+    outlast_a_stall(&mut rig);
+    assert_eq!(rig.received(slots[4]).len(), 1);
+    rig.settle();
+    assert_eq!(rig.received(slots[1]).len(), 1);
 }
 
 #[test]
