@@ -179,8 +179,9 @@ pub struct MemoryBudget {
 struct Queue {
     numbers: BTreeSet<u64>,
     exempt: Option<u64>,
-    /// The client that was last exempt has stalled.
+    /// Whether the newest ticket is next, and whether the one that was last exempt was taken that way.
     is_reversed: bool,
+    was_reversed: bool,
 }
 
 impl Default for MemoryBudget {
@@ -243,20 +244,21 @@ impl Ticket {
         Ticket { budget: budget.clone(), number }
     }
 
-    /// Takes the exemption if it is free and this ticket is next, which is usually the oldest. After a client has
-    /// stalled, it is the newest: the clients that queued up with that one may all stall, each for seconds.
+    /// Takes the exemption if it is free and this ticket is next, which is usually the oldest. After that has
+    /// stalled, the newest gets one chance: the clients that queued up together may all stall, each for seconds.
     pub(crate) fn take_exemption(&self) -> bool {
         let mut queue = self.budget.queue.lock();
         let next = if queue.is_reversed { queue.numbers.last() } else { queue.numbers.first() };
         let is_next = queue.exempt.is_none() && next == Some(&self.number);
         if is_next {
-            (queue.exempt, queue.is_reversed) = (Some(self.number), false);
+            (queue.exempt, queue.was_reversed) = (Some(self.number), std::mem::take(&mut queue.is_reversed));
         }
         is_next
     }
 
     pub(crate) fn record_stall(&self) {
-        self.budget.queue.lock().is_reversed = true;
+        let mut queue = self.budget.queue.lock();
+        queue.is_reversed = !queue.was_reversed;
     }
 
     pub(crate) fn is_alone(&self) -> bool {

@@ -92,6 +92,8 @@ mutations! {
         ElectionsWaitForTheSuspect,
         TransfersWaitForASilentTarget,
         ObserversDialTheFormerLeader,
+        SilentSynchronizationsLast,
+        SilentMastersAreKept,
         RolledBackMembersCount,
         RollbacksEndAtTheFloor,
         VotersForgetTheirCommits,
@@ -177,6 +179,11 @@ mutations! {
         LocksHaveNoReserve,
         OneSessionTakesTheReserve,
         ObserversOutgrowTheirMemory,
+        LinksHaveNoWindow,
+        OnlyTheQuorumSlowsWriters,
+        MastersIgnoreTheirObservers,
+        PausedLeadersOrderWrites,
+        LeasesDependOnTheTick,
     ]
 }
 

@@ -34,6 +34,24 @@ pub struct SessionUsage {
     pub ephemerals: u64,
 }
 
+/// The last change of leader. Of several members' accounts, the greatest is shown.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LastElection {
+    pub epoch: u32,
+    /// The new leader's account is the best. A former one has waited for as long as it was away.
+    pub is_from_leader: bool,
+    pub pause_ms: u64,
+    pub age_seconds: u64,
+    pub cause: String,
+}
+
+impl std::fmt::Display for LastElection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (age, pause) = (duration(self.age_seconds), time(self.pause_ms as f64 * 1e6));
+        write!(f, "The leader changed {age} ago, because {}. Clients waited for up to {pause}.", self.cause)
+    }
+}
+
 /// The state of one member, or of several together.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -52,6 +70,8 @@ pub struct Overview {
     /// The conditions that the members have found themselves. The verdict adds those that compare them.
     pub reported: Vec<Finding>,
     pub members: Vec<MemberStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_election: Option<LastElection>,
     /// The load of its own clients. `None` if no member has reported any.
     pub load: Option<Load>,
     /// `None` until the first walk is complete.

@@ -190,6 +190,7 @@ fn content(title: &str, info: &ServerInfo, report: &ServerReport, overview: &Ove
             p.about {
                 "The lag counts proposals. Elections since startup: " (replica.elections.count) ". The longest took "
                 (time(replica.elections.times.summary().max as f64)) "."
+                @if let Some(last) = &overview.last_election { " " (last) }
             }
         }
         dl.figures {

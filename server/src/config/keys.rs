@@ -518,8 +518,7 @@ pub const KEYS: &[Key] = &[
     java("intBufferStartingSizeBytes"),
 
     // Ensemble, election, learners.
-    supported("tcpKeepAlive", Kind::Bool, "true",
-        "enables TCP keep-alive on election connections, so that a replaced server learns it after a partition"),
+    ignored("tcpKeepAlive", Kind::Bool, "connections between members are never idle"),
     supported("cnxTimeout", Kind::Int(1, I32), "5000", "timeout for connecting to another member, in milliseconds"),
     ignored("quorumCnxnTimeoutMs", INT, "cnxTimeout also limits the peer handshake"),
     supported("electionPortBindRetry", COUNT, "3",

@@ -124,8 +124,6 @@ pub struct Config {
     pub port_retries: Option<u32>,
     /// How long a connection to another member may take to open.
     pub peer_connect_timeout: Duration,
-    /// TCP keep-alive on the connections for elections.
-    pub peer_keep_alive: bool,
     /// TLS between servers, and for the admin server. `None` without both.
     pub peer_tls: Option<PeerTlsConfig>,
     /// How members prove who they are with SASL. `None`: they do not.

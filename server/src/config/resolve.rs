@@ -132,7 +132,6 @@ fn validate(
         quorum_listen_on_all: given.flag("quorumListenOnAllIPs"),
         port_retries: given.positive("electionPortBindRetry"),
         peer_connect_timeout: given.millis("cnxTimeout"),
-        peer_keep_alive: given.flag("tcpKeepAlive"),
         peer_tls,
         peer_sasl,
         hosts,

@@ -58,7 +58,7 @@ const HANDED_OVER: usize = 256;
 
 /// Gives the machines the clock and the wake-ups.
 struct WakeUps {
-    clock: Clock,
+    clock: Arc<Clock>,
     wake_ups: Vec<Arc<WakeUp>>,
 }
 
@@ -108,7 +108,7 @@ pub(super) struct Opened {
     pub(super) responder: Option<Responder>,
 }
 
-fn new_exchange(config: &Config, clock: Clock, cores: &[CoreHandle], tree: Tree, seed: u64) -> CoreExchange {
+fn new_exchange(config: &Config, clock: Arc<Clock>, cores: &[CoreHandle], tree: Tree, seed: u64) -> CoreExchange {
     let wake_ups = WakeUps { clock, wake_ups: cores.iter().map(|core| core.wake_up.clone()).collect() };
     let exchange = CoreExchange::new(Box::new(wake_ups), tree, cores.len(), Some(WatchFilter::new(seed)));
     memory_upkeep::begin(&exchange.memory, &config.host);
@@ -213,17 +213,17 @@ impl Server {
 
         let cores = config.host.core_threads;
         let (polls, handles) = open_polls(cores)?;
-        let clock = Clock::start();
+        let clock = Arc::new(Clock::start());
 
         let large_requests = large_requests(&config);
         let storage = read_storage_stats(&info);
-        let exchange = new_exchange(&config, clock, &handles, tree, seed);
+        let exchange = new_exchange(&config, clock.clone(), &handles, tree, seed);
         let shared = Arc::new(ServerState {
             unused_descriptors: (descriptors_max().saturating_sub(open_descriptors()) / 2).into(),
             config,
             pinning,
+            background_activity: BackgroundActivity::new(clock.clone()),
             clock,
-            background_activity: BackgroundActivity::new(clock),
             samples: Samples::new(exchange.memory.shares().scaled(4 * Samples::CAPACITY).min(Samples::CAPACITY)),
             exchange: Arc::new(exchange),
             cores: handles,

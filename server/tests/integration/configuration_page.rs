@@ -42,7 +42,7 @@ const SUBJECTS: [(&str, &str); 11] = [
     (
         "Ensemble",
         "reconfigEnabled dynamicConfigFile standaloneEnabled peerType group. weight. observer syncEnabled leader replica. failover. \
-         commitLogCount snapshotSizeFactor quorumListen multiAddress. connectToLearner tcpKeepAlive cnxTimeout election \
+         commitLogCount snapshotSizeFactor quorumListen multiAddress. connectToLearner cnxTimeout election \
          fastleader.",
     ),
     ("Throttling", "globalOutstandingLimit request_throttle throttled_ largeRequest connection_throttle netty."),

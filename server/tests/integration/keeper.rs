@@ -133,9 +133,10 @@ fn replies_that_exceed_the_budget_are_sent_one_at_a_time_and_are_bounded_by_the_
     let mut slow = KeeperClient::connect(server.address);
     slow.send(&request);
     eventually("the first reply is built", || (server.metric("zk_held_bytes") >= 69e6).then_some(()));
-    let closed = || server.metric("zk_memory_shortage_refused_requests");
-    assert_eq!((values(client.multi_read(&reads(15))), closed()), (15, 0.0), "a reply that fits does not wait");
-    assert_eq!((values(client.multi_read(&reads(69))), closed()), (69, 1.0), "this one waits for the slow client");
+    assert_eq!(values(client.multi_read(&reads(15))), 15);
+    assert!(server.metric("zk_held_bytes") >= 69e6, "a reply that fits does not wait for the slow client");
+    assert_eq!(values(client.multi_read(&reads(69))), 69);
+    assert_eq!(server.metric("zk_memory_shortage_refused_requests"), 1.0, "this one waits until that is closed");
     assert_eq!(client.multi_read(&reads(71)), "MarshallingError");
 }
 

@@ -9,7 +9,7 @@ use corral_proto::request::{CreateRequest, PathVersion, PathWatch, Request, SetD
 use corral_proto::{Decoder, ErrorCode, Jute, ReplyHeader, RequestHeader, Xid};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::raw::RawClient;
-use corral_testkit::{Server, WAIT_MAX, high_water_mib, temp_dir};
+use corral_testkit::{Server, WAIT_MAX, high_water_mib, temp_dir, wait_until};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
@@ -152,4 +152,18 @@ fn a_small_request_does_not_cause_a_huge_reply() {
     assert_eq!(raw.exchange(&many), refused);
     let grown = high_water_mib(server.pid()) - before;
     assert!(grown < 100, "{grown} MiB");
+}
+
+/// Regression: a member that woke up took the session from the connection on which its client had gone on.
+#[test]
+fn a_handshake_whose_client_has_left_is_dropped() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &[]);
+    let mut client = server.client();
+    let handshake = client.session().connect_request().to_vec();
+    server.paused(|| RawClient::connect(server.address).unwrap().send([handshake]).unwrap());
+
+    wait_until("it is dropped", || server.metric("zk_connection_drop_count") > 0.0);
+    client.request(&Request::Sync(Some("/"))).unwrap();
+    assert_eq!(server.metric("zk_connection_revalidate_count"), 0.0);
 }

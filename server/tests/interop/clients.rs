@@ -28,6 +28,28 @@ fn kazoo() {
     kazoo_suite(&[]);
 }
 
+/// Without it, a kazoo client that keeps sending notices no silence.
+#[test]
+fn the_manuals_watchdog_stops_a_busy_kazoo_client_in_time() {
+    let manual = include_str!("../../../docs/ensembles.md");
+    let watchdog = manual.split_once("```python\n").and_then(|(_, rest)| rest.split_once("```")).unwrap().0;
+    let program = "
+import os, signal, sys, threading
+from kazoo.client import KazooClient
+client, stopped = KazooClient(sys.argv[1], timeout=12), threading.Event()
+client.start()
+threading.Thread(target=watchdog, args=(client, 12, stopped.set), daemon=True).start()
+assert not stopped.wait(4)
+os.kill(int(sys.argv[2]), signal.SIGSTOP)
+has_stopped = any(client.exists_async('/') and stopped.wait(1) for _ in range(8))
+os._exit(0 if has_stopped and client.state == 'CONNECTED' else 1)";
+
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &["tickTime=2000"]);
+    let arguments = [format!("{watchdog}{program}"), server.address.to_string(), server.pid().to_string()];
+    succeed(python().arg("-c").args(arguments));
+}
+
 #[test]
 fn kazoos_own_tests() {
     succeed(python().arg(script("kazoo_own_suite/corral_cluster.py")));

@@ -37,6 +37,21 @@ impl ElectionCause {
         Self::History,
     ];
 
+    /// Completes the sentence "There was an election, because".
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::Start => "this server started",
+            Self::LeaderSuspected | Self::SyncLimit => "the leader was silent",
+            Self::LaterEpoch => "other members had moved on to a later epoch",
+            Self::LinkClosed => "the link to the leader was closed",
+            Self::QuorumLost => "the leader had lost its quorum",
+            Self::Disk => "a log disk hung, was full or was too slow",
+            Self::NotEstablished => "a new leader did not establish its epoch",
+            Self::Reconfiguration => "the members changed",
+            Self::History => "a history differed, or the epoch had no zxids left",
+        }
+    }
+
     /// The value of its label in the metrics.
     pub fn name(self) -> &'static str {
         match self {

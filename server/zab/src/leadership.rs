@@ -334,6 +334,10 @@ impl Leadership {
         self.learners.get(&link).is_some_and(|learner| learner.stage == Stage::Synchronized)
     }
 
+    pub fn is_observer(&self, link: LinkId) -> bool {
+        self.learners.get(&link).is_some_and(|learner| learner.is_observer)
+    }
+
     /// The dialect of the learner on `link`. `None` until it is synchronized.
     pub fn dialect(&self, link: LinkId) -> Option<Dialect> {
         self.is_synchronized(link).then(|| self.learners[&link].acceptance.dialect)
@@ -373,7 +377,12 @@ impl Leadership {
         self.receivers().map(|(link, _)| link)
     }
 
-    /// The same without the observers.
+    /// The links on which the leader would be silent, although their learners wait for its history.
+    pub(crate) fn awaiting_keepalives(&self) -> Vec<LinkId> {
+        self.links_where(|learner| learner.promise.takes_keepalives && learner.stage < Stage::Streaming)
+    }
+
+    /// Those of [`Leadership::served`] that lead to followers.
     pub(crate) fn served_followers(&self) -> impl Iterator<Item = LinkId> + '_ {
         self.served().filter(|link| !self.learners[link].is_observer)
     }
@@ -404,7 +413,7 @@ impl Leadership {
     }
 
     /// [`Leadership::has_quorum`] with only the links for which `counts` is true.
-    pub(crate) fn has_quorum_on(&self, counts: impl Fn(LinkId) -> bool) -> bool {
+    pub fn has_quorum_on(&self, counts: impl Fn(LinkId) -> bool) -> bool {
         // A deferred voter must not wait for a long synchronization of another. An election lets it take part at once.
         let has_deferred =
             self.learners.values().any(|learner| learner.votes && matches!(learner.stage, Stage::Deferred(_)));

@@ -114,6 +114,8 @@ pub struct Learner {
     pub(crate) checks_trunc: bool,
     /// The checksum in such a packet.
     pub(crate) prefix_crc: Option<u64>,
+    /// Its leader has offered them.
+    pub(crate) takes_keepalives: bool,
     epochs: MemberEpochs,
     /// The epoch of its leader. Before the leader has named it, the newest epoch that this member has
     /// promised.
@@ -166,6 +168,7 @@ impl Learner {
             last_crc: None,
             checks_trunc: false,
             prefix_crc: None,
+            takes_keepalives: false,
             epochs,
             epoch: epochs.accepted,
             phase: Phase::Discovery,
@@ -498,6 +501,7 @@ impl Learner {
             log_end: self.wants_all.then_some(self.rank.unwrap_or(last)),
             has_intact_log: self.leaders_ack.is_some() && self.has_history && current == epoch && !self.wants_all,
             checks_trunc: self.checks_trunc && self.has_history,
+            takes_keepalives: self.takes_keepalives,
             ..Promise::default()
         };
         let reported_end = if self.wants_all { Zxid::ZERO } else { last };

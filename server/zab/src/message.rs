@@ -51,7 +51,7 @@ impl Message {
         self.kind == PacketKind::Ping && !self.is_notice()
     }
 
-    pub(crate) fn is_notice(&self) -> bool {
+    pub fn is_notice(&self) -> bool {
         self.kind == PacketKind::Ping && self.zxid == Message::NOTICE.zxid
     }
 

@@ -63,6 +63,8 @@ pub enum Mutation {
     ElectionsWaitForTheSuspect,
     TransfersWaitForASilentTarget,
     ObserversDialTheFormerLeader,
+    SilentSynchronizationsLast,
+    SilentMastersAreKept,
     RolledBackMembersCount,
     RollbacksEndAtTheFloor,
     VotersForgetTheirCommits,

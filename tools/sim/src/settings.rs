@@ -80,6 +80,8 @@ pub struct Settings {
     pub has_zookeeper_members: bool,
     /// The voters never have groups or weights, so any majority is a quorum.
     pub has_equal_voters: bool,
+    /// The first member has this many times the `tickTime` of the others.
+    pub first_tick_factor: u32,
 }
 
 /// The settings for a change of leader.
@@ -202,6 +204,7 @@ impl Settings {
         failover: Failover::PLAIN,
         has_zookeeper_members: false,
         has_equal_voters: false,
+        first_tick_factor: 1,
     };
 
     pub(super) fn has_memory_limits(&self) -> bool {

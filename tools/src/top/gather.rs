@@ -229,6 +229,7 @@ fn add_overview(all: &mut Overview, mut one: Overview, status: MemberStatus, cou
         (Some(_), None) => {}
     }
     all.add_holders(one.holders);
+    all.last_election = all.last_election.take().max(one.last_election);
     all.tree_percent = all.tree_percent.max(one.tree_percent);
     all.tree =
         all.tree.take().into_iter().chain(one.tree).min_by_key(|tree| (tree.root.growth.is_none(), tree.age_seconds));

@@ -28,6 +28,7 @@ pub(super) fn lines(view: &View, limits: Option<Limits>) -> Vec<String> {
     let mut lines = vec![printable(&overview.verdict.text)];
     lines.extend(overview.verdict.details().iter().map(|sentence| printable(sentence)));
     lines.extend(aligned(&[overview.member_table()], limits.map(|limits| Limits { rows: usize::MAX, ..limits })));
+    lines.extend(overview.last_election.iter().map(|last| printable(&last.to_string())));
     lines.extend(view.notes.iter().map(|note| format!("Note: {}.", printable(note))));
 
     let whose = match overview.members.len() {

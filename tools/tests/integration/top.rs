@@ -52,6 +52,18 @@ fn the_members_are_merged_and_their_clients_text_stays_text() {
     assert!(outage.out.starts_with("Clients are not served: there is no leader; server 1 cannot be"), "{outage:?}");
 }
 
+#[test]
+fn the_last_change_of_leader_is_shown_with_its_cause_and_its_pause() {
+    let mut ensemble = Ensemble::new(3, 0);
+    enable_admin(&ensemble);
+    ensemble.start_all(&Implementation::Corral);
+    let hosts = [1, 2, 3].map(|id| ensemble.address(id).to_string()).join(",");
+    ensemble.kill(ensemble.leader());
+
+    let shown = eventually("it is shown", || Some(top(&["--hosts", &hosts]).out).filter(|it| it.contains("changed")));
+    assert!(shown.contains("s ago, because the link to the leader was closed. Clients waited for up to "), "{shown}");
+}
+
 /// Regression: failed creates were listed as ordinary writes.
 #[test]
 fn a_row_shows_its_share_of_errors_and_its_main_error() {

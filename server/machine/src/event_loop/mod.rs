@@ -241,12 +241,18 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
             driver.replica.on_active_sessions(&report, now.uptime);
         }
 
+        driver.replica.notice_pause(now.uptime);
         driver.follow_memory(now);
         driver.admit(now);
         driver.expire(now);
         driver.continue_closing(now);
         driver.reap_expired_nodes(now);
+        let was_unconfirmed = driver.replica.may_be_deposed();
         driver.receive_from_peers(now, environment)?;
+        // The next turn may follow another pause.
+        if was_unconfirmed {
+            driver.admit(now);
+        }
         driver.order_resumptions(now);
         // If a link has been congested for a tick, mark some of its queued writes to fail with `ThrottledOp`.
         driver.shed_forwarded_writes(now);
@@ -280,6 +286,7 @@ impl<D: Disk, S: Read + Write> CoreMachine<D, S> {
         // A request that was blocked behind a write that has now been answered may be in the next batch, and the disk
         // may be free now.
         driver.submit(later, environment)?;
+        driver.control_flows(later, environment)?;
         driver.send(later, environment)?;
 
         driver.maintain(later, environment);

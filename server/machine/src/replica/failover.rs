@@ -7,24 +7,60 @@
 //! **Not here**: whether the clients are held ([`super::service`], [`super::hold`]), and how a move of a session is
 //! noticed ([`super::sessions::attachments`]).
 
+use super::following::request_packet;
 use super::hold::{Event, FormerRole, Hold};
-use super::unanswered::{Resend, UnansweredSync};
-use super::{Now, PendingClient, Replica, Role, TxnOrigin};
+use super::unanswered::{Forwarded, Resend, UnansweredSync};
+use super::{Now, PendingClient, Replica, Role, TxnOrigin, charge};
 use crate::clients::hold::ReleaseReason;
 use crate::coverage::Probe;
+use crate::mutation::{self, Mutation};
+use crate::requests::ReadsWithWrite;
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
-use corral_proto::OpCode;
+use corral_proto::peer::learner::ForwardedRequest;
+use corral_proto::{Jute, OpCode};
 use corral_zab::dialect::Dialect;
 use std::time::Duration;
 
 impl Replica {
-    /// Returns true if writes must wait for admission, because the leader is changing, or is ending the sessions of a
-    /// backup.
+    /// Returns true if writes must wait for admission, because the leader is changing, may have been deposed, or is
+    /// ending the sessions of a backup.
     pub fn defers_writes(&self) -> bool {
         let is_paused = || self.is_serving() && matches!(self.role, Role::Leading(_)) && !self.zab.accepts_proposals();
         let is_changing = self.options.peer.has_failover() && (self.clients.is_holding() || is_paused());
-        is_changing || self.leading().is_some_and(|leading| leading.closings.is_closing_all())
+        is_changing || self.may_be_deposed() || self.leading().is_some_and(|leading| leading.closings.is_closing_all())
+    }
+
+    /// Makes a leader that was paused order nothing until a quorum has answered it. If it was deposed, its clients'
+    /// writes would be truncated, and their connections closed. Call this before it takes any request. A second pause
+    /// does not replace the round, or a leader that pauses in every turn would never order anything.
+    #[inline]
+    pub fn notice_pause(&mut self, now: Duration) {
+        if self.zab.has_missed_heartbeats(now)
+            && !self.may_be_deposed()
+            && !mutation::is_on(Mutation::PausedLeadersOrderWrites)
+            && let Role::Leading(leading) = &mut self.role
+        {
+            leading.round_after_pause = self.zab.request_round(None);
+        }
+    }
+
+    pub fn may_be_deposed(&self) -> bool {
+        self.leading().is_some_and(|leading| !self.zab.is_confirmed(leading.round_after_pause))
+    }
+
+    /// Handles a write of a client that the next leader does not have. Its body is gone, but `closeSession` has none.
+    /// No client would repeat that, so its locks would stay until the session expires.
+    pub(super) fn on_truncated_write(&mut self, client: PendingClient, reads: Option<ReadsWithWrite>) {
+        let PendingClient { conn, session, op, .. } = client;
+        let Some(hold) = self.clients.hold_mut().filter(|_| op == OpCode::CloseSession) else {
+            return self.clients.release(conn, session, ReleaseReason::WriteLost);
+        };
+
+        let number = self.request_numbers.next();
+        let request = ForwardedRequest { session, xid: number, op: op.code(), body: &[] };
+        let (packet, charge) = (request_packet(request.to_vec().into(), None), charge(0, reads.as_ref()));
+        hold.unanswered.writes.push(Forwarded { number, client, packet, reads, charge });
     }
 
     /// Ends the role in which this member has served.

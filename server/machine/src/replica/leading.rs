@@ -12,7 +12,7 @@ use super::sessions::closing::{CLOSING_TIMEOUT_MS, Closings};
 use super::sessions::expiry::ExpiryGuard;
 use super::sessions::resumption::{Resumer, Resumption};
 use super::unanswered::Unanswered;
-use super::{ReplicaOptions, TxnSource, WaitingSync, grace_period, millis};
+use super::{ReplicaOptions, TxnSource, WaitingSync, millis};
 use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
 use crate::requests::reaper::Reaper;
@@ -24,7 +24,7 @@ use corral_engine::Tree;
 use corral_proto::{SessionId, Zxid};
 use corral_zab::dialect::Dialect;
 use corral_zab::message::Message;
-use corral_zab::{LinkId, PeerOptions};
+use corral_zab::{LinkId, PeerOptions, Round};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -63,6 +63,8 @@ pub struct LeaderState {
     handshakes: Vec<(Zxid, ConnId)>,
     /// It has refused clients, so their sessions get their full timeout again before any expires.
     pub(super) was_stale: bool,
+    /// After a pause, the round that proves that this member still leads.
+    pub(super) round_after_pause: Round,
 }
 
 impl LeaderState {
@@ -70,10 +72,8 @@ impl LeaderState {
         let mut sequencer = Sequencer::new(options.access.clone(), options.rules);
         sequencer.share_namespaces(namespaces.clone());
 
-        let grace =
-            if options.peer.dialect == Dialect::Corral { grace_period(options.peer.tick) } else { Duration::ZERO };
         LeaderState {
-            sessions: Sessions::new(options.peer.tick).with_grace(grace),
+            sessions: Sessions::new(options.peer.tick).with_leases(options.peer.dialect == Dialect::Corral),
             closed_sessions: ClosedSessions::new(&options.peer),
             closings: Closings::default(),
             expiry: ExpiryGuard::default(),
@@ -81,6 +81,7 @@ impl LeaderState {
             sequencer,
             reaper: Reaper::new(options.reaping, now),
             was_stale: false,
+            round_after_pause: Round::default(),
             handshakes: Vec::new(),
             proposal_bytes: None,
             syncs: VecDeque::new(),

@@ -98,7 +98,7 @@ use corral_proto::{ErrorCode, OpCode, SessionId, Txn, TxnEntry, Xid, Zxid};
 use corral_zab::committed_log::CommittedLog;
 use corral_zab::message::MemberEpochs;
 use corral_zab::roster::Credentials;
-use corral_zab::{Action, Membership, PeerOptions, Restore, Round, ZabPeer};
+use corral_zab::{Action, LinkId, Membership, PeerOptions, Restore, Round, ZabPeer};
 use following::{FollowerState, RequestNumbers, may_be_substituted};
 use proposals::{Proposal, Proposals};
 use sessions::activity::Reports;
@@ -303,7 +303,7 @@ impl Replica {
             assert!(replica.serve(tree, now).is_none(), "a new member holds no clients");
         } else {
             reconfig::publish_members(&replica.zab, tree);
-            replica.stats.on_unavailable(now);
+            replica.stats.on_unavailable(now, None);
             replica.step(now, |_, _| ());
         }
         replica
@@ -450,7 +450,7 @@ impl Replica {
         self.update_capacity(now);
         let hold = self.clients.serve(tree);
         self.publish_features();
-        self.stats.on_serving(&mut self.role, now);
+        self.stats.on_serving(&mut self.role, self.zab.epochs().current, now);
 
         // A tree that differs ends the role at once, which closes the held connections, too.
         self.compare(tree, now);
@@ -636,6 +636,12 @@ impl Replica {
         }
     }
 
+    /// The bytes that are on their way to a link, because an observer is sent only what is committed.
+    pub fn bytes_owed_to(&self, link: LinkId) -> usize {
+        let is_observer = self.zab.learner_master().is_some_and(|master| master.is_observer(link));
+        if is_observer { self.proposals.total_charge() } else { 0 }
+    }
+
     /// `jute.maxbuffer`.
     pub fn request_bytes_max(&self) -> usize {
         self.options.rules.removal_bytes_max
@@ -710,17 +716,6 @@ impl Replica {
 /// The charge for a write of this size, and for the reads that go with it.
 fn charge(bytes: usize, reads: Option<&ReadsWithWrite>) -> usize {
     WRITE_OVERHEAD + bytes + reads.map_or(0, |reads| reads.frames.len())
-}
-
-/// How much longer than its timeout a leader keeps a session. With it, a client that pings in time never waits for a
-/// confirmation.
-fn grace_period(tick: Duration) -> Duration {
-    tick * 3 / 4
-}
-
-/// The part of the grace period that extends a lease. The rest is for the way to the client, and for clock drift.
-fn lease_slack(tick: Duration) -> Duration {
-    tick / 2
 }
 
 fn millis(ms: i32) -> Duration {

@@ -102,11 +102,11 @@ impl Proposals {
         }
     }
 
-    /// Forgets all proposals. The tree has the whole log, because it was restored from it.
-    pub(super) fn clear(&mut self) {
-        self.queue.clear();
+    /// Removes all proposals. The tree has the whole log, because it was restored from it.
+    pub(super) fn clear(&mut self) -> VecDeque<Proposal> {
         self.with_record = 0;
         self.total_charge = 0;
+        std::mem::take(&mut self.queue)
     }
 
     /// Prefetches the nodes of the next few proposals. Returns how many can be applied before the next call, which is

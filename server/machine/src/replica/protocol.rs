@@ -13,7 +13,6 @@ use super::leading::LeaderState;
 use super::reconfig::reconfigured;
 use super::sessions::activity::Reports;
 use super::{Now, Replica, Reply, Role, TxnOrigin};
-use crate::clients::hold::ReleaseReason;
 use crate::mutation::{self, Mutation};
 use crate::requests::keeper::WRITE_FEATURES;
 use corral_engine::Tree;
@@ -134,11 +133,10 @@ impl Replica {
         match news {
             PeerNews::Greeted(epoch, greeting) => {
                 self.verifier.on_greeting(epoch, greeting);
-                if let Greeting::Corral { tick, keeper_features, .. } = greeting
+                if let Greeting::Corral { keeper_features, .. } = greeting
                     && let Role::Following(following) = &mut self.role
                 {
                     following.leaders_features = keeper_features;
-                    warn_of_another_tick(self.options.peer.tick, tick);
                 }
             }
             PeerNews::ZooKeeperExcluded(is_excluded) => self.was_zookeeper_excluded = is_excluded,
@@ -178,7 +176,7 @@ impl Replica {
             self.was_zookeeper_excluded =
                 self.leading().map_or(self.was_zookeeper_excluded, |it| it.expiry.excludes_zookeeper());
             self.stop_serving(now);
-            self.stats.on_unavailable(now);
+            self.stats.on_unavailable(now, self.zab.last_contact().zip(Some(self.epochs().current)));
         } else {
             self.role = Role::Idle;
             self.clients.allow_read_only(now);
@@ -427,15 +425,14 @@ impl Replica {
         self.clients.withhold_tree(&mut self.proposals);
     }
 
-    /// See [`ZabPeer::truncated`]. Closes the connections that wait for the proposals which were dropped.
+    /// See [`ZabPeer::truncated`]. The proposals that are left were dropped.
     pub fn truncated(&mut self, end: Zxid) {
         self.zab.truncated(end);
-        for proposal in self.proposals.iter() {
+        for proposal in self.proposals.clear() {
             if let TxnOrigin::Client(client) = proposal.from {
-                self.clients.release(client.conn, client.session, ReleaseReason::WriteLost);
+                self.on_truncated_write(client, proposal.reads);
             }
         }
-        self.proposals.clear();
     }
 
     pub fn reloaded(&mut self, now: Duration, end: Zxid) -> bool {
@@ -473,16 +470,5 @@ impl DriverState for Replica {
 
     fn tree_memory(&self) -> Option<TreeMemory> {
         self.own_tree_memory()
-    }
-}
-
-/// The lease of a session depends on its member's tick, and the time for which it is kept on the leader's.
-fn warn_of_another_tick(own: Duration, theirs: Duration) {
-    let [own, theirs] = [own, theirs].map(|tick| tick.as_millis());
-    if own != theirs {
-        tracing::warn!(
-            "tickTime is {own} here and {theirs} on the leader or observer master, so a session may expire while its \
-             client is connected; give all members the same tickTime"
-        );
     }
 }

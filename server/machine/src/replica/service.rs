@@ -22,7 +22,7 @@ use super::proposals::Proposals;
 use super::read_only::ReadOnlyTimer;
 use super::sessions::attachments::Attachments;
 use super::unanswered::Unanswered;
-use super::{CLOSING_TIMEOUT_MS, ReplicaOptions, lease_slack};
+use super::{CLOSING_TIMEOUT_MS, ReplicaOptions};
 use crate::clients::changes::Changes;
 use crate::clients::delivery::Delivery;
 use crate::clients::hold::{HoldLimits, ReleaseReason};
@@ -62,7 +62,7 @@ pub struct LocalClients {
     pub(super) local_sessions: Sessions,
     /// The handshakes that are answered when this transaction is applied, and whether they succeed.
     pub(super) resuming: VecDeque<(Zxid, Renewal, bool)>,
-    /// `None` for a member that imitates ZooKeeper.
+    /// The most slack that a lease gets. `None` for a member that imitates ZooKeeper.
     pub(super) lease_slack: Option<Duration>,
     tick: Duration,
 }
@@ -78,7 +78,7 @@ impl LocalClients {
             attachments: Attachments::default(),
             local_sessions: Sessions::new(options.peer.tick),
             resuming: VecDeque::new(),
-            lease_slack: (options.peer.dialect == Dialect::Corral).then(|| lease_slack(options.peer.tick)),
+            lease_slack: (options.peer.dialect == Dialect::Corral).then(|| options.peer.tick / 2),
             tick: options.peer.tick,
         }
     }

@@ -57,6 +57,19 @@ pub struct ElectionCounters {
     since: Option<Duration>,
     /// When this member was elected. `None` unless it leads.
     pub leads_since: Option<Duration>,
+    pub last: Option<ChangeOfLeader>,
+}
+
+/// A change of leader that has interrupted this member's service.
+#[derive(Clone, Copy, Debug)]
+pub struct ChangeOfLeader {
+    /// The epoch that it began, and when this member served again.
+    pub epoch: u32,
+    pub ended_at: Duration,
+    /// `None` if the leader has handed over.
+    pub cause: Option<ElectionCause>,
+    /// From the last contact with the former leader on.
+    pub pause: Duration,
 }
 
 /// Turns the events of a replica into its metrics.
@@ -69,6 +82,9 @@ pub struct StatsRecorder {
     pub proposed: u64,
     /// Since when this member has not served. `None` if it serves.
     unavailable_since: Option<Duration>,
+    /// Meanwhile: its last contact and its epoch before, and the cause of the first election.
+    former: Option<(Duration, u32)>,
+    first_cause: Option<ElectionCause>,
 }
 
 impl StatsRecorder {
@@ -84,6 +100,7 @@ impl StatsRecorder {
         self.elections.count += 1;
         self.elections.by_cause[cause as usize] += 1;
         self.elections.since = Some(now);
+        self.first_cause.get_or_insert(cause);
         self.elections.leads_since = None;
     }
 
@@ -97,13 +114,20 @@ impl StatsRecorder {
         Some(duration)
     }
 
-    pub(super) fn on_unavailable(&mut self, now: Duration) {
+    pub(super) fn on_unavailable(&mut self, now: Duration, former: Option<(Duration, u32)>) {
+        self.former = former;
+        self.first_cause = None;
         self.unavailable_since = Some(now);
     }
 
-    pub(super) fn on_serving(&mut self, role: &mut Role, now: Duration) {
+    pub(super) fn on_serving(&mut self, role: &mut Role, epoch: u32, now: Duration) {
         self.ages.forget();
         let Some(since) = self.unavailable_since.take() else { return };
+
+        if let Some((last_contact, _)) = self.former.filter(|(_, former)| *former < epoch) {
+            let pause = now.saturating_sub(last_contact);
+            self.elections.last = Some(ChangeOfLeader { epoch, ended_at: now, cause: self.first_cause, pause });
+        }
 
         let downtime = now.saturating_sub(since);
         self.counters.unavailable.time(downtime);

@@ -355,7 +355,7 @@ impl Replica {
 
     /// Returns true if this member may append transactions of its own.
     pub(super) fn can_propose(&self) -> bool {
-        self.is_serving() && self.zab.accepts_proposals() && !self.zab.is_stale()
+        self.is_serving() && self.zab.accepts_proposals() && !self.zab.is_stale() && !self.may_be_deposed()
     }
 
     /// Deletes an empty container or an expired TTL node, one at a time. Does nothing unless this member

@@ -81,11 +81,16 @@ pub struct Renewal {
 #[derive(Debug)]
 pub struct Sessions {
     tick: Duration,
-    /// How much longer than its timeout a session is kept.
-    grace: Duration,
+    has_leases: bool,
     sessions: BTreeMap<SessionId, Session>,
     buckets: BTreeMap<Duration, BTreeSet<SessionId>>,
     closing: usize,
+}
+
+/// The most by which a lease exceeds a third of the session's timeout, so that a client that pings in time never waits
+/// for a confirmation. It depends on no setting, because the next leader may have other ones.
+pub(crate) fn lease_slack_max(timeout: Duration) -> Duration {
+    (timeout / 4).min(Duration::from_secs(1))
 }
 
 /// The first session id that a server uses: the server id in the high byte, then 40 bits of the clock in ms,
@@ -117,12 +122,20 @@ pub fn first_id_among(me: ServerId, members: impl IntoIterator<Item = ServerId>,
 impl Sessions {
     /// An empty table. `tick` is the width of a bucket.
     pub fn new(tick: Duration) -> Sessions {
-        Sessions { tick, grace: Duration::ZERO, sessions: BTreeMap::new(), buckets: BTreeMap::new(), closing: 0 }
+        Sessions { tick, has_leases: false, sessions: BTreeMap::new(), buckets: BTreeMap::new(), closing: 0 }
     }
 
-    /// The same table, which keeps each session for this much longer.
-    pub(crate) fn with_grace(self, grace: Duration) -> Sessions {
-        Sessions { grace, ..self }
+    /// The same table, which keeps each session for a grace period if members lease it to its client.
+    pub(crate) fn with_leases(self, has_leases: bool) -> Sessions {
+        Sessions { has_leases, ..self }
+    }
+
+    /// It exceeds the slack of any lease by half, for the way to the client and for clock drift. A member of 0.5.0
+    /// always takes half a tick.
+    fn grace(&self, timeout: Duration) -> Duration {
+        let slack =
+            if mutation::is_on(Mutation::LeasesDependOnTheTick) { Duration::ZERO } else { lease_slack_max(timeout) };
+        if self.has_leases { slack.max(self.tick / 2) * 3 / 2 } else { Duration::ZERO }
     }
 
     /// The number of sessions, including those that are closing.
@@ -232,7 +245,7 @@ impl Sessions {
     pub fn touch(&mut self, id: SessionId, now: Duration) -> bool {
         let Some(session) = self.sessions.get(&id).filter(|session| !session.closing) else { return false };
         let timeout = if mutation::is_on(Mutation::SessionsEndEarly) { session.timeout / 8 } else { session.timeout };
-        if now + timeout + self.grace >= session.bucket {
+        if now + timeout + self.grace(timeout) >= session.bucket {
             self.put_into_bucket(id, self.bucket(now, timeout));
         }
         true
@@ -273,7 +286,7 @@ impl Sessions {
     }
 
     fn bucket(&self, now: Duration, timeout: Duration) -> Duration {
-        round_up(now + timeout + self.grace, self.tick)
+        round_up(now + timeout + self.grace(timeout), self.tick)
     }
 
     /// Moves an open session to this bucket.

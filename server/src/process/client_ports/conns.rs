@@ -48,6 +48,9 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Making this many bytes for a client can take a millisecond.
 const LONG_REPLY: usize = 256 << 10;
 
+/// A core turns to its other work, such as the heartbeats, after it has read or written sockets for this long.
+const TIME_SLICE: Duration = Duration::from_millis(10);
+
 pub(crate) struct Conns {
     core: usize,
     shared: Arc<ServerState>,
@@ -55,6 +58,8 @@ pub(crate) struct Conns {
     sockets: Vec<Option<Socket>>,
     /// Sockets to read again without an event. They were still readable when the worker wanted no more.
     pending_reads: Vec<u32>,
+    /// Some of them have not been read in the last turn for lack of time, and come before all others.
+    has_overdue_reads: bool,
     /// The ring in which the core slept last.
     ring: Option<RingId>,
     /// Closed sockets that the ring still watches.
@@ -63,8 +68,10 @@ pub(crate) struct Conns {
     replies: Vec<(u32, WordReply)>,
     scratch: Vec<u8>,
     kernel_memory: KernelMemory,
-    /// Connections to flush without an event. Between turns, those that have sent a chunk of their output.
+    /// Connections to flush without an event. Between turns, those that have sent only a chunk of their output, or
+    /// for which there was no time. They continue from the slot `flushes_from`.
     dirty: Vec<u32>,
+    flushes_from: u32,
     /// The time that writes spent in the `reply` stage.
     stages: Stages,
     slowest: SlowestWrites,
@@ -106,12 +113,14 @@ impl Conns {
             registry,
             sockets: Vec::new(),
             pending_reads: Vec::new(),
+            has_overdue_reads: false,
             ring: None,
             unwatched: Vec::new(),
             replies: Vec::new(),
             scratch: vec![0; SCRATCH],
             kernel_memory: KernelMemory::default(),
             dirty: Vec::new(),
+            flushes_from: 0,
             stages: Stages::default(),
             slowest: SlowestWrites::default(),
             shedding: None,
@@ -255,22 +264,43 @@ impl Conns {
         }
     }
 
-    pub(crate) fn event(&mut self, machine: &mut ProductionMachine, event: SocketEvent, now: Now) {
+    /// Handles the `nth` event of the turn that began `now`.
+    pub(crate) fn event(&mut self, machine: &mut ProductionMachine, event: SocketEvent, nth: usize, now: Now) {
+        self.has_overdue_reads = self.has_overdue_reads || self.is_slice_over(nth, now.uptime);
         let slot = event.number;
-        if let Some(socket) = self.sockets.get_mut(slot as usize).and_then(Option::as_mut) {
-            socket.half_closed |= event.is_closed;
-            socket.readable |= event.is_readable || socket.half_closed;
+        let Some(socket) = self.sockets.get_mut(slot as usize).and_then(Option::as_mut) else { return };
+        socket.half_closed |= event.is_closed;
+        socket.readable |= event.is_readable || socket.half_closed;
+
+        if self.has_overdue_reads {
+            self.pending_reads.extend((!std::mem::replace(&mut socket.listed, true)).then_some(slot));
+            self.dirty.extend(event.is_writable.then_some(slot));
+        } else {
             self.read(machine, slot, now);
             if event.is_writable {
                 self.flush(&mut machine.clients.worker, slot, now);
-                machine.clients.worker.on_writable(slot, now.uptime);
             }
         }
+        if event.is_writable {
+            machine.clients.worker.on_writable(slot, now.uptime);
+        }
+    }
+
+    /// Returns true if the `nth` socket must wait for the next turn. The clock is read only for some.
+    fn is_slice_over(&self, nth: usize, began: Duration) -> bool {
+        nth % 8 == 7 && self.shared.uptime() >= began + TIME_SLICE
     }
 
     /// Reads the sockets that need no event.
     pub(crate) fn resume_reads(&mut self, machine: &mut ProductionMachine, now: Now) {
-        for slot in std::mem::take(&mut self.pending_reads) {
+        self.has_overdue_reads = false;
+        let slots = std::mem::take(&mut self.pending_reads);
+        for (nth, &slot) in slots.iter().enumerate() {
+            if self.is_slice_over(nth, now.uptime) {
+                self.has_overdue_reads = true;
+                self.pending_reads.splice(..0, slots[nth..].iter().copied());
+                return;
+            }
             if let Some(socket) = self.sockets[slot as usize].as_mut() {
                 socket.listed = false;
                 self.read(machine, slot, now);
@@ -331,6 +361,12 @@ impl Conns {
                     return self.word(&mut machine.clients.worker, slot, word);
                 }
             }
+        }
+
+        // A handshake that has waited in the socket would take the session from the client's next connection.
+        if !chunk.is_empty() && !machine.clients.worker.has_session(slot) && socket.is_abandoned() {
+            self.dropped += 1;
+            return self.close(&mut machine.clients.worker, slot);
         }
 
         let sequences = machine.driver.as_ref().is_some_and(|driver| driver.replica.zab().leadership().is_some());
@@ -404,10 +440,23 @@ impl Conns {
 
         let mut dirty = std::mem::take(&mut self.dirty);
         worker.take_dirty(&mut dirty);
-        for slot in dirty.drain(..) {
-            self.flush(worker, slot, now);
+        let from = std::mem::take(&mut self.flushes_from);
+        if from > 0 {
+            dirty.sort_unstable_by_key(|slot| slot.wrapping_sub(from));
         }
 
+        let began = if dirty.len() < 8 { now.uptime } else { self.shared.uptime() };
+        let mut flushed = 0;
+        while let Some(&slot) = dirty.get(flushed) {
+            if self.is_slice_over(flushed, began) {
+                self.flushes_from = slot.max(1);
+                break;
+            }
+            self.flush(worker, slot, now);
+            flushed += 1;
+        }
+
+        dirty.drain(..flushed);
         dirty.append(&mut self.dirty);
         dirty.sort_unstable();
         dirty.dedup();
@@ -419,7 +468,7 @@ impl Conns {
         if worker.is_evicted(slot) {
             return self.abort(worker, slot);
         }
-        let Some((out, closing)) = worker.output(slot, self.shared.uptime()) else { return };
+        let Some((out, closing)) = worker.output(slot, self.shared.clock.checked_uptime()) else { return };
         if socket.state != State::Open {
             return;
         }

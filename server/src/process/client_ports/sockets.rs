@@ -15,6 +15,7 @@ use corral_engine::disk::ring::WatchId;
 use corral_net::Frames;
 use corral_net::tls::Stream;
 use mio::net::TcpStream;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io::{self, ErrorKind, Read};
 use std::net::{Shutdown, SocketAddr};
 use std::time::Duration;
@@ -114,6 +115,12 @@ impl Socket {
             is_due: false,
             state: State::Open,
         }
+    }
+
+    /// Returns true if the client has closed its side, even if no event has said so yet.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        let mut socket = [PollFd::new(self.stream.socket(), PollFlags::RDHUP)];
+        poll(&mut socket, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
     }
 
     /// Reads once. The first four bytes of `scratch` are left free, so that the start of a split prefix can

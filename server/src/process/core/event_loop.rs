@@ -194,23 +194,23 @@ impl Core {
         if let Some(ring) = ring_of(&mut self.machine) {
             ring.take_events(ring_events);
         }
-        for event in ring_events.drain(..) {
+        for (nth, event) in ring_events.drain(..).enumerate() {
             let token = self.environment.ring_watches.on_event(event);
-            self.dispatch(token, event, now);
+            self.dispatch(token, event, nth, now);
         }
 
-        for event in events {
+        for (nth, event) in events.iter().enumerate() {
             let readiness = SocketEvent {
                 number: event.token().0 as u32,
                 is_readable: event.is_readable(),
                 is_writable: event.is_writable(),
                 is_closed: event.is_read_closed() || event.is_error(),
             };
-            self.dispatch(event.token(), readiness, now);
+            self.dispatch(event.token(), readiness, nth, now);
         }
     }
 
-    fn dispatch(&mut self, token: Token, event: SocketEvent, now: Now) {
+    fn dispatch(&mut self, token: Token, event: SocketEvent, nth: usize, now: Now) {
         match token {
             WAKE_UP => {}
             LISTENER => self.accept(now),
@@ -218,7 +218,7 @@ impl Core {
             Token(token) if token > LINKS => {
                 self.machine.link_event(LinkId((token - LINKS) as u64), event.is_readable, event.is_closed);
             }
-            Token(_) => self.environment.conns.event(&mut self.machine, event, now),
+            Token(_) => self.environment.conns.event(&mut self.machine, event, nth, now),
         }
     }
 

@@ -463,11 +463,9 @@ fn watch(registry: &Registry, stream: &mut PeerSocket, conn: usize, config: &Con
     // A peer that acknowledges nothing for so long is gone. A new connection is better than waiting for
     // this one.
     let _ = socket.set_tcp_user_timeout(Some(config.peer_connect_timeout));
-    // Members that have a leader send no votes, so nothing else reveals a dead connection.
-    if config.peer_keep_alive {
-        let probes = socket2::TcpKeepalive::new().with_time(KEEP_ALIVE_TIME).with_interval(Duration::from_secs(1));
-        let _ = socket.set_tcp_keepalive(&probes);
-    }
+    // Members that have a leader send no votes. A firewall would forget the connection, and a dead one would stay.
+    let probes = socket2::TcpKeepalive::new().with_time(KEEP_ALIVE_TIME).with_interval(Duration::from_secs(1));
+    let _ = socket.set_tcp_keepalive(&probes);
     Ok(())
 }
 

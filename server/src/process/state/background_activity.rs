@@ -18,7 +18,7 @@ use std::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct BackgroundActivity {
-    clock: Clock,
+    clock: Arc<Clock>,
     /// For each kind, the end of the last call in ns since the start. [`NOW`] during a call.
     ended: [AtomicU64; BackgroundWork::ALL.len()],
 }
@@ -26,7 +26,7 @@ pub(crate) struct BackgroundActivity {
 const NOW: u64 = u64::MAX;
 
 impl BackgroundActivity {
-    pub(crate) fn new(clock: Clock) -> Arc<BackgroundActivity> {
+    pub(crate) fn new(clock: Arc<Clock>) -> Arc<BackgroundActivity> {
         Arc::new(BackgroundActivity { clock, ended: Default::default() })
     }
 
@@ -124,8 +124,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let one = dir.path().join("one");
         let other = dir.path().join("other");
-        let clock = Clock::start();
-        let activity = BackgroundActivity::new(clock);
+        let clock = Arc::new(Clock::start());
+        let activity = BackgroundActivity::new(clock.clone());
         let files = activity.files(BackgroundWork::Snapshot);
         assert_eq!(activity.since(Duration::ZERO).to_string(), "-");
         let file = files.create(&one, false).unwrap();

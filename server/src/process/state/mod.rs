@@ -71,7 +71,7 @@ pub(super) const DRAIN: Duration = Duration::from_secs(1);
 pub(super) struct ServerState {
     pub(super) config: Config,
     pub(super) pinning: Pinning,
-    pub(super) clock: Clock,
+    pub(super) clock: Arc<Clock>,
     pub(super) background_activity: Arc<BackgroundActivity>,
     pub(super) exchange: Arc<CoreExchange>,
     pub(super) cores: Vec<CoreHandle>,
@@ -140,7 +140,7 @@ impl ServerState {
 
     pub(super) fn now(&self) -> Now {
         let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        Now { uptime: self.uptime(), wall_ms: wall.as_millis() as i64 }
+        Now { uptime: self.clock.checked_uptime(), wall_ms: wall.as_millis() as i64 }
     }
 
     /// Time since the server's start, for measurements.

@@ -4,7 +4,7 @@ use super::ServerState;
 use super::core_calls::CalledCore;
 use crate::admin::health::{self, Verdict};
 use crate::admin::listings::ListingSource;
-use crate::admin::overview::{Overview, SessionUsage};
+use crate::admin::overview::{LastElection, Overview, SessionUsage};
 use crate::admin::protected::parse_session;
 use crate::admin::usage::ROWS;
 use corral_machine::stages::client::Client;
@@ -40,6 +40,13 @@ impl ServerState {
         };
         overview.client_ports.sort_unstable();
         overview.client_ports.dedup();
+        overview.last_election = report.replica().elections.last.map(|last| LastElection {
+            epoch: last.epoch,
+            is_from_leader: report.replica().elections.leads_since.is_some(),
+            pause_ms: last.pause.as_millis() as u64,
+            age_seconds: self.uptime().saturating_sub(last.ended_at).as_secs(),
+            cause: last.cause.map_or("the former one handed over", |cause| cause.reason()).to_owned(),
+        });
         if report.replica().mode().is_some() {
             overview.tree_percent = Some(100 * report.replica().tree_memory / report.replica().tree_capacity.max(1));
             overview.tree = self.surveys.request(self);

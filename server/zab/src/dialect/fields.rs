@@ -29,6 +29,9 @@ pub(super) const INTACT_LOG: &str = "corral-intact-log";
 pub(super) const LOG_END: &str = "corral-log-end";
 pub(super) const PREFIX_CRC: &str = "corral-prefix-crc";
 
+// `LEADERINFO`, `ACKEPOCH` and the notice itself.
+pub(super) const KEEPALIVE: &str = "corral-keepalive";
+
 // `NEWLEADER`, its `ACK`, and `UPTODATE`.
 pub(super) const DIGEST: &str = "corral-digest";
 pub(super) const EARLY_COMMIT: &str = "corral-early-commit";
@@ -52,6 +55,11 @@ pub(super) const UNHEARD: &str = "corral-unheard";
 // `LEADERINFO`, `ACKEPOCH` and heartbeats.
 pub(super) const TREE_CAPACITY: &str = "corral-tree-capacity";
 pub(super) const TREE_MEMORY: &str = "corral-tree-memory";
+
+// Heartbeats and the notice about them.
+pub(super) const PASSED_ON: &str = "corral-passed-on";
+pub(super) const RECEIVED: &str = "corral-received";
+pub(super) const SLOW: &str = "corral-slow-host";
 
 // The other notices.
 pub(super) const CONFIRMATION: &str = "corral-confirmation";

@@ -14,8 +14,8 @@
 //! is a release that has runs but no leases. Its acknowledgements are cumulative, which a leader allows on any link.
 
 use super::fields::{
-    CHECKS_TRUNC, DIGEST, EARLY_COMMIT, FENCES_SESSIONS, HOLDS_CLIENTS, INTACT_LOG, KEEPER_FEATURES, LOG_END,
-    PREFIX_CRC, SERVE_FROM, SESSION_LEASES, STATIC_MEMBERS, SUSPECTS, TAKES_RUNS, TAKES_TRANSFERS,
+    CHECKS_TRUNC, DIGEST, EARLY_COMMIT, FENCES_SESSIONS, HOLDS_CLIENTS, INTACT_LOG, KEEPALIVE, KEEPER_FEATURES,
+    LOG_END, PREFIX_CRC, SERVE_FROM, SESSION_LEASES, STATIC_MEMBERS, SUSPECTS, TAKES_RUNS, TAKES_TRANSFERS,
 };
 use super::{Dialect, DriverState};
 use crate::message::Message;
@@ -38,6 +38,8 @@ pub(crate) struct Promise {
     pub(crate) checks_trunc: bool,
     /// It holds clients, so it is sent the log instead of a snapshot even if that is longer.
     pub(crate) holds_clients: bool,
+    /// It understands keepalives.
+    pub(crate) takes_keepalives: bool,
 }
 
 impl Promise {
@@ -47,6 +49,7 @@ impl Promise {
             .with_flag(INTACT_LOG, self.has_intact_log)
             .with_flag(CHECKS_TRUNC, self.checks_trunc)
             .with_flag(HOLDS_CLIENTS, self.holds_clients)
+            .with_flag(KEEPALIVE, self.takes_keepalives)
     }
 
     pub(crate) fn of(ack_epoch: &Message) -> Promise {
@@ -55,6 +58,7 @@ impl Promise {
             has_intact_log: ack_epoch.flag(INTACT_LOG),
             checks_trunc: ack_epoch.flag(CHECKS_TRUNC),
             holds_clients: ack_epoch.flag(HOLDS_CLIENTS),
+            takes_keepalives: ack_epoch.flag(KEEPALIVE),
         }
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! - `handshake`: what the two ends of a link say while they synchronize, which decides the link's [`Dialect`];
 //! - `framing`: how ranges of transactions travel in each dialect;
-//! - `pings`: heartbeats, and the notices about transfers, sessions and operators;
+//! - `pings`: heartbeats, and the notices about links, transfers, sessions and operators;
 //! - `identity`: credentials, floors, the session secret, and the notices about server ids.
 //!
 //! **Invariants**: only this module knows the name or the encoding of a field. Each end decides the dialect of a link
@@ -24,7 +24,7 @@ pub(crate) use framing::run_of;
 pub use handshake::Greeting;
 pub(crate) use handshake::{Acceptance, Promise};
 pub(crate) use identity::{Claim, Notice, Progress, Sighting};
-pub use pings::{Designation, Heartbeat, SessionNotice};
+pub use pings::{Designation, Heartbeat, Receipt, SessionNotice};
 
 use crate::message::Message;
 use corral_proto::TreeDigest;

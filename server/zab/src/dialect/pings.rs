@@ -6,9 +6,9 @@
 //! **Not here**: the notices about server ids ([`super::identity`]).
 
 use super::fields::{
-    CONDITIONAL_STAMP, CONFIRMATION, EXCLUDES_ZOOKEEPER, LAST_SEEN, OPERATOR_NOTICE, PUBLIC_PASSWORD, REPORT,
-    SERVE_FROM, SESSION_MOVED, STAMP, SUCCESSOR, SUCCESSOR_TIMEOUT, SUSPICION_TIMEOUT, TAKES_NOTICES, UNHEARD,
-    ZOOKEEPER_OBSERVER, parse_number,
+    CONDITIONAL_STAMP, CONFIRMATION, EXCLUDES_ZOOKEEPER, KEEPALIVE, LAST_SEEN, OPERATOR_NOTICE, PASSED_ON,
+    PUBLIC_PASSWORD, RECEIVED, REPORT, SERVE_FROM, SESSION_MOVED, SLOW, STAMP, SUCCESSOR, SUCCESSOR_TIMEOUT,
+    SUSPICION_TIMEOUT, TAKES_NOTICES, UNHEARD, ZOOKEEPER_OBSERVER, parse_number,
 };
 use crate::message::Message;
 use corral_proto::{ServerId, SessionId, Zxid};
@@ -60,6 +60,29 @@ impl Heartbeat {
             }
         }
         Heartbeat { conditional_stamp: proposal.zip(conditional_stamp), ..heartbeat }
+    }
+}
+
+/// Flow control. Each heartbeat carries a receipt, and a notice may carry one in between.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Receipt {
+    /// How many bytes the sender has read from this link, and how many of them it has passed on.
+    pub received: u64,
+    pub passed_on: u64,
+    /// The sender's disk or CPU would slow the link down.
+    pub is_slow: bool,
+}
+
+impl Receipt {
+    pub fn attach(self, ping: Message) -> Message {
+        ping.with_number(RECEIVED, Some(self.received))
+            .with_number(PASSED_ON, Some(self.passed_on))
+            .with_flag(SLOW, self.is_slow)
+    }
+
+    pub fn of(ping: &Message) -> Option<Receipt> {
+        let (received, passed_on) = (ping.number(RECEIVED)?, ping.number(PASSED_ON)?);
+        Some(Receipt { received, passed_on, is_slow: ping.flag(SLOW) })
     }
 }
 
@@ -131,6 +154,15 @@ impl SessionNotice {
 }
 
 impl Message {
+    /// Marks a notice as a leader's sign of life during a synchronization, or `LEADERINFO` as the promise of those.
+    pub(crate) fn with_keepalive(self) -> Message {
+        self.with_flag(KEEPALIVE, true)
+    }
+
+    pub(crate) fn has_keepalive(&self) -> bool {
+        self.flag(KEEPALIVE)
+    }
+
     /// A notice with a text that the drivers exchange for the sake of operators.
     pub fn for_operators(text: &str) -> Message {
         Message::NOTICE.with_field(OPERATOR_NOTICE, text)

@@ -87,9 +87,22 @@ impl Following {
         // it has received for a whole lease term disconnects from the leader and returns to `LOOKING`.
         let lease = lease_end.map(|end| if self.is_stale { self.liveness.lease.stalled_from() } else { end });
         let observers = self.observers.as_ref().map(|observers| observers.deadline());
-        let heartbeat = if serving { self.liveness.next_heartbeat } else { None };
+        let heartbeat = if serving { self.liveness.next_heartbeat } else { self.liveness.next_turn() };
         let deadlines = [Some(self.liveness.silent_from()), lease, heartbeat, observers, self.discovery_deadline()];
         deadlines.into_iter().flatten().min()
+    }
+
+    /// When it leaves a silent peer without asking the others. A learner that does not serve has no clients to lose,
+    /// and an observer has other masters. Its heartbeats, or [`LeaderLiveness::next_turn`], cause a turn soon after.
+    fn gives_up_at(&self, serving: bool, attempts: u32, options: &PeerOptions) -> Option<Duration> {
+        if !serving {
+            let stalls_at = self.liveness.synchronization_stalls_at(attempts);
+            return stalls_at.filter(|_| !mutation::is_on(Mutation::SilentSynchronizationsLast));
+        }
+
+        let has_master = self.port == PeerPort::Observer && !mutation::is_on(Mutation::SilentMastersAreKept);
+        let (since, timeout) = self.liveness.suspicion().filter(|_| has_master && options.has_early_election())?;
+        Some(since + 2 * timeout.max(options.suspicion_timeout))
     }
 
     fn discovery_deadline(&self) -> Option<Duration> {
@@ -231,6 +244,9 @@ impl ZabPeer {
 
     pub(super) fn tick_following(&mut self, now: Duration, out: &mut Vec<Action>) {
         let Role::Following(following) = &mut self.role else { return };
+        following.liveness.on_turn(now);
+        let gives_up_at = following.gives_up_at(self.serving, self.suspicions.attempts(), &self.options);
+
         if now >= following.liveness.silent_from() {
             let limit = if following.learner.is_synchronized() { "syncLimit" } else { "initLimit" };
             let hint = if !self.serving && following.learner.is_in_discovery() && self.epochs.current > 0 {
@@ -244,8 +260,14 @@ impl ZabPeer {
             self.start_election(now, cause, &format!("the leader was silent for {limit} ticks{hint}"), out);
         } else if following.discovery_deadline().is_some_and(|at| now >= at) {
             self.give_up_successor(now, "has not answered in time", out);
+        } else if gives_up_at.is_some_and(|at| now >= at) {
+            if self.serving {
+                return self.start_election(now, ElectionCause::LeaderSuspected, "its observer master is silent", out);
+            }
+            self.suspicions.count_attempt();
+            let why = format!("server {} went silent during the synchronization", self.election.vote().leader);
+            self.start_election(now, ElectionCause::NotEstablished, &why, out);
         } else if self.serving {
-            following.liveness.on_turn(now);
             if following.liveness.take_heartbeat(now) {
                 following.heartbeat(following.learner.committed(), now, out);
             }

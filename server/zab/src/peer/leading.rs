@@ -94,6 +94,9 @@ impl ZabPeer {
                     if message.kind == PacketKind::NewLeader && self.dialect() == Dialect::Corral {
                         message = Greeting::corral(self.options.tick).attach(message);
                     }
+                    if message.kind == PacketKind::LeaderInfo && self.options.has_failover() {
+                        message = message.with_keepalive();
+                    }
                     if message.kind == PacketKind::UpToDate
                         && self.options.has_early_election()
                         && let Role::Leading(leading) = &mut self.role
@@ -183,6 +186,12 @@ impl ZabPeer {
             Role::Leading(leading) if self.options.has_failover() => leading.leadership.request_round(through),
             _ => Round::default(),
         }
+    }
+
+    /// Returns true if this member leads, and has sent no heartbeat for so long that it may have been deposed.
+    #[inline]
+    pub fn has_missed_heartbeats(&self, now: Duration) -> bool {
+        matches!(&self.role, Role::Leading(leading) if leading.timeouts.is_ping_overdue(now) && self.options.has_failover())
     }
 
     /// Returns true if this member leads, and a quorum has answered the `round`.

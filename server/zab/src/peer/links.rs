@@ -3,8 +3,8 @@
 //!
 //! **Not here**: the roles ([`super::leading`], [`super::following`]).
 
-use super::ZabPeer;
 use super::repetition::newcomer_hint;
+use super::{Role, ZabPeer};
 use crate::action::{Action, PeerNews};
 use crate::cause::ElectionCause;
 use crate::dialect::{Designation, Dialect};
@@ -45,7 +45,17 @@ impl ZabPeer {
         if let Some(designation) = Designation::of(&message) {
             return self.on_designation(now, link, designation, out);
         }
-        if self.is_link_to_leader(link) {
+        if let Role::Following(following) = &mut self.role
+            && following.link == link
+        {
+            match message.kind {
+                PacketKind::Ping if message.is_notice() && message.has_keepalive() => return,
+                PacketKind::LeaderInfo if message.has_keepalive() && self.options.has_early_election() => {
+                    following.learner.takes_keepalives = true;
+                    following.liveness.expect_keepalives(now);
+                }
+                _ => {}
+            }
             return self.follow(now, out, |learner, actions| learner.on_message(message, actions));
         }
 

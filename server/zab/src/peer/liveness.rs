@@ -70,6 +70,10 @@ impl Timing {
         now >= last_heard + self.silence_timeout
     }
 
+    pub(super) fn shortest_timeout(&self) -> Duration {
+        if self.suspicion_timeout.is_zero() { self.silence_timeout } else { self.suspicion_timeout }
+    }
+
     /// The suspicion timeout on a link with this `round_trip`. It leaves TCP the time to retransmit a lost packet.
     pub(super) fn suspects_after(&self, round_trip: &RoundTrip) -> Duration {
         self.suspicion_timeout.max(2 * self.ping_interval + 4 * round_trip.estimate())
@@ -127,6 +131,8 @@ pub(super) struct LeaderLiveness {
     /// Since when this learner has been running and reading its link without a break, and its last turn.
     listening_since: Duration,
     last_turn: Duration,
+    /// When the leader has named its epoch, if it is never silent from then on.
+    synchronizes_since: Option<Duration>,
 }
 
 impl LeaderLiveness {
@@ -142,6 +148,7 @@ impl LeaderLiveness {
             unheard_since: None,
             listening_since: now,
             last_turn: now,
+            synchronizes_since: None,
         }
     }
 
@@ -159,6 +166,23 @@ impl LeaderLiveness {
     pub(super) fn suspicion(&self) -> Option<(Duration, Duration)> {
         let since = self.unheard_since.unwrap_or(self.last_heard).max(self.listening_since);
         (!self.suspicion_timeout.is_zero()).then_some((since, self.suspicion_timeout))
+    }
+
+    pub(super) fn expect_keepalives(&mut self, now: Duration) {
+        self.synchronizes_since = Some(now);
+    }
+
+    /// When a synchronization has stalled, after so many `attempts` that have. A leader's disk can delay a stream, so
+    /// the learner also waits for as long as it would lose by beginning again.
+    pub(super) fn synchronization_stalls_at(&self, attempts: u32) -> Option<Duration> {
+        let invested = self.last_heard.saturating_sub(self.synchronizes_since?);
+        let timeout = 4 * self.timing.suspicion_timeout * (1 << attempts);
+        Some(self.last_heard.max(self.listening_since) + timeout.max(invested))
+    }
+
+    /// When a learner that sends no heartbeats needs a turn, so that [`LeaderLiveness::on_turn`] can tell a pause.
+    pub(super) fn next_turn(&self) -> Option<Duration> {
+        self.synchronizes_since.map(|_| self.last_turn + self.timing.heartbeat_interval)
     }
 
     fn heard(&mut self, now: Duration, is_synchronized: bool) {

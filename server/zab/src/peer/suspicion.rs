@@ -149,6 +149,16 @@ impl Suspicions {
         self.announced = member.silence.map_or(Duration::ZERO, |(_, timeout)| timeout);
     }
 
+    pub(super) fn attempts(&self) -> u32 {
+        self.attempts
+    }
+
+    /// This member gives up a leader with which it has not served.
+    pub(super) fn count_attempt(&mut self) {
+        Probe::NewLeaderGivenUp.hit();
+        self.attempts = ATTEMPTS_MAX.min(self.attempts + 1);
+    }
+
     /// How long the other followers would take to suspect the leader that this member has left.
     pub(super) fn last_timeout(&self) -> Duration {
         self.announced * (1 << self.doublings)
@@ -323,8 +333,7 @@ impl Suspicions {
     fn depose(&mut self, now: Duration, member: &Situation, why: String) -> Step {
         self.leaves = Some((member.chosen.leader, member.serving.then_some(member.epoch)));
         if !member.serving {
-            Probe::NewLeaderGivenUp.hit();
-            self.attempts = ATTEMPTS_MAX.min(self.attempts + 1);
+            self.count_attempt();
             return Step::Leave(ElectionCause::NotEstablished, why);
         }
 

@@ -305,25 +305,19 @@ impl LearnerTimeouts {
         if is_check_due {
             self.drop_late_learners(leadership, leadership.proposed(), now, out);
         }
-        self.send_heartbeats(leadership, leader.is_some(), now, out);
+        self.send_heartbeats(leadership, now, out);
         if is_check_due && self.checks.is_multiple_of(2) && leader.is_some() && leadership.is_established() {
             self.check_quorum(leadership, fencing, now, out);
         }
     }
 
-    /// Begins a periodic round. A member that `leads` also tells each learner when to suspect it.
-    fn send_heartbeats(
-        &mut self,
-        leadership: &mut Leadership,
-        leads: bool,
-        now: Duration,
-        out: &mut Vec<LeaderAction>,
-    ) {
+    /// Begins a periodic round. The pings tell each learner when to suspect this member.
+    fn send_heartbeats(&mut self, leadership: &mut Leadership, now: Duration, out: &mut Vec<LeaderAction>) {
         leadership.begin_round(out);
         let round = leadership.current_round();
         self.contact.on_round(round, now);
 
-        let announces = leads && !self.timing.suspicion_timeout.is_zero();
+        let announces = !self.timing.suspicion_timeout.is_zero();
         for link in leadership.served() {
             let mut heartbeat = Heartbeat::default();
             if let Some(timeouts) = self.links.get_mut(&link) {
@@ -338,6 +332,14 @@ impl LearnerTimeouts {
             }
             out.push(LeaderAction::Send(link, heartbeat.attach(self.ping(leadership, link))));
         }
+        for link in leadership.awaiting_keepalives() {
+            out.push(LeaderAction::Send(link, Message::NOTICE.with_keepalive()));
+        }
+    }
+
+    /// Returns true if the last heartbeat is so old that the followers may have left.
+    pub(super) fn is_ping_overdue(&self, now: Duration) -> bool {
+        now + self.timing.ping_interval >= self.next_ping_at + self.timing.shortest_timeout()
     }
 
     /// Fails if the leader's log disk has stalled, or has lagged behind a quorum, for `syncLimit` ticks.

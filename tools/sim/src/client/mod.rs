@@ -235,7 +235,7 @@ pub(super) struct Client {
     is_quiet: bool,
     /// What is left of [`Settings::reads_first`] on this connection.
     reads_left: u32,
-    sent_at: Duration,
+    pub(super) sent_at: Duration,
     mortals: u64,
     accepts_read_only: bool,
     /// Its session belongs to a read-only server. All replies of one connection must have the same zxid.

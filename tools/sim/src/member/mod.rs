@@ -554,7 +554,10 @@ impl SimulatedMember {
             reconfig,
             has_observer_masters: self.settings.has_observer_masters,
             dialect: if is_zookeeper { Dialect::ZooKeeper } else { Dialect::Corral },
-            ..PeerOptions::new(self.id, self.settings.tick())
+            ..PeerOptions::new(
+                self.id,
+                self.settings.tick() * if self.id.0 == 1 { self.settings.first_tick_factor } else { 1 },
+            )
         };
 
         ReplicaOptions {

@@ -87,6 +87,14 @@ impl World {
                 Effect::Closes | Effect::Expires => _ = self.expiries.open.remove(&session),
             }
 
+            // A client with a full pipeline sends no pings.
+            let is_running =
+                |host: &ClientHost| self.now < host.client.sent_at + self.plan.settings.session_timeout() / 2;
+            let is_connected =
+                |host: &ClientHost| host.client.session == session && host.conn.is_some() && is_running(host);
+            let is_sent_away = matches!(effect, Effect::Expires) && self.clients.iter().any(is_connected);
+            self.counts.clients_sent_away += u64::from(is_sent_away);
+
             let is_relied_on = |host: &ClientHost| host.client.session == session && self.relies_on_session(host);
             let is_early = matches!(effect, Effect::Expires) && self.clients.iter().any(is_relied_on);
             assert!(!is_early, "R7: session {session} expires while its client is connected and was just answered");

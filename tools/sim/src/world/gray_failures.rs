@@ -2,6 +2,7 @@
 //!
 //! **Invariants** that are checked: the troubles of a minority, and a pause of all members, depose no leader. When the
 //! leader or the target of a transfer fails, the other members serve again within a bound, and close no connection.
+//! A leader that goes silent while it synchronizes, and an observer master, are replaced within a bound, too.
 //!
 //! **Not here**: the safety checks, which run after every step as always.
 
@@ -34,10 +35,12 @@ impl World {
         self.run_for(A_WHILE);
         assert_eq!(self.history.epochs(), epochs, "suspicion: a working leader was deposed");
 
-        if self.random.random_ratio(1, 6) {
-            self.freeze_the_target_of_a_transfer(leader, followers[0]);
-        } else {
-            self.fail_the_leader(leader, &followers);
+        let has_masters = self.plan.settings.has_observer_masters && self.plan.size.observers > 0;
+        match self.random.random_range(0..8) {
+            0 => self.freeze_the_target_of_a_transfer(leader, followers[0]),
+            1 => self.freeze_a_leader_that_synchronizes(followers[0]),
+            2 if has_masters => self.freeze_an_observer_master(&followers),
+            _ => self.fail_the_leader(leader, &followers),
         }
     }
 
@@ -83,8 +86,13 @@ impl World {
         let epoch = self.epoch_served_by(leader);
 
         let lasts = A_WHILE * self.random.random_range(2..6);
+        let last_of = move |world: &World| world.peer(leader).expect("it runs").epochs().last;
+        let mut paused_with = None;
         match self.random.random_range(0..5) {
-            0 => self.inject_in_drill(Kind::Pause(leader), lasts),
+            0 => {
+                self.inject_in_drill(Kind::Pause(leader), lasts);
+                paused_with = Some(last_of(self));
+            }
             1 => self.cut(leader, &others, lasts),
             2 => {
                 // The leader keeps a minority of the voters, which does not suspect it.
@@ -100,7 +108,40 @@ impl World {
             }
         }
 
-        self.await_failover(leader, epoch, lasts);
+        self.await_failover(leader, epoch, lasts - ms(100));
+        if let Some(last) = paused_with {
+            let orders = self.wait_for(A_WHILE, |world| last_of(world) > last && last_of(world).epoch() == epoch);
+            assert!(!orders, "pause: a leader that was deposed meanwhile orders a write");
+        }
+    }
+
+    fn freeze_a_leader_that_synchronizes(&mut self, target: usize) {
+        let others = self.all_but(target);
+        let epoch = self.epoch_served_by(target);
+        self.inject_in_drill(Kind::Transfer(target), Duration::ZERO);
+        let has_promised = |world: &World, member| world.peer(member).is_some_and(|it| it.epochs().accepted > epoch);
+        self.wait_for(A_WHILE, |world| others.iter().any(|other| has_promised(world, *other)));
+
+        self.inject_in_drill(Kind::Pause(target), 4 * A_WHILE);
+        self.run_for(ms(100));
+        let voters = &others[..self.plan.size.servers - 1];
+        let serve = self.wait_for(ms(2900), |world| voters.iter().all(|voter| world.members[*voter].serves()));
+        assert!(serve, "synchronization: a voter still waits for a silent leader after 3 s");
+    }
+
+    fn freeze_an_observer_master(&mut self, followers: &[usize]) {
+        let observer = self.plan.size.servers;
+        let is_master = |world: &World, follower: usize| {
+            let mut learners =
+                world.peer(follower).and_then(|it| it.learner_master()).into_iter().flat_map(|it| it.learners());
+            learners.any(|(_, id, _, is_synchronized)| id == world.members[observer].id && is_synchronized)
+        };
+        let Some(master) = followers.iter().copied().find(|follower| is_master(self, *follower)) else { return };
+
+        self.inject_in_drill(Kind::Pause(master), 3 * A_WHILE);
+        let has_moved =
+            self.wait_for(ms(2000), |world| followers.iter().any(|it| *it != master && is_master(world, *it)));
+        assert!(has_moved, "observer master: an observer has no other one after 2 s");
     }
 
     fn freeze_the_target_of_a_transfer(&mut self, leader: usize, target: usize) {
@@ -144,7 +185,7 @@ impl World {
     }
 
     /// The connections that these members have closed, other than for what their clients did.
-    fn closed_by_failovers(&self, members: &[usize]) -> u64 {
+    pub(super) fn closed_by_failovers(&self, members: &[usize]) -> u64 {
         let reasons = ReleaseReason::ALL.into_iter();
         let reasons = reasons.filter(|it| ![ReleaseReason::SessionEnded, ReleaseReason::SessionMoved].contains(it));
 

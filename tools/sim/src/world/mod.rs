@@ -195,6 +195,8 @@ pub struct Counts {
     pub answers: u64,
     /// Number of connections that a client has given up for lack of a reply, before the faults ended.
     pub client_timeouts: u64,
+    /// Number of connections that a member has closed for lack of contact, or whose session has expired.
+    pub clients_sent_away: u64,
     /// Number of replies that answer an extension of ClickHouse Keeper.
     pub extended_answers: u64,
     /// Number of edits of the voters that became active before all of them had stored the new list.
@@ -400,6 +402,8 @@ impl World {
             self.run_idle();
         }
 
+        let everyone = Vec::from_iter(0..self.members.len());
+        self.counts.clients_sent_away += self.closed_by_failovers(&everyone);
         self.counts.time = self.now;
         self.counts.commits = self.history.committed.len() as u64;
         self.counts.epochs = self.history.epochs() as u64;

@@ -59,7 +59,11 @@ impl World {
         let observes = matches!(life.replica().state(), Some((PeerState::Observing, _)));
         let hops = if observes && self.plan.settings.has_observer_masters { 2 } else { 1 };
         assert!(
-            behind <= self.plan.settings.tick() * hops * (self.plan.settings.sync_limit + slack),
+            behind
+                <= self.plan.settings.tick()
+                    * self.plan.settings.first_tick_factor
+                    * hops
+                    * (self.plan.settings.sync_limit + slack),
             "staleness: server {} serves without {}, which was committed {} ms ago",
             member.id,
             self.history.committed[member.applied].0,

@@ -1,6 +1,8 @@
 //! Changes of leader in quick succession, and sessions on members that have lost contact.
 
-use crate::plans::{SIZE, with_changes_of_leader, with_gray_failures, with_short_sessions};
+use crate::plans::{
+    SIZE, with_changes_of_leader, with_gray_failures, with_short_sessions, with_slow_links, with_unequal_ticks,
+};
 use crate::{number, scratch, threads};
 use corral_sim::plan::Size;
 use corral_sim::{in_parallel, simulate};
@@ -35,7 +37,7 @@ fn every_request_of_a_held_connection_is_answered() {
 fn a_lock_has_one_holder_although_members_without_contact_still_serve() {
     let scratch = scratch();
     let run = |seed: u64| {
-        let mut plan = with_short_sessions(seed);
+        let mut plan = if seed % 6 == 5 { with_unequal_ticks(seed) } else { with_short_sessions(seed) };
         plan.settings.has_zookeeper_members = seed.is_multiple_of(3);
         simulate(plan, scratch.path(), false)
     };
@@ -44,6 +46,16 @@ fn a_lock_has_one_holder_although_members_without_contact_still_serve() {
     for probe in ["OutputWaitsForLease", "ReleasedWithoutContact", "ExpiryWaitsForZooKeeper"] {
         assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
     }
+}
+
+#[test]
+fn no_load_on_a_slow_link_costs_a_client_its_connection() {
+    let scratch = scratch();
+    in_parallel(0..number("CORRAL_SIM_SEEDS", 10), threads(), |seed| {
+        let counts = simulate(with_slow_links(seed), scratch.path(), false);
+        assert_eq!((counts.clients_sent_away, counts.epochs), (0, 1), "seed {seed}: {counts:?}");
+        counts
+    });
 }
 
 #[test]

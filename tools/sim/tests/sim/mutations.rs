@@ -36,6 +36,9 @@ fn run_plan(mutation: Mutation, seed: u64, scratch: &Path) -> Option<String> {
             Mutation::OnlyNamesAreDialed => assert!(counts.longest_commit_gap <= DESPITE_STALE_NAMES, "commits stall"),
             Mutation::LeadersWithoutADiskStay => assert!(counts.longest_commit_gap <= HAND_OVER, "commits stall"),
             Mutation::LostVotesAreNotSentAgain => assert!(counts.longest_election <= AT_ONCE, "the election is slow"),
+            Mutation::LinksHaveNoWindow
+            | Mutation::OnlyTheQuorumSlowsWriters
+            | Mutation::MastersIgnoreTheirObservers => assert!(counts.clients_sent_away == 0, "a client is sent away"),
             _ => {}
         }
         counts

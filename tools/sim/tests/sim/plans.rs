@@ -7,7 +7,7 @@ use corral_sim::DEFAULT_STEPS;
 use corral_sim::aim::{Crash, Operation, Restart, Step, Trigger, Victims};
 use corral_sim::change::{Change, Who};
 use corral_sim::plan::{Fault, Kind, Loss, Plan, Size, StaleAnswer};
-use corral_sim::settings::{Drill, Reconfig, Settings};
+use corral_sim::settings::{Drill, Failover, Reconfig, Settings};
 use std::time::Duration;
 
 pub(crate) const SIZE: Size = Size { servers: 3, observers: 0, clients: 3, steps: DEFAULT_STEPS };
@@ -189,7 +189,14 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         | Mutation::OwnPausesCountAsSilence
         | Mutation::ElectionsWaitForTheSuspect
         | Mutation::TransfersWaitForASilentTarget
+        | Mutation::SilentSynchronizationsLast
+        | Mutation::SilentMastersAreKept
+        | Mutation::PausedLeadersOrderWrites
         | Mutation::ObserversDialTheFormerLeader => with_gray_failures(seed),
+        Mutation::LinksHaveNoWindow | Mutation::OnlyTheQuorumSlowsWriters | Mutation::MastersIgnoreTheirObservers => {
+            with_slow_links(seed)
+        }
+        Mutation::LeasesDependOnTheTick => with_unequal_ticks(seed),
         Mutation::SyncsAskNoQuorum => with_readers_on_a_deposed_leader(seed),
         Mutation::ExpiriesAreToldEarly => with_expiries_on_slow_disks(seed),
         Mutation::ZooKeeperMembersAreIgnored => with_zookeeper_left_behind(seed),
@@ -272,6 +279,48 @@ pub(crate) fn with_short_sessions(seed: u64) -> Plan {
         ..Settings::PLAIN
     };
     Plan { settings, ..in_rounds(seed, size, 600, round) }
+}
+
+/// A member with long ticks is cut off, and freezes when the leases of its readers are about to end.
+pub(crate) fn with_unequal_ticks(seed: u64) -> Plan {
+    let round = |count: usize| match count % 5 {
+        1 => vec![(isolating(0), 1400)],
+        2 => vec![(Kind::Pause(0), 1000)],
+        _ => Vec::new(),
+    };
+    let settings = Settings {
+        first_tick_factor: 8,
+        session_ticks: 16,
+        reads_first: u32::MAX,
+        client_timeout: Duration::from_secs(1),
+        client_moves: 1000,
+        ..Settings::PLAIN
+    };
+    Plan { settings, ..in_rounds(seed, Size { clients: 6, steps: 20_000, ..SIZE }, 380 + seed % 9 * 10, round) }
+}
+
+/// Sessions of 4 s, and bursts that take many times as long on the links of one member, or on all links. All sizes are
+/// a fiftieth of those with values of 1 MB and links of 40 Mbit/s.
+pub(crate) fn with_slow_links(seed: u64) -> Plan {
+    let slow = [0..4, 3..4, 3..4, 0..1, 1..2][seed as usize % 5].clone();
+    let round = |count| match count {
+        1 => slow.clone().map(|member| (Kind::SlowLink(member, 100_000), 60_000)).collect(),
+        _ => vec![(Kind::Burst(8), 0)],
+    };
+    let settings = Settings {
+        bounds: Bounds { learner: Bounds::PRODUCTION.learner / 50, recent_txns: 256 << 10, ..Bounds::PRODUCTION },
+        value_max: 20_000,
+        segment_bytes: 256 << 10,
+        session_ticks: 2,
+        client_timeout: Duration::from_secs(10),
+        client_moves: u32::MAX,
+        failover: Failover { suspicion_timeout: Duration::from_micros(12_500), ..Failover::PLAIN },
+        has_observer_masters: seed.is_multiple_of(2),
+        has_equal_voters: true,
+        ..Settings::PLAIN
+    };
+    let size = Size { observers: 1, clients: 6, steps: 30_000, ..SIZE };
+    Plan { settings, ..in_rounds(seed, size, 100, round) }.with_production_timeouts()
 }
 
 fn isolating(member: usize) -> Kind {
@@ -604,7 +653,8 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
             };
             Some(in_rounds(seed, SIZE, 400, |count| vec![(Kind::Aimed(vec![first, second(count)]), 100)]))
         }
-        "TruncatedWholeLog" => targeted_plan("InterruptedTruncationCompleted", seed)
+        "WipedServerHasOldMembers" => Some(plan_for(Mutation::WipedServersBecomeTheOnlyVoter, seed)),
+        "TruncatedWholeLog" | "TruncationDeletedSnapshot" => targeted_plan("InterruptedTruncationCompleted", seed)
             .map(|plan| Plan { settings: Settings { snapshot_after: 2, ..plan.settings }, ..plan }),
         // An observer has seen a change, and moves to a master whose slow disk has kept it from applying that.
         "NewerConfigurationRefused" => {

@@ -85,6 +85,9 @@ impl SessionActivity {
     pub(super) fn allows_output(&mut self, conn: &mut Conn, slot: u32, now: Duration) -> bool {
         let Some(lease) = &mut conn.lease else { return true };
         if lease.allows_output(now, self.confirmed) || conn.out.rest().is_empty() {
+            if !conn.out.rest().is_empty() {
+                lease.on_output(now);
+            }
             conn.has_new_reply = false;
             conn.awaits_lease = false;
             return true;
@@ -100,8 +103,7 @@ impl SessionActivity {
         }
 
         Probe::OutputWaitsForLease.hit();
-        let is_awaited = conn.has_new_reply || conn.is_active || lease.expects_late_ping(now);
-        if is_awaited && !lease.awaits_confirmation() {
+        if !lease.awaits_confirmation() && (conn.has_new_reply || conn.is_active || lease.lets_event_renew(now)) {
             self.report_at_once(conn, now);
         }
         if !std::mem::replace(&mut conn.awaits_lease, true) {
@@ -124,7 +126,12 @@ impl Worker {
     /// Reports the sessions with requests since the last call, also if their connections are closing or closed by now,
     /// and those whose pings the server does not read because of its own backpressure. Closes the connections whose
     /// earlier reports stay unconfirmed. Call it once in each `interval`.
-    pub fn take_active_sessions(&mut self, now: Duration, interval: Duration) -> Option<ActiveSessions> {
+    pub fn take_active_sessions(
+        &mut self,
+        now: Duration,
+        interval: Duration,
+        has_busy_links: bool,
+    ) -> Option<ActiveSessions> {
         // After a pause of this process, a confirmation may be about to arrive.
         let was_paused = now > std::mem::replace(&mut self.activity.reported_all_at, now) + 2 * interval;
         let may_release = !was_paused && !self.is_holding();
@@ -137,7 +144,8 @@ impl Worker {
 
             let conn = &mut self.conns[slot];
             let confirmed = self.activity.confirmed;
-            if may_release && is_open && conn.lease.as_mut().is_some_and(|it| it.has_lost_contact(now, confirmed)) {
+            let has_lost_contact = |lease: &mut SessionLease| lease.has_lost_contact(now, confirmed, has_busy_links);
+            if may_release && is_open && conn.lease.as_mut().is_some_and(has_lost_contact) {
                 without_contact.push(slot);
             } else {
                 conn.is_active |= is_paused;
@@ -216,9 +224,9 @@ impl Worker {
         }
     }
 
-    /// A full socket can take output again. If the lease has ended meanwhile, this is the client's sign of life.
+    /// A socket can take output. If it was full and the lease has ended meanwhile, this is the client's sign of life.
     pub fn on_writable(&mut self, slot: u32, now: Duration) {
-        if let Some(conn) = self.conns.get_mut(slot).filter(|conn| conn.awaits_lease) {
+        if let Some(conn) = self.conns.get_mut(slot).filter(|conn| conn.awaits_lease && conn.is_socket_full) {
             self.activity.record(conn, now);
             self.conns.mark_dirty(slot);
         }

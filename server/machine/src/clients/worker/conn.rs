@@ -254,6 +254,8 @@ pub(super) struct Conn {
     pub(super) has_new_reply: bool,
     /// Its output waits for a new lease.
     pub(super) awaits_lease: bool,
+    /// Its socket has not taken all that it was last offered.
+    pub(super) is_socket_full: bool,
     pub(super) dirty: bool,
     pub(super) counters: ConnCounters,
 }
@@ -295,6 +297,7 @@ impl Conn {
             lease: None,
             has_new_reply: false,
             awaits_lease: false,
+            is_socket_full: false,
             dirty: false,
             counters: ConnCounters::default(),
         }

@@ -360,6 +360,10 @@ impl Worker {
     /// Called after the socket has taken output. Requests that waited for that continue with the next
     /// [`Worker::retry`].
     pub fn sent(&mut self, slot: u32) {
+        let conn = &mut self.conns[slot];
+        if !conn.awaits_lease {
+            conn.is_socket_full = !conn.out.rest().is_empty();
+        }
         let deferred_events = self.long_lists.events_of(slot).map_or(0, |events| events.rest().len());
         self.conns.on_sent(slot, deferred_events);
     }

@@ -11,6 +11,7 @@
 
 use crate::clients::delivery::ReportNumber;
 use crate::mutation::{self, Mutation};
+use crate::requests::session::lease_slack_max;
 use std::time::Duration;
 
 /// A client that is late with this many pings in a row does not ping after a third of its timeout.
@@ -27,6 +28,10 @@ pub(super) struct SessionLease {
     /// When a request of the client was last reported.
     active_at: Duration,
     late_pings: u8,
+    /// When output has last left.
+    output_at: Duration,
+    /// An event has renewed the lease since the client's last request.
+    has_event_renewed: bool,
 }
 
 impl SessionLease {
@@ -34,8 +39,17 @@ impl SessionLease {
     /// that the member may use.
     pub(super) fn new(timeout_ms: i32, slack: Duration, since: Duration) -> SessionLease {
         let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
-        let term = timeout / 3 + slack;
-        SessionLease { timeout, term, ends_at: since + term, pending: None, active_at: since, late_pings: 0 }
+        let term = timeout / 3 + slack.min(lease_slack_max(timeout));
+        SessionLease {
+            timeout,
+            term,
+            ends_at: since + term,
+            pending: None,
+            active_at: since,
+            late_pings: 0,
+            output_at: since,
+            has_event_renewed: false,
+        }
     }
 
     /// Extends the lease if its pending report is among those up to `confirmed`.
@@ -60,10 +74,16 @@ impl SessionLease {
         self.pending.is_some()
     }
 
-    /// Returns true if this client usually pings after its lease has ended, and its next ping is not overdue. Its watch
-    /// events then renew the lease, because they would otherwise wait for that ping.
-    pub(super) fn expects_late_ping(&self, now: Duration) -> bool {
-        self.late_pings == LATE_PINGS_MAX && now < self.active_at + 2 * self.term
+    pub(super) fn on_output(&mut self, now: Duration) {
+        self.output_at = now;
+    }
+
+    /// Returns true if a watch event may renew the lease, because it would otherwise wait for a ping that is not
+    /// overdue. Some clients always ping late, and others count from the last output. One event after each request
+    /// may do that, so events cannot keep a dead client's session.
+    pub(super) fn lets_event_renew(&mut self, now: Duration) -> bool {
+        let is_late = self.late_pings == LATE_PINGS_MAX && now < self.active_at + 2 * self.term;
+        (is_late || now < self.output_at + self.term) && !std::mem::replace(&mut self.has_event_renewed, true)
     }
 
     /// The session is in the report with this `number`.
@@ -75,6 +95,7 @@ impl SessionLease {
     /// The client has sent something since the last report. `has_pinged` says that its last request was a ping.
     pub(super) fn on_activity(&mut self, now: Duration, has_pinged: bool) {
         let is_late = now > std::mem::replace(&mut self.active_at, now) + self.term;
+        self.has_event_renewed = false;
         if has_pinged {
             self.late_pings = if is_late { LATE_PINGS_MAX.min(self.late_pings + 1) } else { 0 };
         }
@@ -87,9 +108,11 @@ impl SessionLease {
     }
 
     /// Returns true if the member has lost contact, so that the client must move to keep its session. It then has about
-    /// half of its timeout left, or a third if it was idle.
-    pub(super) fn has_lost_contact(&mut self, now: Duration, confirmed: ReportNumber) -> bool {
+    /// half of its timeout left, or a third if it was idle. Busy links explain a delay, and the other members are
+    /// probably as late, so the client then stays for as long as it would by itself.
+    pub(super) fn has_lost_contact(&mut self, now: Duration, confirmed: ReportNumber, has_busy_links: bool) -> bool {
         self.renew(confirmed);
-        self.pending.is_some_and(|(_, at)| now >= (at + self.timeout / 3).max(self.ends_at + self.timeout / 6))
+        let wait = if has_busy_links { self.timeout * 2 / 3 } else { self.timeout / 3 };
+        self.pending.is_some_and(|(_, at)| now >= (at + wait).max(self.ends_at + self.timeout / 6))
     }
 }

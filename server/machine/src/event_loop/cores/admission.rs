@@ -2,9 +2,10 @@
 //! begins.
 //!
 //! A write is charged from its admission until it is applied, or on a learner until it comes back from the leader,
-//! whatever happens to its connection. While the charges fill the window ([`Bounds::window`]), or the log's backlog is
-//! at its bound, writes wait where they are: in the bounded queues of the cores, and on the links of learners. When
-//! those are full, sockets are not read. Reads, acknowledgements, session activity and reconnects do not wait.
+//! whatever happens to its connection. While the charges fill the window ([`Bounds::window`]), the log's backlog is
+//! at its bound, or the links are full, writes wait where they are: in the bounded queues of the cores, and on the
+//! links of learners. When those are full, sockets are not read. Reads, acknowledgements, session activity and
+//! reconnects do not wait.
 //!
 //! Apache's learners do not bound what they forward, and their acknowledgements travel behind their requests. A link
 //! that is not read may therefore hold what would open the window. After a tick of such congestion, its waiting writes
@@ -22,6 +23,7 @@ use crate::budget::Bounds;
 use crate::mutation::{self, Mutation};
 use crate::replica::Replica;
 use corral_engine::txnlog::GroupCommit;
+use corral_proto::TxnHeader;
 
 /// The writes of this member's clients that wait on `core-0`.
 pub(in crate::event_loop) struct Admission {
@@ -29,6 +31,8 @@ pub(in crate::event_loop) struct Admission {
     pub(in crate::event_loop) bounds: Bounds,
     /// The write window, which is less than [`Bounds::window`] while disk space is short.
     pub(in crate::event_loop) window: usize,
+    /// The bytes that the links can take in this turn ([`crate::event_loop::peers::flow`]).
+    pub(in crate::event_loop) headroom: u64,
     /// Writes of the clients of `core-0` that could not be admitted at once.
     pub(super) local_writes: RequestBatch,
     /// The batch that is being admitted, from any core.
@@ -49,6 +53,7 @@ impl Admission {
         Admission {
             bounds,
             window: bounds.window(),
+            headroom: u64::MAX,
             local_writes: batch(),
             current: batch(),
             has_deferred: false,
@@ -65,7 +70,8 @@ impl Admission {
             return false;
         }
 
-        let has_capacity = replica.in_flight_bytes() < self.window && log.bytes() < self.bounds.backlog;
+        let has_capacity =
+            replica.in_flight_bytes() < self.window && log.bytes() < self.bounds.backlog && self.headroom > 0;
         has_capacity
             || !replica.is_serving()
             || mutation::is_on(Mutation::WritesPileUpOnAFullDisk)
@@ -95,6 +101,11 @@ impl Admission {
 
     pub(in crate::event_loop) fn waiting_bytes(&self) -> usize {
         self.local_writes.bytes.len() + self.current.bytes.len().saturating_sub(self.current.taken)
+    }
+
+    /// Records that a write with this many bytes of data is going to the links.
+    pub(super) fn use_headroom(&mut self, bytes: usize) {
+        self.headroom = self.headroom.saturating_sub((size_of::<TxnHeader>() + bytes) as u64);
     }
 
     pub(super) fn is_learners_turn(&self) -> bool {

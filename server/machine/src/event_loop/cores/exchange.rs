@@ -48,6 +48,8 @@ pub struct CoreExchange {
     lease_end: AtomicI64,
     /// Whether the member leads, so that it pays to prepare writes. No result depends on it.
     leads: AtomicBool,
+    /// Whether the links carry so much that it may delay confirmations.
+    has_busy_links: AtomicBool,
     /// The history that is being served began with a restore. It only lets the leader judge more handshakes.
     is_restored: AtomicBool,
     /// Writes and new sessions.
@@ -99,6 +101,7 @@ impl CoreExchange {
             durable: AtomicI64::new(tree.last_applied().0).into(),
             lease_end: AtomicI64::new(i64::MAX),
             leads: AtomicBool::new(false),
+            has_busy_links: AtomicBool::new(false),
             is_restored: AtomicBool::new(false),
             tree: RwLock::new(tree).into(),
             reader_gate: CachePadded::default(),
@@ -151,6 +154,14 @@ impl CoreExchange {
         if self.leads() != leads {
             self.leads.store(leads, Ordering::Relaxed);
         }
+    }
+
+    pub(super) fn has_busy_links(&self) -> bool {
+        self.has_busy_links.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::event_loop) fn set_busy_links(&self, are_busy: bool) {
+        self.has_busy_links.store(are_busy, Ordering::Relaxed);
     }
 
     pub(in crate::event_loop) fn is_restored(&self) -> bool {

@@ -215,7 +215,7 @@ impl Clients {
     ) -> Option<ActiveSessions> {
         self.owe_report_if_due(now);
         if std::mem::take(&mut self.owes_report) || wanted {
-            self.worker.take_active_sessions(now, self.report_interval)
+            self.worker.take_active_sessions(now, self.report_interval, self.exchange.has_busy_links())
         } else {
             self.worker.take_urgent_sessions()
         }

@@ -14,6 +14,7 @@ use crate::requests::prepared::PreparedWrites;
 use crate::stages::Timeline;
 use corral_engine::Tree;
 use corral_engine::txnlog::GroupCommit;
+use corral_proto::peer::PacketKind;
 use corral_zab::LinkId;
 use corral_zab::message::Message;
 use std::time::Duration;
@@ -39,6 +40,7 @@ impl Intake<'_> {
     /// Has a write of a local client sequenced or forwarded. Returns the time at which that was done.
     pub(super) fn admit_write(&mut self, tree: &Tree, request: &WriteRequest<'_>, timing: HandOverTiming) -> Duration {
         let before = self.position();
+        self.admission.use_headroom(request.body.len());
         self.replica.request(tree, self.log, self.now, request);
 
         let after = self.position();
@@ -53,6 +55,9 @@ impl Intake<'_> {
 
     /// Gives the replica a packet, such as a write that a learner has forwarded.
     pub(in crate::event_loop) fn receive(&mut self, tree: &Tree, link: LinkId, message: Message) {
+        if message.kind == PacketKind::Request {
+            self.admission.use_headroom(message.bytes().len());
+        }
         self.replica.on_message(tree, self.log, self.now, link, message);
         for (number, zxid) in self.replica.take_proposed() {
             self.timeline.proposed(number, zxid, self.now.uptime);

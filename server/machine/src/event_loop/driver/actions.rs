@@ -8,6 +8,7 @@
 //! queues of links ([`Peers`]), sockets and threads ([`CoreEnvironment`]).
 
 use super::ReplicaDriver;
+use crate::budget::BudgetState;
 use crate::coverage::Probe;
 use crate::event_loop::jobs::retry_while_full;
 use crate::event_loop::peers::deferred::session_of;
@@ -22,10 +23,12 @@ use bytes::Buf;
 use corral_engine::disk::Disk;
 use corral_engine::history::retired;
 use corral_engine::tree::prefetch::BATCH;
+use corral_engine::txnlog::group::BATCH_BYTES;
 use corral_proto::Zxid;
 use corral_proto::peer::{PacketKind, PeerState};
 use corral_zab::Action;
 use corral_zab::LinkId;
+use corral_zab::dialect::Receipt;
 use corral_zab::message::Message;
 use std::io::{Read, Write};
 
@@ -66,9 +69,9 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             self.accept(now, environment);
         }
 
-        if Probe::BacklogPausesLink.hit_if(self.is_behind()) {
+        if Probe::BacklogPausesLink.hit_if(self.is_behind()) || self.peers().is_arrival_paused() {
             self.replica.on_zab_event(now.uptime, |peer, _| peer.excuse_leader(now.uptime));
-        } else if !self.peers().is_arrival_paused() {
+        } else {
             for link in self.peers().links.take_dirty() {
                 if self.peers().links.is_paused(link) {
                     self.peers().links.event(link, false, false);
@@ -242,6 +245,16 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         if message.kind == PacketKind::Ping
+            && self.replica.zab().options().has_failover()
+            && let Some(receipt) = Receipt::of(&message)
+        {
+            let Peers { links, flow_limits, .. } = self.peers();
+            links.on_receipt(link, receipt, *flow_limits, now.uptime);
+            if message.is_notice() {
+                return Ok(());
+            }
+        }
+        if message.kind == PacketKind::Ping
             && self.with_notices(now, |notices, intake| notices.take(intake, link, &message))
         {
             return self.execute_actions(now, environment);
@@ -272,6 +285,45 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     pub(super) fn send_on(&mut self, link: LinkId, message: Message) {
         self.peers.as_mut().expect(MEMBER).send(&self.replica, link, message);
+    }
+
+    /// Sends the receipts that are due, and lets as many writes in as the links can carry.
+    pub(in crate::event_loop) fn control_flows(
+        &mut self,
+        now: Now,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), TurnError> {
+        if self.peers.is_none() {
+            return Ok(());
+        }
+
+        self.execute_actions(now, environment)?;
+        let BudgetState { bytes, max, .. } = self.backlog();
+        let waits_since = self.log().waits_since();
+        let Peers { links, flow_limits, traffic, .. } = self.peers.as_mut().expect(MEMBER);
+
+        let is_slow = traffic.is_host_slow(waits_since, *flow_limits, now.uptime) || bytes > max / 2;
+        links.review_flows(*flow_limits, &self.replica, is_slow, now.uptime);
+        self.admission.headroom = links.headroom(*flow_limits, self.replica.zab().leadership());
+        if mutation::is_on(Mutation::LinksHaveNoWindow) {
+            self.admission.headroom = u64::MAX;
+        }
+        // A turn writes one batch at least. If long turns admitted more, the leader would blame its disk, and resign.
+        if bytes > max / 4 {
+            self.admission.headroom = self.admission.headroom.min(BATCH_BYTES as u64 / 2);
+        }
+
+        if let Some(are_busy) = traffic.sample(|| links.carried(), *flow_limits, now.uptime) {
+            self.exchange.set_busy_links(are_busy);
+            if traffic.is_worth_a_message(are_busy && self.admission.headroom == 0) {
+                tracing::info!(
+                    "writes are slowed down, because the links to {:?} take no more; check their bandwidth and their \
+                     packet loss",
+                    links.full()
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Carries out the replica's actions and flushes the links. The disk gets its batch first and writes

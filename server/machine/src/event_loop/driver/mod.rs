@@ -18,6 +18,7 @@ use super::history::LocalHistory;
 use super::maintenance::Maintenance;
 use super::member::{DriverOptions, MemberState};
 use super::peers::Peers;
+use super::peers::flow::FlowLimits;
 use super::peers::links::Links;
 use super::peers::notices::Notices;
 use crate::budget::BudgetState;
@@ -82,9 +83,10 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             replica.set_restore(Restore::new(upto, replica.epochs().last));
         }
 
+        let flow = FlowLimits::new(options.bounds, replica.zab().options());
         let mut driver = ReplicaDriver {
             admission: Admission::new(options.bounds, exchange.cores()),
-            peers: epochs.is_some().then(|| Peers::new(Links::new(options.piece_max, options.bounds.learner))),
+            peers: epochs.is_some().then(|| Peers::new(Links::new(options.piece_max, options.bounds.learner), flow)),
             maintenance: Maintenance::new(&options),
             history: LocalHistory::new(log, history, epochs),
             exchange,
@@ -170,6 +172,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
 
     /// The same, with the parts that feed it.
     fn split_intake(&mut self, now: Now) -> (Intake<'_>, Option<&mut Peers<S>>, &mut Notices) {
+        self.replica.notice_pause(now.uptime);
         let ReplicaDriver { exchange, replica, history, timeline, admission, peers, notices, .. } = self;
         let log = &mut history.log_mut().group;
         (Intake { exchange, replica, log, timeline, admission, now }, peers.as_mut(), notices)

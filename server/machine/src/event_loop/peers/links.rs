@@ -12,8 +12,10 @@
 //! ([`crate::event_loop::CoreEnvironment`]).
 
 mod oversized;
+mod pacing;
 
 use super::deferred::{DeferredRequests, bytes_of, session_of};
+use super::flow::{Flow, Load};
 use super::send_queue::{SendQueue, StreamChunk};
 use crate::budget::BudgetState;
 use crate::coverage::Probe;
@@ -59,6 +61,9 @@ struct Link<S> {
     oversized: Option<OversizedRequest>,
     outbound: SendQueue,
     deferred: DeferredRequests,
+    flow: Flow,
+    /// The load on which the last admissions were based.
+    load: Option<Load>,
     /// The link with the lowest value is admitted next. It grows by the bytes that are admitted (start-time fair
     /// queueing).
     turn: usize,
@@ -175,6 +180,8 @@ impl<S: Read + Write> Links<S> {
             oversized: None,
             outbound: SendQueue::new(self.queue_max),
             deferred: DeferredRequests::new(self.deferred_max),
+            flow: Flow::default(),
+            load: None,
             turn: 0,
             data_max: if is_accepted { HANDSHAKE_MAX } else { self.data_max },
             readable: true,
@@ -367,6 +374,7 @@ impl<S: Read + Write> Links<S> {
                 Ok(0) => link.ended = Some("closed by the peer".to_owned()),
                 Ok(n) => {
                     link.inbound.extend_from_slice(&self.scratch[..n]);
+                    link.flow.received += n as u64;
                     budget -= n;
                     // A short read has emptied the socket, and the poll announces new bytes. The end of the
                     // stream may already have been announced, so read on in that case.

@@ -4,6 +4,7 @@
 
 pub(super) mod deferred;
 mod fallbacks;
+pub(super) mod flow;
 pub(super) mod links;
 pub(super) mod notices;
 mod recent_latency;
@@ -23,6 +24,7 @@ use corral_proto::peer::Notification;
 use corral_zab::LinkId;
 use corral_zab::message::Message;
 use crossbeam::channel::{Sender, bounded};
+use flow::{FlowLimits, Traffic};
 use links::{FlushProgress, Links, Watch};
 use send_queue::StreamChunk;
 use std::io::{Read, Write};
@@ -72,6 +74,8 @@ impl Arrival {
 /// The links to other members, and the state that belongs to them.
 pub(super) struct Peers<S> {
     pub(super) links: Links<S>,
+    pub(super) flow_limits: FlowLimits,
+    pub(super) traffic: Traffic,
     pub(super) arrival: Option<Arrival>,
     /// A learner may have connected and must be accepted.
     pub(super) is_accept_ready: bool,
@@ -83,8 +87,18 @@ pub(super) struct Peers<S> {
 }
 
 impl<S: Read + Write> Peers<S> {
-    pub(super) fn new(links: Links<S>) -> Peers<S> {
-        Peers { links, arrival: None, is_accept_ready: false, foreign_servers: 0, diff_syncs: 0, snapshot_syncs: 0 }
+    pub(super) fn new(links: Links<S>, flow_limits: FlowLimits) -> Peers<S> {
+        Peers {
+            links,
+            flow_limits,
+
+            traffic: Traffic::default(),
+            arrival: None,
+            is_accept_ready: false,
+            foreign_servers: 0,
+            diff_syncs: 0,
+            snapshot_syncs: 0,
+        }
     }
 
     /// Returns true while the disk holds up a snapshot that arrives.
@@ -152,7 +166,10 @@ impl<S: Read + Write> Peers<S> {
         replica.clients().outbox().stops_readers()
     }
 
-    pub(super) fn send(&mut self, replica: &Replica, link: LinkId, message: Message) {
+    pub(super) fn send(&mut self, replica: &Replica, link: LinkId, mut message: Message) {
+        if message.is_heartbeat() && replica.zab().options().has_failover() {
+            message = self.links.with_receipt(link, message);
+        }
         let in_flight = if mutation::is_on(Mutation::BurstsCloseLinks) { 0 } else { replica.in_flight_bytes() };
         self.links.send(link, message, in_flight);
     }

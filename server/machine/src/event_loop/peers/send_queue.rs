@@ -52,6 +52,8 @@ pub(super) struct SendQueue {
     own: BytesMut,
     /// Bytes of memory that the parts keep alive.
     pub(super) budget: Budget,
+    /// All bytes that were ever queued, and those of them that were written.
+    pub(super) queued: u64,
     pub(super) sent: u64,
     /// Whether a chunk of the stream at the front has been taken.
     begun: bool,
@@ -68,6 +70,7 @@ impl SendQueue {
             parts: VecDeque::new(),
             own: BytesMut::new(),
             budget: Budget::new(max),
+            queued: 0,
             sent: 0,
             begun: false,
             has_streamed: false,
@@ -81,6 +84,7 @@ impl SendQueue {
         write(&mut self.own);
         let len = self.own.len() - before;
         self.budget.charge(len);
+        self.queued += len as u64;
 
         match self.parts.back_mut() {
             Some(Part::Own(last)) => *last += len,
@@ -101,9 +105,13 @@ impl SendQueue {
     pub(super) fn take_start_failure(&mut self) -> bool {
         let has_failed = self.failed_before_start;
         if has_failed {
-            *self = SendQueue { sent: self.sent, ..SendQueue::new(self.budget.max()) };
+            self.clear();
         }
         has_failed
+    }
+
+    fn clear(&mut self) {
+        *self = SendQueue { queued: self.sent, sent: self.sent, ..SendQueue::new(self.budget.max()) };
     }
 
     /// Returns true if a stream is at the front of the queue.
@@ -126,6 +134,7 @@ impl SendQueue {
                     out.put_i32(data.len() as i32);
                 });
                 self.budget.charge(charge);
+                self.queued += data.len() as u64;
                 self.parts.push_back(Part::Shared(data, charge));
                 self.own(|out| out.put_slice(auth.as_deref().unwrap_or(&NO_FIELDS)));
             }
@@ -145,6 +154,7 @@ impl SendQueue {
                         self.begun = true;
                         let charge = chunk.len();
                         self.budget.charge(charge);
+                        self.queued += charge as u64;
                         self.parts.push_front(Part::Shared(chunk, charge));
                     }
                     Ok(StreamChunk::End) => {
@@ -156,11 +166,8 @@ impl SendQueue {
                     // The other thread wakes this core when the next chunk is ready.
                     Err(TryRecvError::Empty) => return Ok(()),
                     Ok(StreamChunk::Broken(_)) if !self.begun => {
-                        *self = SendQueue {
-                            failed_before_start: true,
-                            sent: self.sent,
-                            ..SendQueue::new(self.budget.max())
-                        };
+                        self.clear();
+                        self.failed_before_start = true;
                         return Ok(());
                     }
                     Ok(StreamChunk::Broken(why)) => return Err(self.abort_stream(why)),

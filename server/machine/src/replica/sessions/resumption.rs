@@ -118,7 +118,8 @@ impl Replica {
     pub fn can_order_resumptions(&self) -> bool {
         self.leading().is_some_and(|leading| {
             let logged = leading.deferred_renewals() + self.clients.resuming.len();
-            !leading.resumptions.is_empty() && logged < LOGGED_MAX && self.is_serving() && self.zab.accepts_proposals()
+            let may_order = || self.is_serving() && self.zab.accepts_proposals() && !self.may_be_deposed();
+            !leading.resumptions.is_empty() && logged < LOGGED_MAX && may_order()
         })
     }
 

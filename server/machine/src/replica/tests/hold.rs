@@ -89,6 +89,24 @@ fn a_write_that_the_history_lacks_is_sent_again() {
     assert_eq!(delivered(&mut member), ["resume"]);
 }
 
+/// Regression: its connection was closed, and its ephemeral nodes stayed until the session expired.
+#[test]
+fn a_truncated_close_is_sent_again() {
+    let (mut member, link) = with_client();
+    let now = Now { uptime: member.now, wall_ms: 0 };
+    let close = write_request(id(1), SESSION, 5, OpCode::CloseSession, &[]);
+    member.replica.request(&member.tree, &mut member.log, now, &close);
+    member.pass(Duration::ZERO);
+    let proposal = failed_write(forwarded(&mut member)[0]);
+    member.on_message(link, Message::with(PacketKind::Proposal, Zxid::new(2, 1), proposal));
+    member.replica.lost(member.now, link, "the link broke");
+    assert_eq!(delivered(&mut member), ["hold"]);
+
+    member.replica.truncated(START);
+    join(&mut member, 3, &[], new_leader(3));
+    assert_eq!((forwarded(&mut member).len(), delivered(&mut member)), (1, vec!["resume".into()]));
+}
+
 #[test]
 fn a_write_that_the_history_has_is_answered_from_it() {
     let (mut member, number) = holding(Duration::ZERO);

@@ -30,7 +30,7 @@ fn leased() -> (Rig, u32) {
 }
 
 fn report_and_confirm(rig: &mut Rig) {
-    let report = rig.worker.take_active_sessions(rig.now, REPORT_INTERVAL).expect("a session was active");
+    let report = rig.worker.take_active_sessions(rig.now, REPORT_INTERVAL, false).expect("a session was active");
     tell(rig, Item::Confirmed(report.number));
 }
 
@@ -91,6 +91,9 @@ fn the_events_of_a_client_that_always_pings_late_renew_its_lease_until_its_ping_
     for _ in 0..3 {
         rig.now += TIMEOUT * 2 / 3;
         rig.request(slot, -2, Request::Ping);
+        assert_eq!(rig.received(slot).len(), 0);
+        // Regression: the event of the ping also says that the socket is writable, which counted as a timely ping.
+        rig.worker.on_writable(slot, rig.now);
         report_and_confirm(&mut rig);
         assert_eq!(rig.received(slot).len(), 1);
     }
@@ -108,6 +111,27 @@ fn the_events_of_a_client_that_always_pings_late_renew_its_lease_until_its_ping_
     rig.now = pinged_at + 3 * term();
     change_node(&mut rig);
     assert_eq!((rig.received(slot).len(), rig.active_sessions()), (0, vec![]));
+}
+
+/// Regression: node-zookeeper-client pings a third of its timeout after an event, so the next event waited for that.
+#[test]
+fn an_event_that_postpones_a_ping_lets_the_next_one_renew_the_lease_once() {
+    let (mut rig, slot) = leased();
+    rig.request(slot, 2, Request::AddWatch("/a", corral_proto::request::AddWatchMode::Persistent));
+    rig.received(slot);
+    rig.clients.get_mut(&slot).unwrap().unaccounted = true;
+    report_and_confirm(&mut rig);
+
+    let mut arrives = || {
+        rig.now += TIMEOUT / 3;
+        change_node(&mut rig);
+        let at_once = rig.received(slot).len();
+        if let Some(report) = rig.worker.take_urgent_sessions() {
+            tell(&mut rig, Item::Confirmed(report.number));
+        }
+        at_once + rig.received(slot).len() > 0
+    };
+    assert_eq!([(); 4].map(|()| arrives()), [true, true, true, false]);
 }
 
 /// Regression: the connection is read for the sake of a ping, and all of its reads were executed.
@@ -177,6 +201,18 @@ fn a_member_without_contact_falls_silent_and_then_closes_the_connection() {
 }
 
 #[test]
+fn busy_links_postpone_the_closing_until_the_client_would_give_up() {
+    let (mut rig, slot) = leased();
+    rig.request(slot, -2, Request::Ping);
+    rig.active_sessions();
+    for (time, is_closing) in [(TIMEOUT * 2 / 3 - MS, false), (MS, true)] {
+        rig.now += time;
+        rig.worker.take_active_sessions(rig.now, TIMEOUT, true);
+        assert_eq!(rig.is_closing(slot), is_closing);
+    }
+}
+
+#[test]
 fn a_pause_of_the_member_closes_no_connection() {
     let (mut rig, slot) = leased();
     rig.request(slot, -2, Request::Ping);
@@ -193,7 +229,7 @@ fn a_report_from_before_a_hold_is_repeated() {
     rig.now += term() - MS;
     rig.request(slot, -2, Request::Ping);
     rig.received(slot);
-    let dropped = rig.worker.take_active_sessions(rig.now, REPORT_INTERVAL).expect("it has pinged");
+    let dropped = rig.worker.take_active_sessions(rig.now, REPORT_INTERVAL, false).expect("it has pinged");
 
     let limits = HoldLimits { until: rig.now + TIMEOUT, last_contact: rig.now };
     tell(&mut rig, Item::Hold(limits));

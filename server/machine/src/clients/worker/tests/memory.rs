@@ -72,7 +72,7 @@ fn a_client_that_does_not_read_is_closed_only_when_another_waits() {
 
 /// Regression: a reader waited for seconds behind each of a thousand clients that never read.
 #[test]
-fn after_a_stall_the_newest_client_is_served() {
+fn after_each_stall_the_other_end_of_the_queue_is_served() {
     let mut rig = limited();
     let slots = [(); 5].map(|()| rig.connect());
     for slot in slots {
@@ -80,8 +80,10 @@ fn after_a_stall_the_newest_client_is_served() {
     }
     rig.settle();
     outlast_a_stall(&mut rig);
-    assert_eq!(rig.received(slots[4]).len(), 1);
-    rig.settle();
+    assert_eq!(slots.map(|slot| rig.worker.has_output(slot)), [false, false, false, false, true]);
+
+    // Clients that stall and come back must not starve the oldest.
+    outlast_a_stall(&mut rig);
     assert_eq!(rig.received(slots[1]).len(), 1);
 }
 

@@ -263,7 +263,7 @@ impl Rig {
     }
 
     fn active_sessions(&mut self) -> Vec<SessionId> {
-        self.worker.take_active_sessions(self.now, REPORT_INTERVAL).map_or(Vec::new(), |report| report.sessions)
+        self.worker.take_active_sessions(self.now, REPORT_INTERVAL, false).map_or(Vec::new(), |report| report.sessions)
     }
 
     fn urgent_sessions(&mut self) -> Vec<SessionId> {
