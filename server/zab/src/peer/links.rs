@@ -21,6 +21,11 @@ impl ZabPeer {
         self.learner().is_some_and(|(own, _)| own == link)
     }
 
+    /// `None` if the link is unknown, or its learner is not synchronized.
+    pub fn dialect_of(&self, link: LinkId) -> Option<Dialect> {
+        if self.is_link_to_leader(link) { Some(self.dialect()) } else { self.learner_master()?.dialect(link) }
+    }
+
     pub fn accepted(&mut self, now: Duration, link: LinkId, address: SocketAddr, out: &mut Vec<Action>) {
         match self.role.leading_mut() {
             Some(leading) => leading.connected(link, address, now),
@@ -76,8 +81,7 @@ impl ZabPeer {
         }
         self.repeat_election_if_due(now, out);
 
-        if ends_synchronization && self.learner_master().is_some_and(|it| it.dialect(link) == Some(Dialect::ZooKeeper))
-        {
+        if ends_synchronization && self.dialect_of(link) == Some(Dialect::ZooKeeper) {
             out.push(Action::Learn(PeerNews::ZooKeeperLearner));
         }
     }

@@ -179,7 +179,6 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         Mutation::RoundsNeedNoQuorum
         | Mutation::SessionsExpireWithoutAQuorum
         | Mutation::ReportsAreConfirmedAtOnce
-        | Mutation::ExpiredSessionsAreConfirmed
         | Mutation::SessionLeasesNeverEnd => with_short_sessions(seed),
         Mutation::OneSuspicionDeposes
         | Mutation::SuspicionsNeverLapse
@@ -199,6 +198,7 @@ pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
         Mutation::LeasesDependOnTheTick => with_unequal_ticks(seed),
         Mutation::SyncsAskNoQuorum => with_readers_on_a_deposed_leader(seed),
         Mutation::ExpiriesAreToldEarly => with_expiries_on_slow_disks(seed),
+        Mutation::ExpiredSessionsAreConfirmed => with_reports_of_expired_sessions(seed),
         Mutation::ZooKeeperMembersAreIgnored => with_zookeeper_left_behind(seed),
         Mutation::MovedSessionsAreResumed => with_clients_that_leave_a_slow_member(seed, 0),
         Mutation::MovesAreNotLogged => with_clients_that_leave_a_slow_member(seed, 60),
@@ -347,6 +347,17 @@ fn with_expiries_on_slow_disks(seed: u64) -> Plan {
         vec![(Kind::Pause(member), 350), (Kind::HungDisk((member + 1 + count / 3 % 2) % 3), 350)]
     };
     let settings = Settings { client_timeout: Duration::from_millis(250), ..with_short_sessions(seed).settings };
+    Plan { settings, ..in_rounds(seed, Size { clients: 6, steps: 20_000, ..SIZE }, 600, round) }
+}
+
+/// A member wakes up and reports its readers, while the expiry of their sessions waits for the others' disks.
+fn with_reports_of_expired_sessions(seed: u64) -> Plan {
+    let round = |count: usize| {
+        let member = |offset| (seed as usize + count + offset) % 3;
+        vec![(Kind::Pause(member(0)), 270), (Kind::HungDisk(member(1)), 330), (Kind::HungDisk(member(2)), 330)]
+    };
+    let client_timeout = Duration::from_millis(400);
+    let settings = Settings { client_timeout, reads_first: u32::MAX, ..with_short_sessions(seed).settings };
     Plan { settings, ..in_rounds(seed, Size { clients: 6, steps: 20_000, ..SIZE }, 600, round) }
 }
 
@@ -654,7 +665,7 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
             Some(in_rounds(seed, SIZE, 400, |count| vec![(Kind::Aimed(vec![first, second(count)]), 100)]))
         }
         "WipedServerHasOldMembers" => Some(plan_for(Mutation::WipedServersBecomeTheOnlyVoter, seed)),
-        "TruncatedWholeLog" | "TruncationDeletedSnapshot" => targeted_plan("InterruptedTruncationCompleted", seed)
+        "TruncatedWholeLog" => targeted_plan("InterruptedTruncationCompleted", seed)
             .map(|plan| Plan { settings: Settings { snapshot_after: 2, ..plan.settings }, ..plan }),
         // An observer has seen a change, and moves to a master whose slow disk has kept it from applying that.
         "NewerConfigurationRefused" => {
@@ -681,6 +692,14 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
         "LargeWriteWaitsForSpace" => Some(with_large_writes_on_small_volumes(seed)),
         "SmallVolumeClosesWindow" | "UncommittedLogCovered" => Some(with_deposed_leaders_on_small_volumes(seed)),
         "LearnerLogLimit" => Some(plan_for(Mutation::SlowLearnersPinTheLog, seed)),
+        // A member has the snapshot of a leader that was never established, and an older one of its own.
+        "TruncationDeletedSnapshot" => {
+            let plan = plan_for(Mutation::TruncationNeedsNoProof, seed);
+            Some(Plan {
+                settings: Settings { committed_log: [1, 500][seed as usize % 2], snapshot_after: 20, ..plan.settings },
+                ..plan
+            })
+        }
         "TruncationRefused" => Some(plan_for(Mutation::TruncationNeedsNoProof, seed)),
         // An observer catches up from the log of a leader whose disk lags behind the commits.
         "SyncPaused" => {

@@ -28,7 +28,7 @@ use corral_proto::Zxid;
 use corral_proto::peer::{PacketKind, PeerState};
 use corral_zab::Action;
 use corral_zab::LinkId;
-use corral_zab::dialect::Receipt;
+use corral_zab::dialect::{Dialect, Receipt};
 use corral_zab::message::Message;
 use std::io::{Read, Write};
 
@@ -245,7 +245,8 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         environment: &mut dyn CoreEnvironment<D, S>,
     ) -> Result<(), TurnError> {
         if message.kind == PacketKind::Ping
-            && self.replica.zab().options().has_failover()
+            // ZooKeeper's learners return the fields of a heartbeat.
+            && (message.is_notice() || self.replica.zab().dialect_of(link) == Some(Dialect::Corral))
             && let Some(receipt) = Receipt::of(&message)
         {
             let Peers { links, flow_limits, .. } = self.peers();
