@@ -53,13 +53,14 @@ impl Replica {
     /// No client would repeat that, so its locks would stay until the session expires.
     pub(super) fn on_truncated_write(&mut self, client: PendingClient, reads: Option<ReadsWithWrite>) {
         let PendingClient { conn, session, op, .. } = client;
-        let Some(hold) = self.clients.hold_mut().filter(|_| op == OpCode::CloseSession) else {
+        let (OpCode::CloseSession, Some(hold)) = (op, self.clients.hold_mut()) else {
             return self.clients.release(conn, session, ReleaseReason::WriteLost);
         };
 
         let number = self.request_numbers.next();
         let request = ForwardedRequest { session, xid: number, op: op.code(), body: &[] };
-        let (packet, charge) = (request_packet(request.to_vec().into(), None), charge(0, reads.as_ref()));
+        let packet = request_packet(request.to_vec().into(), None);
+        let charge = charge(0, reads.as_ref());
         hold.unanswered.writes.push(Forwarded { number, client, packet, reads, charge });
     }
 

@@ -692,14 +692,7 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
         "LargeWriteWaitsForSpace" => Some(with_large_writes_on_small_volumes(seed)),
         "SmallVolumeClosesWindow" | "UncommittedLogCovered" => Some(with_deposed_leaders_on_small_volumes(seed)),
         "LearnerLogLimit" => Some(plan_for(Mutation::SlowLearnersPinTheLog, seed)),
-        // A member has the snapshot of a leader that was never established, and an older one of its own.
-        "TruncationDeletedSnapshot" => {
-            let plan = plan_for(Mutation::TruncationNeedsNoProof, seed);
-            Some(Plan {
-                settings: Settings { committed_log: [1, 500][seed as usize % 2], snapshot_after: 20, ..plan.settings },
-                ..plan
-            })
-        }
+        "TruncationDeletedSnapshot" => Some(with_slow_snapshots(seed)),
         "TruncationRefused" => Some(plan_for(Mutation::TruncationNeedsNoProof, seed)),
         // An observer catches up from the log of a leader whose disk lags behind the commits.
         "SyncPaused" => {

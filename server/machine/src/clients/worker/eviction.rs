@@ -182,7 +182,7 @@ impl Worker {
             let is_needed =
                 if is_exempt { is_exemption_wanted } else { was_tight && !self.conns.charges.is_plentiful() };
             if is_needed {
-                if let Some((_, ticket)) = self.conns.charges.exemption.as_ref().filter(|_| is_exempt) {
+                if is_exempt && let Some((_, ticket)) = &self.conns.charges.exemption {
                     ticket.record_stall();
                 }
                 self.evict(slot);

@@ -91,7 +91,8 @@ impl Flow {
 
         while self.recent.pop_front_if(|(at, _)| now >= *at + limits.period).is_some() {}
         let carried = self.recent.front().map_or(0, |(_, before)| arrived.saturating_sub(*before));
-        let (in_flight, window) = (queued.saturating_sub(arrived), carried.saturating_add(2 * limits.step));
+        let window = carried.saturating_add(2 * limits.step);
+        let in_flight = queued.saturating_sub(arrived);
 
         if in_flight < window {
             (self.expected, self.is_left_behind) = (None, false);
