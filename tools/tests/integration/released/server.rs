@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
 /// These keys are pinned and have no effect, because the server always does what they ask for.
-const ALWAYS_ON: [&str; 2] = ["client.certReload", "sslQuorumReloadCertFiles"];
+const ALWAYS_ON: [&str; 3] = ["client.certReload", "sslQuorumReloadCertFiles", "tcpKeepAlive"];
 /// These routes are actions that need credentials or a request body.
 const ACTIONS: [&str; 6] =
     ["close_connection", "end_session", "restore", "shed_connections", "snapshot", "transfer_leadership"];
