@@ -93,6 +93,12 @@ pub(crate) fn lease_slack_max(timeout: Duration) -> Duration {
     (timeout / 4).min(Duration::from_secs(1))
 }
 
+/// How long a report may stay unconfirmed before its clients should try another member. Busy links explain a delay,
+/// and the other members are probably as late, so a client then stays for as long as it would by itself.
+pub(crate) fn contact_timeout(timeout: Duration, has_busy_links: bool) -> Duration {
+    if has_busy_links { timeout * 2 / 3 } else { timeout / 3 }
+}
+
 /// The first session id that a server uses: the server id in the high byte, then 40 bits of the clock in ms,
 /// then a counter of 16 bits. This is the layout of Apache's `SessionTrackerImpl`.
 pub fn first_id(server_id: u8, wall_ms: i64) -> SessionId {

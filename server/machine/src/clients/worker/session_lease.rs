@@ -11,7 +11,7 @@
 
 use crate::clients::delivery::ReportNumber;
 use crate::mutation::{self, Mutation};
-use crate::requests::session::lease_slack_max;
+use crate::requests::session::{contact_timeout, lease_slack_max};
 use std::time::Duration;
 
 /// A client that is late with this many pings in a row does not ping after a third of its timeout.
@@ -108,11 +108,10 @@ impl SessionLease {
     }
 
     /// Returns true if the member has lost contact, so that the client must move to keep its session. It then has about
-    /// half of its timeout left, or a third if it was idle. Busy links explain a delay, and the other members are
-    /// probably as late, so the client then stays for as long as it would by itself.
+    /// half of its timeout left, or a third if it was idle.
     pub(super) fn has_lost_contact(&mut self, now: Duration, confirmed: ReportNumber, has_busy_links: bool) -> bool {
         self.renew(confirmed);
-        let wait = if has_busy_links { self.timeout * 2 / 3 } else { self.timeout / 3 };
+        let wait = contact_timeout(self.timeout, has_busy_links);
         self.pending.is_some_and(|(_, at)| now >= (at + wait).max(self.ends_at + self.timeout / 6))
     }
 }

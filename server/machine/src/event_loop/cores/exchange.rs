@@ -156,7 +156,7 @@ impl CoreExchange {
         }
     }
 
-    pub(super) fn has_busy_links(&self) -> bool {
+    pub(in crate::event_loop) fn has_busy_links(&self) -> bool {
         self.has_busy_links.load(Ordering::Relaxed)
     }
 

@@ -8,7 +8,6 @@
 //! queues of links ([`Peers`]), sockets and threads ([`CoreEnvironment`]).
 
 use super::ReplicaDriver;
-use crate::budget::BudgetState;
 use crate::coverage::Probe;
 use crate::event_loop::jobs::retry_while_full;
 use crate::event_loop::peers::deferred::session_of;
@@ -23,7 +22,6 @@ use bytes::Buf;
 use corral_engine::disk::Disk;
 use corral_engine::history::retired;
 use corral_engine::tree::prefetch::BATCH;
-use corral_engine::txnlog::group::BATCH_BYTES;
 use corral_proto::Zxid;
 use corral_proto::peer::{PacketKind, PeerState};
 use corral_zab::Action;
@@ -288,45 +286,6 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         self.peers.as_mut().expect(MEMBER).send(&self.replica, link, message);
     }
 
-    /// Sends the receipts that are due, and lets as many writes in as the links can carry.
-    pub(in crate::event_loop) fn control_flows(
-        &mut self,
-        now: Now,
-        environment: &mut dyn CoreEnvironment<D, S>,
-    ) -> Result<(), TurnError> {
-        if self.peers.is_none() {
-            return Ok(());
-        }
-
-        self.execute_actions(now, environment)?;
-        let BudgetState { bytes, max, .. } = self.backlog();
-        let waits_since = self.log().waits_since();
-        let Peers { links, flow_limits, traffic, .. } = self.peers.as_mut().expect(MEMBER);
-
-        let is_slow = traffic.is_host_slow(waits_since, *flow_limits, now.uptime) || bytes > max / 2;
-        links.review_flows(*flow_limits, &self.replica, is_slow, now.uptime);
-        self.admission.headroom = links.headroom(*flow_limits, self.replica.zab().leadership());
-        if mutation::is_on(Mutation::LinksHaveNoWindow) {
-            self.admission.headroom = u64::MAX;
-        }
-        // A turn writes one batch at least. If long turns admitted more, the leader would blame its disk, and resign.
-        if bytes > max / 4 {
-            self.admission.headroom = self.admission.headroom.min(BATCH_BYTES as u64 / 2);
-        }
-
-        if let Some(are_busy) = traffic.sample(|| links.carried(), *flow_limits, now.uptime) {
-            self.exchange.set_busy_links(are_busy);
-            if traffic.is_worth_a_message(are_busy && self.admission.headroom == 0) {
-                tracing::info!(
-                    "writes are slowed down, because the links to {:?} take no more; check their bandwidth and their \
-                     packet loss",
-                    links.full()
-                );
-            }
-        }
-        Ok(())
-    }
-
     /// Carries out the replica's actions and flushes the links. The disk gets its batch first and writes
     /// while this core sends.
     pub(in crate::event_loop) fn send(
@@ -359,7 +318,11 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         if self.replica.has_unstored_membership() { self.execute_actions(now, environment) } else { Ok(()) }
     }
 
-    fn execute_actions(&mut self, now: Now, environment: &mut dyn CoreEnvironment<D, S>) -> Result<(), TurnError> {
+    pub(super) fn execute_actions(
+        &mut self,
+        now: Now,
+        environment: &mut dyn CoreEnvironment<D, S>,
+    ) -> Result<(), TurnError> {
         loop {
             self.store_secret();
             if let Some(credentials) = self.replica.take_credentials() {

@@ -6,6 +6,7 @@
 //! **Not here**: decisions ([`crate::replica`]), the order of the steps in a turn ([`super`]).
 
 mod actions;
+mod flows;
 mod report;
 mod secret;
 mod writes;
@@ -50,6 +51,7 @@ pub struct ReplicaDriver<D: Disk, S> {
     pub(super) admission: Admission,
     /// `None` for a standalone server.
     peers: Option<Peers<S>>,
+    traffic: flows::Traffic,
     maintenance: Maintenance,
     notices: Notices,
     session_passwords: SessionPasswords,
@@ -87,6 +89,7 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
         let mut driver = ReplicaDriver {
             admission: Admission::new(options.bounds, exchange.cores()),
             peers: epochs.is_some().then(|| Peers::new(Links::new(options.piece_max, options.bounds.learner), flow)),
+            traffic: flows::Traffic::default(),
             maintenance: Maintenance::new(&options),
             history: LocalHistory::new(log, history, epochs),
             exchange,

@@ -23,8 +23,8 @@ const PERIOD_MAX: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug)]
 pub(in crate::event_loop) struct FlowLimits {
     /// In bytes. It must be the same on both ends, so it does not follow the memory limit.
-    step: u64,
-    period: Duration,
+    pub(in crate::event_loop) step: u64,
+    pub(in crate::event_loop) period: Duration,
 }
 
 impl FlowLimits {
@@ -138,57 +138,6 @@ impl Flow {
     }
 }
 
-/// What a member notes about all its links together.
-#[derive(Default)]
-pub(in crate::event_loop) struct Traffic {
-    next_at: Duration,
-    carried: u64,
-    /// How many samples in a row have found that writes wait for the links.
-    congested: u32,
-    last_turn: Duration,
-    /// When a turn has last come late, while the links were busy.
-    paused_at: Option<Duration>,
-    is_busy: bool,
-}
-
-impl Traffic {
-    /// Returns true if this member's process has recently paused, or its log has waited long since `log_waits_since`.
-    /// Either would look like a slow link to the sender. Call it in every turn.
-    pub(in crate::event_loop) fn is_host_slow(
-        &mut self,
-        log_waits_since: Option<Duration>,
-        limits: FlowLimits,
-        now: Duration,
-    ) -> bool {
-        let is_long = |since| now >= since + limits.period / 2;
-        if is_long(std::mem::replace(&mut self.last_turn, now)) && self.is_busy {
-            self.paused_at = Some(now);
-        }
-        log_waits_since.is_some_and(is_long) || self.paused_at.is_some_and(|at| now < at + 4 * limits.period)
-    }
-
-    /// Tells, once in each period, whether the links have carried more than heartbeats.
-    pub(in crate::event_loop) fn sample(
-        &mut self,
-        carried: impl FnOnce() -> u64,
-        limits: FlowLimits,
-        now: Duration,
-    ) -> Option<bool> {
-        (now >= self.next_at).then(|| {
-            self.next_at = now + limits.period;
-            let before = std::mem::replace(&mut self.carried, carried());
-            self.is_busy = self.carried.saturating_sub(before) >= limits.step;
-            self.is_busy
-        })
-    }
-
-    /// Returns true if the operator should hear of a congestion: after two seconds, and then once a minute.
-    pub(in crate::event_loop) fn is_worth_a_message(&mut self, is_congested: bool) -> bool {
-        self.congested = if is_congested { self.congested + 1 } else { 0 };
-        self.congested % 120 == 5
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -220,16 +169,6 @@ mod tests {
             let Load { window, is_protected, .. } = load(&mut flow, queued, 5000);
             assert!(is_protected && (rate * 45 / 100..rate * 56 / 100).contains(&window), "{rate}: {window}");
         }
-    }
-
-    /// Regression: a follower under a CPU quota slowed all writes down.
-    #[test]
-    fn a_member_that_pauses_under_load_says_so_for_two_seconds() {
-        let limits = FlowLimits::new(Bounds::PRODUCTION, &PeerOptions::new(ServerId(1), Duration::from_secs(2)));
-        let mut traffic = Traffic { is_busy: true, ..Traffic::default() };
-        let turns = [200].into_iter().chain((600..=3000).step_by(200));
-        let slow = Vec::from_iter(turns.filter(|ms| traffic.is_host_slow(None, limits, Duration::from_millis(*ms))));
-        assert_eq!((slow[0], slow[slow.len() - 1]), (600, 2400));
     }
 
     #[test]

@@ -24,7 +24,7 @@ use corral_proto::peer::Notification;
 use corral_zab::LinkId;
 use corral_zab::message::Message;
 use crossbeam::channel::{Sender, bounded};
-use flow::{FlowLimits, Traffic};
+use flow::FlowLimits;
 use links::{FlushProgress, Links, Watch};
 use send_queue::StreamChunk;
 use std::io::{Read, Write};
@@ -75,7 +75,6 @@ impl Arrival {
 pub(super) struct Peers<S> {
     pub(super) links: Links<S>,
     pub(super) flow_limits: FlowLimits,
-    pub(super) traffic: Traffic,
     pub(super) arrival: Option<Arrival>,
     /// A learner may have connected and must be accepted.
     pub(super) is_accept_ready: bool,
@@ -92,7 +91,6 @@ impl<S: Read + Write> Peers<S> {
             links,
             flow_limits,
 
-            traffic: Traffic::default(),
             arrival: None,
             is_accept_ready: false,
             foreign_servers: 0,

@@ -13,7 +13,7 @@ use crate::clients::delivery::ReportNumber;
 use crate::clients::worker::ActiveSessions;
 use crate::mutation::{self, Mutation};
 use crate::replica::{Replica, Role};
-use crate::requests::session::Owner;
+use crate::requests::session::{Owner, contact_timeout};
 use corral_proto::{SessionId, Zxid};
 use corral_zab::dialect::{Dialect, SessionNotice};
 use corral_zab::{LinkId, Round};
@@ -51,6 +51,7 @@ pub(in crate::replica) struct Reports {
     queue: VecDeque<Report>,
     /// This many of the oldest are known not to wait for the leader.
     searched: usize,
+    has_busy_links: bool,
 }
 
 impl Reports {
@@ -63,7 +64,7 @@ impl Reports {
     /// timeout. Later ones wait, so that a client's backoff stays short while no member has a leader.
     pub(in crate::replica) fn sends_clients_away(&self, timeout: Duration, now: Duration) -> bool {
         let silence = self.queue.front().map(|oldest| now.saturating_sub(oldest.since));
-        silence.is_some_and(|silence| (timeout / 3..timeout).contains(&silence))
+        silence.is_some_and(|silence| (contact_timeout(timeout, self.has_busy_links)..timeout).contains(&silence))
     }
 
     /// The leader has confirmed the oldest report that it was sent, for a tree that has applied `barrier`.
@@ -79,6 +80,10 @@ impl Reports {
 }
 
 impl Replica {
+    pub fn set_busy_links(&mut self, are_busy: bool) {
+        self.reports.has_busy_links = are_busy;
+    }
+
     pub fn on_active_sessions(&mut self, report: &ActiveSessions, now: Duration) {
         for session in &report.to_mark {
             self.clients.local_sessions.set_mark(*session, true);

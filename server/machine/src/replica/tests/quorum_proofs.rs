@@ -174,8 +174,11 @@ fn a_member_without_contact_refuses_handshakes_only_while_sessions_can_move() {
     let report = SessionNotice::Report.to_message();
     leader.on_message(observer, report);
 
-    let admits = |ms| leader.replica.admits(true, Some(6000), leader.now + Duration::from_millis(ms));
-    assert_eq!([1999, 2000, 5999, 6000].map(admits), [true, false, false, true]);
+    for (has_busy_links, from) in [(false, 2000), (true, 4000)] {
+        leader.replica.set_busy_links(has_busy_links);
+        let admits = |ms| leader.replica.admits(true, Some(6000), leader.now + Duration::from_millis(ms));
+        assert_eq!([from - 1, from, 5999, 6000].map(admits), [true, false, false, true]);
+    }
 }
 
 #[test]

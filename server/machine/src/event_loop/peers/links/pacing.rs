@@ -4,7 +4,7 @@
 //! observer master. So the bound in time holds from the first member to the last.
 
 use super::super::flow::{FlowLimits, Load};
-use super::{Link, Links};
+use super::Links;
 use crate::mutation::{self, Mutation};
 use crate::replica::Replica;
 use corral_zab::LinkId;
@@ -66,10 +66,12 @@ impl<S: Read + Write> Links<S> {
         self.links.values().map(|link| link.flow.carried()).fold(0, u64::saturating_add)
     }
 
-    /// The other ends of the links that have been found full.
+    /// The other ends of the full links that slow the writers down. Unprotected ones do that only if no other is full.
     pub(in crate::event_loop) fn full(&self) -> Vec<SocketAddr> {
-        let is_full = |link: &&Link<S>| link.load.is_some_and(|load| load.in_flight >= load.window);
-        self.links.values().filter(is_full).map(|link| link.remote).collect()
+        let loads = self.links.values().filter_map(|link| Some((link.remote, link.load?)));
+        let full = Vec::from_iter(loads.filter(|(_, load)| load.in_flight >= load.window));
+        let is_any_protected = full.iter().any(|(_, load)| load.is_protected);
+        full.iter().filter(|(_, load)| load.is_protected == is_any_protected).map(|(remote, _)| *remote).collect()
     }
 
     /// How many more bytes of writes may be admitted, as of the last review. A learner has no `leadership`.
