@@ -27,7 +27,8 @@ pub struct Schedule {
     random: SmallRng,
     count_due: u64,
     bytes_due: u64,
-    /// The rule for transactions applies only once the records have this many bytes.
+    /// The rule for transactions applies only once the records have this many bytes, or the log with its padding.
+    record_bytes_min: u64,
     bytes_min: u64,
     count: u64,
     bytes: u64,
@@ -49,6 +50,7 @@ impl Schedule {
             random,
             count_due: 0,
             bytes_due: 0,
+            record_bytes_min: 0,
             bytes_min: 0,
             count: 0,
             bytes: 0,
@@ -60,10 +62,16 @@ impl Schedule {
         schedule
     }
 
-    /// Lets the number of transactions make a snapshot due only once their records take a random half to all of
-    /// `snapshot_bytes`. The cost of snapshots is then proportional to that of the log, for a tree of any size.
-    pub fn wait_for_log(&mut self, snapshot_bytes: u64) {
-        self.bytes_min = self.random.random_range(snapshot_bytes / 2..=snapshot_bytes);
+    /// Lets the number of transactions make a snapshot due only once the log is worth it, for a tree of `tree_bytes`
+    /// whose snapshot has `file_bytes`. The cost of snapshots is then proportional to that of the log.
+    ///
+    /// A start must apply the records, so they may reach a random half to all of the tree's size. It must also read the
+    /// padding, which is most of the log under light load. With that, the log may reach once to twice the tree's size.
+    /// But it is at least five times as large as the snapshot, which so adds at most a fifth to the disk's writes.
+    pub fn wait_for_log(&mut self, tree_bytes: u64, file_bytes: u64) {
+        let percent = self.random.random_range(50..=100);
+        self.record_bytes_min = tree_bytes.max(2 * file_bytes) * percent / 100;
+        self.bytes_min = (2 * tree_bytes).max(10 * file_bytes) * percent / 100;
     }
 
     /// Counts logged transactions, their own bytes, and the bytes that they take in the log.
@@ -88,8 +96,8 @@ impl Schedule {
         match self.retry_at {
             Some(at) => at <= now,
             None => {
-                let has_count = self.count > self.count_due && self.record_bytes >= self.bytes_min;
-                has_count || (self.bytes_max > 0 && self.bytes > self.bytes_due)
+                let is_worthwhile = self.record_bytes >= self.record_bytes_min || self.bytes >= self.bytes_min;
+                (self.count > self.count_due && is_worthwhile) || (self.bytes_max > 0 && self.bytes > self.bytes_due)
             }
         }
     }
@@ -172,7 +180,7 @@ mod tests {
     fn a_large_tree_waits_for_half_to_all_of_its_size_but_not_beyond_the_limit_in_bytes() {
         let interval = |snapshot_bytes, limit, seed| {
             let mut schedule = Schedule::new(100, limit, seed);
-            schedule.wait_for_log(snapshot_bytes);
+            schedule.wait_for_log(snapshot_bytes, 0);
             let is_due_after = |_: &u64| {
                 schedule.logged(1, 10, 10);
                 schedule.is_due(NOW)
@@ -186,16 +194,20 @@ mod tests {
         }
     }
 
-    /// Regression: a write of 100 bytes counted as a whole block against the size of the tree.
+    /// Regression: after lone writes, a start read 12 times the size of the tree.
     #[test]
-    fn padding_counts_only_for_the_limit_in_bytes() {
-        let mut schedule = Schedule::new(2, 4096, 1);
-        schedule.wait_for_log(10_000);
-        schedule.set_bytes_max(400_000);
-        schedule.logged(40, 4000, 200_000);
-        assert!(!schedule.is_due(NOW));
-        schedule.logged(1, 100, 200_001);
-        assert!(schedule.is_due(NOW));
+    fn padding_makes_a_snapshot_due_at_twice_the_tree_unless_that_adds_more_than_a_fifth_to_the_writes() {
+        const MIB: u64 = 1 << 20;
+        for (file_bytes, log_bytes) in [(10 * MIB, 100 * MIB..=200 * MIB), (50 * MIB, 250 * MIB..=500 * MIB)] {
+            for seed in 0..20 {
+                let mut schedule = Schedule::new(2, 0, seed);
+                schedule.wait_for_log(100 * MIB, file_bytes);
+                while !schedule.is_due(NOW) {
+                    schedule.logged(1, 100, 4096);
+                }
+                assert!(log_bytes.contains(&schedule.bytes), "{}", schedule.bytes);
+            }
+        }
     }
 
     #[test]

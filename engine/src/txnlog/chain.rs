@@ -1,12 +1,12 @@
 //! The chain of batches. Each batch names the one before it by its end and its checksum. So the log is followed from
 //! batch to batch and from segment to segment: by recovery, by the reader of a log in use, and by the tools.
 //!
-//! **Invariants**: zxids grow along the chain; one batch is in memory at a time, and one file is open.
+//! **Invariants**: zxids grow along the chain; one batch and at most 1 MiB more are in memory, and one file is open.
 //!
 //! **Not here**: what it means that no batch follows ([`super::recovery`], [`super::live_reader`]).
 
 use super::format::{BatchHeader, FIRST_BATCH, Position};
-use super::reader::{LoadedBatch, OpenSegment};
+use super::reader::{LoadedBatch, OpenSegment, ReadAhead};
 use crate::error::StorageError;
 use corral_proto::{TxnEntry, Zxid};
 use std::collections::BTreeMap;
@@ -112,12 +112,19 @@ pub struct Chain {
     links: Links,
     end: BatchRef,
     location: Location,
+    /// `None` for a log in use.
+    ahead: Option<ReadAhead>,
 }
 
 impl Chain {
     /// Begins after the batch `end`. The next one is at `location`, or is the first one of a later segment.
     pub fn starting_at(links: Links, end: BatchRef, location: Location) -> Chain {
-        Chain { links, end, location }
+        Chain { links, end, location, ahead: Some(ReadAhead::default()) }
+    }
+
+    /// Reads only what it needs. Otherwise blocks could enter the page cache that the log has yet to write past it.
+    pub(super) fn without_read_ahead(self) -> Chain {
+        Chain { ahead: None, ..self }
     }
 
     /// The last batch that was found, or the one that the first must follow.
@@ -156,10 +163,11 @@ impl Chain {
 
         let Some(segment) = segments.get(index).map(AsRef::as_ref) else { return Ok(None) };
         let at = offset.max(segment.first_batch());
-        let Ok(batch) = segment.batch(at)? else { return Ok(None) };
-        if BatchRef::before(&batch.header) != self.end {
-            return Ok(None);
-        }
+        let batch = match &mut self.ahead {
+            Some(ahead) => ahead.batch(segment, at)?,
+            None => segment.batch(at)?.ok(),
+        };
+        let Some(batch) = batch.filter(|batch| BatchRef::before(&batch.header) == self.end) else { return Ok(None) };
 
         if index != previous_index {
             segments[previous_index].as_ref().close_file();

@@ -160,7 +160,7 @@ impl LiveLogReader {
             *index = segments.len() - 1 - *index;
         }
 
-        let chain = Chain::starting_at(links(&firsts, 0), end, Location::first_batch(0));
+        let chain = Chain::starting_at(links(&firsts, 0), end, Location::first_batch(0)).without_read_ahead();
         LiveLogReader { dir: dir.to_owned(), segments, corrupt_headers, chain, last, batch: None }
     }
 

@@ -22,12 +22,54 @@ use parking_lot::Mutex;
 use rustix::fs::{Advice, fadvise};
 use std::fs::{self, File};
 use std::io;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Bytes that are read of a batch at first. Most batches need no more.
 const FIRST_READ: usize = 4096;
+
+/// Bounds for the bytes that are read ahead at once. After a larger batch than the lower one, nothing is.
+const READ_AHEAD: RangeInclusive<usize> = 64 << 10..=1 << 20;
+
+/// A piece of a segment, for a reader that takes its batches in order. It saves one call for each small batch.
+///
+/// Only a valid batch is taken from it, because a running server may have written more since it was read.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ReadAhead {
+    from: Position,
+    bytes: Vec<u8>,
+    follows_large_batch: bool,
+}
+
+impl ReadAhead {
+    fn find(&self, segment: &OpenSegment, at: u32) -> Option<LoadedBatch> {
+        if self.from.segment != segment.header.number {
+            return None;
+        }
+        let rest = self.bytes.get(at.checked_sub(self.from.offset)? as usize..)?;
+        let header = Batch::parse(rest, segment.header.salt, at).ok()?.header;
+        Some(LoadedBatch { header, bytes: rest[..header.len as usize].to_vec() })
+    }
+
+    /// The same as [`OpenSegment::batch`].
+    pub(super) fn batch(&mut self, segment: &OpenSegment, at: u32) -> Result<Option<LoadedBatch>, StorageError> {
+        let mut found = self.find(segment, at);
+        if found.is_none() && !self.follows_large_batch {
+            let len = (2 * self.bytes.len()).clamp(*READ_AHEAD.start(), *READ_AHEAD.end());
+            // An error may concern bytes that nobody needs.
+            self.bytes = segment.read(at, len).unwrap_or_default();
+            self.from = segment.position(at);
+            found = self.find(segment, at);
+        }
+        if found.is_none() {
+            found = segment.batch(at)?.ok();
+        }
+
+        self.follows_large_batch = found.as_ref().is_some_and(|batch| batch.bytes.len() > *READ_AHEAD.start());
+        Ok(found)
+    }
+}
 
 #[derive(Debug)]
 pub struct OpenSegment {

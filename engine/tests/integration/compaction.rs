@@ -44,6 +44,21 @@ fn is_intact(part: &DurablePart) -> bool {
     check(&RealFiles, &Checked::Segment(part.clone()), &mut series()).unwrap().is_none()
 }
 
+/// Regression: a start needed one call for each of them.
+#[test]
+fn single_writes_are_read_back_in_large_pieces() {
+    let read_calls = || {
+        let counters = fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("syscr: ")?.parse::<u64>().ok()).unwrap()
+    };
+    let dir = memory_dir();
+    let (history, _) = write(dir.path(), [100; 1000]);
+
+    let before = read_calls();
+    assert_same(&read_back(dir.path()).unwrap().0, &history, "in pieces");
+    assert!(read_calls() - before < 100, "{}", read_calls() - before);
+}
+
 #[test]
 fn single_writes_take_less_than_twice_their_size_and_read_back_the_same() {
     let dir = memory_dir();

@@ -163,7 +163,7 @@ impl Maintenance {
         let limits = &member.options.snapshot_after_bytes;
         self.schedule.set_bytes_max((2 * bytes).clamp(*limits.start(), *limits.end()));
         if member.options.snapshots_follow_size {
-            self.schedule.wait_for_log(bytes.max(2 * self.newest_bytes.unwrap_or(0)));
+            self.schedule.wait_for_log(bytes, self.newest_bytes.unwrap_or(0));
         }
     }
 
