@@ -10,20 +10,20 @@
 //! **Not here**: the records in a block ([`super::reader`]).
 
 use super::coverage::Probe;
-use super::format::{BLOCK_BYTES, BLOCK_MAGIC, BlockHeader, Compression, Footer, Header, Kind};
+use super::format::{BLOCK_BYTES, BlockHeader, Compression, Header, Kind};
+use super::workers::{Pending, Workers};
 use crate::error::StorageError;
-use crossbeam::channel::{Receiver, Sender, bounded, unbounded};
+use crossbeam::channel::{Receiver, Sender, unbounded};
 use lz4_flex::block::DecompressError;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::thread::Builder;
 use zstd::zstd_safe::{self, zstd_sys::ZSTD_ErrorCode};
 
 /// Three workers keep up with the one thread that inserts small nodes. The fourth is for larger values.
-const WORKERS: usize = 4;
-const BLOCKS_IN_FLIGHT: usize = 2 * WORKERS;
+pub(super) const WORKERS: usize = 4;
+pub(super) const BLOCKS_IN_FLIGHT: usize = 2 * WORKERS;
 /// Compressed and uncompressed bytes together.
 const BYTES_IN_FLIGHT: u64 = 32 << 20;
 /// The buffers of a larger block are not reused.
@@ -31,10 +31,8 @@ pub(super) const REUSED_BYTES_MAX: usize = 4 * BLOCK_BYTES;
 /// The buffer for a larger payload is this many times as large as the compressed data, or as a buffer that it has
 /// overflowed.
 const GROWTH: usize = 8;
-/// Bytes that are read at once to verify a checksum, or to search for a header.
+/// Bytes that are read at once to verify a checksum.
 const CHUNK_BYTES: usize = 128 << 10;
-/// Upper bound for the footer with its header, compressed or not.
-const FOOTER_BYTES_MAX: usize = 128;
 
 const TRUNCATED: &str = "the file ends before its footer";
 const WRONG_CHECKSUM: &str = "the checksum of a block is wrong";
@@ -45,14 +43,14 @@ pub(super) struct Block {
     pub(super) header: BlockHeader,
     /// Uncompressed, once the block is checked.
     pub(super) payload: Vec<u8>,
-    stored: Vec<u8>,
-    prev_crc: u32,
+    pub(super) stored: Vec<u8>,
+    pub(super) prev_crc: u32,
     /// Its checksum was verified while it was read, and its payload was not kept.
     is_skipped: bool,
 }
 
 impl Block {
-    fn new() -> Block {
+    pub(super) fn new() -> Block {
         let header = BlockHeader { kind: Kind::Sessions, stored_len: 0, raw_len: 0, count: 0, crc: 0 };
         Block { begins: 0, header, payload: Vec::new(), stored: Vec::new(), prev_crc: 0, is_skipped: false }
     }
@@ -61,11 +59,16 @@ impl Block {
         self.begins + BlockHeader::LEN as u64 + u64::from(self.header.stored_len)
     }
 
-    fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         u64::from(self.header.stored_len) + u64::from(self.header.raw_len)
     }
 
-    fn decompress(&mut self, compression: Compression) -> Result<(), String> {
+    /// Verifies the checksum, and decompresses the payload.
+    pub(super) fn unpack(&mut self, compression: Compression) -> Result<(), String> {
+        if self.header.checksum(&self.stored, self.prev_crc) != self.header.crc {
+            return Err(WRONG_CHECKSUM.to_owned());
+        }
+
         let len = self.header.raw_len as usize;
         let actual = match compression {
             Compression::None => {
@@ -144,56 +147,13 @@ pub(super) struct SnapshotFile<'a> {
 impl SnapshotFile<'_> {
     fn check(&self, block: &mut Block) -> Result<(), StorageError> {
         if !block.is_skipped {
-            if block.header.checksum(&block.stored, block.prev_crc) != block.header.crc {
-                return Err(corrupt(self.path, block.begins, WRONG_CHECKSUM));
-            }
-            block.decompress(self.header.compression).map_err(|why| corrupt(self.path, block.begins, why))?;
+            block.unpack(self.header.compression).map_err(|why| corrupt(self.path, block.begins, why))?;
         }
 
         if block.header.kind == Kind::Footer && block.ends() != self.size {
             return Err(corrupt(self.path, block.ends(), "unexpected data follows the footer"));
         }
         Ok(())
-    }
-
-    /// The footer of `file`, if its checksum continues that of the block before it. Reads only these two blocks.
-    pub(super) fn verified_footer(&self, file: &File) -> Option<Footer> {
-        let (begins, header) = header_of_block_before(file, self.size)?;
-        if header.kind != Kind::Footer || header.stored_len.max(header.raw_len) as usize > FOOTER_BYTES_MAX {
-            return None;
-        }
-
-        let (_, previous) = header_of_block_before(file, begins)?;
-        let mut block = Block { begins, header, prev_crc: previous.crc, ..Block::new() };
-        let stored = resized(&mut block.stored, header.stored_len as usize);
-        file.read_exact_at(stored, begins + BlockHeader::LEN as u64).ok()?;
-        self.check(&mut block).ok()?;
-        Footer::parse(&block.payload).ok()
-    }
-}
-
-/// Searches backwards for the header of a block that ends at offset `end`. Returns it with its offset.
-fn header_of_block_before(file: &File, end: u64) -> Option<(u64, BlockHeader)> {
-    let mut chunk = Vec::new();
-    let mut upto = end;
-    loop {
-        let from = upto.saturating_sub(CHUNK_BYTES as u64);
-        file.read_exact_at(resized(&mut chunk, (upto - from) as usize), from).ok()?;
-
-        for at in memchr::memmem::find_iter(&chunk, &BLOCK_MAGIC.to_be_bytes()) {
-            let begins = from + at as u64;
-            if let Some(Ok(header)) = chunk[at..].first_chunk().map(BlockHeader::parse)
-                && begins + BlockHeader::LEN as u64 + u64::from(header.stored_len) == end
-            {
-                return Some((begins, header));
-            }
-        }
-
-        if from == 0 {
-            return None;
-        }
-        // The chunks overlap, so that each header is whole in one of them.
-        upto = from + BlockHeader::LEN as u64;
     }
 }
 
@@ -306,10 +266,10 @@ impl<'a, R: Read> Blocks<'a, R> {
 
     /// Like [`Blocks::check_each`], but workers check the blocks and `prepare` them. A `T` is reused for later blocks.
     /// A file of less than `threaded_bytes_min` is read without threads.
-    pub(super) fn prepare_each<T: Default + Send>(
+    pub(super) fn prepare_each<T: Default + Send + 'static>(
         self,
         threaded_bytes_min: u64,
-        prepare: impl Fn(&Block, &mut T) + Sync,
+        prepare: impl Fn(&Block, &mut T) + Clone + Send + 'static,
         mut each: impl FnMut(&Block, &T) -> Result<(), StorageError>,
     ) -> Result<(), StorageError>
     where
@@ -326,26 +286,23 @@ impl<'a, R: Read> Blocks<'a, R> {
 
         Probe::SnapshotReadInParallel.hit();
         let no_thread = StorageError::io("start the reader thread for", file.path);
-        let prepare = &prepare;
-        std::thread::scope(|scope| {
-            let (dispatch, jobs) = unbounded::<(Slot<T>, Sender<Outcome<T>>)>();
-            for (number, jobs) in vec![jobs; WORKERS].into_iter().enumerate() {
-                let work = move || {
-                    for ((mut block, mut prepared), done) in jobs {
-                        let checked = file.check(&mut block).map(|()| prepare(&block, &mut prepared));
-                        let _ = done.send(checked.map(|()| (block, prepared)));
-                    }
-                };
-                Builder::new().name(format!("load-{number}")).spawn_scoped(scope, work).map_err(no_thread)?;
-            }
+        let SnapshotFile { size, header, .. } = file;
+        let path = file.path.to_owned();
+        let work = move |(): &mut (), (mut block, mut prepared): Slot<T>| {
+            SnapshotFile { path: &path, size, header }.check(&mut block)?;
+            prepare(&block, &mut prepared);
+            Ok((block, prepared))
+        };
+        let workers = Workers::start("load", WORKERS, work).map_err(no_thread)?;
 
+        std::thread::scope(|scope| {
             let (announce, in_order) = unbounded();
             let (give_back, used) = unbounded();
-            let read = move || self.dispatch_all(&dispatch, &announce, &used);
+            let read = move || self.dispatch_all(&workers, &announce, &used);
             Builder::new().name("replay".to_owned()).spawn_scoped(scope, read).map_err(no_thread)?;
 
             for outcome in in_order {
-                let (block, prepared) = outcome.recv().expect("each block has an outcome")?;
+                let (block, prepared) = outcome?.wait()?;
                 each(&block, &prepared)?;
                 let _ = give_back.send((block, prepared));
             }
@@ -354,10 +311,10 @@ impl<'a, R: Read> Blocks<'a, R> {
     }
 
     /// Hands the blocks to the workers, up to the footer or an error. Returns `None` if the caller has given up.
-    fn dispatch_all<T: Default>(
+    fn dispatch_all<T: Default + Send + 'static>(
         mut self,
-        workers: &Sender<(Slot<T>, Sender<Outcome<T>>)>,
-        in_order: &Sender<Receiver<Outcome<T>>>,
+        workers: &Workers<Slot<T>, Outcome<T>>,
+        in_order: &Sender<Result<Pending<Outcome<T>>, StorageError>>,
         used: &Receiver<Slot<T>>,
     ) -> Option<()> {
         let mut blocks = 0;
@@ -372,16 +329,14 @@ impl<'a, R: Read> Blocks<'a, R> {
             }
 
             let (mut block, prepared) = free.unwrap_or_else(|| (Block::new(), T::default()));
-            let (done, outcome) = bounded(1);
-            in_order.send(outcome).ok()?;
             if let Err(error) = self.read(&mut block) {
-                return done.send(Err(error)).ok();
+                return in_order.send(Err(error)).ok();
             }
 
             blocks += 1;
             bytes += block.bytes();
             let is_last = block.header.kind == Kind::Footer;
-            workers.send(((block, prepared), done)).ok()?;
+            in_order.send(Ok(workers.submit((block, prepared)))).ok()?;
             if is_last {
                 return Some(());
             }

@@ -36,6 +36,12 @@ impl Compression {
             Compression::Lz4 => "lz4",
         }
     }
+
+    /// The size of the payload at which a block ends. An LZ4 block is compressed in one step, so it is only as large as
+    /// LZ4's window.
+    pub(super) fn block_bytes(self) -> usize {
+        if self == Compression::Lz4 { 64 << 10 } else { BLOCK_BYTES }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,7 +67,7 @@ pub struct Header {
     pub compression: Compression,
 }
 
-const MAGIC: &[u8; 8] = b"CORRALSN";
+pub const MAGIC: &[u8; 8] = b"CORRALSN";
 /// Version 1 has no digest in its footer, so the tree is first compared at the next transaction.
 pub(super) const FORMAT_VERSIONS: RangeInclusive<u32> = 1..=2;
 
@@ -136,7 +142,7 @@ pub struct BlockHeader {
     pub crc: u32,
 }
 
-pub(super) const BLOCK_MAGIC: u32 = u32::from_be_bytes(*b"CoSb");
+const BLOCK_MAGIC: u32 = u32::from_be_bytes(*b"CoSb");
 
 /// A block is written at the latest when its payload has this many bytes.
 pub(crate) const BLOCK_BYTES: usize = 1 << 20;

@@ -5,6 +5,7 @@
 //! - [`fuzzy_range`]: the end of that range for a snapshot that came from another server.
 //! - [`schedule`]: decides when to take the next snapshot.
 //! - [`writer`]: walks the tree while it is in use and writes to a temporary name.
+//! - [`transfer`]: sends the same bytes to a learner, and loads them there.
 //! - [`received`]: writes a leader's snapshot while it arrives.
 //! - [`spare`]: recycles the file of a purged snapshot.
 //! - [`reader`]: checks a file and builds a tree from it.
@@ -15,15 +16,19 @@
 //! **Not here**: the rules that make a fuzzy image exact ([`crate::tree::image`]); which snapshots and segments
 //! may be deleted ([`crate::history::restore`]).
 
-mod block_writer;
+mod block_encoder;
 mod blocks;
 pub mod coverage;
 pub mod format;
 pub mod fuzzy_range;
+mod paced_file;
 pub mod reader;
 pub mod received;
+mod records;
 pub mod schedule;
 pub mod spare;
+pub mod transfer;
+mod workers;
 pub mod writer;
 
 use crate::error::StorageError;

@@ -10,10 +10,10 @@ use super::fuzzy_range;
 use crate::chunk::with_prefaulting;
 use crate::disk::thresholds::Thresholds;
 use crate::error::StorageError;
+use crate::tree::Tree;
 use crate::tree::image::{Builder, NodeBatch, NodeImage};
-use crate::tree::{RECORD_OVERHEAD, Tree};
 use corral_proto::jute::Decoder;
-use corral_proto::{JuteError, SessionId, SharedAcl};
+use corral_proto::{JuteError, SessionId, SharedAcl, Zxid};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -44,8 +44,8 @@ pub struct ReadProgress {
     pub nodes: u64,
 }
 
-/// A smaller tree has too few huge pages to be worth a thread that faults them in.
-const PREFAULTED_NODES_MIN: u64 = 200_000;
+/// The tree of a smaller file has too few huge pages to be worth a thread that faults them in.
+const PREFAULTED_BYTES_MIN: u64 = 4 << 20;
 
 /// Reads the snapshot at `path` and passes every part to `each`. Other threads read and check the next blocks
 /// meanwhile. The parts belong to a valid snapshot only if this function returns without an error. A part that `each`
@@ -56,18 +56,19 @@ pub fn read(
 ) -> Result<Summary, StorageError> {
     let (file, size) = open(path)?;
     let blocks = Blocks::of_file(path, size, &file)?;
-    let mut contents = Contents::new(blocks.file);
+    let mut contents = Contents::new(blocks.file.header.start);
+    let source = blocks.file;
 
     blocks.prepare_each(
         Thresholds::PRODUCTION.threaded_bytes_min,
         |_, ()| (),
         |block, ()| {
             contents.take(block, &mut each).map_err(|error| corrupt(path, block.begins, error))?;
-            let Some(done) = contents.progress(block) else { return Ok(()) };
+            let Some(done) = contents.progress(block, size) else { return Ok(()) };
             each(SnapshotItem::Progress(done)).map_err(|why| corrupt(path, block.begins, why))
         },
     )?;
-    contents.summary()
+    contents.summary(source)
 }
 
 fn open(path: &Path) -> Result<(File, u64), StorageError> {
@@ -84,7 +85,7 @@ pub fn check(path: &Path, size: u64, reader: impl Read) -> Result<(), StorageErr
 
 /// Why the contents of a block with a valid checksum cannot be used.
 #[derive(Debug, thiserror::Error)]
-enum BlockError {
+pub(super) enum BlockError {
     #[error(transparent)]
     Session(#[from] JuteError),
     #[error(transparent)]
@@ -103,7 +104,7 @@ enum BlockError {
 }
 
 /// A block of nodes, as a worker has decoded it.
-struct PreparedBlock {
+pub(super) struct PreparedBlock {
     nodes: NodeBatch,
     acls: Vec<SharedAcl>,
     /// How many access control lists the earlier blocks must have.
@@ -111,6 +112,12 @@ struct PreparedBlock {
 }
 
 impl PreparedBlock {
+    /// Prepares `block` for a builder with this seed, in the buffers of an earlier one.
+    pub(super) fn replace(prepared: &mut Option<PreparedBlock>, block: &Block, seed: u64) {
+        let nodes = prepared.take().map_or_else(|| NodeBatch::new(seed), |earlier| earlier.nodes);
+        *prepared = PreparedBlock::new(block, nodes);
+    }
+
     /// Returns `None` unless this is a flawless block of nodes of the usual size. [`Contents::take`] handles the rest,
     /// and words all errors.
     fn new(block: &Block, mut nodes: NodeBatch) -> Option<PreparedBlock> {
@@ -136,35 +143,39 @@ impl PreparedBlock {
 }
 
 /// Totals of the blocks so far, to compare with the footer.
-struct Contents<'a> {
-    file: SnapshotFile<'a>,
+pub(super) struct Contents {
+    start: Zxid,
     acls: Vec<SharedAcl>,
     /// How many of these lists a builder has been given.
     registered_acls: usize,
     blocks: u64,
     nodes: u64,
     raw_bytes: u64,
-    footer: Option<Footer>,
+    pub(super) footer: Option<Footer>,
 }
 
-impl Contents<'_> {
-    fn new(file: SnapshotFile<'_>) -> Contents<'_> {
-        Contents { file, acls: Vec::new(), registered_acls: 0, blocks: 0, nodes: 0, raw_bytes: 0, footer: None }
+impl Contents {
+    pub(super) fn new(start: Zxid) -> Contents {
+        Contents { start, acls: Vec::new(), registered_acls: 0, blocks: 0, nodes: 0, raw_bytes: 0, footer: None }
     }
 
     /// The progress after `block`, unless that is the footer.
-    fn progress(&self, block: &Block) -> Option<ReadProgress> {
-        self.footer.is_none().then(|| ReadProgress { bytes: block.ends(), of: self.file.size, nodes: self.nodes })
+    fn progress(&self, block: &Block, of: u64) -> Option<ReadProgress> {
+        self.footer.is_none().then(|| ReadProgress { bytes: block.ends(), of, nodes: self.nodes })
     }
 
-    fn summary(&self) -> Result<Summary, StorageError> {
-        let SnapshotFile { path, size, header } = self.file;
+    fn summary(&self, SnapshotFile { path, size, header }: SnapshotFile<'_>) -> Result<Summary, StorageError> {
         let footer = fuzzy_range::widen(path, &header, self.footer.expect("the last block is the footer"))?;
         Ok(Summary { header, footer, blocks: self.blocks, file_bytes: size })
     }
 
     /// Adds the parts of a block to `tree`.
-    fn build(&mut self, block: &Block, prepared: Option<&PreparedBlock>, tree: &mut Builder) -> Result<(), BlockError> {
+    pub(super) fn build(
+        &mut self,
+        block: &Block,
+        prepared: Option<&PreparedBlock>,
+        tree: &mut Builder,
+    ) -> Result<(), BlockError> {
         let Some(prepared) = prepared.filter(|prepared| prepared.earlier_acls <= self.acls.len()) else {
             return self.take(block, &mut |item| {
                 match item {
@@ -220,10 +231,7 @@ impl Contents<'_> {
             }
             Kind::Footer => {
                 let footer = Footer::parse(&block.payload).map_err(BlockError::InvalidFooter)?;
-                if footer.start != self.file.header.start
-                    || footer.nodes != self.nodes
-                    || footer.raw_bytes != self.raw_bytes
-                {
+                if footer.start != self.start || footer.nodes != self.nodes || footer.raw_bytes != self.raw_bytes {
                     return Err(BlockError::FooterMismatch);
                 }
                 self.footer = Some(footer);
@@ -250,34 +258,28 @@ pub(crate) fn load_with(
 ) -> Result<(Tree, Summary), StorageError> {
     let (file, size) = open(path)?;
     let blocks = Blocks::of_file(path, size, &file)?;
-    let mut contents = Contents::new(blocks.file);
+    let mut contents = Contents::new(blocks.file.header.start);
+    let source = blocks.file;
 
-    // The count sizes the index, so it must have a valid checksum, and be plausible.
-    let footer = blocks.file.verified_footer(&file);
-    let nodes = footer.map_or(0, |footer| footer.nodes.min(footer.raw_bytes / RECORD_OVERHEAD).min(size / 2));
     let mut tree = Builder::new(seed);
-    tree.reserve(nodes as usize);
 
-    let prepare = |block: &Block, prepared: &mut Option<PreparedBlock>| {
-        let nodes = prepared.take().map_or_else(|| NodeBatch::new(seed), |earlier| earlier.nodes);
-        *prepared = PreparedBlock::new(block, nodes);
-    };
+    let prepare = move |block: &Block, prepared: &mut _| PreparedBlock::replace(prepared, block, seed);
     let build = || {
         blocks.prepare_each(thresholds.threaded_bytes_min, prepare, |block, prepared| {
             contents.build(block, prepared.as_ref(), &mut tree).map_err(|error| corrupt(path, block.begins, error))?;
-            if let Some(done) = contents.progress(block) {
+            if let Some(done) = contents.progress(block, size) {
                 progress(done);
             }
             Ok(())
         })
     };
-    if nodes >= PREFAULTED_NODES_MIN {
+    if size >= PREFAULTED_BYTES_MIN {
         with_prefaulting(build)?
     } else {
         build()?
     }
 
-    let summary = contents.summary()?;
+    let summary = contents.summary(source)?;
     let Footer { start, end, digest, .. } = summary.footer;
     if end < start {
         let why = "the footer's range ends before it begins".to_owned();

@@ -10,13 +10,14 @@
 //! **Not here**: making the file the history ([`crate::history::adoption`]); pausing the sender while the queue is full
 //! (the server).
 
-use super::block_writer::BlockWriter;
-use super::format::{Footer, Header, Kind, put_acl, put_node};
+use super::block_encoder::BlockEncoder;
+use super::format::{BlockHeader, Footer, Header, Kind};
+use super::paced_file::PacedFile;
+use super::records::{RawBlock, Records};
 use super::writer::SnapshotOptions;
 use crate::disk::thresholds::Thresholds;
 use crate::error::StorageError;
 use crate::tree::image::NodeImage;
-use bytes::BufMut;
 use corral_proto::{AclList, SessionId, StatPersisted, TreeDigest, Zxid};
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
@@ -32,10 +33,18 @@ const FREE_BYTES_MIN: u64 = 1 << 20;
 /// A write that hangs delays the exit of a server by at most this time.
 const DROP_TIMEOUT: Duration = Duration::from_secs(3);
 
-struct Block {
-    kind: Kind,
-    count: u32,
-    payload: Vec<u8>,
+enum Block {
+    Raw(RawBlock),
+    /// As the leader has compressed it.
+    Encoded(BlockHeader, Vec<u8>),
+}
+
+impl Block {
+    fn len(&self) -> usize {
+        match self {
+            Block::Raw(RawBlock { payload, .. }) | Block::Encoded(_, payload) => payload.len(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,6 +57,7 @@ enum Phase {
 }
 
 struct Queue {
+    header: Header,
     blocks: VecDeque<Block>,
     bytes: usize,
     phase: Phase,
@@ -56,22 +66,23 @@ struct Queue {
 impl Queue {
     fn pop(&mut self) -> Option<Block> {
         let block = self.blocks.pop_front()?;
-        self.bytes -= block.payload.len();
+        self.bytes -= block.len();
         Some(block)
     }
 }
+
+type Output = (BlockEncoder, PacedFile);
 
 /// Writes the queued blocks of a [`ReceivedSnapshot`]. It creates the file with the first block, and completes it with
 /// the footer.
 pub struct QueueWriter {
     options: SnapshotOptions,
     thresholds: Thresholds,
-    header: Header,
     /// Never locked during a file operation.
     queue: Mutex<Queue>,
     queue_changed: Condvar,
     /// Locked during every file operation, and before `queue`.
-    out: Mutex<Option<BlockWriter>>,
+    out: Mutex<Option<Output>>,
 }
 
 impl QueueWriter {
@@ -116,7 +127,7 @@ impl QueueWriter {
     fn push(&self, block: Block) {
         let mut queue = self.queue.lock();
         if queue.phase == Phase::Writing {
-            queue.bytes += block.payload.len();
+            queue.bytes += block.len();
             queue.blocks.push_back(block);
             self.queue_changed.notify_one();
         }
@@ -125,21 +136,29 @@ impl QueueWriter {
     fn give_up(&self) {
         let mut queue = self.queue.lock();
         if queue.phase != Phase::Deleted {
-            *queue = Queue { blocks: VecDeque::new(), bytes: 0, phase: Phase::GivenUp };
+            *queue = Queue { blocks: VecDeque::new(), bytes: 0, phase: Phase::GivenUp, ..*queue };
             self.queue_changed.notify_one();
         }
     }
 
-    fn append(&self, out: &mut Option<BlockWriter>, mut block: Block) -> Result<(), StorageError> {
-        let mut file = match out.take() {
-            Some(file) => file,
+    fn append(&self, out: &mut Option<Output>, block: Block) -> Result<(), StorageError> {
+        let header = self.queue.lock().header;
+        let (mut encoder, mut file) = match out.take() {
+            Some(output) => output,
             // No clients are served meanwhile, so no rate limit is needed.
-            None => BlockWriter::create(self.options.files.clone(), &self.path(), &self.header, 0)?,
+            None => (
+                BlockEncoder::new(self.path(), &header),
+                PacedFile::create(self.options.files.clone(), &self.path(), 0)?,
+            ),
         };
 
-        file.block(block.kind, block.count, &mut block.payload)?;
-        if block.kind != Kind::Footer {
-            *out = Some(file);
+        let is_last = matches!(block, Block::Raw(RawBlock { kind: Kind::Footer, .. }));
+        match block {
+            Block::Raw(block) => encoder.push(block, &mut |bytes| file.put(bytes))?,
+            Block::Encoded(header, stored) => encoder.push_encoded(&header, &stored, &mut |bytes| file.put(bytes))?,
+        }
+        if !is_last {
+            *out = Some((encoder, file));
             return Ok(());
         }
 
@@ -152,7 +171,7 @@ impl QueueWriter {
         Ok(())
     }
 
-    fn delete_if_given_up(&self, out: &mut Option<BlockWriter>) {
+    fn delete_if_given_up(&self, out: &mut Option<Output>) {
         if self.phase() != Phase::GivenUp {
             return;
         }
@@ -166,32 +185,35 @@ impl QueueWriter {
     }
 }
 
-/// A snapshot file that is being received. Its records must come in the order of the format: sessions first, and each
-/// access control list before its nodes.
+/// A snapshot file that is being received. It gets either the leader's blocks, or records in the order of the format:
+/// sessions first, and each access control list before its nodes.
 pub struct ReceivedSnapshot {
     writer: Arc<QueueWriter>,
     /// Somebody else takes the writer's steps. Otherwise the caller's thread does.
     is_in_background: bool,
-    block: Block,
-    footer: Footer,
+    records: Records,
+    /// The footer of the leader's blocks, once they are complete.
+    footer: Option<Footer>,
+    queued_bytes: usize,
 }
 
 impl ReceivedSnapshot {
     pub fn new(options: &SnapshotOptions, start: Zxid, wall_ms: i64) -> ReceivedSnapshot {
+        let header = Header { start, wall_ms, compression: options.compression };
         let writer = QueueWriter {
             options: options.clone(),
             thresholds: options.files.thresholds(),
-            header: Header { start, wall_ms, compression: options.compression },
-            queue: Mutex::new(Queue { blocks: VecDeque::new(), bytes: 0, phase: Phase::Writing }),
+            queue: Mutex::new(Queue { header, blocks: VecDeque::new(), bytes: 0, phase: Phase::Writing }),
             queue_changed: Condvar::new(),
             out: Mutex::new(None),
         };
 
         ReceivedSnapshot {
+            records: Records::new(writer.thresholds.received_block_bytes),
             writer: Arc::new(writer),
             is_in_background: false,
-            block: Block { kind: Kind::Sessions, count: 0, payload: Vec::new() },
-            footer: Footer { start, end: start, nodes: 0, raw_bytes: 0, digest: None },
+            footer: None,
+            queued_bytes: 0,
         }
     }
 
@@ -217,45 +239,50 @@ impl ReceivedSnapshot {
 
     /// Returns true if enough has arrived for the writer to create the file.
     pub fn has_begun(&self) -> bool {
-        self.footer.raw_bytes >= self.writer.thresholds.received_block_bytes as u64
+        self.queued_bytes >= self.writer.thresholds.received_block_bytes
     }
 
-    pub fn session(&mut self, SessionId(id): SessionId, timeout_ms: i32) {
-        let payload = self.record(Kind::Sessions);
-        payload.put_i64(id);
-        payload.put_i32(timeout_ms);
+    pub fn session(&mut self, id: SessionId, timeout_ms: i32) {
+        self.records.session(id, timeout_ms);
+        self.push_records();
     }
 
     /// Appends an access control list. The lists are numbered from zero.
     pub fn acl(&mut self, list: AclList<'_>) {
-        put_acl(self.record(Kind::Nodes), list);
+        self.records.acl(list);
+        self.push_records();
     }
 
     /// Appends a node with the list of number `acl`.
     pub fn node(&mut self, path: &str, data: Option<&[u8]>, acl: u32, stat: StatPersisted) {
-        self.footer.nodes += 1;
-        put_node(self.record(Kind::Nodes), path, &NodeImage { data, acl: AclList::UNKNOWN, stat }, acl);
+        self.records.numbered_node(path, &NodeImage { data, acl: AclList::UNKNOWN, stat }, acl);
+        self.push_records();
     }
 
-    /// Counts a record, and returns the payload to append it to.
-    fn record(&mut self, kind: Kind) -> &mut Vec<u8> {
-        let Thresholds { received_block_bytes, received_queue_bytes, .. } = self.writer.thresholds;
-        if kind != self.block.kind || self.block.payload.len() >= received_block_bytes {
-            if self.writer.queue.lock().bytes > received_queue_bytes + OVERRUN_BYTES {
-                self.give_up();
-            }
-            self.end_block(kind);
+    fn push_records(&mut self) {
+        while let Some(block) = self.records.full.pop_front() {
+            self.push(Block::Raw(block));
         }
-
-        self.block.count += 1;
-        &mut self.block.payload
     }
 
-    fn end_block(&mut self, next: Kind) {
-        let capacity = self.block.payload.capacity().min(2 * self.writer.thresholds.received_block_bytes);
-        let next = Block { kind: next, count: 0, payload: Vec::with_capacity(capacity) };
-        let block = std::mem::replace(&mut self.block, next);
-        self.footer.raw_bytes += block.payload.len() as u64;
+    /// Takes the leader's header, with which the checksums of its blocks begin.
+    pub(super) fn begin_encoded(&mut self, header: Header) {
+        self.writer.queue.lock().header = header;
+    }
+
+    pub(super) fn encoded(&mut self, header: BlockHeader, stored: Vec<u8>) {
+        self.push(Block::Encoded(header, stored));
+    }
+
+    pub(super) fn end_encoded(&mut self, footer: Footer) {
+        self.footer = Some(footer);
+    }
+
+    fn push(&mut self, block: Block) {
+        if self.writer.queue.lock().bytes > self.writer.thresholds.received_queue_bytes + OVERRUN_BYTES {
+            self.give_up();
+        }
+        self.queued_bytes += block.len();
         self.writer.push(block);
 
         while !self.is_in_background && self.writer.has_work() {
@@ -263,12 +290,19 @@ impl ReceivedSnapshot {
         }
     }
 
-    /// Appends the footer, with the `digest` of the received nodes, and waits until the file is durable or deleted.
+    /// Appends the footer, with the `digest` of the received nodes and an empty [range](super::fuzzy_range). Waits
+    /// until the file is durable or deleted.
     pub fn finish(&mut self, digest: TreeDigest) {
-        self.end_block(Kind::Footer);
-        let mut payload = Vec::new();
-        Footer { digest: Some(digest), ..self.footer }.encode(&mut payload);
-        self.writer.push(Block { kind: Kind::Footer, count: 1, payload });
+        let start = self.writer.queue.lock().header.start;
+        match self.footer {
+            Some(footer) => {
+                self.push(Block::Raw(RawBlock::footer(&Footer { end: start, digest: Some(digest), ..footer })))
+            }
+            None => {
+                self.records.finish(start, start, Some(digest));
+                self.push_records();
+            }
+        }
 
         while self.writer.phase() == Phase::Writing {
             self.writer.step();

@@ -1,6 +1,5 @@
 //! Tests of snapshots: written, read back, truncated and corrupted.
 
-use super::blocks::Blocks;
 use super::format::{BLOCK_BYTES, BLOCK_BYTES_MAX, BlockHeader, Compression, Kind};
 use super::received::ReceivedSnapshot;
 use super::writer::{LogDependency, SnapshotOptions, take, write_after_log};
@@ -70,9 +69,6 @@ fn a_snapshot_gives_the_tree_back_in_every_compression() {
         assert!(summary.blocks > 3, "{summary:?}");
         assert!(summary.footer.nodes == 6004, "{summary:?}");
         assert_eq!(summary.header.wall_ms, 99);
-        let file = fs::File::open(&taken.path).unwrap();
-        let blocks = Blocks::of_file(&taken.path, taken.file_bytes, &file).unwrap();
-        assert_eq!(blocks.file.verified_footer(&file), Some(taken.footer), "the footer is known before the load");
         let others = summary.footer.raw_bytes - back.snapshot_bytes();
         assert!(others < 100, "beside the nodes there are one session and two lists: {others} bytes");
     }

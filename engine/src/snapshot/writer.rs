@@ -14,9 +14,11 @@
 
 #![expect(clippy::disallowed_methods, reason = "the report needs a clock, and the log may not be durable yet")]
 
-use super::block_writer::BlockWriter;
+use super::block_encoder::BlockEncoder;
 use super::file_name;
-use super::format::{BLOCK_BYTES, Compression, Footer, Header, Kind, put_acl, put_node};
+use super::format::{Compression, Footer, Header};
+use super::paced_file::PacedFile;
+use super::records::Records;
 use crate::disk::files::Files;
 use crate::disk::replace_file::sync_dir;
 use crate::error::StorageError;
@@ -24,7 +26,7 @@ use crate::mutation::{self, Mutation};
 use crate::tree::Tree;
 use crate::tree::image::SiblingWalk;
 use crate::txnlog::SyncBarrier;
-use bytes::BufMut;
+use crate::yielding::Yielder;
 use corral_proto::{SessionId, Zxid};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -39,7 +41,7 @@ const WALK_NODES: usize = 64;
 /// Pause between two checks whether the log is durable.
 const WAIT: Duration = Duration::from_millis(1);
 /// Bytes after which a hold of the lock ends early, because nodes may be large.
-const WALK_BYTES: usize = 256 << 10;
+const WALK_BYTES: u64 = 256 << 10;
 
 #[derive(Clone, Debug)]
 pub struct SnapshotOptions {
@@ -144,16 +146,25 @@ fn write_file(
     tree: &RwLock<Tree>,
     cancel: &AtomicBool,
 ) -> Result<Option<WrittenFile>, StorageError> {
-    let mut out = BlockWriter::create(options.files.clone(), path, header, options.rate_limit)?;
-    let mut payload = Vec::with_capacity(BLOCK_BYTES * 2);
+    let mut file = PacedFile::create(options.files.clone(), path, options.rate_limit)?;
+    let mut encoder = BlockEncoder::new(path.to_owned(), header);
+    let mut records = Records::new(header.compression.block_bytes());
+    for (id, timeout_ms) in sessions {
+        records.session(*id, *timeout_ms);
+    }
 
-    write_sessions(sessions, &mut out, &mut payload)?;
-    let Some(footer) = write_nodes(tree, header.start, &mut out, &mut payload, cancel)? else { return Ok(None) };
+    let mut walk = SiblingWalk::new(&tree.read());
+    let mut yielder = Yielder::default();
+    while !cancel.load(Ordering::Relaxed) {
+        let footer = walk_step(&mut walk, &tree.read(), header.start, &mut records);
+        yielder.yield_if_due();
+        encoder.drain(&mut records, &mut |bytes| file.put(bytes))?;
 
-    footer.encode(&mut payload);
-    out.block(Kind::Footer, 1, &mut payload)?;
-    let file_bytes = out.finish()?;
-    Ok(Some(WrittenFile { footer, file_bytes }))
+        if let Some(footer) = footer {
+            return Ok(Some(WrittenFile { footer, file_bytes: file.finish()? }));
+        }
+    }
+    Ok(None)
 }
 
 /// Renames `file` from `unnamed` to `path` once the log is durable up to its last transaction. Returns `None` if the
@@ -179,79 +190,22 @@ fn publish(
     Ok(Some(file))
 }
 
-fn write_sessions(
-    sessions: &BTreeMap<SessionId, i32>,
-    out: &mut BlockWriter,
-    payload: &mut Vec<u8>,
-) -> Result<(), StorageError> {
-    let mut count = 0;
-    for (id, timeout_ms) in sessions {
-        payload.put_i64(id.0);
-        payload.put_i32(*timeout_ms);
-        count += 1;
-
-        if payload.len() >= out.block_bytes() {
-            out.block(Kind::Sessions, count, payload)?;
-            count = 0;
-        }
+/// Adds the next few nodes. After the last one it returns the footer, with the tree's last transaction and digest.
+fn walk_step(walk: &mut SiblingWalk, tree: &Tree, start: Zxid, records: &mut Records) -> Option<Footer> {
+    let enough = records.bytes() + WALK_BYTES;
+    let has_more = walk.step(tree, WALK_NODES, |path, image| {
+        records.node(path, &image);
+        records.bytes() < enough
+    });
+    if has_more {
+        return None;
     }
-    out.block(Kind::Sessions, count, payload)
-}
 
-/// Writes all nodes. Returns the footer, with the last applied transaction and the tree's digest at the end of the
-/// walk, or `None` if the snapshot was cancelled.
-fn write_nodes(
-    tree: &RwLock<Tree>,
-    start: Zxid,
-    out: &mut BlockWriter,
-    payload: &mut Vec<u8>,
-    cancel: &AtomicBool,
-) -> Result<Option<Footer>, StorageError> {
-    let mut acls: BTreeMap<Vec<u8>, u32> = BTreeMap::new();
-    let mut count = 0u32;
-    let mut nodes = 0u64;
-    let mut walk = SiblingWalk::new(&tree.read());
-
-    loop {
-        if cancel.load(Ordering::Relaxed) {
-            return Ok(None);
-        }
-
-        let before = payload.len();
-        let tree = tree.read();
-        let has_more = walk.step(&tree, WALK_NODES, |path, image| {
-            let acl = match acls.get(image.acl.encoded()) {
-                Some(acl) => *acl,
-                None => {
-                    put_acl(payload, image.acl);
-                    count += 1;
-                    let acl = acls.len() as u32;
-                    acls.insert(image.acl.encoded().to_vec(), acl);
-                    acl
-                }
-            };
-
-            put_node(payload, path, &image, acl);
-            count += 1;
-            nodes += 1;
-            payload.len() - before < WALK_BYTES
-        });
-        let end = if mutation::is_on(Mutation::SnapshotsEndWithAnEpoch) {
-            tree.last_applied()
-        } else {
-            tree.last_txn().max(start)
-        };
-        // With a skew, the digest would contradict the log.
-        let digest = tree.skew().is_none().then(|| tree.digest());
-        drop(tree);
-        out.yielder.yield_if_due();
-
-        if payload.len() >= out.block_bytes() || !has_more {
-            out.block(Kind::Nodes, count, payload)?;
-            count = 0;
-        }
-        if !has_more {
-            return Ok(Some(Footer { start, end, nodes, raw_bytes: out.raw_bytes, digest }));
-        }
-    }
+    let end = if mutation::is_on(Mutation::SnapshotsEndWithAnEpoch) {
+        tree.last_applied()
+    } else {
+        tree.last_txn().max(start)
+    };
+    // With a skew, the digest would contradict the log.
+    Some(records.finish(start, end, tree.skew().is_none().then(|| tree.digest())))
 }

@@ -1,24 +1,22 @@
 //! Builds a tree from an image, node by node or in batches.
 //!
 //! One thread inserts all nodes, so its work limits the speed of a start. A [`NodeBatch`] has all that needs no tree
-//! already: the validation, the hashes and the digest numbers. Other threads can prepare it.
+//! already: the validation, the hashes and the digest numbers. Other threads can prepare it. Only parents are looked
+//! up during the build, so the nodes of a batch that have never had children enter the index at the end, in parallel.
 //!
-//! **Invariant**: a batch has the same effect as its nodes one by one.
+//! **Invariants**: a batch has the same effect as its nodes one by one, because a path repeats only with a later
+//! `czxid`. A node that is not in the index has no children.
 //!
 //! **Not here**: the rules for a fuzzy image (`image`).
 
 use super::acl::AclId;
-use super::index::{PathHash, PathHasher};
+use super::index::{PathHash, PathHasher, PendingEntries};
 use super::node::NodeImage;
 use super::{NodeId, Tree, digest, path};
-use crate::chunk::CacheLines;
 use corral_proto::{AclList, SessionId, StatPersisted, TreeDigest, Zxid};
 use std::ops::Range;
 
 const INVALID_PATH: &str = "a node has an invalid path";
-
-/// The number of nodes whose slots in the index are prefetched together.
-const PREFETCHED: usize = 32;
 
 /// Nodes that are prepared for [`Builder::batch`].
 #[derive(Debug)]
@@ -103,17 +101,19 @@ pub struct Builder {
     last_parent_path: String,
     /// The lists that batches refer to. The builder is one of their users until it finishes.
     acls: Vec<AclId>,
+    unindexed: PendingEntries,
 }
 
 impl Builder {
     /// Starts with the built-in nodes. For the seed see [`Tree::new`].
     pub fn new(seed: u64) -> Builder {
-        Builder { tree: Tree::new(seed), last_parent: NodeId::ROOT, last_parent_path: "/".to_owned(), acls: Vec::new() }
-    }
-
-    /// Reserves memory for `nodes` nodes. Growing step by step would move the index again and again.
-    pub fn reserve(&mut self, nodes: usize) {
-        self.tree.index.reserve(nodes);
+        Builder {
+            tree: Tree::new(seed),
+            last_parent: NodeId::ROOT,
+            last_parent_path: "/".to_owned(),
+            acls: Vec::new(),
+            unindexed: PendingEntries::new(),
+        }
     }
 
     /// Adds a node of the image. Missing parents become placeholders. Fails if the path is invalid.
@@ -151,15 +151,8 @@ impl Builder {
     pub fn batch(&mut self, batch: &NodeBatch) {
         assert_eq!(batch.hasher, self.tree.index.hasher, "the batch was hashed for this tree");
 
-        for nodes in batch.nodes.chunks(PREFETCHED) {
-            CacheLines::prefetch(|lines| {
-                for node in nodes {
-                    self.tree.index.prefetch(node.hash, lines);
-                }
-            });
-            for siblings in nodes.chunk_by(|_, next| next.follows_sibling) {
-                self.siblings(batch, siblings);
-            }
+        for siblings in batch.nodes.chunk_by(|_, next| next.follows_sibling) {
+            self.siblings(batch, siblings);
         }
     }
 
@@ -176,7 +169,8 @@ impl Builder {
             // An insertion takes the list by its number.
             let image = NodeImage { data, acl: AclList::UNKNOWN, stat: node.stat };
 
-            if let Some(id) = tree.find_hashed(path, node.hash) {
+            let is_leaf = node.stat.created == 0 && path != "/";
+            if !is_leaf && let Some(id) = tree.find_hashed(path, node.hash) {
                 let acl = tree.acls.shared(acl).clone();
                 tree.overwrite(id, path, &NodeImage { acl: acl.list(), ..image });
                 continue;
@@ -184,7 +178,11 @@ impl Builder {
 
             tree.acls.retain(acl);
             let id = tree.nodes.knowing(Some(node.number)).insert_uncounted(parent, path, node.name_at, &image, acl);
-            tree.index.insert(node.hash, id);
+            if is_leaf {
+                self.unindexed.push(node.hash, id);
+            } else {
+                tree.index.insert(node.hash, id);
+            }
             if node.stat.owner != SessionId::NONE {
                 tree.own(id);
             }
@@ -207,6 +205,10 @@ impl Builder {
     /// `digest` is the tree's digest at `end`, if known. Serve the tree only when [`Tree::check_whole`] succeeds.
     pub fn finish(mut self, start: Zxid, end: Zxid, digest: Option<TreeDigest>) -> Tree {
         assert!(start <= end, "a walk does not end before it begins");
+        for (leaf, hash) in self.tree.index.insert_all(self.unindexed) {
+            merge_duplicate(&mut self.tree, leaf, hash);
+        }
+
         for acl in self.acls {
             self.tree.acls.release(acl);
         }
@@ -222,9 +224,50 @@ impl Builder {
     }
 }
 
+/// Removes a `leaf` that has entered the index late, if its path was there already. The later of the two nodes counts.
+fn merge_duplicate(tree: &mut Tree, leaf: NodeId, hash: PathHash) {
+    let path = tree.path(leaf);
+    let Some(other) = tree.index.find(hash, |other| other != leaf && tree.nodes.is_at(other, &path)) else { return };
+
+    let stat = tree.persisted(leaf);
+    if stat.czxid >= tree.persisted(other).czxid {
+        let data = tree.data(leaf).map(<[u8]>::to_vec);
+        let acl = tree.shared_acl(leaf).clone();
+        tree.overwrite(other, &path, &NodeImage { data: data.as_deref(), acl: acl.list(), stat });
+    }
+    tree.remove(leaf, hash);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        /// Paths repeat, children come before their parents, and parents claim to have had no children.
+        #[test]
+        fn a_batch_has_the_effect_of_its_nodes(nodes in prop::collection::vec((0..6usize, 0..2, 0..2i64), 1..12)) {
+            let paths = ["/a", "/a/b", "/a/b/c", "/a/d", "/zookeeper/quota", "/"];
+            let mut batch = NodeBatch::new(1);
+            let [mut batched, mut single] = [Builder::new(1), Builder::new(1)];
+            let acl = batched.acl(AclList::OPEN);
+            for (zxid, (path, created, owner)) in (1..).zip(nodes) {
+                let stat = StatPersisted { created, ..StatPersisted::new(Zxid(zxid), 0, SessionId(owner)) };
+                let data = Some(&[zxid as u8][..]);
+                batch.push(paths[path], data, acl, stat).unwrap();
+                single.node(paths[path], &NodeImage { data, acl: AclList::OPEN, stat }).unwrap();
+            }
+            batched.batch(&batch);
+
+            let [batched, single] = [batched, single].map(|builder| {
+                let tree = builder.finish_fuzzy(Zxid::ZERO);
+                let describe = |id| format!("{:?} {:?} {}", tree.image(id), tree.stat(id), tree.descendant_count(id));
+                let totals = (tree.len(), tree.digest(), tree.ephemeral_count(), tree.placeholders);
+                (paths.map(|path| tree.find(path).map(describe)), totals)
+            });
+            prop_assert_eq!(batched, single);
+        }
+    }
 
     #[test]
     fn a_batch_refuses_exactly_the_invalid_paths_whatever_precedes_them() {

@@ -1,4 +1,4 @@
-//! Visits the children of a node one by one, while transactions are applied in between.
+//! Visits the children of a node, or the whole tree, one by one, while transactions are applied in between.
 //!
 //! Children are a list, and new ones are put in front. The walk remembers the children that it has passed. If the last
 //! one is deleted, it resumes after the previous one. So it never starts again, however many children are deleted.
@@ -6,6 +6,7 @@
 //! **Invariants**: a child that exists during the whole walk is visited once. One that is created meanwhile may be
 //! visited. No step takes time proportional to the number of children.
 
+use super::node::NodeImage;
 use super::{NodeId, Tree};
 use corral_proto::Zxid;
 
@@ -65,6 +66,57 @@ impl ChildWalk {
 
         self.passed.push(Seen::now(tree, next));
         Some((next, tree.nodes.name(next)))
+    }
+}
+
+/// A walk that visits parents before their children, so that every prefix of its image is a tree. It skips the nodes
+/// that were created after transaction `start`, because their transactions follow the image.
+///
+/// Its memory is bounded by the nodes on the path from the root to the current one, with their siblings.
+#[derive(Debug)]
+pub struct TopDownWalk {
+    start: Zxid,
+    /// The path of the current node. That of the root is empty.
+    path: String,
+    /// Its ancestors, each with the length of its path and the walk over its children. `None` before the root.
+    ancestors: Option<Vec<(usize, ChildWalk)>>,
+}
+
+impl TopDownWalk {
+    pub fn new(start: Zxid) -> TopDownWalk {
+        TopDownWalk { start, path: String::new(), ancestors: None }
+    }
+
+    /// Passes nodes to `each`, until it has taken `limit` steps or `each` returns false. Returns false at the end of
+    /// the walk. The path of the root is empty.
+    pub fn step(&mut self, tree: &Tree, limit: usize, mut each: impl FnMut(&str, NodeImage<'_>) -> bool) -> bool {
+        let ancestors = self.ancestors.get_or_insert_with(|| {
+            each("", tree.image(NodeId::ROOT));
+            vec![(0, ChildWalk::new(tree, NodeId::ROOT))]
+        });
+
+        for _ in 0..limit {
+            let Some((parent_len, children)) = ancestors.last_mut() else { return false };
+            let Some((id, name)) = children.next(tree) else {
+                ancestors.pop();
+                continue;
+            };
+            let image = tree.image(id);
+            if image.stat.czxid > self.start {
+                continue;
+            }
+
+            self.path.truncate(*parent_len);
+            self.path.push('/');
+            self.path.push_str(name);
+            if tree.num_children(id) > 0 {
+                ancestors.push((self.path.len(), ChildWalk::new(tree, id)));
+            }
+            if !each(&self.path, image) {
+                break;
+            }
+        }
+        true
     }
 }
 

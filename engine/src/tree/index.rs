@@ -10,6 +10,7 @@
 use super::node::NodeId;
 use crate::chunk::CacheLines;
 use foldhash::quality::FixedState;
+use parking_lot::Mutex;
 use std::hash::BuildHasher;
 
 /// The low bits of a hash select the part, and the others the home slot in it.
@@ -17,6 +18,9 @@ const PART_BITS: u32 = 8;
 const PARTS: usize = 1 << PART_BITS;
 /// A part of at most this many slots does not shrink.
 const KEPT_SLOTS: usize = 256;
+/// So many threads insert the entries of an image, if it has at least so many.
+const FILLERS: usize = 4;
+const THREADED_ENTRIES_MIN: usize = 50_000;
 
 #[derive(Debug)]
 pub(super) struct Index {
@@ -100,6 +104,24 @@ impl Part {
         self.slots[self.probe(entry.hash, |_| false)] = entry;
     }
 
+    /// Returns the entries whose hash was there already.
+    fn insert_all(&mut self, entries: &[Entry]) -> Vec<(NodeId, PathHash)> {
+        // The margin keeps the next inserts from resizing every part.
+        self.reserve((self.len + entries.len()) * 9 / 8);
+        self.len += entries.len();
+
+        let mut collisions = Vec::new();
+        for entry in entries {
+            let mut slot = self.probe(entry.hash, |other| other.hash == entry.hash);
+            if self.slots[slot].id != NodeId::NONE {
+                collisions.push((entry.id, entry.hash));
+                slot = self.probe(entry.hash, |_| false);
+            }
+            self.slots[slot] = *entry;
+        }
+        collisions
+    }
+
     /// Removes an entry, and moves later ones back, so that no search ends early at the gap.
     fn remove(&mut self, hash: PathHash, id: NodeId) {
         let mut gap = self.probe(hash, |entry| entry.id == id);
@@ -159,11 +181,43 @@ impl Index {
         self.parts[hash.part()].remove(hash, id);
     }
 
-    pub(super) fn reserve(&mut self, nodes: usize) {
-        // All parts get nearly the same size.
-        for part in &mut self.parts {
-            part.reserve(nodes / PARTS + nodes / PARTS / 8);
+    /// Inserts all `entries`, on several threads if they are many. Returns those whose hash was there already.
+    pub(super) fn insert_all(&mut self, entries: PendingEntries) -> Vec<(NodeId, PathHash)> {
+        let count: usize = entries.0.iter().map(Vec::len).sum();
+        let parts = Mutex::new(self.parts.iter_mut().zip(entries.0));
+        let collisions = Mutex::new(Vec::new());
+        let next = || parts.lock().next();
+        let fill = || {
+            while let Some((part, entries)) = next() {
+                let found = part.insert_all(&entries);
+                collisions.lock().extend(found);
+            }
+        };
+
+        if count >= THREADED_ENTRIES_MIN {
+            std::thread::scope(|scope| {
+                for number in 0..FILLERS {
+                    let _ = std::thread::Builder::new().name(format!("load-{number}")).spawn_scoped(scope, fill);
+                }
+            });
         }
+        // Parts are left only if no thread has run.
+        fill();
+        collisions.into_inner()
+    }
+}
+
+/// Entries for [`Index::insert_all`], by part. A part fits into a CPU's cache, whereas single inserts miss it.
+#[derive(Debug)]
+pub(super) struct PendingEntries(Vec<Vec<Entry>>);
+
+impl PendingEntries {
+    pub(super) fn new() -> PendingEntries {
+        PendingEntries(vec![Vec::new(); PARTS])
+    }
+
+    pub(super) fn push(&mut self, hash: PathHash, id: NodeId) {
+        self.0[hash.part()].push(Entry { hash, id });
     }
 }
 
@@ -202,6 +256,22 @@ mod tests {
             }
             assert!(entries.iter().all(|(hash, id)| index.find(*hash, |found| found == *id).is_some()), "{number}");
         }
+    }
+
+    #[test]
+    fn entries_that_threads_insert_together_are_found_and_their_collisions_are_reported() {
+        let mut index = Index::new(1);
+        let hash = |number: u32| PathHash((number % 60_000).wrapping_mul(0x9e37_79b9));
+        index.insert(hash(0), NodeId(0));
+        let mut entries = PendingEntries::new();
+        for number in 1..60_002 {
+            entries.push(hash(number), NodeId(number));
+        }
+
+        let mut collisions = Vec::from_iter(index.insert_all(entries).into_iter().map(|(id, _)| id.0));
+        collisions.sort_unstable();
+        assert_eq!(collisions, [60_000, 60_001]);
+        assert!((0..60_002).all(|number| index.find(hash(number), |id| id.0 == number).is_some()));
     }
 
     #[test]

@@ -34,3 +34,4 @@ pub mod status;
 pub mod streaming;
 mod sync;
 pub mod traffic;
+pub mod tree_transfer;

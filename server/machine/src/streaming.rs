@@ -10,18 +10,16 @@
 //! follows anyway. The node's access control list may also be missing in the stream, because the table of
 //! lists comes before the nodes. An older node whose list is missing has [`AclList::UNKNOWN`] until the replay sets it.
 //!
-//! A Corral learner is told where the fuzzy range ends, by a last node with that zxid, which it skips for this reason.
+//! A learner of 0.5.0 is told where the fuzzy range ends, by a last node with that zxid, which it skips for this
+//! reason.
 //!
-//! **Invariants**: memory is bounded by the number of nodes on the path from the root to the current one, with their
-//! siblings. A received snapshot is used only when it is complete.
+//! **Invariant**: a received snapshot is used only when it is complete.
 //!
-//! **Not here**: threads and sockets (`corral_server::process`); which learner needs this
-//! ([`corral_zab::sync`]).
+//! **Not here**: the choice of the format ([`crate::tree_transfer`]); threads and sockets (`corral_server::process`);
+//! which learner needs this ([`corral_zab::sync`]).
 
-use corral_engine::snapshot::fuzzy_range::{FuzzyEnd, FuzzyRange};
 use corral_engine::snapshot::received::ReceivedSnapshot;
-use corral_engine::tree::NodeId;
-use corral_engine::tree::child_walk::ChildWalk;
+use corral_engine::tree::child_walk::TopDownWalk;
 use corral_engine::tree::image::{Builder, NodeBatch, NodeImage};
 use corral_engine::txnlog::LiveLogReader;
 use corral_engine::{StorageError, Tree};
@@ -121,13 +119,8 @@ fn send_record<E>(
 
 /// A tree that is being sent.
 pub struct SnapshotEncoder {
-    start: Zxid,
     acls: BTreeMap<Vec<u8>, i64>,
-    /// The path of the current node. That of the root is empty.
-    path: String,
-    /// Its ancestors, each with the length of its path and the walk over its children.
-    ancestors: Vec<(usize, ChildWalk)>,
-    begun: bool,
+    walk: TopDownWalk,
     names_fuzzy_end: bool,
 }
 
@@ -148,14 +141,7 @@ impl SnapshotEncoder {
             SnapshotRecord::Acl(*number, AclList::from_encoded(list).expect("the tree's own list")).encode(out);
         }
 
-        SnapshotEncoder {
-            start,
-            acls,
-            path: String::new(),
-            ancestors: Vec::new(),
-            begun: false,
-            names_fuzzy_end: false,
-        }
+        SnapshotEncoder { acls, walk: TopDownWalk::new(start), names_fuzzy_end: false }
     }
 
     /// Sets whether the stream names the end of its fuzzy range. ZooKeeper could not load it then.
@@ -166,54 +152,27 @@ impl SnapshotEncoder {
     /// Appends up to `limit` nodes, or about `bytes` bytes, to `out`. Returns false after the last node.
     pub fn step(&mut self, tree: &Tree, limit: usize, bytes: usize, out: &mut Vec<u8>) -> bool {
         let full = out.len() + bytes;
-        if !self.begun {
-            self.begun = true;
-            self.visit(tree, NodeId::ROOT, out);
-        }
-
-        for _ in 0..limit {
-            if out.len() >= full {
-                return true;
-            }
-            let Some((parent_len, children)) = self.ancestors.last_mut() else {
-                if self.names_fuzzy_end {
-                    let mut stat = StatPersisted::new(tree.last_txn(), 0, SessionId::NONE);
-                    stat.czxid = Zxid(i64::MAX);
-                    SnapshotRecord::Node { path: FUZZY_END, data: None, acl: OPEN_ACL, stat }.encode(out);
-                }
-                SnapshotRecord::NodesEnd.encode(out);
-                SnapshotRecord::Signature.encode(out);
-                return false;
+        let has_more = self.walk.step(tree, limit, |path, NodeImage { data, acl, stat }| {
+            // If the list was set after the table was sent, the transaction that sets it follows.
+            let acl = match acl.encoded() {
+                list if list == AclList::OPEN.encoded() => OPEN_ACL,
+                list => self.acls.get(list).copied().unwrap_or_else(|| self.acls[AclList::UNKNOWN.encoded()]),
             };
-
-            if let Some((id, name)) = children.next(tree) {
-                self.path.truncate(*parent_len);
-                self.path.push('/');
-                self.path.push_str(name);
-                self.visit(tree, id, out);
-            } else {
-                self.ancestors.pop();
-            }
-        }
-        true
-    }
-
-    fn visit(&mut self, tree: &Tree, id: NodeId, out: &mut Vec<u8>) {
-        let stat = tree.persisted(id);
-        if stat.czxid > self.start {
-            return;
+            SnapshotRecord::Node { path, data, acl, stat }.encode(out);
+            out.len() < full
+        });
+        if has_more {
+            return true;
         }
 
-        // If the list was set after the table was sent, the transaction that sets it follows.
-        let acl = match &tree.shared_acl(id).encoded()[..] {
-            list if list == AclList::OPEN.encoded() => OPEN_ACL,
-            list => self.acls.get(list).copied().unwrap_or_else(|| self.acls[AclList::UNKNOWN.encoded()]),
-        };
-        SnapshotRecord::Node { path: &self.path, data: tree.data(id), acl, stat }.encode(out);
-
-        if tree.num_children(id) > 0 {
-            self.ancestors.push((self.path.len(), ChildWalk::new(tree, id)));
+        if self.names_fuzzy_end {
+            let mut stat = StatPersisted::new(tree.last_txn(), 0, SessionId::NONE);
+            stat.czxid = Zxid(i64::MAX);
+            SnapshotRecord::Node { path: FUZZY_END, data: None, acl: OPEN_ACL, stat }.encode(out);
         }
+        SnapshotRecord::NodesEnd.encode(out);
+        SnapshotRecord::Signature.encode(out);
+        false
     }
 }
 
@@ -225,7 +184,8 @@ pub struct SnapshotDecoder {
     acls: BTreeMap<i64, u32>,
     builder: Builder,
     batch: NodeBatch,
-    fuzzy_end: Option<Zxid>,
+    /// The end of the fuzzy range, if the stream has named it.
+    pub(crate) fuzzy_end: Option<Zxid>,
 }
 
 impl SnapshotDecoder {
@@ -328,16 +288,6 @@ impl SnapshotDecoder {
         self.parser.has_all_nodes()
     }
 
-    /// The fuzzy range of this snapshot from the leader of `epoch`. `None` if it is known to be empty.
-    pub fn fuzzy_range(&self, epoch: u32) -> Option<FuzzyRange> {
-        let end = match self.fuzzy_end {
-            Some(end) if end <= self.start => return None,
-            Some(end) => FuzzyEnd::At(end),
-            None => FuzzyEnd::InEpoch(epoch),
-        };
-        Some(FuzzyRange { start: self.start, end })
-    }
-
     /// The tree. Call this only when all nodes were received.
     pub fn finish(self) -> Tree {
         let start = self.start;
@@ -417,21 +367,21 @@ pub fn restore_node(
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use corral_proto::txn::CreateTxn;
     use corral_proto::{Txn, TxnEntry, TxnHeader, Xid};
 
-    fn apply(tree: &mut Tree, zxid: i64, txn: Txn<'_>) {
+    pub(crate) fn apply(tree: &mut Tree, zxid: i64, txn: Txn<'_>) {
         let header = TxnHeader { session: SessionId(7), cxid: Xid(0), zxid: Zxid(zxid), time_ms: 1000 + zxid };
         tree.apply(&TxnEntry { header, txn, digest: None }, None);
     }
 
-    fn create(path: &'static str, acl: AclList<'static>, parent_cversion: i32) -> Txn<'static> {
+    pub(crate) fn create<'a>(path: &'a str, acl: AclList<'a>, parent_cversion: i32) -> Txn<'a> {
         Txn::Create(CreateTxn { path, data: Some(b"data"), acl, ephemeral: path.contains("eph"), parent_cversion })
     }
 
-    fn dump(tree: &Tree) -> Vec<String> {
+    pub(crate) fn dump(tree: &Tree) -> Vec<String> {
         let mut nodes = Vec::new();
         tree.walk(0, usize::MAX, |path, image| {
             nodes.push(format!("{path} {image:?}"));
@@ -441,76 +391,13 @@ mod tests {
         nodes
     }
 
-    fn small() -> Tree {
+    pub(crate) fn small() -> Tree {
         let mut tree = Tree::new(1);
         apply(&mut tree, 1, Txn::CreateSession { timeout_ms: 9000 });
         apply(&mut tree, 2, create("/a", AclList::READ_ONLY, 1));
         apply(&mut tree, 3, create("/a/eph", AclList::OPEN, 1));
         apply(&mut tree, 4, create("/b", AclList::OPEN, 2));
         tree
-    }
-
-    #[test]
-    fn a_received_tree_equals_the_sent_tree_for_any_chunk_size() {
-        let tree = small();
-        let mut bytes = Vec::new();
-        let mut departure = SnapshotEncoder::new(&tree, Zxid(4), &mut bytes);
-        while departure.step(&tree, 1, 1, &mut bytes) {}
-        for chunk in [1, 7, bytes.len()] {
-            let mut arrival = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
-            let mut have = 0;
-            let mut used = 0;
-            while !arrival.is_complete() {
-                have = (have + chunk).min(bytes.len());
-                used += arrival.take(&bytes[used..have]).unwrap();
-            }
-            assert_eq!(used, bytes.len());
-            let arrived = arrival.finish();
-            assert_eq!(dump(&arrived), dump(&tree));
-            assert_eq!((arrived.sessions(), arrived.last_applied()), (tree.sessions(), Zxid(4)));
-            assert_eq!(arrived.ephemeral_count(), 1);
-        }
-    }
-
-    #[test]
-    fn an_empty_fuzzy_range_differs_from_one_without_a_named_end() {
-        let tree = small();
-        for (is_named, end) in [(true, None), (false, Some(FuzzyEnd::InEpoch(3)))] {
-            let mut bytes = Vec::new();
-            let mut encoder = SnapshotEncoder::new(&tree, Zxid(4), &mut bytes).with_fuzzy_end(is_named);
-            while encoder.step(&tree, 100, 1 << 20, &mut bytes) {}
-
-            let mut decoder = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
-            decoder.take(&bytes).unwrap();
-            assert_eq!(decoder.fuzzy_range(3).map(|range| range.end), end);
-        }
-    }
-
-    #[test]
-    fn changes_during_the_transfer_follow_as_transactions() {
-        let mut tree = small();
-        let mut bytes = Vec::new();
-        let mut departure = SnapshotEncoder::new(&tree, Zxid(4), &mut bytes).with_fuzzy_end(true);
-        departure.step(&tree, 2, 1 << 20, &mut bytes);
-        let later = [
-            (5, Txn::Delete { path: "/b" }),
-            (6, create("/b", AclList::READ_ONLY, 3)),
-            (7, create("/b/c", AclList::OPEN, 1)),
-            (8, Txn::SetAcl { path: "/a", acl: AclList::OPEN, version: 1 }),
-            (9, Txn::SetData { path: "/a", data: None, version: 1 }),
-        ];
-        for (zxid, txn) in later.iter() {
-            apply(&mut tree, *zxid, *txn);
-        }
-        while departure.step(&tree, 1, 1 << 20, &mut bytes) {}
-        let mut arrival = SnapshotDecoder::new(Zxid(4), 1 << 20, 2);
-        assert_eq!(arrival.take(&bytes), Ok(bytes.len()));
-        assert_eq!(arrival.fuzzy_range(1), Some(FuzzyRange { start: Zxid(4), end: FuzzyEnd::At(Zxid(9)) }));
-        let mut arrived = arrival.finish();
-        for (zxid, txn) in later.iter() {
-            apply(&mut arrived, *zxid, *txn);
-        }
-        assert_eq!(dump(&arrived), dump(&tree));
     }
 
     /// Regression: the node had the open ACL in between, and nothing showed that the deletion was in the snapshot.

@@ -43,7 +43,8 @@
 //! | `resolve` | nothing | one host name |
 //! | `history` | a learner's log and snapshots (its *history*), to carry out a `SNAP` or `TRUNC` while `core-0` waits | |
 //! | `replay` | nothing | the snapshot and the log, ahead of the thread that rebuilds the tree at startup |
-//! | `load-N`, `prefault` | nothing; they decode the blocks of a snapshot, and map memory for its tree | |
+//! | `load-N`, `prefault` | nothing; they decode the blocks of a snapshot, index its nodes, and map memory for its tree | |
+//! | `compress-N` | nothing; they compress the blocks of a snapshot, for the disk or for a learner | |
 //! | `memory` | nothing | the cgroup's memory usage at startup; later the main thread reads it |
 //! | `clean-up` | at startup, deletes large temporary files that a crash left incomplete | |
 //! | `first-acl` | in a container, the root's ACL of a new ensemble, as a client | |

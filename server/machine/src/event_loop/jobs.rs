@@ -5,6 +5,7 @@
 
 use super::TurnError;
 use crate::coverage::Probe;
+use crate::tree_transfer::TreeReceiver;
 use corral_engine::disk::files::Files;
 use corral_engine::history::high_water_mark::HighWaterMark;
 use corral_engine::history::purge::{PurgeOrder, Purged};
@@ -12,7 +13,6 @@ use corral_engine::history::restore::Progress;
 use corral_engine::history::retention::SnapshotOutcome;
 use corral_engine::history::scrub::ScrubOrder;
 use corral_engine::history::{History, SnapshotDir};
-use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::txnlog::SyncBarrier;
 use corral_engine::{Corruption, StorageError};
 use corral_proto::Zxid;
@@ -110,8 +110,8 @@ pub trait Jobs {
         work();
         Ok(())
     }
-    /// Gives the file of a leader's snapshot its own thread. Without one, it is written during the turns.
-    fn write_in_background(&mut self, _file: &mut ReceivedSnapshot) {}
+    /// Gives a leader's snapshot threads that store and decode it. Without them, that happens during the turns.
+    fn receive_in_background(&mut self, _snapshot: &mut TreeReceiver) {}
     /// Returns what reports the progress of a restore from the log in this directory.
     fn restore_observer(&self, _log_dir: &Path) -> RestoreObserver {
         Box::new(|_| ())

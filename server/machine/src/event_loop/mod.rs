@@ -120,8 +120,7 @@ pub enum StreamRequest {
         link: LinkId,
         /// The tree is sent as it is at this zxid or a little later.
         zxid: Zxid,
-        /// See [`crate::streaming::SnapshotEncoder::with_fuzzy_end`].
-        names_fuzzy_end: bool,
+        format: crate::tree_transfer::TreeFormat,
     },
     /// A range of the log on the disk.
     Log {

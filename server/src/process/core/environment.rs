@@ -29,7 +29,6 @@ use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::pwrite::Pwrite;
 use corral_engine::history::History;
 use corral_engine::history::epochs::Epochs;
-use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::snapshot::spare;
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
@@ -44,6 +43,7 @@ use corral_machine::options::HoldOptions;
 use corral_machine::replica::{Now, Replica, ReplicaOptions, with_logged_change};
 use corral_machine::requests::session;
 use corral_machine::stages::background_work::BackgroundWork;
+use corral_machine::tree_transfer::TreeReceiver;
 use corral_proto::peer::Notification;
 use corral_proto::{ServerId, SessionId, Zxid};
 use corral_zab::LinkId;
@@ -387,9 +387,7 @@ impl CoreEnvironment<Device, PeerSocket> for ThreadEnvironment {
     fn send(&mut self, what: StreamRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String> {
         let shared = self.shared.clone();
         self.start_thread("transfer", move || match what {
-            StreamRequest::Tree { zxid, names_fuzzy_end, .. } => {
-                streams::send_tree(&shared, zxid, names_fuzzy_end, &chunks, &wanted)
-            }
+            StreamRequest::Tree { zxid, format, .. } => streams::send_tree(&shared, zxid, format, &chunks, &wanted),
             StreamRequest::Log { range, checks_trunc } => {
                 streams::send_log(&shared, &shared.info().segment_dir, range, checks_trunc, &chunks)
             }
@@ -451,8 +449,11 @@ impl Jobs for ThreadEnvironment {
         })
     }
 
-    fn write_in_background(&mut self, file: &mut ReceivedSnapshot) {
-        self.shared.pinning.starting_threads(|| file.start_thread());
+    fn receive_in_background(&mut self, snapshot: &mut TreeReceiver) {
+        self.shared.pinning.starting_threads(|| {
+            snapshot.file.start_thread();
+            snapshot.blocks.start_threads();
+        });
     }
 
     fn restore_observer(&self, log_dir: &Path) -> RestoreObserver {

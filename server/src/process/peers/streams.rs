@@ -15,9 +15,11 @@
 
 use crate::process::state::ServerState;
 use crate::progress::ProgressTimer;
+use corral_engine::snapshot::format::Header;
 use corral_engine::yielding::Yielder;
 use corral_machine::event_loop::StreamChunk;
-use corral_machine::streaming::{SnapshotEncoder, StreamError, read_log_range};
+use corral_machine::streaming::{StreamError, read_log_range};
+use corral_machine::tree_transfer::{TreeFormat, TreeSender};
 use corral_proto::peer::Packet;
 use corral_proto::{Jute, Zxid};
 use corral_zab::log_range::LogRange;
@@ -25,9 +27,10 @@ use corral_zab::sync::Sync;
 use crossbeam::channel::Sender;
 use std::path::Path;
 use std::sync::Weak;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const CHUNK_BYTES: usize = 256 << 10;
+const CHUNK_INTERVAL: Duration = Duration::from_millis(20);
 /// Nodes that are read while the tree's lock is held once.
 const NODES: usize = 64;
 /// Interval at which the thread checks whether the tree has reached the requested zxid.
@@ -38,7 +41,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) fn send_tree(
     shared: &ServerState,
     zxid: Zxid,
-    names_fuzzy_end: bool,
+    format: TreeFormat,
     chunks: &Sender<StreamChunk>,
     wanted: &Weak<()>,
 ) {
@@ -51,30 +54,44 @@ pub(crate) fn send_tree(
     }
 
     let mut chunk = Vec::with_capacity(2 * CHUNK_BYTES);
-    let mut encoder = SnapshotEncoder::new(&tree.read(), zxid, &mut chunk).with_fuzzy_end(names_fuzzy_end);
-    let mut more = true;
+    let header =
+        Header { start: zxid, wall_ms: shared.now().wall_ms, compression: shared.config.snapshots.compression };
+    let mut sender = TreeSender::new(format, &tree.read(), header, CHUNK_BYTES, &mut chunk);
     let mut sent = 0;
     let mut timer = ProgressTimer::start(PROGRESS_INTERVAL);
     let mut yielder = Yielder::default();
-    while more {
-        while more && chunk.len() < CHUNK_BYTES {
-            more = encoder.step(&tree.read(), NODES, CHUNK_BYTES, &mut chunk);
-            yielder.yield_if_due();
+    let mut handed_over_at = Instant::now();
+
+    let last = loop {
+        let has_more = match sender.step(tree.read(), NODES, CHUNK_BYTES, &mut chunk) {
+            Ok(has_more) => has_more,
+            Err(error) => break StreamChunk::Broken(error.to_string()),
+        };
+        yielder.yield_if_due();
+        // A tree that compresses very well would take long to fill a chunk.
+        if has_more && chunk.len() < CHUNK_BYTES && (chunk.is_empty() || handed_over_at.elapsed() < CHUNK_INTERVAL) {
+            continue;
         }
 
         sent += chunk.len() as u64;
         if timer.is_due() {
             let total = tree.read().snapshot_bytes();
-            tracing::info!("sending the snapshot of {zxid} to a learner: {}", timer.describe(sent, total));
+            tracing::info!(
+                "sending the snapshot of {zxid} to a learner: {}",
+                timer.describe(sender.progress(sent), total)
+            );
         }
-
         if shared.stopping() || chunks.send(StreamChunk::Bytes(std::mem::take(&mut chunk).into())).is_err() {
             return;
         }
         shared.cores[0].wake_up.wake();
-    }
+        handed_over_at = Instant::now();
+        if !has_more {
+            break StreamChunk::End;
+        }
+    };
 
-    let _ = chunks.send(StreamChunk::End);
+    let _ = chunks.send(last);
     shared.cores[0].wake_up.wake();
 }
 

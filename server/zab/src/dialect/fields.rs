@@ -25,6 +25,7 @@ pub(super) const WAIVES_FLOOR: &str = "corral-waives-floor";
 // `ACKEPOCH` and `TRUNC`.
 pub(super) const CHECKS_TRUNC: &str = "corral-checks-trunc";
 pub(super) const HOLDS_CLIENTS: &str = "corral-holds-clients";
+pub(super) const TAKES_BLOCKS: &str = "corral-takes-blocks";
 pub(super) const INTACT_LOG: &str = "corral-intact-log";
 pub(super) const LOG_END: &str = "corral-log-end";
 pub(super) const PREFIX_CRC: &str = "corral-prefix-crc";

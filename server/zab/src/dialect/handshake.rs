@@ -15,7 +15,8 @@
 
 use super::fields::{
     CHECKS_TRUNC, DIGEST, EARLY_COMMIT, FENCES_SESSIONS, HOLDS_CLIENTS, INTACT_LOG, KEEPALIVE, KEEPER_FEATURES,
-    LOG_END, PREFIX_CRC, SERVE_FROM, SESSION_LEASES, STATIC_MEMBERS, SUSPECTS, TAKES_RUNS, TAKES_TRANSFERS,
+    LOG_END, PREFIX_CRC, SERVE_FROM, SESSION_LEASES, STATIC_MEMBERS, SUSPECTS, TAKES_BLOCKS, TAKES_RUNS,
+    TAKES_TRANSFERS,
 };
 use super::{Dialect, DriverState};
 use crate::message::Message;
@@ -40,6 +41,8 @@ pub(crate) struct Promise {
     pub(crate) holds_clients: bool,
     /// It understands keepalives.
     pub(crate) takes_keepalives: bool,
+    /// It takes a snapshot as the blocks of a file of format 2.
+    pub(crate) takes_blocks: bool,
 }
 
 impl Promise {
@@ -50,6 +53,7 @@ impl Promise {
             .with_flag(CHECKS_TRUNC, self.checks_trunc)
             .with_flag(HOLDS_CLIENTS, self.holds_clients)
             .with_flag(KEEPALIVE, self.takes_keepalives)
+            .with_flag(TAKES_BLOCKS, self.takes_blocks)
     }
 
     pub(crate) fn of(ack_epoch: &Message) -> Promise {
@@ -59,6 +63,7 @@ impl Promise {
             checks_trunc: ack_epoch.flag(CHECKS_TRUNC),
             holds_clients: ack_epoch.flag(HOLDS_CLIENTS),
             takes_keepalives: ack_epoch.flag(KEEPALIVE),
+            takes_blocks: ack_epoch.flag(TAKES_BLOCKS),
         }
     }
 }

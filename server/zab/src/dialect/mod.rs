@@ -88,7 +88,7 @@ impl Message {
     pub fn completed_by(self, driver: &impl DriverState) -> Message {
         let message = match self.kind {
             PacketKind::AckEpoch => {
-                Promise { holds_clients: driver.holds_clients(), ..Promise::default() }.attach(self)
+                Promise { holds_clients: driver.holds_clients(), takes_blocks: true, ..Promise::default() }.attach(self)
             }
             PacketKind::NewLeader => Greeting::complete(self, driver),
             PacketKind::Ping if self.is_heartbeat() => {

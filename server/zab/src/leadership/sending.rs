@@ -144,6 +144,11 @@ impl Leadership {
         self.learners.get(&link).is_some_and(|learner| learner.promise.checks_trunc)
     }
 
+    /// Returns true if the learner on `link` takes a snapshot as the blocks of a file.
+    pub fn takes_blocks(&self, link: LinkId) -> bool {
+        self.learners.get(&link).is_some_and(|learner| learner.promise.takes_blocks)
+    }
+
     /// The checked `TRUNC` that spares a learner the snapshot, if its tail begins among the transactions in memory.
     fn checked_trunc_from_memory(&self, link: LinkId) -> Option<Message> {
         let LearnerHandler { have, promise, .. } = self.learners[&link];

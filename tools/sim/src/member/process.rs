@@ -15,7 +15,7 @@ use corral_engine::txnlog::allocator::SegmentMaker;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_machine::event_loop::{CoreExchange, CoreMachine, Host, Job, JobEvent, PeerEvent, StreamChunk};
 use corral_machine::replica::{Now, Replica};
-use corral_machine::streaming::SnapshotEncoder;
+use corral_machine::tree_transfer::{TreeFormat, TreeSender};
 use corral_proto::Zxid;
 use corral_server::membership_store::{Members, MembershipStore};
 use corral_zab::log_range::LogRange;
@@ -109,7 +109,7 @@ pub(in super::super) struct Stream {
 }
 
 pub(in super::super) enum StreamSource {
-    Tree { zxid: Zxid, names_fuzzy_end: bool, encoder: Option<SnapshotEncoder> },
+    Tree { zxid: Zxid, format: TreeFormat, sender: Option<TreeSender> },
     Log { range: LogRange, checks_trunc: bool },
     Done,
 }

@@ -16,13 +16,13 @@ use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::History;
 use corral_engine::history::purge::purge;
 use corral_engine::history::scrub::ScrubOrder;
-use corral_engine::snapshot::received::ReceivedSnapshot;
 use corral_engine::txnlog::{Log, LogOptions, Recovered};
 use corral_machine::clients::worker::Worker;
 use corral_machine::event_loop::{
     CoreEnvironment, Job, JobEvent, Jobs, PeerEvent, ScrubEvent, StreamChunk, StreamRequest, TurnEvent,
 };
 use corral_machine::replica::Replica;
+use corral_machine::tree_transfer::{TreeFormat, TreeReceiver};
 use corral_proto::peer::{PacketKind, Vote};
 use corral_zab::log_range::LogRange;
 use corral_zab::roster::Credentials;
@@ -290,7 +290,7 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
     fn send(&mut self, what: StreamRequest, chunks: Sender<StreamChunk>, wanted: Weak<()>) -> Result<(), String> {
         let _simulator = Scope::unmetered();
         let (learner, source) = match what {
-            StreamRequest::Tree { link, zxid, names_fuzzy_end } => {
+            StreamRequest::Tree { link, zxid, format } => {
                 let member = &self.world.members[self.index()];
                 let history = member.entries[..member.count_upto(zxid)].to_vec();
                 let mut learner = self.index();
@@ -301,8 +301,9 @@ impl CoreEnvironment<SimulatedDisk, Pipe> for SimulatedEnvironment<'_> {
 
                 self.world.counts.snapshots += 1;
                 self.world.trace(Some(self.index()), || format!("sends a snapshot of {zxid}"));
-                let names_fuzzy_end = names_fuzzy_end && self.world.plan.settings.names_fuzzy_ends;
-                (learner, StreamSource::Tree { zxid, names_fuzzy_end, encoder: None })
+                let is_like_zookeeper = !self.world.plan.settings.names_fuzzy_ends;
+                let format = if is_like_zookeeper { TreeFormat::Stream { names_fuzzy_end: false } } else { format };
+                (learner, StreamSource::Tree { zxid, format, sender: None })
             }
             StreamRequest::Log { range, checks_trunc } => {
                 (self.recipient_of(&range), StreamSource::Log { range, checks_trunc })
@@ -480,8 +481,8 @@ impl Jobs for SimulatedEnvironment<'_> {
         Ok(())
     }
 
-    fn write_in_background(&mut self, file: &mut ReceivedSnapshot) {
-        self.process.received_writer = Arc::downgrade(&file.detach_writer());
+    fn receive_in_background(&mut self, snapshot: &mut TreeReceiver) {
+        self.process.received_writer = Arc::downgrade(&snapshot.file.detach_writer());
     }
 
     fn wait_for_space(&mut self, error: &StorageError, pause: Duration) -> bool {

@@ -9,14 +9,18 @@ use super::super::coverage::Probe;
 use super::super::member::{ProcessState, Stream, StreamSource};
 use super::*;
 use bytes::Bytes;
+use corral_engine::snapshot::format::Header;
 use corral_machine::event_loop::StreamChunk;
-use corral_machine::streaming::{SnapshotEncoder, StreamError, read_log_range};
+use corral_machine::streaming::{StreamError, read_log_range};
+use corral_machine::tree_transfer::TreeSender;
 use corral_proto::Jute;
 use crossbeam::channel::TrySendError;
 use std::convert::Infallible;
 
 /// The size in bytes of a chunk of a history on its way to a learner, without the padding of a value.
 const CHUNK_BYTES: usize = 4 << 10;
+/// Every step of a walk fills a block of this size.
+const BLOCK_BYTES: usize = 256;
 
 impl World {
     /// Runs the next step of a stream, and wakes `core-0` if that has queued a chunk.
@@ -80,21 +84,24 @@ impl World {
     fn make_chunks(&mut self, process: &ProcessState, stream: &mut Stream) {
         let id = process.id;
         let chunk_bytes = CHUNK_BYTES + self.plan.settings.value_max;
+        let wall_ms = self.now.as_millis() as i64;
         let ready = &mut stream.ready;
 
         match &mut stream.what {
-            StreamSource::Tree { zxid, names_fuzzy_end, encoder } => {
+            StreamSource::Tree { zxid, format, sender } => {
                 let tree = &*process.exchange.tree.read();
                 if tree.last_applied() < *zxid {
                     return;
                 }
 
                 let mut bytes = Vec::new();
-                let encoder = encoder.get_or_insert_with(|| {
-                    SnapshotEncoder::new(tree, *zxid, &mut bytes).with_fuzzy_end(*names_fuzzy_end)
-                });
-                let has_more = encoder.step(tree, 8, chunk_bytes, &mut bytes);
-                ready.push_back(StreamChunk::Bytes(bytes.into()));
+                let header = Header { start: *zxid, wall_ms, compression: process.snapshots.compression };
+                let sender =
+                    sender.get_or_insert_with(|| TreeSender::new(*format, tree, header, BLOCK_BYTES, &mut bytes));
+                let has_more = sender.step(tree, 8, chunk_bytes, &mut bytes).expect("no node is too large");
+                if !bytes.is_empty() {
+                    ready.push_back(StreamChunk::Bytes(bytes.into()));
+                }
                 if !has_more {
                     ready.push_back(StreamChunk::End);
                     stream.what = StreamSource::Done;

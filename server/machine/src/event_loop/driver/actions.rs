@@ -18,6 +18,7 @@ use crate::event_loop::{CoreEnvironment, StreamRequest, TurnError, TurnEvent};
 use crate::mutation::{self, Mutation};
 use crate::replica::Now;
 use crate::requests::prefetch;
+use crate::tree_transfer::TreeFormat;
 use bytes::Buf;
 use corral_engine::disk::Disk;
 use corral_engine::history::retired;
@@ -167,12 +168,12 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             }
 
             let event = match &mut peers.arrival {
-                Some(Arrival { link: from, decoder, file, .. }) if *from == link => {
+                Some(Arrival { link: from, snapshot, .. }) if *from == link => {
                     let Some(bytes) = peers.links.raw(link) else { return Ok(()) };
-                    match decoder.take_into(bytes, file) {
+                    match snapshot.take(bytes) {
                         Ok(used) => {
                             bytes.advance(used);
-                            if decoder.is_complete() {
+                            if snapshot.is_complete() {
                                 let arrived = self.resync(environment).finish_arrival(now)?;
                                 self.store_membership(now, environment)?;
                                 self.resync(environment).adopt_snapshot(arrived, now)?;
@@ -437,14 +438,16 @@ impl<D: Disk, S: Read + Write> ReplicaDriver<D, S> {
             self.replica.catch_up(&mut tree, zxid, now.uptime);
             self.replica.compare(&tree, now.uptime);
         }
-        if self.replica.zab().learner_master().is_none() {
-            return Ok(());
-        }
+        let Some(master) = self.replica.zab().learner_master() else { return Ok(()) };
+        let format = if master.takes_blocks(link) {
+            TreeFormat::Blocks
+        } else {
+            TreeFormat::Stream { names_fuzzy_end: self.replica.zab().is_identified(link) }
+        };
 
         self.peers().snapshot_syncs += 1;
         self.send_on(link, Message::about(PacketKind::Snap, zxid));
-        let names_fuzzy_end = self.replica.zab().is_identified(link);
-        let request = StreamRequest::Tree { link, zxid, names_fuzzy_end };
+        let request = StreamRequest::Tree { link, zxid, format };
         self.peers().stream(link, |chunks, wanted| environment.send(request, chunks, wanted))
     }
 

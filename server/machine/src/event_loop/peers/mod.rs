@@ -17,8 +17,8 @@ use super::{PeerEvent, TurnError};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica};
-use crate::streaming::{SnapshotDecoder, TreeSample};
-use corral_engine::snapshot::received::ReceivedSnapshot;
+use crate::streaming::TreeSample;
+use crate::tree_transfer::TreeReceiver;
 use corral_engine::tree::summary::WriteSummary;
 use corral_proto::peer::Notification;
 use corral_zab::LinkId;
@@ -39,13 +39,12 @@ const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// A snapshot that is being received. Meanwhile the member has no tree of its own in memory.
 pub(super) struct Arrival {
     pub(super) link: LinkId,
-    pub(super) decoder: SnapshotDecoder,
-    pub(super) file: ReceivedSnapshot,
+    pub(super) snapshot: TreeReceiver,
     /// What is left of the tree that the snapshot replaces, if this member has no cluster id.
     pub(super) replaced: Option<TreeSample>,
     /// The summary of that tree, if it is the data of a standalone server.
     pub(super) standalone: Option<WriteSummary>,
-    /// Since when the link is not read, because the queue of `file` is full.
+    /// Since when the link is not read, because the queue of its file is full.
     pub(super) paused_since: Option<Duration>,
 }
 
@@ -53,7 +52,7 @@ impl Arrival {
     /// Pauses the link while the queue of the file is full, so that a disk that is slower than the network sets the
     /// pace. After `pause_max` the file is given up instead, because the leader would soon drop this member.
     pub(super) fn apply_backpressure(&mut self, now: Duration, pause_max: Duration) {
-        if !Probe::SnapshotQueuePausesLink.hit_if(self.file.is_queue_full()) {
+        if !Probe::SnapshotQueuePausesLink.hit_if(self.snapshot.file.is_queue_full()) {
             self.paused_since = None;
             return;
         }
@@ -65,7 +64,7 @@ impl Arrival {
                  arrived",
                 paused.as_millis()
             );
-            self.file.give_up();
+            self.snapshot.file.give_up();
             self.paused_since = None;
         }
     }

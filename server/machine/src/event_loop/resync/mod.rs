@@ -26,7 +26,8 @@ use super::{CoreEnvironment, TurnError, TurnEvent};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use crate::replica::{Now, Replica};
-use crate::streaming::{SnapshotDecoder, TreeSample};
+use crate::streaming::TreeSample;
+use crate::tree_transfer::TreeReceiver;
 use corral_engine::disk::Disk;
 use corral_engine::disk::aligned::release_free_memory;
 use corral_engine::disk::replace_file::sync_dir;
@@ -122,19 +123,19 @@ impl<D: Disk, S> Resync<'_, D, S> {
         self.environment.cancel_jobs(&mut self.history.files);
         self.history.files.check_directories()?;
         self.free_tree()?;
-        let decoder = SnapshotDecoder::new(zxid, self.options.piece_max, self.options.seed);
-        let mut file = ReceivedSnapshot::new(&self.options.snapshots, zxid, self.environment.now().wall_ms);
-        self.environment.write_in_background(&mut file);
+        let file = ReceivedSnapshot::new(&self.options.snapshots, zxid, self.environment.now().wall_ms);
+        let mut snapshot = TreeReceiver::new(zxid, self.options.piece_max, self.options.seed, file);
+        self.environment.receive_in_background(&mut snapshot);
         self.maintenance.suspend();
-        *self.arrival = Some(Arrival { link, decoder, file, replaced, standalone, paused_since: None });
+        *self.arrival = Some(Arrival { link, snapshot, replaced, standalone, paused_since: None });
         Ok(())
     }
 
     /// Restores this member's own tree if `link` has ended in the middle of a snapshot.
     pub(super) fn abandon_snapshot(&mut self, link: LinkId) -> Result<(), TurnError> {
         let Some(mut arrival) = self.arrival.take_if(|arrival| arrival.link == link) else { return Ok(()) };
-        if arrival.file.has_begun() {
-            self.environment.run_blocking(&mut || arrival.file.discard()).map_err(TurnError::BlockingJob)?;
+        if arrival.snapshot.file.has_begun() {
+            self.environment.run_blocking(&mut || arrival.snapshot.file.discard()).map_err(TurnError::BlockingJob)?;
         }
         drop(arrival);
 
@@ -179,11 +180,12 @@ impl<D: Disk, S> Resync<'_, D, S> {
 
     /// Checks the snapshot that has just arrived completely. The replica then wants its membership stored.
     pub(super) fn finish_arrival(&mut self, now: Now) -> Result<Arrived, TurnError> {
-        let Arrival { link, decoder, mut file, replaced, standalone, .. } =
+        let Arrival { link, snapshot, replaced, standalone, .. } =
             self.arrival.take().expect("called only when a snapshot is complete");
         let zab = self.replica.zab();
-        let fuzzy_range = decoder.fuzzy_range(zab.learner().map_or(zab.epochs().accepted, |(_, own)| own.epoch()));
-        let tree = decoder.finish();
+        let fuzzy_range = snapshot.fuzzy_range(zab.learner().map_or(zab.epochs().accepted, |(_, own)| own.epoch()));
+        let mut snapshot = Some(snapshot);
+        let (tree, mut file) = off_thread(self.environment, || Ok(snapshot.take().expect("it runs once").finish()))?;
         let zxid = tree.last_applied();
         tracing::info!("the leader's snapshot of {zxid} has arrived: {} nodes", tree.len());
 

@@ -1,106 +1,39 @@
-//! Compresses the blocks of a snapshot, chains their checksums, and writes them at a limited rate.
+//! Writes the bytes of a snapshot to its file, at a limited rate.
 //!
 //! **Invariant**: a finished file is durable and ends with its last block, also if it was recycled.
 //!
-//! **Not here**: the records in the blocks, and the file's final name (`writer`, `received`).
+//! **Not here**: the bytes (`block_encoder`), and the file's final name (`writer`, `received`).
 
-use super::format::{BLOCK_BYTES, BlockHeader, Compression, Header, Kind};
 use super::spare;
-use crate::compressor::Compressor;
 use crate::disk::aligned::AlignedBuf;
 use crate::disk::bulk::BulkFile;
 use crate::disk::files::Files;
 use crate::disk::pace::Pace;
 use crate::disk::{removal, round_up};
 use crate::error::StorageError;
-use crate::yielding::Yielder;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Writes blocks to a file through one aligned buffer.
-pub(super) struct BlockWriter {
+/// Writes to a file through one aligned buffer.
+pub(super) struct PacedFile {
     files: Arc<dyn Files>,
     file: BulkFile,
     path: PathBuf,
-    compression: Compression,
-    crc: u32,
     buf: AlignedBuf,
     filled: usize,
     written: u64,
-    pub(super) raw_bytes: u64,
     pace: Pace,
-    compressor: Compressor,
-    pub(super) yielder: Yielder,
 }
 
-impl BlockWriter {
-    pub(super) fn create(
-        files: Arc<dyn Files>,
-        path: &Path,
-        header: &Header,
-        rate_limit: u64,
-    ) -> Result<BlockWriter, StorageError> {
+impl PacedFile {
+    pub(super) fn create(files: Arc<dyn Files>, path: &Path, rate_limit: u64) -> Result<PacedFile, StorageError> {
         let file = spare::reuse_or_create(&*files, path).map_err(StorageError::io("create the snapshot", path))?;
-        let (bytes, crc) = header.encode();
-        let mut writer = BlockWriter {
-            files,
-            file,
-            path: path.to_owned(),
-            compression: header.compression,
-            crc,
-            buf: AlignedBuf::zeroed(chunk(rate_limit)),
-            filled: 0,
-            written: 0,
-            raw_bytes: 0,
-            pace: Pace::new(rate_limit),
-            compressor: Compressor::default(),
-            yielder: Yielder::default(),
-        };
-        writer.put(&bytes)?;
-        Ok(writer)
+        let buf = AlignedBuf::zeroed(chunk(rate_limit));
+        Ok(PacedFile { files, file, path: path.to_owned(), buf, filled: 0, written: 0, pace: Pace::new(rate_limit) })
     }
 
-    /// The size of the payload at which a block is written. An LZ4 block is compressed in one step, so it is only as
-    /// large as LZ4's window.
-    pub(super) fn block_bytes(&self) -> usize {
-        match self.compression {
-            Compression::None | Compression::Zstd => BLOCK_BYTES,
-            Compression::Lz4 => 64 << 10,
-        }
-    }
-
-    /// Writes `payload` as one block and clears it.
-    pub(super) fn block(&mut self, kind: Kind, count: u32, payload: &mut Vec<u8>) -> Result<(), StorageError> {
-        let compressed;
-        let stored = match self.compression {
-            Compression::None => &payload[..],
-            Compression::Zstd => {
-                let result = self.compressor.compress(payload, &mut self.yielder);
-                compressed = result.map_err(StorageError::io("compress the snapshot", &self.path))?;
-                &compressed
-            }
-            Compression::Lz4 => {
-                compressed = lz4_flex::block::compress(payload);
-                &compressed
-            }
-        };
-
-        let Some(header) = BlockHeader::new(kind, count, payload.len(), stored, self.crc) else {
-            let why = format!("a node is too large for a snapshot: {} MiB; store less in it", payload.len() >> 20);
-            return Err(StorageError::Refused { path: self.path.clone(), why });
-        };
-        self.crc = header.crc;
-        self.raw_bytes += payload.len() as u64;
-
-        self.put(&header.encode())?;
-        // `stored` may borrow from `payload`, so clear `payload` only after this.
-        self.put(stored)?;
-        payload.clear();
-        Ok(())
-    }
-
-    fn put(&mut self, mut bytes: &[u8]) -> Result<(), StorageError> {
+    pub(super) fn put(&mut self, mut bytes: &[u8]) -> Result<(), StorageError> {
         while !bytes.is_empty() {
             let free_space = self.buf.len() - self.filled;
             let (part, rest) = bytes.split_at(free_space.min(bytes.len()));
