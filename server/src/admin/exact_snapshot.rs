@@ -23,7 +23,7 @@ use corral_proto::peer::snapshot::{OPEN_ACL, Parser, SnapshotRecord};
 use corral_proto::snapshot_file::{FileSum, HEADER};
 use corral_proto::{AclList, Jute, TreeDigest, Txn, TxnEntry, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read, Seek, Write};
+use std::io::{self, Read, Write};
 
 /// Bytes that are read or written at once.
 const CHUNK: usize = 256 << 10;
@@ -39,11 +39,11 @@ pub(crate) struct Walk {
     pub digest: TreeDigest,
 }
 
-/// Writes the exact snapshot of `walk.end` to `out`. `image` is the result of the walk. `txns` are the encoded
+/// Writes the exact snapshot of `walk.end` to `out`. `image` opens the result of the walk. `txns` are the encoded
 /// transactions after `walk.start`, up to `walk.end`. `may_read` judges each encoded ACL of the snapshot. Fails if an
 /// ACL forbids the download, or the result is not exact.
-pub(crate) fn write_exact(
-    image: &mut (impl Read + Seek),
+pub(crate) fn write_exact<R: Read>(
+    image: impl Fn() -> io::Result<R>,
     walk: Walk,
     txns: &[Box<[u8]>],
     may_read: impl Fn(&[u8]) -> bool,
@@ -58,7 +58,7 @@ pub(crate) fn write_exact(
 
     let mut acls = BTreeMap::new();
     let mut small = Builder::new(0);
-    read_records(image, |record| {
+    read_records(image(), |record| {
         match record {
             SnapshotRecord::Session(id, timeout_ms) => small.session(id, timeout_ms),
             SnapshotRecord::Acl(number, list) => _ = acls.insert(number, list.encoded().to_vec()),
@@ -91,11 +91,10 @@ pub(crate) fn write_exact(
     let mut writer =
         SnapshotWriter { out, bytes: HEADER.to_vec(), sum: FileSum::default(), digest: TreeDigest::default() };
     writer.head(&small, &numbers);
-    image.rewind().map_err(|error| format!("cannot read the image again: {error}"))?;
 
     // The nodes of the small tree that are not written yet.
     let mut unwritten = changed.clone();
-    read_records(image, |record| {
+    read_records(image(), |record| {
         let SnapshotRecord::Node { path, .. } = record else { return Ok(()) };
         if changed.contains(full(path)) {
             unwritten.remove(full(path));
@@ -114,9 +113,11 @@ pub(crate) fn write_exact(
 
 /// Passes the records of an image to `each`, up to the end of the nodes.
 fn read_records(
-    image: &mut impl Read,
+    image: io::Result<impl Read>,
     mut each: impl FnMut(SnapshotRecord<'_>) -> Result<(), String>,
 ) -> Result<(), String> {
+    let unreadable = |error| format!("cannot read the image: {error}");
+    let mut image = image.map_err(unreadable)?;
     let mut parser = Parser::new(usize::MAX);
     let mut bytes = Vec::new();
     let mut at = 0;
@@ -130,10 +131,8 @@ fn read_records(
             Parsed::Incomplete => {
                 bytes.drain(..at);
                 at = 0;
-                match image.by_ref().take(CHUNK as u64).read_to_end(&mut bytes) {
-                    Ok(0) => return Err("the image ends before its last node".to_owned()),
-                    Ok(_) => {}
-                    Err(error) => return Err(format!("cannot read the image: {error}")),
+                if image.by_ref().take(CHUNK as u64).read_to_end(&mut bytes).map_err(unreadable)? == 0 {
+                    return Err("the image ends before its last node".to_owned());
                 }
             }
         }
@@ -251,7 +250,6 @@ mod tests {
     use corral_proto::{SessionId, SubTxns, TxnHeader, Xid};
     use rand::rngs::SmallRng;
     use rand::{RngExt, SeedableRng};
-    use std::io::Cursor;
 
     /// All nodes and sessions.
     fn dump(tree: &Tree) -> Vec<String> {
@@ -332,7 +330,7 @@ mod tests {
             }
             let walk = Walk { start, end: tree.last_applied(), digest: tree.digest() };
             let mut file = Vec::new();
-            write_exact(&mut Cursor::new(image), walk, &txns[start.0 as usize..], |_| true, &mut file)
+            write_exact(|| Ok(&image[..]), walk, &txns[start.0 as usize..], |_| true, &mut file)
                 .unwrap_or_else(|why| panic!("seed {seed}: {why}"));
             let mut decoder = SnapshotDecoder::new(walk.end, 1 << 20, 2);
             decoder.take_nodes(&file[HEADER.len()..]).unwrap();
@@ -347,7 +345,7 @@ mod tests {
         SnapshotEncoder::new(&tree, Zxid::ZERO, &mut image).step(&tree, 100, 1 << 20, &mut image);
         let walk = Walk { start: Zxid::ZERO, end: Zxid::ZERO, digest: TreeDigest(1) };
         for (may_read, why) in [(true, "has the digest"), (false, UNREADABLE)] {
-            let refused = write_exact(&mut Cursor::new(&image), walk, &[], |_| may_read, &mut Vec::new()).unwrap_err();
+            let refused = write_exact(|| Ok(&image[..]), walk, &[], |_| may_read, &mut Vec::new()).unwrap_err();
             assert!(refused.contains(why), "{refused}");
         }
     }

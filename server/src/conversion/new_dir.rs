@@ -69,7 +69,8 @@ impl Drop for NewDir {
 /// The data of a new server: a tree, and the log that led to it.
 pub struct NewServer {
     pub tree: Tree,
-    log: Writer,
+    /// It must get every transaction that `tree` gets.
+    pub log: Writer,
     identity: Identity,
     has_snapshot: bool,
     /// `dataDir` and, if it is another one, `dataLogDir`.

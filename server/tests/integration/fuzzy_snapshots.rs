@@ -57,7 +57,11 @@ fn a_member_serves_only_once_the_acl_is_known_and_then_records_the_range() {
     assert_eq!(reader::read(&path, |_| Ok(())).unwrap().footer.end, set_at);
     // Earlier releases have no record.
     fs::remove_file(path.with_file_name(fuzzy_range::FILE)).unwrap();
-    assert_eq!(derive_fuzzy_end(&path, &dir.join("corral-log")).unwrap(), set_at);
+    assert_eq!(
+        derive_fuzzy_end(corral_engine::snapshot::reader::load(&path, 0, |_| ()).unwrap().0, &dir.join("corral-log"))
+            .unwrap(),
+        set_at
+    );
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use corral_engine::StorageError;
 use corral_engine::txnlog::chain::{BatchRef, Chain, Links, Location};
 use corral_engine::txnlog::reader::OpenSegment;
-use corral_engine::txnlog::{recover_after, segment};
+use corral_engine::txnlog::{LogRecord, recover_after, segment};
 use corral_proto::{TxnEntry, Zxid};
 
 /// How much of a log is read.
@@ -21,7 +21,7 @@ pub(super) enum Replay {
 
 impl Replay {
     /// Passes the transactions after `start` to `each`. Returns the last zxid, which is `start` if there are none.
-    pub(super) fn run(self, base: &Base, start: Zxid, each: impl FnMut(&TxnEntry<'_>)) -> Result<Zxid, Failure> {
+    pub(super) fn run(self, base: &Base, start: Zxid, each: impl FnMut(LogRecord<'_>)) -> Result<Zxid, Failure> {
         match self {
             Replay::Whole => whole(base, start, each),
             Replay::IntactPrefix => intact_prefix(base, start, each),
@@ -29,11 +29,11 @@ impl Replay {
     }
 }
 
-fn whole(base: &Base, start: Zxid, mut each: impl FnMut(&TxnEntry<'_>)) -> Result<Zxid, Failure> {
+fn whole(base: &Base, start: Zxid, each: impl FnMut(LogRecord<'_>)) -> Result<Zxid, Failure> {
     if !base.has_log()? {
         return Ok(start);
     }
-    let recovered = recover_after(&base.log(), start, |record| each(&record.entry))?;
+    let recovered = recover_after(&base.log(), start, each)?;
 
     // A finished copy is closed and has no torn end.
     if let Some((file, offset)) = recovered.torn
@@ -45,7 +45,7 @@ fn whole(base: &Base, start: Zxid, mut each: impl FnMut(&TxnEntry<'_>)) -> Resul
     Ok(recovered.last)
 }
 
-fn intact_prefix(base: &Base, start: Zxid, mut each: impl FnMut(&TxnEntry<'_>)) -> Result<Zxid, Failure> {
+fn intact_prefix(base: &Base, start: Zxid, mut each: impl FnMut(LogRecord<'_>)) -> Result<Zxid, Failure> {
     let mut segments = Vec::new();
     let mut firsts = Vec::new();
     for (number, file) in base.segments()? {
@@ -66,7 +66,7 @@ fn intact_prefix(base: &Base, start: Zxid, mut each: impl FnMut(&TxnEntry<'_>)) 
             let Ok(entry) = TxnEntry::decode(bytes) else { return Ok(last) };
             if entry.header.zxid > last {
                 last = entry.header.zxid;
-                each(&entry);
+                each(LogRecord { entry, bytes });
             }
         }
     }

@@ -133,8 +133,7 @@ fn into_directory(
 ) -> Result<(), Failure> {
     let Options { log_dir, new_cluster_id, allow_incomplete, .. } = options;
     let mut server = NewServer::create(to, log_dir.as_deref(), SEGMENT_BYTES, tree)?;
-    let time =
-        apply_log(&base, replay, server.tree.last_applied(), upto, |entry| Ok(server.apply(entry).map(drop)?))?;
+    let time = apply_log(&base, replay, &mut server.tree, upto, Some(&mut server.log))?;
     check_tree(&server.tree, &base, verifier, warn)?;
 
     // A standalone server would keep showing the old members, and clients that follow that node would move to them.

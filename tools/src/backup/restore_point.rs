@@ -11,17 +11,18 @@
 //!
 //! **Invariant**: the backup is only read.
 
-use super::base::{self, Base};
+use super::base::Base;
 use super::replay::Replay;
 use super::verifier::Verifier;
 use crate::failure::Failure;
 use crate::time::format_ms;
 use corral_engine::Tree;
-use corral_engine::history::restore::derive_fuzzy_end;
+use corral_engine::history::restore::{derive_fuzzy_end, replay_onto};
 use corral_engine::snapshot::format::Footer;
 use corral_engine::snapshot::reader::load;
 use corral_engine::txnlog::LiveLogReader;
-use corral_proto::{TxnEntry, Zxid};
+use corral_proto::Zxid;
+use corral_server::conversion::log_writer::Writer;
 use std::path::Path;
 
 /// The most other transactions that are named.
@@ -89,25 +90,29 @@ pub(super) fn warn_of_others(others: &[Timed], warn: &mut dyn FnMut(&str)) {
     ));
 }
 
-/// Applies the transactions in `base` after `start`, up to `upto`. Returns " of TIME" for the last one, if there is
-/// any.
+/// Applies the transactions in `base` to `tree`, up to `upto`, and appends them to `copy`. Returns " of TIME" for the
+/// last one, if there is any.
 pub(super) fn apply_log(
     base: &Base,
     replay: Replay,
-    start: Zxid,
+    tree: &mut Tree,
     upto: Zxid,
-    mut apply: impl FnMut(&TxnEntry<'_>) -> Result<(), Failure>,
+    mut copy: Option<&mut Writer>,
 ) -> Result<String, Failure> {
-    let mut applied = Ok(());
+    let start = tree.last_applied();
+    let mut copied = Ok(());
     let mut time_ms = None;
-    replay.run(base, start, |entry| {
-        if applied.is_ok() && entry.header.zxid <= upto {
-            applied = apply(entry);
-            time_ms = Some(entry.header.time_ms);
-        }
-    })?;
+    replay_onto(tree, &base.log(), |apply| {
+        replay.run(base, start, |record| {
+            if copied.is_ok() && record.entry.header.zxid <= upto {
+                copied = copy.as_mut().map_or(Ok(()), |log| log.append(&record.entry));
+                time_ms = Some(record.entry.header.time_ms);
+                apply(record);
+            }
+        })
+    })??;
 
-    applied?;
+    copied?;
     Ok(time_ms.map_or(String::new(), |time_ms| format!(" of {}", format_ms(time_ms))))
 }
 
@@ -136,7 +141,9 @@ fn find_zxid(
     // The first state that the base after this one has.
     let mut next: Option<Zxid> = None;
     for base in bases {
-        let Some(Scan { tree, replay, first, last, .. }) = Scan::verified(&base, i64::MAX, verifier, warn)? else {
+        let Some(Scan { tree, replay, first, last, .. }) =
+            Scan::verified(&base, zxid.map_or(Target::Newest, Target::Upto), verifier, warn)?
+        else {
             continue;
         };
         let upto = zxid.unwrap_or(last);
@@ -191,7 +198,7 @@ fn find_time(
             }
         }
 
-        let scan = match Scan::verified(&base, time_ms, verifier, warn) {
+        let scan = match Scan::verified(&base, Target::At(time_ms), verifier, warn) {
             Err(error) if found.is_some() => {
                 warn(&format!("{error}; skipping this part of the backup"));
                 continue;
@@ -273,20 +280,20 @@ impl Scan {
     /// Checks and reads a base. Returns `None` if damage that the operator has accepted leaves nothing of it.
     fn verified(
         base: &Base,
-        time_ms: i64,
+        target: Target,
         verifier: &Verifier,
         warn: &mut dyn FnMut(&str),
     ) -> Result<Option<Scan>, Failure> {
         let damage = match verifier.manifest.missing_from(base)? {
             Some(why) => why,
-            None => match Scan::of(base, time_ms, Replay::Whole) {
+            None => match Scan::of(base, target, Replay::Whole) {
                 Ok(scan) => return Ok(Some(scan)),
                 Err(failure) => failure.to_string(),
             },
         };
         verifier.report_damage(&damage, warn)?;
 
-        let why = match Scan::of(base, time_ms, Replay::IntactPrefix) {
+        let why = match Scan::of(base, target, Replay::IntactPrefix) {
             Ok(scan) if scan.last > Zxid::ZERO => return Ok(Some(scan)),
             Ok(_) => format!("{}: no transaction can be restored", base.dir.display()),
             Err(failure) => failure.to_string(),
@@ -295,16 +302,20 @@ impl Scan {
         Ok(None)
     }
 
-    /// Reads a base, to find out when the clock passed `time_ms`.
-    fn of(base: &Base, time_ms: i64, replay: Replay) -> Result<Scan, Failure> {
+    /// Reads a base, to find out whether it has the `target`.
+    fn of(base: &Base, target: Target, replay: Replay) -> Result<Scan, Failure> {
         let (tree, first, taken_ms) = match base.snapshot()? {
             Some(path) => {
-                let Footer { start, end, .. } = base::check(&path)?;
-                // An empty range may be that of a leader's snapshot, whose real end earlier releases did not record.
-                let can_derive = start == end && replay == Replay::Whole && base.has_log()?;
-                let mut first = if can_derive { derive_fuzzy_end(&path, &base.log())? } else { end };
+                let (mut tree, summary) = load(&path, 0, |_| ())?;
+                let Footer { start, end, .. } = summary.footer;
+                let mut first = end;
 
-                let (tree, summary) = load(&path, 0, |_| ())?;
+                // An empty range may be that of a leader's snapshot, whose real end earlier releases did not record.
+                // Deriving it takes a replay, and it is never later than the newest transaction.
+                if start == end && replay == Replay::Whole && !matches!(target, Target::Newest) && base.has_log()? {
+                    first = derive_fuzzy_end(tree, &base.log())?;
+                    (tree, _) = load(&path, 0, |_| ())?;
+                }
                 if start == end && replay == Replay::IntactPrefix {
                     first = first.max(tree.newest_write());
                 }
@@ -314,7 +325,7 @@ impl Scan {
         };
 
         let start = tree.last_applied();
-        let mut passes = Passes::new(time_ms);
+        let mut passes = Passes::new(if let Target::At(time_ms) = target { time_ms } else { i64::MAX });
         let mut first_ms = None;
         // A snapshot that was taken while clients wrote is complete only with a part of the log.
         if first == start
@@ -324,8 +335,8 @@ impl Scan {
             passes.add(Timed { zxid: start, time_ms: taken_ms });
         }
 
-        let last = replay.run(base, start, |entry| {
-            let header = &entry.header;
+        let last = replay.run(base, start, |record| {
+            let header = &record.entry.header;
             if header.zxid >= first {
                 first_ms.get_or_insert(header.time_ms);
                 passes.add(Timed { zxid: header.zxid, time_ms: header.time_ms });

@@ -4,6 +4,7 @@ use super::command::Command;
 use super::error::Error;
 use super::output::{Output, stat_json, with_stat};
 use super::remote::Remote;
+use super::subtree;
 use super::words::Arguments;
 use crate::notation::{acls, letters};
 use corral_proto::AclList;
@@ -84,13 +85,13 @@ fn set_acl(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), E
 
     let mut first_error = None;
     let mut refused = 0;
-    remote.walk(path, false, |path| match remote.set_acl(path, list, version) {
-        Err(error @ Error::Refused { .. }) => {
+    subtree::change(remote, path, |paths| {
+        for error in remote.set_acl_of_each(paths, list, version)? {
+            let Error::Refused { .. } = error else { return Err(error) };
             refused += 1;
             first_error.get_or_insert(error);
-            Ok(())
         }
-        other => other.map(drop),
+        Ok(())
     })?;
 
     match first_error {

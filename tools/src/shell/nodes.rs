@@ -104,7 +104,7 @@ fn ls(remote: &Remote, arguments: &Arguments, out: &Output) -> Result<(), Error>
     let path = &arguments.words[0];
     let watch = arguments.has("w");
     if arguments.has("R") {
-        return remote.walk(path, watch, |path| out.answer(&json!({ "path": path }), path));
+        return subtree::walk(remote, path, watch, |path| out.answer(&json!({ "path": path }), path));
     }
 
     let (names, stat) = remote.children(path, watch)?;

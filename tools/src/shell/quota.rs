@@ -6,6 +6,7 @@ use super::command::Command;
 use super::error::Error;
 use super::output::Output;
 use super::remote::{Remote, child};
+use super::subtree;
 use super::words::Arguments;
 use corral_engine::tree::quota::{LIMITS, QuotaNumbers, ROOT, STATS};
 use corral_proto::{AclList, ErrorCode};
@@ -151,7 +152,7 @@ fn refuse_nested(remote: &Remote, path: &str) -> Result<(), Error> {
     }
 
     let node = quota_node(remote, path)?;
-    let below = remote.walk(&node, false, |found| {
+    let below = subtree::walk(remote, &node, false, |found| {
         match found.strip_suffix(LIMITS).map(|parent| parent.trim_end_matches('/')) {
             Some(parent) if parent != node => {
                 let other = &parent[ROOT.len()..];

@@ -1,4 +1,4 @@
-//! The operations on a server that commands are made of, one request each.
+//! The operations on a server that commands are made of, one round trip each.
 //!
 //! Paths are those of the user. If the hosts were given with a root (`host:2181/app`), it is put in front of each path
 //! that is sent, and removed from each path that is received.
@@ -16,6 +16,9 @@ use std::collections::BTreeSet;
 
 /// The node with the members of the ensemble. It is the same for every root.
 const CONFIG: &str = "/zookeeper/config";
+
+/// The sorted names of the children of a node, and its metadata.
+type Listing = (Vec<String>, Stat);
 
 /// A server, or an ensemble of them.
 pub struct Remote {
@@ -81,38 +84,31 @@ impl Remote {
         Ok((data.map(<[u8]>::to_vec), stat))
     }
 
-    /// The names of the children of a node, sorted.
-    pub fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), Error> {
-        let reply = self.request(path, |path| Request::GetChildren2(PathWatch { path, watch }))?;
-        if watch {
-            self.record_watch(path, Kind::Child)?;
-        }
-
-        let Response::ChildrenStat(names, stat) = reply.decode()? else { mismatch() };
-        let mut names: Vec<String> = names.iter().map(str::to_owned).collect();
-        names.sort_unstable();
-        Ok((names, stat))
+    pub fn children(&self, path: &str, watch: bool) -> Result<Listing, Error> {
+        self.children_of_each(&[path], watch)?.pop().expect("each path has a result")
     }
 
-    /// Visits a node and all nodes below it. All children of a node come before their own children.
-    pub fn walk(&self, path: &str, watch: bool, mut visit: impl FnMut(&str) -> Result<(), Error>) -> Result<(), Error> {
-        self.data(path, watch)?;
-        visit(path)?;
+    fn server_paths(&self, paths: &[&str]) -> Result<Vec<String>, Error> {
+        paths.iter().map(|path| self.server_path(path)).collect()
+    }
 
-        let mut pending = vec![path.to_owned()];
-        while let Some(node) = pending.pop() {
-            let names = match self.children(&node, watch) {
-                // It was deleted in the meantime.
-                Err(error) if error.is(ErrorCode::NoNode) => continue,
-                other => other?.0,
-            };
-            let paths: Vec<String> = names.iter().map(|name| child(&node, name)).collect();
-            for path in &paths {
-                visit(path)?;
+    /// The same for several nodes, in one round trip.
+    pub(super) fn children_of_each(&self, paths: &[&str], watch: bool) -> Result<Vec<Result<Listing, Error>>, Error> {
+        let server_paths = self.server_paths(paths)?;
+        let requests = server_paths.iter().map(|path| Request::GetChildren2(PathWatch { path, watch }));
+        let replies = self.session.pipeline(&Vec::from_iter(requests.zip(paths.iter().copied())))?;
+
+        let listings = replies.into_iter().zip(paths).map(|(reply, path)| {
+            let reply = reply?;
+            if watch {
+                self.record_watch(path, Kind::Child)?;
             }
-            pending.extend(paths.into_iter().rev());
-        }
-        Ok(())
+            let Response::ChildrenStat(names, stat) = reply.decode()? else { mismatch() };
+            let mut names: Vec<String> = names.iter().map(str::to_owned).collect();
+            names.sort_unstable();
+            Ok((names, stat))
+        });
+        Ok(listings.collect())
     }
 
     /// Creates a node and returns its path. For `flags` see [`corral_proto::CreateMode::from_flags`].
@@ -192,6 +188,14 @@ impl Remote {
         let reply = self.session.request(&Request::SetAcl(request), path)?;
         let Response::Stat(stat) = reply.decode()? else { mismatch() };
         Ok(stat)
+    }
+
+    /// The same for several nodes, in one round trip. Returns the errors.
+    pub(super) fn set_acl_of_each(&self, paths: &[&str], acl: AclList<'_>, version: i32) -> Result<Vec<Error>, Error> {
+        let server_paths = self.server_paths(paths)?;
+        let requests = server_paths.iter().map(|path| Request::SetAcl(SetAclRequest { path, acl, version }));
+        let replies = self.session.pipeline(&Vec::from_iter(requests.zip(paths.iter().copied())))?;
+        Ok(replies.into_iter().filter_map(Result::err).collect())
     }
 
     /// Scheme and name of each identity of this session.

@@ -20,7 +20,7 @@ use corral_proto::SessionId;
 use corral_server::admin::usage::{Growth, ROWS, most_specific};
 use corral_table::printable_json;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -52,23 +52,20 @@ pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -
     };
     let log = options.log.as_deref().map(log_dir).transpose().map_err(map_failure)?;
     let trees = trees(options, log.as_deref(), warn).map_err(map_failure)?;
-    let [a, b] = trees.each_ref().map(collect);
-
-    let mut names: Vec<&String> = a.keys().chain(b.keys().filter(|name| !a.contains_key(*name))).collect();
-    names.sort();
 
     let mut only_a = 0_u64;
     let mut only_b = 0_u64;
     let mut changed = 0_u64;
-    for name in names {
-        let (count, kind, fields) = match (a.get(name), b.get(name)) {
+    for name in &different_names(&trees) {
+        let [a, b] = trees.each_ref().map(|tree| fields_of(tree, name));
+        let (count, kind, fields) = match (&a, &b) {
             (Some(_), None) => (&mut only_a, "onlyA", Map::new()),
             (None, Some(_)) => (&mut only_b, "onlyB", Map::new()),
             (Some(a), Some(b)) if a != b => (&mut changed, "changed", changed_fields(a, b)),
             _ => continue,
         };
         *count += 1;
-        print(out, options.json, kind, name, &fields)?;
+        print(out, options.json, kind, name.as_str(), &fields)?;
     }
     out.flush()?;
 
@@ -134,9 +131,6 @@ fn print(out: &mut dyn Write, json: bool, kind: &str, name: &str, fields: &Map<S
     Ok(())
 }
 
-/// The fields of every node by path, and of every session by id.
-type State = BTreeMap<String, Map<String, Value>>;
-
 /// Loads both snapshots and replays the log onto both, if there is one.
 fn trees(options: &Options, log: Option<&Path>, warn: &mut dyn FnMut(&str)) -> Result<[Tree; 2], Failure> {
     let mut read = |path: &Path| -> Result<Tree, Failure> {
@@ -161,19 +155,42 @@ fn trees(options: &Options, log: Option<&Path>, warn: &mut dyn FnMut(&str)) -> R
     Ok([a, b])
 }
 
-fn collect(tree: &Tree) -> State {
-    let session = |(id, timeout_ms): (&SessionId, &i32)| {
-        (format!("session {id}"), Map::from_iter([("timeoutMs".to_owned(), json!(timeout_ms))]))
-    };
-    let mut state: State = tree.sessions().iter().map(session).collect();
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Name {
+    Node(String),
+    /// As it is printed, which decides the order.
+    Session(String, SessionId),
+}
 
-    tree.walk(0, usize::MAX, |path, image| {
-        let view = serde_json::to_value(View::new(path, &image, true)).expect("a node is JSON");
-        if let Value::Object(mut fields) = view {
-            fields.remove("path");
-            state.insert(path.to_owned(), fields);
-        }
-        true
-    });
-    state
+impl Name {
+    fn as_str(&self) -> &str {
+        let (Name::Node(text) | Name::Session(text, _)) = self;
+        text
+    }
+}
+
+/// The nodes and sessions that are not the same in both trees.
+fn different_names([a, b]: &[Tree; 2]) -> BTreeSet<Name> {
+    let mut names = BTreeSet::new();
+    for (tree, other) in [(a, b), (b, a)] {
+        let sessions = tree.sessions().iter().filter(|(id, timeout_ms)| other.sessions().get(id) != Some(timeout_ms));
+        names.extend(sessions.map(|(id, _)| Name::Session(format!("session {id}"), *id)));
+
+        tree.walk(0, usize::MAX, |path, image| {
+            if other.find(path).is_none_or(|id| other.image(id) != image) {
+                names.insert(Name::Node(path.to_owned()));
+            }
+            true
+        });
+    }
+    names
+}
+
+fn fields_of(tree: &Tree, name: &Name) -> Option<Map<String, Value>> {
+    let view = match name {
+        Name::Node(path) => json!(View::new(path, &tree.image(tree.find(path)?), true)),
+        Name::Session(_, id) => json!({"timeoutMs": tree.sessions().get(id)?}),
+    };
+    let Value::Object(fields) = view else { unreachable!("both are objects") };
+    Some(fields)
 }

@@ -46,7 +46,7 @@ pub fn file(path: &Path) -> Result<PathBuf, Failure> {
         Ok(()) if magic.starts_with(APACHE) => {
             Err(usage_error("this is an Apache ZooKeeper snapshot; convert it with `corral-tool import`"))
         }
-        Ok(()) if &magic == b"CORRALSN" => Ok(path.to_owned()),
+        Ok(()) if &magic == snapshot::format::MAGIC => Ok(path.to_owned()),
         _ => Err(usage_error("this is not a Corral snapshot")),
     }
 }

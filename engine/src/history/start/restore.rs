@@ -14,9 +14,9 @@ use crate::error::{Corruption, StorageError};
 use crate::snapshot::reader::{self, ReadProgress};
 use crate::tree::Tree;
 use crate::tree::replay::{Planner, Replayer, TxnBatch};
-use crate::txnlog::{Recovered, recover_after};
-use corral_proto::{TxnHeader, Zxid};
-use crossbeam::channel::{Sender, bounded};
+use crate::txnlog::{LogRecord, Recovered, recover_after};
+use corral_proto::{TxnEntry, TxnHeader, Zxid};
+use crossbeam::channel::bounded;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
@@ -134,7 +134,7 @@ const PREFAULTED_BATCHES_MIN: usize = 64;
 /// The newest applied transactions, encoded.
 type Newest = Vec<(Zxid, Vec<u8>)>;
 
-/// Replays the log onto the tree of the base snapshot. Another thread reads, checks and prepares the log meanwhile.
+/// Replays the log onto the tree of the base snapshot.
 fn replay(
     selection: &Selection,
     log: &Path,
@@ -142,56 +142,72 @@ fn replay(
     later: &mut LaterDigests,
     mut progress: impl FnMut(u64),
 ) -> Result<(Continuation, Newest), StorageError> {
+    let mut replayed = 0;
+    let mut newest = VecDeque::new();
+    let keep = |batch: TxnBatch| {
+        replayed += batch.len() as u64;
+        progress(replayed);
+        newest.push_back(batch);
+        evict_old_batches(&mut newest);
+    };
+    let read = |each: EachRecord<'_>| selection.read_log(Some(log), each);
+    let continuation = replay_batches(tree, log, read, |entry, tree| later.observe(entry, tree), keep)??;
+
+    assert_eq!(replayed, continuation.log.records, "each transaction after the snapshot is applied once");
+    let with_zxid = |record: &[u8]| (TxnHeader::peek(record).expect("it was decoded").zxid, record.to_vec());
+    Ok((continuation, newest.iter().flat_map(TxnBatch::records).map(with_zxid).collect()))
+}
+
+pub type EachRecord<'a> = &'a mut dyn FnMut(LogRecord<'_>);
+
+/// Applies the transactions that `read` passes on, as a start does. Returns the result of `read`, which runs on another
+/// thread. `log` is only for errors.
+pub fn replay_onto<R: Send>(
+    tree: &mut Tree,
+    log: &Path,
+    read: impl FnOnce(EachRecord<'_>) -> R + Send,
+) -> Result<R, StorageError> {
+    replay_batches(tree, log, read, |_, _| (), drop)
+}
+
+/// Another thread reads, checks and prepares the transactions, while this one applies them.
+fn replay_batches<R: Send>(
+    tree: &mut Tree,
+    log: &Path,
+    read: impl FnOnce(EachRecord<'_>) -> R + Send,
+    mut after_txn: impl FnMut(&TxnEntry<'_>, &Tree),
+    mut after_batch: impl FnMut(TxnBatch),
+) -> Result<R, StorageError> {
+    let (sender, batches) = bounded(READ_AHEAD_BATCHES);
+    let mut planner = Planner::new(tree);
+    let prepare = move || {
+        let mut batch = TxnBatch::default();
+        let result = read(&mut |record| {
+            planner.push(&mut batch, &record.entry, record.bytes);
+            if batch.bytes() >= BATCH_BYTES {
+                let _ = sender.send(std::mem::take(&mut batch));
+            }
+        });
+        let _ = sender.send(batch);
+        result
+    };
+
     std::thread::scope(|scope| {
-        let (sender, batches) = bounded(READ_AHEAD_BATCHES);
-        let planner = Planner::new(tree);
-        let reader = std::thread::Builder::new()
-            .name("replay".to_owned())
-            .spawn_scoped(scope, move || read_batches(selection, log, planner, &sender))
-            .map_err(StorageError::io("start the reader thread for", log))?;
+        let reader = std::thread::Builder::new().name("replay".to_owned()).spawn_scoped(scope, prepare);
+        let reader = reader.map_err(StorageError::io("start the reader thread for", log))?;
 
         let mut replayer = Replayer::default();
-        let mut replayed = 0;
-        let mut newest = VecDeque::new();
         let mut apply = |batch: TxnBatch| {
-            replayer.apply(tree, &batch, |entry, tree| later.observe(entry, tree));
-            replayed += batch.len() as u64;
-            progress(replayed);
-
-            newest.push_back(batch);
-            evict_old_batches(&mut newest);
+            replayer.apply(tree, &batch, &mut after_txn);
+            after_batch(batch);
         };
-
         let mut batches = batches.into_iter().peekable();
         batches.by_ref().take(PREFAULTED_BATCHES_MIN).for_each(&mut apply);
         if batches.peek().is_some() {
             with_prefaulting(|| batches.for_each(apply));
         }
-
-        let continuation = reader.join().expect("the reader thread does not panic")?;
-        assert_eq!(replayed, continuation.log.records, "each transaction after the snapshot is applied once");
-        let with_zxid = |record: &[u8]| (TxnHeader::peek(record).expect("it was decoded").zxid, record.to_vec());
-        Ok((continuation, newest.iter().flat_map(TxnBatch::records).map(with_zxid).collect()))
+        Ok(reader.join().expect("the reader thread does not panic"))
     })
-}
-
-/// Reads the log after the base snapshot, and sends its transactions in batches.
-fn read_batches(
-    selection: &Selection,
-    log: &Path,
-    mut planner: Planner,
-    sender: &Sender<TxnBatch>,
-) -> Result<Continuation, StorageError> {
-    let mut batch = TxnBatch::default();
-    let result = selection.read_log(Some(log), |record| {
-        planner.push(&mut batch, &record.entry, record.bytes);
-        if batch.bytes() >= BATCH_BYTES {
-            let _ = sender.send(std::mem::take(&mut batch));
-        }
-    });
-
-    let _ = sender.send(batch);
-    result
 }
 
 /// Drops the oldest batches as far as [`NEWEST`] allows, or [`NEWEST_BYTES`] requires.
@@ -206,13 +222,11 @@ fn evict_old_batches(batches: &mut VecDeque<TxnBatch>) {
     }
 }
 
-/// Finds the end of a snapshot's fuzzy range by replaying the whole log over it.
-pub fn derive_fuzzy_end(snapshot: &Path, log: &Path) -> Result<Zxid, StorageError> {
-    let (mut tree, _) = reader::load(snapshot, 0, |_| ())?;
+/// Finds the end of a snapshot's fuzzy range by replaying the whole log over its tree.
+pub fn derive_fuzzy_end(mut tree: Tree, log: &Path) -> Result<Zxid, StorageError> {
     let newest = tree.newest_write();
-    recover_after(log, tree.last_applied(), |record| {
-        tree.apply(&record.entry, None);
-    })?;
+    let start = tree.last_applied();
+    replay_onto(&mut tree, log, |each| recover_after(log, start, each))??;
 
     // A snapshot that an early release has imported without its log may have later zxids than any log reaches.
     Ok(if newest > tree.last_applied() { tree.exact_from() } else { newest.max(tree.exact_from()) })

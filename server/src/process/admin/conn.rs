@@ -6,7 +6,7 @@
 //! **Not here**: HTTP messages ([`crate::admin::http`]), the pages ([`crate::admin::pages`]), how a snapshot is made
 //! (`downloads`), how connections are closed for an operator (`shedding`).
 
-use super::downloads::{Download, DownloadError, Downloads, FinishedSnapshot};
+use super::downloads::{Contents, Download, DownloadError, Downloads, FinishedSnapshot};
 use super::intervention::{self, Order};
 use crate::admin::authorization::{Policy, Sender};
 use crate::admin::http::{Framing, Method, Request, Response};
@@ -25,7 +25,6 @@ use corral_net::WakeUp;
 use corral_net::tls::{Certificate, PortKind, Stream, begins_tls};
 use mio::net::TcpStream;
 use socket2::SockRef;
-use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, Shutdown};
 use std::sync::Arc;
@@ -97,7 +96,7 @@ enum JobOutput {
 
 /// A snapshot that is being sent.
 struct FileBody {
-    file: File,
+    file: Box<Contents>,
     /// There is no other snapshot until this one is sent.
     _permit: Arc<()>,
 }
@@ -559,7 +558,7 @@ fn send_download(
         Ok(FinishedSnapshot { zxid, bytes, file }) => {
             let response = Protected::snapshot(zxid, bytes, file.is_some());
             let rest = match file {
-                Some(file) if !is_head => Some(Rest::File(FileBody { file, _permit: permit.clone() })),
+                Some(file) if !is_head => Some(Rest::File(FileBody { file: Box::new(file), _permit: permit.clone() })),
                 _ => None,
             };
             return Some(State::Sending(encoded(response, is_head, config), 0, rest));

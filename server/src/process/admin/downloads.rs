@@ -22,6 +22,7 @@ use corral_machine::requests::identity::Identities;
 use corral_machine::streaming::SnapshotEncoder;
 use corral_proto::Zxid;
 use crossbeam::channel::{Receiver, bounded};
+use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::ops::ControlFlow::Break;
@@ -55,8 +56,10 @@ pub(crate) struct FinishedSnapshot {
     pub(crate) zxid: Zxid,
     pub(crate) bytes: u64,
     /// The contents, if they are to be sent.
-    pub(crate) file: Option<File>,
+    pub(crate) file: Option<Contents>,
 }
+
+pub(crate) type Contents = FrameDecoder<File>;
 
 pub(crate) enum DownloadError {
     NotServing,
@@ -162,7 +165,7 @@ impl Job<'_> {
     fn exact(&self, served: ServingPeriod, recipient: &Identities) -> Result<FinishedSnapshot, DownloadError> {
         let shared = self.shared;
         let dir = &shared.info().snapshot_dir;
-        let mut image = PacedFile::create(dir, shared.config.snapshots.rate_limit)?;
+        let mut image = TemporaryFile::create(dir, shared.config.snapshots.rate_limit)?;
 
         let mut bytes = Vec::new();
         let (start, mut walk) = {
@@ -197,13 +200,15 @@ impl Job<'_> {
         let bytes_max = shared.exchange.memory.shares().scaled(CHANGES_MAX);
         let changes = changes(&shared.info().segment_dir, start, end, bytes_max)?;
 
-        let mut out = PacedFile::create(dir, shared.config.snapshots.rate_limit)?;
-        image.file.rewind().map_err(|error| write_error(dir, &error))?;
+        let image = image.finish().map_err(|error| write_error(dir, &error))?;
+        let mut out = TemporaryFile::create(dir, shared.config.snapshots.rate_limit)?;
         // A node may have been protected since the request was authorized.
         let is_readable = |acl: &[u8]| may_read(&shared.config.access, recipient, acl);
-        write_exact(&mut image.file, Walk { start, end, digest }, &changes, is_readable, &mut out)?;
-        out.file.rewind().map_err(|error| write_error(dir, &error))?;
-        Ok(FinishedSnapshot { zxid: end, bytes: out.pace.bytes(), file: Some(out.file) })
+        write_exact(|| contents(&image), Walk { start, end, digest }, &changes, is_readable, &mut out)?;
+
+        let bytes = out.bytes;
+        let file = out.finish().and_then(|file| contents(&file)).map_err(|error| write_error(dir, &error))?;
+        Ok(FinishedSnapshot { zxid: end, bytes, file: Some(file) })
     }
 
     /// Lets the server take one of its own snapshots, unless the newest one has everything.
@@ -271,29 +276,61 @@ fn write_error(dir: &Path, error: &io::Error) -> DownloadError {
     DownloadError::Error(format!("cannot write a snapshot in {}: {error}", dir.display()))
 }
 
-/// A file without a name that is written slowly, so that clients' writes to the same disk are not held up.
-struct PacedFile {
-    file: File,
-    pace: Pace,
+/// A file without a name that is written slowly, so that clients' writes to the same disk are not held up. It is
+/// compressed, because that pace sets the duration.
+struct TemporaryFile {
+    file: FrameEncoder<PacedFile>,
+    /// Before compression.
+    bytes: u64,
     yielder: Yielder,
 }
 
-impl PacedFile {
-    fn create(dir: &Path, limit: u64) -> Result<PacedFile, DownloadError> {
+impl TemporaryFile {
+    fn create(dir: &Path, limit: u64) -> Result<TemporaryFile, DownloadError> {
         // If the server is killed before it removes the name, the next start does.
         let path = dir.join("download.new");
         let created = File::options().read(true).write(true).create(true).truncate(true).open(&path);
         let file = created.map_err(|error| write_error(dir, &error))?;
         std::fs::remove_file(&path).map_err(|error| write_error(dir, &error))?;
-        Ok(PacedFile { file, pace: Pace::new(limit), yielder: Yielder::default() })
+
+        let format = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Linked);
+        let file = FrameEncoder::with_frame_info(format, PacedFile { file, pace: Pace::new(limit) });
+        Ok(TemporaryFile { file, bytes: 0, yielder: Yielder::default() })
     }
+
+    fn finish(self) -> io::Result<File> {
+        Ok(self.file.finish()?.file)
+    }
+}
+
+/// Reads a finished [`TemporaryFile`] from its beginning.
+fn contents(mut file: &File) -> io::Result<Contents> {
+    file.rewind()?;
+    Ok(FrameDecoder::new(file.try_clone()?))
+}
+
+impl Write for TemporaryFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let len = self.file.write(bytes)?;
+        self.bytes += len as u64;
+        self.yielder.yield_if_due();
+        Ok(len)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+struct PacedFile {
+    file: File,
+    pace: Pace,
 }
 
 impl Write for PacedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let len = self.file.write(bytes)?;
         self.pace.after(len as u64);
-        self.yielder.yield_if_due();
         Ok(len)
     }
 

@@ -12,6 +12,7 @@ use crate::backup::restore_point::{RestorePoint, Target, apply_log, check_tree, 
 use crate::backup::verifier::Verifier;
 use crate::failure::Failure;
 use corral_engine::Tree;
+use corral_engine::txnlog::LogRecord;
 use corral_proto::{TxnEntry, Zxid};
 use std::path::{Path, PathBuf};
 
@@ -94,10 +95,7 @@ impl History for Backup<'_> {
 
     fn state_at(&mut self, target: Target, warn: &mut dyn FnMut(&str)) -> Result<State, Failure> {
         let RestorePoint { base, mut tree, replay, upto, .. } = find(self.dir, target, self.verifier, warn)?;
-        let time = apply_log(&base, replay, tree.last_applied(), upto, |entry| {
-            tree.apply(entry, None);
-            Ok(())
-        })?;
+        let time = apply_log(&base, replay, &mut tree, upto, None)?;
         check_tree(&tree, &base, self.verifier, warn)?;
 
         self.used = Some(base.dir);
@@ -123,7 +121,8 @@ impl History for Backup<'_> {
 fn search(base: &Base, top: &str, progress: &mut dyn FnMut(&str)) -> Result<Deletions, Failure> {
     let start = base.start()?;
     let mut finder = Finder::new(top, start);
-    Replay::IntactPrefix.run(base, start, searcher(&mut finder, progress))?;
+    let mut search = searcher(&mut finder, progress);
+    Replay::IntactPrefix.run(base, start, move |record| search(&record.entry))?;
     Ok(finder.finish())
 }
 
@@ -133,7 +132,8 @@ fn read_base(base: &Base, point: Zxid, sequel: &mut Sequel<'_>) -> Result<(), Fa
         sequel.add_snapshot(&snapshot)?;
     }
 
-    let add =
-        |entry: &TxnEntry<'_>| if entry.header.zxid <= point { sequel.add_earlier(entry) } else { sequel.add(entry) };
+    let add = |LogRecord { entry, .. }: LogRecord<'_>| {
+        if entry.header.zxid <= point { sequel.add_earlier(&entry) } else { sequel.add(&entry) }
+    };
     Replay::IntactPrefix.run(base, base.start()?, add).map(drop)
 }

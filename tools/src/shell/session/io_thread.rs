@@ -107,8 +107,8 @@ impl IoThread {
         }
         let connection = connection.filter(Connection::is_ready);
 
-        if state.pending.take().is_some() {
-            state.reply = Some(Err(error.to_string()));
+        while state.pending.pop_front().is_some() {
+            state.replies.push(Err(error.to_string()));
         }
         if let ClientError::SessionExpired { .. } = error {
             state.status = Status::Closed;
@@ -148,7 +148,7 @@ impl IoThread {
             let shared = Arc::clone(&self.shared);
             let mut state = shared.state.lock();
             // The last request tells the server to end the session.
-            if state.status == Status::Closed && state.pending.is_none() {
+            if state.status == Status::Closed && state.pending.is_empty() {
                 return ClientError::Closed { address };
             }
 
@@ -185,7 +185,7 @@ impl IoThread {
 
     /// Reads once from the socket.
     fn receive(&mut self, state: &mut State, scratch: &mut [u8]) -> Result<usize, ClientError> {
-        let State { status, connection: Some(connection), pending, reply, watches, credentials, rounds, .. } = state
+        let State { status, connection: Some(connection), pending, replies, watches, credentials, rounds, .. } = state
         else {
             unreachable!("only this thread takes the connection away");
         };
@@ -197,9 +197,8 @@ impl IoThread {
                     let path = without_root(&self.target.root, event.path).to_owned();
                     self.emit(Event::Watch { kind: format!("{:?}", event.kind), path, zxid: header.zxid.0 });
                 }
-            } else if *pending == Some(header.xid) {
-                *pending = None;
-                *reply = Some(Ok((header.error, body.to_vec())));
+            } else if pending.pop_front_if(|xid| *xid == header.xid).is_some() {
+                replies.push(Ok((header.error, body.to_vec())));
             } else if header.error == ErrorCode::AuthFailed.code() {
                 // The server accepted these credentials before. It closes this connection, and would close the next.
                 credentials.clear();

@@ -1,7 +1,7 @@
 //! A session that outlives its connections. When one is lost, the session continues on the next host, with the same
 //! credentials and watches.
 //!
-//! One request is in flight at a time, and its caller waits for the reply. The caller only queues the request. A
+//! One caller at a time has requests in flight, and waits for their replies. It only queues the requests. A
 //! thread (`io_thread`) does all work with the socket.
 //!
 //! **Invariants**: a caller that waits gets a reply or an error, also when the connection is lost. The status is
@@ -28,6 +28,7 @@ use event::Event;
 use io_thread::IoThread;
 use mio::{Poll, Waker};
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use std::collections::VecDeque;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -114,10 +115,10 @@ struct Shared {
 struct State {
     status: Status,
     connection: Option<Connection>,
-    /// The request whose caller waits.
-    pending: Option<Xid>,
-    /// Its reply, as error code and body, or why there will be none.
-    reply: Option<Result<(i32, Vec<u8>), String>>,
+    /// The requests whose caller waits, in order.
+    pending: VecDeque<Xid>,
+    /// The replies to those before them, as error code and body, or why there will be none.
+    replies: Vec<Result<(i32, Vec<u8>), String>>,
     watches: Watches,
     credentials: Vec<(String, Vec<u8>)>,
     /// How often all hosts were tried in vain.
@@ -134,8 +135,8 @@ impl LiveSession {
         let state = State {
             status: Status::Connecting,
             connection: None,
-            pending: None,
-            reply: None,
+            pending: VecDeque::new(),
+            replies: Vec::new(),
             watches: Watches::default(),
             credentials: Vec::new(),
             rounds: 0,
@@ -181,20 +182,21 @@ impl LiveSession {
 
     /// Sends a request, after waiting for a connection if necessary, and waits for the reply. `path` is for the error.
     pub fn request(&self, request: &Request<'_>, path: &str) -> Result<Reply, Error> {
-        let mut state = self.connected(None)?;
-        self.send(&mut state, request);
-        let reply = loop {
-            match state.reply.take() {
-                Some(reply) => break reply,
-                None => self.shared.changed.wait(&mut state),
-            }
-        };
+        self.pipeline(&[(*request, path)])?.pop().expect("each request has a result")
+    }
 
-        match reply {
+    /// The same for several requests, which are in flight together. Returns a result for each.
+    pub fn pipeline(&self, requests: &[(Request<'_>, &str)]) -> Result<Vec<Result<Reply, Error>>, Error> {
+        let mut state = self.connected(None)?;
+        self.send(&mut state, requests.iter().map(|(request, _)| request));
+        self.shared.changed.wait_while(&mut state, |state| !state.pending.is_empty());
+
+        let results = state.replies.drain(..).zip(requests).map(|(reply, (request, path))| match reply {
             Ok((0, body)) => Ok(Reply { op: request.op(), body }),
-            Ok((code, _)) => Err(Error::Refused { code, path: path.to_owned() }),
+            Ok((code, _)) => Err(Error::Refused { code, path: (*path).to_owned() }),
             Err(why) => Err(Error::Unavailable(format!("{why}; the server may have carried out the request"))),
-        }
+        });
+        Ok(results.collect())
     }
 
     /// Proves an identity to the server, now and on later connections.
@@ -211,24 +213,19 @@ impl LiveSession {
         state.status = Status::Closed;
 
         if was_connected {
-            self.send(&mut state, &Request::CloseSession);
-            let deadline = Instant::now() + CLOSE_TIMEOUT;
-            while state.pending.is_some() {
-                if self.shared.changed.wait_until(&mut state, deadline).timed_out() {
-                    break;
-                }
-            }
-            state.pending = None;
+            self.send(&mut state, [&Request::CloseSession]);
+            self.shared.changed.wait_while_for(&mut state, |state| !state.pending.is_empty(), CLOSE_TIMEOUT);
+            state.pending.clear();
         }
 
         drop(state);
         self.wake();
     }
 
-    fn send(&self, state: &mut State, request: &Request<'_>) {
+    fn send<'a>(&self, state: &mut State, requests: impl IntoIterator<Item = &'a Request<'a>>) {
         let connection = state.connection.as_mut().expect("a connected session has a connection");
-        state.pending = Some(connection.send(request));
-        state.reply = None;
+        state.pending = requests.into_iter().map(|request| connection.send(request)).collect();
+        state.replies.clear();
         self.wake();
     }
 

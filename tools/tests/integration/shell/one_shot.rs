@@ -2,11 +2,13 @@
 
 use crate::common;
 use corral_server::process::embedded::EmbeddedOptions;
+use corral_testkit::client::metric;
 use corral_testkit::output::{Run, run};
 use corral_testkit::shell::Shell;
 use corral_testkit::{free_address, temp_dir};
 use serde_json::{Value, json};
-use std::process::Command;
+use std::io::Read;
+use std::process::{Command, Stdio};
 
 fn with_server(test: impl FnOnce(&str)) {
     let dir = temp_dir();
@@ -97,10 +99,46 @@ fn deleteall_deletes_a_tree_with_long_paths() {
         for number in 0..20 {
             on(server, &["create", &format!("{parent}/{number}")]);
         }
-        // The last children that are visited are presumed to be leaves.
         on(server, &["create", &format!("{parent}/0/below")]);
         on(server, &["deleteall", "/top"]);
         assert_eq!(on(server, &["ls", "/"]), "[zookeeper]\n");
+    });
+}
+
+#[test]
+fn a_walk_keeps_its_order_and_lists_nodes_that_it_has_made_readable() {
+    with_server(|server| {
+        let in_order = ["/t", "/t/a", "/t/b", "/t/a/x", "/t/a/y", "/t/a/x/1", "/t/b/x", "/t/b/x/1"];
+        for path in in_order {
+            on(server, &["create", path]);
+        }
+        on(server, &["setAcl", "/t/b/x", "world:anyone:a"]);
+        let Run { out, err, .. } = run(&mut command(&["-server", server, "ls", "-R", "/t"]));
+        assert!(out.lines().eq(in_order[..7].iter().copied()) && err.contains("/t/b/x"), "{out}{err}");
+
+        on(server, &["setAcl", "-R", "/t", "world:anyone:ra"]);
+        assert!(on(server, &["ls", "-R", "/t"]).lines().eq(in_order));
+        assert_eq!(on(server, &["getAcl", "/t/b/x/1"]), on(server, &["getAcl", "/t"]));
+    });
+}
+
+/// Regression: each deleted node was asked for again with hundreds of others.
+#[test]
+fn a_walk_asks_once_for_each_node_that_is_deleted_meanwhile() {
+    with_server(|server| {
+        on(server, &["create", "/q"]);
+        for number in 0..40 {
+            on(server, &["create", &format!("/q/{number}{}", "n".repeat(10_000))]);
+        }
+        // It blocks on its output after it has listed `/q`.
+        let mut walk = command(&["-server", server, "ls", "-R", "/q"]).stdout(Stdio::piped()).spawn().unwrap();
+        walk.stdout.as_mut().unwrap().read_exact(&mut [0; 100]).unwrap();
+        on(server, &["deleteall", "/q"]);
+
+        let requests = || metric(server.parse().unwrap(), "zk_packets_received");
+        let before = requests();
+        assert!(walk.wait_with_output().unwrap().status.success());
+        assert!(requests() - before < 50.0, "{}", requests() - before);
     });
 }
 
