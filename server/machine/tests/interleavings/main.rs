@@ -27,7 +27,7 @@ use client::Operation::{Get, GetAll, Ping, Set, SetAll, Sync, Watch};
 use corral_machine::mutation::Mutation::{self, *};
 // `event_loop` uses these modules by their paths in the library.
 use corral_machine::{
-    budget, clients, coverage, memory, mutation, options, replica, requests, stages, status, streaming,
+    budget, clients, coverage, memory, mutation, options, replica, requests, stages, status, streaming, tree_transfer,
 };
 use libtest_mimic::{Arguments, Failed, Trial};
 use loom::sync::atomic::AtomicBool;
