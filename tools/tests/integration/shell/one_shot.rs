@@ -2,10 +2,9 @@
 
 use crate::common;
 use corral_server::process::embedded::EmbeddedOptions;
-use corral_testkit::client::metric;
 use corral_testkit::output::{Run, run};
 use corral_testkit::shell::Shell;
-use corral_testkit::{free_address, temp_dir};
+use corral_testkit::{free_address, metric, temp_dir};
 use serde_json::{Value, json};
 use std::io::Read;
 use std::process::{Command, Stdio};
