@@ -5,7 +5,7 @@
 //! tree by itself ([`TopDownWalk`]). The footer names the end of that range.
 //!
 //! **Invariants**: a snapshot counts only when all checksums and its footer are verified. A block has at most one node
-//! beyond [`BLOCK_BYTES`], and no further one is taken while those in flight exceed [`BYTES_IN_FLIGHT`].
+//! beyond `BLOCK_BYTES`, and no further one is taken while those in flight exceed `BYTES_IN_FLIGHT`.
 //!
 //! **Not here**: the learner's file ([`super::received`]); links, and ZooKeeper's format (the server).
 

@@ -9,6 +9,7 @@
 //! - [`options`], [`budget`], [`memory`]: the settings, the bounds of queues, and the division of the memory limit;
 //! - [`stages`], [`traffic`]: the timing of writes, and the attribution of requests to clients and paths;
 //! - [`streaming`]: the snapshots and log ranges that a leader sends to a learner;
+//! - [`tree_transfer`]: the choice between the two formats of such a snapshot;
 //! - [`requests`]: the processing of one request: validation, access control, sessions, transactions, replies;
 //! - [`clients`]: client connections, the order of their requests, and their watches;
 //! - [`replica`]: one member of the ensemble: it votes, orders, logs, applies and replies;

@@ -98,6 +98,7 @@ pub(crate) const LAYERS: [(&str, &str, &[&str]); 8] = [
             "stages",
             "traffic",
             "streaming",
+            "tree_transfer",
             "requests",
             "clients",
             "replica",
