@@ -47,6 +47,8 @@ fn resuming(source: &Path, target: &Site, options: &str) -> String {
 fn assert_finished(run: Run, target: &mut Site) {
     let finished = run.expect_success();
     assert!(finished.contains("The restore advances 1 counter"), "{finished}");
+    // The client sends no pings, and the restores may have outlasted its session.
+    target.client = connect(&[target.server.address]);
     assert_eq!(children(&mut target.client, "/queue").unwrap(), ["n-0000099999"]);
     assert!((MADE..MADE + 10_000).contains(&target.push("/queue")));
 }
