@@ -44,6 +44,12 @@ impl Claim {
         other.lineage.lacks_commits_of(&self.credentials.lineage, committed.unwrap_or_default())
     }
 
+    /// Returns true if a later epoch of this history has begun without the transaction of `floor`. A follower gets the
+    /// lineage of its epoch only after it has adopted that epoch, so the end of its log counts, too.
+    fn has_gone_on_without(&self, (epoch, committed): History) -> bool {
+        self.credentials.lineage.skips(committed) || self.history.0 > epoch && self.history.1 < committed
+    }
+
     /// A recovery takes the latest history of the survivors, whatever the others have.
     fn has_commits_to_defend(&self, me: ServerId, voters: &Ensemble) -> bool {
         self.history.0 > 0
@@ -62,7 +68,7 @@ impl Context<'_> {
     fn is_below_floor(&self, id: ServerId, claim: &Claim) -> bool {
         let floor = self.floor(id);
         claim.history < floor
-            && !self.own.credentials.lineage.skips(floor.1)
+            && !self.own.has_gone_on_without(floor)
             && !mutation::is_on(Mutation::RolledBackMembersCount)
     }
 
@@ -166,5 +172,23 @@ impl Fencing {
         }
         let voters = context.membership.ensemble();
         voters.is_quorum(|id| !self.is_connected_with(context, &admitted, id, |claim| is_intact(id, claim)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corral_proto::Zxid;
+
+    /// Regression: such a leader truncated an intact voter after a power cut, and then took it for an old disk.
+    #[test]
+    fn a_later_epoch_voids_a_floor_before_the_lineage_records_it() {
+        let floor = (6, Zxid::new(6, 9));
+        for (epoch, last, expected) in [(7, 8, true), (7, 9, false), (6, 8, false)] {
+            let credentials = Credentials::new(1, None);
+            let history = (epoch, Zxid::new(6, last));
+            let claim = Claim { credentials, history, is_declared_new: false, floors: None, waives_floor: false };
+            assert_eq!(claim.has_gone_on_without(floor), expected, "{history:?}");
+        }
     }
 }

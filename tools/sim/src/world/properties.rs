@@ -83,7 +83,11 @@ impl World {
         let member = &self.members[index];
         for ClosedLink { by, learner } in closed {
             let learner = &self.members[learner];
-            assert!(by == Side::Called, "backpressure: without a fault, server {} leaves its leader", member.id);
+            // A learner also closes the connection of an earlier attempt that completes late.
+            if by == Side::Dialer {
+                assert!(member.serves(), "backpressure: without a fault, server {} leaves its leader", member.id);
+                continue;
+            }
             if !has_led && !member.serves() {
                 continue;
             }
