@@ -182,27 +182,35 @@ thread_local! {
     static PREFAULTED: RefCell<Option<Receiver<HugePage<u8>>>> = const { RefCell::new(None) };
 }
 
-/// Runs `build` while another thread faults in its next few huge chunks. The kernel clears each new page, which would
-/// take a quarter of the time of a thread that builds a tree.
-#[expect(clippy::disallowed_methods, reason = "the thread only supplies memory, and decides nothing")]
-pub(crate) fn with_prefaulting<R>(build: impl FnOnce() -> R) -> R {
-    let (supply, pages) = bounded(4);
-    let prefault = move || {
-        loop {
-            let page = HugePage::<u8>::map();
-            for at in (0..BYTES).step_by(PAGE_BYTES_MIN) {
-                // SAFETY: the offset is inside the mapping, to which nothing else refers.
-                unsafe { page.memory.add(at).write_volatile(0) };
-            }
-            if supply.send(page).is_err() {
-                return;
-            }
-        }
-    };
-    // Without the thread, chunks are mapped as usual.
-    let _ = std::thread::Builder::new().name("prefault".to_owned()).spawn(prefault);
+/// A thread that faults in the next few huge chunks, until this is dropped. The kernel clears each new page, which
+/// would take a quarter of the time of a thread that builds a tree.
+pub(crate) struct Prefaulter(Receiver<HugePage<u8>>);
 
-    let outer = PREFAULTED.replace(Some(pages));
+impl Prefaulter {
+    #[expect(clippy::disallowed_methods, reason = "the thread only supplies memory, and decides nothing")]
+    pub(crate) fn start() -> Prefaulter {
+        let (supply, pages) = bounded(4);
+        let prefault = move || {
+            loop {
+                let page = HugePage::<u8>::map();
+                for at in (0..BYTES).step_by(PAGE_BYTES_MIN) {
+                    // SAFETY: the offset is inside the mapping, to which nothing else refers.
+                    unsafe { page.memory.add(at).write_volatile(0) };
+                }
+                if supply.send(page).is_err() {
+                    return;
+                }
+            }
+        };
+        // Without the thread, chunks are mapped as usual.
+        let _ = std::thread::Builder::new().name("prefault".to_owned()).spawn(prefault);
+        Prefaulter(pages)
+    }
+}
+
+/// Runs `build`, whose huge chunks come from the `prefaulter` if there is one.
+pub(crate) fn with_prefaulting<R>(prefaulter: Option<&Prefaulter>, build: impl FnOnce() -> R) -> R {
+    let outer = PREFAULTED.replace(prefaulter.map(|prefaulter| prefaulter.0.clone()));
     let built = build();
     PREFAULTED.set(outer);
     built

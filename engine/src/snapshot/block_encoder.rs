@@ -2,7 +2,7 @@
 //! chains their checksums in order.
 //!
 //! **Invariants**: the bytes do not depend on the threads. Each thread has one block, and one more waits; a block above
-//! [`REUSED_BYTES_MAX`] has no company. Everything has been passed on once the footer has been pushed.
+//! [`REUSED_BYTES_MAX`] is compressed alone. Everything has been passed on once the footer has been pushed.
 //!
 //! **Not here**: the payloads (`records`), and where the bytes go.
 
@@ -34,11 +34,6 @@ fn compress((compressor, yielder): &mut (Compressor, Yielder), (block, how): (Ra
     (block, stored)
 }
 
-/// zstd takes twice as long as the walk of small nodes. More threads help with large values, if cores are to spare.
-fn threads() -> usize {
-    std::thread::available_parallelism().map_or(0, |cores| cores.get() / 4).clamp(2, 4)
-}
-
 pub(super) struct BlockEncoder {
     /// Only for errors.
     path: PathBuf,
@@ -50,6 +45,8 @@ pub(super) struct BlockEncoder {
     own: (Compressor, Yielder),
     /// They start when the snapshot has turned out to be large.
     workers: Option<Workers<(RawBlock, Compression), Compressed>>,
+    /// The cores that are left beside one for the caller and one for the commit path.
+    spare_cores: usize,
     in_flight: VecDeque<Pending<Compressed>>,
     spare: Vec<u8>,
 }
@@ -65,6 +62,7 @@ impl BlockEncoder {
             raw_bytes: 0,
             own: Default::default(),
             workers: None,
+            spare_cores: 0,
             in_flight: VecDeque::new(),
             spare: Vec::new(),
         }
@@ -79,13 +77,16 @@ impl BlockEncoder {
         Ok(())
     }
 
-    /// Takes the next block, and passes on earlier ones. It waits while all threads are busy.
+    /// Takes the next block, and passes on earlier ones. It waits while all threads or all spare cores are busy.
     pub(super) fn push(&mut self, block: RawBlock, sink: Sink<'_>) -> Result<(), StorageError> {
         self.raw_bytes += block.payload.len() as u64;
         let is_worth_threads =
             self.raw_bytes >= Thresholds::PRODUCTION.threaded_bytes_min && block.kind != Kind::Footer;
         if self.workers.is_none() && is_worth_threads && self.compression == Compression::Zstd {
-            let workers = Workers::start("compress", threads(), compress);
+            let cores = std::thread::available_parallelism().map_or(0, usize::from);
+            self.spare_cores = cores.saturating_sub(2);
+            // zstd takes twice as long as the walk of small nodes. More threads help with large values.
+            let workers = Workers::start("compress", (cores / 4).clamp(2, 4), compress);
             self.workers = Some(workers.map_err(StorageError::io("start the threads for", &self.path))?);
         }
 
@@ -95,6 +96,9 @@ impl BlockEncoder {
         };
         let kept = if block.kind == Kind::Footer || block.payload.len() > REUSED_BYTES_MAX { 0 } else { workers.count };
         self.in_flight.push_back(workers.submit((block, self.compression)));
+        if let Some(excess) = self.in_flight.iter().rev().nth(self.spare_cores) {
+            excess.settle();
+        }
         while self.in_flight.len() > kept
             && let Some(oldest) = self.in_flight.pop_front()
         {

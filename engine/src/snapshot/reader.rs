@@ -7,7 +7,7 @@
 use super::blocks::{Block, Blocks, REUSED_BYTES_MAX, SnapshotFile, corrupt};
 use super::format::{Footer, Header, Kind, NodeRecord, RecordError, decode_record};
 use super::fuzzy_range;
-use crate::chunk::with_prefaulting;
+use crate::chunk::{Prefaulter, with_prefaulting};
 use crate::disk::thresholds::Thresholds;
 use crate::error::StorageError;
 use crate::tree::Tree;
@@ -273,11 +273,7 @@ pub(crate) fn load_with(
             Ok(())
         })
     };
-    if size >= PREFAULTED_BYTES_MIN {
-        with_prefaulting(build)?
-    } else {
-        build()?
-    }
+    with_prefaulting((size >= PREFAULTED_BYTES_MIN).then(Prefaulter::start).as_ref(), build)?;
 
     let summary = contents.summary(source)?;
     let Footer { start, end, digest, .. } = summary.footer;

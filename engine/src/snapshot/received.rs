@@ -194,7 +194,7 @@ pub struct ReceivedSnapshot {
     records: Records,
     /// The footer of the leader's blocks, once they are complete.
     footer: Option<Footer>,
-    queued_bytes: usize,
+    pushed_bytes: usize,
 }
 
 impl ReceivedSnapshot {
@@ -213,7 +213,7 @@ impl ReceivedSnapshot {
             writer: Arc::new(writer),
             is_in_background: false,
             footer: None,
-            queued_bytes: 0,
+            pushed_bytes: 0,
         }
     }
 
@@ -239,7 +239,7 @@ impl ReceivedSnapshot {
 
     /// Returns true if enough has arrived for the writer to create the file.
     pub fn has_begun(&self) -> bool {
-        self.queued_bytes >= self.writer.thresholds.received_block_bytes
+        self.pushed_bytes >= self.writer.thresholds.received_block_bytes
     }
 
     pub fn session(&mut self, id: SessionId, timeout_ms: i32) {
@@ -282,7 +282,7 @@ impl ReceivedSnapshot {
         if self.writer.queue.lock().bytes > self.writer.thresholds.received_queue_bytes + OVERRUN_BYTES {
             self.give_up();
         }
-        self.queued_bytes += block.len();
+        self.pushed_bytes += block.len();
         self.writer.push(block);
 
         while !self.is_in_background && self.writer.has_work() {

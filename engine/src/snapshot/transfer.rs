@@ -17,6 +17,7 @@ use super::reader::{Contents, PreparedBlock};
 use super::received::ReceivedSnapshot;
 use super::records::Records;
 use super::workers::{Pending, Workers};
+use crate::chunk::{Prefaulter, with_prefaulting};
 use crate::error::StorageError;
 use crate::tree::Tree;
 use crate::tree::child_walk::TopDownWalk;
@@ -94,6 +95,7 @@ pub struct SnapshotLoader {
     arriving: Option<Slot>,
     spare: Option<Slot>,
     workers: Option<Workers<Job, Result<Slot, String>>>,
+    prefaulter: Option<Prefaulter>,
     in_flight: VecDeque<(u64, Pending<Result<Slot, String>>)>,
     contents: Contents,
     tree: Builder,
@@ -113,6 +115,7 @@ impl SnapshotLoader {
             arriving: None,
             spare: None,
             workers: None,
+            prefaulter: None,
             in_flight: VecDeque::new(),
             contents: Contents::new(start),
             tree: Builder::new(seed),
@@ -122,6 +125,7 @@ impl SnapshotLoader {
     /// Leaves the preparation of the blocks to other threads, if they can be started.
     pub fn start_threads(&mut self) {
         self.workers = Workers::start("load", WORKERS, prepare).ok();
+        self.prefaulter = Some(Prefaulter::start());
     }
 
     /// Takes as much of `bytes` as possible, and returns how much that is. Pass the rest again, with more data after
@@ -208,7 +212,8 @@ impl SnapshotLoader {
     }
 
     fn insert(&mut self, (block, prepared): Slot) -> Result<(), String> {
-        self.contents.build(&block, prepared.as_ref(), &mut self.tree).map_err(|error| error.to_string())?;
+        let build = || self.contents.build(&block, prepared.as_ref(), &mut self.tree);
+        with_prefaulting(self.prefaulter.as_ref(), build).map_err(|error| error.to_string())?;
         self.spare = (block.payload.len() <= REUSED_BYTES_MAX).then_some((block, prepared));
         Ok(())
     }

@@ -5,7 +5,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "a simulation gets the same results from these threads in every run")]
 
-use crossbeam::channel::{Receiver, Sender, bounded, unbounded};
+use crossbeam::channel::{Receiver, Select, Sender, bounded, unbounded};
 use std::io;
 
 pub(super) struct Workers<J, R> {
@@ -42,6 +42,13 @@ impl<J: Send + 'static, R: Send + 'static> Workers<J, R> {
 pub(super) struct Pending<R>(Receiver<R>);
 
 impl<R> Pending<R> {
+    /// Waits for the result, and leaves it here.
+    pub(super) fn settle(&self) {
+        let mut select = Select::new();
+        select.recv(&self.0);
+        select.ready();
+    }
+
     pub(super) fn wait(self) -> R {
         self.0.recv().expect("each job has a result")
     }

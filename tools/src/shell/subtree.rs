@@ -79,7 +79,9 @@ pub(super) fn walk(
     let mut pending = vec![top.to_owned()];
     while let Some(next) = pending.pop() {
         let children = listings.take(remote, &next, pending.iter().rev().map(String::as_str), watch)?;
-        children.iter().try_for_each(|path| visit(path))?;
+        for child in &children {
+            visit(child)?;
+        }
         pending.extend(children.into_iter().rev());
     }
     Ok(())
@@ -142,7 +144,10 @@ pub(super) fn delete(remote: &Remote, top: &str, nodes_max: usize) -> Result<(),
 fn delete_batch(remote: &Remote, paths: &[String]) -> Result<(), Error> {
     match remote.delete_together(paths) {
         Err(error) if error.is(ErrorCode::NoNode) || error.is(ErrorCode::NotEmpty) => {
-            paths.iter().try_for_each(|path| remote.delete(path, -1).or_else(unless_gone))
+            for path in paths {
+                remote.delete(path, -1).or_else(unless_gone)?;
+            }
+            Ok(())
         }
         other => other,
     }

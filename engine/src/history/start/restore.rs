@@ -7,7 +7,7 @@
 
 use super::base_snapshot::{Continuation, Selection, Snapshots};
 use super::provenance::{LaterDigests, Provenance};
-use crate::chunk::with_prefaulting;
+use crate::chunk::{Prefaulter, with_prefaulting};
 use crate::coverage::Probe;
 use crate::disk::thresholds::Thresholds;
 use crate::error::{Corruption, StorageError};
@@ -204,7 +204,7 @@ fn replay_batches<R: Send>(
         let mut batches = batches.into_iter().peekable();
         batches.by_ref().take(PREFAULTED_BATCHES_MIN).for_each(&mut apply);
         if batches.peek().is_some() {
-            with_prefaulting(|| batches.for_each(apply));
+            with_prefaulting(Some(&Prefaulter::start()), || batches.for_each(apply));
         }
         Ok(reader.join().expect("the reader thread does not panic"))
     })

@@ -279,7 +279,7 @@ fn write_error(dir: &Path, error: &io::Error) -> DownloadError {
 /// A file without a name that is written slowly, so that clients' writes to the same disk are not held up. It is
 /// compressed, because that pace sets the duration.
 struct TemporaryFile {
-    file: FrameEncoder<PacedFile>,
+    file: FrameEncoder<PacedWriter>,
     /// Before compression.
     bytes: u64,
     yielder: Yielder,
@@ -294,7 +294,7 @@ impl TemporaryFile {
         std::fs::remove_file(&path).map_err(|error| write_error(dir, &error))?;
 
         let format = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Linked);
-        let file = FrameEncoder::with_frame_info(format, PacedFile { file, pace: Pace::new(limit) });
+        let file = FrameEncoder::with_frame_info(format, PacedWriter { file, pace: Pace::new(limit) });
         Ok(TemporaryFile { file, bytes: 0, yielder: Yielder::default() })
     }
 
@@ -322,12 +322,12 @@ impl Write for TemporaryFile {
     }
 }
 
-struct PacedFile {
+struct PacedWriter {
     file: File,
     pace: Pace,
 }
 
-impl Write for PacedFile {
+impl Write for PacedWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let len = self.file.write(bytes)?;
         self.pace.after(len as u64);
