@@ -20,7 +20,7 @@ use super::skew::NumberChanges;
 use crate::chunk::CacheLines;
 use crate::slots::Slots;
 use corral_proto::jute::put_buffer;
-use corral_proto::{SessionId, Stat, StatPersisted, TreeDigest, Zxid};
+use corral_proto::{Stat, StatPersisted, TreeDigest, Zxid};
 
 /// How much of a node's data is prefetched, in bytes.
 const DATA_PREFETCHED: usize = 128;
@@ -494,23 +494,7 @@ impl Nodes {
     }
 
     pub(super) fn stat(&self, id: NodeId) -> Stat {
-        let node = self.get(id);
-        let rare = self.rare(id);
-        Stat {
-            czxid: node.czxid,
-            mzxid: node.mzxid,
-            ctime: node.ctime,
-            mtime: node.mtime,
-            version: node.version,
-            // Clients see creations and deletions together, and deletions are creations minus children.
-            cversion: rare.created.wrapping_mul(2).wrapping_sub(rare.num_children),
-            aversion: rare.aversion,
-            // Clients do not see the owner of a container or TTL node.
-            ephemeral_owner: if rare.owner.is_session() { rare.owner } else { SessionId::NONE },
-            data_length: self.heap.lengths(node.stored).1 as i32,
-            num_children: rare.num_children,
-            pzxid: rare.pzxid,
-        }
+        self.persisted(id).visible(self.heap.lengths(self.get(id).stored).1, self.rare(id).num_children)
     }
 
     pub(super) fn root(&mut self, image: &NodeImage<'_>, acl: AclId) {

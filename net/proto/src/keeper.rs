@@ -13,6 +13,7 @@ use crate::jute::{Decoder, Jute, JuteError, put_string};
 use crate::multi::{MultiHeader, MultiOp, MultiResult};
 use crate::opcode::OpCode;
 use crate::response::Response;
+use crate::stat::Stat;
 use bytes::BufMut;
 use std::marker::PhantomData;
 
@@ -20,11 +21,16 @@ use std::marker::PhantomData;
 pub const FEATURE_FLAGS_PATH: &str = "/keeper/feature_flags";
 /// The node that clients read if they predate the feature flags.
 pub const API_VERSION_PATH: &str = "/keeper/api_version";
+/// The node with the size in bytes above which a client refuses a request itself, as decimal text.
+pub const MAX_REQUEST_SIZE_PATH: &str = "/keeper/max_request_size";
 
 pub const FILTERED_LIST: i32 = 500;
 pub const CHECK_NOT_EXISTS: i32 = 501;
 pub const CREATE_IF_NOT_EXISTS: i32 = 502;
 pub const REMOVE_RECURSIVE: i32 = 503;
+pub const CHECK_STAT: i32 = 504;
+pub const TRY_REMOVE: i32 = 505;
+pub const LIST_WITH_STAT_AND_DATA: i32 = 506;
 
 /// A set of feature flags. Flag 0 is the most significant bit, so the big-endian bytes are the data of
 /// [`FEATURE_FLAGS_PATH`].
@@ -39,10 +45,12 @@ impl Features {
     pub const CREATE_IF_NOT_EXISTS: Features = Features::flag(3);
     pub const REMOVE_RECURSIVE: Features = Features::flag(4);
     pub const MULTI_WATCHES: Features = Features::flag(5);
+    pub const CHECK_STAT: Features = Features::flag(6);
     pub const CREATE_WITH_STATS: Features = Features::flag(8);
-}
+    pub const TRY_REMOVE: Features = Features::flag(9);
+    pub const LIST_WITH_STAT_AND_DATA: Features = Features::flag(10);
+    pub const MAX_REQUEST_SIZE: Features = Features::flag(14);
 
-impl Features {
     const fn flag(number: u32) -> Features {
         Features(1 << (63 - number))
     }
@@ -80,6 +88,25 @@ pub enum ListFilter {
     Ephemeral = 2,
 }
 
+impl ListFilter {
+    fn decode(d: &mut Decoder<'_>) -> Result<ListFilter, JuteError> {
+        match d.bytes(1)?[0] {
+            0 => Ok(ListFilter::All),
+            1 => Ok(ListFilter::Persistent),
+            2 => Ok(ListFilter::Ephemeral),
+            value => Err(JuteError::Unknown { what: "list filter", value: value.into() }),
+        }
+    }
+}
+
+/// What a list returns of each child beside its name. After the body of a getChildren2, the reply has a vector of
+/// stats and one of data, each in the order of the names, or empty.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ChildDetails {
+    pub stat: bool,
+    pub data: bool,
+}
+
 /// What a [`Read`] returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadKind {
@@ -88,17 +115,23 @@ pub enum ReadKind {
     GetChildren,
     GetChildren2,
     FilteredList(ListFilter),
+    DetailedList(ListFilter, ChildDetails),
 }
 
 impl ReadKind {
-    /// The operation number in its result. A filtered list is answered like getChildren2.
+    /// The standard operation whose result it has, or extends.
     pub const fn result_op(self) -> OpCode {
         match self {
             ReadKind::Exists => OpCode::Exists,
             ReadKind::GetData => OpCode::GetData,
             ReadKind::GetChildren => OpCode::GetChildren,
-            ReadKind::GetChildren2 | ReadKind::FilteredList(_) => OpCode::GetChildren2,
+            ReadKind::GetChildren2 | ReadKind::FilteredList(_) | ReadKind::DetailedList(..) => OpCode::GetChildren2,
         }
+    }
+
+    /// The operation number in its result.
+    pub const fn result_code(self) -> i32 {
+        if matches!(self, ReadKind::DetailedList(..)) { LIST_WITH_STAT_AND_DATA } else { self.result_op().code() }
     }
 }
 
@@ -118,12 +151,10 @@ impl<'a> Operation<'a> for Read<'a> {
             Some(OpCode::GetData) => ReadKind::GetData,
             Some(OpCode::GetChildren) => ReadKind::GetChildren,
             Some(OpCode::GetChildren2) => ReadKind::GetChildren2,
-            None if op == FILTERED_LIST => ReadKind::FilteredList(match d.bytes(1)?[0] {
-                0 => ListFilter::All,
-                1 => ListFilter::Persistent,
-                2 => ListFilter::Ephemeral,
-                value => return Err(JuteError::Unknown { what: "list filter", value: value.into() }),
-            }),
+            None if op == FILTERED_LIST => ReadKind::FilteredList(ListFilter::decode(d)?),
+            None if op == LIST_WITH_STAT_AND_DATA => {
+                ReadKind::DetailedList(ListFilter::decode(d)?, ChildDetails { stat: d.bool()?, data: d.bool()? })
+            }
             _ => return Err(JuteError::Unknown { what: "multiRead operation", value: op }),
         };
         Ok(Read { kind, path, watch })
@@ -132,15 +163,19 @@ impl<'a> Operation<'a> for Read<'a> {
     fn op(&self) -> i32 {
         match self.kind {
             ReadKind::FilteredList(_) => FILTERED_LIST,
-            kind => kind.result_op().code(),
+            kind => kind.result_code(),
         }
     }
 
     fn encode_body(&self, out: &mut Vec<u8>) {
         put_string(out, self.path);
         out.put_u8(self.watch.into());
-        if let ReadKind::FilteredList(filter) = self.kind {
-            out.put_u8(filter as u8);
+        match self.kind {
+            ReadKind::FilteredList(filter) => out.put_u8(filter as u8),
+            ReadKind::DetailedList(filter, details) => {
+                out.extend([filter as u8, details.stat.into(), details.data.into()])
+            }
+            _ => {}
         }
     }
 }
@@ -161,6 +196,10 @@ pub enum Write<'a> {
         /// The operation fails if the subtree has more nodes than this, including its root.
         limit: u32,
     },
+    /// A check that also fails unless the node [matches](Stat::matches) this encoded stat.
+    CheckStat(PathVersion<'a>, &'a [u8; Stat::LEN]),
+    /// Deletes the node, and succeeds without a change if it is missing, has another version, or has children.
+    TryRemove(PathVersion<'a>),
 }
 
 impl Write<'_> {
@@ -171,6 +210,8 @@ impl Write<'_> {
             Write::CheckNotExists(_) => Features::CHECK_NOT_EXISTS,
             Write::CreateIfNotExists(_) => Features::CREATE_IF_NOT_EXISTS,
             Write::RemoveRecursive { .. } => Features::REMOVE_RECURSIVE,
+            Write::CheckStat(..) => Features::CHECK_STAT,
+            Write::TryRemove(_) => Features::TRY_REMOVE,
         }
     }
 }
@@ -181,6 +222,10 @@ impl<'a> Operation<'a> for Write<'a> {
             CHECK_NOT_EXISTS => Write::CheckNotExists(PathVersion::decode(d)?),
             CREATE_IF_NOT_EXISTS => Write::CreateIfNotExists(CreateRequest::decode(d)?),
             REMOVE_RECURSIVE => Write::RemoveRecursive { path: d.string("the path")?, limit: d.int()?.cast_unsigned() },
+            CHECK_STAT => {
+                Write::CheckStat(PathVersion::decode(d)?, d.bytes(Stat::LEN)?.try_into().expect("it has this length"))
+            }
+            TRY_REMOVE => Write::TryRemove(PathVersion::decode(d)?),
             _ => Write::Standard(MultiOp::decode(op, d)?),
         })
     }
@@ -191,13 +236,19 @@ impl<'a> Operation<'a> for Write<'a> {
             Write::CheckNotExists(_) => CHECK_NOT_EXISTS,
             Write::CreateIfNotExists(_) => CREATE_IF_NOT_EXISTS,
             Write::RemoveRecursive { .. } => REMOVE_RECURSIVE,
+            Write::CheckStat(..) => CHECK_STAT,
+            Write::TryRemove(_) => TRY_REMOVE,
         }
     }
 
     fn encode_body(&self, out: &mut Vec<u8>) {
         match self {
             Write::Standard(op) => op.encode_body(out),
-            Write::CheckNotExists(check) => check.encode(out),
+            Write::CheckNotExists(node) | Write::TryRemove(node) => node.encode(out),
+            Write::CheckStat(node, stat) => {
+                node.encode(out);
+                out.put_slice(*stat);
+            }
             Write::CreateIfNotExists(create) => create.encode(out),
             Write::RemoveRecursive { path, limit } => {
                 put_string(out, path);
@@ -293,7 +344,7 @@ impl<'a> OpResult<'a> {
                     Response::Empty
                 }
                 _ if error != 0 => Response::Empty,
-                (CHECK_NOT_EXISTS | REMOVE_RECURSIVE, _) | (_, Some(Check | Delete)) => Response::Empty,
+                (CHECK_NOT_EXISTS | REMOVE_RECURSIVE..=TRY_REMOVE, _) | (_, Some(Check | Delete)) => Response::Empty,
                 (CREATE_IF_NOT_EXISTS, _) => Response::decode(Create, d)?,
                 (_, Some(op @ (Create | Create2 | SetData | Exists | GetData | GetChildren | GetChildren2))) => {
                     Response::decode(op, d)?
@@ -368,6 +419,19 @@ mod tests {
         assert!(Batch::<Read<'_>>::decode(&body).unwrap().iter().eq([list]));
         assert!((0..body.len()).all(|len| Batch::<Read<'_>>::decode(&body[..len]).is_err()));
         assert!(Read::decode(FILTERED_LIST, &mut Decoder::new(b"\0\0\0\x02/a\0\x03")).is_err());
+
+        let details = ChildDetails { stat: false, data: true };
+        let list = Read { kind: ReadKind::DetailedList(ListFilter::Persistent, details), ..list };
+        let body = [b"\0\0\x01\xfa\0\xff\xff\xff\xff\0\0\0\x02/a\x01\x01\0\x01", END].concat();
+        assert_eq!(Batch::encode(&[list]), body);
+        assert!(Batch::<Read<'_>>::decode(&body).unwrap().iter().eq([list]));
+
+        let node = PathVersion { path: "/a", version: 7 };
+        let writes = [Write::CheckStat(node, &[9; 68]), Write::TryRemove(node)];
+        let node = b"\0\xff\xff\xff\xff\0\0\0\x02/a\0\0\0\x07";
+        let body = [&b"\0\0\x01\xf8"[..], node, &[9; 68], b"\0\0\x01\xf9", node, END].concat();
+        assert_eq!(Batch::encode(&writes), body);
+        assert!(Batch::<Write<'_>>::decode(&body).unwrap().iter().eq(writes));
     }
 
     #[test]

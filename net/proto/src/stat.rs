@@ -47,6 +47,17 @@ impl Stat {
             pzxid: Zxid(d.long()?),
         })
     }
+
+    /// Returns true if each field equals that of `pattern`, or is -1 there.
+    pub fn matches(&self, pattern: &Stat) -> bool {
+        self.fields().into_iter().zip(pattern.fields()).all(|(actual, wanted)| wanted == -1 || wanted == actual)
+    }
+
+    fn fields(&self) -> impl IntoIterator<Item = i64> {
+        let longs = [self.czxid.0, self.mzxid.0, self.pzxid.0, self.ctime, self.mtime, self.ephemeral_owner.0];
+        let ints = [self.version, self.cversion, self.aversion, self.data_length, self.num_children];
+        longs.into_iter().chain(ints.map(i64::from))
+    }
 }
 
 impl Jute for Stat {
@@ -95,6 +106,26 @@ pub struct StatPersisted {
 
 impl StatPersisted {
     pub const LEN: usize = 60;
+
+    /// What clients see of it.
+    #[inline]
+    pub fn visible(&self, data_len: usize, num_children: i32) -> Stat {
+        Stat {
+            czxid: self.czxid,
+            mzxid: self.mzxid,
+            ctime: self.ctime,
+            mtime: self.mtime,
+            version: self.version,
+            // Clients see creations and deletions together, and deletions are creations minus children.
+            cversion: self.created.wrapping_mul(2).wrapping_sub(num_children),
+            aversion: self.aversion,
+            // Clients do not see the owner of a container or TTL node.
+            ephemeral_owner: if self.owner.is_session() { self.owner } else { SessionId::NONE },
+            data_length: data_len as i32,
+            num_children,
+            pzxid: self.pzxid,
+        }
+    }
 
     /// The metadata of a node just created by txn `zxid`.
     pub const fn new(zxid: Zxid, time_ms: i64, owner: SessionId) -> StatPersisted {

@@ -24,6 +24,7 @@ with open(f"{home}/config.xml", "w") as file:
     <session_timeout_ms>30000</session_timeout_ms>
     <sessions_path>/sessions/{os.getpid()}</sessions_path>
   </zookeeper>
+  <allow_experimental_transactions>1</allow_experimental_transactions>
   <keeper_map_path_prefix>/maps</keeper_map_path_prefix>
 </clickhouse>""")
 # The engine writes its own messages to the standard output.

@@ -4,19 +4,22 @@
 //! **Not here**: each error of a write (the sequencer's tests), ClickHouse itself and Apache's members (`interop`).
 
 use corral_proto::keeper::ListFilter::{All, Ephemeral, Persistent};
-use corral_proto::keeper::ReadKind::{Exists, GetChildren, GetChildren2, GetData};
-use corral_proto::keeper::{API_VERSION_PATH, Batch, FEATURE_FLAGS_PATH, FILTERED_LIST, Read, Write};
+use corral_proto::keeper::ReadKind::{DetailedList, Exists, GetChildren, GetChildren2, GetData};
+use corral_proto::keeper::{
+    API_VERSION_PATH, Batch, ChildDetails, FEATURE_FLAGS_PATH, FILTERED_LIST, MAX_REQUEST_SIZE_PATH, Read, Write,
+};
 use corral_proto::request::{CreateRequest, PathVersion, SetAclRequest, SetDataRequest};
 use corral_proto::{Acl, AclList, MultiOp, Request};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::keeper::{
     ALL_FLAGS, EncodedRequest, KeeperClient, absent, check_only_reads, check_writes, encoded, ensure, list, read,
-    remove,
+    remove, try_remove,
 };
 use corral_testkit::local_sessions::WITH_UPGRADE;
 use corral_testkit::{Server, create, create_many, eventually, temp_dir};
 
 const CORRAL: Implementation = Implementation::Corral;
+const BOTH: ChildDetails = ChildDetails { stat: true, data: true };
 
 fn start(settings: &[&str]) -> (Server, KeeperClient, tempfile::TempDir) {
     let dir = temp_dir();
@@ -107,6 +110,50 @@ fn extended_reads_set_watches_and_a_removal_fires_them_for_each_node() {
 }
 
 #[test]
+fn a_list_has_the_stats_and_the_data_that_are_asked_for() {
+    let (_server, mut client, _dir) = start(&[]);
+    client.multi(&[ensure("/a", 0), ensure("/a/p", 0), ensure("/a/q", 1)]);
+    client.standard(Request::SetData(SetDataRequest { path: "/a/q", data: Some(b"y"), version: -1 }));
+    for (filter, stat, data, expected) in [
+        (All, true, true, "[p q] of 2 v0 v1 x y"),
+        (Ephemeral, false, true, "[q] of 2 y"),
+        (Persistent, true, false, "[p] of 2 v0"),
+        (All, false, false, "[p q] of 2"),
+    ] {
+        assert_eq!(client.single(watched(read(DetailedList(filter, ChildDetails { stat, data }), "/a"))), expected);
+    }
+
+    let reads = ["/a", "/missing"].map(|path| read(DetailedList(All, BOTH), path));
+    let replies = client.exchange(&[encoded(&reads[0]), EncodedRequest { op: 22, body: Batch::encode(&reads) }]);
+    let rest = b"\0\0\x01\xfa\0\xff\xff\xff\x9b\xff\xff\xff\xff\x01\xff\xff\xff\xff";
+    assert_eq!(replies[1].1, [&b"\0\0\x01\xfa\0\0\0\0\0"[..], &replies[0].1, rest].concat());
+    assert_eq!(client.single(try_remove("/a/p", -1)), "ok");
+    assert_eq!(client.events, ["NodeChildrenChanged /a"]);
+}
+
+#[test]
+fn a_list_with_data_above_one_slice_shows_one_state_of_the_children() {
+    let (server, mut client, _dir) = start(&[]);
+    client.single(ensure("/a", 0));
+    let paths: Vec<String> = (0..5000).map(|number| format!("/a/{number}")).collect();
+    create_many(&mut server.client(), &paths, 0);
+    let set = |path| Write::Standard(MultiOp::SetData(SetDataRequest { path, data: None, version: -1 }));
+    let change = EncodedRequest { op: 14, body: Batch::encode(&[set("/a/0"), set("/a/4999")]) };
+    let mut writer = KeeperClient::connect(server.address);
+
+    std::thread::scope(|scope| {
+        let writing =
+            scope.spawn(|| (0..300).map(|_| writer.exchange(std::slice::from_ref(&change)).len()).sum::<usize>());
+        while !writing.is_finished() {
+            let reply = client.single(read(DetailedList(All, BOTH), "/a"));
+            let versions: Vec<&str> = reply.split(' ').filter(|word| word.starts_with('v')).collect();
+            assert_eq!((versions.len(), versions[0]), (5000, versions[4999]));
+        }
+        assert_eq!(writing.join().unwrap(), 300);
+    });
+}
+
+#[test]
 fn a_protected_child_passes_every_filter_and_does_not_prevent_a_removal() {
     let (_server, mut client, _dir) = start(&[]);
     client.multi(&[ensure("/a", 0), ensure("/a/secret", 0), ensure("/a/open", 0)]);
@@ -117,6 +164,7 @@ fn a_protected_child_passes_every_filter_and_does_not_prevent_a_removal() {
     assert_eq!(client.single(list(Persistent, "/a")), "[open secret] of 2");
     let reads = [list(Ephemeral, "/a"), list(All, "/a"), read(Exists, "/a/secret"), list(All, "/a/secret")];
     assert_eq!(client.multi_read(&reads), "12 [secret] of 2, 12 [open secret] of 2, 3 NoAuth, 12 NoAuth");
+    assert_eq!(client.single(read(DetailedList(Ephemeral, BOTH), "/a")), "NoAuth");
     assert_eq!(client.single(remove("/a", 9)), "ok");
 }
 
@@ -193,8 +241,11 @@ fn only_a_multi_read_of_a_client_of_keeper_may_exceed_the_request_limit() {
     client.flags();
     assert_eq!(client.multi_read(&reads[..10_000]), ["3 v0"; 10_000].join(", "));
     assert_eq!(client.multi_read(&reads), "MarshallingError");
-    assert_eq!(client.multi(&[ensure("/a", 0); 100]), "closed");
-    assert_eq!(KeeperClient::connect(server.address).single(read(Exists, "/a")), "NoNode");
+    assert_eq!(client.single(read(GetData, MAX_REQUEST_SIZE_PATH)), "16777216");
+    assert_eq!(client.single(ensure(&"/a".repeat(600), 0)), "BadArguments");
+    let failed = "-1 BadArguments".to_owned() + &", -1 RuntimeInconsistency".repeat(99);
+    assert_eq!(client.multi(&[ensure("/a", 0); 100]), failed);
+    assert_eq!(client.single(read(Exists, "/a")), "NoNode");
 }
 
 /// Regression: the leader sequenced all of them in one turn, sent no heartbeat meanwhile, and lost its followers.
@@ -216,6 +267,7 @@ fn a_series_of_expensive_removals_is_interleaved_with_commits() {
 fn the_audit_log_has_the_changes_and_the_failures() {
     let (server, mut client, _dir) = start(&["audit.enable=true"]);
     client.multi(&[absent("/a"), ensure("/a", 0), ensure("/a", 0), ensure("/a/e", 1), remove("/missing", 1)]);
+    client.multi(&[ensure("/b", 0), try_remove("/b", 1), try_remove("/b", 0)]);
     client.single(ensure("/missing/x", 0));
     client.single(remove("/a", 1));
     client.multi(&[remove("/a", 2), absent("/")]);
@@ -226,6 +278,8 @@ fn the_audit_log_has_the_changes_and_the_failures() {
         "serverStart\tresult=success",
         "create\tznode=/a\tznode_type=persistent\tresult=success",
         "create\tznode=/a/e\tznode_type=ephemeral\tresult=success",
+        "create\tznode=/b\tznode_type=persistent\tresult=success",
+        "delete\tznode=/b\tresult=success",
         "create\tznode=/missing/x\tznode_type=persistent\tresult=failure",
         "delete\tznode=/a\trecursive=true\tnodes=0\tresult=failure",
         "multiOperation\tresult=failure",

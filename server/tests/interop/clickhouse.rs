@@ -131,6 +131,35 @@ fn two_engines_lose_and_repeat_nothing_when_the_leader_is_killed() {
     ensemble.check_digests();
 }
 
+/// ClickHouse reads its log of transactions with lists that have data, alone and in multiReads.
+#[test]
+fn transactions_are_committed_and_rolled_back() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &[]);
+    let mut engine = Engine::start(&[server.address]);
+    engine.sql("CREATE TABLE t (k UInt64) ENGINE = MergeTree ORDER BY k");
+    for (key, end) in [(1, "COMMIT"), (2, "ROLLBACK"), (3, "COMMIT")] {
+        engine.sql("BEGIN TRANSACTION");
+        engine.sql(&format!("INSERT INTO t SETTINGS async_insert = 0 VALUES ({key})"));
+        engine.sql(end);
+    }
+    assert_eq!(engine.sql("SELECT k FROM t ORDER BY k"), "1 3");
+}
+
+#[test]
+fn a_write_above_the_request_limit_fails_and_keeps_the_session() {
+    let dir = temp_dir();
+    let server = Server::start(dir.path(), &[]);
+    let mut engine = Engine::start(&[server.address]);
+    engine.sql("CREATE TABLE m (k UInt64, v String) ENGINE = KeeperMap('/m') PRIMARY KEY k");
+    for (rows, expected) in [(200, "Coordination error: Bad arguments"), (2000, "server max_request_size = 16777216")] {
+        let error = engine.try_sql(&format!("INSERT INTO m SELECT number, repeat('x', 10000) FROM numbers({rows})"));
+        assert!(error.as_ref().is_err_and(|error| error.contains(expected)), "{error:?}");
+    }
+    assert_eq!(engine.sql("SELECT count() FROM m"), "0");
+    assert_eq!(engine.event("ZooKeeperInit"), 1);
+}
+
 /// Regression: the multiRead of these keys exceeds `jute.maxbuffer`, so the query failed only with the extensions.
 #[test]
 fn a_table_above_the_request_limit_is_read_and_dropped() {

@@ -7,19 +7,20 @@ use crate::WAIT_MAX;
 use crate::raw::RawClient;
 use corral_net::client::{Session, error_name};
 use corral_proto::keeper::{
-    Batch, CREATE_IF_NOT_EXISTS, FEATURE_FLAGS_PATH, FILTERED_LIST, ListFilter, OpResult, Operation, Read, ReadKind,
-    Write,
+    Batch, CREATE_IF_NOT_EXISTS, FEATURE_FLAGS_PATH, FILTERED_LIST, LIST_WITH_STAT_AND_DATA, ListFilter, OpResult,
+    Operation, Read, ReadKind, Write,
 };
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch};
 use corral_proto::response::Response;
 use corral_proto::{
-    AclList, ConnectRequest, Decoder, Jute, OpCode, ReplyHeader, Request, RequestHeader, WatcherEvent, Xid,
+    AclList, ConnectRequest, Decoder, Jute, JuteError, OpCode, ReplyHeader, Request, RequestHeader, Stat, WatcherEvent,
+    Xid,
 };
 use std::net::SocketAddr;
 
 /// The flags of a member whose leader supports the write extensions, and of one whose leader does not.
-pub const ALL_FLAGS: &[u8] = &[0xfc, 0x80, 0, 0, 0, 0, 0, 0];
-pub const READ_FLAGS: &[u8] = &[0xc4, 0, 0, 0, 0, 0, 0, 0];
+pub const ALL_FLAGS: &[u8] = &[0xfe, 0xe2, 0, 0, 0, 0, 0, 0];
+pub const READ_FLAGS: &[u8] = &[0xc4, 0x22, 0, 0, 0, 0, 0, 0];
 
 pub fn absent(path: &str) -> Write<'_> {
     Write::CheckNotExists(PathVersion { path, version: -1 })
@@ -31,6 +32,10 @@ pub fn ensure(path: &str, flags: i32) -> Write<'_> {
 
 pub fn remove(path: &str, limit: u32) -> Write<'_> {
     Write::RemoveRecursive { path, limit }
+}
+
+pub fn try_remove(path: &str, version: i32) -> Write<'_> {
+    Write::TryRemove(PathVersion { path, version })
 }
 
 pub fn read(kind: ReadKind, path: &str) -> Read<'_> {
@@ -88,7 +93,7 @@ impl KeeperClient {
     }
 
     /// Sends all requests at once. Returns the error code and the body of each reply, up to the end of the connection.
-    fn exchange(&mut self, requests: &[EncodedRequest]) -> Vec<(i32, Vec<u8>)> {
+    pub fn exchange(&mut self, requests: &[EncodedRequest]) -> Vec<(i32, Vec<u8>)> {
         let xids = self.xid + 1..=self.xid + requests.len() as i32;
         self.xid = *xids.end();
         let frames = xids.clone().zip(requests).map(|(xid, request)| request.frame(Xid(xid)));
@@ -125,6 +130,7 @@ impl KeeperClient {
                     results.iter().map(describe_result).collect::<Vec<_>>().join(", ")
                 }
                 (FILTERED_LIST, _) => describe(&Response::decode(OpCode::GetChildren2, d).expect("a list")),
+                (LIST_WITH_STAT_AND_DATA, _) => describe_detailed_list(d).expect("a list with details"),
                 (CREATE_IF_NOT_EXISTS, _) => describe(&Response::decode(OpCode::Create, d).expect("a path")),
                 (_, Some(op)) => describe(&Response::decode(op, d).expect("a valid body")),
                 (_, None) => describe(&Response::Empty),
@@ -178,6 +184,17 @@ fn describe_result(result: &OpResult<'_>) -> String {
     format!("{} {content}", result.op)
 }
 
+fn describe_detailed_list(d: &mut Decoder<'_>) -> Result<String, JuteError> {
+    let mut words = vec![describe(&Response::decode(OpCode::GetChildren2, d)?)];
+    for _ in 0..d.int()? {
+        words.push(describe(&Response::Stat(Stat::decode(d)?)));
+    }
+    for _ in 0..d.int()? {
+        words.push(describe(&Response::Data(d.buffer()?, Stat::default())));
+    }
+    Ok(words.join(" "))
+}
+
 fn describe(body: &Response<'_>) -> String {
     match body {
         Response::Path(path) | Response::PathStat(path, _) => (*path).to_owned(),
@@ -208,6 +225,9 @@ pub fn check_writes(address: SocketAddr, root: &str) {
     assert_eq!(client.single(remove(root, 2)), "NotEmpty");
     assert_eq!(client.multi(&[remove(&a, 2), absent(root)]), "-1 ok, -1 NodeExists");
     assert_eq!(client.multi(&[remove(&c, 1), remove(&a, 2), ensure(&c, 0)]), format!("503 ok, 503 ok, 502 {c}"));
+    let any_stat = Write::CheckStat(PathVersion { path: &c, version: 0 }, &[0xff; Stat::LEN]);
+    let writes = [any_stat, ensure(&a, 0), try_remove(&a, 0), try_remove(root, -1)];
+    assert_eq!(client.multi(&writes), format!("504 ok, 502 {a}, 505 ok, 505 ok"));
     assert_eq!(client.single(list(ListFilter::Persistent, root)), "[c] of 1");
 }
 

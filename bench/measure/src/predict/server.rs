@@ -324,6 +324,7 @@ fn worker_options(config: &Config, seed: u64) -> WorkerOptions {
         max_timeout_ms: config.max_session_timeout_ms as i32,
         outstanding_max: config.outstanding_max as usize,
         throttled_after: None,
+        request_bytes_max: config.frame_bytes_max as usize,
         bounds: Bounds::PRODUCTION,
         large_requests: LargeRequests::none(),
         access: config.access.clone(),

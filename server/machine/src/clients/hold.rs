@@ -53,7 +53,7 @@ impl fmt::Display for ReleaseReason {
             Self::Timeout => "this server does not serve again in time, or its log disk keeps it from voting",
             Self::NoQuorum => "this server reaches no quorum",
             Self::SameLeader => "this server has lost its link to a leader that still leads",
-            Self::Incompatible => "the new leader runs ZooKeeper or has other features, or takes no clients",
+            Self::Incompatible => "the new leader runs ZooKeeper or lacks features, or takes no clients",
             Self::TreeReplaced => "the tree changes other than by transactions",
             Self::TooManyChanges => "too many changes were withheld for watches",
             Self::SessionEnded => "the session has ended",

@@ -123,7 +123,7 @@ impl Hold {
 
             Event::Serves { epoch, .. } if epoch <= former_epoch => ReleaseReason::SameLeader,
             Event::Serves { is_stale: true, .. } => ReleaseReason::Timeout,
-            Event::Serves { can_continue: true, features, .. } if features == former_features => {
+            Event::Serves { can_continue: true, features, .. } if features.contains(former_features) => {
                 return Decision::Resume;
             }
             Event::Serves { .. } => ReleaseReason::Incompatible,
@@ -167,7 +167,7 @@ mod tests {
     /// A follower of server 3 has left epoch 2, and holds its clients for a second.
     fn of_a_follower() -> Hold {
         let limits = HoldLimits { until: ms(1000), last_contact: ms(0) };
-        let former = FormerRole { epoch: 2, leader: Some((ServerId(3), 7)), features: Features::NONE };
+        let former = FormerRole { epoch: 2, leader: Some((ServerId(3), 7)), features: Features(1) };
         let generation = Tree::new(1).generation();
         Hold::new(HoldOptions::new(ms(1000)), limits, former, generation, Unanswered::default(), Outbox::new(1))
     }
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_later_epoch_with_the_same_features_resumes() {
+    fn only_a_later_epoch_with_all_former_features_resumes() {
         let serves =
             |epoch, is_stale, can_continue, features| Event::Serves { epoch, is_stale, can_continue, features };
         for (event, expected) in [
@@ -186,11 +186,12 @@ mod tests {
             (tick(1, None, Some(2)), Release(ReleaseReason::SameLeader)),
             (Event::Follows(ServerId(3), 7), Release(ReleaseReason::SameLeader)),
             (Event::Follows(ServerId(3), 8), Wait),
-            (serves(3, false, true, Features::NONE), Resume),
-            (serves(2, false, true, Features::NONE), Release(ReleaseReason::SameLeader)),
-            (serves(3, true, true, Features::NONE), Release(ReleaseReason::Timeout)),
-            (serves(3, false, false, Features::NONE), Release(ReleaseReason::Incompatible)),
-            (serves(3, false, true, Features(1)), Release(ReleaseReason::Incompatible)),
+            (serves(3, false, true, Features(1)), Resume),
+            (serves(3, false, true, Features(3)), Resume),
+            (serves(2, false, true, Features(1)), Release(ReleaseReason::SameLeader)),
+            (serves(3, true, true, Features(1)), Release(ReleaseReason::Timeout)),
+            (serves(3, false, false, Features(1)), Release(ReleaseReason::Incompatible)),
+            (serves(3, false, true, Features(2)), Release(ReleaseReason::Incompatible)),
         ] {
             assert_eq!(of_a_follower().decide(event), expected, "{event:?}");
         }

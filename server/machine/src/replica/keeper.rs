@@ -4,7 +4,7 @@
 //! ZooKeeper sends no list, so a learner that synchronizes with it offers only the read extensions.
 //!
 //! **Invariant**: the workers get the flags before the first session of a role. A connection outlasts a role only
-//! if the next one has the same flags, so the flags that a client has read stay valid for its connection.
+//! if the next one has all its flags, so the flags that a client has read stay valid for its connection.
 //!
 //! **Not here**: the extensions themselves ([`crate::requests::keeper`], [`crate::clients::worker`]).
 

@@ -218,7 +218,8 @@ fn part_change<'a>(part: MultiOp<'a>, created: Option<&'a str>) -> Option<Change
 fn extended_change<'a>(write: Write<'a>, created: Option<&'a str>, nodes: usize) -> Option<Change<'a>> {
     match write {
         Write::Standard(part) => part_change(part, created),
-        Write::CheckNotExists(_) => None,
+        Write::CheckNotExists(_) | Write::CheckStat(..) => None,
+        Write::TryRemove(node) => part_change(MultiOp::Delete(node), None),
         Write::CreateIfNotExists(request) => Some(create(&request, created)),
         Write::RemoveRecursive { path, .. } => {
             Some(Change { operation: "delete", path: Some(path), details: format!("\trecursive=true\tnodes={nodes}") })

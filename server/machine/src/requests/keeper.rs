@@ -5,7 +5,8 @@
 //!
 //! | Operation | Parts |
 //! |---|---|
-//! | [`Write::CheckNotExists`] | [`NO_CHANGE`] |
+//! | [`Write::CheckNotExists`], [`Write::CheckStat`] | [`NO_CHANGE`] |
+//! | [`Write::TryRemove`] | a delete, or [`NO_CHANGE`] |
 //! | [`Write::CreateIfNotExists`] | a create, or [`NO_CHANGE`] if the node exists |
 //! | [`Write::RemoveRecursive`] | a delete for each node, children first, and then [`NO_CHANGE`] |
 //!
@@ -21,13 +22,19 @@ use corral_proto::response::Response;
 use corral_proto::{MultiResult, Txn};
 
 /// The flags that a member implements by itself, with any leader or without one.
-pub const READ_FEATURES: Features = Features::FILTERED_LIST.union(Features::MULTI_READ).union(Features::MULTI_WATCHES);
+pub const READ_FEATURES: Features = Features::FILTERED_LIST
+    .union(Features::MULTI_READ)
+    .union(Features::MULTI_WATCHES)
+    .union(Features::LIST_WITH_STAT_AND_DATA)
+    .union(Features::MAX_REQUEST_SIZE);
 
 /// The flags that need the leader's support. ZooKeeper 3.8 omits the stat of a create2 in a multi.
 pub const WRITE_FEATURES: Features = Features::CHECK_NOT_EXISTS
     .union(Features::CREATE_IF_NOT_EXISTS)
     .union(Features::REMOVE_RECURSIVE)
-    .union(Features::CREATE_WITH_STATS);
+    .union(Features::CHECK_STAT)
+    .union(Features::CREATE_WITH_STATS)
+    .union(Features::TRY_REMOVE);
 
 /// A part that changes nothing. Its condition always holds, in case a program that replays the log evaluates it.
 pub const NO_CHANGE: Txn<'static> = Txn::Check(PathVersion { path: "/", version: -1 });
@@ -62,7 +69,9 @@ pub fn outcomes<'a>(writes: &Batch<'a, Write<'a>>, results: &[MultiResult<'a>]) 
             (Write::CreateIfNotExists(create), MultiResult::Create { .. } | MultiResult::Check) => {
                 OpResult::success(write.op(), Response::Path(create.path))
             }
-            (_, MultiResult::Check) => OpResult::success(write.op(), Response::Empty),
+            (Write::TryRemove(_), MultiResult::Delete) | (_, MultiResult::Check) => {
+                OpResult::success(write.op(), Response::Empty)
+            }
             _ => return None,
         };
         if *last != MultiResult::Check {

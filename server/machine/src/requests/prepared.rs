@@ -13,7 +13,7 @@ use corral_engine::tree::digest::ContentChecksum;
 use corral_engine::tree::prefetch::{Access, BATCH};
 use corral_engine::tree::{Hint, path};
 use corral_proto::keeper::{Batch, Features, Write};
-use corral_proto::request::{CreateRequest, Lifetime};
+use corral_proto::request::{CreateRequest, Lifetime, PathVersion};
 use corral_proto::{AclList, CreateMode, JuteError, MultiOp, OpCode, Request};
 use std::cell::Cell;
 use std::ops::Range;
@@ -29,12 +29,31 @@ const RETAINED_BYTES: usize = 64 << 10;
 pub(super) enum Action {
     Create(CreateOptions),
     CreateIfNotExists(CreateOptions),
-    Delete { version: i32 },
-    RemoveRecursive { limit: u32 },
-    SetData { version: i32 },
-    SetAcl { version: i32 },
-    Check { version: i32 },
-    CheckNotExists { version: i32 },
+    Delete {
+        version: i32,
+    },
+    RemoveRecursive {
+        limit: u32,
+    },
+    SetData {
+        version: i32,
+    },
+    SetAcl {
+        version: i32,
+    },
+    Check {
+        version: i32,
+    },
+    CheckNotExists {
+        version: i32,
+    },
+    /// The operation's data is the encoded stat.
+    CheckStat {
+        version: i32,
+    },
+    TryRemove {
+        version: i32,
+    },
 }
 
 /// The kind of node that a client asks for. The fields may contradict each other.
@@ -128,6 +147,12 @@ impl<'a> RequestedOperation<'a> {
                 RequestedOperation::create(create, Action::CreateIfNotExists, OpCode::Create, NO_TTL)
             }
             Write::RemoveRecursive { path, limit } => RequestedOperation::at(path, Action::RemoveRecursive { limit }),
+            Write::CheckStat(PathVersion { path, version }, stat) => {
+                RequestedOperation { data: Some(stat), ..RequestedOperation::at(path, Action::CheckStat { version }) }
+            }
+            Write::TryRemove(PathVersion { path, version }) => {
+                RequestedOperation::at(path, Action::TryRemove { version })
+            }
         }
     }
 
@@ -324,7 +349,11 @@ impl PreparedWrites {
         let has_valid_path = path::is_valid(path);
         let changes_parent = matches!(
             action,
-            Action::Create(_) | Action::CreateIfNotExists(_) | Action::Delete { .. } | Action::RemoveRecursive { .. }
+            Action::Create(_)
+                | Action::CreateIfNotExists(_)
+                | Action::Delete { .. }
+                | Action::RemoveRecursive { .. }
+                | Action::TryRemove { .. }
         );
         let split = if changes_parent && (has_valid_path || !path.contains('\0')) { path::split(path) } else { None };
 

@@ -33,7 +33,8 @@ use corral_proto::jute::{StrList, put_string};
 use corral_proto::request::{Lifetime, PathVersion};
 use corral_proto::txn::CreateTxn;
 use corral_proto::{
-    AclList, CreateMode, ErrorCode, OpCode, SessionId, SharedAcl, StatPersisted, SubTxns, TreeDigest, Txn, Zxid,
+    AclList, CreateMode, Decoder, ErrorCode, OpCode, SessionId, SharedAcl, Stat, StatPersisted, SubTxns, TreeDigest,
+    Txn, Zxid,
 };
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -255,6 +256,11 @@ impl Sequencer {
                 check_version(node.stat.version, version)?;
                 Ok(Decision::Ready(Txn::Check(PathVersion { path: request.node.path, version })))
             }
+            Action::CheckStat { version } => self.check_stat(tree, context, request, version),
+            Action::TryRemove { version } => match self.delete(tree, context, request, version) {
+                Err(ErrorCode::NoNode | ErrorCode::BadVersion | ErrorCode::NotEmpty) => Ok(Decision::Ready(NO_CHANGE)),
+                decided => decided,
+            },
             Action::RemoveRecursive { .. } => unreachable!("its multi expands a recursive removal"),
         }
     }
@@ -656,6 +662,21 @@ impl Sequencer {
             Err(ErrorCode::NoAuth) if expected == -1 => Err(ErrorCode::NodeExists),
             Err(error) => Err(error),
         }
+    }
+
+    fn check_stat<'a>(
+        &self,
+        tree: &Tree,
+        context: TxnContext<'_>,
+        request: &Operation<'a>,
+        expected: i32,
+    ) -> Result<Decision<'a>, ErrorCode> {
+        let node = self.existing(tree, context.identities, request, perms::READ)?;
+        check_version(node.stat.version, expected)?;
+
+        let pattern = Stat::decode(&mut Decoder::new(request.content.data.unwrap_or_default()));
+        let matches = node.stat.visible(node.data_len, node.num_children).matches(&pattern.expect("it was decoded"));
+        if matches { Ok(Decision::Ready(NO_CHANGE)) } else { Err(ErrorCode::BadVersion) }
     }
 
     fn create_if_not_exists<'a>(

@@ -262,6 +262,7 @@ fn worker_options(core: usize) -> WorkerOptions {
         max_timeout_ms: 40_000,
         outstanding_max: 1000,
         throttled_after: None,
+        request_bytes_max: usize::MAX,
         bounds: Bounds::PRODUCTION,
         large_requests: LargeRequests::none(),
         access: AccessOptions::default(),

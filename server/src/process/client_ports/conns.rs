@@ -21,7 +21,7 @@ use crate::process::state::word_replies::WordReply;
 use corral_engine::disk::device::Device;
 use corral_engine::disk::ring::{Ring, RingId, SocketEvent, WatchId};
 use corral_engine::tree::prefetch::BATCH;
-use corral_machine::clients::worker::{Worker, is_multi_read};
+use corral_machine::clients::worker::Worker;
 use corral_machine::event_loop::CoreMachine;
 use corral_machine::event_loop::ReplicaDriver;
 use corral_machine::replica::Now;
@@ -29,10 +29,9 @@ use corral_machine::requests::prefetch;
 use corral_machine::stages::background_work::BackgroundWork;
 use corral_machine::stages::slowest::SlowestWrites;
 use corral_machine::stages::{Stage, Stages, TimedWrite};
-use corral_net::FrameError;
 use mio::{Interest, Registry, Token};
 use std::io;
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -342,16 +341,15 @@ impl Conns {
         }
 
         let kept = socket.frames.kept().len();
-        let frame_max = self.shared.config.frame_bytes_max as usize;
-        let multi_read_max = machine.clients.worker.multi_read_bytes_max(slot, frame_max);
-        socket.frames.set_limit(multi_read_max);
+        let frame_max = machine.clients.worker.frame_bytes_max(slot);
+        socket.frames.set_limit(frame_max);
 
         // A worker that yields leaves complete frames behind. Reading further ahead would only make their buffer grow.
         let limit = machine.clients.worker.read_limit(slot).min(SCRATCH);
         let has_backlog = kept >= limit && socket.frames.incoming().is_some_and(|len| kept >= 4 + len);
         let mut chunk = 0..0;
         let mut ended = false;
-        if kept < 4 + multi_read_max && !has_backlog && socket.readable {
+        if kept < 4 + frame_max && !has_backlog && socket.readable {
             match socket.read(&mut self.scratch[..limit]) {
                 ReadOutcome::Bytes(start, len) => chunk = start..start + len,
                 ReadOutcome::Nothing => {}
@@ -371,14 +369,9 @@ impl Conns {
 
         let sequences = machine.driver.as_ref().is_some_and(|driver| driver.replica.zab().leadership().is_some());
         let received = chunk.len() as u64;
-        let mut too_long = None;
         let fed = machine.run(now, |run| {
             let mut nth = 0;
             socket.frames.feed_with_lookahead(&self.scratch[chunk], |frame, following| {
-                if frame.len() > frame_max && !is_multi_read(frame) {
-                    too_long = Some(FrameError { len: frame.len() as i32, limit: frame_max });
-                    return ControlFlow::Break(());
-                }
                 run.frame(slot, frame, |worker, tree| {
                     if nth % BATCH == 0 && !following.is_empty() && worker.has_session(slot) {
                         prefetch::frames(tree, frame, following, sequences);
@@ -389,7 +382,7 @@ impl Conns {
         });
 
         let worker = &mut machine.clients.worker;
-        if let Some(error) = fed.err().or(too_long) {
+        if let Err(error) = fed {
             // The client only sees that its connection is closed. Without a session it may be anything, such as a
             // scanner.
             if worker.has_session(slot) {

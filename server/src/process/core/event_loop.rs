@@ -86,6 +86,7 @@ impl Core {
             min_timeout_ms: config.min_session_timeout_ms as i32,
             max_timeout_ms: config.max_session_timeout_ms as i32,
             outstanding_max: config.outstanding_max as usize,
+            request_bytes_max: config.frame_bytes_max as usize,
             throttled_after: config.throttled_after_ms.map(|ms| Duration::from_millis(ms.into())),
             bounds: Bounds::PRODUCTION,
             large_requests: shared.large_requests.clone(),

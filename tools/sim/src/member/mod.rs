@@ -496,6 +496,7 @@ impl SimulatedMember {
                 max_timeout_ms: 40_000,
                 outstanding_max: 1000,
                 throttled_after: None,
+                request_bytes_max: usize::MAX,
                 bounds: self.settings.bounds,
                 large_requests: LargeRequests::none(),
                 access: access.clone(),

@@ -241,7 +241,10 @@ fn path_and_data(write: Write<'_>) -> (&str, Option<&[u8]>) {
         Write::Standard(Create(create) | Create2(create) | CreateContainer(create) | CreateTtl(create, _))
         | Write::CreateIfNotExists(create) => (create.path, create.data),
         Write::Standard(SetData(set)) => (set.path, set.data),
-        Write::Standard(Delete(node) | Check(node)) | Write::CheckNotExists(node) => (node.path, None),
+        Write::Standard(Delete(node) | Check(node))
+        | Write::CheckNotExists(node)
+        | Write::CheckStat(node, _)
+        | Write::TryRemove(node) => (node.path, None),
         Write::RemoveRecursive { path, .. } => (path, None),
     }
 }

@@ -43,6 +43,8 @@ pub(super) enum Rejection {
     /// An Apache leader would leave such a write without a reply.
     Malformed,
     TooManyWatches,
+    /// It exceeds `jute.maxbuffer`, but not the size that was advertised to a client of ClickHouse Keeper.
+    TooLarge,
     /// The early ACL check has failed.
     Denied(ErrorCode),
 }
@@ -118,6 +120,10 @@ impl<P: Port> Situation<'_, P> {
         let is_login = matches!(request.op, Some(OpCode::Auth | OpCode::Sasl));
         if !is_login && !self.options.access.is_authenticated(&self.conn.identities) {
             return Err(Rejection::Unauthenticated);
+        }
+
+        if request.frame.len() > self.options.request_bytes_max && request.op != Some(OpCode::MultiRead) {
+            return Err(Rejection::TooLarge);
         }
 
         let is_late = self.options.throttled_after.is_some_and(|limit| self.now.saturating_sub(self.since) > limit);

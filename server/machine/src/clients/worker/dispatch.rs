@@ -311,6 +311,7 @@ impl Worker {
         why: Rejection,
     ) {
         let op = request.op.unwrap_or(OpCode::Error);
+        let mut results = None;
         let (zxid, error) = match why {
             Rejection::Unauthenticated => {
                 tracing::warn!(
@@ -330,6 +331,13 @@ impl Worker {
                 self.conns.record_refusal(slot, Refusal::TooManyWatches);
                 (tree.last_applied(), ErrorCode::QuotaExceeded)
             }
+            Rejection::TooLarge => {
+                let bytes = request.frame.len();
+                let who = &self.conns[slot].identities;
+                tracing::warn!("a request of {bytes} bytes from a client at {who} is refused; raise jute.maxbuffer");
+                results = keeper::results_if_too_large(request);
+                (tree.last_applied(), ErrorCode::BadArguments)
+            }
             Rejection::Denied(error) => (Zxid::ZERO, error),
         };
 
@@ -348,7 +356,10 @@ impl Worker {
         self.conns.attribute(now, slot, Measure::Bytes, Operation::request(op, path), request.frame.len());
 
         let header = ReplyHeader { xid: request.xid, zxid, error: error.code() };
-        self.conns.fail(now, since, slot, op, path, header);
+        match results {
+            Some(results) => self.conns.answer(now, since, slot, op, ReplyHeader { error: 0, ..header }, &results),
+            None => self.conns.fail(now, since, slot, op, path, header),
+        }
     }
 
     /// Answers a request from the tree, or defers it if it exceeds one slice.

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: the body of a standard request. A write is decoded for its decision, a read for its reply.
 
-use corral_proto::keeper::{CHECK_NOT_EXISTS, FILTERED_LIST, Operation, REMOVE_RECURSIVE};
+use corral_proto::keeper::{CHECK_NOT_EXISTS, FILTERED_LIST, LIST_WITH_STAT_AND_DATA, Operation, TRY_REMOVE};
 use corral_proto::{Decoder, OpCode, RequestHeader, Xid};
 
 const HEADER_BYTES: usize = 8;
@@ -22,8 +22,8 @@ impl<'a> Incoming<'a> {
     pub(super) fn read(frame: &'a [u8]) -> Option<Incoming<'a>> {
         let RequestHeader { xid, op } = RequestHeader::decode(&mut Decoder::new(frame)).ok()?;
         let op = match op {
-            FILTERED_LIST => Some(OpCode::GetChildren2),
-            CHECK_NOT_EXISTS..=REMOVE_RECURSIVE => Some(OpCode::Multi),
+            FILTERED_LIST | LIST_WITH_STAT_AND_DATA => Some(OpCode::GetChildren2),
+            CHECK_NOT_EXISTS..=TRY_REMOVE => Some(OpCode::Multi),
             _ => OpCode::from_code(op),
         };
         Some(Incoming { xid, op, frame })
@@ -37,7 +37,7 @@ impl<'a> Incoming<'a> {
     /// The operation number in the header, if it is one of ClickHouse Keeper.
     pub(super) fn keeper_op(&self) -> Option<i32> {
         let header = RequestHeader::decode(&mut Decoder::new(self.frame)).ok()?;
-        (FILTERED_LIST..=REMOVE_RECURSIVE).contains(&header.op).then_some(header.op)
+        (FILTERED_LIST..=LIST_WITH_STAT_AND_DATA).contains(&header.op).then_some(header.op)
     }
 
     /// Decodes a request that has such a number. `None` if it is not a valid `T`.

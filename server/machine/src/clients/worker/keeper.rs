@@ -5,7 +5,7 @@
 //! it ([`Incoming::read`]). A filtered list without a filter also executes as one.
 //!
 //! **Invariants**: an extension that is not offered, or cannot be decoded, is answered as ZooKeeper answers it; the
-//! offered flags do not change while a connection has a session; nothing is computed below a `/keeper` node that is in
+//! offered flags only grow while a connection has a session; nothing is computed below a `/keeper` node that is in
 //! the tree.
 //!
 //! **Not here**: executing the reads ([`super::multi_read`]), the extended writes ([`super::extended_writes`]).
@@ -20,9 +20,11 @@ use super::slices::LOOKUP_COST;
 use crate::clients::watch::WatchKind;
 use corral_engine::Tree;
 use corral_engine::tree::child_list::Progress;
-use corral_proto::keeper::{API_VERSION_PATH, Batch, FEATURE_FLAGS_PATH, Features, ListFilter, Read, ReadKind, Write};
+use corral_proto::keeper::{
+    API_VERSION_PATH, Batch, FEATURE_FLAGS_PATH, Features, ListFilter, MAX_REQUEST_SIZE_PATH, Read, ReadKind, Write,
+};
 use corral_proto::response::Response;
-use corral_proto::{Decoder, ErrorCode, OpCode, ReplyHeader, Request, Stat};
+use corral_proto::{Decoder, ErrorCode, MultiResult, OpCode, ReplyHeader, Request, Stat};
 use std::time::Duration;
 
 /// The parent of the computed nodes. It is not computed itself, so clients that walk the tree never meet them.
@@ -31,10 +33,11 @@ const ROOT: &str = "/keeper";
 const API_VERSION: &[u8] = b"2";
 
 /// ClickHouse batches reads as soon as it may, without regard to `jute.maxbuffer`. A query that works with ZooKeeper
-/// would otherwise fail because of the extensions.
+/// would otherwise fail because of the extensions. It applies the advertised size to every request, so this is also the
+/// least size that is advertised.
 const MULTI_READ_BYTES_MAX: usize = 16 << 20;
-/// Upper bound for the reads in an extended multiRead, because each takes far more memory than its shortest encoding.
-const READS_MAX: usize = 1 << 17;
+/// Upper bound for the results of one request, because each takes far more memory than its operation's encoding.
+const OPERATIONS_MAX: usize = 1 << 17;
 
 /// A read that only Keeper answers, or answers differently.
 pub(super) enum ExtendedRead<'a> {
@@ -42,10 +45,6 @@ pub(super) enum ExtendedRead<'a> {
     Computed(Read<'a>),
     FilteredList(Read<'a>),
     Multi(Batch<'a, Read<'a>>),
-}
-
-pub fn is_multi_read(frame: &[u8]) -> bool {
-    Incoming::read(frame).is_some_and(|request| request.op == Some(OpCode::MultiRead))
 }
 
 /// Returns true if a request with one of Keeper's operation numbers is valid, and among the `offered` flags.
@@ -56,22 +55,32 @@ pub(super) fn is_offered(offered: Features, request: Incoming<'_>) -> bool {
     request.decode_keeper_op::<Read<'_>>().is_some() && offered.contains(Features::FILTERED_LIST)
 }
 
+/// The results with which a multi is refused for its size. ClickHouse expects a failed operation, and reports an error
+/// in the header as a bug of its own.
+pub(super) fn results_if_too_large(request: Incoming<'_>) -> Option<Response<'static>> {
+    let is_multi = request.op == Some(OpCode::Multi) && request.keeper_op().is_none();
+    let count = Batch::<Write<'_>>::decode(request.body()).ok()?.iter().len();
+    let error = |index| if index == 0 { ErrorCode::BadArguments } else { ErrorCode::RuntimeInconsistency };
+    let results = (0..count).map(|index| MultiResult::Error(Some(error(index))));
+    (is_multi && (1..=OPERATIONS_MAX).contains(&count)).then(|| Response::Multi(results.collect()))
+}
+
 /// Returns true if the reply to a read of one node may depend on an extension, so that only the worker can answer it.
 pub(super) fn may_be_extended_read(request: Incoming<'_>) -> bool {
     let path = Decoder::new(request.body()).buffer().ok().flatten();
     path.is_some_and(|path| path.starts_with(ROOT.as_bytes())) || filtered_list(request).is_some()
 }
 
-/// The request, if it is a list with a filter that excludes some children.
+/// The request, if it is a list that excludes some children, or has their details.
 fn filtered_list(request: Incoming<'_>) -> Option<Read<'_>> {
     request.decode_keeper_op::<Read<'_>>().filter(|read| read.kind != ReadKind::FilteredList(ListFilter::All))
 }
 
 impl Worker {
-    /// The size of the largest multiRead that a connection may send, if other requests may have `request_bytes_max`.
-    pub fn multi_read_bytes_max(&self, slot: u32, request_bytes_max: usize) -> usize {
-        let expects_keeper = self.conns[slot].expects_keeper;
-        if expects_keeper { request_bytes_max.max(MULTI_READ_BYTES_MAX) } else { request_bytes_max }
+    /// The size of the largest frame that does not close a connection.
+    pub fn frame_bytes_max(&self, slot: u32) -> usize {
+        let standard = self.options.request_bytes_max;
+        if self.conns[slot].expects_keeper { standard.max(MULTI_READ_BYTES_MAX) } else { standard }
     }
 
     /// Recognizes an extended read. `standard` is the result of decoding the request as a standard one.
@@ -88,7 +97,8 @@ impl Worker {
 
         match (request.op?, standard) {
             (op, Ok(Request::GetData(read) | Request::Exists(read)))
-                if [FEATURE_FLAGS_PATH, API_VERSION_PATH].contains(&read.path) && tree.find(ROOT).is_none() =>
+                if [FEATURE_FLAGS_PATH, API_VERSION_PATH, MAX_REQUEST_SIZE_PATH].contains(&read.path)
+                    && tree.find(ROOT).is_none() =>
             {
                 let kind = if op == OpCode::GetData { ReadKind::GetData } else { ReadKind::Exists };
                 Some(ExtendedRead::Computed(Read { kind, path: read.path, watch: read.watch }))
@@ -116,7 +126,7 @@ impl Worker {
         let mut multi = match read {
             ExtendedRead::Computed(read) => return self.answer_computed(now, since, slot, header, read),
             ExtendedRead::FilteredList(read) => MultiRead::new(ReplyForm::Single, std::iter::once(read), usize::MAX),
-            ExtendedRead::Multi(reads) if reads.iter().len() > limits.ops.min(READS_MAX) => {
+            ExtendedRead::Multi(reads) if reads.iter().len() > limits.ops.min(OPERATIONS_MAX) => {
                 self.slice.charge(request.frame.len());
                 let error =
                     if reads.iter().len() > limits.ops { ErrorCode::BadArguments } else { ErrorCode::MarshallingError };
@@ -144,16 +154,15 @@ impl Worker {
     }
 
     fn answer_computed(&mut self, now: Duration, since: Duration, slot: u32, header: ReplyHeader, read: Read<'_>) {
-        let flags = self.features.0.to_be_bytes();
-        let data = if read.path == FEATURE_FLAGS_PATH { &flags } else { API_VERSION };
-        let stat = Stat { data_length: data.len() as i32, ..Stat::default() };
-        let body = match read.kind {
-            ReadKind::GetData => {
-                self.conns[slot].expects_keeper = true;
-                Response::Data(Some(data), stat)
-            }
-            _ => Response::Stat(stat),
+        let gets_data = read.kind == ReadKind::GetData;
+        self.conns[slot].expects_keeper |= gets_data;
+        let data = match read.path {
+            FEATURE_FLAGS_PATH => self.features.0.to_be_bytes().to_vec(),
+            MAX_REQUEST_SIZE_PATH => self.options.request_bytes_max.max(MULTI_READ_BYTES_MAX).to_string().into_bytes(),
+            _ => API_VERSION.to_vec(),
         };
+        let stat = Stat { data_length: data.len() as i32, ..Stat::default() };
+        let body = if gets_data { Response::Data(Some(&data), stat) } else { Response::Stat(stat) };
 
         if read.watch {
             self.watches.add(WatchKind::Data, read.path, slot);

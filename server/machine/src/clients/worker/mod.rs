@@ -36,6 +36,7 @@ mod dispatch;
 mod ephemerals;
 mod eviction;
 mod extended_writes;
+mod filtered_list;
 mod handshake;
 mod hold;
 mod incoming;
@@ -58,7 +59,6 @@ mod withheld;
 
 pub use accounts::{SMALL, SocketUsage};
 pub use conn::{ConnCounters, UnsentReplies};
-pub use keeper::is_multi_read;
 pub use login::{LoginOptions, LoginStep, LoginStepDone};
 pub use piggyback::answer_piggybacked;
 pub use queue::ByteQueue;
@@ -115,6 +115,8 @@ pub struct WorkerOptions {
     pub outstanding_max: usize,
     /// Requests that have waited longer than this are refused (`throttled_op_wait_time`). `None`: never.
     pub throttled_after: Option<Duration>,
+    /// `jute.maxbuffer`.
+    pub request_bytes_max: usize,
     /// Upper bounds for the memory that clients can make this worker use.
     pub bounds: Bounds,
     /// The limit on large requests of all workers (`largeRequestMaxBytes`).

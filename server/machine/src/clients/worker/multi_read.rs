@@ -14,17 +14,18 @@
 //! **Not here**: a standard multiRead that fits into one slice ([`super::reads`]), scheduling and the reply
 //! ([`super::long_reads`]).
 
+use super::filtered_list::FilteredList;
 use super::reads::{View, short_list};
 use super::slices::{LOOKUP_COST, SliceLimits};
 use crate::clients::watch::{WatchKind, Watches};
 use crate::coverage::Probe;
 use crate::mutation::{self, Mutation};
 use corral_engine::tree::ChangeRef;
-use corral_engine::tree::child_list::{ChildList, Progress, STEP_BYTES};
-use corral_engine::tree::child_walk::ChildWalk;
+use corral_engine::tree::child_list::{ChildList, Progress};
+use corral_engine::tree::path;
 use corral_proto::acl::perms;
-use corral_proto::jute::{StrList, put_string};
-use corral_proto::keeper::{self, ListFilter, OpResult, ReadKind};
+use corral_proto::jute::StrList;
+use corral_proto::keeper::{self, ChildDetails, ListFilter, OpResult, ReadKind};
 use corral_proto::multi::{MultiReadRequest, MultiResult, ReadOp};
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, EventType, Jute, OpCode, Stat, Zxid};
@@ -35,20 +36,28 @@ use std::ops::{Range, RangeInclusive};
 
 /// Upper bound in bytes for the header and the stat of one result, and for the framing of the reply.
 const RESULT_OVERHEAD: usize = 128;
-/// The least work of checking the owner and the ACL of a child in a filtered list, in bytes.
-const FILTER_COST: usize = 32;
 /// The children that are listed between two checks of the slice's limit.
 const CHILDREN_STEP: u32 = 256;
 /// The key of all nodes that hold quota statistics. Any transaction may update them without a change.
 const QUOTA_KEY: u64 = 0;
 
-/// Identifies the results that a change invalidates. `is_list` is true for a result that has only names and no stat. A
-/// hash collision only causes an unnecessary read.
-fn key(path: &str, is_list: bool) -> u64 {
+/// What a result depends on.
+#[derive(Clone, Copy, Hash)]
+enum Scope {
+    /// The names of the node's children.
+    Names,
+    /// The node's stat, which every change of the node modifies.
+    Node,
+    /// The stats of the node and of its children.
+    Children,
+}
+
+/// Identifies the results that a change invalidates. A hash collision only causes an unnecessary read.
+fn key(path: &str, scope: Scope) -> u64 {
     match path {
-        "" => key("/", is_list),
+        "" => key("/", scope),
         _ if path.starts_with("/zookeeper/quota/") => QUOTA_KEY,
-        _ => FixedState::with_seed(0).hash_one((path, is_list)),
+        _ => FixedState::with_seed(0).hash_one((path, scope)),
     }
 }
 
@@ -67,14 +76,12 @@ struct Listing {
     /// The index of its read.
     index: usize,
     stat: Stat,
-    /// The number of names: all of them, or with a filter those found so far.
-    count: u32,
     cursor: Cursor,
 }
 
 enum Cursor {
     All(ChildList),
-    Filtered(ChildWalk, ListFilter),
+    Filtered(FilteredList),
 }
 
 struct Read {
@@ -92,7 +99,7 @@ struct Read {
 
 impl Read {
     fn encode(&self, form: ReplyForm, result: Result<Response<'_>, ErrorCode>) -> Vec<u8> {
-        let op = self.kind.result_op().code();
+        let op = self.kind.result_code();
         match (form, result) {
             (ReplyForm::Single, result) => result.map_or(Vec::new(), |body| body.to_vec()),
             (_, Ok(body)) => OpResult::success(op, body).to_vec(),
@@ -188,12 +195,17 @@ impl MultiRead {
             return;
         }
 
-        // Every kind of change modifies the stat.
-        let data = key(change.path, false);
-        self.invalidate(data..=data);
+        let mut invalidate = |path, scope| {
+            let key = key(path, scope);
+            self.invalidate(key..=key);
+        };
+        invalidate(change.path, Scope::Node);
+        invalidate(change.path, Scope::Children);
+        if let Some((parent, _)) = path::split(change.path) {
+            invalidate(parent, Scope::Children);
+        }
         if change.kind != EventType::NodeDataChanged {
-            let list = key(change.path, true);
-            self.invalidate(list..=list);
+            invalidate(change.path, Scope::Names);
         }
     }
 
@@ -274,7 +286,15 @@ impl MultiRead {
         let tree = view.tree;
         let read = &mut self.reads[index];
         let path = &self.paths[read.path.clone()];
-        self.valid.insert((key(path, read.kind == ReadKind::GetChildren), index));
+        let (scope, filtered) = match read.kind {
+            ReadKind::GetChildren => (Scope::Names, None),
+            ReadKind::FilteredList(filter) if filter != ListFilter::All => {
+                (Scope::Node, Some((filter, ChildDetails::default())))
+            }
+            ReadKind::DetailedList(filter, details) => (Scope::Children, Some((filter, details))),
+            _ => (Scope::Node, None),
+        };
+        self.valid.insert((key(path, scope), index));
 
         let mut names = Vec::new();
         let node = view.readable(path, perms::READ);
@@ -286,16 +306,14 @@ impl MultiRead {
                 let data = tree.data(id);
                 (Ok(Response::Data(data, tree.stat(id))), data.map_or(0, <[u8]>::len))
             }
-            (Ok(id), ReadKind::FilteredList(filter)) if filter != ListFilter::All => {
-                let cursor = Cursor::Filtered(ChildWalk::oldest_first(tree, id), filter);
-                self.listing = Some(Listing { index, stat: tree.stat(id), count: 0, cursor });
-                return;
-            }
             (Ok(id), _) => {
-                let Some(count) = short_list(tree, id, limits, &mut names) else {
-                    let count = tree.num_children(id) as u32;
-                    let cursor = Cursor::All(ChildList::new(tree, id));
-                    self.listing = Some(Listing { index, stat: tree.stat(id), count, cursor });
+                let short = if filtered.is_some() { None } else { short_list(tree, id, limits, &mut names) };
+                let Some(count) = short else {
+                    let cursor = match filtered {
+                        Some((filter, details)) => Cursor::Filtered(FilteredList::new(tree, id, filter, details)),
+                        None => Cursor::All(ChildList::new(tree, id)),
+                    };
+                    self.listing = Some(Listing { index, stat: tree.stat(id), cursor });
                     return;
                 };
                 let response = read.list_response(StrList::from_encoded(count, &names), tree.stat(id));
@@ -311,24 +329,30 @@ impl MultiRead {
     /// Continues the listing, and adds the work of a filter to `work`. It needs no changes, because one that affects it
     /// also discards it.
     fn list(&mut self, view: &View<'_>, limits: SliceLimits, work: &mut usize) -> Progress {
-        let Some(Listing { index, stat, count, cursor }) = &mut self.listing else { return Progress::Complete };
+        let Some(Listing { index, stat, cursor }) = &mut self.listing else { return Progress::Complete };
         let read = &mut self.reads[*index];
 
         let step = limits.children.min(CHILDREN_STEP);
-        let progress = match cursor {
-            Cursor::All(children) => children.step(view.tree, step, &mut read.result),
-            Cursor::Filtered(walk, filter) => filter_step(view, walk, *filter, step, count, &mut read.result, work),
+        let (progress, count, detail_bytes) = match cursor {
+            Cursor::All(all) => (Ok(all.step(view.tree, step, &mut read.result)), stat.num_children as u32, 0),
+            Cursor::Filtered(list) => (list.step(view, step, &mut read.result, work), list.count, list.detail_bytes()),
         };
-        self.payload += read.result.len() - read.payload;
-        read.payload = read.result.len();
-
-        if progress == Progress::Complete {
-            let names = std::mem::take(&mut read.result);
-            let response = read.list_response(StrList::from_encoded(*count, &names), *stat);
-            read.result = read.encode(self.form, Ok(response));
-            self.listing = None;
+        self.payload -= read.payload;
+        read.payload = if progress.is_ok() { read.result.len() + detail_bytes } else { 0 };
+        self.payload += read.payload;
+        if let Ok(unfinished @ (Progress::Partial | Progress::Lost)) = progress {
+            return unfinished;
         }
-        progress
+
+        let names = std::mem::take(&mut read.result);
+        let response = progress.map(|_| read.list_response(StrList::from_encoded(count, &names), *stat));
+        read.error = progress.err();
+        read.result = read.encode(self.form, response);
+        if let (Cursor::Filtered(list), ReadKind::DetailedList(..), None) = (cursor, read.kind, read.error) {
+            list.encode_details(&mut read.result);
+        }
+        self.listing = None;
+        Progress::Complete
     }
 
     /// Sets the watches of a complete request. The caller must hold the tree's lock since the last slice.
@@ -375,36 +399,4 @@ impl MultiRead {
             OpResult::encode_end(out);
         }
     }
-}
-
-/// Examines at most `step` more children, and appends the names of those that pass the filter.
-///
-/// A child that the client may not read passes every filter, as it would with ZooKeeper. That reveals nothing about it.
-fn filter_step(
-    view: &View<'_>,
-    walk: &mut ChildWalk,
-    filter: ListFilter,
-    step: u32,
-    count: &mut u32,
-    names: &mut Vec<u8>,
-    work: &mut usize,
-) -> Progress {
-    let enough = names.len() + *work + STEP_BYTES;
-    for _ in 0..step {
-        let Some((id, name)) = walk.next(view.tree) else { return Progress::Complete };
-        let acl = view.tree.acl(id);
-        *work += FILTER_COST.max(acl.encoded().len());
-
-        let is_unreadable = view.access.check(view.who, acl, perms::READ).is_err();
-        let wants_ephemeral = filter == ListFilter::Ephemeral;
-        if is_unreadable || view.tree.persisted(id).owner.is_session() == wants_ephemeral {
-            put_string(names, name);
-            *count += 1;
-        }
-
-        if names.len() + *work >= enough {
-            break;
-        }
-    }
-    Progress::Partial
 }

@@ -18,7 +18,7 @@ use corral_engine::Tree;
 use corral_engine::tree::NodeId;
 use corral_proto::acl::perms;
 use corral_proto::jute::{StrList, put_string};
-use corral_proto::keeper::{Batch, Read, ReadKind};
+use corral_proto::keeper::{Batch, LIST_WITH_STAT_AND_DATA, Read, ReadKind};
 use corral_proto::multi::{MultiReadRequest, MultiResult, ReadOp};
 use corral_proto::request::AddWatchMode;
 use corral_proto::response::Response;
@@ -101,8 +101,10 @@ pub(super) fn expected_bytes(tree: &Tree, request: Incoming<'_>) -> usize {
         None => SHORT_LIST_BYTES_MAX,
     };
     let node = || tree.find(Decoder::new(request.body()).string("a path").ok()?);
+    let slice_max = SHORT_LIST_BYTES_MAX.max(tree.longest_data());
 
     match request.op {
+        _ if request.keeper_op() == Some(LIST_WITH_STAT_AND_DATA) => slice_max,
         Some(OpCode::GetData) => node().map_or(0, |id| tree.data_len(id)),
         Some(OpCode::GetAcl) => node().map_or(0, |id| tree.acl(id).encoded().len()),
         Some(OpCode::GetChildren | OpCode::GetChildren2) => node().map_or(0, names),
@@ -112,9 +114,10 @@ pub(super) fn expected_bytes(tree: &Tree, request: Incoming<'_>) -> usize {
             let sizes = slice.map(|read| match (read.kind, tree.find(read.path)) {
                 (ReadKind::Exists, _) | (_, None) => 0,
                 (ReadKind::GetData, Some(id)) => tree.data_len(id),
+                (ReadKind::DetailedList(..), _) => slice_max,
                 (_, Some(id)) => names(id),
             });
-            sizes.sum::<usize>().min(SHORT_LIST_BYTES_MAX.max(tree.longest_data()))
+            sizes.sum::<usize>().min(slice_max)
         }
         _ => 0,
     }

@@ -272,6 +272,7 @@ mod tests {
             max_timeout_ms: 40_000,
             outstanding_max: 1000,
             throttled_after: None,
+            request_bytes_max: usize::MAX,
             bounds,
             large_requests: LargeRequests::none(),
             access: AccessOptions::default(),

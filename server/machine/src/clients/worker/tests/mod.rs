@@ -288,6 +288,7 @@ impl Rig {
             max_timeout_ms: 40_000,
             outstanding_max,
             throttled_after,
+            request_bytes_max: usize::MAX,
             bounds: Bounds::PRODUCTION,
             large_requests: LargeRequests::none(),
             access,

@@ -21,6 +21,14 @@ fn remove(path: &str, limit: u32) -> Write<'_> {
     Write::RemoveRecursive { path, limit }
 }
 
+fn try_remove(path: &str, version: i32) -> Write<'_> {
+    Write::TryRemove(PathVersion { path, version })
+}
+
+fn any_stat(path: &str, version: i32) -> Write<'_> {
+    Write::CheckStat(PathVersion { path, version }, &[0xff; 68])
+}
+
 fn standard(request: Request<'_>) -> Write<'_> {
     Write::Standard(part(request))
 }
@@ -44,6 +52,15 @@ fn operations_that_fail_or_change_nothing() {
             (ensure("/mine/x", 0), "[NoChildrenForEphemerals]"),
             (ensure("/new", 2), "[BadArguments]"),
             (ensure("/new", 99), "[BadArguments]"),
+            (any_stat("/old", 3), "[check /]"),
+            (any_stat("/old", 2), "[BadVersion]"),
+            (any_stat("/missing", -1), "[NoNode]"),
+            (any_stat("/blind", -1), "[NoAuth]"),
+            (try_remove("/missing/x", -1), "[check /]"),
+            (try_remove("/old", 2), "[check /]"),
+            (try_remove("/open", -1), "[check /]"),
+            (try_remove("/locked/kid", -1), "[NoAuth]"),
+            (try_remove("/zookeeper", -1), "[BadArguments]"),
             (remove("/missing", 0), "[check /]"),
             (remove("/missing/x", 9), "[check /]"),
             (remove("/open", 1), "[NotEmpty]"),
@@ -64,6 +81,31 @@ fn operations_that_fail_or_change_nothing() {
         let undone = [remove("/open", 2), absent("/old", -1), ensure("/new", 0)];
         assert_eq!(rig.extended(&undone), "[Ok, NodeExists, RuntimeInconsistency]");
     });
+}
+
+#[test]
+fn a_check_compares_each_field_of_the_stat_that_outstanding_txns_leave() {
+    let prepare = || {
+        let mut rig = Rig::new();
+        for request in [create("/a", 0), create("/a/b", 0), create("/a/c", 0), delete("/a/b", -1)] {
+            rig.request(request);
+        }
+        rig
+    };
+    let mut applied = prepare();
+    applied.apply();
+    let stat = corral_proto::Jute::to_vec(&applied.tree.stat(applied.tree.find("/a").unwrap()));
+
+    let mut rig = prepare();
+    let mut check = |stat: &[u8]| {
+        rig.extended(&[Write::CheckStat(PathVersion { path: "/a", version: -1 }, stat.try_into().unwrap())])
+    };
+    assert_eq!(check(&stat), "[check /]");
+    for at in 0..stat.len() {
+        let mut other = stat.clone();
+        other[at] ^= 1;
+        assert_eq!(check(&other), "[BadVersion]", "{at}");
+    }
 }
 
 #[test]
