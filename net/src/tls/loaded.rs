@@ -27,8 +27,16 @@ pub struct Loaded<C> {
     pub(super) own: OwnKey,
     /// The certificates of the trust store. Empty if it is not used.
     pub(super) trust_store: Vec<Certificate>,
+    pub(super) roles: RoleStores,
     /// Whether this side's own trust store accepts the certificate as a server's, and why not.
     trusted: Result<(), String>,
+}
+
+/// The contents of a member's separate stores, for certificates that allow only one use.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RoleStores {
+    pub(super) client_key: Option<OwnKey>,
+    pub(super) server_trust: Option<Trust>,
 }
 
 impl<C> Loaded<C> {
@@ -54,8 +62,20 @@ impl<C> Loaded<C> {
             key_store: key_store.clone(),
             own: own.clone(),
             trust_store,
+            roles: RoleStores::default(),
             trusted,
         }
+    }
+
+    /// Of two certificates, it reports the one that expires first.
+    pub(super) fn with_roles(mut self, roles: RoleStores) -> Loaded<C> {
+        if let Some(key) = &roles.client_key
+            && last_second(&key.chain) < self.not_after
+        {
+            self.subject = key.chain[0].subject.clone();
+            self.not_after = last_second(&key.chain);
+        }
+        Loaded { roles, ..self }
     }
 
     /// Checks that a renewed certificate may replace the one in use. Nobody here knows which CAs others trust, or which
@@ -79,7 +99,8 @@ impl<C> Loaded<C> {
             _ if !shares_a_host => format!("matches none of the old certificate's hosts ({})", old_hosts.join(", ")),
             _ => return Ok(()),
         };
-        let message = format!("the new certificate of {} {why}; if that is intended, restart the server", self.subject);
+        let message =
+            format!("the new certificate of {} {why}; if that is intended, restart the server", certificate.subject);
         Err(self.key_store.error(message))
     }
 }

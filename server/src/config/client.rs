@@ -204,7 +204,7 @@ fn tls(settings: Vec<Setting>, warnings: &mut Vec<String>) -> Result<Option<Clie
 
     let verification = given.get("ssl.hostnameVerification").and_then(|setting| keys::parse_bool(&setting.value));
     Ok(Some(ClientOptions {
-        key_store: named("ssl.keyStore.location"),
+        key_store: named("ssl.client.keyStore.location").or_else(|| named("ssl.keyStore.location")),
         trust_store,
         checks_name: verification != Some(false),
         offer: offer(&given, "ssl.", warnings)?,

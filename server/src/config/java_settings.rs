@@ -21,8 +21,8 @@ const FILE_ONLY: &str = "dataDir dataLogDir clientPort secureClientPort localSes
     syncEnabled dynamicConfigFile autopurge. standaloneEnabled reconfigEnabled sslQuorum portUnification server. group. weight. \
     quorum.auth. metricsProvider. oraclePath";
 /// How the properties begin that only clients read. `JVMFLAGS` is for both sides.
-const CLIENTS_ONLY: &str =
-    "client.secure sasl.client server.principal server.realm request.timeout disableAutoWatchReset kinit";
+const CLIENTS_ONLY: &str = "client.secure sasl.client server.principal server.realm request.timeout disableAutoWatchReset kinit \
+     shuffleDnsResponse hostProvider";
 
 pub(super) struct Merged {
     /// In the order of their precedence: the last one of several counts.

@@ -266,6 +266,7 @@ pub(super) const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.Pro
 const NO_PROVIDER: &str = "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider";
 
 const INT: Kind = Kind::Int(i64::MIN, i64::MAX);
+const STORE_TYPE: Kind = Kind::Role(&["", "JKS", "PKCS12", "PEM"]);
 const COUNT: Kind = Kind::Int(0, I32);
 const I32: i64 = i32::MAX as i64;
 
@@ -298,7 +299,7 @@ const fn only(name: &'static str, kind: Kind, except: &'static str, reason: &'st
     Key { name, kind, support: KeySupport::Refused { reason, except: Some(except) } }
 }
 
-/// All keys. Apache's keys are those of release 3.9.5, and the `multiRead.*` keys of 3.9.7.
+/// All keys. Apache's keys are those of releases 3.9.5 and 3.10.0.
 #[rustfmt::skip] // With one argument per line the table would be unreadable.
 pub const KEYS: &[Key] = &[
     // Corral's own keys: dotted, in lower camel case.
@@ -600,6 +601,16 @@ pub const KEYS: &[Key] = &[
         "file with the certificates of trusted clients or of their CAs: PEM, PKCS12 or JKS"),
     supported("ssl.trustStore.password", Kind::Text, "", "password of the trust store"),
     supported("ssl.trustStore.passwordPath", Kind::Path, "(none)", "password file; overrides the inline password"),
+    supported("ssl.server.trustStore.location", Kind::Path, "(none)",
+        "replaces ssl.trustStore.location for verifying clients"),
+    supported("ssl.server.trustStore.password", Kind::Text, "", "password of that store"),
+    supported("ssl.server.trustStore.passwordPath", Kind::Path, "(none)", "its password file"),
+    ignored("ssl.server.trustStore.type", STORE_TYPE, CONTENT),
+    supported("ssl.client.keyStore.location", Kind::Path, "(none)",
+        "replaces ssl.keyStore.location for the tools and a container's health checks"),
+    supported("ssl.client.keyStore.password", Kind::Text, "", "password of that store"),
+    supported("ssl.client.keyStore.passwordPath", Kind::Path, "(none)", "its password file"),
+    ignored("ssl.client.keyStore.type", STORE_TYPE, CONTENT),
     supported("ssl.clientAuth", Kind::Role(&["", "need", "want", "none"]), "need",
         "whether clients must present a certificate (mutual TLS); want makes it optional"),
     supported("ssl.enabledProtocols", Kind::Text, "TLSv1.3,TLSv1.2", "TLS versions, separated by commas"),
@@ -612,8 +623,8 @@ pub const KEYS: &[Key] = &[
     only("ssl.clientHostnameVerification", Kind::Bool, "false", "clients are identified by certificate, not by host"),
     only("ssl.authProvider", Kind::Role(&["x509"]), "x509", "custom classes are not supported"),
     refused("ssl.context.supplier.class", "custom classes are not supported"),
-    ignored("ssl.keyStore.type", Kind::Role(&["", "JKS", "PKCS12", "PEM"]), CONTENT),
-    ignored("ssl.trustStore.type", Kind::Role(&["", "JKS", "PKCS12", "PEM"]), CONTENT),
+    ignored("ssl.keyStore.type", STORE_TYPE, CONTENT),
+    ignored("ssl.trustStore.type", STORE_TYPE, CONTENT),
     ignored("ssl.hostnameVerification", Kind::Bool, "a server does not connect to clients"),
     ignored("ssl.allowReverseDnsLookup", Kind::Bool, "certificate checks never use reverse DNS"),
     java("ssl.handshakeDetectionTimeoutMillis"), java("ssl.sslProvider"),
@@ -633,6 +644,16 @@ pub const KEYS: &[Key] = &[
     supported("ssl.quorum.trustStore.password", Kind::Text, "", "password of the trust store"),
     supported("ssl.quorum.trustStore.passwordPath", Kind::Path, "(none)",
         "password file; overrides the inline password"),
+    supported("ssl.quorum.client.keyStore.location", Kind::Path, "(none)",
+        "replaces ssl.quorum.keyStore.location for connecting to other members"),
+    supported("ssl.quorum.client.keyStore.password", Kind::Text, "", "password of that store"),
+    supported("ssl.quorum.client.keyStore.passwordPath", Kind::Path, "(none)", "its password file"),
+    ignored("ssl.quorum.client.keyStore.type", STORE_TYPE, CONTENT),
+    supported("ssl.quorum.server.trustStore.location", Kind::Path, "(none)",
+        "replaces ssl.quorum.trustStore.location for verifying the members that connect"),
+    supported("ssl.quorum.server.trustStore.password", Kind::Text, "", "password of that store"),
+    supported("ssl.quorum.server.trustStore.passwordPath", Kind::Path, "(none)", "its password file"),
+    ignored("ssl.quorum.server.trustStore.type", STORE_TYPE, CONTENT),
     supported("ssl.quorum.hostnameVerification", Kind::Bool, "true",
         "a member's certificate must match the host in its server line"),
     supported("ssl.quorum.clientHostnameVerification", Kind::Bool, "true",
@@ -652,8 +673,8 @@ pub const KEYS: &[Key] = &[
     only("ssl.quorum.ocsp", Kind::Bool, "false",
         "OCSP is not supported; ssl.quorum.crl.location sets revocation lists"),
     refused("ssl.quorum.context.supplier.class", "custom classes are not supported"),
-    ignored("ssl.quorum.keyStore.type", Kind::Role(&["", "JKS", "PKCS12", "PEM"]), CONTENT),
-    ignored("ssl.quorum.trustStore.type", Kind::Role(&["", "JKS", "PKCS12", "PEM"]), CONTENT),
+    ignored("ssl.quorum.keyStore.type", STORE_TYPE, CONTENT),
+    ignored("ssl.quorum.trustStore.type", STORE_TYPE, CONTENT),
     ignored("ssl.quorum.allowReverseDnsLookup", Kind::Bool, "certificate checks never use reverse DNS"),
     ignored("sslQuorumReloadCertFiles", Kind::Bool, "changed certificates are always reloaded"),
     supported("admin.forceHttps", Kind::Bool, "false",

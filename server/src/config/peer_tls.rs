@@ -79,6 +79,8 @@ pub(super) fn peer_tls(
         options: PeerOptions {
             key_store,
             trust_store,
+            client_key_store: store(given, "ssl.quorum.client.keyStore.location"),
+            server_trust_store: store(given, "ssl.quorum.server.trustStore.location"),
             revoked: revoked(given, "ssl.quorum.")?,
             offer: offer(given, "ssl.quorum.", warnings)?,
             checks_name,

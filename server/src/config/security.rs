@@ -101,7 +101,7 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
         ("fips-mode", true, "has no effect: this server is not FIPS validated, and accepts DIGEST-MD5 logins; remove it"),
         ("audit.impl.class", has_own_logger,
             "has no effect: Java classes are not loaded; with audit.enable=true, the audit trail is in the server's log"),
-        ("ssl.crl ssl.crl.location ssl.trustStore.location", tls.is_some() && !requests_client_certs,
+        ("ssl.crl ssl.crl.location ssl.trustStore.location ssl.server.trustStore.location", tls.is_some() && !requests_client_certs,
             "has no effect, because clients are not asked for certificates; set a trust store and ssl.clientAuth=need"),
         ("X509AuthenticationProvider.superUser", !requests_client_certs && !requests_admin_certs,
             "has no effect, because nobody is asked for a certificate; set secureClientPort and ssl.clientAuth=need"),

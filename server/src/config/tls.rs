@@ -58,7 +58,8 @@ pub(super) fn tls(
     };
 
     let mut client_auth = client_auth(given, "ssl.");
-    let trust_store = store(given, "ssl.trustStore.location");
+    let trust_store =
+        store(given, "ssl.server.trustStore.location").or_else(|| store(given, "ssl.trustStore.location"));
     if trust_store.is_none() && client_auth != ClientAuth::None {
         if client_auth == ClientAuth::Need {
             let setting = given.get("ssl.keyStore.location").expect("it was read before");

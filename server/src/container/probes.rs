@@ -52,9 +52,13 @@ fn add_tls_settings(properties: &mut Properties, config: &Config) {
     properties.set("zookeeper.client.secure", "true", "");
     properties.set("zookeeper.ssl.hostnameVerification", "false", "");
 
-    let has_trust_store = config.tls.as_ref().is_some_and(|tls| tls.options.trust_store.is_some());
-    let trusted = if has_trust_store { "ssl.trustStore." } else { "ssl.keyStore." };
-    for (from, to) in [("ssl.keyStore.", "keyStore"), (trusted, "trustStore")] {
+    let or_key_store = |store: &'static str| {
+        let location = format!("{store}location");
+        if config.settings.iter().any(|setting| setting.key == location) { store } else { "ssl.keyStore." }
+    };
+    for (from, to) in
+        [(or_key_store("ssl.client.keyStore."), "keyStore"), (or_key_store("ssl.trustStore."), "trustStore")]
+    {
         for setting in &config.settings {
             if let Some(part) = setting.key.strip_prefix(from) {
                 properties.set(&format!("zookeeper.ssl.{to}.{part}"), &setting.value, "");

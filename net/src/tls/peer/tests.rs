@@ -9,6 +9,8 @@ fn member(key_store: &str, hosts: &[&str]) -> PeerOptions {
     PeerOptions {
         key_store: store(key_store),
         trust_store: store("lab-ca.pem"),
+        client_key_store: None,
+        server_trust_store: None,
         revoked: None,
         offer: Offer::default(),
         checks_name: true,
@@ -65,6 +67,30 @@ fn strangers_are_refused() {
         let error = dial(from, to, "localhost").unwrap_err();
         assert!(error.starts_with("its certificate is not signed by any CA in the trust store"), "{error}");
     }
+}
+
+#[test]
+fn each_role_has_its_own_stores_and_their_revocations() {
+    // It shows bob's certificate to those who dial it, and ann's to those whom it dials.
+    let split = PeerOptions {
+        trust_store: store("ca.pem"),
+        client_key_store: Some(store("ann.pem")),
+        server_trust_store: Some(store("lab-ca.pem")),
+        checks_name: false,
+        hosts: None,
+        ..member("bob.pem", LOCAL)
+    };
+    assert_eq!(load_as_member(split.clone(), Some("localhost")), Ok(()));
+    for half in [
+        PeerOptions { client_key_store: None, ..split.clone() },
+        PeerOptions { server_trust_store: None, ..split.clone() },
+    ] {
+        assert!(load_as_member(half, Some("localhost")).unwrap_err().contains("is not signed by any CA"));
+    }
+
+    let old = split.load(NOW).unwrap();
+    let new = PeerOptions { revoked: Some(store("revoked.pem")), ..split }.load_revocations(&old, NOW).unwrap().config;
+    assert!(meet(&new.accepts, &new.dials, "localhost").unwrap_err().starts_with("its certificate is revoked"));
 }
 
 /// Loads a member of three whose others dial it at `own`.

@@ -55,7 +55,8 @@ const APACHE: &str = "
     ssl.enabledProtocols ssl.ciphersuites ssl.context.supplier.class ssl.hostnameVerification
     ssl.clientHostnameVerification ssl.allowReverseDnsLookup ssl.crl ssl.ocsp ssl.clientAuth
     ssl.handshakeDetectionTimeoutMillis ssl.authProvider ssl.sslProvider ssl.quorum.keyStore.passwordPath fips-mode
-    audit.enable audit.impl.class
+    audit.enable audit.impl.class kerberos.shutdownTimeoutMs ssl.client.keyStore.type ssl.server.trustStore.location
+    ssl.quorum.client.keyStore.passwordPath ssl.quorum.server.trustStore.password
 
     4lw.commands.whitelist admin.enableServer admin.serverAddress admin.serverPort admin.commandURL
     admin.idleTimeout admin.httpVersion admin.portUnification admin.forceHttps admin.needClientAuth
