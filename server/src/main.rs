@@ -12,12 +12,13 @@
 
 use clap::{CommandFactory, Parser};
 use corral_server::auth::session_secrets;
-use corral_server::cli::logging::{Logger, LoggingOptions, warn_of_settings};
+use corral_server::cli::logging::{self, Logger, LoggingOptions, warn_of_settings};
 use corral_server::cli::{manuals, usage};
 use corral_server::config::{self, ConfigError, Defaults, Origin};
 use corral_server::container::{self, Launch};
 use corral_server::membership_store::is_stored_file;
 use corral_server::os::host_defaults;
+use corral_server::process::embedded::local_settings;
 use corral_server::process::memory_monitor::MemoryMonitor;
 use corral_server::process::security;
 use corral_server::process::start::{StartError, start};
@@ -25,6 +26,7 @@ use corral_server::storage::{self, risks};
 use crossbeam::channel::{Receiver, Sender, after, bounded, never, select, tick};
 use rustix::process::{Resource, Rlimit, WaitOptions, getrlimit, setrlimit};
 use sd_notify::NotifyState;
+use serde_json::json;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag::register_conditional_shutdown;
 use signal_hook::iterator::Signals;
@@ -50,6 +52,9 @@ struct Options {
     /// Set one configuration key, overriding the file. May be repeated.
     #[arg(short = 'o', value_name = "key=value")]
     settings: Vec<String>,
+    /// Run a server for tests on free loopback ports, print its addresses as JSON, and remove its data when it exits.
+    #[arg(long, conflicts_with_all = ["config", "file", "check_config", "revert"])]
+    temporary: bool,
     /// Check the configuration, print each security setting with its source and what a start would do with the data,
     /// and exit: 0 if the configuration is valid, 2 if not.
     #[arg(long)]
@@ -63,6 +68,15 @@ struct Options {
     #[command(flatten)]
     logging: LoggingOptions,
 }
+
+/// What `--temporary` adds to the settings of an embedded server. Small segments make the start quick.
+const TEMPORARY: [&str; 5] = [
+    "admin.enableServer=true",
+    "4lw.commands.whitelist=*,rqld,ydld",
+    "extendedTypesEnabled=true",
+    "preAllocSize=1024",
+    "coreThreads=1",
+];
 
 const EXIT_FAILURE: u8 = 1;
 const EXIT_INVALID_CONFIG: u8 = 2;
@@ -87,7 +101,7 @@ fn main() -> ExitCode {
         ControlFlow::Break(code) => return code,
     };
     let arguments = std::iter::once("corral-server".into()).chain(launch.arguments.clone());
-    let Options { config, file, settings, check_config, revert, end_sessions, logging } =
+    let Options { config, file, mut settings, temporary, check_config, revert, end_sessions, logging } =
         match Options::try_parse_from(arguments) {
             Ok(options) => options,
             Err(error) => return usage::explain("corral-server", &error),
@@ -102,6 +116,28 @@ fn main() -> ExitCode {
     let logger = Logger::install(logging);
     launch.begin_loading();
     warn_of_settings(&launch.warnings);
+
+    // Install the handlers before the server becomes visible: a client that sees it running may stop it at
+    // once. A start can take long and is simply broken off. A conversion that is broken off must not look successful,
+    // and a temporary server must remove its data.
+    let is_starting = Arc::new(AtomicBool::new(!temporary));
+    let (signal_sender, signals) = bounded(1);
+    let reverts = revert || launch.reverts;
+    if let Err(error) = watch_signals(signal_sender, &is_starting, i32::from(reverts)) {
+        return fail(&logger, EXIT_FAILURE, &format!("cannot install the signal handlers: {error}"));
+    }
+
+    let create_dir = || tempfile::Builder::new().prefix("corral-").tempdir();
+    let temporary_dir = match temporary.then(create_dir).transpose() {
+        Ok(dir) => dir,
+        Err(error) => {
+            return fail(&logger, EXIT_UNUSABLE_DATA, &format!("{error}; set TMPDIR to a writable directory"));
+        }
+    };
+    if let Some(dir) = &temporary_dir {
+        settings = local_settings(dir.path(), &[TEMPORARY.map(str::to_owned).to_vec(), settings].concat());
+    }
+
     let (config, warnings) = match config::load_in(&launch.environment, file.as_deref(), &settings, &defaults) {
         Ok(loaded) => loaded,
         Err(error) => return fail(&logger, load_exit_code(&error, file.as_deref(), &settings), &error.to_string()),
@@ -110,15 +146,6 @@ fn main() -> ExitCode {
 
     if let Err(error) = raise_descriptor_limit() {
         tracing::warn!("cannot raise the open-file limit (RLIMIT_NOFILE): {error}");
-    }
-
-    // Install the handlers before the server becomes visible: a client that sees it running may stop it at
-    // once. A start can take long and is simply broken off. A conversion that is broken off must not look successful.
-    let is_starting = Arc::new(AtomicBool::new(true));
-    let (signal_sender, signals) = bounded(1);
-    let reverts = revert || launch.reverts;
-    if let Err(error) = watch_signals(signal_sender, &is_starting, i32::from(reverts)) {
-        return fail(&logger, EXIT_FAILURE, &format!("cannot install the signal handlers: {error}"));
     }
 
     if reverts {
@@ -140,7 +167,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
 
-    serve(config, &mut launch, &logger, &is_starting, &signals)
+    serve(config, &mut launch, &logger, &is_starting, &signals, temporary)
 }
 
 /// Starts the server, and runs it until a signal arrives or it fails.
@@ -150,9 +177,10 @@ fn serve(
     logger: &Logger,
     is_starting: &AtomicBool,
     signals: &Receiver<&'static str>,
+    is_temporary: bool,
 ) -> ExitCode {
     // systemd sets this for a service. Someone who tries the server by hand needs no such warning.
-    if launch.environment.contains_key("NOTIFY_SOCKET") {
+    if launch.environment.contains_key("NOTIFY_SOCKET") && !is_temporary {
         warn_of_settings(&path_warnings(&config));
     } else {
         warn_of_settings(&package_warnings(&config));
@@ -173,7 +201,13 @@ fn serve(
     };
 
     is_starting.store(false, Ordering::SeqCst);
-    logger.banner(&banner);
+    if is_temporary {
+        let addresses =
+            json!({"client": server.address(), "secure": server.secure_address(), "admin": server.admin_address()});
+        logging::print(&addresses.to_string());
+    } else {
+        logger.banner(&banner);
+    }
     if let Err(error) = launch.started(&data_dir) {
         _ = server.stop();
         return fail(logger, EXIT_FAILURE, &error);

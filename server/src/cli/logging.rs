@@ -4,21 +4,21 @@
 //! second, and its next message says how many were suppressed. The audit log is not rate-limited.
 //!
 //! **Not here**: the names of targets (`super::log_targets`), waiting for whoever reads the messages
-//! (`super::stderr`), the transaction log ([`corral_engine::txnlog`]), the contents of the audit log
+//! (`super::output`), the transaction log ([`corral_engine::txnlog`]), the contents of the audit log
 //! ([`corral_machine::requests::audit`]).
 
 #![expect(clippy::disallowed_methods, reason = "messages have a time, and systemd describes stderr in the environment")]
 
 use super::log_targets::unmatched_filters;
-use super::stderr::StderrWriter;
+use super::output::OutputWriter;
 use clap::ValueEnum;
 use corral_machine::requests::audit;
 use corral_table::{is_plain, is_terminal_control, printable_json};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
+use std::backtrace::Backtrace;
 use std::fmt::{Debug, Write as _};
-use std::io::Write as _;
 use std::time::{Duration, Instant};
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
@@ -67,7 +67,7 @@ const MESSAGE_BYTES: usize = 256;
 pub struct Logger {
     format: Format,
     zone: TimeZone,
-    writer: StderrWriter,
+    writer: OutputWriter,
 }
 
 impl Logger {
@@ -81,13 +81,15 @@ impl Logger {
             Zone::Utc => TimeZone::UTC,
             Zone::Local => TimeZone::system(),
         };
-        let logger = Logger { format, zone, writer: StderrWriter::new() };
+        let logger = Logger { format, zone, writer: OutputWriter::new(std::io::stderr()) };
 
         let writer = logger.writer.clone();
-        let print = std::panic::take_hook();
+        // The default hook would wait for a reader of stderr, and the process would never abort.
         std::panic::set_hook(Box::new(move |panic| {
+            let thread = std::thread::current();
+            let name = thread.name().unwrap_or_default();
+            writer.write(false, format!("thread '{name}' {panic}\n{}\n", Backtrace::force_capture()));
             writer.flush(FLUSH_TIMEOUT);
-            print(panic);
         }));
 
         let limited = LimitedLogger { logger: logger.clone(), callsites: Mutex::default() };
@@ -123,11 +125,7 @@ impl Logger {
     pub fn banner(&self, banner: &str) {
         match self.format {
             Format::Json => self.write(Level::INFO, module_path!(), banner),
-            _ => {
-                let mut stdout = std::io::stdout();
-                // The parent process may have closed stdout. The server runs anyway.
-                let _ = writeln!(stdout, "{banner}").and_then(|()| stdout.flush());
-            }
+            _ => print(banner),
         }
     }
 
@@ -173,6 +171,13 @@ impl Logger {
         line.pop();
         line + "\n"
     }
+}
+
+/// Writes a line to stdout, and waits only a moment for its reader. Its thread stays, so call this once.
+pub fn print(line: &str) {
+    let stdout = OutputWriter::new(std::io::stdout());
+    stdout.write(false, format!("{line}\n"));
+    stdout.flush(FLUSH_TIMEOUT);
 }
 
 /// The target of warnings about the configuration. They are written once, so none of them is left out.
@@ -294,7 +299,7 @@ mod tests {
     #[test]
     fn each_format_has_one_line_per_message() {
         let now: Timestamp = "2026-02-03T04:05:06.789Z".parse().unwrap();
-        let writer = StderrWriter::new();
+        let writer = OutputWriter::new(std::io::stderr());
         let line = |format, zone| {
             Logger { format, zone, writer: writer.clone() }.line(now, Level::WARN, "corral", "one\ntwo\tthree\u{202e}!")
         };

@@ -6,7 +6,7 @@ pub mod client_security;
 mod log_targets;
 pub mod logging;
 pub mod manuals;
-mod stderr;
+mod output;
 pub mod usage;
 pub mod version;
 

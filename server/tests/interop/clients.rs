@@ -51,6 +51,17 @@ os._exit(0 if has_stopped and client.state == 'CONNECTED' else 1)";
 }
 
 #[test]
+fn the_manuals_pytest_fixture() {
+    let (_, blocks) = corral_testkit::pages::parse("docs/test-servers.md".as_ref());
+    let dir = corral_testkit::temp_dir();
+    let (_, code) = blocks.iter().find(|(language, _)| language == "python").unwrap();
+    std::fs::write(dir.path().join("test_manual.py"), code).unwrap();
+    let programs = corral_testkit::built("corral-server").with_file_name("");
+    let report = succeed(python().args(["-m", "pytest"]).env("PATH", programs).current_dir(dir.path()));
+    assert!(report.contains(" 2 passed"), "{report}");
+}
+
+#[test]
 fn kazoos_own_tests() {
     succeed(python().arg(script("kazoo_own_suite/corral_cluster.py")));
 }

@@ -5,7 +5,9 @@ use corral_engine::disk::{LogSync, WriteMode, trial};
 use corral_net::client::four_letter_word;
 use corral_proto::request::{PathWatch, Request};
 use corral_testkit::output::without_data_report;
-use corral_testkit::{Server, WAIT_MAX, assert_refused, command, create, eventually, segments, temp_dir, wait};
+use corral_testkit::{
+    Process, Server, WAIT_MAX, assert_refused, command, create, eventually, segments, temp_dir, wait,
+};
 use std::fs;
 
 #[test]
@@ -92,6 +94,45 @@ fn apaches_sample_configuration_is_accepted_with_one_warning() {
     let warnings: Vec<_> = stderr.lines().filter(|line| line.contains("WARN")).collect();
     assert_eq!(warnings.len(), 1, "{stderr}");
     assert!(["ensembleAuthName", "emulate353TTLNodes"].iter().all(|key| warnings[0].contains(key)), "{stderr}");
+}
+
+/// Regression: the main thread blocked on the banner, and so ignored SIGTERM.
+#[test]
+fn a_server_whose_output_is_full_stops() {
+    let dir = temp_dir();
+    let (_reader, mut full) = std::io::pipe().unwrap();
+    std::io::Write::write_all(&mut full, &vec![0; 16 * rustix::param::page_size()]).unwrap();
+    let [a, b, c] = corral_testkit::own_net();
+    let address = std::net::SocketAddr::from(([a, b, c, 1], 2181));
+    let mut server = command(dir.path(), &["clientPort=2181", &format!("clientPortAddress={}", address.ip())]);
+    let mut server = Process::spawn(server.stdout(full.try_clone().unwrap()).stderr(full));
+
+    let is_blocked = |thread: std::io::Result<fs::DirEntry>| {
+        let read = |file| fs::read_to_string(thread.as_ref().unwrap().path().join(file)).unwrap_or_default();
+        read("syscall").starts_with(&format!("{} 0x1 ", libc::SYS_write))
+    };
+    let threads = || fs::read_dir(format!("/proc/{}/task", server.id())).unwrap();
+    eventually("a thread writes the banner", || threads().any(is_blocked).then_some(()));
+    assert_eq!(four_letter_word(address, "ruok", WAIT_MAX).unwrap(), "imok");
+    corral_testkit::signal(server.id(), libc::SIGTERM);
+    assert_eq!(wait(&mut server).code(), Some(0));
+}
+
+#[test]
+fn a_temporary_server_prints_its_addresses_and_leaves_nothing() {
+    let dir = temp_dir();
+    let mut server = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server"));
+    server.args(["--temporary", "-o", "tickTime=100"]).env("TMPDIR", dir.path());
+    let mut server = Process::spawn(server.stdout(std::process::Stdio::piped()));
+    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(server.stdout.take().unwrap()));
+    let addresses: serde_json::Value = serde_json::from_str(&lines.next().unwrap().unwrap()).unwrap();
+    let client: std::net::SocketAddr = addresses["client"].as_str().unwrap().parse().unwrap();
+    assert!(four_letter_word(client, "conf", WAIT_MAX).unwrap().contains("tickTime=100\n"));
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+
+    corral_testkit::signal(server.id(), libc::SIGTERM);
+    assert_eq!(wait(&mut server).code(), Some(0));
+    assert_eq!((fs::read_dir(dir.path()).unwrap().count(), lines.count()), (0, 0));
 }
 
 #[test]

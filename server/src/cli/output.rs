@@ -1,10 +1,10 @@
-//! Writes log lines to stderr without blocking the caller. The reader of a pipe may stall: a log shipper, systemd's
+//! Writes to stderr or stdout without blocking the caller. The reader of a pipe may stall: a log shipper, systemd's
 //! journal during a slow flush, or a terminal after Ctrl-S. A dedicated thread therefore does the writing, fed by a
 //! bounded queue. Lines that do not fit are counted and dropped.
 //!
 //! The audit log has its own queue, so other messages never displace its lines.
 //!
-//! If stderr is a regular file, the caller writes directly. That does not wait for a reader, and the line is in the
+//! If the output is a regular file, the caller writes directly. That does not wait for a reader, and the line is in the
 //! file when the call returns.
 //!
 //! **Not here**: what a line looks like ([`super::logging`]).
@@ -14,6 +14,7 @@
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::io::Write;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use std::time::Duration;
 const BYTES_MAX: [usize; 2] = [1 << 20, 16 << 20];
 
 #[derive(Clone)]
-pub(crate) struct StderrWriter {
+pub(crate) struct OutputWriter {
+    out: Arc<Mutex<dyn Write + Send>>,
     /// `None` if callers write by themselves.
     queue: Option<Arc<Queue>>,
 }
@@ -42,34 +44,31 @@ struct State {
     is_writing: bool,
 }
 
-impl StderrWriter {
-    pub(crate) fn new() -> StderrWriter {
-        let is_file = rustix::fs::fstat(std::io::stderr())
-            .is_ok_and(|stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_file());
+impl OutputWriter {
+    pub(crate) fn new(out: impl Write + AsFd + Send + 'static) -> OutputWriter {
+        let is_file =
+            rustix::fs::fstat(&out).is_ok_and(|stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_file());
+        let direct = OutputWriter { out: Arc::new(Mutex::new(out)), queue: None };
         if is_file {
-            return StderrWriter { queue: None };
+            return direct;
         }
-        StderrWriter::to(std::io::stderr())
-    }
 
-    /// A writer with a queue and a thread.
-    fn to(mut out: impl Write + Send + 'static) -> StderrWriter {
         let queue = Arc::new(Queue::default());
         let own = queue.clone();
+        let writer = direct.clone();
         let thread = std::thread::Builder::new().name("log-lines".to_owned()).spawn(move || {
             loop {
-                let line = own.next();
-                let _ = out.write_all(line.as_bytes());
+                writer.write(false, own.next());
             }
         });
-        StderrWriter { queue: thread.is_ok().then_some(queue) }
+        OutputWriter { queue: thread.is_ok().then_some(queue), ..direct }
     }
 
     /// Writes a line, now or soon.
     pub(crate) fn write(&self, is_audit: bool, line: String) {
         match &self.queue {
             Some(queue) => queue.push(is_audit, line),
-            None => _ = std::io::stderr().write_all(line.as_bytes()),
+            None => _ = self.out.lock().write_all(line.as_bytes()),
         }
     }
 
@@ -131,7 +130,7 @@ mod tests {
     #[test]
     fn nobody_waits_for_a_reader_and_what_is_left_out_is_counted() {
         let (reader, out) = pipe().unwrap();
-        let writer = StderrWriter::to(out);
+        let writer = OutputWriter::new(out);
         let line = format!("{}\n", "x".repeat(999));
         for _ in 0..3000 {
             writer.write(false, line.clone());
