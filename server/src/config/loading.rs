@@ -88,6 +88,8 @@ pub struct Review {
     /// Warnings about flags in the files of Debian's package that ZooKeeper may have applied, but Corral does not.
     pub skipped_flags: Vec<String>,
     pub warnings: Vec<String>,
+    /// The settings of all sources.
+    pub settings: Vec<Setting>,
 }
 
 /// Like [`check`], for settings that may be those of another machine. `path` is their file, and `read` reads `myid`,
@@ -109,6 +111,7 @@ pub fn review_settings(
         Err(error) => review.errors.push(error),
     }
     review.warnings.extend(unknown_keys::drop_redundant(&mut settings));
+    review.settings = settings.clone();
 
     loop {
         let error = match resolve::resolve(settings.clone(), path, defaults, &read) {

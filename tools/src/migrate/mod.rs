@@ -7,6 +7,7 @@
 
 mod acls;
 mod digests;
+mod java_files;
 mod local_process;
 mod rules;
 mod server;

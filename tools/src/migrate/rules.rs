@@ -97,6 +97,11 @@ fn of_health(server: &ServerView) -> Vec<Finding> {
         findings.push(Finding::new(Severity::Blocks, what, action));
     }
 
+    if (major, minor) >= (3, 10) {
+        let what = format!("runs {}, with which a rolling migration is not tested", server.version());
+        findings.push(Finding::new(Severity::Note, what, "read how it differs in reference/compatibility.md"));
+    }
+
     if let Some(count @ 1..) = server.metric("unrecoverable_error_count") {
         let what = format!("its data may be wrong: unrecoverable_error_count is {count}");
         let action = "replace the data of the member that differs; the four-letter word `hash` shows which one does";
@@ -176,6 +181,10 @@ fn of_settings(
     let environment = local.cloned().unwrap_or_default();
     let review = config::review_settings(&environment, settings, Some(path), &Defaults { cores: 1 }, read);
 
+    if local.is_some() {
+        let is_audited = last_value(&review.settings, "audit.enable").is_some_and(|on| on.eq_ignore_ascii_case("true"));
+        findings.extend(super::java_files::beside(path, is_audited));
+    }
     findings.extend(review.errors.iter().map(problem));
     findings.extend(review.skipped_flags.into_iter().map(|warning| Finding::new(Severity::Change, warning, "")));
     findings.extend(review.warnings.into_iter().map(|warning| Finding::new(Severity::Note, warning, "")));
