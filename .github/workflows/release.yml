@@ -4,6 +4,8 @@ name: Release
 on:
   push:
     tags: ["v[0-9]*"]
+  # A trial before a tag, which makes no draft.
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -11,6 +13,7 @@ permissions:
 jobs:
   packages:
     strategy:
+      fail-fast: false
       matrix:
         # Profile-guided optimization runs the server, so each architecture is built natively.
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
@@ -28,6 +31,7 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag is the version of the crates and of the changelog
+        if: github.ref_type == 'tag'
         run: |
           grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
           grep -Fx "## ${GITHUB_REF_NAME#v}" CHANGELOG.md
@@ -40,6 +44,8 @@ jobs:
 
   draft:
     needs: packages
+    # The draft gets the packages of each architecture that has passed its tests.
+    if: ${{ !cancelled() && github.ref_type == 'tag' }}
     runs-on: ubuntu-latest
     permissions:
       contents: write

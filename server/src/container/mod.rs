@@ -112,7 +112,12 @@ pub fn enter() -> ControlFlow<ExitCode, Launch> {
     };
 
     match launch {
-        Ok(Some(launch)) => ControlFlow::Continue(launch),
+        Ok(Some(mut launch)) => {
+            // Helm does not show the notes of a dependency, so the chart passes its warnings on.
+            let of_chart = launch.environment.get("CORRAL_CHART_WARNINGS").map_or("", String::as_str);
+            launch.warnings.extend(of_chart.lines().map(|line| format!("the Helm chart: {line}")));
+            ControlFlow::Continue(launch)
+        }
         Ok(None) => ControlFlow::Break(ExitCode::SUCCESS),
         Err(Failure { code, why }) => {
             eprintln!("corral-server: {why}");

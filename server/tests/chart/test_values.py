@@ -107,9 +107,9 @@ class Classes(unittest.TestCase):
                 with self.subTest(path):
                     self.assertTrue(result.result())
 
-    def test_an_ignored_value_changes_only_the_notes(self):
+    def test_an_ignored_value_changes_only_the_warnings(self):
         values = EVERYTHING | dict.fromkeys(TABLE["ignored"], "other")
-        self.assertEqual(render(values), render(EVERYTHING))
+        self.assertEqual(*(objects(it) | {"ConfigMap-warnings": None} for it in (values, EVERYTHING)))
         self.assertCountEqual(re.findall(r"WARNING: (\S+)", notes(values)), list(TABLE["ignored"]))
 
     def test_a_refused_value_fails_unless_it_is_inert(self):
@@ -133,6 +133,8 @@ class Classes(unittest.TestCase):
             Path(parent, "Chart.yaml").write_text(json.dumps(chart))
             values = {"zookeeper.enabled": True, "global.tls.enabled": True, "global.storageClass": "fast"}
             self.assertIn('storageClassName: "fast"', render(values, chart=parent))
+            self.assertNotIn("has no effect", render(values, chart=parent))
+            self.assertIn('warnings: "typo has no effect', render({"zookeeper.typo": 1}, chart=parent))
             with self.assertRaisesRegex(HelmError, "args is not supported"):
                 render({"zookeeper.args": ["other"]}, chart=parent)
 

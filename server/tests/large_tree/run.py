@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Runs servers with a large deep tree and default timeouts, and prints what each step has cost.
 
-One server is filled, takes a snapshot under writes, and is killed and restarted. If three such trees fit into memory, it
+One server is filled, takes a snapshot under writes, and is restarted before and after lone writes. If three such trees fit on the host, it
 then grows into an ensemble, in which a member is replaced and the leader is killed under writes, and a backup is restored.
-Each step compares the digests. The data is in TMPDIR, and takes about 600 bytes for each node.
+Each step compares the digests. The data is in TMPDIR, and takes about 600 bytes for each node of each server.
 """
 
 import argparse
@@ -22,11 +22,19 @@ from pathlib import Path
 # The memory that one server needs for each key, with a margin.
 CORRAL_BYTES = 190
 ZOOKEEPER_BYTES = 650
+# The disk space that one server needs for each key.
+DISK_BYTES = 600
+# An hour at ten writes a second.
+LONE_WRITES = 36_000
 STEP_SECONDS_MAX = 1800
 
 
 def available_memory():
     return int(re.search(r"MemAvailable: *(\d+)", Path("/proc/meminfo").read_text())[1]) * 1024
+
+
+def keys_that_fit(memory_bytes):
+    return min(available_memory() // memory_bytes, shutil.disk_usage(tempfile.gettempdir()).free // DISK_BYTES)
 
 
 def free_ports(count):
@@ -105,11 +113,11 @@ class Run:
         self.is_corral = is_corral
 
     def report(self, step, seconds, server):
-        print(f"{self.keys:>11,} keys  {step:<24}{seconds:8.1f} s {server.peak_gb():7.2f} GB", flush=True)
+        print(f"{self.keys:>11,} keys  {step:<26}{seconds:8.1f} s {server.peak_gb():7.2f} GB", flush=True)
 
-    def load(self, server, duration):
+    def load(self, server, duration, pace=("--connections", "4", "--rate", "1000")):
         tree = ["--tree", "deep", "--keys", str(self.keys), "--reuse"]
-        writes = ["--workload", "set", "--connections", "4", "--rate", "1000", "--warmup", "1ms", "--duration", duration]
+        writes = ["--workload", "set", *pace, "--warmup", "1ms", "--duration", duration]
         command = [self.programs / "corral-bench", "load", "--hosts", f"127.0.0.1:{server.port}", *tree, *writes]
         return subprocess.Popen(command, stdout=subprocess.DEVNULL)
 
@@ -189,10 +197,22 @@ class Run:
         server = self.servers[0]
         with self.writes(server):
             self.report("snapshot", self.snapshot(server), server)
+        self.restart("restart", server)
+
+        target = server.zxid() + LONE_WRITES
+        load = self.load(server, "3600s", ["--connections", "1", "--outstanding", "1"])
+        try:
+            wait_for("the lone writes", lambda: server.zxid() > target)
+        finally:
+            load.send_signal(signal.SIGINT)
+            load.wait()
+        self.restart("restart after lone writes", server)
+
+    def restart(self, step, server):
         expected = server.state()
         server.kill()
         server.start()
-        self.report("restart", wait_for("the restart", server.mode), server)
+        self.report(step, wait_for("the restart", server.mode), server)
         self.assert_state(server, expected)
 
     def ensemble(self):
@@ -246,7 +266,7 @@ class Run:
 
 def key_count(text):
     trees = {"standalone": 1, "ensemble": 3}.get(text)
-    keys = min(available_memory() // (trees * CORRAL_BYTES) // 10**6 - 1, 100) * 10**6 if trees else int(text)
+    keys = min(keys_that_fit(CORRAL_BYTES) // trees // 10**6 - 1, 100) * 10**6 if trees else int(text)
     if not 1000 <= keys <= 10**8:
         raise argparse.ArgumentTypeError("the tree must have 1,000 to 100 million keys")
     return keys
@@ -263,10 +283,11 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 
     for keys in options.keys:
-        needed = keys * (ZOOKEEPER_BYTES if options.zookeeper else CORRAL_BYTES)
-        trees = available_memory() // needed
+        memory_bytes = ZOOKEEPER_BYTES if options.zookeeper else CORRAL_BYTES
+        needed = keys * memory_bytes
+        trees = keys_that_fit(memory_bytes) // keys
         if trees == 0:
-            sys.exit(f"{keys:,} keys need {needed / 1e9:.0f} GB of free memory; use fewer keys or a larger host")
+            sys.exit(f"{keys:,} keys need {needed / 1e9:.0f} GB of memory and {keys * DISK_BYTES / 1e9:.0f} GB in TMPDIR; use fewer keys")
 
         command = [options.programs / "corral-server"]
         if options.zookeeper:

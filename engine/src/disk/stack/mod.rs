@@ -229,7 +229,7 @@ mod tests {
 
         assert_eq!(remedy(&bigalloc, 8192).unwrap(), "use log.blockBytes=auto");
         assert_eq!(remedy(&bigalloc, 16_384), None);
-        assert!(remedy(&plain, 16_384).unwrap().contains("-O bigalloc -C 16384"));
+        assert!(remedy(&plain, 16_384).unwrap().contains("-C 16384`, or on Linux 6.12 or later with `mkfs.xfs"));
         assert_eq!(remedy(&stack("xfs", 65_536), 65_536), None);
     }
 

@@ -147,7 +147,8 @@ impl StorageStack {
                 "{name} has physical blocks of {physical_bytes} B, but the file system does not align files to them"
             ),
             format!(
-                "create it with `mkfs.ext4 -O bigalloc -C {physical_bytes}` or `mkfs.xfs -b size={physical_bytes}`"
+                "move its data away, and create it again with `mkfs.ext4 -O bigalloc -C {physical_bytes}`, or on \
+                 Linux 6.12 or later with `mkfs.xfs -b size={physical_bytes}`"
             ),
         ))
     }

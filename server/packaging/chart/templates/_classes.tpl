@@ -1,3 +1,19 @@
+{{/* A line for each warning, for the notes of the release and for the log of each pod. */}}
+{{- define "corral.warnings" -}}
+{{- if not (include "corral.wanted" . | fromJson).isManaged }}
+WARNING: your own configuration or member list defines the ensemble, so no hook checks that the voters are the replicas.
+{{- end }}
+{{- range $section := list "tls" "auth" }}
+{{- with (index $.Values $section).quorum }}{{ if and .enabled (has (int .step) (list 1 2)) }}
+WARNING: {{ $section }}.quorum is not enforced until {{ $section }}.quorum.step is 3.
+{{- end }}{{ end }}
+{{- end }}
+{{- with .Values.tls.quorum }}{{ if and .enabled (not .auth) .existingSecret (not $.Values.auth.quorum.enabled) }}
+WARNING: the members encrypt their traffic, but accept any peer; set tls.quorum.auth=need, or enable auth.quorum.
+{{- end }}{{ end }}
+{{- include "corral.classify" . }}
+{{- end }}
+
 {{/* Applies files/classes.yaml to the values: fails on a refused one, and prints a warning for each one without effect. */}}
 {{- define "corral.classify" -}}
 {{- $table := .Files.Get "files/classes.yaml" | fromYaml }}

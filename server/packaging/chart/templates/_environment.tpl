@@ -65,6 +65,9 @@ env:
   - {name: {{ $name }}, value: {{ include "corral.text" $value }}}
   {{- end }}
   {{- end }}
+  - name: CORRAL_CHART_WARNINGS
+    valueFrom:
+      configMapKeyRef: {name: {{ include "corral.fullname" . }}-warnings, key: warnings, optional: true}
   {{- if include "corral.scales" . }}
   {{- /* The list is not part of the pod template, so scaling restarts no pod. */}}
   - name: ZOO_SERVERS

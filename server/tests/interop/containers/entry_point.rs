@@ -61,6 +61,7 @@ fn a_member_without_peers_is_alive_and_names_its_ineffective_settings() {
         spec(&runtime, "/data /datalog", "ZOO_CFG_EXTRA=ticktime=1 ZOO_PORT_NUMBER=1 CORRAL_SUPER_PASSWORD=new");
     let digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
     member.variables.push(format!("JVMFLAGS=-Dzookeeper.DigestAuthenticationProvider.superDigest={digest}"));
+    member.variables.push("CORRAL_CHART_WARNINGS=typo has no effect".to_owned());
     let peer = runtime.address(2, 2888);
     member.variables.push(format!("ZOO_SERVERS=server.1=0.0.0.0:2888:3888;2182 server.2={peer}:3888;2181"));
     let container = runtime.start(&member);
@@ -80,6 +81,7 @@ fn a_member_without_peers_is_alive_and_names_its_ineffective_settings() {
     assert!(output.contains("have no effect with the official layout: ZOO_PORT_NUMBER"), "{output}");
     assert!(output.contains("ZOO_CFG_EXTRA: ticktime: unknown key"), "{output}");
     assert!(output.contains("mean tickTime?"), "{output}");
+    assert!(output.contains("WARN the Helm chart: typo has no effect"), "{output}");
 }
 
 #[test]
