@@ -34,6 +34,10 @@ fn compress((compressor, yielder): &mut (Compressor, Yielder), (block, how): (Ra
     (block, stored)
 }
 
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(0, usize::from)
+}
+
 pub(super) struct BlockEncoder {
     /// Only for errors.
     path: PathBuf,
@@ -45,8 +49,8 @@ pub(super) struct BlockEncoder {
     own: (Compressor, Yielder),
     /// They start when the snapshot has turned out to be large.
     workers: Option<Workers<(RawBlock, Compression), Compressed>>,
-    /// The cores that are left beside one for the caller and one for the commit path.
-    spare_cores: usize,
+    /// How many blocks may be compressed while the caller goes on.
+    concurrent_max: usize,
     in_flight: VecDeque<Pending<Compressed>>,
     spare: Vec<u8>,
 }
@@ -62,10 +66,15 @@ impl BlockEncoder {
             raw_bytes: 0,
             own: Default::default(),
             workers: None,
-            spare_cores: 0,
+            concurrent_max: usize::MAX,
             in_flight: VecDeque::new(),
             spare: Vec::new(),
         }
+    }
+
+    /// Together with its caller, it leaves one core to the commit path.
+    pub(super) fn leaving_a_core(self) -> BlockEncoder {
+        BlockEncoder { concurrent_max: cores().saturating_sub(2), ..self }
     }
 
     /// Pushes the complete blocks of `records`.
@@ -77,16 +86,14 @@ impl BlockEncoder {
         Ok(())
     }
 
-    /// Takes the next block, and passes on earlier ones. It waits while all threads or all spare cores are busy.
+    /// Takes the next block, and passes on earlier ones. It waits while all threads are busy.
     pub(super) fn push(&mut self, block: RawBlock, sink: Sink<'_>) -> Result<(), StorageError> {
         self.raw_bytes += block.payload.len() as u64;
         let is_worth_threads =
             self.raw_bytes >= Thresholds::PRODUCTION.threaded_bytes_min && block.kind != Kind::Footer;
         if self.workers.is_none() && is_worth_threads && self.compression == Compression::Zstd {
-            let cores = std::thread::available_parallelism().map_or(0, usize::from);
-            self.spare_cores = cores.saturating_sub(2);
             // zstd takes twice as long as the walk of small nodes. More threads help with large values.
-            let workers = Workers::start("compress", (cores / 4).clamp(2, 4), compress);
+            let workers = Workers::start("compress", (cores() / 4).clamp(2, 4), compress);
             self.workers = Some(workers.map_err(StorageError::io("start the threads for", &self.path))?);
         }
 
@@ -96,7 +103,7 @@ impl BlockEncoder {
         };
         let kept = if block.kind == Kind::Footer || block.payload.len() > REUSED_BYTES_MAX { 0 } else { workers.count };
         self.in_flight.push_back(workers.submit((block, self.compression)));
-        if let Some(excess) = self.in_flight.iter().rev().nth(self.spare_cores) {
+        if let Some(excess) = self.in_flight.iter().rev().nth(self.concurrent_max) {
             excess.settle();
         }
         while self.in_flight.len() > kept

@@ -147,7 +147,7 @@ fn write_file(
     cancel: &AtomicBool,
 ) -> Result<Option<WrittenFile>, StorageError> {
     let mut file = PacedFile::create(options.files.clone(), path, options.rate_limit)?;
-    let mut encoder = BlockEncoder::new(path.to_owned(), header);
+    let mut encoder = BlockEncoder::new(path.to_owned(), header).leaving_a_core();
     let mut records = Records::new(header.compression.block_bytes());
     for (id, timeout_ms) in sessions {
         records.session(*id, *timeout_ms);

@@ -107,7 +107,7 @@ pub struct StatPersisted {
 impl StatPersisted {
     pub const LEN: usize = 60;
 
-    /// What clients see of it.
+    /// The stat in replies, for a node with this much data and this many children.
     #[inline]
     pub fn visible(&self, data_len: usize, num_children: i32) -> Stat {
         Stat {

@@ -92,7 +92,10 @@ impl Stores for PeerOptions {
             Some(member) => self.test_as_member(member, &own, &trust, &roles, now),
             None => self_test::as_any_client(&self.offer, &own, PortKind::Admin, now),
         };
-        tested.map_err(|why| self.key_store.error(why))?;
+        tested.map_err(|why| match (&self.client_key_store, &self.member) {
+            (Some(store), Some(member)) if self.passes_as_server(member, &own, &trust, now) => store.error(why),
+            _ => self.key_store.error(why),
+        })?;
         Ok(Loaded::new(config, &self.key_store, &own, Some(&trust), warnings, now).with_roles(roles))
     }
 
@@ -157,6 +160,11 @@ impl PeerOptions {
         self_test::connect(&configs.accepts, &configs.dials, host, now)
             .map_err(|error| format!("other members would reject this one: {}", PortKind::Quorum.explain(&error)))?;
         Ok(())
+    }
+
+    fn passes_as_server(&self, member: &MemberHosts, own: &OwnKey, trust: &Trust, now: i64) -> bool {
+        let anonymous = PeerOptions { client_auth: ClientAuth::None, ..self.clone() };
+        anonymous.test_as_member(member, own, trust, &RoleStores::default(), now).is_ok()
     }
 
     /// A trust store that pins each of the others need not have this member's `key`. Theirs have it.

@@ -140,7 +140,7 @@ pub(super) fn revoked(given: &EffectiveSettings, prefix: &'static str) -> Result
 
 /// The file that `location` names, with its password.
 pub(super) fn store(given: &EffectiveSettings, location: &'static str) -> Option<StoreFile> {
-    let path = given.get(location)?.value.clone().into();
+    let path = given.get(location).filter(|setting| !setting.value.is_empty())?.value.clone().into();
     let prefix = location.trim_end_matches("location");
     let get = |name: &str| given.family(prefix).find(|setting| setting.key[prefix.len()..] == *name);
 
@@ -203,6 +203,15 @@ mod tests {
     use std::path::Path;
 
     const STORES: &str = "ssl.keyStore.location=/k.p12\nssl.trustStore.location=/t.jks";
+
+    #[test]
+    fn the_trust_store_of_the_server_role_counts_unless_it_is_empty() {
+        for (value, expected) in [("/clients.pem", "/clients.pem"), ("", "/t.jks")] {
+            let (config, _) =
+                with(&format!("secureClientPort=1\n{STORES}\nssl.server.trustStore.location={value}")).unwrap();
+            assert_eq!(config.tls.unwrap().options.trust_store.unwrap().path, std::path::Path::new(expected));
+        }
+    }
 
     fn with(text: &str) -> Result<(Config, Vec<String>), String> {
         let path = Path::new("zoo.cfg");

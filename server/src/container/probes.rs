@@ -54,7 +54,11 @@ fn add_tls_settings(properties: &mut Properties, config: &Config) {
 
     let or_key_store = |store: &'static str| {
         let location = format!("{store}location");
-        if config.settings.iter().any(|setting| setting.key == location) { store } else { "ssl.keyStore." }
+        if config.settings.iter().any(|setting| setting.key == location && !setting.value.is_empty()) {
+            store
+        } else {
+            "ssl.keyStore."
+        }
     };
     for (from, to) in
         [(or_key_store("ssl.client.keyStore."), "keyStore"), (or_key_store("ssl.trustStore."), "trustStore")]

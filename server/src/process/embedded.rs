@@ -33,10 +33,14 @@ pub fn local_settings(dir: &Path, overrides: &[String]) -> Vec<String> {
         "maxClientCnxns=0",
         "admin.enableServer=false",
         "admin.serverPort=0",
+        "metricsProvider.httpHost=127.0.0.1",
         "4lw.commands.whitelist=*",
         "log.measure=false",
     ];
-    defaults.into_iter().map(str::to_owned).chain(overrides.iter().cloned()).collect()
+    // This key is an error without its port.
+    let has_tls = overrides.iter().any(|setting| setting.starts_with("secureClientPort="));
+    let secure = has_tls.then_some("secureClientPortAddress=127.0.0.1");
+    defaults.into_iter().chain(secure).map(str::to_owned).chain(overrides.iter().cloned()).collect()
 }
 
 /// A server in this process. Dropping it stops the server.
@@ -77,5 +81,17 @@ impl Embedded {
     /// The first failure since the start.
     pub fn stop(self) -> Result<(), String> {
         self.server.stop()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_port_for_tls_is_on_loopback_too() {
+        let overrides = ["secureClientPort=0", "ssl.keyStore.location=/k", "ssl.clientAuth=none"].map(str::to_owned);
+        let (config, _) = config::load(None, &local_settings(Path::new("/d"), &overrides), &host_defaults()).unwrap();
+        assert_eq!(config.tls.unwrap().port, Some((Some("127.0.0.1".to_owned()), 0)));
     }
 }

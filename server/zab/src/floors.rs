@@ -58,11 +58,16 @@ impl Floors {
         self.0.get(&id).map(|floor| floor.history).unwrap_or_default()
     }
 
+    /// Returns true if a member acknowledges writes before it has synced them.
+    pub(crate) fn has_unsynced(&self) -> bool {
+        self.0.values().any(|floor| floor.is_unsynced)
+    }
+
     /// The newest transaction of its own that voter `id`, which has this `history`, knows every later leader to have.
     pub(crate) fn commit_point(&self, id: ServerId, history: History, voters: &Ensemble) -> Zxid {
         let mut point = self.of(id);
         // A power cut may undo what was committed without syncs.
-        if self.0.values().any(|floor| floor.is_unsynced) && !mutation::is_on(Mutation::UnsyncedCommitsAreDefended) {
+        if self.has_unsynced() && !mutation::is_on(Mutation::UnsyncedCommitsAreDefended) {
             let is_on_quorum = |floor: &History| voters.is_quorum(|voter| self.of(voter) >= *floor);
             point =
                 point.min(voters.voters().map(|voter| self.of(voter)).filter(is_on_quorum).max().unwrap_or_default());

@@ -81,11 +81,13 @@ fn each_role_has_its_own_stores_and_their_revocations() {
         ..member("bob.pem", LOCAL)
     };
     assert_eq!(load_as_member(split.clone(), Some("localhost")), Ok(()));
-    for half in [
-        PeerOptions { client_key_store: None, ..split.clone() },
-        PeerOptions { server_trust_store: None, ..split.clone() },
+    for (half, blamed) in [
+        (PeerOptions { client_key_store: None, ..split.clone() }, "bob.pem"),
+        (PeerOptions { server_trust_store: None, ..split.clone() }, "ann.pem"),
+        (PeerOptions { trust_store: store("lab-ca.pem"), ..split.clone() }, "bob.pem"),
     ] {
-        assert!(load_as_member(half, Some("localhost")).unwrap_err().contains("is not signed by any CA"));
+        let error = load_as_member(half, Some("localhost")).unwrap_err();
+        assert!(error.contains(&format!("{blamed}: other members would reject this one")), "{error}");
     }
 
     let old = split.load(NOW).unwrap();

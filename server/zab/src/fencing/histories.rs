@@ -8,6 +8,7 @@
 
 use super::{Claim, Context, Decision, Fencing, Foreign, State};
 use crate::ensemble::Ensemble;
+use crate::floors::Floors;
 use crate::leadership::LinkId;
 use crate::mutation::{self, Mutation};
 use crate::roster::{Credentials, History};
@@ -45,9 +46,12 @@ impl Claim {
     }
 
     /// Returns true if a later epoch of this history has begun without the transaction of `floor`. A follower gets the
-    /// lineage of its epoch only after it has adopted that epoch, so the end of its log counts, too.
+    /// lineage of its epoch only after it has adopted that epoch, so the end of its log counts, too, if a power cut can
+    /// explain it.
     fn has_gone_on_without(&self, (epoch, committed): History) -> bool {
-        self.credentials.lineage.skips(committed) || self.history.0 > epoch && self.history.1 < committed
+        let ends_before = self.history.0 > epoch && self.history.1 < committed;
+        self.credentials.lineage.skips(committed)
+            || ends_before && self.floors.as_ref().is_some_and(Floors::has_unsynced)
     }
 
     /// A recovery takes the latest history of the survivors, whatever the others have.
@@ -184,10 +188,12 @@ mod tests {
     #[test]
     fn a_later_epoch_voids_a_floor_before_the_lineage_records_it() {
         let floor = (6, Zxid::new(6, 9));
-        for (epoch, last, expected) in [(7, 8, true), (7, 9, false), (6, 8, false)] {
+        for (epoch, last, unsynced, expected) in [(7, 8, 1, true), (7, 8, 0, false), (7, 9, 1, false), (6, 8, 1, false)]
+        {
             let credentials = Credentials::new(1, None);
             let history = (epoch, Zxid::new(6, last));
-            let claim = Claim { credentials, history, is_declared_new: false, floors: None, waives_floor: false };
+            let floors = Some(Floors::parse(&format!("1:6:600000009:{unsynced}")));
+            let claim = Claim { credentials, history, is_declared_new: false, floors, waives_floor: false };
             assert_eq!(claim.has_gone_on_without(floor), expected, "{history:?}");
         }
     }

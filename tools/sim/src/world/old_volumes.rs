@@ -26,6 +26,11 @@ impl World {
             .then_some(voters)
     }
 
+    /// A reconfiguration may have been in flight when the drill began.
+    fn still_has_voters(&self, voters: &[usize]) -> bool {
+        self.plain_voters().is_some_and(|now| now.len() == voters.len() && now.iter().all(|one| voters.contains(one)))
+    }
+
     pub(super) fn election_limit(&self) -> Duration {
         6 * self.plan.settings.init_time() + 3 * self.sending_time()
     }
@@ -88,6 +93,9 @@ impl World {
         self.release(victim, self.now);
         self.commit_more(&voters);
         self.pause_clients(STORED_TICKS);
+        if !self.still_has_voters(&voters) {
+            return;
+        }
         let floor = self.members[victim].durable;
         self.recover_a_copy(copy, voters[1]);
 
@@ -161,6 +169,9 @@ impl World {
         let Some(voters) = self.plain_voters() else { return };
         let limit = self.election_limit();
         self.pause_clients(8);
+        if !self.still_has_voters(&voters) {
+            return;
+        }
         let cluster_id = |world: &World, index| world.peer(index)?.credentials()?.cluster_id();
         let is_ready = self.wait_for(limit, |world| {
             world.current_members().all(|member| member.serves() && cluster_id(world, member.index).is_some())
