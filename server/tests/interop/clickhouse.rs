@@ -1,19 +1,15 @@
 //! The extensions of ClickHouse Keeper with real peers: ClickHouse itself, embedded in Python (chdb), and Apache's
 //! servers as members.
 //!
-//! There is also a benchmark of ClickHouse's requests and time, for `--profile release-test` and `--ignored`.
-//! Corral, Corral without the extensions and Apache ZooKeeper take turns, each time with a new ensemble of three.
-//!
 //! **Not here**: replication between ClickHouse servers, for which chdb has no port.
 
-use crate::replacement::{JVM_OPTIONS, SETTINGS, summary};
 use corral_proto::AclList;
 use corral_proto::request::{Request, SetAclRequest};
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, rounds};
+use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
 use corral_testkit::keeper::{KeeperClient, check_only_reads, check_writes, remove};
 use corral_testkit::suites::script;
 use corral_testkit::{
-    Process, Server, connect, create, create_many, dump, eventually_within, get, installed, temp_dir, timed,
+    Process, Server, connect, create, create_many, dump, eventually_within, get, installed, temp_dir,
 };
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -238,78 +234,4 @@ fn the_flags_follow_the_leader_of_a_mixed_ensemble() {
         check_only_reads(ensemble.address(id));
     }
     assert!(dump(ensemble.address(1)).keys().eq(["/", "/2", "/2/c", "/3", "/3/c", "/last"]));
-}
-
-/// The steps of the benchmark's workload.
-fn workload() -> [(&'static str, String); 5] {
-    [
-        ("create a KeeperMap table", CREATE_MAP.to_owned()),
-        ("insert 1,000 rows", "INSERT INTO m SELECT number, 1 FROM numbers(1000)".to_owned()),
-        ("read them", "SELECT sum(v) FROM m".to_owned()),
-        ("create a replicated table", create_replica("r1")),
-        ("drop both tables", "DROP TABLE t, m SYNC".to_owned()),
-    ]
-}
-
-/// The repetitions of the workload that warm up ClickHouse and the JVM, and those that are averaged.
-const REPETITIONS: (usize, usize) = (10, 5);
-
-#[test]
-#[ignore = "a benchmark"]
-fn requests_and_time() {
-    let rounds = rounds(5);
-    let kinds = [
-        ("Corral", &CORRAL, ""),
-        ("Corral, extensions off", &CORRAL, "keeper.extensions=false"),
-        ("ZooKeeper", &ZOOKEEPER, ""),
-    ];
-    let mut results = kinds.map(|_| Vec::new());
-    for round in 0..rounds {
-        for index in (round..round + kinds.len()).map(|turn| turn % kinds.len()) {
-            let (name, kind, setting) = kinds[index];
-            let (requests, times) = measure(kind, setting);
-            println!("round {round}, {name}: {requests} requests, {times:.1?}");
-            results[index].push((requests, times));
-        }
-    }
-    println!(
-        "\nThe median of {rounds} rounds, and their range\n\n| | {} |\n|---|---|---|---|",
-        kinds.map(|kind| kind.0).join(" | ")
-    );
-    let requests = results.each_ref().map(|all| {
-        let mut counts: Vec<u64> = all.iter().map(|(requests, _)| *requests).collect();
-        counts.sort_unstable();
-        format!("{} ({} to {})", counts[rounds / 2], counts[0], counts[rounds - 1])
-    });
-    println!("| requests | {} |", requests.join(" | "));
-    let row = |name: &str, time: &dyn Fn(&[Duration; 5]) -> Duration| {
-        let cells = results.each_ref().map(|all| summary(all.iter().map(|(_, times)| time(times)).collect()));
-        println!("| {name}, ms | {} |", cells.join(" | "));
-    };
-    row("all steps", &|times| times.iter().sum());
-    for (step, (name, _)) in workload().iter().enumerate() {
-        row(name, &|times| times[step]);
-    }
-}
-
-/// Returns the mean number of requests of the [`workload`], and the mean time of each step. ClickHouse is a follower's
-/// client.
-fn measure(kind: &Implementation, setting: &str) -> (u64, [Duration; 5]) {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set(&format!("{SETTINGS}\n{setting}"));
-    ensemble.set_variable("_JAVA_OPTIONS", JVM_OPTIONS.into());
-    ensemble.start_each(&[kind; 3]);
-    let mut engine = Engine::start(&[ensemble.address(1)]);
-    let steps = workload();
-    let (warm_up, measured) = REPETITIONS;
-    for (_, sql) in (0..warm_up).flat_map(|_| &steps) {
-        engine.sql(sql);
-    }
-    let before = engine.event("ZooKeeperTransactions");
-    let mut times = [Duration::ZERO; 5];
-    for (step, (_, sql)) in (0..measured).flat_map(|_| steps.iter().enumerate()) {
-        let expected = if sql.starts_with("SELECT") { "1000" } else { "" };
-        times[step] += timed(|| assert_eq!(engine.sql(sql), expected)) / measured as u32;
-    }
-    ((engine.event("ZooKeeperTransactions") - before) / measured as u64, times)
 }

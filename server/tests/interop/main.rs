@@ -17,7 +17,6 @@ mod oracle;
 mod reconfig;
 mod reconfig_clients;
 mod reconfig_oracle;
-mod replacement;
 mod round_trips;
 mod sasl;
 mod status_page;

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client waits after all servers have refused it.
 const RETRY_DELAY: Duration = Duration::from_millis(1);
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 const EPHEMERAL: i32 = 1;
 
 /// What a client's thread and the test share.
@@ -27,24 +28,17 @@ const EPHEMERAL: i32 = 1;
 struct Progress {
     is_stopped: AtomicBool,
     acknowledged: AtomicU64,
-    longest_pause_us: AtomicU64,
 }
 
 pub struct Load {
     servers: Vec<SocketAddr>,
-    interval: Duration,
     clients: Vec<(Arc<Progress>, JoinHandle<Writer>)>,
 }
 
 impl Load {
     /// Starts a client at each of the members `at`. Each client writes 50 times per second.
     pub fn start(ensemble: &Ensemble, at: &[usize]) -> Load {
-        Load::with_interval(ensemble, at, Duration::from_millis(20))
-    }
-
-    /// The same as [`Load::start`], with this time between two writes of a client.
-    pub fn with_interval(ensemble: &Ensemble, at: &[usize], interval: Duration) -> Load {
-        let mut load = Load { servers: ensemble.addresses(), interval, clients: Vec::new() };
+        let mut load = Load { servers: ensemble.addresses(), clients: Vec::new() };
         for id in at.iter() {
             load.add_client(*id);
         }
@@ -63,8 +57,7 @@ impl Load {
 
         let progress = Arc::new(Progress::default());
         let shared = progress.clone();
-        let interval = self.interval;
-        self.clients.push((progress, std::thread::spawn(move || writer.run(&parent, interval, &shared))));
+        self.clients.push((progress, std::thread::spawn(move || writer.run(&parent, &shared))));
     }
 
     /// Waits until every client has got `writes` more acknowledgements.
@@ -81,12 +74,6 @@ impl Load {
 
     pub fn acknowledged(&self) -> u64 {
         self.clients.iter().map(|(progress, _)| progress.acknowledged.load(Ordering::Relaxed)).sum()
-    }
-
-    /// The longest time from sending a write until the client's next acknowledgement, since the last call.
-    pub fn take_longest_pause(&self) -> Duration {
-        let pauses = self.clients.iter().map(|(progress, _)| progress.longest_pause_us.swap(0, Ordering::Relaxed));
-        Duration::from_micros(pauses.max().expect("there are clients"))
     }
 
     /// Stops the clients, and checks that every running member has all acknowledged writes and all sessions.
@@ -170,15 +157,13 @@ impl Writer {
         }
     }
 
-    fn run(mut self, parent: &str, interval: Duration, progress: &Progress) -> Writer {
+    fn run(mut self, parent: &str, progress: &Progress) -> Writer {
         let mut due = Instant::now();
         while !progress.is_stopped.load(Ordering::Relaxed) {
-            let began = Instant::now();
             self.create(&format!("{parent}/{}", self.acknowledged.len()), 0);
-            progress.longest_pause_us.fetch_max(began.elapsed().as_micros() as u64, Ordering::Relaxed);
             progress.acknowledged.fetch_add(1, Ordering::Relaxed);
             // The writes that a pause has prevented are not made up for.
-            due = (due + interval).max(Instant::now());
+            due = (due + WRITE_INTERVAL).max(Instant::now());
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
         }
         self
