@@ -50,15 +50,15 @@ impl OwnWrites {
     }
 }
 
-/// What a worker has sent, and how many connections it has resumed. `None` unless it holds its clients.
-pub(super) fn held_output(worker: &Worker) -> Option<(u64, u64)> {
-    worker.is_holding().then(|| (worker.counters().sent, worker.counters().resumed_after_hold))
+/// What a worker has sent, and when its hold ends. `None` unless it holds its clients.
+pub(super) fn held_output(worker: &Worker) -> Option<(u64, Duration)> {
+    worker.holds_until().map(|until| (worker.counters().sent, until))
 }
 
 /// Checks that a worker has sent nothing since `before`, unless its hold has ended meanwhile.
-pub(super) fn check_silence(before: Option<(u64, u64)>, worker: &Worker) {
-    if let Some(((sent_before, resumed_before), (sent, resumed))) = before.zip(held_output(worker)) {
-        assert!(sent == sent_before || resumed > resumed_before, "hold: a member answers while it holds its clients");
+pub(super) fn check_silence(before: Option<(u64, Duration)>, worker: &Worker) {
+    if let Some(((sent_before, until_before), (sent, until))) = before.zip(held_output(worker)) {
+        assert!(sent == sent_before || until != until_before, "hold: a member answers while it holds its clients");
     }
 }
 

@@ -36,6 +36,11 @@ impl Worker {
         self.hold.is_some()
     }
 
+    /// The latest end of the current hold, which tells it from the next one.
+    pub fn holds_until(&self) -> Option<Duration> {
+        self.hold.map(|hold| hold.limits.until)
+    }
+
     pub(super) fn begin_hold(&mut self, now: Duration, limits: HoldLimits) {
         self.hold = Some(Hold { limits, check_at: Some(now) });
     }
