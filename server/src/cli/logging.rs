@@ -173,11 +173,12 @@ impl Logger {
     }
 }
 
-/// Writes a line to stdout, and waits only a moment for its reader. Its thread stays, so call this once.
+/// Writes a line to stdout, and waits only a moment for its reader.
 pub fn print(line: &str) {
     let stdout = OutputWriter::new(std::io::stdout());
     stdout.write(false, format!("{line}\n"));
     stdout.flush(FLUSH_TIMEOUT);
+    stdout.close();
 }
 
 /// The target of warnings about the configuration. They are written once, so none of them is left out.

@@ -42,6 +42,7 @@ struct State {
     bytes: [usize; 2],
     dropped: [u64; 2],
     is_writing: bool,
+    is_closed: bool,
 }
 
 impl OutputWriter {
@@ -57,8 +58,8 @@ impl OutputWriter {
         let own = queue.clone();
         let writer = direct.clone();
         let thread = std::thread::Builder::new().name("log-lines".to_owned()).spawn(move || {
-            loop {
-                writer.write(false, own.next());
+            while let Some(line) = own.next() {
+                writer.write(false, line);
             }
         });
         OutputWriter { queue: thread.is_ok().then_some(queue), ..direct }
@@ -81,6 +82,13 @@ impl OutputWriter {
             return None;
         }
         Some(std::mem::take(&mut state.dropped[kind]))
+    }
+
+    /// Lets the thread end once it has written all lines.
+    pub(crate) fn close(self) {
+        let Some(queue) = &self.queue else { return };
+        queue.state.lock().is_closed = true;
+        queue.has_lines.notify_one();
     }
 
     /// Waits until all lines are written, but no longer than this.
@@ -106,17 +114,20 @@ impl Queue {
         self.has_lines.notify_one();
     }
 
-    /// The next line, as soon as there is one. The line before it is written.
-    fn next(&self) -> String {
+    /// The next line, as soon as there is one, or `None` after the last. The line before it is written.
+    fn next(&self) -> Option<String> {
         let mut state = self.state.lock();
         state.is_writing = false;
         loop {
             if let Some((is_audit, line)) = state.lines.pop_front() {
                 state.bytes[usize::from(is_audit)] -= line.len();
                 state.is_writing = true;
-                return line;
+                return Some(line);
             }
             self.is_empty.notify_all();
+            if state.is_closed {
+                return None;
+            }
             self.has_lines.wait(&mut state);
         }
     }
