@@ -38,7 +38,8 @@ pub fn local_settings(dir: &Path, overrides: &[String]) -> Vec<String> {
         "log.measure=false",
     ];
     // This key is an error without its port.
-    let has_tls = overrides.iter().any(|setting| setting.starts_with("secureClientPort="));
+    let mut keys = overrides.iter().filter_map(|setting| setting.split_once('='));
+    let has_tls = keys.any(|(key, _)| key.trim() == "secureClientPort");
     let secure = has_tls.then_some("secureClientPortAddress=127.0.0.1");
     defaults.into_iter().chain(secure).map(str::to_owned).chain(overrides.iter().cloned()).collect()
 }
@@ -90,7 +91,7 @@ mod tests {
 
     #[test]
     fn the_port_for_tls_is_on_loopback_too() {
-        let overrides = ["secureClientPort=0", "ssl.keyStore.location=/k", "ssl.clientAuth=none"].map(str::to_owned);
+        let overrides = ["secureClientPort = 0", "ssl.keyStore.location=/k", "ssl.clientAuth=none"].map(str::to_owned);
         let (config, _) = config::load(None, &local_settings(Path::new("/d"), &overrides), &host_defaults()).unwrap();
         assert_eq!(config.tls.unwrap().port, Some((Some("127.0.0.1".to_owned()), 0)));
     }
