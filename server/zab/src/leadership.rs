@@ -348,13 +348,18 @@ impl Leadership {
         self.learners.get(&link).is_some_and(|learner| learner.votes && learner.stage > Stage::Promised)
     }
 
-    /// Returns true if the epoch cannot be established without `voter`, because the other voters that are connected are
-    /// no quorum.
-    pub(crate) fn needs_for_quorum(&self, voter: ServerId) -> bool {
-        let is_connected = |other: ServerId| {
-            other == self.me || self.learners.values().any(|learner| learner.sid == other && learner.votes)
+    /// Returns true if the epoch is not established, and the voters on the links for which `counts` is true are no
+    /// quorum.
+    pub(crate) fn lacks_first_quorum(&self, counts: impl Fn(LinkId) -> bool) -> bool {
+        let is_connected = |voter: ServerId| {
+            self.learners.iter().any(|(link, learner)| learner.sid == voter && learner.votes && counts(*link))
         };
-        !self.is_established() && !self.membership.is_quorum(|other| other != voter && is_connected(other))
+        !self.is_established() && !self.membership.is_quorum(|voter| voter == self.me || is_connected(voter))
+    }
+
+    /// Returns true if the next step of the synchronization on `link` is the learner's.
+    pub(crate) fn awaits_learner(&self, link: LinkId) -> bool {
+        matches!(self.learners[&link].stage, Stage::Known | Stage::Streaming | Stage::Sent)
     }
 
     /// Returns true if all voters are connected, but too few of them may count for the first quorum. (A member without

@@ -10,7 +10,8 @@
 //! A learner that is being synchronized is not late as long as it reads what it is sent. When a stream has
 //! ended, it has `initLimit` plus `syncLimit` to make it durable, and more in proportion to its size. This time doubles
 //! after each attempt that was too slow. A synchronized learner answers nothing until the epoch is established, so
-//! until then it is never late. The leader waits for its first quorum as long as a voter makes progress.
+//! until then it is never late. The leader waits for its first quorum as long as a voter makes progress. If they
+//! are silent instead, it leaves as soon as another voter looks for a leader.
 //!
 //! **Not here**: when transactions are committed ([`Leadership`]), and the ping interval, the timeout for silence and
 //! the term of a lease ([`super::liveness`]).
@@ -62,6 +63,9 @@ pub(super) struct LearnerTimeouts {
     /// Until this time, the leader waits for voters that look for a leader again, even if it has no quorum without
     /// them.
     waits_until: Duration,
+    /// How long a voter may take for a step towards the first quorum, while another one looks for a leader.
+    step_timeout: Duration,
+    began_at: Duration,
     next_ping_at: Duration,
     next_check_at: Duration,
     checks: u64,
@@ -89,6 +93,8 @@ struct LinkTimeouts {
     last_read: Duration,
     /// How long the learner may be silent until it is synchronized.
     silent_until: Duration,
+    /// When it has last sent or read something, plus the time to store that.
+    active_until: Duration,
     /// The proposal that it must acknowledge next, and the deadline.
     awaited_ack: Option<(Zxid, Duration)>,
     /// True if it has read everything that it lacked, but has not yet acknowledged that it is durable.
@@ -116,6 +122,8 @@ impl LearnerTimeouts {
             first_quorum: 3 * init_timeout,
             // The first followers need a moment to connect.
             waits_until: now + options.epoch_wait.unwrap_or(tick / 2),
+            step_timeout: tick,
+            began_at: now,
             next_ping_at: now + timing.ping_interval,
             next_check_at: now + timing.check_interval,
             checks: 0,
@@ -131,6 +139,14 @@ impl LearnerTimeouts {
     /// Returns true if the leader has waited long enough for a voter that looks for a leader again.
     pub(super) fn is_connect_grace_over(&self, now: Duration) -> bool {
         self.waits_until <= now
+    }
+
+    /// Returns true if the epoch cannot be established without voters that have not connected, or have gone silent. The
+    /// time for that doubles with each of the failed `attempts`, so that slow disks cannot keep every leader out.
+    pub(super) fn is_deserted(&self, leadership: &Leadership, attempts: u32, now: Duration) -> bool {
+        let is_recent = |at: Duration| now < at + self.step_timeout * (1 << attempts);
+        let answers = |link| !leadership.awaits_learner(link) || is_recent(self.links[&link].active_until);
+        !is_recent(self.began_at) && leadership.lacks_first_quorum(answers)
     }
 
     /// Shortens the waits for the followers to connect, and for the first one that takes this leader's history.
@@ -152,6 +168,7 @@ impl LearnerTimeouts {
                 last_seen: now,
                 last_read: now,
                 silent_until,
+                active_until: now,
                 awaited_ack: None,
                 has_taken_all: false,
                 stamps: Stamps::default(),
@@ -203,6 +220,7 @@ impl LearnerTimeouts {
             let writing = Duration::from_secs(bytes / WRITTEN_BYTES_PER_S);
             let tries = self.late.get(&sid).copied().unwrap_or_default();
             timeouts.silent_until = timeouts.silent_until.max(now + (self.catch_up_timeout + writing) * (1 << tries));
+            timeouts.active_until = timeouts.active_until.max(now + writing);
             self.first_quorum = self.first_quorum.max(self.catch_up_timeout + writing);
             self.progress(leadership, link, now);
         }
@@ -212,6 +230,7 @@ impl LearnerTimeouts {
     pub(super) fn record_activity(&mut self, leadership: &Leadership, link: LinkId, now: Duration) {
         if let Some(timeouts) = self.links.get_mut(&link) {
             timeouts.last_seen = now;
+            timeouts.active_until = timeouts.active_until.max(now);
             timeouts.silent_until = now + self.sync_timeout.max(timeouts.silent_until.saturating_sub(now));
             self.progress(leadership, link, now);
         }
@@ -281,11 +300,11 @@ impl LearnerTimeouts {
         }
 
         let LeaderStatus { log, needs_followers } = leader.unwrap_or_default();
-        let is_deserted = leadership.is_established() && needs_followers && now >= self.lease_end();
+        let was_paused = leadership.is_established() && needs_followers && now >= self.lease_end();
 
         // It may have been replaced long ago. Until the next quorum check, it would synchronize learners with its stale
         // tree.
-        if is_deserted {
+        if was_paused {
             let why =
                 "it sent no ping for syncLimit ticks, so its followers have left; its process or its host was paused";
             return out.push(LeaderAction::GiveUp(ElectionCause::QuorumLost, why.to_owned()));

@@ -343,14 +343,23 @@ impl ZabPeer {
 
         if let Role::Leading(leading) = &self.role
             && is_looking
-            && (notification.round > self.election.round() && !is_outsider || leading.fencing.has_left(from))
             && self.membership.is_voter(from)
-            && leading.leadership.needs_for_quorum(from)
-            && leading.timeouts.is_connect_grace_over(now)
         {
-            out.push(Action::Transition(Transition::Abandons));
-            let why = format!("no quorum has connected, and server {from} is looking for a leader again");
-            self.start_election(now, ElectionCause::NotEstablished, &why, out);
+            let Leading { leadership, timeouts, fencing, .. } = &**leading;
+            let has_left = (notification.round > self.election.round() && !is_outsider || fencing.has_left(from))
+                && leadership.lacks_first_quorum(|link| leadership.learner(link) != Some(from))
+                && timeouts.is_connect_grace_over(now);
+            let is_deserted = self.options.has_failover()
+                && !is_outsider
+                && timeouts.is_deserted(leadership, self.suspicions.attempts(), now);
+            if is_deserted {
+                self.suspicions.count_attempt();
+            }
+            if has_left || is_deserted {
+                out.push(Action::Transition(Transition::Abandons));
+                let why = format!("no quorum has connected, and server {from} is looking for a leader again");
+                self.start_election(now, ElectionCause::NotEstablished, &why, out);
+            }
         }
 
         if is_voter && !is_outsider {

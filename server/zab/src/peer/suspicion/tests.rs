@@ -260,6 +260,35 @@ fn a_successor_that_freezes_before_it_names_its_epoch_is_given_up_after_a_tick()
     assert_eq!(rig.leaders([1, 2, 3]), [3; 3]);
 }
 
+/// Regression: the new leader waited for `initLimit`, and the restarted member could not join it alone.
+#[test]
+fn a_new_leader_whose_follower_freezes_at_any_step_serves_with_a_restarted_member() {
+    let mut base = Rig::of_three();
+    base.cluster.take(Step::Crash(ServerId(3), 0), &mut Run::default());
+
+    for steps in 0.. {
+        let mut rig = Rig { cluster: base.cluster.clone(), elections: Vec::new() };
+        let left = std::cell::Cell::new(steps);
+        let run = &mut Run::default();
+        rig.cluster.stabilize(
+            TICK,
+            |_, _| left.get() > 0,
+            |cluster, step| {
+                left.set(left.get() - 1);
+                take_and_tick(run)(cluster, step);
+            },
+        );
+        if rig.leaders([2]) == [2] && rig.peer(2).epochs().current == 2 {
+            return assert!(steps > 10, "only {steps} steps were tried");
+        }
+
+        rig.cluster.take(Step::Start(ServerId(3), 9), run);
+        rig.run(2 * TICK, isolates(1));
+        let [second, third] = rig.leaders([2, 3]);
+        assert!(second > 0 && second == third, "no leader after {steps} steps");
+    }
+}
+
 #[test]
 fn a_follower_that_alone_has_lost_its_link_learns_that_the_leader_stays() {
     let mut rig = Rig::of_three();
