@@ -104,7 +104,7 @@ impl BlockEncoder {
         let kept = if block.kind == Kind::Footer || block.payload.len() > REUSED_BYTES_MAX { 0 } else { workers.count };
         self.in_flight.push_back(workers.submit((block, self.compression)));
         if let Some(excess) = self.in_flight.iter().rev().nth(self.concurrent_max) {
-            excess.settle();
+            excess.wait_until_ready();
         }
         while self.in_flight.len() > kept
             && let Some(oldest) = self.in_flight.pop_front()

@@ -42,8 +42,7 @@ impl<J: Send + 'static, R: Send + 'static> Workers<J, R> {
 pub(super) struct Pending<R>(Receiver<R>);
 
 impl<R> Pending<R> {
-    /// Waits for the result, and leaves it here.
-    pub(super) fn settle(&self) {
+    pub(super) fn wait_until_ready(&self) {
         let mut select = Select::new();
         select.recv(&self.0);
         select.ready();

@@ -88,7 +88,8 @@ impl Logger {
         std::panic::set_hook(Box::new(move |panic| {
             let thread = std::thread::current();
             let name = thread.name().unwrap_or_default();
-            writer.write(false, format!("thread '{name}' {panic}\n{}\n", Backtrace::force_capture()));
+            // Ordinary messages may have filled their own queue.
+            writer.write(true, format!("thread '{name}' {panic}\n{}\n", Backtrace::force_capture()));
             writer.flush(FLUSH_TIMEOUT);
         }));
 

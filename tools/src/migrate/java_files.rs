@@ -13,9 +13,10 @@ const KINDS: [(&[&str], &str); 2] = [
     (&["jmx"], "Corral has no JMX; scrape its Prometheus metrics instead"),
 ];
 /// The file with which the manual keeps the audit log in a file.
-const DROP_IN: &str = "/etc/systemd/system/corral.service.d/audit.conf";
+pub(super) const DROP_IN: &str = "/etc/systemd/system/corral.service.d/audit.conf";
 
-pub(super) fn beside(config: &Path, is_audited: bool) -> Vec<Finding> {
+/// `loses_audit_file` says that the audit log is enabled, and that there is no [`DROP_IN`].
+pub(super) fn beside(config: &Path, loses_audit_file: bool) -> Vec<Finding> {
     let dir = config.with_file_name(".");
     let mut paths = Vec::from_iter(dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()));
     paths.sort();
@@ -23,7 +24,7 @@ pub(super) fn beside(config: &Path, is_audited: bool) -> Vec<Finding> {
     let judge = |path: &Path| {
         let name = path.file_name()?.to_str()?;
         let (_, action) = KINDS.iter().find(|(starts, _)| starts.iter().any(|start| name.starts_with(start)))?;
-        if is_audited && text::read(path).is_ok_and(|text| has_file_appender(&text)) && !Path::new(DROP_IN).exists() {
+        if loses_audit_file && text::read(path).is_ok_and(|text| has_file_appender(&text)) {
             let what = format!("{name:?} has no effect, so the audit log would no longer reach its file");
             let action = format!("create {DROP_IN} as migration.md shows");
             return Some(Finding::new(Severity::Change, what, action));

@@ -3,6 +3,7 @@
 //! The rules for settings are the server's own ([`corral_server::config`]).
 
 use super::acls::{AclScan, Nodes};
+use super::java_files;
 use super::server::ServerView;
 use crate::log::counted;
 use corral_server::config::keys::{self, KeySupport};
@@ -183,7 +184,7 @@ fn of_settings(
 
     if local.is_some() {
         let is_audited = last_value(&review.settings, "audit.enable").is_some_and(|on| on.eq_ignore_ascii_case("true"));
-        findings.extend(super::java_files::beside(path, is_audited));
+        findings.extend(java_files::beside(path, is_audited && !Path::new(java_files::DROP_IN).exists()));
     }
     findings.extend(review.errors.iter().map(problem));
     findings.extend(review.skipped_flags.into_iter().map(|warning| Finding::new(Severity::Change, warning, "")));

@@ -202,10 +202,14 @@ fn replay_batches<R: Send>(
             after_batch(batch);
         };
         let mut batches = batches.into_iter().peekable();
-        batches.by_ref().take(PREFAULTED_BATCHES_MIN).for_each(&mut apply);
-        if batches.peek().is_some() {
-            with_prefaulting(Some(&Prefaulter::start()), || batches.for_each(apply));
+        for batch in batches.by_ref().take(PREFAULTED_BATCHES_MIN) {
+            apply(batch);
         }
+        with_prefaulting(batches.peek().is_some().then(Prefaulter::start).as_ref(), || {
+            for batch in batches {
+                apply(batch);
+            }
+        });
         Ok(reader.join().expect("the reader thread does not panic"))
     })
 }

@@ -297,11 +297,11 @@ impl ZabPeer {
         if self.options.reconfig.is_none() {
             following.ignores_configuration = true;
             let version = str::from_utf8(text).ok().and_then(Configuration::version_in);
-            // An observer on trial is meant to keep its own list.
+            // An observer that the voters do not list, as in the first step of a migration, keeps its own list.
             let me = self.options.me;
             let is_unlisted = parse(text).is_ok_and(|leaders| !leaders.servers().contains_key(&me));
-            let is_on_trial = is_unlisted && self.membership.is_observer(me);
-            if !is_on_trial && version.is_some_and(|version| version > self.membership.version()) {
+            let keeps_own_list = is_unlisted && self.membership.is_observer(me);
+            if !keeps_own_list && version.is_some_and(|version| version > self.membership.version()) {
                 tracing::warn!(
                     "the leader has a newer configuration, which this server ignores, because it has reconfigEnabled=false; set \
                      reconfigEnabled=true on all members"

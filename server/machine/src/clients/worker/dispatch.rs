@@ -357,7 +357,10 @@ impl Worker {
 
         let header = ReplyHeader { xid: request.xid, zxid, error: error.code() };
         match results {
-            Some(results) => self.conns.answer(now, since, slot, op, ReplyHeader { error: 0, ..header }, &results),
+            Some(results) => {
+                self.conns.attribute_error(now, slot, op, path, error);
+                self.conns.answer(now, since, slot, op, ReplyHeader { error: 0, ..header }, &results);
+            }
             None => self.conns.fail(now, since, slot, op, path, header),
         }
     }

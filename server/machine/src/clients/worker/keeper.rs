@@ -58,11 +58,14 @@ pub(super) fn is_offered(offered: Features, request: Incoming<'_>) -> bool {
 /// The results with which a multi is refused for its size. ClickHouse expects a failed operation, and reports an error
 /// in the header as a bug of its own.
 pub(super) fn results_if_too_large(request: Incoming<'_>) -> Option<Response<'static>> {
-    let is_multi = request.op == Some(OpCode::Multi) && request.keeper_op().is_none();
+    if request.op != Some(OpCode::Multi) || request.keeper_op().is_some() {
+        return None;
+    }
+
     let count = Batch::<Write<'_>>::decode(request.body()).ok()?.iter().len();
     let error = |index| if index == 0 { ErrorCode::BadArguments } else { ErrorCode::RuntimeInconsistency };
     let results = (0..count).map(|index| MultiResult::Error(Some(error(index))));
-    (is_multi && (1..=OPERATIONS_MAX).contains(&count)).then(|| Response::Multi(results.collect()))
+    (1..=OPERATIONS_MAX).contains(&count).then(|| Response::Multi(results.collect()))
 }
 
 /// Returns true if the reply to a read of one node may depend on an extension, so that only the worker can answer it.
@@ -158,7 +161,7 @@ impl Worker {
         self.conns[slot].expects_keeper |= gets_data;
         let data = match read.path {
             FEATURE_FLAGS_PATH => self.features.0.to_be_bytes().to_vec(),
-            MAX_REQUEST_SIZE_PATH => self.options.request_bytes_max.max(MULTI_READ_BYTES_MAX).to_string().into_bytes(),
+            MAX_REQUEST_SIZE_PATH => self.frame_bytes_max(slot).to_string().into_bytes(),
             _ => API_VERSION.to_vec(),
         };
         let stat = Stat { data_length: data.len() as i32, ..Stat::default() };
