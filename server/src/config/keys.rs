@@ -331,7 +331,7 @@ pub const KEYS: &[Key] = &[
         "starts even though part of the data is missing or stale, and loses the writes that only that part held"),
     supported("log.pipelineDepth", Kind::Int(1, 8), "2", "maximum number of log writes in flight"),
     supported("log.blockBytes", Kind::OneOf(&["auto", "512", "1024", "2048", "4096", "8192", "16384", "32768", "65536"]), "auto",
-        "block size of log writes in bytes; auto is 4096, or the larger unit that a power loss can tear on this storage. Larger blocks also suit disks that are slow for small writes, and releases before 0.5.0 cannot read them"),
+        "block size of log writes in bytes; auto is 4096, or the larger unit that a power loss can tear on this storage. Larger blocks also suit disks that are slow for small writes"),
     supported("log.groupCommitDelayUs", Kind::Int(0, 1_000_000), "0",
         "group commit delay: microseconds that a log write waits for more transactions"),
 

@@ -47,11 +47,11 @@ impl fmt::Display for TransferError {
         match self {
             Self::NotLeader => write!(f, "this server is not the leader; send the request to the leader"),
             Self::Busy => write!(f, "another transfer or a reconfiguration is in progress; try again after it"),
-            Self::NoTarget => write!(f, "no other voter is a synchronized follower that runs Corral 0.5.0 or later"),
+            Self::NoTarget => write!(f, "no other voter is a synchronized follower that runs Corral"),
             Self::Ineligible(id) => write!(f, "server {id} cannot take over; name another voter that has a weight"),
             Self::NotFollowing(id) => write!(f, "server {id} is not a synchronized follower; check that it is running"),
             Self::Unsupported(id) => {
-                write!(f, "server {id} and a quorum with it must run Corral 0.5.0 or later; upgrade them first")
+                write!(f, "server {id} and a quorum with it must run Corral; migrate them first")
             }
             Self::Behind(id) => {
                 write!(f, "server {id} has not caught up within a quarter of a tick; check its disk and its link")
