@@ -1,4 +1,4 @@
-# docker build -f server/packaging/Dockerfile -t corral:0.5.0 .
+# docker build -f server/packaging/Dockerfile -t corral:0.6.0 .
 # With `--target bench`, the image runs corral-bench instead of the server.
 FROM rust:1.95-slim-trixie AS build
 # `--build-arg PGO=false` builds faster, without profile-guided optimization. LLVM's version is that of rustc.

@@ -5,7 +5,7 @@ name: corral
 x-members: &members server.1=zk1:2888:3888;2181 server.2=zk2:2888:3888;2181 server.3=zk3:2888:3888;2181
 
 x-member: &member
-  image: corral:0.5.0
+  image: corral:0.6.0
   restart: unless-stopped
   stop_grace_period: 35s
   read_only: true

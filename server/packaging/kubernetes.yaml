@@ -2,7 +2,7 @@
 # metrics of each pod by its annotations, or through the port `metrics` of the service corral-members (ServiceMonitor).
 #
 # The image must be on the nodes already (kind load docker-image, minikube image load), or in a registry: then put its name
-# before `corral:`, as in registry.example.com/corral:0.5.0.
+# before `corral:`, as in registry.example.com/corral:0.6.0.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -82,7 +82,7 @@ spec:
                 matchLabels: {app: corral}
       containers:
         - name: corral
-          image: corral:0.5.0
+          image: corral:0.6.0
           imagePullPolicy: IfNotPresent
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           # The pod corral-0 is server.1.

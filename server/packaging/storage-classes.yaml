@@ -13,7 +13,7 @@ spec:
       securityContext: {runAsUser: 1000, runAsGroup: 1000, runAsNonRoot: true, fsGroup: 1000, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: corral-bench
-          image: corral-bench:0.5.0
+          image: corral-bench:0.6.0
           imagePullPolicy: IfNotPresent
           args: [disks, /classes/CLASS_A, /classes/CLASS_B, --no-html]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}

@@ -22,7 +22,7 @@ RECOVER, REPLACE_LOST = GUIDE.pop("A majority is lost")
 (GOING_BACK,) = GUIDE.pop("Going back")
 assert not GUIDE, "a test must run every block of commands"
 
-IMAGE = "corral:0.5.0"
+IMAGE = "corral:0.6.0"
 ANSWERS = "/opt/bitnami/scripts/zookeeper/healthcheck.sh"
 COMPOSE = ["docker", "compose", "-f", ROOT / "server/packaging/compose.yaml"]
 SERVICE = {
