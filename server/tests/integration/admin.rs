@@ -1,5 +1,6 @@
 //! The admin server: commands, metrics, and clients that do not behave.
 
+use crate::common::create_nodes;
 use corral_net::client::four_letter_word;
 use corral_proto::AclList;
 use corral_proto::request::{CreateRequest, PathWatch, Request};
@@ -225,9 +226,7 @@ fn metrics_follow_the_rules_of_prometheus() {
     let (server, admin) =
         start(dir.path(), &[provider, "metricsProvider.httpHost=127.0.0.1", "metricsProvider.httpPort=0"]);
     let mut client = server.client();
-    for nth in 0..50 {
-        create(&mut client, &format!("/{nth}"), b"").unwrap();
-    }
+    create_nodes(&mut client, "/", 50, b"");
     let metrics = eventually("all replies are counted", || {
         let metrics = parse_metrics(&get(admin, "/metrics").1);
         (metrics["stage_seconds"].1["stage_seconds_count{stage=\"reply\"}"] >= 50.0).then_some(metrics)

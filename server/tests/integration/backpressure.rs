@@ -1,16 +1,16 @@
 //! The memory of members whose clients write more than the ensemble can commit, and of members that replace their tree.
 
+use crate::common::CORRAL;
 use corral_machine::budget::Bounds;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::AclList;
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::{WAIT_MAX, connect, create, eventually, get, metric, set};
 use std::io::{ErrorKind, Write};
 use std::net::SocketAddr;
 
-const CORRAL: Implementation = Implementation::Corral;
 const VALUE: usize = 1_000_000;
 
 /// Three members, of which the last leads, and which wait for a paused one as long as a test takes.

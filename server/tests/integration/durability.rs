@@ -3,9 +3,10 @@
 //! **Not here**: a power loss that keeps any part of the unsynced blocks. The engine's own tests cover that
 //! without a process.
 
+use crate::common::{assert_nodes, create_nodes};
 use corral_proto::request::{PathWatch, Request, SetDataRequest};
 use corral_testkit::raw::RawClient;
-use corral_testkit::{Server, WAIT_MAX, create, eventually, get, segments, set, temp_dir};
+use corral_testkit::{Server, WAIT_MAX, create, eventually, get, segments, set, temp_dir, wait_until};
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -93,12 +94,8 @@ fn a_damaged_snapshot_is_skipped_if_an_older_one_and_the_log_suffice() {
     let settings = ["preAllocSize=64", "snapCount=100"];
     let server = Server::start(dir.path(), &settings);
     let mut client = server.client();
-    for n in 0..1000 {
-        create(&mut client, &format!("/n{n}"), b"x").unwrap();
-    }
-    corral_testkit::eventually("three snapshots are taken", || {
-        (server.metric("zk_cnt_snapshottime") >= 3.0).then_some(())
-    });
+    create_nodes(&mut client, "/n", 1000, b"x");
+    wait_until("three snapshots are taken", || server.metric("zk_cnt_snapshottime") >= 3.0);
     server.kill();
     let whole_snapshots = || corral_engine::snapshot::list(&dir.path().join("corral-snapshots")).unwrap();
     let corrupt = |path: &Path| {
@@ -109,9 +106,7 @@ fn a_damaged_snapshot_is_skipped_if_an_older_one_and_the_log_suffice() {
     corrupt(&whole_snapshots()[0].1);
     let server = Server::start(dir.path(), &settings);
     let mut client = server.client();
-    for n in 0..1000 {
-        assert!(get(&mut client, &format!("/n{n}")).is_some());
-    }
+    assert_nodes(&mut client, "/n", 1000);
     server.kill();
     let first = dir.path().join("corral-log/log-0000000001");
     if !first.exists() {
@@ -172,9 +167,7 @@ fn hostile_connections_cost_bounded_memory_and_do_not_block_others() {
         }
         // Another client is served in the meantime. After its 40 writes the server has handled the hostile
         // requests as far as it ever will.
-        corral_testkit::eventually("the steady client is served", || {
-            (served.load(Ordering::Relaxed) >= 40).then_some(())
-        });
+        wait_until("the steady client is served", || served.load(Ordering::Relaxed) >= 40);
         let after = resident_bytes(server.pid());
         stop.store(true, Ordering::Relaxed);
         steady.join().unwrap();

@@ -2,11 +2,10 @@
 //!
 //! **Not here**: networks that drop packets (`system/partition.rs`).
 
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use crate::common::{CORRAL, EnsembleExt};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::membership::{OBSERVER, PARTICIPANT, add, bulk, reconfig};
 use corral_testkit::{connect, create, is_logged, wait_until};
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// Regression: server 3 won every election.
 #[test]
@@ -14,9 +13,7 @@ fn a_candidate_whose_quorum_port_refuses_is_passed_over() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set_for_member(3, &format!("server.3={}:2889:3888", ensemble.address(3).ip()));
     ensemble.set("db.autocreate=true");
-    for id in [1, 2] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([1, 2], &CORRAL);
     ensemble.await_all();
     ensemble.start(3, &CORRAL);
     ensemble.await_mode(3, "follower");

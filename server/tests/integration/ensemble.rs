@@ -3,12 +3,13 @@
 //!
 //! `CORRAL_ENSEMBLE_ROUNDS` sets the number of rounds.
 
+use crate::common::{CORRAL, EnsembleExt, create_nodes, start_ensemble};
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::acl::AclList;
 use corral_proto::request::{CreateRequest, PathWatch, Request, SetDataRequest};
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, EventType};
-use corral_testkit::ensemble::{Ensemble, Implementation, rounds};
+use corral_testkit::ensemble::{Ensemble, rounds};
 use corral_testkit::identities::{self, check_identities};
 use corral_testkit::sockets::has_connection;
 use corral_testkit::writers::Writers;
@@ -20,12 +21,9 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
-const CORRAL: Implementation = Implementation::Corral;
-
 #[test]
 fn killed_members_come_back_and_no_acknowledged_write_is_lost() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(3, "");
     let writers = Writers::start(&ensemble.addresses(), 3);
     for round in 0..rounds(3) {
         writers.await_more(200);
@@ -36,15 +34,11 @@ fn killed_members_come_back_and_no_acknowledged_write_is_lost() {
             1 => &[follower],
             _ => &[leader, follower],
         };
-        for id in doomed.iter() {
-            ensemble.kill(*id);
-        }
+        ensemble.kill_members(doomed.iter().copied());
         if doomed.len() == 1 {
             writers.await_more(200);
         }
-        for id in doomed.iter() {
-            ensemble.start(*id, &CORRAL);
-        }
+        ensemble.start_members(doomed.iter().copied(), &CORRAL);
         ensemble.await_all();
     }
     writers.await_more(200);
@@ -65,9 +59,7 @@ fn client_credentials_count_at_every_member() {
 /// connection for as long as the session lives.
 #[test]
 fn a_dead_connection_is_closed_although_its_session_goes_on_elsewhere() {
-    let mut ensemble = Ensemble::new(2, 0);
-    ensemble.set("nio.sessionlessCnxnTimeout=1000");
-    ensemble.start_all(&CORRAL);
+    let ensemble = start_ensemble(2, "nio.sessionlessCnxnTimeout=1000");
     let first = connect(&[ensemble.address(1)]);
     first.close().expect("the ensemble serves");
     let [here, there] = [1, 2].map(|id| ensemble.address(id));
@@ -82,22 +74,17 @@ fn a_dead_connection_is_closed_although_its_session_goes_on_elsewhere() {
 
 #[test]
 fn an_ensemble_recovers_after_all_members_are_killed() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(3, "");
     let writers = Writers::start(&ensemble.addresses(), 3);
     for _ in 0..rounds(2) {
         writers.await_more(500);
-        for id in 1..=3 {
-            ensemble.kill(id);
-        }
+        ensemble.kill_members(1..=3);
         // A power loss may leave any bytes behind the last durable write.
         let (segment, end) = ensemble.end_of_log(2);
         if end < segment.metadata().unwrap().len() {
             overwrite(&segment, end, &[0xa5; 4096]);
         }
-        for id in 1..=3 {
-            ensemble.start(id, &CORRAL);
-        }
+        ensemble.start_members(1..=3, &CORRAL);
     }
     writers.await_more(200);
     let promised = writers.finish();
@@ -134,15 +121,11 @@ fn five_voters_survive_two_losses_and_one_comes_back_with_an_empty_disk() {
     writers.await_more(300);
     let leader = ensemble.leader();
     let other = leader % 5 + 1;
-    for id in [leader, other] {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members([leader, other]);
     writers.await_more(300);
     // This member keeps only its id, so the leader sends it a snapshot.
     ensemble.wipe(other);
-    for id in [leader, other] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([leader, other], &CORRAL);
     ensemble.await_all();
     writers.await_more(100);
     let promised = writers.finish();
@@ -153,21 +136,16 @@ fn five_voters_survive_two_losses_and_one_comes_back_with_an_empty_disk() {
 /// The log of a member that takes over another history is opened anew, and with it the ring in which its thread sleeps.
 #[test]
 fn a_client_is_heard_that_came_before_its_server_took_over_another_history() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(3, "");
     create(&mut connect(&ensemble.addresses()), "/node", b"").unwrap();
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
     ensemble.wipe(1);
     ensemble.start(1, &CORRAL);
     // An earlier connection could reach the socket with which the start tests the port, and would be reset.
     let answer = || corral_net::client::four_letter_word(ensemble.address(1), "srvr", WAIT_MAX).ok();
     eventually("member 1 answers", || answer().filter(|text| text.contains("not currently serving")));
     let mut early = TcpStream::connect(ensemble.address(1)).unwrap();
-    for id in [2, 3].iter() {
-        ensemble.start(*id, &CORRAL);
-    }
+    ensemble.start_members([2, 3], &CORRAL);
     ensemble.await_serving(1);
     assert!(ensemble.log_text(1).contains("receiving a snapshot of"), "{}", ensemble.log_text(1));
     early.set_read_timeout(Some(WAIT_MAX)).unwrap();
@@ -181,25 +159,18 @@ fn a_client_is_heard_that_came_before_its_server_took_over_another_history() {
 /// txns. The leader told the third member that it lacked nothing, and it served its old nodes forever.
 #[test]
 fn a_history_whose_zxids_were_reused_is_noticed() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(3, "");
     let fill = |ensemble: &Ensemble, name: &str, count: usize| {
         let mut client = connect(&[ensemble.address(2)]);
-        for n in 0..count {
-            create(&mut client, &format!("/{name}{n}"), b"").unwrap();
-        }
+        create_nodes(&mut client, &format!("/{name}"), count, b"");
     };
     fill(&ensemble, "first", 100);
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
     for id in 2..=3 {
         ensemble.wipe(id);
     }
     ensemble.set("db.autocreate=true");
-    for id in 2..=3 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(2..=3, &CORRAL);
     ensemble.await_serving(2);
     fill(&ensemble, "second", 150);
     ensemble.start(1, &CORRAL);
@@ -216,23 +187,16 @@ fn a_history_whose_zxids_were_reused_is_noticed() {
 /// Regression: the nodes of this member were deleted silently.
 #[test]
 fn a_history_that_the_leader_does_not_know_is_set_aside() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(3, "");
     let mut client = connect(&ensemble.addresses());
-    for n in 0..100 {
-        create(&mut client, &format!("/n{n}"), b"").unwrap();
-    }
+    create_nodes(&mut client, "/n", 100, b"");
     drop(client);
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
     for id in 2..=3 {
         ensemble.wipe(id);
     }
     ensemble.set("db.autocreate=true");
-    for id in 2..=3 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(2..=3, &CORRAL);
     ensemble.await_all();
     ensemble.start(1, &CORRAL);
     ensemble.await_serving(1);
@@ -248,21 +212,16 @@ fn a_history_that_the_leader_does_not_know_is_set_aside() {
     // Afterwards it is an ordinary member again.
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/after", b"").unwrap();
-    ensemble.kill(1);
-    ensemble.start(1, &CORRAL);
-    ensemble.await_serving(1);
+    ensemble.restart(1, &CORRAL);
     assert!(dump(ensemble.address(1)).contains_key("/after"));
 }
 
 /// Regression: the commit point was deleted first, so the next attempt did not know that the history had to be kept.
 #[test]
 fn the_commit_point_outlives_a_failed_attempt_to_keep_the_history() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(3, "");
     let mut client = connect(&[ensemble.address(1)]);
-    for number in 0..100 {
-        create(&mut client, &format!("/n{number}"), b"").unwrap();
-    }
+    create_nodes(&mut client, "/n", 100, b"");
     corral_testkit::signal(ensemble.pid(1), libc::SIGTERM);
     eventually("the member stops", || ensemble.try_wait(1));
 
@@ -271,9 +230,7 @@ fn the_commit_point_outlives_a_failed_attempt_to_keep_the_history() {
         ensemble.wipe(id);
     }
     ensemble.set("db.autocreate=true");
-    for id in 2..=3 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(2..=3, &CORRAL);
     ensemble.await_serving(2);
 
     // The name looks unused, but no directory can get it.
@@ -298,9 +255,7 @@ fn committed_txns_that_are_truncated_are_kept_in_a_copy() {
 
     let fill = |ensemble: &Ensemble, name: &str| {
         let mut client = connect(&[ensemble.address(1)]);
-        for n in 0..50 {
-            create(&mut client, &format!("/{name}{n}"), b"").unwrap();
-        }
+        create_nodes(&mut client, &format!("/{name}"), 50, b"");
     };
     let copied = |from: &Path, to: &Path| {
         let copy = std::process::Command::new("cp").arg("-a").args([from, to]).status();
@@ -308,16 +263,12 @@ fn committed_txns_that_are_truncated_are_kept_in_a_copy() {
     };
 
     fill(&ensemble, "old");
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
     for id in 2..=3 {
         copied(ensemble.dir(id), &ensemble.dir(id).with_extension("old"));
     }
 
-    for id in 1..=3 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(1..=3, &CORRAL);
     ensemble.await_all();
     fill(&ensemble, "new");
 
@@ -327,9 +278,7 @@ fn committed_txns_that_are_truncated_are_kept_in_a_copy() {
         std::fs::remove_dir_all(ensemble.dir(id)).unwrap();
         std::fs::rename(ensemble.dir(id).with_extension("old"), ensemble.dir(id)).unwrap();
     }
-    for id in 2..=3 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(2..=3, &CORRAL);
     ensemble.await_serving(2);
 
     ensemble.resume(1);
@@ -350,9 +299,7 @@ fn committed_txns_that_are_truncated_are_kept_in_a_copy() {
 /// the leader's history.
 #[test]
 fn a_member_sets_its_damaged_log_aside_and_takes_the_leaders_history() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set("snapCount=1000000");
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(3, "snapCount=1000000");
     let writers = Writers::start(&ensemble.addresses(), 3);
     writers.await_more(300);
     let corrupted = ensemble.leader() % 3 + 1;
@@ -379,23 +326,17 @@ fn a_member_sets_its_damaged_log_aside_and_takes_the_leaders_history() {
 /// it could form a quorum with the third one, which lacks that write.
 #[test]
 fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_operator() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set("snapCount=1000000");
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(3, "snapCount=1000000");
     let writers = Writers::start(&ensemble.addresses(), 3);
     writers.await_more(300);
     let promised = writers.finish();
     ensemble.check(&promised);
     let kill_all = |ensemble: &mut Ensemble| {
-        for id in 1..=3 {
-            ensemble.kill(id);
-        }
+        ensemble.kill_members(1..=3);
     };
     let nobody_leads = |ensemble: &Ensemble, corrupted: &[usize]| {
         for id in corrupted {
-            eventually("the damaged member does not vote", || {
-                ensemble.log_text(*id).contains("does not vote: its data").then_some(())
-            });
+            ensemble.await_log(*id, "does not vote: its data");
         }
         // Ten times as long as a vote must stand before a leader is elected.
         ensemble.assert_nobody_serves_for(Duration::from_secs(2));
@@ -403,9 +344,7 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
 
     kill_all(&mut ensemble);
     ensemble.corrupt_log(1);
-    for id in [1, 3] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([1, 3], &CORRAL);
     nobody_leads(&ensemble, &[1]);
     ensemble.start(2, &CORRAL);
     ensemble.check(&promised);
@@ -413,9 +352,7 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
     kill_all(&mut ensemble);
     ensemble.corrupt_log(2);
     ensemble.corrupt_log(3);
-    for id in 1..=3 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(1..=3, &CORRAL);
     nobody_leads(&ensemble, &[2, 3]);
     // `docs/troubleshooting.md` describes this way out. The emptied member votes again, which gives a quorum. Its
     // leader then sends its history to the other corrupt member.
@@ -429,9 +366,7 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
 /// Kills a follower, writes three times as many txns as a leader keeps in memory, and starts the follower
 /// again. No snapshot is taken. Returns what the leader and the follower have logged since the kill.
 fn comes_back_after_long(meanwhile: impl FnOnce(&Ensemble, usize)) -> (String, String) {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set("snapCount=1000000");
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(3, "snapCount=1000000");
     let writers = Writers::start(&ensemble.addresses(), 4);
     writers.await_more(200);
 
@@ -471,13 +406,9 @@ fn a_learner_that_is_far_behind_is_sent_the_log_on_disk() {
 /// Regression test: each small write counted with the 4 KiB that it takes on the disk, so the whole tree was sent.
 #[test]
 fn a_learner_that_lacks_little_is_not_sent_a_large_tree() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set("commitLogCount=1\nsnapCount=50\nautopurge.purgeInterval=0");
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(3, "commitLogCount=1\nsnapCount=50\nautopurge.purgeInterval=0");
     let mut client = connect(&ensemble.addresses());
-    for n in 0..60 {
-        create(&mut client, &format!("/n{n}"), &[7; 50_000]).unwrap();
-    }
+    create_nodes(&mut client, "/n", 60, &[7; 50_000]);
     let leader = ensemble.leader();
     let late = leader % 3 + 1;
     ensemble.await_all();
@@ -553,18 +484,14 @@ fn a_deposed_leader_rejoins_a_later_epoch_without_a_snapshot() {
     for _ in 0..2 {
         let tree = dump(ensemble.address(deposed));
         assert_eq!(["/before", "/never", "/after"].map(|path| tree.contains_key(path)), [true, false, true]);
-        ensemble.kill(deposed);
-        ensemble.start(deposed, &CORRAL);
-        ensemble.await_serving(deposed);
+        ensemble.restart(deposed, &CORRAL);
     }
 }
 
 /// A txn that only a leader has logged was never acknowledged. When that leader comes back, it truncates the txn.
 #[test]
 fn a_tail_that_no_quorum_has_is_truncated() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set(STABLE_LEADER);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(3, STABLE_LEADER);
     let leader = ensemble.leader();
     let mut client = connect(&[ensemble.address(leader)]);
     create(&mut client, "/before", b"").unwrap();
@@ -580,12 +507,8 @@ fn a_tail_that_no_quorum_has_is_truncated() {
         ensemble.kill(leader);
     });
     // The proposal may still be in their socket buffers. Killing them discards it.
-    for id in others.iter() {
-        ensemble.kill(*id);
-    }
-    for id in others.iter() {
-        ensemble.start(*id, &CORRAL);
-    }
+    ensemble.kill_members(others.iter().copied());
+    ensemble.start_members(others.iter().copied(), &CORRAL);
     ensemble.await_all();
     ensemble.start(leader, &CORRAL);
     ensemble.await_serving(leader);
@@ -606,9 +529,7 @@ fn a_torn_write_that_no_other_member_has_disappears_and_no_other() {
     let first_block = |_| (0, vec![0xa5; 4096]);
     let ways: [&dyn Fn(u64) -> (u64, Vec<u8>); 3] = [&all, &second_half, &first_block];
     for lost in ways {
-        let mut ensemble = Ensemble::new(3, 0);
-        ensemble.set(STABLE_LEADER);
-        ensemble.start_all(&CORRAL);
+        let mut ensemble = start_ensemble(3, STABLE_LEADER);
         let writers = Writers::start(&ensemble.addresses(), 3);
         writers.await_more(200);
         let promised = writers.finish();
@@ -633,9 +554,7 @@ fn a_torn_write_that_no_other_member_has_disappears_and_no_other() {
                 let (at, after) = ensemble.end_of_log(leader);
                 (at == segment && after > before + 30_000).then_some(after)
             });
-            for id in 1..=3 {
-                ensemble.kill(id);
-            }
+            ensemble.kill_members(1..=3);
             ensemble.end_of_log(leader).1
         });
         let (from, left) = lost(after - before);
@@ -654,9 +573,7 @@ fn a_torn_write_that_no_other_member_has_disappears_and_no_other() {
 /// Sessions belong to the ensemble, not to the member that opened them.
 #[test]
 fn a_session_moves_between_servers_and_ends_everywhere() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set(STABLE_LEADER);
-    ensemble.start_all(&CORRAL);
+    let ensemble = start_ensemble(3, STABLE_LEADER);
     let leader = ensemble.leader();
     let here = leader % 3 + 1;
     let there = (leader + 1) % 3 + 1;
@@ -702,8 +619,7 @@ fn a_session_moves_between_servers_and_ends_everywhere() {
 /// After a `sync`, a client reads on any member what was acknowledged to another client before.
 #[test]
 fn a_read_after_a_sync_sees_writes_acknowledged_elsewhere() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let ensemble = start_ensemble(3, "");
     let mut clients: Vec<BlockingClient> = ensemble.addresses().iter().map(|address| connect(&[*address])).collect();
     clients[0]
         .request(&Request::Create(CreateRequest { path: "/n", data: None, acl: AclList::OPEN, flags: 0 }))

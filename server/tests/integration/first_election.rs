@@ -2,15 +2,15 @@
 //!
 //! **Not here**: members without any data (`members.rs`).
 
+use crate::common::{CORRAL, EnsembleExt};
 use corral_engine::disk::files::real;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::txnlog::recover;
 use corral_proto::Zxid;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::{Server, connect, create, eventually, external, get, succeed, wait_until};
 use std::fs;
 
-const CORRAL: Implementation = Implementation::Corral;
 const SMALL_SEGMENTS: [&str; 1] = ["preAllocSize=64"];
 
 /// Runs a member's directory as a standalone server that creates these nodes, after as many idle sessions.
@@ -75,21 +75,15 @@ fn initialize_without_the_first(ensemble: &mut Ensemble, writes: bool) {
 #[test]
 fn only_the_first_election_waits_for_all_voters() {
     let mut ensemble = with_older_copies();
-    for id in [2, 3] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([2, 3], &CORRAL);
     for id in [2, 3] {
         ensemble.await_log(id, "and server 1 may have it");
     }
     ensemble.start(1, &CORRAL);
     ensemble.await_all();
 
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
-    for id in [2, 3] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.kill_members(1..=3);
+    ensemble.start_members([2, 3], &CORRAL);
     ensemble.await_all();
     assert!(get(&mut connect(&[ensemble.address(2)]), "/late").is_some());
 }
@@ -183,9 +177,7 @@ fn with_older_copies_from_an_ensemble() -> Ensemble {
 #[test]
 fn copies_also_wait_if_the_data_began_in_an_ensemble() {
     let mut ensemble = with_older_copies_from_an_ensemble();
-    for id in [2, 3] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([2, 3], &CORRAL);
     ensemble.await_log(3, "and server 1 may have it");
     ensemble.start(1, &CORRAL);
     ensemble.await_all();

@@ -1,5 +1,6 @@
 //! A leader's snapshot that holds parts of later transactions never becomes a state of its own.
 
+use crate::common::CORRAL;
 use corral_engine::disk::files::real;
 use corral_engine::history::adoption::adopt;
 use corral_engine::history::epochs::Epochs;
@@ -9,12 +10,10 @@ use corral_engine::snapshot::{self, fuzzy_range, reader};
 use corral_engine::tree::image::{Builder, NodeImage};
 use corral_proto::request::{Request, SetAclRequest};
 use corral_proto::{AclList, Zxid};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::{Server, assert_refused, connect, create, dump, eventually, temp_dir};
 use std::fs;
 use std::path::Path;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// Replaces the history in `dir` by a snapshot that was sent while `/secret` got a new ACL.
 fn receive_snapshot(dir: &Path) {

@@ -3,6 +3,7 @@
 //!
 //! **Not here**: each error of a write (the sequencer's tests), ClickHouse itself and Apache's members (`interop`).
 
+use crate::common::CORRAL;
 use corral_proto::keeper::ListFilter::{All, Ephemeral, Persistent};
 use corral_proto::keeper::ReadKind::{DetailedList, Exists, GetChildren, GetChildren2, GetData};
 use corral_proto::keeper::{
@@ -10,7 +11,7 @@ use corral_proto::keeper::{
 };
 use corral_proto::request::{CreateRequest, PathVersion, SetAclRequest, SetDataRequest};
 use corral_proto::{Acl, AclList, MultiOp, Request};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::keeper::{
     ALL_FLAGS, EncodedRequest, KeeperClient, absent, check_only_reads, check_writes, encoded, ensure, list, read,
     remove, try_remove,
@@ -18,7 +19,6 @@ use corral_testkit::keeper::{
 use corral_testkit::local_sessions::WITH_UPGRADE;
 use corral_testkit::{Server, create, create_many, eventually, temp_dir};
 
-const CORRAL: Implementation = Implementation::Corral;
 const BOTH: ChildDetails = ChildDetails { stat: true, data: true };
 
 fn start(settings: &[&str]) -> (Server, KeeperClient, tempfile::TempDir) {

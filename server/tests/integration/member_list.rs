@@ -2,14 +2,14 @@
 //!
 //! **Not here**: how the files are written (`membership_files.rs`).
 
-use corral_testkit::ensemble::{Ensemble, Implementation, TICK};
+use crate::common::{CORRAL, EnsembleExt};
+use corral_testkit::ensemble::{Ensemble, TICK};
 use corral_testkit::membership::{NO_CHANGE, PARTICIPANT, remove};
 use corral_testkit::{connect, create, dump, eventually, metric};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-const CORRAL: Implementation = Implementation::Corral;
 const MISMATCH: &str = "zk_member_list_mismatch";
 
 /// Writes the voters 1 to `count` into the configuration of a stopped server, as a chart generates it.
@@ -22,9 +22,7 @@ fn generate(ensemble: &Ensemble, id: usize, count: usize) {
 
 /// Stops all servers, and starts the first `count` with generated files.
 fn restart_all(ensemble: &mut Ensemble, count: usize) {
-    for id in ensemble.running() {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(ensemble.running());
     for id in 1..=count {
         generate(ensemble, id, count);
         ensemble.start(id, &CORRAL);
@@ -95,20 +93,14 @@ fn an_edited_server_does_not_go_back_to_an_older_list() {
     }
     ensemble.kill(3);
     create(&mut connect(&[ensemble.address(ensemble.leader())]), "/without-3", b"").unwrap();
-    for id in [1, 2] {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members([1, 2]);
     for id in 1..=5 {
         generate(&ensemble, id, 5);
     }
-    for id in 3..=5 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(3..=5, &CORRAL);
     ensemble.await_log(3, "a leader needs all of 1, 2, 3, 4, 5");
     ensemble.assert_nobody_serves_for(TICK * 6);
-    for id in [1, 2] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([1, 2], &CORRAL);
     assert!(dump(ensemble.address(5)).contains_key("/without-3"));
 }
 
@@ -134,17 +126,13 @@ fn a_second_edit_does_not_go_back_behind_a_pending_list() {
     for count in [5, 3] {
         restart_all(&mut ensemble, count);
     }
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
     // This is its state if it stops between `NEWLEADER` and `UPTODATE`.
     let list = |id| ensemble.dir(id).join("membership/zoo.cfg.dynamic");
     fs::rename(list(3), list(3).with_added_extension("next")).unwrap();
     fs::copy(list(4), list(3)).unwrap();
     generate(&ensemble, 3, 4);
-    for id in 3..=5 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(3..=5, &CORRAL);
     ensemble.await_log(3, "a leader needs all of 1, 2, 3, 4");
     ensemble.assert_nobody_serves_for(TICK * 6);
 }

@@ -1,6 +1,7 @@
 //! Members of an ensemble that cannot do at once what they should: no free descriptor, a port in use, no data. And
 //! members that refuse a write before the leader sees it.
 
+use crate::common::{CORRAL, EnsembleExt, create_nodes, start_ensemble};
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::from_backup;
@@ -10,7 +11,7 @@ use corral_proto::peer::learner::{LearnerInfo, PROTOCOL};
 use corral_proto::peer::{Hello, Notification, Packet, PacketKind, PeerState, Vote};
 use corral_proto::request::{CreateRequest, Request};
 use corral_proto::{ErrorCode, Jute, ServerId, Zxid};
-use corral_testkit::ensemble::{Ensemble, Implementation, three_members};
+use corral_testkit::ensemble::{Ensemble, three_members};
 use corral_testkit::{
     Server, WAIT_MAX, command, connect, create, eventually, free_address, get, run_to_end, set, signal, temp_dir, wait,
 };
@@ -21,8 +22,6 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// Sets the soft limit of open files of a process. Returns the limit before.
 fn limit_files(pid: u32, limit: u64) -> u64 {
@@ -40,8 +39,7 @@ fn next_descriptor(pid: u32) -> u64 {
 /// waiting until one more connected.
 #[test]
 fn other_members_are_accepted_when_there_are_free_descriptors_again() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let ensemble = start_ensemble(3, "");
     let leader = ensemble.leader();
     let pid = ensemble.pid(leader);
     let host = ensemble.address(leader).ip();
@@ -79,9 +77,7 @@ fn other_members_are_accepted_when_there_are_free_descriptors_again() {
 fn a_member_without_data_votes_only_if_it_is_declared_new() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set("db.autocreate=false");
-    for id in 1..=3 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(1..=3, &CORRAL);
     for id in 1..=3 {
         eventually("it says why", || ensemble.log_text(id).find("db.autocreate is false"));
     }
@@ -92,14 +88,10 @@ fn a_member_without_data_votes_only_if_it_is_declared_new() {
     }
     ensemble.start_all(&CORRAL);
     // A member that has lost its data, and one that has not, are no quorum.
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
     ensemble.wipe(1);
     ensemble.set("db.autocreate=false");
-    for id in 1..=2 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(1..=2, &CORRAL);
     ensemble.assert_nobody_serves_for(Duration::from_secs(1));
     ensemble.start(3, &CORRAL);
     ensemble.await_all();
@@ -116,9 +108,7 @@ fn new_members_do_not_outvote_the_one_with_data() {
     for n in 0..50 {
         create(&mut alone.client(), &format!("/n{n}"), b"").unwrap();
     }
-    for id in 2..=3 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(2..=3, &CORRAL);
     for id in 2..=3 {
         eventually("it says what it waits for", || ensemble.log_text(id).find("and server 1 may have it"));
     }
@@ -201,9 +191,7 @@ fn a_member_that_was_restored_alone_says_that_the_others_undo_it() {
     let mut client = connect(&[ensemble.address(3)]);
     create(&mut client, "/before", b"").unwrap();
     ensemble.kill(1);
-    for n in 0..10 {
-        create(&mut client, &format!("/n{n}"), b"").unwrap();
-    }
+    create_nodes(&mut client, "/n", 10, b"");
     // In a new epoch without writes, the tree's zxid says nothing about the transactions that the member is sent.
     ensemble.kill(3);
     ensemble.start(3, &CORRAL);
@@ -248,9 +236,7 @@ fn a_member_waits_for_its_port_and_can_be_stopped_meanwhile() {
 /// `enableEagerACLCheck`: the refused write is no transaction.
 #[test]
 fn a_write_without_access_does_not_reach_the_leader_if_configured() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set("enableEagerACLCheck=true");
-    ensemble.start_all(&CORRAL);
+    let ensemble = start_ensemble(3, "enableEagerACLCheck=true");
     for id in 1..=3 {
         let mut client = connect(&[ensemble.address(id)]);
         let path = format!("/{id}");

@@ -2,13 +2,12 @@
 //!
 //! **Not here**: a read-only directory, which needs a mount, and files that Apache's servers write or read (`interop`).
 
-use corral_testkit::ensemble::{Ensemble, Implementation, TICK};
+use crate::common::{CORRAL, EnsembleExt};
+use corral_testkit::ensemble::{Ensemble, TICK};
 use corral_testkit::membership::{NO_CHANGE, OBSERVER, PARTICIPANT, WAS_REMOVED, add, reconfig, remove};
 use corral_testkit::{connect, create, eventually, is_logged};
 use std::fs;
 use std::net::TcpStream;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// Apache's server loses the comments, the backlog and the layout when it rewrites the file.
 const OPERATORS_LINES: &str = "# Ask the storage team before you change this.\n\n! Another comment\n\
@@ -21,9 +20,7 @@ fn the_members_move_to_dynamic_files_and_the_operators_lines_stay() {
     let settings = [1, 2].map(|id| ensemble.config_text(id));
     ensemble.set(&ensemble.participants(&[1, 2]).replace(',', "\n"));
     let originals = [1, 2].map(|id| ensemble.config_text(id));
-    for id in [1, 2] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([1, 2], &CORRAL);
     let first = ensemble.configuration(1);
     for id in [1, 2] {
         ensemble.await_files(id, &first);
@@ -37,12 +34,8 @@ fn the_members_move_to_dynamic_files_and_the_operators_lines_stay() {
         let older = ensemble.beside_config(id, &format!("dynamic.{:x}", first.version()));
         assert_eq!(fs::read_to_string(older).unwrap(), first.members());
     }
-    for id in [1, 2] {
-        ensemble.kill(id);
-    }
-    for id in [1, 2] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.kill_members([1, 2]);
+    ensemble.start_members([1, 2], &CORRAL);
     ensemble.assert_configuration(&second);
 }
 
@@ -58,9 +51,7 @@ fn a_pending_change_survives_two_restarts() {
     std::thread::scope(|scope| {
         scope.spawn(|| reconfig(&mut client, add(&joiner)).expect_err("the new quorum does not acknowledge"));
         eventually("the change is in the log", || is_logged(ensemble.dir(1), joiner.as_bytes()).then_some(()));
-        for id in [1, 2] {
-            ensemble.kill(id);
-        }
+        ensemble.kill_members([1, 2]);
     });
     let next = ensemble.beside_config(1, "dynamic.next");
     let pending = fs::read_to_string(&next).unwrap();

@@ -1,6 +1,7 @@
 //! Directories that are missing or wrong: a disk that is not mounted, swapped disks, a disk that is mounted too
 //! late. The server must never lose acknowledged writes silently.
 
+use crate::common::{assert_nodes, create_nodes};
 use corral_engine::disk::files::real;
 use corral_engine::history::high_water_mark::{self, HighWaterMark};
 use corral_engine::history::identity::Identity;
@@ -62,9 +63,7 @@ impl Dirs {
     fn fill(&self) {
         let server = self.start();
         let mut client = server.client();
-        for n in 0..300 {
-            create(&mut client, &format!("/n{n}"), b"").unwrap();
-        }
+        create_nodes(&mut client, "/n", 300, b"");
         eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
         create(&mut client, "/last", b"").unwrap();
         server.kill();
@@ -74,9 +73,7 @@ impl Dirs {
     fn has_all(&self) {
         let server = self.start();
         let mut client = server.client();
-        for n in 0..300 {
-            assert!(get(&mut client, &format!("/n{n}")).is_some(), "{n}");
-        }
+        assert_nodes(&mut client, "/n", 300);
         assert!(get(&mut client, "/last").is_some());
     }
 }
@@ -343,9 +340,7 @@ fn a_deleted_snapshot_is_replaced_at_once() {
     let dirs = Dirs::new();
     let server = dirs.start();
     let mut client = server.client();
-    for n in 0..1000 {
-        create(&mut client, &format!("/n{n}"), b"").unwrap();
-    }
+    create_nodes(&mut client, "/n", 1000, b"");
     let snapshots = dirs.data.join("corral-snapshots");
     let names = || snapshot::list(&snapshots).unwrap().into_iter().map(|(_, path)| path).collect::<Vec<_>>();
     eventually("snapshots are taken", || (server.metric("zk_cnt_snapshottime") > 3.0).then_some(()));
@@ -360,9 +355,7 @@ fn a_deleted_snapshot_is_replaced_at_once() {
     server.kill();
     let server = dirs.start();
     let mut client = server.client();
-    for n in 0..1000 {
-        assert!(get(&mut client, &format!("/n{n}")).is_some(), "{n}");
-    }
+    assert_nodes(&mut client, "/n", 1000);
 }
 
 /// A job that deletes old files finds all files of a server that had no writes for days.
@@ -422,9 +415,7 @@ fn a_deleted_snapshot_directory_is_made_again() {
     assert_eq!(recreated, identity);
 
     let mut client = server.client();
-    for n in 0..300 {
-        create(&mut client, &format!("/n{n}"), b"").unwrap();
-    }
+    create_nodes(&mut client, "/n", 300, b"");
     eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
     assert!(server.log_text().contains("was deleted; recreating it"));
 }
@@ -441,9 +432,7 @@ fn a_snapshot_file_of_another_server_is_refused() {
     create(&mut dirs.start_with(&["preAllocSize=8192"]).client(), "/first", b"").unwrap();
     let server = dirs.start_with(&["snapCount=100000", "preAllocSize=8192"]);
     let mut client = server.client();
-    for number in 0..400 {
-        create(&mut client, &format!("/own{number}"), b"").unwrap();
-    }
+    create_nodes(&mut client, "/own", 400, b"");
     server.kill();
 
     let copy = dirs.data.join("corral-snapshots").join(foreign.file_name().unwrap());
@@ -484,9 +473,7 @@ fn a_snapshot_without_a_digest_is_no_mismatch() {
     let dirs = Dirs::new();
     let server = dirs.start_with(&["digest.enabled=false"]);
     let mut client = server.client();
-    for number in 0..150 {
-        create(&mut client, &format!("/n{number}"), b"").unwrap();
-    }
+    create_nodes(&mut client, "/n", 150, b"");
     eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
     server.kill();
 

@@ -1,10 +1,11 @@
 //! Other ways from a learner to its leader than the one quorum port: observer masters, and members with several
 //! addresses.
 
+use crate::common::CORRAL;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::PathVersion;
 use corral_proto::{Jute, Request};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::load::Load;
 use corral_testkit::local_sessions::{owner, resume};
 use corral_testkit::membership::{NO_CHANGE, OBSERVER, PARTICIPANT, add, bulk, create_with_flags, remove};
@@ -13,7 +14,6 @@ use corral_testkit::sockets::{has_connection, listener};
 use corral_testkit::{WAIT_MAX, connect, create_many, eventually, metric, wait_until};
 use std::time::Duration;
 
-const CORRAL: Implementation = Implementation::Corral;
 const MASTER_PORT: u16 = 2191;
 
 /// Waits until one of these members serves an observer, and returns its id.

@@ -5,14 +5,14 @@
 //! The pods share one host here, so the client part of their lines has an address. Where a script sleeps, the test
 //! waits for what the script expects to happen meanwhile.
 
+use crate::common::CORRAL;
 use corral_net::client::{BlockingClient, four_letter_word};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::load::Load;
 use corral_testkit::membership::{OBSERVER, PARTICIPANT, add, reconfig, remove};
 use corral_testkit::{WAIT_MAX, connect, create, eventually, get, set};
 use std::fs;
 
-const CORRAL: Implementation = Implementation::Corral;
 /// The node in which the operator publishes the size of the ensemble.
 const METADATA: &str = "/zookeeper-operator/test";
 

@@ -1,17 +1,17 @@
 //! Real ensembles that lose their quorum: the last member serves reads to clients that accept a read-only
 //! server, until there is a quorum again.
 
+use crate::common::{CORRAL, EnsembleExt};
 use corral_net::client::{BlockingClient, ClientError, Session, four_letter_word};
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
 use corral_proto::{ConnectRequest, ErrorCode, Jute, SessionId, Zxid};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::raw::RawClient;
 use corral_testkit::{WAIT_MAX, connect, create, eventually, get, set};
 use std::io::Read;
 use std::time::Duration;
 
-const CORRAL: Implementation = Implementation::Corral;
 const SESSION: Duration = Duration::from_secs(20);
 
 /// An ensemble with the node `/a`, of which only the first member still runs. It serves read-only clients.
@@ -23,9 +23,7 @@ fn without_quorum(settings: &str) -> (Ensemble, Session) {
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/a", b"data").unwrap();
     assert_eq!(word(&ensemble, "isro"), "rw");
-    for id in 2..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(2..=3);
     eventually("it has no quorum", || (ensemble.mode(1).as_deref() == Some("read-only")).then_some(()));
     (ensemble, client.session())
 }

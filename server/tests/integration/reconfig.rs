@@ -3,11 +3,12 @@
 //! **Not here**: the files (`membership_files.rs`), ensembles with Apache's members and the comparison with them
 //! (`interop`).
 
+use crate::common::{CORRAL, EnsembleExt, start_ensemble};
 use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::{AddWatchMode, PathWatch, ReconfigRequest, Request, SetAclRequest};
 use corral_proto::{Acl, AclList, EventType};
-use corral_testkit::ensemble::{Ensemble, Implementation, rounds};
+use corral_testkit::ensemble::{Ensemble, rounds};
 use corral_testkit::load::Load;
 use corral_testkit::membership::{
     CONFIG_NODE, NO_CHANGE, OBSERVER, PARTICIPANT, WAS_REMOVED, add, bulk, code_of, read_configuration, reconfig,
@@ -17,8 +18,6 @@ use corral_testkit::sockets::listener;
 use corral_testkit::tls::{Ca, peer_stores};
 use corral_testkit::{Server, connect, create, eventually, get, identities, metric, temp_dir};
 use std::net::TcpStream;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 const MARSHALLING_ERROR: i32 = -5;
 const UNIMPLEMENTED: i32 = -6;
@@ -51,13 +50,9 @@ fn an_ensemble_of_one_grows_to_five_and_shrinks_to_one_without_losing_a_write() 
     assert_eq!(five.members(), ensemble.participants(&[1, 2, 3, 4, 5]).replace(',', "\n"));
 
     // The new members really vote: they are two of the three that are left.
-    for id in [1, 2] {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members([1, 2]);
     load.await_more(3);
-    for id in [1, 2] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([1, 2], &CORRAL);
     ensemble.await_all();
 
     // The leader is not among the three that stay, and then not the one that stays.
@@ -74,9 +69,7 @@ fn an_ensemble_of_one_grows_to_five_and_shrinks_to_one_without_losing_a_write() 
     let leaving: Vec<usize> = three.into_iter().filter(|id| *id != last).collect();
     let one = ensemble.reconfigure(last, remove(&format!("{},{}", leaving[0], leaving[1])));
     assert_eq!(one.members(), ensemble.line(last, PARTICIPANT));
-    for id in leaving {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(leaving);
     load.await_more(3);
     assert!(!ensemble.log_text(last).contains(WAS_REMOVED));
     assert_eq!(ensemble.restart(last, &CORRAL), "leader");
@@ -185,9 +178,7 @@ fn groups_replace_a_majority_and_back() {
     for id in 1..=3 {
         ensemble.await_files(id, &weighted);
     }
-    for id in [2, 3] {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members([2, 3]);
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/alone", b"").expect("member 1 has more than half of the weight");
     assert_eq!(code_of(reconfig(&mut client, remove("3"))), BAD_ARGUMENTS);
@@ -266,9 +257,7 @@ fn the_settings_limit_what_a_request_may_do() {
     for (settings, code, version) in
         [("skipACL=yes", RECONFIG_DISABLED, 0), ("skipACL=yes\nreconfigEnabled=true", BAD_ARGUMENTS, 1 << 32)]
     {
-        let mut ensemble = Ensemble::new(2, 0);
-        ensemble.set(settings);
-        ensemble.start_all(&CORRAL);
+        let ensemble = start_ensemble(2, settings);
         for id in [1, 2] {
             // With `standaloneEnabled`, which is the default, two voters must remain.
             assert_eq!(code_of(reconfig(&mut connect(&[ensemble.address(id)]), remove("1"))), code, "{settings}");
@@ -280,9 +269,7 @@ fn the_settings_limit_what_a_request_may_do() {
 
 #[test]
 fn only_the_super_user_and_whom_it_allows_may_reconfigure() {
-    let mut ensemble = Ensemble::new(2, 0);
-    ensemble.set(&format!("reconfigEnabled=true\n{}", identities::SETTINGS));
-    ensemble.start_all(&CORRAL);
+    let ensemble = start_ensemble(2, &format!("reconfigEnabled=true\n{}", identities::SETTINGS));
     let logged_in = |at: usize, credentials: &str| {
         let mut client = connect(&[ensemble.address(at)]);
         client.request(&Request::Auth { scheme: Some("digest"), auth: Some(credentials.as_bytes()) }).unwrap();

@@ -1,11 +1,12 @@
 //! A bit flips on the disk of a running server. The server finds it, replaces the corrupt file, and goes on serving.
 //! Afterwards a restart works as if nothing had happened.
 
+use crate::common::EnsembleExt;
 use corral_engine::snapshot;
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::output::without_data_report;
 use corral_testkit::writers::Writers;
-use corral_testkit::{Server, dump, eventually, metric, overwrite, segments, temp_dir};
+use corral_testkit::{Server, dump, eventually, metric, overwrite, segments, temp_dir, wait_until};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -60,9 +61,7 @@ fn corrupt_snapshot(dir: &Path) -> PathBuf {
 
 /// Waits until the server has repaired this many files, the last of which is `corrupted`.
 fn check_repaired(address: SocketAddr, count: u32, corrupted: &Path) {
-    eventually("the server has repaired its disk", || {
-        (metric(address, "zk_scrub_repaired_files") >= f64::from(count)).then_some(())
-    });
+    wait_until("the server has repaired its disk", || metric(address, "zk_scrub_repaired_files") >= f64::from(count));
     assert_eq!(metric(address, "zk_scrub_damaged_files"), f64::from(count));
     let kept = corrupted.with_file_name(format!("damaged-{}", corrupted.file_name().unwrap().display()));
     assert!(kept.exists(), "the damaged file is kept as {}", kept.display());
@@ -112,12 +111,8 @@ fn members_in_all_roles_replace_damaged_files() {
     assert_eq!(ensemble.leader(), leader, "nobody had to leave the ensemble");
     // A leader that is killed under writes can have an uncommitted tail, which is rightly quarantined.
     let promised = writers.finish();
-    for id in roles.iter() {
-        ensemble.kill(*id);
-    }
-    for id in roles.iter() {
-        ensemble.start(*id, &Implementation::Corral);
-    }
+    ensemble.kill_members(roles);
+    ensemble.start_members(roles, &Implementation::Corral);
     ensemble.await_all();
     ensemble.check(&promised);
     for id in roles.iter() {

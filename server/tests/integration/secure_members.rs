@@ -1,14 +1,13 @@
 //! Ensembles whose members talk to each other with TLS, and log in with SASL: how a running one changes to that, and
 //! who is kept out.
 
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use crate::common::{CORRAL, EnsembleExt, create_nodes};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::tls::{Ca, give_to_members, peer_stores};
 use corral_testkit::writers::Writers;
-use corral_testkit::{WAIT_MAX, connect, create, eventually, set, temp_dir};
+use corral_testkit::{WAIT_MAX, connect, create, eventually, set, temp_dir, wait_until};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// The steps of a change in a running ensemble, in order. Each one is taken by all members before the next.
 const STEPS: [&str; 6] = [
@@ -45,9 +44,7 @@ fn a_running_ensemble_changes_to_tls_and_sasl_without_losing_a_write() {
     for step in STEPS {
         for id in 1..=3 {
             ensemble.set_for_member(id, step);
-            ensemble.kill(id);
-            ensemble.start(id, &CORRAL);
-            ensemble.await_serving(id);
+            ensemble.restart(id, &CORRAL);
             writers.await_more(50);
         }
     }
@@ -56,9 +53,7 @@ fn a_running_ensemble_changes_to_tls_and_sasl_without_losing_a_write() {
     let leader = ensemble.leader();
     assert!(is_refused(&ensemble, leader, 2888, FOLLOWERINFO));
     let leader_log = || ensemble.log_text(leader);
-    eventually("the reason is in the log", || {
-        leader_log().contains("it does not use TLS; set sslQuorum=true").then_some(())
-    });
+    wait_until("the reason is in the log", || leader_log().contains("it does not use TLS; set sslQuorum=true"));
 }
 
 /// Snapshots are large, and a member with TLS takes them in pieces of any length.
@@ -72,9 +67,7 @@ fn histories_travel_over_tls() {
     ensemble.start_all(&CORRAL);
     let mut client = connect(&ensemble.addresses());
     let data: Vec<u8> = (0..900_000_u32).map(|n| (n % 253) as u8).collect();
-    for n in 0..40 {
-        create(&mut client, &format!("/large-{n}"), &data).unwrap();
-    }
+    create_nodes(&mut client, "/large-", 40, &data);
     let away = (1..=3).find(|id| *id != ensemble.leader()).unwrap();
     ensemble.kill(away);
     set(&mut connect(&[ensemble.address(ensemble.leader())]), "/large-1", b"changed").unwrap();
@@ -102,9 +95,7 @@ fn whoever_says_nothing_keeps_no_member_out() {
         .map(|port| TcpStream::connect(SocketAddr::new(ensemble.address(leader).ip(), port)).unwrap())
         .collect();
     let other = (1..=3).find(|id| *id != leader).unwrap();
-    ensemble.kill(other);
-    ensemble.start(other, &CORRAL);
-    ensemble.await_serving(other);
+    ensemble.restart(other, &CORRAL);
     create(&mut connect(&[ensemble.address(other)]), "/a", b"").unwrap();
     drop(silent);
 }
@@ -130,9 +121,7 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
     let both = [&ca.path, &other_ca.path].map(|path| std::fs::read(path).unwrap());
     std::fs::write(elsewhere.join("both.pem"), both.concat()).unwrap();
     ensemble.set_for_member(3, &peer_stores(&own, &elsewhere.join("both.pem")));
-    for id in [1, 2, 3] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([1, 2, 3], &CORRAL);
     for id in [1, 2] {
         ensemble.await_serving(id);
     }
@@ -178,9 +167,7 @@ fn the_advice_about_a_certificate_for_another_host_works() {
     ensemble.set("sslQuorum=true");
     let lost = ca.issue_for("lost", &["zk9.example.com".to_owned()], 4000);
     ensemble.set_for_member(2, &format!("{}\nssl.quorum.hostnameVerification=false", peer_stores(&lost, &ca.path)));
-    for id in [1, 2] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([1, 2], &CORRAL);
     let advice =
         "matches none of the members' hosts; add its host to it, or set ssl.quorum.clientHostnameVerification=false";
     eventually("the log has advice", || ensemble.log_text(1).contains(advice).then_some(()));

@@ -1,10 +1,11 @@
 //! Session secrets: only the owner can resume a session, and rolling restarts change the secret without losing it.
 
+use crate::common::{CORRAL, start_ensemble};
 use corral_engine::history::session_secret::SessionSecret;
 use corral_machine::clients::session_passwords::SessionPasswords;
 use corral_net::client::{BlockingClient, ClientError, Session, four_letter_word};
 use corral_proto::{Request, Zxid};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::local_sessions::{WITH_UPGRADE, owner, resume};
 use corral_testkit::membership::create_with_flags;
 use corral_testkit::operator::{admin, enable_admin};
@@ -13,7 +14,6 @@ use corral_testkit::{
 };
 use std::net::SocketAddr;
 
-const CORRAL: Implementation = Implementation::Corral;
 const EPHEMERAL: i32 = 1;
 const FIRST: &str = "5e1f0c7a9b3d48e2a6c4f8091b7d3e5a";
 const SECOND: &str = "c2a84e6019fd47b3850e9d1a7c6b2f43";
@@ -88,9 +88,7 @@ fn failed_attempts_do_not_keep_a_session_alive() {
 }
 
 fn expire_despite_attempts(settings: &str) {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set(settings);
-    ensemble.start_all(&CORRAL);
+    let ensemble = start_ensemble(3, settings);
     await_secret(&ensemble);
     let mut client = connect(&[ensemble.address(1)]);
     create_with_flags(&mut client, "/lock", EPHEMERAL).unwrap();
@@ -107,9 +105,7 @@ fn expire_despite_attempts(settings: &str) {
 
 #[test]
 fn a_read_only_session_is_protected() {
-    let mut ensemble = Ensemble::new(2, 0);
-    ensemble.set(&format!("{}\nreadonlymode.enabled=true", secrets(&[FIRST])));
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = start_ensemble(2, &format!("{}\nreadonlymode.enabled=true", secrets(&[FIRST])));
     ensemble.kill(2);
     wait_until("it has no quorum", || ensemble.mode(1).as_deref() == Some("read-only"));
 

@@ -1,6 +1,7 @@
 //! Members that synchronize with a leader from an awkward state: they must end with the leader's tree, and must never
 //! hand on another one.
 
+use crate::common::{CORRAL, EnsembleExt};
 use corral_engine::Tree;
 use corral_engine::disk::files;
 use corral_engine::history::adoption::adopt;
@@ -10,11 +11,9 @@ use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::fuzzy_range::{FuzzyEnd, FuzzyRange};
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::{connect, create, eventually, get};
 use parking_lot::RwLock;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// Leaves member `id` as a crash does right after it has installed a snapshot from a leader that was never established.
 /// That leader had the history of member `from` and one more transaction, which no quorum has.
@@ -64,13 +63,9 @@ fn with_partial_snapshot(choose_start: fn(u32, Zxid) -> Zxid) -> Ensemble {
     ensemble.start_each(&[&CORRAL; 3]);
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/kept", b"acknowledged").unwrap();
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
     ensemble.start_each(&[&CORRAL; 3]);
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
 
     let dir = ensemble.dir(3).join("corral-snapshots");
     let log = ensemble.dir(3).join("corral-log");

@@ -10,6 +10,7 @@ use corral_testkit::output::without_data_report;
 use corral_testkit::tls::{Ca, config, connect, options, peer_stores, settings, who_am_i};
 use corral_testkit::{
     self, Server, WAIT_MAX, command, create, eventually, get, high_water_mib, http, run_to_end, set, temp_dir,
+    wait_until,
 };
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -159,9 +160,7 @@ fn a_renewal_that_clients_would_reject_keeps_the_old_certificate_and_raises_the_
         (ca.issue_for("lost", &["zk9.example.com".to_owned()], 4000), "matches none of the old certificate's hosts"),
     ] {
         std::fs::rename(renewed, dir.path().join("server.pem")).unwrap();
-        eventually(why, || {
-            (server.log_text().contains(why) && server.metric("zk_tls_reload_rejected") == 1.0).then_some(())
-        });
+        wait_until(why, || server.log_text().contains(why) && server.metric("zk_tls_reload_rejected") == 1.0);
         connect(secure(&server), &client).expect("the old certificate is still in use");
     }
     ca.issue("server");

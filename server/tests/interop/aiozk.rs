@@ -3,6 +3,7 @@
 //! Its `ensure_path` sends create2 with the container flag. ZooKeeper creates a persistent node, but logs a digest that
 //! matches no tree. Corral must not take that for a divergence, whether it checks, imports or follows ZooKeeper.
 
+use crate::common::CORRAL;
 use corral_net::srvr::Srvr;
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
@@ -19,7 +20,6 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
 
-const CORRAL: Implementation = Implementation::Corral;
 const MEMBERS: [usize; 3] = [1, 2, 3];
 
 /// Leaders keep all transactions in memory, so a member never needs a snapshot only because it started slowly.

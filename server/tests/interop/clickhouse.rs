@@ -3,9 +3,10 @@
 //!
 //! **Not here**: replication between ClickHouse servers, for which chdb has no port.
 
+use crate::common::{CORRAL, EnsembleExt};
 use corral_proto::AclList;
 use corral_proto::request::{Request, SetAclRequest};
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
+use corral_testkit::ensemble::{Ensemble, ZOOKEEPER};
 use corral_testkit::keeper::{KeeperClient, check_only_reads, check_writes, remove};
 use corral_testkit::suites::script;
 use corral_testkit::{
@@ -16,7 +17,6 @@ use std::net::SocketAddr;
 use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-const CORRAL: Implementation = Implementation::Corral;
 /// ClickHouse waits between its attempts to reconnect.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -222,9 +222,7 @@ fn the_flags_follow_the_leader_of_a_mixed_ensemble() {
     // last ones.
     ensemble.kill(2);
     create(&mut client, "/last", b"").unwrap();
-    for id in [1, 3, 4] {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members([1, 3, 4]);
     for (id, kind) in [(1, &ZOOKEEPER), (2, &CORRAL), (4, &CORRAL)] {
         ensemble.start(id, kind);
     }

@@ -3,10 +3,11 @@
 //!
 //! The clients here pipeline their writes, so the leader's error lasts through snapshots, imports and restarts.
 
+use crate::common::CORRAL;
 use corral_net::client::BlockingClient;
 use corral_proto::request::{CreateRequest, PathVersion};
 use corral_proto::{AclList, Request};
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
+use corral_testkit::ensemble::{Ensemble, ZOOKEEPER};
 use corral_testkit::output::{Run, run};
 use corral_testkit::{
     Server, StopGuard, built, connect, create, create_many, get, metric, succeed, temp_dir, wait_until,
@@ -15,7 +16,6 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const CORRAL: Implementation = Implementation::Corral;
 const CONTAINER_FLAG: i32 = 4;
 const LEADER: usize = 3;
 

@@ -1,12 +1,11 @@
 //! Standalone servers of both kinds become an ensemble.
 
+use crate::common::{CORRAL, EnsembleExt};
 use corral_proto::Request;
 use corral_proto::request::PathVersion;
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
+use corral_testkit::ensemble::{Ensemble, ZOOKEEPER};
 use corral_testkit::{Server, connect, create, eventually, external, get, succeed};
 use std::process::Command;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// Three voters and some observers, of which the first has created `/kept` as a standalone ZooKeeper server.
 fn with_zookeeper_data(observers: usize) -> Ensemble {
@@ -80,9 +79,7 @@ fn a_shorter_history_does_not_outrank_zookeepers() {
 #[test]
 fn zookeeper_does_not_continue_another_standalone_history() {
     let mut ensemble = with_zookeeper_data(1);
-    for id in [1, 2] {
-        ensemble.start(id, &ZOOKEEPER);
-    }
+    ensemble.start_members([1, 2], &ZOOKEEPER);
     ensemble.await_all();
 
     for id in [3, 4] {
@@ -103,15 +100,11 @@ fn a_converted_copy_that_has_had_no_leader_does_not_outrank_zookeeper() {
         ensemble.start(3, &ZOOKEEPER);
         eventually("it is a member", || ensemble.dir(3).join("version-2/acceptedEpoch").exists().then_some(()));
         ensemble.kill(3);
-        for id in [2, 3] {
-            ensemble.start(id, &CORRAL);
-        }
+        ensemble.start_members([2, 3], &CORRAL);
         ensemble.await_log(3, "and server 1 may have it");
 
         if is_reverted {
-            for id in [2, 3] {
-                ensemble.kill(id);
-            }
+            ensemble.kill_members([2, 3]);
             succeed(Command::new(&ensemble.corral).arg(ensemble.config(3)).args(["--revert", "--end-sessions"]));
             ensemble.start(3, &ZOOKEEPER);
         }
@@ -128,9 +121,7 @@ fn a_converted_copy_that_has_had_no_leader_does_not_outrank_zookeeper() {
 fn a_copy_that_was_down_since_the_founding_joins() {
     let mut ensemble = with_zookeeper_data(0);
     succeed(external("cp").arg("-a").arg(ensemble.dir(1).join("version-2")).arg(ensemble.dir(3)));
-    for id in [1, 2] {
-        ensemble.start(id, &ZOOKEEPER);
-    }
+    ensemble.start_members([1, 2], &ZOOKEEPER);
     ensemble.await_all();
     let mut client = connect(&[ensemble.address(1)]);
     for path in ["/first", "/kept"] {

@@ -1,6 +1,9 @@
 //! The server with programs of other projects: ZooKeeper's servers, clients in several languages, ClickHouse, Helm and
 //! a browser. `.ci/install` installs them.
 
+#[path = "../common/mod.rs"]
+mod common;
+
 mod aiozk;
 mod certificates;
 mod clickhouse;

@@ -4,6 +4,7 @@
 //! ZooKeeper 3.8.0 takes part where it behaves differently: it acknowledges the end of a synchronization before that is
 //! logged, and its snapshots have no last zxid at their end.
 
+use crate::common::{CORRAL, EnsembleExt};
 use corral_net::Endpoint;
 use corral_proto::request::{CreateRequest, SetDataRequest};
 use corral_proto::{AclList, ErrorCode, MultiOp, MultiRequest, Request};
@@ -16,8 +17,6 @@ use corral_testkit::{StopGuard, connect, create, dump, eventually, http, is_logg
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// What only one of the admin servers has. A star stands for the rest.
 const DIFFERENCES: [&str; 21] = [
@@ -364,13 +363,9 @@ fn a_tail_that_no_quorum_has_is_truncated_by_either_leader() {
         std::thread::scope(|scope| {
             scope.spawn(|| create(&mut client, "/never", b"").expect_err("no quorum has the write"));
             eventually("the write is in the leader's log", || is_logged(ensemble.dir(3), b"/never").then_some(()));
-            for id in 1..=3 {
-                ensemble.kill(id);
-            }
+            ensemble.kill_members(1..=3);
         });
-        for id in [1, 2] {
-            ensemble.start(id, new);
-        }
+        ensemble.start_members([1, 2], new);
         ensemble.await_all();
         let before = log_lengths(&ensemble);
         ensemble.start(3, old);
@@ -457,9 +452,7 @@ fn an_apache_learner_that_is_far_behind_is_sent_our_log() {
     ensemble.start_each(&[&ZOOKEEPER, &CORRAL, &CORRAL, &ZOOKEEPER]);
     let writers = Writers::start(&ensemble.addresses()[1..3], 4);
     writers.await_more(200);
-    for away in [1, 4] {
-        ensemble.kill(away);
-    }
+    ensemble.kill_members([1, 4]);
     writers.await_more(3000);
     for away in [1, 4] {
         ensemble.start(away, &ZOOKEEPER);

@@ -2,14 +2,13 @@
 //! Apache's servers, with either kind leading. A JVM takes long to start, so each test takes one ensemble through many
 //! steps.
 
+use crate::common::CORRAL;
 use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER, rounds};
 use corral_testkit::load::Load;
 use corral_testkit::local_sessions::{WITH_UPGRADE, check_with_upgrade, check_without_upgrade};
 use corral_testkit::membership::{NO_CHANGE, OBSERVER, PARTICIPANT, add, bulk, remove};
 use corral_testkit::sockets::has_connection;
 use std::fs;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// Members 1 and 3 are Apache's, and 2 and 4 are ours. `CORRAL_ENSEMBLE_ROUNDS` sets how often each kind leads.
 #[test]

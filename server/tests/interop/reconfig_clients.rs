@@ -3,13 +3,12 @@
 //! its suite.
 
 use crate::clients::run_java;
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
+use crate::common::CORRAL;
+use corral_testkit::ensemble::{Ensemble, ZOOKEEPER};
 use corral_testkit::membership::PARTICIPANT;
 use corral_testkit::succeed;
 use corral_testkit::suites::{python, script};
 use corral_testkit::zookeeper::Release;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// One JVM tests two ensembles. In the mixed one, Apache's member leads first, and one of ours after it.
 #[test]

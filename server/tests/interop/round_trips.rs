@@ -3,13 +3,13 @@
 //!
 //! **Not here**: rolling swaps under load ([`super::swap`]).
 
+use crate::common::{CORRAL, EnsembleExt, create_nodes};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::zookeeper::Release;
 use corral_testkit::{connect, create, create_many, dump, is_logged, succeed, wait_until};
 use std::fs;
 use std::process::Command;
 
-const CORRAL: Implementation = Implementation::Corral;
 const WITHOUT_DIGESTS: &str = "digest.enabled=false\nsnapshot.compression.method=gz";
 const WITH_SHORT_RECORDS: &str = "serializeLastProcessedZxid.enabled=false\ncloseSessionTxn.enabled=false";
 
@@ -86,9 +86,7 @@ fn round_trip(release: Release, settings: &str, role: Role, Files { has_log_dir,
     let address = ensemble.address(first);
     let others = all.clone().filter(|id| *id != first);
     let mut client = connect(&[address]);
-    for n in 0..30 {
-        create(&mut client, &format!("/n{n}"), b"value").unwrap();
-    }
+    create_nodes(&mut client, "/n", 30, b"value");
     let mut tree = dump(address);
     for id in others.clone() {
         assert_eq!(dump(ensemble.address(id)), tree);
@@ -102,9 +100,7 @@ fn round_trip(release: Release, settings: &str, role: Role, Files { has_log_dir,
             scope.spawn(|| create(&mut client, "/uncommitted", b"").unwrap_err());
             wait_until("the leader logs the write", || is_logged(&log_dirs[first - 1], b"/uncommitted"));
         }
-        for id in all.clone() {
-            ensemble.kill(id);
-        }
+        ensemble.kill_members(all.clone());
     });
     for file in fs::read_dir(ensemble.dir(first).join("version-2")).unwrap().flatten() {
         if !has_snapshot && file.file_name().to_string_lossy().starts_with("snapshot.") {
@@ -133,9 +129,7 @@ fn round_trip(release: Release, settings: &str, role: Role, Files { has_log_dir,
         succeed(Command::new(&ensemble.corral).arg(ensemble.config(*id)).args(["--revert", "--end-sessions"]));
     }
 
-    for id in others {
-        ensemble.start(id, &apache);
-    }
+    ensemble.start_members(others, &apache);
     ensemble.await_all();
     ensemble.start(first, &apache);
     ensemble.await_all();

@@ -3,13 +3,12 @@
 //!
 //! **Not here**: crashes during a conversion (`system/in_place.rs`); new members that start empty ([`super::mixed`]).
 
+use crate::common::{CORRAL, EnsembleExt};
 use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER, ZOOKEEPER_3_8};
 use corral_testkit::load::Load;
 use corral_testkit::{connect, create, dump, eventually, is_logged};
 use std::fs;
 use std::process::Command;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 #[test]
 fn members_are_swapped_and_swapped_back_under_load() {
@@ -81,16 +80,12 @@ fn an_uncommitted_tail_is_truncated_after_each_conversion() {
         std::thread::scope(|scope| {
             scope.spawn(|| create(&mut client, "/uncommitted", b"").unwrap_err());
             eventually("the leader logs the write", || is_logged(ensemble.dir(3), b"/uncommitted").then_some(()));
-            for id in 1..=3 {
-                ensemble.kill(id);
-            }
+            ensemble.kill_members(1..=3);
         });
         if after == &ZOOKEEPER {
             revert(&ensemble, 3);
         }
-        for id in 1..=2 {
-            ensemble.start(id, &CORRAL);
-        }
+        ensemble.start_members(1..=2, &CORRAL);
         ensemble.await_all();
         ensemble.start(3, after);
         ensemble.await_all();

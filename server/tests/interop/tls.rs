@@ -187,9 +187,7 @@ fn members_of_both_kinds_change_to_tls_one_by_one() {
     for step in ["portUnification=true", "sslQuorum=true", "portUnification=false"] {
         for id in 1..=3 {
             ensemble.set_for_member(id, step);
-            ensemble.kill(id);
-            ensemble.start(id, kinds[id - 1]);
-            ensemble.await_serving(id);
+            ensemble.restart(id, kinds[id - 1]);
             writers.await_more(50);
         }
     }

@@ -1,16 +1,15 @@
 //! Rolling upgrades from the last release, and downgrades to it. `.ci/full upgrade` builds that release and runs these
 //! tests.
 
+use crate::common::{CORRAL, EnsembleExt};
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::Zxid;
 use corral_testkit::backups::assert_confirmed_backup_has;
-use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS};
+use corral_testkit::ensemble::{Ensemble, PUBLIC_PASSWORDS};
 use corral_testkit::load::Load;
 use corral_testkit::membership::NO_CHANGE;
 use corral_testkit::{WAIT_MAX, built, connect, create};
 use std::path::PathBuf;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 fn released() -> PathBuf {
     std::env::var_os("CORRAL_RELEASED_SERVER").expect("CORRAL_RELEASED_SERVER names the released corral-server").into()
@@ -78,9 +77,7 @@ fn a_disk_is_replaced_under_a_released_leader() {
     ensemble.corral = released();
     ensemble.start(3, &CORRAL);
     ensemble.corral = built("corral-server");
-    for id in [1, 2] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([1, 2], &CORRAL);
     ensemble.await_all();
     ensemble.restart(2, &CORRAL);
     let load = Load::start(&ensemble, &[2]);
@@ -99,9 +96,7 @@ fn a_disk_is_replaced_under_a_released_leader() {
 fn a_backup_is_confirmed_under_a_released_leader_and_after_a_downgrade() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.corral = released();
-    for id in [3, 2] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([3, 2], &CORRAL);
     ensemble.corral = built("corral-server");
     ensemble.start(1, &CORRAL);
     ensemble.await_all();

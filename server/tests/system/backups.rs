@@ -3,10 +3,11 @@
 //!
 //! `CORRAL_ENSEMBLE_ROUNDS` sets the number of rounds.
 
+use crate::common::CORRAL;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::Zxid;
 use corral_testkit::backups::{CAVEAT, back_up, restore};
-use corral_testkit::ensemble::{Ensemble, Implementation, rounds};
+use corral_testkit::ensemble::{Ensemble, rounds};
 use corral_testkit::{StopGuard, connect, create, dump, eventually, poll, temp_dir, wait_until};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -15,7 +16,6 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-const CORRAL: Implementation = Implementation::Corral;
 const MEMBERS: [usize; 4] = [1, 2, 3, 4];
 const OBSERVER: usize = 4;
 /// The writers give up on a member after this time, which leaves their write in its log.

@@ -1,5 +1,6 @@
 //! Dedicated hosts: processors, polling and locked memory, as the kernel shows them, and hosts that refuse them.
 
+use crate::common::create_nodes;
 use corral_engine::proc::{field, memory_bytes};
 use corral_net::client::four_letter_word;
 use corral_testkit::{Server, WAIT_MAX, command, create, eventually, external, temp_dir};
@@ -44,9 +45,7 @@ fn a_core_has_a_processor_of_its_own() {
     let server =
         Server::start(dir.path(), &[&pin, "coreThreads=1", "cpu.busyPollUs=100", "memory.lock=true", "snapCount=10"]);
     let mut client = server.client();
-    for n in 0..100 {
-        create(&mut client, &format!("/{n}"), b"").unwrap();
-    }
+    create_nodes(&mut client, "/", 100, b"");
     let mut cores = 0;
     for task in fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap() {
         let Ok(status) = fs::read_to_string(task.unwrap().path().join("status")) else { continue };

@@ -2,6 +2,7 @@
 //!
 //! **Not here**: all the ways in which a disk may lose unsynced writes (the engine's simulated disk).
 
+use crate::common::{EnsembleExt, create_nodes};
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::{LogIo, LogSync, WriteMode, in_place};
 use corral_net::client::BlockingClient;
@@ -110,9 +111,7 @@ fn a_full_log_disk_delays_writes_and_loses_nothing() {
             assert!(server.metric("zk_log_bytes_left") < 5_000.0 + 4096.0);
             if life == 0 {
                 std::fs::remove_file(&ballast).unwrap();
-                eventually("writes continue without a restart", || {
-                    (acknowledged.load(Ordering::SeqCst) > stuck + 1000).then_some(())
-                });
+                wait_until("writes continue without a restart", || acknowledged.load(Ordering::SeqCst) > stuck + 1000);
                 eventually("the server reports that it can make segments again", || {
                     server.log_text().contains("can be created again").then_some(())
                 });
@@ -167,12 +166,8 @@ fn a_leader_whose_log_disk_is_full_hands_over() {
     assert!(log_text.contains("its log disk is full"), "{log_text}");
     assert!(log_text.contains("syncLimit"), "{log_text}");
     // The member with the full disk must not be elected again after a restart of all members.
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
-    for id in 1..=3 {
-        ensemble.start(id, &Implementation::Corral);
-    }
+    ensemble.kill_members(1..=3);
+    ensemble.start_members(1..=3, &Implementation::Corral);
     writers.await_more(200);
     assert_ne!(ensemble.leader(), full);
     // It can take snapshots again, so it frees its log by itself.
@@ -320,9 +315,7 @@ fn each_write_is_synced_where_a_program_stores_the_files() {
     assert!(server.banner.contains("pwrite / fdatasync"), "{}", server.banner);
     let mut client = server.client();
     let before = served.synced();
-    for n in 0..20 {
-        create(&mut client, &format!("/n{n}"), b"").unwrap();
-    }
+    create_nodes(&mut client, "/n", 20, b"");
     eventually("each write was synced", || (served.synced() >= before + 20).then_some(()));
     server.kill();
 }
@@ -333,9 +326,7 @@ fn the_log_is_overwritten_in_place_on_btrfs() {
     let image = Image::new("btrfs", 320);
     let server = Server::start(image.path(), &["preAllocSize=64"]);
     let mut client = server.client();
-    for n in 0..50 {
-        create(&mut client, &format!("/n{n}"), &[7; 5000]).unwrap();
-    }
+    create_nodes(&mut client, "/n", 50, &[7; 5000]);
 
     // This leaves out the next segment, which gets the attribute only after it is created.
     let segments = corral_engine::txnlog::segment::list(&image.path().join("corral-log")).unwrap();
@@ -388,9 +379,7 @@ fn a_full_disk_delays_writes_to_blocks_that_a_copy_shares() {
         let stuck = acknowledged.load(Ordering::SeqCst);
         assert!((stuck..=stuck + 1).contains(&value(&mut reader)), "reads must work while writes wait");
         std::fs::remove_file(&ballast).unwrap();
-        eventually("writes continue without a restart", || {
-            (acknowledged.load(Ordering::SeqCst) > stuck + 1000).then_some(())
-        });
+        wait_until("writes continue without a restart", || acknowledged.load(Ordering::SeqCst) > stuck + 1000);
         server.terminate(libc::SIGKILL);
     });
     let server = Server::start(data.path(), &settings);
@@ -441,9 +430,7 @@ fn a_full_data_disk_delays_snapshots_only() {
     let mut client = server.client();
     let ballast = image.fill(0);
     let payload = vec![7; 10_000];
-    for n in 0..300 {
-        create(&mut client, &format!("/n{n}"), &payload).unwrap();
-    }
+    create_nodes(&mut client, "/n", 300, &payload);
     let failures = || server.metric("zk_snapshot_failures");
     eventually("a snapshot has failed", || (failures() > 0.0).then_some(()));
     let snapshots = || {
@@ -480,9 +467,7 @@ fn a_learner_waits_for_room_for_its_snapshot() {
     ensemble.await_all();
     ensemble.kill(3);
     let mut client = connect(&ensemble.addresses()[..2]);
-    for n in 0..100 {
-        create(&mut client, &format!("/n{n}"), &[7; 50_000]).unwrap();
-    }
+    create_nodes(&mut client, "/n", 100, &[7; 50_000]);
     let ballast = image.fill(1 << 20);
     ensemble.start(3, &Implementation::Corral);
     eventually("it says what it waits for", || ensemble.log_text(3).contains("takes no part").then_some(()));
@@ -623,9 +608,7 @@ fn failing_disk(kind: &str, settings: &[&str; 2]) {
 
         std::thread::scope(|scope| {
             scope.spawn(|| count_up(client, &acknowledged));
-            eventually("writes are acknowledged", || {
-                (acknowledged.load(Ordering::SeqCst) > found + 300 * round).then_some(())
-            });
+            wait_until("writes are acknowledged", || acknowledged.load(Ordering::SeqCst) > found + 300 * round);
             image.fail();
         });
 

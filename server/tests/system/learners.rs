@@ -1,16 +1,15 @@
 //! Learners that cannot keep up, with real file systems that fill: they must not take the ensemble down, nor serve
 //! stale data.
 
+use crate::common::{CORRAL, create_nodes};
 use corral_proto::peer::learner::{LearnerInfo, PROTOCOL};
 use corral_proto::peer::{Packet, PacketKind};
 use corral_proto::{Jute, ServerId, Zxid};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::image::Image;
-use corral_testkit::{connect, create, eventually, metric, set};
+use corral_testkit::{connect, eventually, metric, set};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-
-const CORRAL: Implementation = Implementation::Corral;
 
 #[test]
 fn an_observer_whose_log_is_full_stops_serving() {
@@ -34,9 +33,7 @@ fn a_stalled_learner_does_not_fill_the_leaders_disk() {
     let value = vec![7; 500_000];
     let mut client = connect(&[leader]);
     // More than the sockets' buffers take, so that the snapshot stays on its way.
-    for n in 0..30 {
-        create(&mut client, &format!("/n{n}"), &value).unwrap();
-    }
+    create_nodes(&mut client, "/n", 30, &value);
     let mut learner = TcpStream::connect(SocketAddr::new(leader.ip(), 2888)).unwrap();
     let info = LearnerInfo { sid: ServerId(200), protocol: PROTOCOL, config_version: 0 }.to_vec();
     learner.write_all(&Packet::with_data(PacketKind::ObserverInfo, Zxid::ZERO, &info).to_vec()).unwrap();

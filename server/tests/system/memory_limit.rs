@@ -1,5 +1,6 @@
 //! A server in a cgroup with a memory limit.
 
+use crate::common::create_nodes;
 use corral_proto::ErrorCode;
 use corral_proto::keeper::ReadKind;
 use corral_testkit::keeper::{KeeperClient, encoded, read};
@@ -70,9 +71,7 @@ fn the_server_warns_of_its_limit_but_not_of_the_page_cache() {
     assert!(used() < 128 * MIB, "{}", used());
 
     let mut client = server.client();
-    for node in 0..100 {
-        create(&mut client, &format!("/{node}"), &vec![1; 1_000_000]).unwrap();
-    }
+    create_nodes(&mut client, "/", 100, &vec![1; 1_000_000]);
     wait_until("the data is counted", || used() > 95 * MIB);
     assert!(!server.log_text().contains(WARNING), "{}", server.log_text());
 

@@ -3,6 +3,7 @@
 //!
 //! **Not here**: unmounted and swapped disks, which need no root (`missing_disks.rs`); full disks (`disks.rs`).
 
+use crate::common::{assert_nodes, create_nodes};
 use corral_net::client::BlockingClient;
 use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
@@ -56,15 +57,11 @@ fn refused(data: &Path, log: &Path) -> String {
 
 /// Creates 200 nodes, so that a snapshot becomes due.
 fn fill(client: &mut BlockingClient, name: &str) {
-    for n in 0..200 {
-        create(client, &format!("/{name}{n}"), b"").expect("writes must go on");
-    }
+    create_nodes(client, &format!("/{name}"), 200, b"");
 }
 
 fn has(client: &mut BlockingClient, name: &str) {
-    for n in 0..200 {
-        assert!(get(client, &format!("/{name}{n}")).is_some(), "/{name}{n} is lost");
-    }
+    assert_nodes(client, &format!("/{name}"), 200);
 }
 
 fn await_snapshot(server: &Server) {
@@ -201,7 +198,5 @@ fn a_hanging_file_system_of_the_snapshots_does_not_stop_writes() {
     let mut client = server.client();
     let last = names.next().expect("there is no last one");
     let count: usize = last[2..].parse().expect("a number");
-    for n in 0..count {
-        assert!(get(&mut client, &format!("/n{n}")).is_some(), "/n{n} of {count} is lost");
-    }
+    assert_nodes(&mut client, "/n", count);
 }

@@ -4,12 +4,11 @@
 //!
 //! `CORRAL_ENSEMBLE_ROUNDS` sets the number of rounds.
 
+use crate::common::CORRAL;
 use corral_net::client::{BlockingClient, Session};
-use corral_testkit::ensemble::{Ensemble, Implementation, SHORT_SYNC_LIMIT, rounds};
+use corral_testkit::ensemble::{Ensemble, SHORT_SYNC_LIMIT, rounds};
 use corral_testkit::writers::Writers;
-use corral_testkit::{WAIT_MAX, connect, create, dump, eventually, metric};
-
-const CORRAL: Implementation = Implementation::Corral;
+use corral_testkit::{WAIT_MAX, connect, create, dump, eventually, metric, wait_until};
 
 /// Runs `scene` on an ensemble of three, round by round, while clients write. Then checks that no acknowledged
 /// write is missing.
@@ -127,9 +126,7 @@ fn a_leader_that_is_silent_for_less_than_the_sync_limit_is_kept() {
     let before = elections();
     let since_ms = metric(ensemble.address(follower), "zk_uptime");
     ensemble.network().partition(&[leader], &[follower]);
-    eventually("time passes", || {
-        (metric(ensemble.address(follower), "zk_uptime") > since_ms + silence_ms).then_some(())
-    });
+    wait_until("time passes", || metric(ensemble.address(follower), "zk_uptime") > since_ms + silence_ms);
     ensemble.network().heal();
     create(&mut connect(&[ensemble.address(follower)]), "/after", b"").expect("the leader is heard again");
     assert_eq!((ensemble.leader(), elections()), (leader, before), "{}", ensemble.log_text(follower));

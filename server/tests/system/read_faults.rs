@@ -4,12 +4,13 @@
 //!
 //! `strace --inject` makes the system calls fail, so this is the unmodified server.
 
+use crate::common::{assert_nodes, create_nodes};
 use corral_engine::disk::files;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::restore;
 use corral_proto::Zxid;
 use corral_testkit::ensemble::three_members;
-use corral_testkit::{Server, command, create, eventually, external, get, temp_dir, wait};
+use corral_testkit::{Server, command, eventually, external, temp_dir, wait};
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -132,9 +133,7 @@ fn filled() -> (tempfile::TempDir, PathBuf) {
     fs::create_dir(&dir).unwrap();
     let server = Server::start(&dir, &SETTINGS);
     let mut client = server.client();
-    for n in 0..200 {
-        create(&mut client, &format!("/n{n}"), b"").unwrap();
-    }
+    create_nodes(&mut client, "/n", 200, b"");
     eventually("snapshots are taken", || (server.metric("zk_cnt_snapshottime") > 1.0).then_some(()));
     server.kill();
     (home, dir)
@@ -149,9 +148,7 @@ fn a_standalone_server_with_read_errors_loses_nothing() {
     });
     let server = Server::start(&dir, &SETTINGS);
     let mut client = server.client();
-    for n in 0..200 {
-        assert!(get(&mut client, &format!("/n{n}")).is_some(), "{n}");
-    }
+    assert_nodes(&mut client, "/n", 200);
 }
 
 /// Regression: a member set its history aside because of a read error, and no longer voted.

@@ -1,13 +1,12 @@
 //! Reconfiguration of a member whose configuration directory is read-only.
 
-use corral_testkit::ensemble::{Ensemble, Implementation, TICK};
+use crate::common::{CORRAL, EnsembleExt};
+use corral_testkit::ensemble::{Ensemble, TICK};
 use corral_testkit::membership::{PARTICIPANT, add, reconfig};
 use corral_testkit::namespaces::ReadOnlyMount;
 use corral_testkit::{connect, eventually};
 use std::fs;
 use std::net::TcpStream;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 #[test]
 fn a_read_only_configuration_directory_is_left_alone() {
@@ -26,9 +25,7 @@ fn a_read_only_configuration_directory_is_left_alone() {
     assert_eq!(ensemble.config_text(1), original);
 
     // The file still says that member 1 is alone, and the server knows better.
-    for id in [1, 2] {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members([1, 2]);
     ensemble.start(1, &CORRAL);
     eventually("the member has started", || TcpStream::connect(ensemble.port(1, 3888)).ok());
     ensemble.assert_nobody_serves_for(TICK * 3);

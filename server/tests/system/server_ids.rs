@@ -1,11 +1,11 @@
 //! Two hosts with one server id: a replaced host that boots again, and a clone. Host 4 is the second one.
 
-use corral_testkit::ensemble::{Ensemble, Implementation, TICK};
+use crate::common::{CORRAL, EnsembleExt};
+use corral_testkit::ensemble::{Ensemble, TICK};
 use corral_testkit::membership::{OBSERVER, PARTICIPANT, add, remove};
 use corral_testkit::{connect, create, dump, eventually, external, metric, wait_until};
 use std::fs;
 
-const CORRAL: Implementation = Implementation::Corral;
 const RECONFIGURABLE: &str = "reconfigEnabled=true\nskipACL=yes";
 
 /// Three running voters, led by server 3. Host 4 has the same configuration, and the id `twin`.
@@ -17,9 +17,7 @@ fn three_and_a_twin(twin: usize, settings: impl Fn(usize) -> String) -> Ensemble
         ensemble.set_for_member(host, &settings(if host == 4 { twin } else { host }));
     }
     fs::write(ensemble.dir(4).join("myid"), twin.to_string()).unwrap();
-    for id in 1..=3 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(1..=3, &CORRAL);
     ensemble.await_all();
     create(&mut connect(&[ensemble.address(1)]), "/before", b"").unwrap();
     ensemble
@@ -122,9 +120,7 @@ fn a_paused_server_no_longer_counts_once_its_copy_has_taken_over() {
 fn an_edited_server_with_a_wildcard_line_keeps_the_pending_list_that_it_discards() {
     let mut ensemble = three_and_a_twin(3, |_| RECONFIGURABLE.to_owned());
     let first = ensemble.configuration(3);
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
     let pending = ensemble.dir(3).join("membership/zoo.cfg.dynamic.next");
     fs::write(&pending, format!("{}\nversion=900000000", first.members())).unwrap();
     ensemble.unset(3, &["server.", "dynamicConfigFile"]);
@@ -132,9 +128,7 @@ fn an_edited_server_with_a_wildcard_line_keeps_the_pending_list_that_it_discards
         3,
         &format!("{}\n{};2181", ensemble.participants(&[1, 2, 4]).replace(',', "\n"), own_wildcard(3)),
     );
-    for id in [3, 1] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([3, 1], &CORRAL);
     ensemble.await_log(3, "a leader needs all of");
     ensemble.assert_nobody_serves_for(TICK * 4);
     assert!(pending.exists());

@@ -1,5 +1,6 @@
 //! A server that purges keeps taking writes on a volume that its usual retention would fill.
 
+use crate::common::{EnsembleExt, create_nodes};
 use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::snapshot;
 use corral_testkit::ensemble::{Ensemble, Implementation};
@@ -17,9 +18,7 @@ fn snapshots_are_taken_early_and_fewer_are_retained() {
     let settings = ["snapSizeLimitInKb=1000000", "snapshot.compression=none"];
     let server = Server::start(image.path(), &settings);
     let mut client = server.client();
-    for n in 0..20 {
-        create(&mut client, &format!("/n{n}"), &[0; 100_000]).unwrap();
-    }
+    create_nodes(&mut client, "/n", 20, &[0; 100_000]);
     for n in 0..=255 {
         set(&mut client, "/n0", &[n; 200_000]).unwrap();
     }
@@ -56,9 +55,7 @@ fn a_volume_that_was_full_for_a_while_recovers() {
     image.fill(32 << 20);
     let server = Server::start(image.path(), &["snapSizeLimitInKb=1000000", "snapshot.compression=none"]);
     let mut client = server.client();
-    for n in 0..30 {
-        create(&mut client, &format!("/n{n}"), &[0; 200_000]).unwrap();
-    }
+    create_nodes(&mut client, "/n", 30, &[0; 200_000]);
     let other = image.path().join("other");
     fs::write(&other, vec![1; free_bytes(image.path()).unwrap().unwrap() as usize - (2 << 20)]).unwrap();
     std::thread::scope(|scope| {
@@ -89,9 +86,7 @@ fn a_returning_member_makes_space_for_its_leaders_snapshot() {
     ensemble.kill(1);
     image.fill(5 << 20);
     let mut client = connect(&[ensemble.address(3)]);
-    for n in 0..40 {
-        create(&mut client, &format!("/n{n}"), &[0; 200_000]).unwrap();
-    }
+    create_nodes(&mut client, "/n", 40, &[0; 200_000]);
     ensemble.start(1, &Implementation::Corral);
     ensemble.await_all();
     assert!(ensemble.log_text(1).contains("is replaced by a snapshot"));
@@ -140,13 +135,9 @@ fn a_deposed_leader_whose_writes_exceed_its_volume_serves_again() {
     });
 
     // The next leader lacks those writes.
-    for id in [1, 2] {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members([1, 2]);
     ensemble.pause(3);
-    for id in [1, 2] {
-        ensemble.start(id, &Implementation::Corral);
-    }
+    ensemble.start_members([1, 2], &Implementation::Corral);
     set(&mut connect(&[ensemble.address(1)]), "/", b"").unwrap();
     ensemble.resume(3);
     ensemble.await_all();
