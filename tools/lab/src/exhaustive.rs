@@ -24,6 +24,14 @@ use stateright::{Checker, Model, Property};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+/// A protocol whose messages can be kept in a set, and whose states the checker's threads can share.
+trait Checkable: Protocol<Message: Ord + Send + Sync, Record: Send + Sync> + Send + Sync + 'static {}
+
+impl Checkable for TwoPhase {}
+impl Checkable for ThreePhase {}
+impl Checkable for Paxos {}
+impl Checkable for Raft {}
+
 /// How often each kind of step may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Budget {
@@ -57,6 +65,13 @@ struct Scope<P: Protocol> {
     mutation: Option<Mutation>,
 }
 
+impl<P: Protocol> Scope<P> {
+    /// An asynchronous scope in which nothing is pruned.
+    fn new(requests: &'static [(u8, Write)], budget: Budget, mutation: Option<Mutation>) -> Scope<P> {
+        Scope { requests, budget, is_synchronous: false, lost: |_| false, forgets: None, is_within: |_| true, mutation }
+    }
+}
+
 const MEMBERS: u8 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -74,10 +89,7 @@ impl<P: Protocol> Node<P> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct State<P: Protocol>
-where
-    P::Message: Ord,
-{
+struct State<P: Checkable> {
     nodes: Vec<Node<P>>,
     network: BTreeSet<(Id, Id, P::Message)>,
     requests: usize,
@@ -103,10 +115,7 @@ enum Step<M> {
     Restart(Id),
 }
 
-impl<P: Protocol> State<P>
-where
-    P::Message: Ord,
-{
+impl<P: Checkable> State<P> {
     fn node(&mut self, id: Id) -> &mut Node<P> {
         &mut self.nodes[usize::from(id.0) - 1]
     }
@@ -189,12 +198,7 @@ where
     }
 }
 
-impl<P> Model for Scope<P>
-where
-    P: Protocol + Send + Sync + 'static,
-    P::Message: Ord + Send + Sync + 'static,
-    P::Record: Send + Sync + 'static,
-{
+impl<P: Checkable> Model for Scope<P> {
     type State = State<P>;
     type Action = Step<P::Message>;
 
@@ -328,12 +332,7 @@ where
 }
 
 /// Visits all states of a scope, or stops at the first violated safety property. Returns that property.
-fn search<P>(name: &str, scope: Scope<P>) -> Option<SafetyProperty>
-where
-    P: Protocol + Send + Sync + 'static,
-    P::Message: Ord + Send + Sync + 'static,
-    P::Record: Send + Sync + 'static,
-{
+fn search<P: Checkable>(name: &str, scope: Scope<P>) -> Option<SafetyProperty> {
     let Scope { budget, mutation, .. } = scope;
     let requests = scope.requests.len();
     let name = format!("{name}, {requests} requests, {budget:?}, {mutation:?}");
@@ -348,12 +347,7 @@ where
     }
 }
 
-fn judge<P>(checker: impl Checker<Scope<P>>, name: &str) -> Option<SafetyProperty>
-where
-    P: Protocol + Send + Sync + 'static,
-    P::Message: Ord + Send + Sync + 'static,
-    P::Record: Send + Sync + 'static,
-{
+fn judge<P: Checkable>(checker: impl Checker<Scope<P>>, name: &str) -> Option<SafetyProperty> {
     println!("{name}: {} states", checker.unique_state_count());
     let Some(path) = checker.discovery("the safety properties hold") else {
         assert!(checker.is_done(), "{name}: not all states were visited");
@@ -375,11 +369,7 @@ const RIVALS: &[(u8, Write)] = &[(1, x(1)), (2, x(2))];
 const ONE: &[(u8, Write)] = &[(1, x(1))];
 
 fn two_phase(requests: &'static [(u8, Write)], budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
-    let lost = |_: &_| false;
-    search::<TwoPhase>(
-        "2pc",
-        Scope { requests, budget, is_synchronous: false, lost, forgets: None, is_within: |_| true, mutation },
-    )
+    search::<TwoPhase>("2pc", Scope::new(requests, budget, mutation))
 }
 
 #[test]
@@ -391,12 +381,7 @@ fn two_phase_commit_always_agrees() {
 }
 
 fn three_phase(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
-    let requests = ONE;
-    let lost = |_: &_| false;
-    search::<ThreePhase>(
-        "3pc",
-        Scope { requests, budget, is_synchronous: true, lost, forgets: None, is_within: |_| true, mutation },
-    )
+    search::<ThreePhase>("3pc", Scope { is_synchronous: true, ..Scope::new(ONE, budget, mutation) })
 }
 
 /// The exact condition of 3PC: it agrees as long as only the dead are silent. One member that is given up too early is
@@ -410,16 +395,13 @@ fn three_phase_commit_agrees_while_silence_means_death() {
 }
 
 fn paxos<const ROUNDS: u32>(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
-    let requests = RIVALS;
     let lost = |message: &_| {
         use crate::paxos::Message::{Chosen, Overtaken};
         matches!(message, Chosen(..) | Overtaken(_))
     };
     let is_within = |paxos: &Paxos| paxos.round() <= ROUNDS;
-    search::<Paxos>(
-        "paxos",
-        Scope { requests, budget, is_synchronous: false, lost, forgets: Some(|_, _| false), is_within, mutation },
-    )
+    let scope: Scope<Paxos> = Scope::new(RIVALS, budget, mutation);
+    search::<Paxos>("paxos", Scope { lost, forgets: Some(|_, _| false), is_within, ..scope })
 }
 
 #[test]
@@ -431,23 +413,11 @@ fn paxos_never_chooses_two_values() {
 }
 
 fn raft(budget: Budget, mutation: Option<Mutation>) -> Option<SafetyProperty> {
-    let requests = RIVALS;
     let lost = |message: &_| {
         use crate::raft::Message::{Append, Appended, Vote};
         matches!(message, Append { entry: None, .. } | Vote(_, false) | Appended(_, false, _))
     };
-    search::<Raft>(
-        "raft",
-        Scope {
-            requests,
-            budget,
-            is_synchronous: false,
-            lost,
-            forgets: Some(Raft::is_early),
-            is_within: |_| true,
-            mutation,
-        },
-    )
+    search::<Raft>("raft", Scope { lost, forgets: Some(Raft::is_early), ..Scope::new(RIVALS, budget, mutation) })
 }
 
 #[test]
