@@ -34,21 +34,10 @@ pub struct Write {
 
 impl Display for Write {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={}", Key(self.key), self.value)
-    }
-}
-
-/// The name of a register: `x`, `y`, `z`, then numbers.
-#[derive(Clone, Copy, Debug)]
-pub struct Key(pub u32);
-
-impl Display for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            0 => f.write_str("x"),
-            1 => f.write_str("y"),
-            2 => f.write_str("z"),
-            number => write!(f, "r{number}"),
+        let Write { key, value } = *self;
+        match ["x", "y", "z"].get(key as usize) {
+            Some(name) => write!(f, "{name}={value}"),
+            None => write!(f, "r{key}={value}"),
         }
     }
 }

@@ -21,8 +21,8 @@ use std::fmt;
 pub type Entry = (u32, Option<Write>);
 
 /// Identifies an entry. Of two logs, the one whose last entry has the greater id is more up to date.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct EntryId {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct EntryId {
     term: u32,
     index: u64,
 }
@@ -30,14 +30,14 @@ struct EntryId {
 /// A message of Raft. The first field is always the sender's term.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Message {
-    /// A candidate requests a vote, with the term and the index of its last entry.
-    RequestVote(u32, (u32, u64)),
+    /// A candidate requests a vote, with the id of its last entry.
+    RequestVote(u32, EntryId),
     Vote(u32, bool),
     /// The leader sends an entry.
     Append {
         term: u32,
-        /// The index and the term of the entry before it.
-        after: (u64, u32),
+        /// The entry before it.
+        after: EntryId,
         /// The entry. None in a heartbeat.
         entry: Option<Entry>,
         /// Everything up to this index is committed.
@@ -50,13 +50,13 @@ pub enum Message {
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Message::RequestVote(term, (last_term, last_index)) => {
-                write!(f, "REQUEST VOTE term {term}, last entry {last_index} of term {last_term}")
+            Message::RequestVote(term, last) => {
+                write!(f, "REQUEST VOTE term {term}, last entry {} of term {}", last.index, last.term)
             }
             Message::Vote(term, granted) => write!(f, "VOTE {} term {term}", if *granted { "yes" } else { "no" }),
             Message::Append { term, entry: None, commit, .. } => write!(f, "LEADS term {term}, committed {commit}"),
-            Message::Append { term, after: (previous, _), entry: Some(entry), commit } => {
-                write!(f, "APPEND term {term}, entry {}: {}, committed {commit}", previous + 1, DisplayEntry(*entry))
+            Message::Append { term, after, entry: Some(entry), commit } => {
+                write!(f, "APPEND term {term}, entry {}: {}, committed {commit}", after.index + 1, DisplayEntry(*entry))
             }
             Message::Appended(_, true, index) => write!(f, "OK up to {index}"),
             Message::Appended(term, false, 0) => write!(f, "REFUSED, term {term} has begun"),
@@ -177,9 +177,7 @@ impl Protocol for Raft {
         }
 
         match message {
-            Message::RequestVote(_, (last_term, index)) => {
-                self.vote(from, term, EntryId { term: last_term, index }, out)
-            }
+            Message::RequestVote(_, last) => self.vote(from, term, last, out),
             Message::Vote(_, granted) => {
                 if let Role::Candidate(votes) = &mut self.role
                     && granted
@@ -191,10 +189,7 @@ impl Protocol for Raft {
                     }
                 }
             }
-            Message::Append { after: (index, previous_term), entry, commit, .. } => {
-                let after = EntryId { term: previous_term, index };
-                self.on_append(from, term, after, entry, commit, out);
-            }
+            Message::Append { after, entry, commit, .. } => self.on_append(from, term, after, entry, commit, out),
             Message::Appended(_, success, index) => self.on_appended(from, term, success, index, out),
         }
     }
@@ -225,8 +220,8 @@ impl Raft {
     /// Returns true if `message` has an entry that has overtaken the one before it.
     #[cfg(test)]
     pub(crate) fn is_early(&self, message: &Message) -> bool {
-        let Message::Append { term, after: (previous, _), entry: Some(_), .. } = message else { return false };
-        *term >= self.term && *previous > self.last()
+        let Message::Append { term, after, entry: Some(_), .. } = message else { return false };
+        *term >= self.term && after.index > self.last()
     }
 
     fn last(&self) -> u64 {
@@ -266,7 +261,7 @@ impl Raft {
 
         out.append(Record::Term(self.term, self.voted_for));
         let last = self.id_at(self.last());
-        out.broadcast_durably(self.config.all(), Message::RequestVote(self.term, (last.term, last.index)));
+        out.broadcast_durably(self.config.all(), Message::RequestVote(self.term, last));
     }
 
     /// Section 5.4.1: a candidate whose log is older would lack committed entries.
@@ -315,7 +310,7 @@ impl Raft {
         let first = next.insert(to, last + 1).expect("a leader knows all members");
 
         for index in first..=last.max(first) {
-            let after = (index - 1, self.term_at(index - 1));
+            let after = self.id_at(index - 1);
             let entry = self.log.get(index as usize - 1).copied();
             out.send(to, Message::Append { term: self.term, after, entry, commit: self.committed });
         }
