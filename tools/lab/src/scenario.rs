@@ -74,7 +74,7 @@ pub struct Scenario<P: Protocol> {
 /// A protocol with its promises and its scenarios.
 pub trait Subject: Protocol {
     /// When it promises that no two members decide differently.
-    const AGREES: &'static str;
+    const AGREES: &'static str = "always";
     /// When it promises that a request is decided.
     const LIVENESS: &'static str;
 
@@ -87,24 +87,13 @@ pub const fn x(value: u32) -> Write {
     Write { key: 0, value }
 }
 
-const ALWAYS: &str = "always";
 const BY_MAJORITY: &str = "while a majority is up and connected";
 
 impl Subject for TwoPhase {
-    const AGREES: &'static str = ALWAYS;
     const LIVENESS: &'static str = "while the coordinator is up";
 
     fn scenarios() -> Vec<Scenario<TwoPhase>> {
-        vec![
-            no_fault(),
-            Scenario {
-                name: "coordinator-dies-after-prepare",
-                about: "The coordinator crashes after all members have voted yes, and restarts a second later.",
-                play: |run, _| coordinator_dies(run, "VOTE yes"),
-            },
-            partition(),
-            slow_disk(),
-        ]
+        vec![no_fault(), coordinator_dies_after_prepare(), partition(), slow_disk()]
     }
 }
 
@@ -115,11 +104,7 @@ impl Subject for ThreePhase {
     fn scenarios() -> Vec<Scenario<ThreePhase>> {
         vec![
             no_fault(),
-            Scenario {
-                name: "coordinator-dies-after-prepare",
-                about: "The coordinator crashes after all members have voted yes, and restarts a second later.",
-                play: |run, _| coordinator_dies(run, "VOTE yes"),
-            },
+            coordinator_dies_after_prepare(),
             Scenario {
                 name: "coordinator-dies-after-pre-commit",
                 about: "The coordinator crashes after sending the pre-commit, and restarts a second later.",
@@ -132,7 +117,6 @@ impl Subject for ThreePhase {
 }
 
 impl Subject for Paxos {
-    const AGREES: &'static str = ALWAYS;
     const LIVENESS: &'static str = "while a majority is up and connected, and has one leader";
 
     fn scenarios() -> Vec<Scenario<Paxos>> {
@@ -152,7 +136,6 @@ impl Subject for Paxos {
 }
 
 impl Subject for Raft {
-    const AGREES: &'static str = ALWAYS;
     const LIVENESS: &'static str = BY_MAJORITY;
 
     fn scenarios() -> Vec<Scenario<Raft>> {
@@ -173,7 +156,6 @@ impl Subject for Raft {
 }
 
 impl Subject for Zab {
-    const AGREES: &'static str = ALWAYS;
     const LIVENESS: &'static str = BY_MAJORITY;
 
     fn scenarios() -> Vec<Scenario<Zab>> {
@@ -293,6 +275,14 @@ fn longer_log<P: Protocol>() -> Scenario<P> {
     }
 }
 
+fn coordinator_dies_after_prepare<P: Protocol>() -> Scenario<P> {
+    Scenario {
+        name: "coordinator-dies-after-prepare",
+        about: "The coordinator crashes after all members have voted yes, and restarts a second later.",
+        play: |run, _| coordinator_dies(run, "VOTE yes"),
+    }
+}
+
 fn coordinator_dies<P: Protocol>(run: &mut Simulation<P>, after: &str) {
     run.request(Id(1), x(1));
     run.run_until_sent(after);
@@ -320,7 +310,7 @@ fn duelling_proposers(run: &mut Simulation<Paxos>) {
 }
 
 /// The steps of figure 8, with three members. `old` leads, then `rival`, then `old` again.
-pub(crate) fn earlier_term(run: &mut Simulation<Raft>) {
+fn earlier_term(run: &mut Simulation<Raft>) {
     let old = write_one(run);
     run.skip_prologue();
 

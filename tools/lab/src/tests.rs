@@ -12,21 +12,28 @@ use crate::mutation::{self, Mutation};
 use crate::paxos::Paxos;
 use crate::raft::Raft;
 use crate::safety::SafetyProperty;
-use crate::scenario::{Subject, earlier_term, x};
+use crate::scenario::{Subject, x};
 use crate::simulation::{NetworkFaults, Settings, Simulation};
 use crate::three_phase::ThreePhase;
 use crate::two_phase::TwoPhase;
 use crate::zab::Zab;
 use corral_zab::mutation as zab;
 
-/// Plays a scenario with several seeds, and checks each run.
+fn played<P: Subject>(name: &str, seed: u64) -> Simulation<P> {
+    let scenario = P::scenarios().into_iter().find(|known| known.name == name).expect("a known scenario");
+    let mut run = Simulation::<P>::new(Settings { seed, ..Settings::default() });
+    (scenario.play)(&mut run, 30);
+    run.end();
+    run
+}
+
+/// Plays a scenario with several seeds. Each run must keep the safety properties, and pass `check`.
 fn play<P: Subject>(name: &str, check: impl Fn(&Simulation<P>)) {
-    let scenarios = P::scenarios();
-    let scenario = scenarios.iter().find(|known| known.name == name).expect("a known scenario");
     for seed in 0..20 {
-        let mut run = Simulation::<P>::new(Settings { seed, ..Settings::default() });
-        (scenario.play)(&mut run, 30);
-        run.end();
+        let run = played::<P>(name, seed);
+        for property in SafetyProperty::ALL {
+            assert_eq!(run.history.broken(property), None, "{name}, seed {seed}: {property}");
+        }
         check(&run);
     }
 }
@@ -36,17 +43,9 @@ fn locked_ms<P: Protocol>(run: &Simulation<P>) -> u64 {
     run.locks.iter().filter_map(|locked| Some(locked.upto? - locked.from)).max().unwrap_or(0)
 }
 
-#[track_caller]
-fn sound<P: Protocol>(run: &Simulation<P>) {
-    for property in SafetyProperty::ALL {
-        assert_eq!(run.history.broken(property), None, "{property}");
-    }
-}
-
 #[test]
 fn two_phase_commit_blocks_until_its_coordinator_is_back() {
     play::<TwoPhase>("coordinator-dies-after-prepare", |run| {
-        sound(run);
         assert!(locked_ms(run) >= 1000, "locks are held while the coordinator is down: {:?}", run.locks);
         assert_eq!((run.history.committed(), run.history.answer_for(x(1))), (0, None));
     });
@@ -56,7 +55,6 @@ fn two_phase_commit_blocks_until_its_coordinator_is_back() {
 fn three_phase_commit_goes_on_without_its_coordinator() {
     for (scenario, committed) in [("coordinator-dies-after-prepare", 0), ("coordinator-dies-after-pre-commit", 1)] {
         play::<ThreePhase>(scenario, |run| {
-            sound(run);
             assert!(locked_ms(run) < 900, "the others decide while the coordinator is down: {:?}", run.locks);
             assert_eq!(run.history.committed(), committed);
         });
@@ -65,20 +63,17 @@ fn three_phase_commit_goes_on_without_its_coordinator() {
 
 #[test]
 fn three_phase_commit_diverges_under_a_partition() {
-    let mut run = Simulation::<ThreePhase>::new(Settings::default());
-    (ThreePhase::scenarios().iter().find(|known| known.name == "partition").unwrap().play)(&mut run, 30);
+    let run = played::<ThreePhase>("partition", 0);
     assert_eq!(run.history.broken(SafetyProperty::Agreement), Some("1 commits x=1, 3 aborts x=1"));
 }
 
 #[test]
 fn paxos_proposers_duel_until_there_is_one_leader() {
     play::<Paxos>("duelling-proposers", |run| {
-        sound(run);
         assert!([x(1), x(2)].iter().any(|write| run.history.answer_for(*write) == Some(Answer::Committed)));
     });
 
-    let mut run = Simulation::<Paxos>::new(Settings::default());
-    (Paxos::scenarios()[1].play)(&mut run, 0);
+    let run = played::<Paxos>("duelling-proposers", 0);
     let (requested, answered) = run.requests[&x(1)];
     assert!(answered.unwrap() - requested >= 70, "with equal delays nothing is decided during the duel");
 }
@@ -87,7 +82,6 @@ fn paxos_proposers_duel_until_there_is_one_leader() {
 fn a_new_leader_replaces_what_only_the_old_one_had() {
     fn check<P: Subject>(name: &str, lost: &[Write], kept: &[Write]) {
         play::<P>(name, |run| {
-            sound(run);
             for write in lost {
                 assert_eq!(run.history.knowing(*write), 0, "{write} was only proposed");
             }
@@ -108,8 +102,7 @@ fn a_new_leader_replaces_what_only_the_old_one_had() {
 fn raft_does_not_commit_an_entry_of_an_earlier_term_by_counting() {
     let broken = |rule| {
         mutation::set(rule);
-        let mut run = Simulation::<Raft>::new(Settings::default());
-        earlier_term(&mut run);
+        let run = played::<Raft>("earlier-term", 0);
         mutation::set(None);
         run.history.broken(SafetyProperty::Agreement).map(str::to_owned)
     };
@@ -121,8 +114,7 @@ fn raft_does_not_commit_an_entry_of_an_earlier_term_by_counting() {
 #[test]
 fn a_slow_disk_holds_up_only_those_who_wait_for_all() {
     fn latency<P: Subject>() -> u64 {
-        let mut run = Simulation::<P>::new(Settings::default());
-        (P::scenarios().iter().find(|known| known.name == "slow-disk").unwrap().play)(&mut run, 0);
+        let run = played::<P>("slow-disk", 0);
         let (requested, answered) = run.requests[&x(1)];
         answered.expect("the write is answered") - requested
     }
