@@ -272,14 +272,6 @@ fn only_unbounded_creates_get_a_growth_notice() {
 }
 
 #[test]
-fn a_thousands_separator_is_not_a_list_of_sizes() {
-    for size in ["1,000", "100-1,500", "100:9,1,000:1"] {
-        let printed = load_operations(&format!("{{type='set', value_size='{size}'}}"));
-        assert!(printed.contains("line 1: value_size: write 1000 without a comma"), "{printed}");
-    }
-}
-
-#[test]
 fn an_oversized_multi_gets_a_hint() {
     let printed = load_operations("{type='multi', size=20, value_size=100000}");
     assert!(printed.contains("jute.maxbuffer"), "{printed}");

@@ -122,6 +122,9 @@ fn a_mistake_names_its_line_and_what_is_allowed() {
         ("operation = [{type='get', name='a'}, {type='set', name='A'}]", "name: another operation has this name"),
         ("operation = [{type='multi', parts=['get']}]", "parts: expected a list such as"),
         ("operation = [{type='create', watched=true}, {type='get'}]", "watched: allowed only"),
+        ("operation = [{type='set', value_size='1,000'}]", "line 1: value_size: write 1000 without a comma"),
+        ("operation = [{type='set', value_size='100-1,500'}]", "line 1: value_size: write 1000 without a comma"),
+        ("operation = [{type='set', value_size='100:9,1,000:1'}]", "line 1: value_size: write 1000 without a comma"),
     ] {
         assert_refused(print(contents, ""), 2, expected);
     }

@@ -82,15 +82,8 @@ fn what_cannot_work_is_refused_in_one_line() {
 fn zookeeper_runs_on_the_same_hosts() {
     let lab = Lab::new(None);
     let mut bench = lab.bench(HOSTS);
-    bench.arg(lab.awkward()).args([
-        "--peer",
-        &format!("apache={}", Release::V3_9.jars().display()),
-        "--load",
-        "1x1",
-        "--rounds",
-        "2",
-    ]);
-    let text = succeed(bench.args(["--duration", "300ms"]));
+    bench.arg(lab.awkward()).arg(format!("--peer=apache={}", Release::V3_9.jars().display()));
+    let text = succeed(bench.args("--load 1x1 --rounds 2 --duration 300ms".split(' ')));
     let report = lab.report();
     assert!(text.contains("With 1 client, Corral is "), "{text}");
     let leaders = [0, 1, 2].map(|host| report["hosts"][host]["members"][1]["leader_share"].as_f64());
