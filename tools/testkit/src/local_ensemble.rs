@@ -196,25 +196,13 @@ impl Drop for KillGuard<'_> {
 
 /// Runs `corral-tool ensemble` for the members in `dir`. Returns its stdout, or its stderr if it fails.
 pub fn tool(words: &[&str], dir: &Path) -> Result<String, String> {
-    let output = Command::new(built("corral-tool"))
-        .arg("ensemble")
-        .args(words)
-        .arg("--dir")
-        .arg(dir)
-        .output()
-        .expect("the tool was built");
-    if output.status.success() {
-        Ok(String::from_utf8(output.stdout).expect("text"))
-    } else {
-        Err(String::from_utf8(output.stderr).expect("text"))
-    }
+    let done = run(Command::new(built("corral-tool")).arg("ensemble").args(words).arg("--dir").arg(dir));
+    if done.code == Some(0) { Ok(done.out) } else { Err(done.err) }
 }
 
 /// Runs a command of `corral-tool` that has a source and a target.
 pub fn copy(command: &str, from: &Path, to: &Path) -> Run {
-    let done = run(Command::new(built("corral-tool")).args(command.split(' ')).args([from, to]));
-    assert_eq!(done.code, Some(0), "{done:?}");
-    done
+    run(Command::new(built("corral-tool")).args(command.split(' ')).args([from, to])).expect_code(0)
 }
 
 /// The lines that the tool printed, without their timestamps.

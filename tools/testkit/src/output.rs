@@ -26,6 +26,19 @@ impl Run {
         assert!(self.err.starts_with("corral-tool: "), "{self:#?}");
         &self.err
     }
+
+    /// The same as [`Run::expect_exit`], and asserts that the line contains `text`.
+    #[track_caller]
+    pub fn expect_message(&self, code: i32, text: &str) {
+        assert!(self.expect_exit(code).contains(text), "{text:?} is missing: {self:#?}");
+    }
+
+    /// Asserts this exit code, whatever is on stderr.
+    #[track_caller]
+    pub fn expect_code(self, code: i32) -> Run {
+        assert_eq!(self.code, Some(code), "{self:#?}");
+        self
+    }
 }
 
 pub fn run(command: &mut Command) -> Run {

@@ -115,7 +115,7 @@ fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time(
     recover_after(&data.join("corral-log"), Zxid::ZERO, |record| log.push(record.bytes.to_vec())).unwrap();
     let [base] = &bases(&backup)[..] else { panic!("the server has deleted nothing") };
     let first = corral_tool(&["restore", "--zxid", "1"], &[&backup, &dir.path().join("early")]);
-    assert!(first.expect_exit(1).contains("the backup begins with transaction"));
+    first.expect_message(1, "the backup begins with transaction");
     let count = log.len();
     let mut tree = Tree::new(1);
     let copied = restored(base).last_applied();
@@ -143,9 +143,9 @@ fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time(
         fs::remove_dir_all(&timed).unwrap();
     }
     let late = corral_tool(&["restore", "--zxid", "0xfffffff"], &[&backup, &dir.path().join("late")]);
-    assert!(late.expect_exit(1).contains("the backup ends with transaction"));
+    late.expect_message(1, "the backup ends with transaction");
     let late = corral_tool(&["restore", "--time", "2999-01-01"], &[&backup, &dir.path().join("late")]);
-    assert!(late.expect_exit(1).contains("the backup ends at"));
+    late.expect_message(1, "the backup ends at");
 
     let new = dir.path().join("new");
     corral_tool(&["restore"], &[&backup, &new]).expect_success();
@@ -184,14 +184,12 @@ fn a_moment_is_found_although_the_clock_went_back() {
     let out = at(&[9000, 9001, 100, 200, 300], 250).expect_success();
     assert!(out.contains("up to transaction 0x4 of 1970-01-01T00:00:00.200Z"), "{out}");
     // It was ahead for a while.
-    let run = at(&[100, 9000, 9001, 200, 300], 250);
-    assert!(run.code == Some(0), "{run:?}");
+    let run = at(&[100, 9000, 9001, 200, 300], 250).expect_code(0);
     assert!(run.out.contains("up to transaction 0x4"), "{run:?}");
     assert!(run.err.lines().count() == 1, "{run:?}");
     assert!(run.err.contains("0x1 (1970-01-01T00:00:00.100Z)"), "{run:?}");
     assert!(run.err.contains("--zxid"), "{run:?}");
-    let early = at(&[100, 200], 50);
-    assert!(early.expect_exit(1).contains("the backup begins at 1970-01-01T00:00:00.100Z"), "{early:?}");
+    at(&[100, 200], 50).expect_message(1, "the backup begins at 1970-01-01T00:00:00.100Z");
     assert!(!new.exists());
 }
 
@@ -201,8 +199,7 @@ fn a_restore_says_what_the_other_members_of_an_ensemble_need() {
     let dir = temp_dir();
     let [backup, new] = ["backup", "new"].map(|name| dir.path().join(name));
     write_backup(&backup, &[(0x2_0000_0001, 100), (0x2_0000_0002, 200)]);
-    let run = corral_tool(&["restore"], &[&backup, &new]);
-    assert!(run.code == Some(0), "{run:?}");
+    let run = corral_tool(&["restore"], &[&backup, &new]).expect_code(0);
     assert!(run.err.lines().count() == 2, "{run:?}");
     assert!(run.err.contains(CAVEAT), "the manifest records no commit point: {run:?}");
     assert!(run.err.contains("All members must stay stopped"), "{run:?}");
@@ -222,8 +219,7 @@ fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
             let (newest, _) = segments().pop().unwrap();
             wait_until("the server has deleted these segments", || segments()[0].0 > newest);
 
-            let run = back_up(&data, &backup);
-            assert!(run.code == Some(0), "{run:?}");
+            let run = back_up(&data, &backup).expect_code(0);
             assert!(run.out.contains("a complete copy"), "{run:?}");
         }
     });
@@ -242,7 +238,7 @@ fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
     while log.next_batch(|record| time_ms = record.entry.header.time_ms).unwrap().is_continue() {}
     for (time_ms, words) in [(time_ms, "has a gap between"), (1, "the backup begins at ")] {
         let run = corral_tool(&["restore", "--time", &time_ms.to_string()], &[&backup, &dir.path().join("time")]);
-        assert!(run.expect_exit(1).contains(words), "{run:?}");
+        run.expect_message(1, words);
     }
 }
 
@@ -288,7 +284,7 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     let copied = restored(base).last_applied();
     assert!(copied > Zxid::ZERO);
     assert!(copied < whole);
-    assert!(corral_tool(&["restore"], &[&copies, &new]).expect_exit(0).contains("cannot be checked"));
+    corral_tool(&["restore"], &[&copies, &new]).expect_message(0, "cannot be checked");
     assert_eq!(restored(&new).last_applied(), copied);
 
     // Once the corruption is gone, the copy goes on. So it does up to a segment whose header is corrupt.
@@ -296,7 +292,7 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     let second = segments(&data)[1].clone();
     common::flip(&second, 20);
     let run = back_up(&data, &copies);
-    assert!(run.expect_exit(1).contains(&format!("{} is corrupt at offset 0", second.display())), "{run:?}");
+    run.expect_message(1, &format!("{} is corrupt at offset 0", second.display()));
     assert!(!run.err.contains("start empty"), "{run:?}");
     assert!(restored(&bases(&copies)[0]).last_applied() > copied, "{run:?}");
     common::flip(&second, 20);
@@ -308,8 +304,7 @@ fn a_log_that_cannot_be_read_on_is_a_failure_and_what_is_whole_is_copied() {
     let last = segments(&data).into_iter().rfind(|path| common::has_batches(path)).unwrap();
     fs::remove_file(last).unwrap();
     fs::remove_dir_all(&copies).unwrap();
-    let run = back_up(&data, &copies);
-    assert!(run.expect_exit(1).contains(&format!("but the server has logged {whole}")), "{run:?}");
+    back_up(&data, &copies).expect_message(1, &format!("but the server has logged {whole}"));
 }
 
 #[test]
@@ -325,8 +320,7 @@ fn a_later_snapshot_replaces_what_cannot_be_copied() {
     under_load(&server, |more| more(1000));
     server.stop().unwrap();
     common::flip(&segment, 3 * 4096 + 80);
-    let run = back_up(&data, &copies);
-    assert!(run.code == Some(0), "{run:?}");
+    let run = back_up(&data, &copies).expect_code(0);
     assert!(run.err.contains("starting a new base backup"), "{run:?}");
     assert_eq!(bases(&copies).len(), 2);
     common::flip(&segment, 3 * 4096 + 80);
@@ -346,7 +340,7 @@ fn a_leaders_snapshot_is_copied_only_when_it_is_whole() {
         epochs.set_incomplete(false).unwrap();
         let run = corral_tool(&[what], &[&data, &new]);
         if what == "backup" {
-            assert!(run.expect_exit(1).contains(CAVEAT), "{run:?}");
+            run.expect_message(1, CAVEAT);
         } else {
             run.expect_success();
         }
@@ -388,10 +382,9 @@ fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatche
 
     for zxid in ["1", "3"] {
         let run = corral_tool(&["restore", "--zxid", zxid], &[&backup, &new]);
-        assert!(run.expect_exit(1).contains("the backup begins with transaction 0x4"), "{run:?}");
+        run.expect_message(1, "the backup begins with transaction 0x4");
     }
-    let run = corral_tool(&["restore", "--zxid", "4"], &[&backup, &new]);
-    assert!(run.code == Some(0), "{run:?}");
+    let run = corral_tool(&["restore", "--zxid", "4"], &[&backup, &new]).expect_code(0);
     assert!(run.err.is_empty(), "{run:?}");
     let tree = restored(&base);
     assert_eq!((tree.digest(), tree.differences()), (leader.digest(), 0));
@@ -425,7 +418,7 @@ fn a_copy_during_the_repair_of_a_log_is_not_complete() {
     fs::remove_file(segments(&data).into_iter().rfind(|path| *path < last).unwrap()).unwrap();
     fs::remove_file(data.join("corral-log-end")).unwrap();
     let run = back_up(&data, &copies);
-    assert!(run.expect_exit(1).contains("is incomplete"), "{run:?}");
+    run.expect_message(1, "is incomplete");
     assert!(run.err.contains("this segment is missing"), "{run:?}");
 }
 
@@ -461,7 +454,7 @@ fn only_the_log_that_the_server_writes_is_copied() {
         let log = data.join("corral-log");
         let words = [log.to_str().unwrap(), "is a copy of the log", fast.to_str().unwrap(), "--log-dir"];
         assert!(words.iter().all(|words| stale.expect_exit(2).contains(words)), "{stale:?}");
-        assert!(foreign.expect_exit(2).contains("does not belong to"), "{foreign:?}");
+        foreign.expect_message(2, "does not belong to");
         assert!(foreign.err.contains(other.to_str().unwrap()), "{foreign:?}");
         assert!(foreign.err.contains("--log-dir"), "{foreign:?}");
         assert!(!new.exists());
@@ -469,8 +462,7 @@ fn only_the_log_that_the_server_writes_is_copied() {
     // Earlier servers did not record where their log is.
     fs::write(data.join("corral.lock"), "").unwrap();
     for what in ["backup", "export"] {
-        let run = named(what, &data);
-        assert!(run.expect_exit(1).contains("this is an older copy"), "{run:?}");
+        named(what, &data).expect_message(1, "this is an older copy");
         let _ = fs::remove_dir_all(&new);
         named(what, &fast).expect_success();
         fs::remove_dir_all(&new).unwrap();
@@ -525,8 +517,7 @@ fn a_lost_history_is_not_copied() {
     let corruption = Corruption { file: segments(&data)[0].clone(), offset: 0, why: "damaged".to_owned() };
     quarantine::corrupt(&real(), &layout, corruption.into()).unwrap();
     for copies in [&copies, &dir.path().join("other")] {
-        let run = back_up(&data, copies);
-        assert!(run.expect_exit(1).contains("has discarded its data"), "{run:?}");
+        back_up(&data, copies).expect_message(1, "has discarded its data");
     }
     assert_eq!(bases(&copies).len(), 1);
     corral_tool(&["restore"], &[&copies, &new]).expect_success();
@@ -543,8 +534,7 @@ fn a_history_that_a_leaders_snapshot_replaces_is_not_copied() {
     fs::create_dir(&adopted).unwrap();
     fs::write(adopted.join(snapshot::file_name(Zxid::new(2, 0))), "").unwrap();
     for (what, why) in [("backup", "discarded its data"), ("export", "not finished synchronizing")] {
-        let run = corral_tool(&[what], &[&data, &new]);
-        assert!(run.expect_exit(1).contains(why), "{run:?}");
+        corral_tool(&[what], &[&data, &new]).expect_message(1, why);
         let _ = fs::remove_dir_all(&new);
     }
     // Once that is complete, the directory is empty.
@@ -667,7 +657,7 @@ fn what_an_export_says_about_a_running_server_and_a_backup_works() {
     server.stop().unwrap();
     assert!(new.join("version-2").is_dir());
     let other = dir.path().join("other");
-    assert!(corral_tool(&["export"], &[&copies, &other]).expect_exit(2).contains("this is a backup"));
+    corral_tool(&["export"], &[&copies, &other]).expect_message(2, "this is a backup");
 }
 
 #[test]
@@ -679,16 +669,15 @@ fn wrong_input_is_one_line_and_changes_nothing() {
         under_load(&server, |more| more(10));
         server.stop().unwrap();
     }
-    assert!(back_up(&new, &backup).expect_exit(2).contains("not the dataDir"));
-    assert!(corral_tool(&["backup"], &[&data, &data.join("below")]).expect_exit(2).contains("is inside"));
-    assert!(corral_tool(&["backup"], &[&data, &other.join("corral-log")]).expect_exit(2).contains("another server"));
+    back_up(&new, &backup).expect_message(2, "not the dataDir");
+    corral_tool(&["backup"], &[&data, &data.join("below")]).expect_message(2, "is inside");
+    corral_tool(&["backup"], &[&data, &other.join("corral-log")]).expect_message(2, "another server");
     back_up(&data, &backup).expect_success();
-    assert!(back_up(&other, &backup).expect_exit(2).contains("backups of another server"));
-    assert!(corral_tool(&["restore"], &[&data, &new]).expect_exit(2).contains("there is no backup here"));
-    assert!(corral_tool(&["restore"], &[&backup, &other]).expect_exit(2).contains("is not empty"));
+    back_up(&other, &backup).expect_message(2, "backups of another server");
+    corral_tool(&["restore"], &[&data, &new]).expect_message(2, "there is no backup here");
+    corral_tool(&["restore"], &[&backup, &other]).expect_message(2, "is not empty");
     let segment = common::file(&bases(&backup)[0].join("corral-log"), 1);
     common::flip(&segment, 4096 + 80);
-    let run = corral_tool(&["restore"], &[&backup, &new]);
-    assert!(run.expect_exit(1).contains("corrupt"), "{run:?}");
+    corral_tool(&["restore"], &[&backup, &new]).expect_message(1, "corrupt");
     assert!(!new.exists());
 }

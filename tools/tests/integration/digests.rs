@@ -55,8 +55,7 @@ fn salvage_without(dir: &Path, path: &str) {
 
     let into = temp_dir();
     let new = into.path().join("new");
-    let repair = run_on_dir("repair", dir, &["--to", new.to_str().unwrap(), "--salvage"]);
-    assert_eq!(repair.code, Some(0), "{repair:#?}");
+    run_on_dir("repair", dir, &["--to", new.to_str().unwrap(), "--salvage"]).expect_code(0);
 
     fs::remove_dir_all(&log).unwrap();
     fs::rename(new, log).unwrap();
@@ -107,8 +106,7 @@ fn the_tools_accept_mixed_data_once_the_server_has_continued_it() {
 
     write(dir.path(), &[NO_DIGESTS], "later", 1);
 
-    let verify = run_on_dir("verify", dir.path(), &[]);
-    assert_eq!(verify.code, Some(0), "{verify:#?}");
+    run_on_dir("verify", dir.path(), &[]).expect_code(0);
     assert_serves(dir.path(), "/later-0");
 }
 
@@ -137,7 +135,7 @@ fn a_tree_with_another_digest_fails_a_restore_and_a_verification() {
 
     succeed(tool().arg("backup").args([dir.path(), backup.path()]));
     let restore = |options: &[&str]| run(tool().arg("restore").args([backup.path(), new.path()]).args(options));
-    assert!(restore(&[]).expect_exit(1).contains("some data was corrupted"));
+    restore(&[]).expect_message(1, "some data was corrupted");
     assert_eq!(restore(&["--allow-incomplete"]).code, Some(0));
 }
 

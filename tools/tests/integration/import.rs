@@ -111,7 +111,7 @@ fn an_imported_member_keeps_its_id_and_its_epochs_and_can_be_exported_again() {
     for log in common::contents(&back.join("version-2")).into_keys().filter(|path| path.file_stem().unwrap() == "log") {
         fs::remove_file(log).unwrap();
     }
-    assert!(tool(&["import"], &back, &dir.path().join("again")).expect_exit(2).contains("snapshots but no log"));
+    tool(&["import"], &back, &dir.path().join("again")).expect_message(2, "snapshots but no log");
 }
 
 /// Some transactions of the log, each after an `edit`.
@@ -177,19 +177,18 @@ fn digests_that_are_wrong_since_before_the_newest_snapshot_need_an_older_one() {
     apache(&old, &with_wrong_digests());
     fs::write(old.join("version-2/snapshot.10000000c"), snapshot).unwrap();
     let refused = tool(&["import"], &old, &new);
-    assert!(refused.expect_exit(1).contains("the tree has the digest 12809881777, but ZooKeeper's had"), "{refused:?}");
+    refused.expect_message(1, "the tree has the digest 12809881777, but ZooKeeper's had");
     assert!(!refused.err.contains("--without-log"), "{refused:?}");
     assert!(!new.exists());
 
     // The log ends with the snapshot's last transaction, a refused write, which has no digest.
     let log = old.join("version-2/log.100000001");
     fs::write(&log, edited(0..12, |entry| entry.digest = entry.digest.map(|digest| digest.exchange(0, 1)))).unwrap();
-    assert!(tool(&["import"], &old, &new).expect_exit(1).contains("but ZooKeeper's had"));
+    tool(&["import"], &old, &new).expect_message(1, "but ZooKeeper's had");
 
     fs::write(&log, with_wrong_digests()).unwrap();
     fs::write(old.join("version-2/snapshot.100000000"), SNAPSHOT).unwrap();
-    let imported = tool(&["import"], &old, &new);
-    assert_eq!(imported.code, Some(0), "{imported:?}");
+    let imported = tool(&["import"], &old, &new).expect_code(0);
     assert!(imported.err.contains("trying again from"), "{imported:?}");
     assert!(imported.out.contains("up to transaction 0x100000010"), "{imported:?}");
 }
@@ -216,8 +215,7 @@ fn a_log_without_a_snapshot_is_imported_if_it_begins_with_the_first_transaction(
     // The first one here changes a node that an earlier one has created. The second one creates a node beside earlier
     // ones.
     for log in [as_of_3_4(7..8, 5), as_of_3_4(12..15, 5), [&LOG[..16], &LOG[LAST..]].concat()] {
-        let run = import(&log);
-        assert!(run.expect_exit(2).contains("does not begin with the server's first transaction"), "{run:?}");
+        import(&log).expect_message(2, "does not begin with the server's first transaction");
         assert!(!new.exists());
     }
 }
@@ -294,17 +292,17 @@ fn a_single_snapshot_says_what_it_is_worth() {
         let old = as_apaches(&written, digest);
         let out = import(&[], "snapshot.100000010", &old).expect_success();
         assert!(out.contains("up to transaction 0x100000010; ZooKeeper computed no digest"), "{out}");
-        assert!(import(&[], "snapshot.bin", &old).expect_exit(2).contains("name it snapshot.N"));
+        import(&[], "snapshot.bin", &old).expect_message(2, "name it snapshot.N");
         // It began before some of the transactions that it shows.
         let run = import(&[], "snapshot.100000008", &old);
-        assert!(run.expect_exit(1).contains("clients wrote"), "{run:?}");
+        run.expect_message(1, "clients wrote");
         assert!(run.err.contains("--without-log"), "{run:?}");
         let out = import(&["--without-log"], "snapshot.100000008", &old).expect_success();
         assert!(out.contains("up to transaction 0x100000010; clients wrote"), "{out}");
     }
     let wrong = as_apaches(&written, Some((Zxid::new(1, 17), TreeDigest(7))));
-    assert!(import(&[], "snapshot.100000010", &wrong).expect_exit(1).contains("clients wrote"));
-    assert!(import(&[], "log.100000001", LOG).expect_exit(2).contains("transaction log"));
+    import(&[], "snapshot.100000010", &wrong).expect_message(1, "clients wrote");
+    import(&[], "log.100000001", LOG).expect_message(2, "transaction log");
 }
 
 /// An ephemeral node is in the snapshot, but not its session, which was opened while the snapshot was taken.
@@ -329,8 +327,7 @@ fn a_member_that_stopped_while_it_joined_a_leader_keeps_its_epoch() {
     let [old, new] = ["old", "new"].map(|name| dir.path().join(name));
     apache(&old, LOG);
     fs::write(old.join("version-2/currentEpoch"), "0").unwrap();
-    let run = tool(&["import"], &old, &new);
-    assert!(run.code == Some(0), "{run:?}");
+    let run = tool(&["import"], &old, &new).expect_code(0);
     assert!(run.out.contains("up to transaction 0x100000010"), "{run:?}");
     assert!(run.err.lines().count() == 1, "{run:?}");
     assert!(run.err.contains("Another member may have more"), "{run:?}");
@@ -347,8 +344,7 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
     let dir = temp_dir();
     let [old, new] = ["old", "new"].map(|name| dir.path().join(name));
     let refused = |code: i32, words: &str| {
-        let run = tool(&["import"], &old, &new);
-        assert!(run.expect_exit(code).contains(words), "{run:?}");
+        tool(&["import"], &old, &new).expect_message(code, words);
         assert!(!new.exists());
     };
     refused(2, "no such directory");
@@ -367,8 +363,7 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
     refused(1, "log.100000001 is corrupt at offset");
     apache(&old, LOG);
     fs::write(old.join("version-2/snapshot.0"), &SNAPSHOT[..300]).unwrap();
-    let run = tool(&["import"], &old, &new);
-    assert!(run.code == Some(1), "{run:?}");
+    let run = tool(&["import"], &old, &new).expect_code(1);
     assert!(run.err.lines().last().unwrap().contains("snapshot.0 is corrupt"), "{run:?}");
     assert!(!new.exists());
 }
@@ -380,12 +375,12 @@ fn unsuitable_directories_are_refused_and_left_unchanged() {
     apache(&old, LOG);
     let before = common::contents(&old.join("version-2"));
 
-    assert!(tool(&["import"], &old, &old.join("below")).expect_exit(2).contains("is inside"));
-    assert!(tool(&["import"], &old, Path::new("/proc/new")).expect_exit(1).contains("/proc/new"));
+    tool(&["import"], &old, &old.join("below")).expect_message(2, "is inside");
+    tool(&["import"], &old, Path::new("/proc/new")).expect_message(1, "/proc/new");
     fs::create_dir(&new).unwrap();
     fs::write(new.join("file"), "mine").unwrap();
-    assert!(tool(&["import"], &old, &new).expect_exit(2).contains("is not empty"));
-    assert!(tool(&["export"], &new, &dir.path().join("x")).expect_exit(2).contains("not the dataDir"));
+    tool(&["import"], &old, &new).expect_message(2, "is not empty");
+    tool(&["export"], &new, &dir.path().join("x")).expect_message(2, "not the dataDir");
     assert_eq!(common::contents(&new).len(), 1);
     assert_eq!(common::contents(&old.join("version-2")), before);
 }

@@ -264,7 +264,7 @@ fn dump_prints_single_segment_files() {
     flip(&two, 4096 * 3 + 10);
     let run = run_on_dir("dump", &two, &["--json"]);
     assert_eq!((run.code, run.out.lines().count()), (Some(1), 13));
-    assert!(run.expect_exit(1).contains("log-0000000002 offset 12288: the checksum of the batch header is wrong"));
+    run.expect_message(1, "log-0000000002 offset 12288: the checksum of the batch header is wrong");
 }
 
 #[test]

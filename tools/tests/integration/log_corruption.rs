@@ -80,7 +80,7 @@ fn a_torn_tail_is_reported_and_is_not_damage() {
         assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("intact".into(), "torn tail".into()));
         let run = run_on_dir("dump", dir.path(), &[]);
         assert_eq!(run.out.lines().count(), 115);
-        assert!(run.expect_exit(0).contains("torn tail: log-0000000002 offset 36864"));
+        run.expect_message(0, "torn tail: log-0000000002 offset 36864");
         let (new, _) = repair(dir.path(), &into, &[]);
         assert_eq!(read_back(&new, 0), records[..115]);
     }
@@ -99,10 +99,7 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
     let before = contents(dir.path());
 
     let run = run_on_dir("verify", dir.path(), &[]);
-    assert!(
-        run.expect_exit(1).contains(&format!("log-0000000001 offset {at}: the checksum of a record is wrong")),
-        "{run:?}"
-    );
+    run.expect_message(1, &format!("log-0000000001 offset {at}: the checksum of a record is wrong"));
     let corruption = format!(
         "corruption: {} offset {at}, after transaction 0x14: the checksum of a record is wrong; 1 of 5 \
          transactions lost in 0x15..0x19",
@@ -112,7 +109,7 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
     assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("corrupt".into(), "intact".into()));
     let run = run_on_dir("dump", dir.path(), &[]);
     assert_eq!(run.out.lines().count(), 20, "the same as recovery would replay");
-    assert!(run.expect_exit(1).contains("the last transaction before it is 0x14"), "{run:?}");
+    run.expect_message(1, "the last transaction before it is 0x14");
 
     let (new, out) = repair(dir.path(), &into, &[]);
     assert_eq!(read_back(&new, 0), records[..22], "exactly the transactions before the damage");
@@ -235,8 +232,7 @@ fn a_damaged_segment_header_loses_nothing_if_its_salt_is_intact() {
         let into = temp_dir();
         let records = sample(dir.path());
         flip(&file(dir.path(), 2), at);
-        let run = run_on_dir("verify", dir.path(), &[]);
-        assert!(run.expect_exit(1).contains("log-0000000002 offset 0"), "{run:?}");
+        run_on_dir("verify", dir.path(), &[]).expect_message(1, "log-0000000002 offset 0");
         assert_eq!(state(dir.path(), 2), "corrupt");
         assert_eq!(run_on_dir("dump", dir.path(), &[]).out.lines().count(), kept);
         let (new, _) = repair(dir.path(), &into, &[]);
@@ -322,8 +318,7 @@ fn repair_writes_only_into_an_empty_directory_outside_the_log() {
         (inside.clone(), "must not be modified"),
         (dir.path().join("../").join(dir.path().file_name().unwrap()).join("new"), "must not be modified"),
     ] {
-        let run = run_on_dir("repair", dir.path(), &["--to", to.to_str().unwrap()]);
-        assert!(run.expect_exit(2).contains(expected), "{run:?}");
+        run_on_dir("repair", dir.path(), &["--to", to.to_str().unwrap()]).expect_message(2, expected);
     }
     assert!(contents(dir.path()) == before);
     assert!(!inside.exists());
@@ -370,9 +365,7 @@ fn a_log_may_begin_after_a_snapshot() {
     flip(&first, 8192 + 100);
     run_on_dir("verify", dir.path(), &[]).expect_exit(1);
     run_on_dir("verify", dir.path(), &["--after", "99"]).expect_success();
-    assert!(
-        run_on_dir("verify", dir.path(), &["--after", "1"]).expect_exit(1).contains("the log begins after transaction")
-    );
+    run_on_dir("verify", dir.path(), &["--after", "1"]).expect_message(1, "the log begins after transaction");
     let into = temp_dir();
     let (new, _) = repair(dir.path(), &into, &["--after", "99"]);
     assert_eq!(read_back(&new, 99), records[records.len() - 1..]);

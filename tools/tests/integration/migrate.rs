@@ -62,8 +62,7 @@ fn tls_keys_in_another_case_do_not_lead_to_plaintext() {
         "zookeeper.client.secure=false\nzookeeper.client.Secure=true",
         "Zookeeper.SSL.trustStore.location=/t",
     ] {
-        let found = check("", &[("client.cfg", text)]);
-        assert!(found.expect_exit(2).contains("keys are case-sensitive"), "{found:#?}");
+        check("", &[("client.cfg", text)]).expect_message(2, "keys are case-sensitive");
     }
 }
 
@@ -74,7 +73,7 @@ fn white_space_in_a_password_file_is_named() {
         workspace().join("net/tests/keystores/trust.jks").display()
     );
     let found = check("", &[("client.cfg", &client), ("password", "secret \n")]);
-    assert!(found.expect_exit(2).contains("is incorrect; remove the spaces"), "{found:#?}");
+    found.expect_message(2, "is incorrect; remove the spaces");
 }
 
 #[test]

@@ -50,7 +50,7 @@ fn each_failure_is_one_line_that_says_what_to_do() {
     assert_eq!(ensemble.tool(&["move-leader", "7"]), Err(wrong_id));
 
     let unreachable = ensemble.remote(&["move-leader"], &["--admin-port", &ensemble.spare_port().to_string()]);
-    assert!(unreachable.expect_exit(1).contains("add --admin-via 'ssh -W localhost:"), "{unreachable:?}");
+    unreachable.expect_message(1, "add --admin-via 'ssh -W localhost:");
 
     let mut client = connect(&[ensemble.address(leader.parse().unwrap())]);
     client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"root:secret") }).unwrap();

@@ -119,8 +119,7 @@ fn check(release: &str) {
     log[end - 10..].fill(0);
     fs::write(&newest, log).unwrap();
     let torn = dir.path().join("torn");
-    let run = corral_tool(&["import"], &[&old, &torn]);
-    assert!(run.code == Some(0), "{run:?}");
+    let run = corral_tool(&["import"], &[&old, &torn]).expect_code(0);
     assert!(run.err.contains("the last write was torn by a crash"), "{run:?}");
     assert!(run.out.contains(&format!("up to transaction {};", Zxid(seen.zxid.0 - 1))), "{run:?}");
     // The last transaction changed the data of this node.

@@ -76,12 +76,12 @@ fn ls_and_verify_list_snapshots_newest_first() {
     let end = fs::metadata(&new).unwrap().len();
     flip(&new, end / 2);
     let run = snapshot(&["verify", text(&dir)]);
-    assert!(run.expect_exit(1).contains("1 of 2 snapshots"), "{run:?}");
+    run.expect_message(1, "1 of 2 snapshots");
     assert!(run.out.contains(text(&new)), "{run:?}");
     assert!(run.out.contains("offset"), "{run:?}");
     assert!(snapshot(&["ls", text(&dir)]).expect_success().contains("corrupt at "));
     flip(&old, 40);
-    assert!(snapshot(&["verify", text(&dir)]).expect_exit(1).contains("any of them"));
+    snapshot(&["verify", text(&dir)]).expect_message(1, "any of them");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn dump_of_a_damaged_snapshot_says_that_it_is_incomplete() {
     let end = fs::metadata(&file).unwrap().len();
     flip(&file, end - 1);
     let run = snapshot(&["dump", text(&file)]);
-    assert!(run.expect_exit(1).contains("a part of the snapshot"), "{run:?}");
+    run.expect_message(1, "a part of the snapshot");
     assert!(run.out.contains("/a/b "), "{run:?}");
 }
 
@@ -177,7 +177,7 @@ fn verify_reports_a_damaged_log() {
     // Corrupt the batch of the third transaction.
     flip(&file(log.path(), 1), 3 * 4096 + 100);
     let run = snapshot(&arguments);
-    assert!(run.expect_exit(1).contains("no server can start with it"), "{run:?}");
+    run.expect_message(1, "no server can start with it");
     assert!(run.out.contains("is corrupt at"), "{run:?}");
 }
 
@@ -191,7 +191,7 @@ fn diff_lists_differences_and_replays_a_log_onto_both() {
     let new = write(dir.path(), &changed, Compression::Lz4);
     assert_eq!(snapshot(&["diff", text(&old), text(&old)]).expect_success(), "");
     let run = snapshot(&["diff", text(&old), text(&new)]);
-    assert!(run.expect_exit(1).contains("1 only in A, 1 only in B, 2 changed"), "{run:?}");
+    run.expect_message(1, "1 only in A, 1 only in B, 2 changed");
     let lines: Vec<&str> = run.out.lines().collect();
     assert!(lines[0].starts_with("~ / created: 2 -> 3"), "{lines:?}");
     assert!(lines[1].starts_with("~ /a "), "{lines:?}");
@@ -221,12 +221,11 @@ fn other_files_are_refused_with_one_line() {
         assert!(snapshot(&[what, text(&other)]).expect_exit(2).contains("not a Corral snapshot"), "{what}");
         assert!(snapshot(&[what, "/no/such/file"]).expect_exit(2).contains("/no/such/file"), "{what}");
     }
-    assert!(snapshot(&["dump", text(dir.path())]).expect_exit(2).contains("directory"));
-    assert!(snapshot(&["verify", text(dir.path())]).expect_exit(2).contains("no snapshot"));
+    snapshot(&["dump", text(dir.path())]).expect_message(2, "directory");
+    snapshot(&["verify", text(dir.path())]).expect_message(2, "no snapshot");
     let good = write(dir.path(), &history(), Compression::None);
     assert_eq!(snapshot(&["diff", text(&good), text(&other)]).code, Some(2), "2, not 1: the two cannot be compared");
     let segment = temp_dir();
     write_log(segment.path(), &[history()]);
-    let run = snapshot(&["dump", text(&file(segment.path(), 1))]);
-    assert!(run.expect_exit(2).contains("snapshot"), "{run:?}");
+    snapshot(&["dump", text(&file(segment.path(), 1))]).expect_message(2, "snapshot");
 }

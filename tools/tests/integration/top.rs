@@ -41,11 +41,11 @@ fn the_members_are_merged_and_their_clients_text_stays_text() {
     assert_eq!(json["load"]["paths"][0]["name"], path);
     assert_eq!(json["load"]["sessions"].as_array().unwrap().len(), 2);
 
-    assert!(top(&["--hosts", &hosts, "--fail-if-unhealthy"]).expect_exit(1).contains("server 1 cannot be reached"));
+    top(&["--hosts", &hosts, "--fail-if-unhealthy"]).expect_message(1, "server 1 cannot be reached");
     top(&["--hosts", &hosts, "--end-session", &client.session().id.to_string()]).expect_success();
     assert_expired(client);
-    assert!(top(&["--end-session", "bob"]).expect_exit(2).contains("expected a session id"));
-    assert!(top(&["--hosts", &ensemble.address(1).to_string()]).expect_exit(1).contains("check --hosts"));
+    top(&["--end-session", "bob"]).expect_message(2, "expected a session id");
+    top(&["--hosts", &ensemble.address(1).to_string()]).expect_message(1, "check --hosts");
 
     ensemble.kill(3);
     let outage = eventually("no member serves", || Some(top(&["--hosts", &hosts])).filter(|run| run.code == Some(1)));

@@ -136,7 +136,7 @@ fn data_moves_to_corral_and_back(release: Release, compression: &str) {
     let session = client.session();
     assert_eq!(before.len(), 16, "{:?}", before.keys());
     let words: [&dyn AsRef<OsStr>; 5] = [&"import", &apache, &corral, &"--log-dir", &logs];
-    assert!(tool(words).expect_exit(2).contains("stop the ZooKeeper server first"));
+    tool(words).expect_message(2, "stop the ZooKeeper server first");
     drop(server);
 
     let out = tool(words).expect_success();
@@ -151,7 +151,7 @@ fn data_moves_to_corral_and_back(release: Release, compression: &str) {
     let Response::Path(path) = client.request(&Request::Create(create)).unwrap() else { panic!() };
     assert_eq!(before.keys().rfind(|path| path.starts_with("/a/n-")).map(|old| old.as_str() < path), Some(true));
     let words: [&dyn AsRef<OsStr>; 3] = [&"export", &corral, &back];
-    assert!(tool(words).expect_exit(1).contains("a server is running here"));
+    tool(words).expect_message(1, "a server is running here");
     let before = dump(&mut client);
     let session = client.session();
     server.stop().unwrap();

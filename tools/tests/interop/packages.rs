@@ -134,8 +134,7 @@ fn the_archive_answers_in_an_empty_system() {
     fs::create_dir(system.path().join("etc")).unwrap();
     fs::write(system.path().join("etc/hosts"), "127.0.0.1 corral.test\n").unwrap();
     let name = folder.file_name().unwrap().as_ref();
-    let output = run(&mut shell(IN_AN_EMPTY_SYSTEM, &[("SYSTEM", system.path()), ("FOLDER", name)]));
-    assert!(output.code == Some(0), "{output:#?}");
+    let output = run(&mut shell(IN_AN_EMPTY_SYSTEM, &[("SYSTEM", system.path()), ("FOLDER", name)])).expect_code(0);
     assert!(output.out.contains("floor"), "{output:#?}");
     assert!(output.out.ends_with("hello\n"), "{output:#?}");
     assert!(output.out.contains("\nzoo.cfg "), "`disks` has no verdict: {output:#?}");
@@ -146,8 +145,7 @@ fn pip_installs_the_benchmark() {
     let dir = temp_dir();
     run(external("python3").args(["-m", "venv"]).arg(dir.path())).expect_success();
     let pip = |words: &[&str]| {
-        let output = run(Command::new(dir.path().join("bin/pip")).args(words).args(["--disable-pip-version-check"]));
-        assert_eq!(output.code, Some(0), "{output:#?}");
+        run(Command::new(dir.path().join("bin/pip")).args(words).args(["--disable-pip-version-check"])).expect_code(0);
     };
     pip(&["install", "--no-index", package(".whl").to_str().unwrap()]);
     let program = dir.path().join("bin/corral-bench");

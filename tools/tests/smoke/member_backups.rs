@@ -52,7 +52,7 @@ fn every_role_confirms_a_commit_point_without_a_login() {
         assert_confirmed_backup_has(ensemble.dir(1), &format!("/{name}"));
     }
 
-    assert!(back_up(ensemble.dir(1), ensemble.dir(2)).expect_exit(2).contains("is the data directory of a server"));
+    back_up(ensemble.dir(1), ensemble.dir(2)).expect_message(2, "is the data directory of a server");
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it(
     });
 
     let stopped = back_up(&data, &backup);
-    assert!(stopped.expect_exit(1).contains(CAVEAT), "{}", stopped.err);
+    stopped.expect_message(1, CAVEAT);
     let restored = restore(&backup, &[]);
     assert!(restored.paths.contains("/lost-2"));
     assert!(restored.run.err.contains(CAVEAT), "{}", restored.run.err);
@@ -94,11 +94,11 @@ fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it(
         let mut tool = Command::new(env!("CARGO_BIN_EXE_corral-tool"));
         run(tool.args(["backup", option]).args([&data, &dir.path().join("first")]))
     };
-    assert!(first("--require-confirmed").expect_exit(1).contains("this member is stopped"));
+    first("--require-confirmed").expect_message(1, "this member is stopped");
     assert!(!dir.path().join("first").exists());
 
     let accepted = first("--require-confirmed=false");
-    assert!(accepted.expect_exit(0).contains(CAVEAT), "{}", accepted.err);
+    accepted.expect_message(0, CAVEAT);
     assert!(!accepted.out.contains("complete"), "{}", accepted.out);
 
     for id in &others {
@@ -109,7 +109,7 @@ fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it(
     ensemble.start(deposed, &CORRAL);
     ensemble.await_all();
 
-    assert!(back_up(&data, &backup).expect_exit(0).contains("starting a new base backup"));
+    back_up(&data, &backup).expect_message(0, "starting a new base backup");
     let during_the_end = lost_ms[0].to_string();
     for options in [&[][..], &["--time", &during_the_end]] {
         let restored = restore(&backup, options);
@@ -122,7 +122,7 @@ fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it(
     // A member is not taken for a standalone server when it has no epochs, as after a restore.
     ensemble.kill(deposed);
     fs::remove_file(data.join("epochs")).unwrap();
-    assert!(back_up(&data, &dir.path().join("second")).expect_exit(1).contains(CAVEAT));
+    back_up(&data, &dir.path().join("second")).expect_message(1, CAVEAT);
 }
 
 #[test]

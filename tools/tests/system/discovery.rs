@@ -50,7 +50,7 @@ fn an_admin_server_on_all_addresses_takes_commands_only_from_its_own_host() {
     let leader = ensemble.leader();
     let words = ["move-leader", "--hosts", &[1, 2, 3].map(|id| ensemble.address(id).to_string()).join(",")];
 
-    assert!(on_host(&ensemble, leader % 3 + 1, &words).expect_exit(1).contains("from another host"));
+    on_host(&ensemble, leader % 3 + 1, &words).expect_message(1, "from another host");
     on_host(&ensemble, leader, &words).expect_success();
 }
 
@@ -81,7 +81,7 @@ fn the_status_lists_the_members_with_and_without_hosts() {
     });
 
     ensemble.kill(leader);
-    assert!(on_host(&ensemble, first, &["status", "--hosts", &hosts]).expect_exit(1).contains("check --hosts"));
+    on_host(&ensemble, first, &["status", "--hosts", &hosts]).expect_message(1, "check --hosts");
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn the_ports_of_members_that_share_a_host_are_not_guessed() {
     });
 
     let status = run(Command::new(built("corral-tool")).args(["ensemble", "status"]).current_dir(dirs[0].path()));
-    assert!(status.expect_exit(2).contains("does not say where server 2 serves clients"), "{status:?}");
+    status.expect_message(2, "does not say where server 2 serves clients");
 }
 
 #[test]
@@ -111,8 +111,5 @@ fn a_command_never_goes_to_the_admin_server_of_another_ensemble() {
 
     let hosts = Vec::from_iter(wanted.addresses().iter().map(ToString::to_string)).join(",");
     let refused = run(Command::new(built("corral-tool")).args(["ensemble", "move-leader", "--hosts", &hosts]));
-    assert!(
-        refused.expect_exit(1).contains("127.0.0.1:8080: this is the admin server of another server"),
-        "{refused:?}"
-    );
+    refused.expect_message(1, "127.0.0.1:8080: this is the admin server of another server");
 }

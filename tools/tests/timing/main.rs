@@ -17,10 +17,7 @@ fn a_roll_reports_its_wait_and_times_out() {
     let pid_file = ensemble.dir.join("sleeper");
     let busy =
         ensemble.roll_hosts(&format!("sleep 600 & echo $! >'{}'; wait", pid_file.display()), &["--timeout", "1s"]);
-    assert!(
-        busy.expect_exit(1).contains("it has a restart command that is still running; not restarted: "),
-        "{busy:?}"
-    );
+    busy.expect_message(1, "it has a restart command that is still running; not restarted: ");
     let sleeper = std::fs::read_to_string(&pid_file).unwrap();
     // The process may remain as a zombie, which has no command line.
     let command_line = || std::fs::read(format!("/proc/{}/cmdline", sleeper.trim())).unwrap_or_default();

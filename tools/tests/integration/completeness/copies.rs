@@ -46,8 +46,7 @@ impl Rig {
     }
 
     fn upload_backup(&self) {
-        let run = self.back_up();
-        assert_eq!(run.code, Some(0), "{run:?}");
+        self.back_up().expect_code(0);
         upload(&self.backup, &self.bucket());
     }
 
@@ -64,7 +63,7 @@ impl Rig {
 
     #[track_caller]
     fn assert_unchecked(&self, last: i64) {
-        assert!(self.restore_bucket(&[]).expect_exit(0).contains("cannot be checked"));
+        self.restore_bucket(&[]).expect_message(0, "cannot be checked");
         assert_eq!(from_backup::read(&self.new), Some(Zxid(last)));
     }
 
@@ -74,12 +73,11 @@ impl Rig {
         let later = (2 * EPOCH_MS).to_string();
         for target in [&[][..], &["--time", &later]] {
             let refused = self.restore_bucket(target);
-            assert!(refused.expect_exit(1).contains(damage), "{refused:?}");
+            refused.expect_message(1, damage);
             assert!(refused.err.contains("--allow-incomplete"), "{refused:?}");
             assert!(!self.new.exists());
 
-            let allowed = self.restore_bucket(&[target, &["--allow-incomplete"]].concat());
-            assert_eq!(allowed.code, Some(0), "{allowed:?}");
+            let allowed = self.restore_bucket(&[target, &["--allow-incomplete"]].concat()).expect_code(0);
             assert!(allowed.err.contains(damage), "{allowed:?}");
             assert_eq!(from_backup::read(&self.new), Some(Zxid(last)));
         }
@@ -120,7 +118,7 @@ fn a_log_that_ends_early_is_restored_only_on_request() {
     rig.assert_incomplete("log-0000000001 has only", 10);
 
     fs::remove_file(oldest).unwrap();
-    assert!(rig.restore_bucket(&[]).expect_exit(1).contains("log-0000000001 is missing"));
+    rig.restore_bucket(&[]).expect_message(1, "log-0000000001 is missing");
     assert_eq!(rig.restore_bucket(&["--allow-incomplete"]).code, Some(1));
 }
 
@@ -186,8 +184,8 @@ fn a_base_that_has_lost_a_segment_is_not_continued() {
     rig.upload_up_to(10);
     fs::remove_file(file(&rig.backup.join(FIRST_BASE).join("corral-log"), 1)).unwrap();
 
-    assert!(rig.back_up().expect_exit(0).contains("is missing; starting a new base backup"));
-    assert!(rig.restore().expect_exit(0).contains("is missing; this restore does not need it"));
+    rig.back_up().expect_message(0, "is missing; starting a new base backup");
+    rig.restore().expect_message(0, "is missing; this restore does not need it");
     assert_eq!(from_backup::read(&rig.new), Some(Zxid(10)));
 }
 

@@ -130,8 +130,7 @@ fn an_empty_backup_gets_the_snapshot_that_the_server_has_adopted_since() {
     let rig = Rig::new();
     rig.back_up().expect_success();
     rig.adopt(9);
-    let run = rig.back_up();
-    assert!(run.code == Some(0), "{run:?}");
+    let run = rig.back_up().expect_code(0);
     assert!(run.out.contains("a complete copy, up to transaction 0x9"), "{run:?}");
 }
 
@@ -142,8 +141,7 @@ fn a_corrupt_snapshot_with_an_empty_log_adds_nothing_to_a_backup() {
     rig.adopt(5);
     rig.back_up().expect_success();
     flip(&rig.adopt(9), 20);
-    let run = rig.back_up();
-    assert!(run.code == Some(1), "{run:?}");
+    let run = rig.back_up().expect_code(1);
     assert!(run.err.contains("nothing was copied"), "{run:?}");
     assert!(rig.restore().expect_success().contains("up to transaction 0x5"));
 }
@@ -156,9 +154,9 @@ fn a_base_without_its_snapshot_is_neither_restored_nor_continued() {
     rig.back_up().expect_success();
     let snapshots = rig.backup.join("base-000001-0000000000000005-v2/corral-snapshots");
     fs::remove_file(snapshots.join(snapshot::file_name(Zxid(5)))).unwrap();
-    assert!(rig.restore().expect_exit(1).contains("the snapshot of this base is missing"));
+    rig.restore().expect_message(1, "the snapshot of this base is missing");
     assert!(rig.back_up().out.contains("a complete copy"));
-    assert!(rig.restore().expect_exit(0).contains("this restore does not need it"));
+    rig.restore().expect_message(0, "this restore does not need it");
     assert_eq!(from_backup::read(&rig.new), Some(Zxid(5)));
 }
 
@@ -170,7 +168,7 @@ fn a_snapshot_whose_log_was_deleted_is_not_complete() {
         fs::remove_file(path).unwrap();
     }
     for run in [rig.back_up(), run_on_dir("verify", &rig.data, &[]), corral_tool(&["export"], &[&rig.data, &rig.new])] {
-        assert!(run.expect_exit(1).contains("the log is missing from this directory"), "{run:?}");
+        run.expect_message(1, "the log is missing from this directory");
     }
 }
 
@@ -200,11 +198,10 @@ fn a_log_that_ends_before_the_snapshot_does_not_verify() {
     let rig = Rig::new();
     rig.write_log();
     run_on_dir("verify", &rig.data, &["--after", "40"]).expect_success();
-    assert!(run_on_dir("verify", &rig.data, &["--after", "41"]).expect_exit(1).contains("ends with transaction 0x28"));
+    run_on_dir("verify", &rig.data, &["--after", "41"]).expect_message(1, "ends with transaction 0x28");
     rig.take_snapshot(41);
-    assert!(run_on_dir("verify", &rig.data, &[]).expect_exit(1).contains("ends with transaction 0x28"));
-    let run = corral_tool(&["snapshot", "verify", "--log"], &[&rig.data, &rig.data]);
-    assert!(run.code == Some(1), "{run:?}");
+    run_on_dir("verify", &rig.data, &[]).expect_message(1, "ends with transaction 0x28");
+    let run = corral_tool(&["snapshot", "verify", "--log"], &[&rig.data, &rig.data]).expect_code(1);
     assert!(run.out.contains("ends with transaction 0x28"), "{run:?}");
 }
 
@@ -258,8 +255,7 @@ fn a_repair_drops_a_log_that_ends_before_the_snapshot_and_fails_without_a_snapsh
     }
     flip(&snapshot, 20);
     fs::remove_file(file(&rig.log, 1)).unwrap();
-    let run = run_on_dir("repair", &rig.data, &["--to", rig.new.to_str().unwrap()]);
-    assert!(run.expect_exit(1).contains("no snapshot fits"), "{run:?}");
+    run_on_dir("repair", &rig.data, &["--to", rig.new.to_str().unwrap()]).expect_message(1, "no snapshot fits");
 }
 
 #[test]
@@ -296,8 +292,7 @@ fn corruption_that_a_snapshot_covers_does_not_hide_a_lost_end_of_the_log() {
 
     rig.corrupt(18, 200);
     rig.mark(41);
-    let run = run_on_dir("verify", &rig.data, &[]);
-    assert!(run.expect_exit(1).contains("previously reached 0x29"), "{run:?}");
+    run_on_dir("verify", &rig.data, &[]).expect_message(1, "previously reached 0x29");
 }
 
 /// Regression: an operator who compared members by this zxid could discard the newest one.
@@ -307,8 +302,7 @@ fn a_snapshot_that_is_about_to_replace_the_history_counts() {
     let snapshot = rig.adopt(9);
     fs::rename(&snapshot, adoption::staging_dir(&rig.snapshots.dir).join(snapshot.file_name().unwrap())).unwrap();
     assert!(run_on_dir("verify", &rig.data, &[]).expect_success().ends_with(" up to 0x9\n"));
-    let run = run_on_dir("repair", &rig.data, &["--to", rig.new.to_str().unwrap()]);
-    assert!(run.expect_exit(1).contains("start the server"), "{run:?}");
+    run_on_dir("repair", &rig.data, &["--to", rig.new.to_str().unwrap()]).expect_message(1, "start the server");
 }
 
 /// Regression: the server started with an empty tree.

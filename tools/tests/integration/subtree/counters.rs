@@ -55,7 +55,7 @@ fn a_counter_that_is_too_far_behind_needs_a_decision() {
     let options = format!("{point} --apply --max-increments 100");
     let refused = site.restore("/app", &options);
     for words in ["/app/queue would hand out old", "--max-increments 345", "--allow-sequence-reuse"] {
-        assert!(refused.expect_exit(1).contains(words), "{refused:?}");
+        refused.expect_message(1, words);
     }
     assert_eq!(get(&mut site.client, "/app"), None);
 
@@ -65,7 +65,7 @@ fn a_counter_that_is_too_far_behind_needs_a_decision() {
     assert_eq!(site.push("/app/queue"), 5);
 
     // The counter can still be advanced later, but the entry with the old number remains.
-    assert!(site.restore("/app", &format!("{point} --apply")).expect_exit(1).contains("the restore is complete, but"));
+    site.restore("/app", &format!("{point} --apply")).expect_message(1, "the restore is complete, but");
     assert_eq!(site.push("/app/queue"), 300);
 }
 
@@ -81,7 +81,7 @@ fn counters_near_their_end_are_compared_exactly() {
 
     let nearly_full = Site::with_counter(i32::MAX - 1, &[]);
     assert!(restore(&nearly_full).expect_success().contains("uses up the last sequence numbers of /queue"));
-    assert!(restore(&Site::start(&[])).expect_exit(1).contains("would take too long"));
+    restore(&Site::start(&[])).expect_message(1, "would take too long");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn a_counter_that_cannot_be_read_needs_a_decision() {
     site.fill_queue(0, 0);
     site.cli("setAcl /app/queue digest:owner:Vj++wdU3sMAbt+g9TyKj1BT+usI=:cdrwa");
 
-    assert!(site.restore("/app", &apply).expect_exit(1).contains("/app/queue is not readable, and may hand out old"));
+    site.restore("/app", &apply).expect_message(1, "/app/queue is not readable, and may hand out old");
     let accepted = site.restore("/app", &format!("{apply} --allow-sequence-reuse")).expect_success();
     assert!(accepted.contains("It leaves 1 counter behind") && !accepted.contains("advances 0"), "{accepted}");
 
@@ -149,7 +149,7 @@ fn the_plan_names_the_numbers_that_the_application_has_reused() {
 
     site.restore("/app", &format!("{point} --allow-sequence-reuse")).expect_success();
     let done = site.restore("/app", &format!("{point} --apply"));
-    assert!(done.expect_exit(1).contains("the restore is complete, but clients have got old"), "{done:?}");
+    done.expect_message(1, "the restore is complete, but clients have got old");
     let done = done.out;
     assert!(done.contains("clients can get old numbers there"), "{done}");
     assert!(done.contains("Clients have created 2 nodes, such as /app/queue/n-"), "{done}");
@@ -166,7 +166,7 @@ fn a_directory_that_forbids_deletions_needs_a_login_only_for_its_counter() {
     let restore = |target: &Site, options| restore_path(site.dir.path(), "/app", target.server.address, options);
 
     let mut target = Site::start(&[]);
-    assert!(restore(&target, "--apply").expect_exit(1).contains("that needs a temporary ACL; pass any --auth"));
+    restore(&target, "--apply").expect_message(1, "that needs a temporary ACL; pass any --auth");
     assert_eq!(get(&mut target.client, "/app"), None);
     restore(&target, "--apply --auth operator:x").expect_success();
     assert!(target.push("/app/queue") >= 20);
@@ -186,10 +186,10 @@ fn an_existing_directory_that_refuses_increments_fails_the_restore_before_it_wri
     site.fill_queue(0, 0);
 
     site.cli("setquota -N 1 /app/queue");
-    assert!(site.restore("/app", &apply).expect_exit(1).contains("raise the quota"));
+    site.restore("/app", &apply).expect_message(1, "raise the quota");
     site.cli("setquota -N 7 /app/queue");
     site.cli("setAcl /app/queue world:anyone:cr,digest:owner:Vj++wdU3sMAbt+g9TyKj1BT+usI=:cdrwa");
-    assert!(site.restore("/app", &apply).expect_exit(1).contains("may not create and delete children"));
+    site.restore("/app", &apply).expect_message(1, "may not create and delete children");
     assert_eq!(get(&mut site.client, "/app/config"), None);
 
     site.restore("/app", &format!("{apply} --auth {OWNER}")).expect_success();

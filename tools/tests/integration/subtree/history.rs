@@ -60,12 +60,12 @@ fn the_deletion_is_named_if_the_path_exists_again_or_the_point_is_too_late() {
     let before = site.now();
     site.client.request(&Request::Delete(PathVersion { path: "/app", version: -1 })).unwrap();
     let after = site.now();
-    assert!(site.restore("/app", &after).expect_exit(1).contains(&format!("the state before that is {before}")));
-    assert!(site.restore("/typo", "").expect_exit(1).contains("its log has no deletion of that node"));
+    site.restore("/app", &after).expect_message(1, &format!("the state before that is {before}"));
+    site.restore("/typo", "").expect_message(1, "its log has no deletion of that node");
 
     create(&mut site.client, "/app", b"new").unwrap();
     let plan = site.restore("/app", "--apply --overwrite");
-    assert!(plan.expect_exit(1).contains(&format!("pass {before},")), "{plan:?}");
+    plan.expect_message(1, &format!("pass {before},"));
     let plan = plan.out;
     assert!(plan.contains(&format!("session {} deleted /app", site.client.session().id)), "{plan}");
     assert!(plan.contains(&format!("use {before}.")), "{plan}");
@@ -110,7 +110,7 @@ fn a_container_that_the_server_has_removed_needs_a_restore_point() {
     wait_until("the server removes the container", || get(&mut site.client, "/queue").is_none());
 
     let refused = site.restore("/queue", "--apply");
-    assert!(refused.expect_exit(1).contains("the server removed /queue when it was empty"), "{refused:?}");
+    refused.expect_message(1, "the server removed /queue when it was empty");
     assert_eq!(get(&mut site.client, "/queue"), None);
 
     let plan = site.restore("/queue", earliest_point(&refused.out)).expect_success();
@@ -139,9 +139,7 @@ fn all_history_that_the_server_still_has_is_used() {
     write_until(&mut site, "the deletion is purged", |site| {
         snapshots(site).iter().all(|start| start.0 > deleted.0 + 1000)
     });
-    assert!(
-        site.restore("/app", &format!("--zxid {}", deleted.0 - 1)).expect_exit(1).contains("no longer has the state")
-    );
+    site.restore("/app", &format!("--zxid {}", deleted.0 - 1)).expect_message(1, "no longer has the state");
 }
 
 #[test]
@@ -200,14 +198,13 @@ fn the_files_of_a_running_or_stopped_member_are_read_across_epochs() {
             .expect_success()
             .contains("/queue as of transaction 0x1000000")
     );
-    assert!(restore(&ensemble, "--time 1").expect_exit(1).contains("no longer has the state"));
-    assert!(restore(&ensemble, "--zxid 0xff00000000").expect_exit(1).contains("the history ends with"));
+    restore(&ensemble, "--time 1").expect_message(1, "no longer has the state");
+    restore(&ensemble, "--zxid 0xff00000000").expect_message(1, "the history ends with");
 
     ensemble.kill(1);
     ensemble.leader();
     ensemble.await_all();
-    let done = restore(&ensemble, "--apply");
-    assert_eq!(done.code, Some(0), "{done:?}");
+    let done = restore(&ensemble, "--apply").expect_code(0);
     assert!(done.err.contains("this member is stopped"), "{done:?}");
     assert!(push(&mut connect(&[target]), "/queue", b"").unwrap() >= 20);
 }
@@ -218,8 +215,8 @@ fn a_data_directory_is_no_backup_for_a_whole_server() {
     let site = Site::start(&[]);
     let to = temp_dir();
     let refused = run(Command::new(built("corral-tool")).arg("restore").args([site.dir.path(), to.path()]));
-    assert!(refused.expect_exit(2).contains("is the data directory of a server"), "{refused:?}");
-    assert!(restore_path(to.path(), "/app", site.server.address, "").expect_exit(2).contains("not a dataDir either"));
+    refused.expect_message(2, "is the data directory of a server");
+    restore_path(to.path(), "/app", site.server.address, "").expect_message(2, "not a dataDir either");
 }
 
 #[test]

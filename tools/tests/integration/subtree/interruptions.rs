@@ -64,14 +64,14 @@ fn the_same_command_neither_skips_the_restore_nor_begins_it_again() {
 
         // On another member, the saved state is missing.
         let refused = site.restore("/queue", &apply(elsewhere.path(), login));
-        assert!(refused.expect_exit(1).contains("to finish an interrupted restore, pass --zxid 0x"), "{refused:?}");
+        refused.expect_message(1, "to finish an interrupted restore, pass --zxid 0x");
 
         let resuming = resuming(site.dir.path(), &site, &options);
         assert_finished(site.restore("/queue", &resuming), &mut site);
         assert!(entries(saved.path()).is_empty());
 
         site.cli(&format!("delete {}", entry("/queue", MADE - 1)));
-        assert!(site.restore("/queue", &options).expect_exit(1).contains("was deleted and created again"));
+        site.restore("/queue", &options).expect_message(1, "was deleted and created again");
         assert_eq!(get(&mut site.client, &entry("/queue", MADE - 1)), None);
     }
 }
@@ -86,7 +86,7 @@ fn a_state_with_temporary_acls_is_not_restored() {
     let point = site.now();
     let elsewhere = temp_dir();
     let refused = site.restore("/queue", &format!("{} {point}", apply(elsewhere.path(), "--auth operator:x")));
-    assert!(refused.expect_exit(1).contains("temporary ACLs of an interrupted restore"), "{refused:?}");
+    refused.expect_message(1, "temporary ACLs of an interrupted restore");
 }
 
 /// Regression: the writes of the restore made the server purge the state, so the restore could never be finished.
@@ -121,11 +121,10 @@ fn a_saved_state_is_neither_forgotten_nor_the_default_after_another_deletion() {
     interrupt(site.dir.path(), &site, &options);
 
     let point = site.now();
-    let refused = site.restore("/queue", &format!("{options} {point}"));
-    assert!(refused.expect_exit(1).contains("was interrupted; pass --zxid"), "{refused:?}");
+    site.restore("/queue", &format!("{options} {point}")).expect_message(1, "was interrupted; pass --zxid");
 
     site.cli("deleteall /queue");
-    assert!(site.restore("/queue", &options).expect_exit(1).contains("was interrupted; pass --zxid"));
+    site.restore("/queue", &options).expect_message(1, "was interrupted; pass --zxid");
 }
 
 /// Regression: a run that continued from the saved state ignored the log, and handed out its numbers again.
@@ -151,7 +150,7 @@ fn a_saved_state_does_not_hide_later_sequence_numbers() {
 fn nothing_is_written_unless_the_state_can_be_saved() {
     let mut site = deleted_queue();
     let missing = temp_dir().path().join("missing");
-    assert!(site.restore("/queue", &apply(&missing, "")).expect_exit(1).contains("cannot be saved"));
-    assert!(site.restore("/queue", &apply(site.dir.path(), "")).expect_exit(2).contains("must not be modified"));
+    site.restore("/queue", &apply(&missing, "")).expect_message(1, "cannot be saved");
+    site.restore("/queue", &apply(site.dir.path(), "")).expect_message(2, "must not be modified");
     assert_eq!(get(&mut site.client, "/queue"), None);
 }

@@ -53,7 +53,7 @@ fn the_plan_comes_first_and_the_restore_keeps_bytes_and_acls() {
     for words in ["ephemeral at the restore point", "Versions, zxids", "Add --apply"] {
         assert!(plan.contains(words), "{plan}");
     }
-    assert!(sample.restore(address, "--apply").expect_exit(1).contains("the restore needs an identity"));
+    sample.restore(address, "--apply").expect_message(1, "the restore needs an identity");
     assert_eq!(get(&mut connect(&[address]), "/apps"), None);
 
     // Whoever restores a node keeps no access to it.
@@ -77,7 +77,7 @@ fn nodes_that_exist_are_replaced_only_on_request() {
     assert!(sample.restore(address, &apply).expect_success().contains("--overwrite replaces them"));
     assert_eq!(get(&mut client, CONFIG).unwrap(), b"newer");
 
-    assert!(sample.restore(address, "--apply --overwrite").expect_exit(1).contains("cannot be compared"));
+    sample.restore(address, "--apply --overwrite").expect_message(1, "cannot be compared");
     assert!(sample.restore(address, &format!("{apply} --overwrite")).expect_success().contains("Restored 1 node."));
     sample.assert_restored(address);
     assert_eq!(get(&mut client, "/apps/a/new").unwrap(), b"kept");
@@ -98,7 +98,7 @@ fn a_restore_that_was_interrupted_is_finished_by_the_next() {
     permit(address, "/apps/a/empty", "cdrw");
     let failed = sample.restore(address, "--apply --overwrite --auth operator:x");
     for words in ["the restore is incomplete", "repeat the command", "temporary ACLs may lock clients out"] {
-        assert!(failed.expect_exit(1).contains(words), "{failed:?}");
+        failed.expect_message(1, words);
     }
     client.request(&Request::Delete(PathVersion { path: "/apps/a/empty", version: -1 })).unwrap();
 
@@ -121,7 +121,7 @@ fn an_ancestor_whose_marker_cannot_be_read_is_reported() {
         if permissions & perms::READ == 0 {
             assert!(done.expect_success().contains("1 node could not be checked"));
         } else {
-            assert!(done.expect_exit(1).contains("has left temporary ACLs on 1 node, such as /apps;"), "{done:?}");
+            done.expect_message(1, "has left temporary ACLs on 1 node, such as /apps;");
         }
     }
 }
@@ -139,8 +139,7 @@ fn a_parent_that_refuses_children_fails_the_restore_before_it_writes() {
 
     permit(address, CONFIG, "ra");
     for options in ["", "--apply --auth operator:x"] {
-        let refused = sample.restore(address, options);
-        assert!(refused.expect_exit(1).contains("may not create children in /apps/a/config;"), "{refused:?}");
+        sample.restore(address, options).expect_message(1, "may not create children in /apps/a/config;");
     }
     assert_eq!(get(&mut client, "/apps/a/empty"), None);
 }
@@ -195,7 +194,7 @@ fn protected_data_is_never_written_into_an_open_node() {
     let overwrite = format!("--apply --overwrite --auth {OWNER}");
 
     permit(address, PRIVATE, "cdrw");
-    assert!(sample.restore(address, &overwrite).expect_exit(1).contains("/apps/a/private was refused with NoAuth"));
+    sample.restore(address, &overwrite).expect_message(1, "/apps/a/private was refused with NoAuth");
     assert_eq!(get(&mut client, PRIVATE).unwrap(), b"open");
 
     let mut client = owner(address);

@@ -75,8 +75,7 @@ fn tickets_are_taken_from_kerberos(apache: Option<Release>) {
     load.args(["load", "--hosts", &address]);
     load.args("--workload get --duration 1s --warmup 0 --keys 10 --connections 1 --outstanding 1".split(' '));
     load.env("JVMFLAGS", &flag).envs(kdc.environment()).current_dir(dir.path());
-    let loaded = run(&mut load);
-    assert_eq!(loaded.code, Some(0), "{loaded:?}");
+    run(&mut load).expect_code(0);
 
     kdc.kinit("bob", 1);
     std::thread::sleep(std::time::Duration::from_millis(2500));
