@@ -131,22 +131,19 @@ fn measurements(file: &Saved) -> Vec<Measurement> {
             floors.dir_reports.iter().flat_map(|it| floor_measurements(&it.dir.to_string_lossy(), &it.floor)).collect()
         }
         ReportBody::Program(program) => {
-            let mut all = latencies(&program.program, program.p50_us, program.p99_us, program.max_us);
+            let mut all = latencies(&program.program, program.p50_us, program.p99_us);
             all.push(Measurement::new(&program.program, Metric::CorrectedP99, program.corrected_p99_us));
             all.push(Measurement::new(&program.program, Metric::Ops, Some(program.commits_per_s)));
             all
         }
-        ReportBody::Network(network) => network
-            .round_trips
-            .iter()
-            .flat_map(|row| latencies(&row.name(), row.p50_us, row.p99_us, row.max_us))
-            .collect(),
+        ReportBody::Network(network) => {
+            network.round_trips.iter().flat_map(|row| latencies(&row.name(), row.p50_us, row.p99_us)).collect()
+        }
     }
 }
 
-fn latencies(subject: &str, p50_us: f64, p99_us: Option<f64>, max_us: f64) -> Vec<Measurement> {
-    let metrics = [(Metric::P50, Some(p50_us)), (Metric::P99, p99_us), (Metric::Max, Some(max_us))];
-    metrics.map(|(metric, shown)| Measurement::new(subject, metric, shown)).into()
+fn latencies(subject: &str, p50_us: f64, p99_us: Option<f64>) -> Vec<Measurement> {
+    vec![Measurement::new(subject, Metric::P50, Some(p50_us)), Measurement::new(subject, Metric::P99, p99_us)]
 }
 
 fn floor_measurements(subject: &str, floor: &Floor) -> Vec<Measurement> {
@@ -168,7 +165,6 @@ fn disk_measurements(disks: &DisksReport) -> Vec<Measurement> {
                 (Metric::P50, Some(row.metrics.p50_us), row.rounds.p50_us.clone()),
                 (Metric::P99, row.metrics.p99_us, p99s_us.unwrap_or_default()),
                 (Metric::CorrectedP99, row.metrics.corrected_p99_us, row.rounds.corrected_p99_us.clone()),
-                (Metric::Max, Some(row.metrics.max_us), Vec::new()),
                 (Metric::P99_9, row.metrics.p99_9_us, Vec::new()),
                 (Metric::Ops, Some(row.metrics.ops_per_s), row.rounds.ops_per_s.clone()),
             ];

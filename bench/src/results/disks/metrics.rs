@@ -39,7 +39,7 @@ pub(crate) struct Round {
     origins: Vec<Origin>,
     errors: u64,
     cpu: CpuTime,
-    parts: Option<Parts>,
+    parts: Parts,
     slowest_writes: Vec<SlowWrite>,
     pub problems: BTreeSet<Kind>,
     /// The quota or the load generator, if one of them limited the measurement.
@@ -67,7 +67,7 @@ struct CpuTime {
 
 /// Reported by the server for one round: the p50 of the stage `log`, and the device's part of it (write and flush), as
 /// fractions of the client's p50.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Parts {
     log: Option<f64>,
     device: Option<f64>,
@@ -121,7 +121,7 @@ impl Round {
             origins: reports().flat_map(|report| &report.longest_stalls).map(|stall| stall.origin).collect(),
             errors: reports().map(|report| report.errors.total).sum(),
             cpu,
-            parts,
+            parts: parts.unwrap_or_default(),
             slowest_writes: slowest(servers.flat_map(|server| server.slowest_writes.iter().cloned())),
             // A problem of several loads in the same round is one.
             problems: loads.iter().flat_map(|load| load.report.validity_warnings()).collect(),
@@ -215,7 +215,7 @@ impl Series {
 
         let p50_us = latencies.p50_us();
         let part = |pick: fn(&Parts) -> Option<f64>| {
-            median_of(self.each(|round| &round.parts).flatten().filter_map(pick)).map(|share| tenths(share * p50_us))
+            median_of(self.each(|round| &round.parts).filter_map(pick)).map(|share| tenths(share * p50_us))
         };
 
         let p99_us = latencies.percentile_us(0.99);
@@ -261,12 +261,8 @@ impl Series {
     /// The budget of the round in the middle. The parts of one round add up, and medians of parts would not.
     fn budget(&self) -> Vec<Part> {
         let sum = |budget: &[Part]| budget.iter().map(|part| part.us).sum::<f64>();
-        let mut budgets: Vec<&Vec<Part>> = self
-            .each(|round| &round.parts)
-            .flatten()
-            .map(|parts| &parts.budget)
-            .filter(|budget| !budget.is_empty())
-            .collect();
+        let mut budgets: Vec<&Vec<Part>> =
+            self.each(|round| &round.parts.budget).filter(|budget| !budget.is_empty()).collect();
         budgets.sort_by(|a, b| sum(a).total_cmp(&sum(b)));
         budgets.get(budgets.len() / 2).map_or(Vec::new(), |budget| budget.to_vec())
     }
@@ -396,7 +392,7 @@ pub(crate) mod tests {
             stalls: vec![latencies.max()],
             origins: vec![Origin::Device],
             cpu: CpuTime { us: 123_400.0, ops: 100_000 },
-            parts: Some(Parts { log: Some(0.5), device: None, budget: vec![Part { part: "log".into(), us: p50_us }] }),
+            parts: Parts { log: Some(0.5), device: None, budget: vec![Part { part: "log".into(), us: p50_us }] },
             ..Round::new(&counts(&latencies), 1, 1.0)
         }
     }

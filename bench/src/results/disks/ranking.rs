@@ -330,9 +330,10 @@ impl Table {
 
     /// The load and the scenario, such as `1 client, 100,000 nodes, during snapshots`.
     pub(crate) fn title(&self) -> String {
-        let mut parts = vec![match self.closed() {
-            Some((connections, outstanding)) => clients(connections, outstanding),
-            None => format!("{} writes/s", self.rate().map_or(self.load.clone(), rate)),
+        let mut parts = vec![match self.load.parse::<Load>() {
+            Ok(Load::Closed { connections, outstanding }) => clients(connections, outstanding),
+            Ok(Load::Open(per_s)) => format!("{} writes/s", rate(per_s)),
+            Err(_) => format!("{} writes/s", self.load),
         }];
         if self.nodes > 0 {
             parts.push(format!("{} nodes", grouped(self.nodes as f64, 0)));
@@ -356,11 +357,6 @@ impl Table {
             Ok(Load::Closed { connections, outstanding }) => Some((connections, outstanding)),
             _ => None,
         }
-    }
-
-    /// The writes per second of an open loop.
-    pub(crate) fn rate(&self) -> Option<f64> {
-        if let Ok(Load::Open(rate)) = self.load.parse::<Load>() { Some(rate) } else { None }
     }
 
     /// True if the cells are compared by their throughput, and not by the latency of a write.

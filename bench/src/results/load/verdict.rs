@@ -1,7 +1,7 @@
 //! The verdict of a load, from which its headline, its first chart and its exit code follow.
 
-use super::checks::{Check, Unit};
-use super::problems::{ERROR_PERCENT_MAX, Problem};
+use super::checks::Check;
+use super::problems::ERROR_PERCENT_MAX;
 use super::{Environment, Kind, LoadReport, Parameters, members};
 use crate::numbers::{listed, short, time};
 use corral_measure::load::workload::Operation;
@@ -9,12 +9,11 @@ use corral_measure::load::workload::Operation;
 /// A longer list of hosts is abbreviated.
 const HOSTS_NAMED: usize = 2;
 
-/// What a headline is about. A page shows the chart of that quantity first.
+/// What a headline is about. A page shows the chart for that first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Topic {
-    Throughput,
+    Service,
     Members,
-    Latency,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,50 +95,45 @@ impl LoadReport {
         let subject = self.environment.subject();
         let fault = match (self.worst_fault(&subject), members::down(&self.by_server)) {
             (Some((topic, fault)), Some(down)) => Some((topic, format!("{fault}; {down}"))),
-            (None, Some(down)) => Some((Topic::Throughput, down)),
+            (None, Some(down)) => Some((Topic::Service, down)),
             (fault, None) => {
                 fault.or_else(|| members::slow(&self.by_server).next().map(|slow| (Topic::Members, slow.why)))
             }
         };
-        let verdict = |status, (topic, fact)| LoadVerdict { status, topic, fact };
-        let about = |problem: &Problem| (Topic::Latency, problem.why.clone());
+        let (topic, fault) = fault.unzip();
+        let verdict = |status, fact| LoadVerdict { status, topic: Topic::Service, fact };
+        let about_fault = |status, fact| LoadVerdict { status, topic: topic.unwrap_or(Topic::Service), fact };
 
         if let Some(loss) = self.lost_write() {
             let status = if self.conditions.is_empty() { Status::ServerFailed } else { Status::LimitMissed };
-            return verdict(status, (Topic::Throughput, loss));
+            return verdict(status, loss);
         }
         if let Some(problem) = self.problems.iter().find(|problem| problem.kind == Kind::Space) {
-            return verdict(Status::NotValid, about(problem));
+            return verdict(Status::NotValid, problem.why.clone());
         }
         if self.interrupted {
             return verdict(Status::Interrupted, self.performance(&subject));
         }
         if let Some(check) = self.conditions.iter().find(|check| check.fails()) {
-            let topic =
-                if check.unit == Unit::Us && check.metric != "gap" { Topic::Latency } else { Topic::Throughput };
-            return verdict(Status::LimitMissed, (topic, format!("{} on {subject}", check.describe())));
+            return verdict(Status::LimitMissed, format!("{} on {subject}", check.describe()));
         }
         if !self.conditions.is_empty() {
             return match (self.why_undecided(), fault) {
-                (Some(why), fault) => {
-                    verdict(Status::Undecided, (fault.map_or(Topic::Latency, |(topic, _)| topic), why))
-                }
-                (None, Some((topic, fault))) => {
+                (Some(why), _) => about_fault(Status::Undecided, why),
+                (None, Some(fault)) => {
                     let link = if self.conditions.iter().any(Check::counts_elections) { " when" } else { ", although" };
-                    verdict(Status::Passed, (topic, format!("all limits were met{link} {fault}")))
+                    about_fault(Status::Passed, format!("all limits were met{link} {fault}"))
                 }
-                (None, None) => {
-                    verdict(Status::Passed, (Topic::Latency, format!("the run on {subject} stayed within all limits")))
-                }
+                (None, None) => verdict(Status::Passed, format!("the run on {subject} stayed within all limits")),
             };
         }
 
         match self.quota().or(self.problems.iter().min_by_key(|problem| !problem.kind.is_failure())) {
             Some(problem) if problem.kind.is_failure() => {
-                verdict(Status::ServerFailed, fault.unwrap_or_else(|| about(problem)))
+                about_fault(Status::ServerFailed, fault.unwrap_or_else(|| problem.why.clone()))
             }
-            Some(problem) => verdict(Status::NotValid, about(problem)),
-            None => verdict(Status::Measured, fault.unwrap_or_else(|| self.performance(&subject))),
+            Some(problem) => verdict(Status::NotValid, problem.why.clone()),
+            None => about_fault(Status::Measured, fault.unwrap_or_else(|| self.performance(&subject))),
         }
     }
 
@@ -147,30 +141,30 @@ impl LoadReport {
         let operations = self.environment.parameters.operations();
 
         if self.ops_per_s <= 0.0 {
-            return Some((Topic::Throughput, format!("no {operations} succeeded on {subject}")));
+            return Some((Topic::Service, format!("no {operations} succeeded on {subject}")));
         }
         if let Some(outage_ms) = self.outage_ms() {
             let gap = time(outage_ms as f64 * 1e3);
             let election = if self.leader_changed() { " and a leader was elected" } else { "" };
-            return Some((Topic::Throughput, format!("{operations} stopped for {gap}{election} on {subject}")));
+            return Some((Topic::Service, format!("{operations} stopped for {gap}{election} on {subject}")));
         }
         if let Some(member) = self.silent_members().max_by_key(|member| member.longest_gap_ms) {
             return Some((Topic::Members, member.describe_gap()));
         }
         if let Some(percent) = self.excessive_error_percent() {
-            return Some((Topic::Throughput, format!("{} % of the {operations} failed on {subject}", short(percent))));
+            return Some((Topic::Service, format!("{} % of the {operations} failed on {subject}", short(percent))));
         }
         if self.leader_changed() {
             let gap = time(self.gap_us());
             let text = format!("a leader was elected and {operations} paused for up to {gap} on {subject}");
-            return Some((Topic::Throughput, text));
+            return Some((Topic::Service, text));
         }
 
         let failing = self.operations.iter().find(|row| row.error_percent() > Some(ERROR_PERCENT_MAX))?;
-        Some((Topic::Throughput, format!("{} on {subject}", failing.describe_errors())))
+        Some((Topic::Service, format!("{} on {subject}", failing.describe_errors())))
     }
 
-    fn performance(&self, subject: &str) -> (Topic, String) {
+    fn performance(&self, subject: &str) -> String {
         let parameters = &self.environment.parameters;
         let operations = parameters.operations();
         let achieved = short(self.ops_per_s - self.events_per_s());
@@ -178,8 +172,7 @@ impl LoadReport {
             && self.validity_warnings().contains(&Kind::MissedRate)
         {
             let rate = short(rate);
-            let text = format!("{achieved} of the requested {rate} {operations} per second on {subject}");
-            return (Topic::Throughput, text);
+            return format!("{achieved} of the requested {rate} {operations} per second on {subject}");
         }
 
         // A short run has no p99, and perhaps only a maximum.
@@ -188,7 +181,7 @@ impl LoadReport {
             .into_iter()
             .find_map(|(us, share)| Some(format!(", {share} of them within {},", time(us?))))
             .unwrap_or_default();
-        (Topic::Latency, format!("{achieved} {operations} per second{within} on {subject}"))
+        format!("{achieved} {operations} per second{within} on {subject}")
     }
 
     /// The part of `ops_per_s` that consists of watch events, which `--rate` does not schedule.
