@@ -4,6 +4,7 @@
 //!
 //! **Not here**: which facts are findings ([`super::machine_findings`], [`super::storage_findings`]).
 
+use corral_measure::statistics::{once, tenths};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -55,7 +56,7 @@ impl Finding {
     }
 
     pub(crate) fn costing(self, us: f64) -> Finding {
-        Finding { cost_us: Some((us * 10.0).round() / 10.0), ..self }
+        Finding { cost_us: Some(tenths(us)), ..self }
     }
 }
 
@@ -94,12 +95,7 @@ pub(crate) fn info(
 pub(crate) fn sort(findings: &mut Vec<Finding>) {
     let cost = |finding: &Finding| finding.cost_us.unwrap_or(0.0);
     findings.sort_by(|a, b| a.severity.cmp(&b.severity).then(cost(b).total_cmp(&cost(a))));
-
-    for finding in std::mem::take(findings) {
-        if !findings.contains(&finding) {
-            findings.push(finding);
-        }
-    }
+    *findings = once(std::mem::take(findings));
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use super::finding::{Finding, slow};
 use super::storage::Storage;
 use corral_measure::host::disk_stat::DiskStat;
 use corral_measure::host::root::Root;
-use corral_measure::statistics::{median, tenths};
+use corral_measure::statistics::{median_of, tenths};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -86,12 +86,8 @@ pub(crate) fn slow_members(members: &[MemberWrites]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for MemberWrites { array, member, mean_us, .. } in members {
         let others = members.iter().filter(|other| other.array == *array && other.member != *member);
-        let others: Vec<f64> = others.map(|other| other.mean_us).collect();
-        if others.is_empty() {
-            continue;
-        }
+        let Some(usual_us) = median_of(others.map(|other| other.mean_us)) else { continue };
 
-        let usual_us = median(others);
         if *mean_us >= (usual_us * SLOW_RATIO).max(usual_us + SLOW_US) {
             findings.push(slow(
                 "slow-raid-member",

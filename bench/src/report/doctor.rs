@@ -11,7 +11,6 @@ use crate::results::doctor::DoctorReport;
 use crate::results::doctor::verdict::Measured;
 use corral_engine::disk::block::BlockDevice;
 use corral_measure::probe::plan::size_name;
-use std::fmt::Write;
 
 /// Mount options that change how data is written. The others are left out of the table.
 const OF_INTEREST: [&str; 9] =
@@ -79,13 +78,13 @@ impl DoctorReport {
         let mut cores = format!("{} x {}", self.environment.cores, text(&cpu.model));
         if let Some(machine) = &cpu.virtual_machine {
             let stolen = cpu.stolen_percent.unwrap_or(0.0);
-            write!(cores, ", virtual machine ({machine}), {stolen} % CPU steal").expect("a string grows");
+            cores += &format!(", virtual machine ({machine}), {stolen} % CPU steal");
         }
         if let Some(governor) = &cpu.governor {
-            write!(cores, ", frequency governor {governor}").expect("a string grows");
+            cores += &format!(", frequency governor {governor}");
         }
         if let Some(state) = cpu.deepest_sleep() {
-            write!(cores, ", wake-up latency {} µs", state.wake_us).expect("a string grows");
+            cores += &format!(", wake-up latency {} µs", state.wake_us);
         }
         facts.push(fact("cores", cores));
 
@@ -172,11 +171,10 @@ fn put_storage(facts: &mut Facts, name: &str, storage: &Storage) {
         format!("{}: {} on {}{options}", system.dir, system.kind, system.device)
     });
     if let Some(journal) = &storage.journal {
-        write!(text, ", journal {journal}").expect("a string grows");
+        text += &format!(", journal {journal}");
     }
     if let Some(space) = storage.space {
-        write!(text, ", {} of {} free", capacity(space.free_bytes), capacity(space.total_bytes))
-            .expect("a string grows");
+        text += &format!(", {} of {} free", capacity(space.free_bytes), capacity(space.total_bytes));
     }
     facts.push(fact(name, text));
 

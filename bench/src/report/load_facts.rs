@@ -6,7 +6,6 @@ use crate::report::document::fact;
 use crate::results::load::server::Server;
 use crate::results::load::{Environment, Errors, LoadReport};
 use corral_measure::load::measure::Kinds;
-use std::fmt::Write;
 
 impl LoadReport {
     pub(super) fn facts(&self) -> Facts {
@@ -121,9 +120,9 @@ impl LoadReport {
             percent(generator.core_wait_share)
         );
         if let Some(lateness) = &generator.lateness_us {
-            write!(text, "; sent {} us late (median)", cell(lateness.p50, 0)).expect("a string grows");
+            text += &format!("; sent {} us late (median)", cell(lateness.p50, 0));
             if let Some(p99) = lateness.p99 {
-                write!(text, ", {} us (p99)", grouped(p99, 0)).expect("a string grows");
+                text += &format!(", {} us (p99)", grouped(p99, 0));
             }
         }
         out.push(fact("generator", text));

@@ -9,7 +9,7 @@ use crate::results::load::Environment;
 use crate::results::load::sweep::{Point, SweepReport};
 use crate::results::warnings::Concern;
 use corral_measure::load::latency::Latency;
-use corral_measure::statistics::median;
+use corral_measure::statistics::median_of;
 
 const SHORT_RUNS: &str =
     "the runs at this rate included no segment rollover: a longer --duration may find a lower rate";
@@ -67,9 +67,6 @@ impl SweepReport {
 
 /// The search repeats a rate if it is close to the limit. The median of its loads is one point.
 fn curve(name: &str, steps: &[Point], latency_us: fn(&Point) -> Option<f64>) -> curves::Curve {
-    let point = |loads: &[Point]| {
-        let values: Vec<f64> = loads.iter().filter_map(latency_us).collect();
-        (!values.is_empty()).then(|| (loads[0].target_per_s, median(values)))
-    };
+    let point = |loads: &[Point]| Some((loads[0].target_per_s, median_of(loads.iter().filter_map(latency_us))?));
     (name.to_owned(), steps.chunk_by(|a, b| a.target_per_s == b.target_per_s).filter_map(point).collect())
 }

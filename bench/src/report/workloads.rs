@@ -11,7 +11,7 @@ use crate::results::load::LoadReport;
 use crate::results::saved::{ReportBody, Saved};
 use corral_measure::load::workload::layout::Layout;
 use corral_measure::statistics::change::Change;
-use corral_measure::statistics::median;
+use corral_measure::statistics::median_of;
 use maud::{PreEscaped, html};
 
 /// The most characters of a workload's or a server's name.
@@ -64,10 +64,7 @@ impl<'a> Workload<'a> {
 
     /// The median of a metric on each side. `None` if no run of that side has it.
     fn medians(&self, metric: impl Fn(&LoadReport) -> Option<f64>) -> [Option<f64>; 2] {
-        self.runs.each_ref().map(|runs| {
-            let values: Vec<f64> = runs.iter().filter_map(|run| metric(run)).collect();
-            (!values.is_empty()).then(|| median(values))
-        })
+        self.runs.each_ref().map(|runs| median_of(runs.iter().filter_map(|run| metric(run))))
     }
 
     /// The servers' CPU time for a request, which only runs with `--server-pid` have.

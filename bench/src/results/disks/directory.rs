@@ -14,7 +14,7 @@ use corral_engine::disk::filesystem::FileSystem;
 use corral_measure::statistics::tenths;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::fmt::{self, Write};
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 /// A directory as a configuration has set it up. Several configurations may use the same path in turn.
@@ -110,27 +110,26 @@ impl DirReport {
 
     pub(crate) fn line(&self) -> String {
         let mut out = self.place().to_string();
-        let mut add = |text: std::fmt::Arguments<'_>| out.write_fmt(text).expect("a string grows");
         if let Some(file_system) = &self.file_system {
-            add(format_args!(": {} on {}", file_system.kind, file_system.device));
+            out += &format!(": {} on {}", file_system.kind, file_system.device);
         }
         if let Some(model) = self.block_device.as_ref().and_then(|device| device.model.as_ref()) {
-            add(format_args!(" ({model})"));
+            out += &format!(" ({model})");
         }
 
         if let (Some(floor), Some(echo)) = (&self.floor, self.echo_p50_us) {
             let paced = floor.paced_p50_us.map_or(String::new(), |paced| format!(", {paced} us after idling"));
-            add(format_args!("; floor {} us ({}{paced}) + TCP echo {echo} us", floor.p50_us, floor.mode));
+            out += &format!("; floor {} us ({}{paced}) + TCP echo {echo} us", floor.p50_us, floor.mode);
         }
         if let Some(why) = &self.why_no_floor {
-            add(format_args!("; no floor: {why}"));
+            out += &format!("; no floor: {why}");
         }
 
         if let Some(why) = &self.why_volatile {
-            add(format_args!("; NOT DURABLE: {why}"));
+            out += &format!("; NOT DURABLE: {why}");
         }
         if self.file_system.as_ref().is_some_and(FileSystem::is_served) {
-            add(format_args!("; not a local device"));
+            out += "; not a local device";
         }
         out
     }

@@ -16,7 +16,6 @@ use corral_measure::statistics::Ratio;
 use corral_measure::statistics::omission::StalledTime;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 /// The disk of a directory, compared with the fastest one.
@@ -69,13 +68,8 @@ pub(crate) fn verdict(floors: &[DiskFloor]) -> Option<String> {
     };
 
     for DiskFloor { dir, p50_us, to_fastest } in slower {
-        let _ = write!(
-            text,
-            "; {} takes {} ({:.2} times as long, paired by round)",
-            dir.display(),
-            time(*p50_us),
-            to_fastest.ratio
-        );
+        let ratio = to_fastest.ratio;
+        text += &format!("; {} takes {} ({ratio:.2} times as long, paired by round)", dir.display(), time(*p50_us));
     }
     Some(text)
 }
