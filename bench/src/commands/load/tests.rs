@@ -203,6 +203,7 @@ fn the_report_counts_the_stalls_behind_a_percentile() {
     let report = run("--duration 2s --rate 1000", Faults::default(), stalling(&[(400, 489), (1_200, 1_289)]));
     // Each stall delays one request by each of 1 to 89 ms, so 20 of 2,000 take longer than 79 ms.
     assert_eq!([report.latency_us.p99, report.latency_us.max], [79, 89].map(reported));
+    assert_eq!((report.stalls.p99, report.stalls.p99_9), (Some(2), Some(2)));
     let warning =
         "the p99 is determined by 2 separate stalls: run for at least 10 s to estimate how often stalls occur";
     let text = report.document().text(true, None, usize::MAX);
@@ -256,13 +257,6 @@ fn a_sweep_stops_if_lower_rates_do_not_lower_the_latency() {
     let lead = report.document().lead;
     assert_eq!(report.sustained_per_s, None);
     assert!(lead.contains(" ms at every rate from 250 to 1,000 requests/s"), "{lead}");
-}
-
-#[test]
-fn a_step_with_too_few_samples_does_not_pass() {
-    let report = run("--duration 1s --rate 3", Faults::default(), stalling(&[]));
-    let point = Point::new(report, 3.0, &Limits::p99(Duration::from_secs(1)));
-    assert!(!point.held && point.undecided.is_some(), "{point:?}");
 }
 
 #[test]

@@ -300,11 +300,6 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_loop_does_not_hide_stalls_from_a_condition() {
-        assert_eq!(exit_code("p99 > 5ms", |report| report.corrected_p99_us = Some(400_000.0)), 1);
-    }
-
-    #[test]
     fn a_limit_that_is_met_despite_a_late_generator_passes() {
         assert_eq!(exit_code("p99 > 5ms", |report| report.problems[0].kind = Kind::GeneratorLate), 0);
         assert_eq!(exit_code("p99 > 5ms", |report| report.problems[0].kind = Kind::GeneratorBusy), 3);

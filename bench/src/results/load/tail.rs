@@ -40,24 +40,12 @@ impl Stalls {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{report, request};
     use super::*;
-    use corral_measure::load::workload::Operation;
 
     #[test]
-    fn one_stall_can_be_the_whole_tail_of_an_open_loop() {
-        const MS: u64 = 1_000_000;
-        // Two seconds with a request in each millisecond. The server stalls for 89 ms, then for nobody.
-        let report = report(Some(1_000.0), |tally| {
-            for due in 0..2_000 {
-                let stalled = if (700..789).contains(&due) { 789 - due } else { 0 };
-                tally.answered(&request(Operation::Set, due * MS), (due + stalled) * MS + MS / 10);
-            }
-        });
-        assert!(report.latency_us.p99 > Some(50_000.0), "{:?}", report.latency_us);
-        assert_eq!(report.stalls, Stalls { p99: Some(1), p99_9: Some(1) });
+    fn the_warning_names_the_first_percentile_with_too_few_stalls() {
         let words = "the p99 is determined by a single stall: run for at least 20 s to estimate how often stalls occur";
-        assert!(report.warnings.texts().iter().any(|warning| warning == words), "{:?}", report.warnings);
+        assert_eq!(Stalls { p99: Some(1), p99_9: Some(1) }.warning(2.0).unwrap(), words);
         let later = Stalls { p99: Some(10), p99_9: Some(4) }.warning(10.0).unwrap();
         assert!(later.starts_with("the p99.9 is determined by 4 separate stalls: run for at least 25 s"), "{later}");
         assert_eq!(Stalls { p99: Some(10), p99_9: None }.warning(10.0), None);
