@@ -7,10 +7,6 @@ use corral_proto::request::{AddWatchMode, WatcherType};
 /// The digest identity of the credentials `u:p`.
 const U: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
 
-fn auth(text: &str) -> Request<'_> {
-    Request::Auth { scheme: Some("digest"), auth: Some(text.as_bytes()) }
-}
-
 /// An access control list with all permissions for `u:p` and the permissions `others` for everybody else.
 fn list_of_u(others: i32) -> Vec<u8> {
     let own = Acl { perms: perms::ALL, scheme: Some("digest"), id: Some(U) };
@@ -26,16 +22,14 @@ fn secret<'a>(path: &'a str, acl: &'a [u8]) -> Request<'a> {
 fn known_and_not(rig: &mut Rig) -> (u32, u32) {
     let known = rig.connect();
     let other = rig.connect();
-    rig.request(known, -4, auth("u:p"));
-    assert_eq!(rig.received(known), ["-4: ok @0"]);
+    rig.authenticate(known, "u:p");
     (known, other)
 }
 
 /// `auth` does not affect requests before it, but all requests after it. The replies keep their order.
 #[test]
 fn auth_applies_to_the_requests_after_it() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     rig.request(a, 1, create("/a"));
     rig.request(a, -4, auth("u:p"));
     rig.request(a, 2, create("/b"));
@@ -46,8 +40,7 @@ fn auth_applies_to_the_requests_after_it() {
     let who = |rig: &Rig| rig.port.writes[0].who.clone();
     let begins = Identities::from_address(REMOTE);
     assert_eq!(who(&rig), begins);
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert_eq!((rig.sent(), rig.received(a)), (vec![2], vec!["1: ok /a @1".into(), "-4: ok @0".to_owned()]));
     assert_eq!(who(&rig), begins.with(&[("digest", U)]).unwrap());
     rig.settle();
@@ -70,8 +63,7 @@ fn a_failed_auth_gets_an_error_and_closes_the_connection() {
         (Some("digest"), None),
         (Some("digest"), Some(&*long)),
     ] {
-        let mut rig = Rig::new();
-        let a = rig.connect();
+        let (mut rig, a) = with_client(&[]);
         assert!(!rig.request(a, -4, Request::Auth { scheme, auth: sent.map(str::as_bytes) }));
         assert_eq!(rig.received(a), ["-4: AuthFailed @0"], "{scheme:?}");
         assert!(rig.is_closing(a));
@@ -82,8 +74,7 @@ fn a_failed_auth_gets_an_error_and_closes_the_connection() {
 /// Apache's servers without SASL reply the same. kazoo and the Java client then name their wrong setting.
 #[test]
 fn sasl_is_answered_as_by_an_apache_server_without_sasl() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     rig.request(a, 1, Request::Sasl(Some(b"")));
     rig.request(a, 2, Request::WhoAmI);
     assert_eq!(rig.received(a), ["1: ok @0", "2: ok ip:10.1.2.3 @0"]);
@@ -130,11 +121,8 @@ fn reads_depend_on_the_clients_identities() {
         assert_eq!(rig.received(known), [format!("2: {answer} @1")], "{request:?}");
         assert_eq!(rig.received(other), ["2: NoAuth @1"], "{request:?}");
     }
-    let mut reads = Vec::new();
-    ReadOp::GetData("/secret").encode_into(&mut reads);
-    let reads = MultiReadRequest::from_encoded(1, &reads);
-    rig.request(known, 3, Request::MultiRead(reads));
-    rig.request(other, 3, Request::MultiRead(reads));
+    rig.multi_read(known, 3, &[ReadOp::GetData("/secret")]);
+    rig.multi_read(other, 3, &[ReadOp::GetData("/secret")]);
     assert_eq!(
         (rig.received(known), rig.received(other)),
         (vec!["3: ok secret v0 @1".into()], vec!["3: ok NoAuth @1".to_owned()])
@@ -170,14 +158,8 @@ fn events_are_sent_only_to_clients_that_may_read_the_node() {
     rig.hand_over();
     assert_eq!((rig.received(known), rig.received(other)), (vec!["NodeCreated /secret @1".to_owned()], vec![]));
     assert!(rig.worker.watches().is_empty());
-    let mut exist = Vec::new();
-    put_string(&mut exist, "/secret");
-    let none = StrList::EMPTY;
-    let exist = StrList::from_encoded(1, &exist);
-    let relative_zxid = Zxid::ZERO;
-    let again = SetWatchesRequest { relative_zxid, data: none, exist, child: none, persistent: none, recursive: none };
     for (client, expected) in [(known, &["NodeCreated /secret @-1", "2: ok @1"][..]), (other, &["2: ok @1"])] {
-        rig.request(client, 2, Request::SetWatches(again));
+        rig.set_watches(client, 2, Zxid::ZERO, Watched { exist: &["/secret"], ..Watched::default() });
         assert_eq!(rig.received(client), expected);
     }
 }
@@ -228,8 +210,7 @@ fn writes_without_access_do_not_reach_the_replica_if_configured() {
 fn an_early_check_limits_what_stands_for_auth() {
     let mut rig = with_early_checks();
     let a = rig.connect();
-    rig.request(a, -4, auth(&"u".repeat(4000)));
-    assert_eq!(rig.received(a), ["-4: ok @0"]);
+    rig.authenticate(a, &"u".repeat(4000));
     let entry = |perms| Acl { perms, scheme: Some("auth"), id: Some("") };
     rig.request(a, 1, secret("/a", &encode_acls((0..300).map(entry))));
     assert_eq!((rig.received(a), rig.sent()), (vec!["1: InvalidAcl @0".to_owned()], vec![]));
@@ -251,8 +232,7 @@ fn an_early_check_sees_the_earlier_writes_of_its_connection() {
     rig.request(known, 3, set("/a"));
     assert_eq!(rig.sent(), [1], "the others would be refused now, so they wait");
     rig.port.capacity = 1;
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert_eq!(rig.sent(), [2]);
     rig.settle();
     assert_eq!(rig.received(known), ["1: ok v0 @2", "2: ok v1 @3", "3: ok v2 @4"]);
@@ -278,15 +258,7 @@ fn a_learner_checks_a_path_early_that_is_longer_than_its_queue() {
 
 /// Restores a data watch and a child watch on `/a`, and a watch for the creation of `/b`, as of the first transaction.
 fn restore_watches(rig: &mut Rig, client: u32) {
-    let [a, b] = ["/a", "/b"].map(|path| {
-        let mut encoded = Vec::new();
-        put_string(&mut encoded, path);
-        encoded
-    });
-    let [data, exist, child] = [&a, &b, &a].map(|encoded| StrList::from_encoded(1, encoded));
-    let none = StrList::EMPTY;
-    let request = SetWatchesRequest { relative_zxid: Zxid(1), data, exist, child, persistent: none, recursive: none };
-    rig.request(client, -8, Request::SetWatches(request));
+    rig.set_watches(client, -8, Zxid(1), Watched { data: &["/a"], exist: &["/b"], child: &["/a"], recursive: &[] });
     assert_eq!(rig.received(client), ["-8: ok @1"]);
 }
 
@@ -302,8 +274,7 @@ fn change_secrets(rig: &mut Rig, acl: &[u8]) {
 fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity() {
     let acl = list_of_u(perms::WRITE | perms::CREATE);
     for changes_first in [true, false] {
-        let mut rig = Rig::new();
-        let client = rig.connect();
+        let (mut rig, client) = with_client(&[]);
         rig.elsewhere(secret("/a", &acl));
         if changes_first {
             change_secrets(&mut rig, &acl);
@@ -320,8 +291,7 @@ fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity()
 
         // After a recovery, the zxid of a write tells whether it was lost.
         rig.request(client, 2, delete("/missing"));
-        rig.apply();
-        rig.hand_over();
+        rig.complete_write();
         rig.request(client, 3, Request::WhoAmI);
         assert_eq!(rig.received(client), ["2: NoNode @5", "3: ok ip:10.1.2.3 digest:u @5"]);
 
@@ -331,8 +301,7 @@ fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity()
         received.sort();
         assert_eq!(received, ["NodeChildrenChanged /a @-1", "NodeCreated /b @-1", "NodeDataChanged /a @-1"]);
 
-        rig.request(client, -4, auth("v:p"));
-        assert_eq!(rig.received(client), ["-4: ok @0"]);
+        rig.authenticate(client, "v:p");
         assert!(rig.worker.budgets().all(|budget| budget.what != "withheld_watches" || budget.bytes == 0));
     }
 }
@@ -341,14 +310,12 @@ fn watches_that_are_restored_before_the_login_fire_once_for_the_right_identity()
 fn a_withheld_watch_fires_once_as_soon_as_its_client_may_read_the_node() {
     let acl = list_of_u(perms::WRITE | perms::ADMIN);
     for logs_in in [true, false] {
-        let mut rig = Rig::new();
-        let client = rig.connect();
+        let (mut rig, client) = with_client(&[]);
         rig.elsewhere(secret("/a", &acl));
         restore_watches(&mut rig, client);
 
         if logs_in {
-            rig.request(client, -4, auth("u:p"));
-            assert_eq!(rig.received(client), ["-4: ok @0"]);
+            rig.authenticate(client, "u:p");
         } else {
             rig.elsewhere(Request::SetAcl(SetAclRequest { path: "/a", acl: AclList::OPEN, version: -1 }));
         }
@@ -356,16 +323,14 @@ fn a_withheld_watch_fires_once_as_soon_as_its_client_may_read_the_node() {
         rig.elsewhere(set("/a"));
         rig.hand_over();
         assert_eq!(rig.received(client), [format!("NodeDataChanged /a @{}", rig.zxid)]);
-        rig.request(client, -4, auth("v:p"));
-        assert_eq!(rig.received(client), ["-4: ok @0"]);
+        rig.authenticate(client, "v:p");
     }
 }
 
 #[test]
 fn nothing_is_sent_for_a_removed_watch_or_for_a_protected_node_that_has_come_and_gone() {
     let acl = list_of_u(perms::WRITE);
-    let mut rig = Rig::new();
-    let client = rig.connect();
+    let (mut rig, client) = with_client(&[]);
     rig.elsewhere(secret("/a", &acl));
     restore_watches(&mut rig, client);
     for request in [set("/a"), secret("/b", &acl), delete("/b")] {
@@ -385,8 +350,7 @@ fn nothing_is_sent_for_a_removed_watch_or_for_a_protected_node_that_has_come_and
 #[test]
 fn a_creation_is_withheld_only_when_it_uses_up_a_restored_watch() {
     let acl = list_of_u(perms::WRITE);
-    let mut rig = Rig::new();
-    let client = rig.connect();
+    let (mut rig, client) = with_client(&[]);
     rig.elsewhere(create("/a"));
     restore_watches(&mut rig, client);
     rig.request(client, 1, Request::AddWatch("/c", AddWatchMode::Persistent));
@@ -405,8 +369,7 @@ fn a_creation_is_withheld_only_when_it_uses_up_a_restored_watch() {
 #[test]
 fn a_client_cannot_tell_whether_the_node_of_a_withheld_watch_has_changed() {
     let observe = |has_changed: bool| {
-        let mut rig = Rig::new();
-        let client = rig.connect();
+        let (mut rig, client) = with_client(&[]);
         rig.elsewhere(secret("/a", &list_of_u(perms::WRITE)));
         rig.elsewhere(set(if has_changed { "/a" } else { "/" }));
         restore_watches(&mut rig, client);

@@ -50,10 +50,8 @@ fn a_failed_multi_is_one_error_and_fails_on_all_of_its_paths() {
     rig.elsewhere(create("/b"));
 
     for (xid, version) in [(1, -1), (2, 7), (3, -1), (4, -1)] {
-        let mut raw = Vec::new();
-        MultiOp::SetData(SetDataRequest { path: "/a", data: None, version: -1 }).encode_into(&mut raw);
-        MultiOp::Check(PathVersion { path: "/b", version }).encode_into(&mut raw);
-        rig.request(a, xid, Request::Multi(MultiRequest::from_encoded(2, &raw)));
+        let set = MultiOp::SetData(SetDataRequest { path: "/a", data: None, version: -1 });
+        rig.multi(a, xid, &[set, MultiOp::Check(PathVersion { path: "/b", version })]);
     }
     rig.settle();
 
@@ -68,11 +66,7 @@ fn each_failed_read_of_a_multi_read_counts_whether_or_not_it_is_sliced() {
         let (mut rig, samples) = with_samples(Rig::new());
         rig.worker.set_slice_limits(limits);
         let a = rig.connect();
-        let mut raw = Vec::new();
-        for op in [ReadOp::GetData("/x"), ReadOp::GetData("/"), ReadOp::GetChildren("/y")] {
-            op.encode_into(&mut raw);
-        }
-        rig.request(a, 1, Request::MultiRead(MultiReadRequest::from_encoded(3, &raw)));
+        rig.multi_read(a, 1, &[ReadOp::GetData("/x"), ReadOp::GetData("/"), ReadOp::GetChildren("/y")]);
         rig.settle();
 
         assert_eq!(counted(&rig), [(ErrorCode::NoNode, 2)]);

@@ -17,9 +17,7 @@ fn tell(rig: &mut Rig, item: Item) {
 
 /// A connection with a global session, which watches `/a`.
 fn leased() -> (Rig, u32) {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
-    let slot = rig.connect();
+    let (mut rig, slot) = with_client(&["/a"]);
     let conn = rig.clients[&slot].id;
     tell(&mut rig, Item::Lease { conn, slack: SLACK, upgraded_at: None });
 

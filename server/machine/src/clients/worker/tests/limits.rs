@@ -5,9 +5,7 @@ use corral_proto::request::AddWatchMode;
 
 #[test]
 fn requests_wait_in_order_while_the_replica_is_full() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&["/a"]);
     let b = rig.connect();
     rig.port.capacity = 0;
     rig.request(a, 1, set("/a"));
@@ -37,20 +35,16 @@ fn requests_wait_in_order_while_the_replica_is_full() {
 /// No wake-up announces new capacity for these writes. They continue after the reply to the write that was sent.
 #[test]
 fn a_write_without_capacity_is_sent_after_the_reply_to_an_earlier_one() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&["/a"]);
     rig.port.capacity = 2;
     for xid in 1..=5 {
         rig.request(a, xid, set("/a"));
     }
     assert_eq!(rig.sent(), [1, 2]);
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert_eq!(rig.sent(), [2, 3]);
     rig.port.capacity = 1;
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert_eq!(rig.sent(), [3]);
     rig.settle();
     let answers: Vec<String> = (1..=5).map(|n| format!("{n}: ok v{n} @{}", n + 1)).collect();
@@ -92,10 +86,8 @@ fn a_handshake_waits_while_the_replica_is_full() {
 fn a_handshake_that_waited_is_checked_again() {
     let mut rig = Rig::new();
     rig.port.capacity = 0;
-    let a = rig.accept();
-    rig.raw(a, &hello(SessionId::NONE).to_vec());
-    rig.open.items.push(Item::CloseAll { read_only: true });
-    rig.hand_over();
+    let a = rig.handshake(hello(SessionId::NONE));
+    rig.deliver(Item::CloseAll { read_only: true });
     rig.port.capacity = 1;
     rig.retry();
     assert!(rig.is_closing(a));
@@ -132,8 +124,7 @@ fn requests_wait_while_the_client_does_not_read_its_replies() {
         assert!(rig.request(a, xid, get("/a")), "the queued requests are small");
     }
     rig.request(a, 8, set("/a"));
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert!(!rig.worker.wants_more(a));
     assert_eq!((rig.worker.outstanding(), rig.sent()), (3, vec![]), "four answers fill its buffer");
     rig.retry();
@@ -153,8 +144,7 @@ fn requests_wait_while_the_client_does_not_read_its_replies() {
 
 #[test]
 fn a_connection_with_too_many_queued_bytes_is_not_read_until_they_are_gone() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     let data = vec![b'x'; Bounds::PRODUCTION.requests / 2];
     let large = Request::SetData(SetDataRequest { path: "/a", data: Some(&data), version: -1 });
     rig.request(a, 1, create("/a"));
@@ -164,11 +154,9 @@ fn a_connection_with_too_many_queued_bytes_is_not_read_until_they_are_gone() {
     assert!(rig.request(a, 3, Request::GetAcl("/missing")));
     assert!(rig.request(a, 4, large));
     assert!(!rig.request(a, 5, large));
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert!(!rig.worker.wants_more(a));
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert_eq!(rig.sent(), [4, 5]);
     assert!(rig.worker.wants_more(a), "sent requests are not queued here");
     rig.settle();
@@ -195,8 +183,7 @@ fn at_the_global_limit_only_connections_without_requests_are_read() {
     assert!(!rig.request(c, 2, create("/c")), "now it has an unanswered request too");
     rig.dirty();
     rig.apply();
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert_eq!(rig.worker.outstanding(), 2);
     assert!([a, b, c].into_iter().all(|slot| rig.worker.wants_more(slot)));
     assert!(rig.dirty().contains(&a));
@@ -215,8 +202,7 @@ fn requests_that_waited_too_long_are_refused_if_configured() {
     rig.request(a, 3, watch("/a"));
     rig.request(a, 4, Request::Ping);
     rig.now += Duration::from_millis(4);
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert_eq!(rig.received(a), ["1: ok /a @1", "2: ThrottledOp @1", "3: ok new v0 @1", "-2: ok @1"]);
     rig.request(a, 5, Request::CloseSession);
     rig.now += Duration::from_millis(40);
@@ -227,8 +213,7 @@ fn requests_that_waited_too_long_are_refused_if_configured() {
 /// A new connection can get the slot of a closed one. It must not get messages for the old connection.
 #[test]
 fn messages_for_a_closed_connection_do_not_reach_the_next_one_in_its_slot() {
-    let mut rig = Rig::new();
-    let old = rig.connect();
+    let (mut rig, old) = with_client(&[]);
     rig.request(old, 1, create("/a"));
     rig.request(old, 2, Request::GetAcl("/"));
     rig.request(old, 3, create("/b"));
@@ -249,18 +234,15 @@ fn messages_for_a_closed_connection_do_not_reach_the_next_one_in_its_slot() {
 
 #[test]
 fn a_connection_may_close_at_any_moment() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
+    let mut rig = Rig::with_nodes(&["/a"]);
     // Close connections before the handshake, during it, with watches, and with sent, queued and stalled
     // requests.
     let before = rig.accept();
     rig.close(before);
-    let amid = rig.accept();
-    rig.raw(amid, &hello(SessionId::NONE).to_vec());
+    let amid = rig.handshake(hello(SessionId::NONE));
     let id = rig.clients[&amid].id;
     rig.close(amid);
-    rig.open.items.push(Item::Session { conn: id, opened: Some((SessionId(7), TIMEOUT_MS)) });
-    rig.hand_over();
+    rig.deliver(Item::Session { conn: id, opened: Some((SessionId(7), TIMEOUT_MS)) });
     let watching = rig.connect();
     rig.request(watching, 1, watch("/a"));
     rig.request(watching, 2, set("/a"));
@@ -285,10 +267,8 @@ fn a_connection_may_close_at_any_moment() {
 /// Otherwise the server would have to keep every event for a client that never reads.
 #[test]
 fn a_client_that_does_not_read_its_events_is_disconnected_at_the_bound() {
-    let mut rig = Rig::new();
     let path = format!("/{}", "long".repeat(500));
-    rig.elsewhere(create(&path));
-    let slow = rig.connect();
+    let (mut rig, slow) = with_client(&[&path]);
     let reads = rig.connect();
     for client in [slow, reads] {
         rig.request(client, 1, Request::AddWatch(&path, AddWatchMode::Persistent));
@@ -301,11 +281,7 @@ fn a_client_that_does_not_read_its_events_is_disconnected_at_the_bound() {
         assert!(
             rig.worker.output(slow, rig.now).expect("an open connection").0.rest().len() <= Bounds::PRODUCTION.events
         );
-        let (out, _) = rig.worker.output(reads, rig.now).expect("an open connection");
-        let len = out.rest().len();
-        assert!(len > 0);
-        out.advance(len);
-        rig.worker.sent(reads);
+        assert!(!rig.bytes(reads).is_empty());
     }
     assert!(rig.is_closing(slow));
     assert!(!rig.is_closing(reads));
@@ -316,10 +292,8 @@ fn a_client_that_does_not_read_its_events_is_disconnected_at_the_bound() {
 /// disconnected.
 #[test]
 fn a_client_that_reads_its_events_late_stays_connected() {
-    let mut rig = Rig::new();
     let path = format!("/{}", "long".repeat(500));
-    rig.elsewhere(create(&path));
-    let late = rig.connect();
+    let (mut rig, late) = with_client(&[&path]);
     rig.request(late, 1, Request::AddWatch(&path, AddWatchMode::Persistent));
     rig.received(late);
     for _ in 0..=Bounds::PRODUCTION.events / path.len() {
@@ -383,8 +357,7 @@ fn a_large_request_counts_from_its_first_part_until_its_connection_closes() {
 
 #[test]
 fn many_watches_of_a_closed_connection_go_in_steps_and_reach_nobody_else() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     let count = 3 * connections::CLOSE_STEP;
     for number in 0..count {
         rig.request(a, number as i32, exists(&format!("/n{number}")));

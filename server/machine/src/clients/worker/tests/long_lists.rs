@@ -4,11 +4,8 @@ use super::*;
 
 /// `/p` has the children `a` to `e`, and the last zxid is 6.
 fn five_children() -> Rig {
-    let mut rig = Rig::new();
+    let mut rig = Rig::with_nodes(&["/p", "/p/a", "/p/b", "/p/c", "/p/d", "/p/e"]);
     rig.worker.set_slice_limits(SliceLimits { children: 2, ..SliceLimits::PRODUCTION });
-    for path in ["/p", "/p/a", "/p/b", "/p/c", "/p/d", "/p/e"].into_iter() {
-        rig.elsewhere(create(path));
-    }
     rig
 }
 
@@ -149,8 +146,7 @@ fn a_refused_list_sends_no_event() {
 /// Regression: a list of more than 64 MiB was refused, so nobody could delete the node.
 #[test]
 fn few_children_with_very_long_names_are_listed_in_steps() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/p"));
+    let mut rig = Rig::with_nodes(&["/p"]);
     for number in 10..75 {
         rig.elsewhere(create(&format!("/p/{number}{}", "n".repeat(1 << 20))));
     }

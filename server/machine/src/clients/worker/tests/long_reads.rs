@@ -5,20 +5,9 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 fn rig_with(paths: &[&str], limits: SliceLimits) -> Rig {
-    let mut rig = Rig::new();
+    let mut rig = Rig::with_nodes(paths);
     rig.worker.set_slice_limits(limits);
-    for path in paths.iter() {
-        rig.elsewhere(create(path));
-    }
     rig
-}
-
-fn request_multi(rig: &mut Rig, slot: u32, ops: &[ReadOp<'_>]) {
-    let mut raw = Vec::new();
-    for op in ops.iter() {
-        op.encode_into(&mut raw);
-    }
-    rig.request(slot, 1, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
 }
 
 /// Runs slices until the long work is done, with `writes` between them. Returns the number of slices.
@@ -72,7 +61,7 @@ fn a_sliced_multi_read_follows_the_events_of_its_state_and_precedes_later_reques
     let mut rig = rig_with(&["/a", "/b"], SliceLimits::MIN);
     let a = rig.connect();
     rig.request(a, 0, watch("/a"));
-    request_multi(&mut rig, a, &[ReadOp::GetData("/a"), ReadOp::GetData("/b")]);
+    rig.multi_read(a, 1, &[ReadOp::GetData("/a"), ReadOp::GetData("/b")]);
     rig.request(a, 2, delete("/b"));
     rig.list_some();
     for write in [set("/a"), set("/b")].into_iter() {
@@ -97,7 +86,7 @@ fn a_sliced_multi_read_equals_an_unsliced_one_at_its_last_slice_whatever_is_writ
             if random.random() { ReadOp::GetData(path) } else { ReadOp::GetChildren(path) }
         };
         let ops: Vec<ReadOp<'_>> = (0..12).map(op).collect();
-        request_multi(&mut rig, a, &ops);
+        rig.multi_read(a, 1, &ops);
         let slices = run_slices(&mut rig, |rig| {
             for _ in 0..random.random_range(0..=seed % 5) {
                 let path = PATHS[random.random_range(0..6)];
@@ -112,7 +101,7 @@ fn a_sliced_multi_read_equals_an_unsliced_one_at_its_last_slice_whatever_is_writ
         });
         let sliced = rig.bytes(a);
         rig.worker.set_slice_limits(SliceLimits::PRODUCTION);
-        request_multi(&mut rig, a, &ops);
+        rig.multi_read(a, 1, &ops);
         assert!(slices > 1, "seed {seed}");
         assert!(sliced == rig.bytes(a), "seed {seed}");
     }
@@ -125,7 +114,7 @@ fn a_sliced_multi_read_completes_although_every_slice_is_invalidated() {
         rig.elsewhere(create(&format!("/p/{number}")));
     }
     let a = rig.connect();
-    request_multi(&mut rig, a, &[ReadOp::GetChildren("/p"), ReadOp::GetData("/p")]);
+    rig.multi_read(a, 1, &[ReadOp::GetChildren("/p"), ReadOp::GetData("/p")]);
     let slices = run_slices(&mut rig, |rig| {
         rig.elsewhere(create("/p/x"));
         rig.elsewhere(delete("/p/x"));
@@ -164,7 +153,7 @@ fn a_connection_that_ends_gets_no_reply_to_its_long_read() {
     let mut rig = rig_with(&["/a"], SliceLimits::MIN);
     let [closed, closing, open] = [(); 3].map(|()| rig.connect());
     for slot in [closed, closing, open].into_iter() {
-        request_multi(&mut rig, slot, &[ReadOp::GetData("/a"); 2]);
+        rig.multi_read(slot, 1, &[ReadOp::GetData("/a"); 2]);
     }
     rig.list_some();
     rig.close(closed);
@@ -182,20 +171,8 @@ fn a_sliced_set_watches_reports_each_change_once_whether_it_comes_before_or_afte
     let paths = ["/early", "/late", "/idle"];
     let mut rig = rig_with(&paths, SliceLimits::MIN);
     let a = rig.connect();
-    let mut data = Vec::new();
-    for path in paths {
-        put_string(&mut data, path);
-    }
-    let request = SetWatchesRequest {
-        relative_zxid: Zxid(3),
-        data: StrList::from_encoded(3, &data),
-        exist: StrList::EMPTY,
-        child: StrList::EMPTY,
-        persistent: StrList::EMPTY,
-        recursive: StrList::EMPTY,
-    };
     rig.clients.get_mut(&a).unwrap().unaccounted = true;
-    rig.request(a, -8, Request::SetWatches(request));
+    rig.set_watches(a, -8, Zxid(3), Watched { data: &paths, ..Watched::default() });
     rig.request(a, 1, get("/late"));
 
     rig.list_some();
@@ -218,19 +195,7 @@ fn a_set_watches_that_has_waited_is_not_throttled() {
     let a = rig.connect();
     rig.clients.get_mut(&a).unwrap().unaccounted = true;
     for paths in [["/a", "/b"], ["/c", "/d"]] {
-        let mut encoded = Vec::new();
-        for path in paths {
-            put_string(&mut encoded, path);
-        }
-        let request = SetWatchesRequest {
-            relative_zxid: Zxid(0),
-            data: StrList::EMPTY,
-            exist: StrList::from_encoded(2, &encoded),
-            child: StrList::EMPTY,
-            persistent: StrList::EMPTY,
-            recursive: StrList::EMPTY,
-        };
-        rig.request(a, -8, Request::SetWatches(request));
+        rig.set_watches(a, -8, Zxid(0), Watched { exist: &paths, ..Watched::default() });
     }
 
     rig.now += Duration::from_secs(1);

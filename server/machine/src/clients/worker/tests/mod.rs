@@ -241,6 +241,15 @@ impl Client {
     }
 }
 
+/// The paths of the watches that a client restores.
+#[derive(Default)]
+struct Watched<'a> {
+    data: &'a [&'a str],
+    exist: &'a [&'a str],
+    child: &'a [&'a str],
+    recursive: &'a [&'a str],
+}
+
 struct Rig {
     worker: Worker,
     tree: Tree,
@@ -260,6 +269,14 @@ struct Rig {
 impl Rig {
     fn new() -> Rig {
         Rig::with_outstanding_max(1000)
+    }
+
+    fn with_nodes(paths: &[&str]) -> Rig {
+        let mut rig = Rig::new();
+        for path in paths {
+            rig.elsewhere(create(path));
+        }
+        rig
     }
 
     fn active_sessions(&mut self) -> Vec<SessionId> {
@@ -316,6 +333,13 @@ impl Rig {
         id.slot
     }
 
+    /// Accepts a connection and passes its first frame to the worker.
+    fn handshake(&mut self, request: ConnectRequest<'_>) -> u32 {
+        let slot = self.accept();
+        self.raw(slot, &request.to_vec());
+        slot
+    }
+
     fn connect(&mut self) -> u32 {
         let slot = self.accept();
         let capacity = std::mem::replace(&mut self.port.capacity, usize::MAX);
@@ -331,7 +355,12 @@ impl Rig {
     /// The replica reports the result of a handshake.
     fn welcome(&mut self, slot: u32, opened: Option<(SessionId, i32)>) {
         let conn = self.clients[&slot].id;
-        self.open.items.push(Item::Session { conn, opened });
+        self.deliver(Item::Session { conn, opened });
+    }
+
+    /// Passes `item` to the worker, behind the results that it has not got yet.
+    fn deliver(&mut self, item: Item) {
+        self.open.items.push(item);
         self.hand_over();
     }
 
@@ -356,6 +385,50 @@ impl Rig {
         let client = self.clients.get_mut(&slot).expect("a client");
         client.in_flight.push_back(InFlight { xid: Xid(xid), op: request.op(), watch });
         self.raw(slot, &frame(xid, request.op().code(), &request.to_vec()))
+    }
+
+    /// Sends a request whose body need not be valid. The client expects a reply, but no watch.
+    fn request_encoded(&mut self, slot: u32, xid: i32, op: OpCode, body: &[u8]) -> bool {
+        let client = self.clients.get_mut(&slot).expect("a client");
+        client.in_flight.push_back(InFlight { xid: Xid(xid), op, watch: None });
+        self.raw(slot, &frame(xid, op.code(), body))
+    }
+
+    fn authenticate(&mut self, slot: u32, credentials: &str) {
+        self.request(slot, -4, auth(credentials));
+        assert_eq!(self.received(slot), ["-4: ok @0"]);
+    }
+
+    fn multi(&mut self, slot: u32, xid: i32, ops: &[MultiOp<'_>]) {
+        let mut raw = Vec::new();
+        for op in ops {
+            op.encode_into(&mut raw);
+        }
+        self.request(slot, xid, Request::Multi(MultiRequest::from_encoded(ops.len(), &raw)));
+    }
+
+    fn multi_read(&mut self, slot: u32, xid: i32, ops: &[ReadOp<'_>]) {
+        let mut raw = Vec::new();
+        for op in ops {
+            op.encode_into(&mut raw);
+        }
+        self.request(slot, xid, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
+    }
+
+    /// Sends setWatches, or setWatches2 if there are recursive watches.
+    fn set_watches(&mut self, slot: u32, xid: i32, relative_zxid: Zxid, watched: Watched<'_>) {
+        let lists = [watched.data, watched.exist, watched.child, watched.recursive].map(|paths| {
+            let mut raw = Vec::new();
+            for path in paths {
+                put_string(&mut raw, path);
+            }
+            (paths.len() as u32, raw)
+        });
+
+        let [data, exist, child, recursive] = lists.each_ref().map(|(count, raw)| StrList::from_encoded(*count, raw));
+        let watches = SetWatchesRequest { relative_zxid, data, exist, child, persistent: StrList::EMPTY, recursive };
+        let request = if recursive.is_empty() { Request::SetWatches(watches) } else { Request::SetWatches2(watches) };
+        self.request(slot, xid, request);
     }
 
     /// Sequences and applies a write, and records the changes.
@@ -406,6 +479,12 @@ impl Rig {
         let frame = start..self.open.bytes.len();
         self.open.items.push(Item::Reply { conn, xid, op, zxid, frame, last });
         true
+    }
+
+    /// The replica applies the oldest write that it took, and the worker gets the reply.
+    fn complete_write(&mut self) {
+        self.apply();
+        self.hand_over();
     }
 
     /// The replica applies a write from a client of another worker.
@@ -520,6 +599,13 @@ impl Rig {
     }
 }
 
+/// A tree with these nodes, and a connection with a session.
+fn with_client(paths: &[&str]) -> (Rig, u32) {
+    let mut rig = Rig::with_nodes(paths);
+    let slot = rig.connect();
+    (rig, slot)
+}
+
 fn frame(xid: i32, op: i32, body: &[u8]) -> Vec<u8> {
     [&xid.to_be_bytes()[..], &op.to_be_bytes(), body].concat()
 }
@@ -534,6 +620,10 @@ fn hello(session_id: SessionId) -> ConnectRequest<'static> {
         password: Some(&*PASSWORD_OF_5),
         read_only: None,
     }
+}
+
+fn auth(text: &str) -> Request<'_> {
+    Request::Auth { scheme: Some("digest"), auth: Some(text.as_bytes()) }
 }
 
 fn create(path: &str) -> Request<'_> {

@@ -4,9 +4,7 @@ use super::*;
 
 #[test]
 fn replies_leave_in_request_order() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&["/a"]);
     rig.request(a, 1, set("/a"));
     rig.request(a, 2, get("/a"));
     rig.request(a, 3, Request::Ping);
@@ -15,8 +13,7 @@ fn replies_leave_in_request_order() {
     rig.request(a, 6, get("/a"));
     assert_eq!(rig.received(a), [""; 0], "the reads wait for the write before them");
     assert_eq!(rig.sent(), [1], "a write behind a queued read is not sent, because the read must not see it");
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert_eq!(rig.received(a), ["1: ok v1 @2", "2: ok set v1 @2", "-2: ok @2"]);
     assert_eq!(rig.sent(), [4, 5]);
     rig.settle();
@@ -26,8 +23,7 @@ fn replies_leave_in_request_order() {
 
 #[test]
 fn a_connection_does_not_wait_for_the_writes_of_others() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     let b = rig.connect();
     rig.request(a, 1, create("/a"));
     rig.request(b, 1, get("/a"));
@@ -41,9 +37,7 @@ fn a_connection_does_not_wait_for_the_writes_of_others() {
 
 #[test]
 fn an_event_comes_before_the_reply_to_the_write_that_caused_it() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&["/a"]);
     rig.request(a, 1, watch("/a"));
     rig.request(a, 2, children("/a"));
     rig.request(a, 3, exists("/a/b"));
@@ -69,11 +63,7 @@ fn an_event_comes_before_the_reply_to_the_write_that_caused_it() {
 #[test]
 fn events_and_replies_come_in_zxid_order() {
     for cut in [false, true] {
-        let mut rig = Rig::new();
-        for path in ["/a", "/b", "/c"] {
-            rig.elsewhere(create(path));
-        }
-        let a = rig.connect();
+        let (mut rig, a) = with_client(&["/a", "/b", "/c"]);
         for (xid, path) in [(1, "/a"), (2, "/b"), (3, "/c")] {
             rig.request(a, xid, watch(path));
         }
@@ -106,18 +96,13 @@ fn events_and_replies_come_in_zxid_order() {
 /// R4: all events of a multi come before its reply, in the order of its operations.
 #[test]
 fn the_events_of_a_multi_come_together() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/old"));
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&["/old"]);
     rig.request(a, 1, exists("/new"));
     rig.request(a, 2, watch("/old"));
     rig.request(a, 3, children("/"));
     rig.received(a);
-    let mut ops = Vec::new();
     let request = CreateRequest { path: "/new", data: None, acl: AclList::OPEN, flags: 0 };
-    MultiOp::Create(request).encode_into(&mut ops);
-    MultiOp::Delete(PathVersion { path: "/old", version: 0 }).encode_into(&mut ops);
-    rig.request(a, 4, Request::Multi(MultiRequest::from_encoded(2, &ops)));
+    rig.multi(a, 4, &[MultiOp::Create(request), MultiOp::Delete(PathVersion { path: "/old", version: 0 })]);
     rig.settle();
     let expected = ["NodeCreated /new @2", "NodeChildrenChanged / @2", "NodeDeleted /old @2", "4: ok @2"];
     assert_eq!(rig.received(a), expected);
@@ -125,9 +110,7 @@ fn the_events_of_a_multi_come_together() {
 
 #[test]
 fn a_watch_is_not_fired_by_a_change_that_the_read_has_seen() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&["/a"]);
     let b = rig.connect();
     // B already has a watch, so this worker gets the changes.
     rig.request(b, 1, watch("/a"));
@@ -149,11 +132,7 @@ fn a_watch_is_not_fired_by_a_change_that_the_read_has_seen() {
 #[test]
 fn a_queued_read_is_answered_after_every_event_that_it_may_reflect() {
     for cut in [false, true] {
-        let mut rig = Rig::new();
-        for path in ["/a", "/b"] {
-            rig.elsewhere(create(path));
-        }
-        let a = rig.connect();
+        let (mut rig, a) = with_client(&["/a", "/b"]);
         rig.request(a, 1, watch("/b"));
         rig.request(a, 2, set("/a"));
         rig.request(a, 3, get("/b"));
@@ -173,11 +152,7 @@ fn a_queued_read_is_answered_after_every_event_that_it_may_reflect() {
 #[test]
 fn a_watch_that_a_queued_read_sets_is_not_fired_by_what_the_read_has_seen() {
     for cut in [false, true] {
-        let mut rig = Rig::new();
-        for path in ["/a", "/b"] {
-            rig.elsewhere(create(path));
-        }
-        let a = rig.connect();
+        let (mut rig, a) = with_client(&["/a", "/b"]);
         rig.request(a, 1, set("/a"));
         rig.request(a, 2, watch("/b"));
         rig.apply();
@@ -197,9 +172,7 @@ fn a_watch_that_a_queued_read_sets_is_not_fired_by_what_the_read_has_seen() {
 /// read sees the writes before it and no later ones.
 #[test]
 fn a_pipeline_of_writes_and_reads_is_sent_at_once() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&["/a"]);
     for xid in [1, 3, 5] {
         rig.request(a, xid, set("/a"));
         rig.request(a, xid + 1, get("/a"));
@@ -214,9 +187,7 @@ fn a_pipeline_of_writes_and_reads_is_sent_at_once() {
 
 #[test]
 fn the_watch_of_a_piggybacked_read_fires_for_the_first_change_that_the_read_has_not_seen() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&["/a"]);
     for (xid, request) in (1..).zip([set("/a"), watch("/a"), watch("/missing"), set("/a"), create("/missing")]) {
         rig.request(a, xid, request);
     }
@@ -234,8 +205,7 @@ fn the_watch_of_a_piggybacked_read_fires_for_the_first_change_that_the_read_has_
 
 #[test]
 fn a_piggybacked_read_of_a_closed_connection_sets_no_watch() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     for (xid, request) in (1..).zip([create("/a"), watch("/a"), create("/b")]) {
         rig.request(a, xid, request);
     }
@@ -249,17 +219,13 @@ fn a_piggybacked_read_of_a_closed_connection_sets_no_watch() {
 fn a_client_that_has_seen_a_logged_transaction_waits_until_it_is_applied() {
     let mut rig = Rig::new();
     rig.port.logged = Zxid(1);
-    let [waiting, refused] = [1, 2].map(|seen| {
-        let slot = rig.accept();
-        rig.raw(slot, &ConnectRequest { last_zxid_seen: Zxid(seen), ..hello(SessionId(7)) }.to_vec());
-        slot
-    });
+    let [waiting, refused] =
+        [1, 2].map(|seen| rig.handshake(ConnectRequest { last_zxid_seen: Zxid(seen), ..hello(SessionId(7)) }));
     rig.retry();
     assert_eq!([waiting, refused].map(|slot| rig.worker.output(slot, rig.now).unwrap().1), [false, true]);
     assert!(rig.port.renewed.is_empty());
     rig.elsewhere(create("/a"));
-    rig.open.items.push(Item::CaughtUp { conn: rig.clients[&waiting].id });
-    rig.hand_over();
+    rig.deliver(Item::CaughtUp { conn: rig.clients[&waiting].id });
     assert_eq!((rig.port.renewed.len(), rig.worker.outstanding()), (1, 0));
 }
 
@@ -271,9 +237,7 @@ fn a_malformed_write_fails_in_its_turn_on_a_leader_and_on_a_learner() {
         let slot = rig.connect();
 
         rig.request(slot, 1, create("/a"));
-        let malformed = InFlight { xid: Xid(2), op: OpCode::SetData, watch: None };
-        rig.clients.get_mut(&slot).unwrap().in_flight.push_back(malformed);
-        rig.raw(slot, &frame(2, OpCode::SetData.code(), &[0, 0]));
+        rig.request_encoded(slot, 2, OpCode::SetData, &[0, 0]);
         rig.request(slot, 3, set("/a"));
         assert_eq!(rig.sent(), [1]);
         assert!(rig.received(slot).is_empty());

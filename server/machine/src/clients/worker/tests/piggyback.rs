@@ -13,9 +13,7 @@ fn set_to(data: &[u8]) -> Request<'_> {
 
 /// Sends `writes`, then `read` [`READS`] times, and another write. Returns the rig and the connection.
 fn pipeline(writes: &[Request<'_>], read: Request<'_>) -> (Rig, u32) {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
-    let slot = rig.connect();
+    let (mut rig, slot) = with_client(&["/a"]);
 
     let reads = (0..READS).map(|_| read);
     for (xid, request) in (1..).zip(writes.iter().copied().chain(reads).chain([set("/a")])) {
@@ -67,8 +65,7 @@ fn reads_are_piggybacked_again_once_the_large_write_is_answered() {
     let (mut rig, slot) = pipeline(&[set_to(&vec![b'x'; 900_000]), set("/a")], get("/"));
     assert_eq!(rig.sent(), [1, 2]);
 
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert_eq!(rig.sent(), [2, READS + 3]);
     drain(&mut rig, slot);
 }
@@ -104,8 +101,7 @@ fn with_queued_reads(rig: &mut Rig, slot: u32) {
 
 #[test]
 fn a_write_takes_reads_along_only_if_each_of_them_is_admitted() {
-    let mut rig = Rig::new();
-    let slot = rig.connect();
+    let (mut rig, slot) = with_client(&[]);
     with_queued_reads(&mut rig, slot);
 
     for (rejected, may_pass) in [(0, true), (2, false), (3, false)] {
@@ -118,8 +114,7 @@ fn a_write_takes_reads_along_only_if_each_of_them_is_admitted() {
 fn reads_of_a_client_that_is_not_authenticated_are_not_piggybacked() {
     let mut rig = Rig::with(1000, AccessOptions { enforced: vec![Scheme::Digest], ..AccessOptions::default() });
     let slot = rig.connect();
-    rig.request(slot, -4, Request::Auth { scheme: Some("digest"), auth: Some(b"u:p") });
-    assert_eq!(rig.received(slot), ["-4: ok @0"]);
+    rig.authenticate(slot, "u:p");
     with_queued_reads(&mut rig, slot);
 
     // No request takes an identity away today.

@@ -6,9 +6,7 @@ use corral_proto::Txn;
 
 #[test]
 fn a_ping_is_always_answered_with_the_xid_of_pings() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&["/a"]);
     for xid in [-2, 55, 0, i32::MIN] {
         rig.request(a, xid, Request::Ping);
         assert_eq!(rig.received(a), ["-2: ok @1"]);
@@ -25,8 +23,7 @@ fn a_ping_is_always_answered_with_the_xid_of_pings() {
 fn an_unknown_operation_gets_an_error_and_closes_the_connection() {
     // 13, -10 and -1 are operations, but a client must not request them directly.
     for op in [0, 10, 13, 20, 99, 108, -1, -10, i32::MAX] {
-        let mut rig = Rig::new();
-        let a = rig.connect();
+        let (mut rig, a) = with_client(&[]);
         rig.dirty();
         assert!(!rig.raw(a, &frame(77, op, b"whatever")));
         assert!(rig.is_closing(a));
@@ -40,8 +37,7 @@ fn an_unknown_operation_gets_an_error_and_closes_the_connection() {
 
 #[test]
 fn an_unknown_operation_waits_for_its_turn_and_drops_later_requests() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     rig.request(a, 1, create("/a"));
     rig.raw(a, &frame(2, 99, &[]));
     rig.request(a, 3, create("/b"));
@@ -57,8 +53,7 @@ fn an_unknown_operation_waits_for_its_turn_and_drops_later_requests() {
 #[test]
 fn a_frame_without_a_whole_header_closes_without_a_reply() {
     for len in 0..8 {
-        let mut rig = Rig::new();
-        let a = rig.connect();
+        let (mut rig, a) = with_client(&[]);
         assert!(!rig.raw(a, &vec![0; len]));
         assert!(rig.is_closing(a));
         assert!(rig.bytes(a).is_empty());
@@ -73,19 +68,12 @@ fn nothing_is_sent_after_the_last_reply() {
         |rig, a| _ = rig.raw(a, &frame(9, OpCode::Auth.code(), &[0xff; 12])),
         |rig, a| {
             rig.raw(a, &frame(9, OpCode::CloseSession.code(), &[]));
-            rig.apply();
-            rig.hand_over();
+            rig.complete_write();
         },
-        |rig, a| {
-            let conn = rig.clients[&a].id;
-            rig.open.items.push(Item::Close { conn });
-            rig.hand_over();
-        },
+        |rig, a| rig.deliver(Item::Close { conn: rig.clients[&a].id }),
     ];
     for (index, last_word) in last_words.iter().enumerate() {
-        let mut rig = Rig::new();
-        rig.elsewhere(create("/a"));
-        let a = rig.connect();
+        let (mut rig, a) = with_client(&["/a"]);
         rig.request(a, 1, watch("/a"));
         last_word(&mut rig, a);
         assert!(rig.is_closing(a));
@@ -100,8 +88,7 @@ fn nothing_is_sent_after_the_last_reply() {
 /// to it are in flight.
 #[test]
 fn a_connection_that_lost_its_session_gets_no_replies() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     rig.request(a, 1, create("/a"));
     rig.request(a, 2, get("/a"));
     let conn = rig.clients[&a].id;
@@ -113,15 +100,13 @@ fn a_connection_that_lost_its_session_gets_no_replies() {
 
 #[test]
 fn the_reply_to_close_session_is_the_last() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     rig.request(a, 1, create("/a"));
     rig.request(a, 2, get("/a"));
     rig.request(a, 3, Request::CloseSession);
     rig.raw(a, &frame(4, OpCode::GetAcl.code(), &Request::GetAcl("/a").to_vec()));
     rig.raw(a, &frame(5, OpCode::Create.code(), &create("/b").to_vec()));
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert!(!rig.is_closing(a));
     assert_eq!(rig.received(a), ["1: ok /a @1"]);
     rig.settle();
@@ -133,8 +118,7 @@ fn the_reply_to_close_session_is_the_last() {
 /// Regression: the leader answered the `sync` while it was still closing a large session, and the client got no reply.
 #[test]
 fn nothing_is_sent_behind_close_session() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     rig.request(a, 1, Request::CloseSession);
     rig.request(a, 2, Request::Sync(Some("/")));
     assert_eq!(rig.sent(), [1]);
@@ -144,8 +128,7 @@ fn nothing_is_sent_behind_close_session() {
 fn the_reply_has_a_read_only_flag_only_if_the_request_had_one() {
     for (read_only, len) in [(None, 36), (Some(false), 37), (Some(true), 37)] {
         let mut rig = Rig::new();
-        let a = rig.accept();
-        rig.raw(a, &ConnectRequest { read_only, timeout_ms: 8000, ..hello(SessionId::NONE) }.to_vec());
+        let a = rig.handshake(ConnectRequest { read_only, timeout_ms: 8000, ..hello(SessionId::NONE) });
         rig.welcome(a, Some((SessionId(0x77), 8000)));
         let bytes = rig.bytes(a);
         assert_eq!(bytes.len(), 4 + len);
@@ -159,13 +142,11 @@ fn the_reply_has_a_read_only_flag_only_if_the_request_had_one() {
 
 #[test]
 fn a_read_only_server_takes_only_clients_that_need_no_quorum() {
-    let mut rig = Rig::new();
-    let before = rig.connect();
+    let (mut rig, before) = with_client(&[]);
     let known = SessionId(0x55);
     let header = TxnHeader { session: known, cxid: Xid(0), zxid: Zxid(1), time_ms: 0 };
     rig.tree.apply(&TxnEntry { header, txn: Txn::CreateSession { timeout_ms: TIMEOUT_MS }, digest: None }, None);
-    rig.open.items.push(Item::CloseAll { read_only: true });
-    rig.hand_over();
+    rig.deliver(Item::CloseAll { read_only: true });
     assert!(rig.is_closing(before));
     for (read_only, session, is_taken) in [
         (None, SessionId::NONE, false),
@@ -174,8 +155,7 @@ fn a_read_only_server_takes_only_clients_that_need_no_quorum() {
         (Some(true), SessionId::NONE, true),
         (Some(true), SessionId(0x77), true),
     ] {
-        let a = rig.accept();
-        rig.raw(a, &ConnectRequest { read_only, ..hello(session) }.to_vec());
+        let a = rig.handshake(ConnectRequest { read_only, ..hello(session) });
         assert_eq!((rig.bytes(a), rig.is_closing(a)), (vec![], !is_taken), "{read_only:?} {session}");
         if is_taken {
             rig.welcome(a, Some((SessionId(0x78), 8000)));
@@ -193,8 +173,7 @@ fn a_read_only_server_takes_only_clients_that_need_no_quorum() {
 fn a_refused_session_is_answered_with_zeros_and_closed() {
     for (read_only, len) in [(None, 36u8), (Some(true), 37)] {
         let mut rig = Rig::new();
-        let a = rig.accept();
-        rig.raw(a, &ConnectRequest { read_only, ..hello(SessionId(5)) }.to_vec());
+        let a = rig.handshake(ConnectRequest { read_only, ..hello(SessionId(5)) });
         rig.welcome(a, None);
         let mut expected = vec![0; 4 + usize::from(len)];
         (expected[3], expected[23]) = (len, 16);
@@ -208,14 +187,11 @@ fn a_refused_session_is_answered_with_zeros_and_closed() {
 fn the_handshake_is_passed_on_with_a_timeout_within_the_limits() {
     for (requested, given) in [(1, 4000), (-5, 4000), (4000, 4000), (9000, 9000), (10_000_000, 40_000)] {
         let mut rig = Rig::new();
-        let new = rig.accept();
-        rig.raw(new, &ConnectRequest { timeout_ms: requested, ..hello(SessionId::NONE) }.to_vec());
+        let new = rig.handshake(ConnectRequest { timeout_ms: requested, ..hello(SessionId::NONE) });
         assert_eq!(rig.port.opened, [(rig.clients[&new].id, given)]);
         let right = hello(SessionId(5)).password;
         for password in [right, Some(&[7; 16]), None, Some(&[])] {
-            let known = rig.accept();
-            let request = ConnectRequest { timeout_ms: requested, password, ..hello(SessionId(5)) };
-            rig.raw(known, &request.to_vec());
+            let known = rig.handshake(ConnectRequest { timeout_ms: requested, password, ..hello(SessionId(5)) });
             let expected = (rig.clients[&known].id, (password == right).then_some(SessionId(5)), given);
             assert_eq!(rig.port.renewed.pop(), Some(expected));
         }
@@ -227,11 +203,9 @@ fn the_handshake_is_passed_on_with_a_timeout_within_the_limits() {
 #[test]
 fn a_client_that_has_seen_a_newer_state_is_disconnected_without_a_reply() {
     for session in [SessionId::NONE, SessionId(5)] {
-        let mut rig = Rig::new();
-        rig.elsewhere(create("/a"));
+        let mut rig = Rig::with_nodes(&["/a"]);
         for (seen, served) in [(0, true), (1, true), (2, false), (i64::MAX, false)] {
-            let a = rig.accept();
-            rig.raw(a, &ConnectRequest { last_zxid_seen: Zxid(seen), ..hello(session) }.to_vec());
+            let a = rig.handshake(ConnectRequest { last_zxid_seen: Zxid(seen), ..hello(session) });
             assert_eq!((rig.is_closing(a), rig.bytes(a)), (!served, vec![]), "zxid {seen}");
         }
         assert_eq!(rig.port.opened.len() + rig.port.renewed.len(), 2);
@@ -243,8 +217,7 @@ fn after_a_restore_the_leader_judges_a_client_that_is_ahead() {
     for (session, is_judged) in [(SessionId(5), true), (SessionId::NONE, false)] {
         let mut rig = Rig::new();
         rig.port.is_restored = true;
-        let slot = rig.accept();
-        rig.raw(slot, &ConnectRequest { last_zxid_seen: Zxid(9), ..hello(session) }.to_vec());
+        let slot = rig.handshake(ConnectRequest { last_zxid_seen: Zxid(9), ..hello(session) });
 
         assert_eq!((rig.is_closing(slot), rig.bytes(slot)), (!is_judged, vec![]), "the worker itself answers nothing");
         assert_eq!((rig.port.renewed.len(), rig.port.opened.len()), (usize::from(is_judged), 0));
@@ -265,8 +238,7 @@ fn an_unreadable_handshake_gets_no_reply() {
 
 #[test]
 fn an_unreadable_body_gets_an_error_and_the_connection_stays() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     let null_path = [0xff, 0xff, 0xff, 0xff, 0];
     let no_lists = [[0; 8], [0xff; 8]].concat();
     let not_utf8 = [0, 0, 0, 2, b'/', 0xff, 0];
@@ -287,27 +259,22 @@ fn an_unreadable_body_gets_an_error_and_the_connection_stays() {
         (OpCode::Multi, &null_path, ErrorCode::MarshallingError),
         (OpCode::Sync, &not_utf8[..4], ErrorCode::MarshallingError),
     ] {
-        rig.clients.get_mut(&a).unwrap().in_flight.push_back(InFlight { xid: Xid(1), op, watch: None });
-        assert!(rig.raw(a, &frame(1, op.code(), body)));
+        assert!(rig.request_encoded(a, 1, op, body));
         assert_eq!(rig.received(a), [format!("1: {error:?} @0")], "{op:?} {body:02x?}");
     }
     assert!(rig.worker.watches().is_empty());
     assert!(rig.port.writes.is_empty());
     let data = [&[0; 4][..], &not_utf8[..6], &[0, 0, 0, 2], b"/a"].concat();
     let lists = [&[0; 8][..], &[0, 0, 0, 2], &data[4..], &[0; 8]].concat();
-    rig.clients.get_mut(&a).unwrap().in_flight.push_back(InFlight { xid: Xid(2), op: OpCode::SetWatches, watch: None });
-    assert!(rig.raw(a, &frame(2, OpCode::SetWatches.code(), &lists)));
+    assert!(rig.request_encoded(a, 2, OpCode::SetWatches, &lists));
     assert_eq!(rig.received(a), ["NodeDeleted /\u{fffd} @-1", "NodeDeleted /a @-1", "2: ok @0"]);
 }
 
 /// Sections 3.4 to 3.10 and 6.2 of the protocol reference.
 #[test]
 fn replies_and_watches_of_reads_follow_the_protocol_reference() {
-    let mut rig = Rig::new();
+    let mut rig = Rig::with_nodes(&["/a", "/a/b", "/blind"]);
     let blind = encode_acls([Acl { perms: 2, scheme: Some("world"), id: Some("anyone") }].into_iter());
-    rig.elsewhere(create("/a"));
-    rig.elsewhere(create("/a/b"));
-    rig.elsewhere(create("/blind"));
     let acl = AclList::from_encoded(&blind).unwrap();
     rig.elsewhere(Request::SetAcl(SetAclRequest { path: "/blind", acl, version: -1 }));
     let a = rig.connect();
@@ -347,25 +314,16 @@ fn replies_and_watches_of_reads_follow_the_protocol_reference() {
 /// Section 3.15 of the protocol reference. No write comes between two reads of one multiRead (R4).
 #[test]
 fn a_multi_read_answers_each_read_by_itself() {
-    let mut rig = Rig::new();
-    rig.elsewhere(create("/a"));
-    rig.elsewhere(create("/a/b"));
-    rig.elsewhere(create("/a/c"));
-    let a = rig.connect();
-    let mut raw = Vec::new();
+    let (mut rig, a) = with_client(&["/a", "/a/b", "/a/c"]);
     let ops =
         [ReadOp::GetChildren("/a"), ReadOp::GetData("/none"), ReadOp::GetData("/a/b"), ReadOp::GetChildren("/a/b")];
-    for op in ops.iter() {
-        op.encode_into(&mut raw);
-    }
-    rig.request(a, 1, Request::MultiRead(MultiReadRequest::from_encoded(ops.len(), &raw)));
+    rig.multi_read(a, 1, &ops);
     assert_eq!(rig.received(a), ["1: ok [b c] NoNode new v0 [] @3"]);
     // A write operation is not valid in a multiRead.
     let mut write = Vec::new();
     MultiOp::Check(PathVersion { path: "/a", version: -1 }).encode_into(&mut write);
     let body = MultiRequest::from_encoded(1, &write).to_vec();
-    rig.clients.get_mut(&a).unwrap().in_flight.push_back(InFlight { xid: Xid(2), op: OpCode::MultiRead, watch: None });
-    rig.raw(a, &frame(2, OpCode::MultiRead.code(), &body));
+    rig.request_encoded(a, 2, OpCode::MultiRead, &body);
     assert_eq!(rig.received(a), ["2: MarshallingError @3"]);
 }
 
@@ -373,8 +331,7 @@ fn a_multi_read_answers_each_read_by_itself() {
 #[test]
 fn persistent_watches_fire_until_they_are_removed() {
     use corral_proto::request::{AddWatchMode, WatcherType};
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     rig.clients.get_mut(&a).unwrap().unaccounted = true;
     rig.request(a, 1, Request::AddWatch("/a", AddWatchMode::Recursive));
     rig.request(a, 2, Request::AddWatch("/b", AddWatchMode::Persistent));
@@ -408,19 +365,7 @@ fn persistent_watches_fire_until_they_are_removed() {
     rig.hand_over();
     assert_eq!(rig.received(a), [""; 0]);
     // After a reconnect the watches are set again. They do not report changes that the client has missed.
-    let mut names = Vec::new();
-    corral_proto::jute::put_string(&mut names, "/a");
-    let one = StrList::from_encoded(1, &names);
-    let none = StrList::EMPTY;
-    let again = SetWatchesRequest {
-        relative_zxid: Zxid(1),
-        data: none,
-        exist: none,
-        child: none,
-        persistent: none,
-        recursive: one,
-    };
-    rig.request(a, 9, Request::SetWatches2(again));
+    rig.set_watches(a, 9, Zxid(1), Watched { recursive: &["/a"], ..Watched::default() });
     assert_eq!(rig.received(a), ["9: ok @8"]);
     rig.elsewhere(set("/a/b"));
     rig.hand_over();
@@ -430,11 +375,9 @@ fn persistent_watches_fire_until_they_are_removed() {
 /// CVE-2024-23944: a client that may not read a node gets no events for it. The watch is used up anyway.
 #[test]
 fn no_event_is_sent_for_a_node_that_the_client_may_not_read() {
-    let mut rig = Rig::new();
+    let (mut rig, a) = with_client(&["/a"]);
     let blind = encode_acls([Acl { perms: 2, scheme: Some("world"), id: Some("anyone") }].into_iter());
     let acl = AclList::from_encoded(&blind).unwrap();
-    rig.elsewhere(create("/a"));
-    let a = rig.connect();
     rig.request(a, 1, watch("/a"));
     rig.request(a, 2, exists("/secret"));
     rig.received(a);
@@ -449,35 +392,17 @@ fn no_event_is_sent_for_a_node_that_the_client_may_not_read() {
 /// The table in section 6.6 of the protocol reference. A watch whose event is sent at once is not registered.
 #[test]
 fn set_watches_reports_missed_changes() {
-    let mut rig = Rig::new();
-    for path in ["/old", "/set", "/grown"] {
-        rig.elsewhere(create(path));
-    }
+    let mut rig = Rig::with_nodes(&["/old", "/set", "/grown"]);
     rig.elsewhere(set("/set"));
     rig.elsewhere(create("/grown/kid"));
     let a = rig.connect();
-    let list = |paths: &[&str]| {
-        let mut raw = Vec::new();
-        for path in paths.iter() {
-            put_string(&mut raw, path);
-        }
-        raw
+    let watched = Watched {
+        data: &["/old", "/set", "/gone", "/grown"],
+        exist: &["/old", "/coming"],
+        child: &["/old", "/grown", "/gone"],
+        recursive: &[],
     };
-    let data = list(&["/old", "/set", "/gone", "/grown"]);
-    let exist = list(&["/old", "/coming"]);
-    let child = list(&["/old", "/grown", "/gone"]);
-    rig.request(
-        a,
-        -8,
-        Request::SetWatches(SetWatchesRequest {
-            relative_zxid: Zxid(3),
-            data: StrList::from_encoded(4, &data),
-            exist: StrList::from_encoded(2, &exist),
-            child: StrList::from_encoded(3, &child),
-            persistent: StrList::EMPTY,
-            recursive: StrList::EMPTY,
-        }),
-    );
+    rig.set_watches(a, -8, Zxid(3), watched);
     let expected = [
         "NodeDataChanged /set @-1",
         "NodeDeleted /gone @-1",
@@ -503,8 +428,7 @@ fn set_watches_reports_missed_changes() {
 
 #[test]
 fn an_active_session_is_reported_once_for_all_its_requests() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     let b = rig.connect();
     let _ = rig.accept();
     assert_eq!(rig.active_sessions(), []);
@@ -524,8 +448,7 @@ fn an_active_session_is_reported_once_for_all_its_requests() {
 /// Regression: with the others, the replica heard of it up to a second later. Until then the session could expire.
 #[test]
 fn a_session_that_was_silent_for_long_is_reported_at_once() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     for (silent_ms, is_long) in [(TIMEOUT_MS / 3, false), (TIMEOUT_MS / 2 + 1, true), (TIMEOUT_MS / 2, false)] {
         rig.active_sessions();
         rig.now += Duration::from_millis(silent_ms as u64);
@@ -539,8 +462,7 @@ fn a_session_that_was_silent_for_long_is_reported_at_once() {
 
 #[test]
 fn the_latency_of_a_queued_request_counts_from_its_arrival() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     rig.request(a, 1, create("/a"));
     rig.now += Duration::from_micros(300);
     rig.request(a, 2, get("/a"));
@@ -558,12 +480,10 @@ fn the_latency_of_a_queued_request_counts_from_its_arrival() {
 
 /// Returns a rig and a connection. The tree has persistent nodes, and ephemeral nodes of this session and of another.
 fn rig_with_ephemerals() -> (Rig, u32) {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     for (path, flags) in [("/a", 0), ("/a/mine", 1), ("/ab", 1), ("/b", 0), ("/b/c", 0)] {
         rig.request(a, 1, Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags }));
-        rig.apply();
-        rig.hand_over();
+        rig.complete_write();
     }
     rig.elsewhere(Request::Create(CreateRequest { path: "/theirs", data: None, acl: AclList::OPEN, flags: 1 }));
     rig.hand_over();

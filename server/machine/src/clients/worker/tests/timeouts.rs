@@ -26,8 +26,7 @@ fn a_session_is_active_while_backpressure_keeps_its_connection_from_being_read()
 
 #[test]
 fn a_session_is_not_active_while_its_client_does_not_read_its_replies() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     rig.worker.output(a, rig.now).unwrap().0.extend(&vec![0; Bounds::PRODUCTION.replies]);
     assert!(!rig.worker.wants_more(a));
     assert_eq!(rig.active_sessions(), []);
@@ -36,8 +35,7 @@ fn a_session_is_not_active_while_its_client_does_not_read_its_replies() {
 /// Regression: the session expired during a long reply, because its pings were not read.
 #[test]
 fn a_session_is_active_while_its_client_makes_progress_with_a_long_reply() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     rig.worker.output(a, rig.now).unwrap().0.extend(&vec![0; 2 * Bounds::PRODUCTION.replies]);
     rig.now += 10 * TIMEOUT;
     rig.some_bytes(a, 1000);
@@ -61,14 +59,12 @@ fn a_waiting_handshake_times_out_only_after_its_client_has_closed() {
 
 #[test]
 fn waiting_requests_time_out_only_after_their_client_has_closed_and_each_reply_restarts_the_timeout() {
-    let mut rig = Rig::new();
-    let a = rig.connect();
+    let (mut rig, a) = with_client(&[]);
     rig.request(a, 1, create("/a"));
     rig.request(a, 2, create("/b"));
     assert_eq!(timeouts(&rig, a), [None, Some(rig.now + TIMEOUT)]);
     rig.now += 10 * TIMEOUT;
-    rig.apply();
-    rig.hand_over();
+    rig.complete_write();
     assert_eq!(timeouts(&rig, a), [None, Some(rig.now + TIMEOUT)]);
     rig.now += 10 * TIMEOUT;
     rig.settle();
@@ -77,8 +73,7 @@ fn waiting_requests_time_out_only_after_their_client_has_closed_and_each_reply_r
 
 #[test]
 fn a_shutdown_closes_each_connection_when_it_is_owed_nothing_and_keeps_its_session_active_until_then() {
-    let mut rig = Rig::new();
-    let writer = rig.connect();
+    let (mut rig, writer) = with_client(&[]);
     let idle = rig.connect();
     let new = rig.accept();
     rig.request(writer, 1, create("/a"));
