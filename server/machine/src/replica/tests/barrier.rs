@@ -4,17 +4,15 @@ use super::one_of_three::{START, TestMember};
 use super::*;
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::ForwardedRequest;
-use corral_proto::{TxnEntry, TxnHeader};
 
 fn follow(member: &mut TestMember, epoch: u32, last: Zxid) -> LinkId {
     let link = member.follow(epoch, Message::about(PacketKind::Diff, last));
-    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(epoch, 0)));
-    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+    member.finish_sync(link, epoch);
     link
 }
 
 fn confirm(member: &mut TestMember, request: u64) -> Confirmation {
-    let now = Now { uptime: member.now, wall_ms: 0 };
+    let now = member.clock();
     let confirmation = member.replica.confirm_commit_point(&member.tree, &mut member.log, now, request);
     member.pass(Duration::ZERO);
     confirmation
@@ -26,9 +24,8 @@ fn proposal(member: &mut TestMember, zxid: Zxid) -> Message {
     assert_eq!(sent.len(), 1);
 
     let request = ForwardedRequest::decode(sent[0].bytes()).unwrap();
-    let header = TxnHeader { session: request.session, cxid: request.xid, zxid, time_ms: 0 };
     let txn = Txn::Error(ErrorCode::SessionExpired.code());
-    Message::with(PacketKind::Proposal, zxid, TxnEntry { header, txn, digest: None }.to_vec())
+    Message::with(PacketKind::Proposal, zxid, txn_record(request.session, request.xid, zxid, txn))
 }
 
 fn commit(member: &mut TestMember, link: LinkId, zxid: Zxid) {

@@ -19,8 +19,7 @@ fn step(rig: &mut Rig) -> Vec<String> {
 
 #[test]
 fn nodes_that_fit_into_one_transaction_go_at_once() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     create_ephemerals(&mut rig, 1, session, 2 * CLOSE_STEP_NODES);
 
@@ -32,8 +31,7 @@ fn nodes_that_fit_into_one_transaction_go_at_once() {
 
 #[test]
 fn other_clients_write_between_the_steps() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let [session, other] = [1, 2].map(|conn| rig.opened(conn));
     create_ephemerals(&mut rig, 1, session, 3 * CLOSE_STEP_NODES);
     rig.request(1, session, 2, Request::CloseSession);
@@ -56,15 +54,13 @@ fn other_clients_write_between_the_steps() {
 /// Regression: the session survived with a part of its nodes, so its client could believe that it still held a lock.
 #[test]
 fn the_next_leader_finishes_an_interrupted_expiry_and_lets_nobody_resume_the_session() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     create_ephemerals(&mut rig, 1, session, 3 * CLOSE_STEP_NODES);
     assert_eq!(rig.tick(20_000), [session]);
     assert_eq!(step(&mut rig), ["1: close"], "its client must not believe that it is alive");
-    drop(rig);
 
-    let mut rig = Rig::restarted(&dir, SessionId(0x200));
+    let mut rig = rig.restarted(SessionId(0x200));
     assert_eq!(rig.tree.ephemeral_count(), 2 * CLOSE_STEP_NODES);
     rig.renew(1, Some(session), TIMEOUT_MS);
     assert_eq!(rig.settle(), ["1: no session"]);
@@ -76,8 +72,7 @@ fn the_next_leader_finishes_an_interrupted_expiry_and_lets_nobody_resume_the_ses
 
 #[test]
 fn the_sessions_of_a_backup_end_before_any_new_one_begins_wherever_the_server_crashes() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let sessions = [(1, 1), (2, 3 * CLOSE_STEP_NODES), (3, 1)].map(|(conn, nodes)| {
         let session = rig.opened(conn);
         create_ephemerals(&mut rig, conn, session, nodes);
@@ -85,8 +80,7 @@ fn the_sessions_of_a_backup_end_before_any_new_one_begins_wherever_the_server_cr
     });
     let upto = Zxid(rig.logged());
     let restart = |crashed: Rig| {
-        drop(crashed);
-        let mut rig = Rig::restarted(&dir, SessionId(0x200));
+        let mut rig = crashed.restarted(SessionId(0x200));
         rig.replica.set_restore(Restore::new(upto, Zxid(rig.logged())));
         rig.replica.end_restored_sessions(&rig.tree, &mut rig.log.group, rig.now);
         rig
@@ -114,8 +108,7 @@ fn the_sessions_of_a_backup_end_before_any_new_one_begins_wherever_the_server_cr
 
 #[test]
 fn sessions_that_expire_together_do_not_delete_all_their_nodes_in_one_turn() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     for conn in 1..=5 {
         let session = rig.opened(conn);
         create_ephemerals(&mut rig, conn, session, CLOSE_STEP_NODES / 2);

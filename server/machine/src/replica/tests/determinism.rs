@@ -43,8 +43,7 @@ fn step() -> impl Strategy<Value = Step> {
 type Life = (Vec<Vec<Vec<u8>>>, Vec<String>);
 
 fn live(steps: &[Step], seed: u64) -> Life {
-    let dir = dir();
-    let mut rig = Rig::with(&dir, RigOptions { depth: 2, seed });
+    let mut rig = Rig::with(RigOptions { depth: 2, seed });
     let mut delivered = Vec::new();
     let mut ms = 0;
     let session = |n: &i64| SessionId(FIRST.0 + n);

@@ -9,8 +9,7 @@ use super::*;
 #[test]
 fn a_hundred_thousand_sessions_expire_a_few_hundred_at_a_time() {
     const MANY: i64 = 100_000;
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let alive = rig.opened(1);
     let Role::Leading(leading) = &mut rig.replica.role else { panic!("a standalone server leads") };
     for id in 0..MANY {
@@ -39,8 +38,7 @@ fn a_hundred_thousand_sessions_expire_a_few_hundred_at_a_time() {
 /// `connection_throttle_tokens`. Nothing is sent to the refused clients, so that they try another server.
 #[test]
 fn too_many_clients_at_once_are_disconnected() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     let throttle = ThrottleOptions {
         tokens: 2,

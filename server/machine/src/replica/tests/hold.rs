@@ -3,8 +3,7 @@
 use super::one_of_three::{START, TestMember, of_the_first_of};
 use super::*;
 use corral_proto::peer::PacketKind;
-use corral_proto::peer::learner::{ForwardedRequest, Revalidated};
-use corral_proto::{TxnEntry, TxnHeader};
+use corral_proto::peer::learner::ForwardedRequest;
 use corral_zab::dialect::{Designation, Greeting};
 
 /// The session in the tree of a [`TestMember`].
@@ -20,8 +19,7 @@ fn join(member: &mut TestMember, epoch: u32, history: &[Vec<u8>], new_leader: Me
     let link = member.follow(epoch, Message::about(PacketKind::Diff, START));
     for record in history {
         let zxid = TxnHeader::peek(record).unwrap().zxid;
-        member.on_message(link, Message::with(PacketKind::Proposal, zxid, record.clone()));
-        member.on_message(link, Message::about(PacketKind::Commit, zxid));
+        member.commit(link, zxid, record.clone());
     }
     member.on_message(link, new_leader);
     member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
@@ -48,10 +46,7 @@ fn with_client() -> (TestMember, LinkId) {
     let mut member = TestMember::new();
     let link = join(&mut member, 2, &[], new_leader(2));
 
-    let now = Now { uptime: member.now, wall_ms: 0 };
-    member.replica.renew_session(now, renewal(id(1), Some(SESSION), SESSION_TIMEOUT_MS));
-    let valid = Revalidated { session: SESSION, valid: true }.to_vec();
-    member.on_message(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
+    member.resume_session(link, SESSION, SESSION_TIMEOUT_MS);
     delivered(&mut member);
     (member, link)
 }
@@ -59,14 +54,7 @@ fn with_client() -> (TestMember, LinkId) {
 /// The client has sent a write, and the link has then broken after this `silence`. Returns the number of the write.
 fn holding(silence: Duration) -> (TestMember, Xid) {
     let (mut member, link) = with_client();
-    let body = set("/missing").to_vec();
-    let now = Now { uptime: member.now, wall_ms: 0 };
-    member.replica.request(
-        &member.tree,
-        &mut member.log,
-        now,
-        &write_request(id(1), SESSION, 5, OpCode::SetData, &body),
-    );
+    member.request(1, SESSION, 5, set("/missing"));
     member.pass(silence);
     let number = forwarded(&mut member)[0];
 
@@ -77,8 +65,7 @@ fn holding(silence: Duration) -> (TestMember, Xid) {
 
 /// The transaction of a write of the session that has failed.
 fn failed_write(cxid: Xid) -> Vec<u8> {
-    let header = TxnHeader { session: SESSION, cxid, zxid: Zxid::new(2, 1), time_ms: 0 };
-    TxnEntry { header, txn: Txn::Error(ErrorCode::NoNode.code()), digest: None }.to_vec()
+    txn_record(SESSION, cxid, Zxid::new(2, 1), Txn::Error(ErrorCode::NoNode.code()))
 }
 
 #[test]
@@ -93,9 +80,7 @@ fn a_write_that_the_history_lacks_is_sent_again() {
 #[test]
 fn a_truncated_close_is_sent_again() {
     let (mut member, link) = with_client();
-    let now = Now { uptime: member.now, wall_ms: 0 };
-    let close = write_request(id(1), SESSION, 5, OpCode::CloseSession, &[]);
-    member.replica.request(&member.tree, &mut member.log, now, &close);
+    member.request(1, SESSION, 5, Request::CloseSession);
     member.pass(Duration::ZERO);
     let proposal = failed_write(forwarded(&mut member)[0]);
     member.on_message(link, Message::with(PacketKind::Proposal, Zxid::new(2, 1), proposal));
@@ -126,8 +111,7 @@ fn a_write_is_dropped_if_its_session_has_written_elsewhere() {
 #[test]
 fn a_write_is_dropped_if_its_session_has_ended() {
     let (mut member, _) = holding(Duration::ZERO);
-    let header = TxnHeader { session: SESSION, cxid: Xid(0), zxid: Zxid::new(2, 1), time_ms: 0 };
-    let close = TxnEntry { header, txn: Txn::CloseSession { paths: None }, digest: None }.to_vec();
+    let close = txn_record(SESSION, Xid(0), Zxid::new(2, 1), Txn::CloseSession { paths: None });
     join(&mut member, 3, &[close], new_leader(3));
     assert_eq!(forwarded(&mut member), []);
     assert_eq!(delivered(&mut member), ["release: SessionEnded", "resume"]);
@@ -224,15 +208,11 @@ fn clients_stay_if_the_target_is_gone_and_the_old_leader_is_elected_again() {
 #[test]
 fn a_pending_sync_does_not_keep_the_client_of_a_closing_session_connected() {
     let (mut member, link) = with_client();
-    let now = Now { uptime: member.now, wall_ms: 0 };
-    let body = Request::Sync(Some("/")).to_vec();
-    member.replica.request(&member.tree, &mut member.log, now, &write_request(id(1), SESSION, 5, OpCode::Sync, &body));
+    member.request(1, SESSION, 5, Request::Sync(Some("/")));
 
     let zxid = Zxid::new(2, 1);
-    let header = TxnHeader { session: SESSION, cxid: Xid(0), zxid, time_ms: 0 };
-    let marker = TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 0 }, digest: None }.to_vec();
-    member.on_message(link, Message::with(PacketKind::Proposal, zxid, marker));
-    member.on_message(link, Message::about(PacketKind::Commit, zxid));
+    let marker = txn_record(SESSION, Xid(0), zxid, Txn::CreateSession { timeout_ms: 0 });
+    member.commit(link, zxid, marker);
     member.apply();
     assert_eq!(delivered(&mut member), [format!("{}: close", id(1).slot)]);
 }

@@ -59,10 +59,7 @@ fn leader() -> Vec<Message> {
 pub(super) fn leads(words: usize) -> (TestMember, LinkId) {
     let mut member = TestMember::new();
     member.elect(ServerId(1), 1, one_of_three::START);
-    let link = member.connected();
-    for packet in follower().into_iter().take(words) {
-        member.on_message(link, packet);
-    }
+    let link = member.connected_with(follower().into_iter().take(words));
     (member, link)
 }
 
@@ -84,10 +81,7 @@ fn strangers_cannot_write_or_cause_a_panic() {
         let (mut member, _) = leads(words);
         let before = member.replica.epochs().last;
         for handshake in [None, Some(info(2)), Some(info(9))] {
-            let stranger = member.connected();
-            for handshake in handshake.into_iter() {
-                member.on_message(stranger, handshake);
-            }
+            let stranger = member.connected_with(handshake);
             member.on_message(stranger, create_session());
             member.on_message(stranger, forwarded(SessionId(77), OpCode::Create, b"whatever"));
             assert!(!member.is_connected(stranger), "after {words} packets of a follower");
@@ -136,10 +130,8 @@ fn every_forwarded_request_is_answered_and_keeps_the_link() {
 fn strangers_do_not_influence_the_epoch() {
     let mut member = TestMember::new();
     member.elect(ServerId(1), 1, one_of_three::START);
-    let stranger = member.connected();
-    member.on_message(stranger, Message { zxid: Zxid::new(900, 0), ..info(99) });
-    let link = member.connected();
-    member.on_message(link, info(2));
+    member.connected_with([Message { zxid: Zxid::new(900, 0), ..info(99) }]);
+    member.connected_with([info(2)]);
     assert_eq!(member.replica.epochs().accepted, 2);
 }
 

@@ -4,11 +4,11 @@
 
 use super::one_of_three::{START, TestMember};
 use super::*;
+use corral_proto::Acl;
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::peer::PacketKind;
 use corral_proto::peer::learner::ForwardedRequest;
 use corral_proto::request::{PathWatch, RequestHeader};
-use corral_proto::{Acl, TxnHeader};
 
 fn who(ids: &[(&str, &str)]) -> Identities {
     Identities::from_address([10, 1, 2, 3].into()).with(ids).expect("there are only a few identities")
@@ -63,13 +63,8 @@ fn a_forwarded_request_is_checked_with_the_identities_of_its_client() {
 #[test]
 fn a_learner_forwards_the_identities_of_its_client() {
     let (mut member, link) = hostile::follows(4);
-    let forwarded = |member: &mut TestMember| {
-        let sent = member.replica.take_actions().into_iter().filter_map(|command| match command {
-            Action::Send(to, message) if to == link && message.kind == PacketKind::Request => Some(message),
-            _ => None,
-        });
-        sent.last().expect("it was forwarded")
-    };
+    let forwarded =
+        |member: &mut TestMember| member.take_sends(link, PacketKind::Request).pop().expect("it was forwarded");
     let tree = Tree::new(1);
     let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
     member.replica.open_session(&tree, &mut member.log, now, id(1), TIMEOUT_MS);
@@ -78,10 +73,8 @@ fn a_learner_forwards_the_identities_of_its_client() {
     let session = ForwardedRequest::decode(message.bytes()).unwrap().session;
     // The leader has committed the session.
     let zxid = Zxid::new(2, 1);
-    let header = TxnHeader { session, cxid: Xid(0), zxid, time_ms: 0 };
-    let opened = TxnEntry { header, txn: Txn::CreateSession { timeout_ms: TIMEOUT_MS }, digest: None }.to_vec();
-    member.on_message(link, Message::with(PacketKind::Proposal, zxid, opened));
-    member.on_message(link, Message::about(PacketKind::Commit, zxid));
+    let opened = txn_record(session, Xid(0), zxid, Txn::CreateSession { timeout_ms: TIMEOUT_MS });
+    member.commit(link, zxid, opened);
     member.apply();
     let who = who(&[("digest", "a:1")]);
     for request in [set("/a"), Request::Sync(Some("/")), Request::CloseSession] {
@@ -96,8 +89,7 @@ fn a_learner_forwards_the_identities_of_its_client() {
 /// A read that is answered together with a write is checked with the identities of its client.
 #[test]
 fn reads_answered_with_a_write_use_the_identities_of_their_client() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     let acl = of_the_client();
     let owner = who(&[("digest", "a:1")]);
@@ -128,28 +120,13 @@ fn reads_answered_with_a_write_use_the_identities_of_their_client() {
 #[test]
 fn after_a_renewal_on_a_learner_the_old_connection_cannot_use_the_session() {
     let (mut member, link) = hostile::follows(4);
-    let sent = |member: &mut TestMember, kind: PacketKind| {
-        let is_it =
-            |command: &Action| matches!(command, Action::Send(to, message) if *to == link && message.kind == kind);
-        member.replica.take_actions().iter().filter(|command| is_it(command)).count()
-    };
-    let tree = Tree::new(1);
-    let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
     let session = SessionId(77);
-    let who = who(&[]);
-    let body = set("/a").to_vec();
-    let renew = |member: &mut TestMember, conn| {
-        member.replica.renew_session(now, renewal(conn, Some(session), TIMEOUT_MS));
-    };
     let send_request = |member: &mut TestMember| {
-        let request = WriteRequest { identities: &who, ..write_request(id(1), session, 1, OpCode::SetData, &body) };
-        member.replica.request(&tree, &mut member.log, now, &request);
-        sent(member, PacketKind::Request)
+        member.request(1, session, 1, set("/a"));
+        member.take_sends(link, PacketKind::Request).len()
     };
-    renew(&mut member, id(1));
-    let valid = corral_proto::peer::learner::Revalidated { session, valid: true }.to_vec();
-    member.on_message(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
+    member.resume_session(link, session, TIMEOUT_MS);
     assert_eq!(send_request(&mut member), 1);
-    renew(&mut member, id(2));
+    member.replica.renew_session(member.clock(), renewal(id(2), Some(session), TIMEOUT_MS));
     assert_eq!(send_request(&mut member), 0, "the client has left this connection");
 }

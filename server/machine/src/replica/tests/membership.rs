@@ -55,10 +55,7 @@ fn a_learners_local_session_may_write_but_a_closed_session_may_not() {
     let mut leader =
         TestMember::with(ReplicaOptions { local_sessions: LocalSessions::WithUpgrade, ..of_the_first_of(3) });
     leader.elect(ServerId(1), 1, START);
-    let link = leader.connected();
-    for message in [info(2), promise(START), Message::about(PacketKind::Ack, Zxid::new(2, 0))] {
-        leader.on_message(link, message);
-    }
+    let link = leader.connected_with([info(2), promise(START), Message::about(PacketKind::Ack, Zxid::new(2, 0))]);
     let mut is_carried_out = |request: Message| {
         leader.on_message(link, request);
         let proposal = leader.sent.iter().rfind(|message| message.kind == PacketKind::Proposal).unwrap().clone();
@@ -66,10 +63,7 @@ fn a_learners_local_session_may_write_but_a_closed_session_may_not() {
         leader.apply();
         !matches!(TxnEntry::decode(proposal.bytes()).unwrap().txn, Txn::Error(_))
     };
-    let create = |session, path, flags| {
-        let request = Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags });
-        forwarded(SessionId(session), OpCode::Create, &request.to_vec())
-    };
+    let create = |session, path, flags| forwarded(SessionId(session), OpCode::Create, &create(path, flags).to_vec());
     assert!(is_carried_out(create(5, "/persistent", 0)));
     assert!(!is_carried_out(create(5, "/ephemeral", 1)));
     assert!(is_carried_out(create_session()));
@@ -99,10 +93,7 @@ fn a_voter_without_reconfiguration_says_so_and_its_leader_refuses_changes() {
         let mut leader = TestMember::with(ReplicaOptions { peer: PeerOptions { reconfig, ..options.peer }, ..options });
         leader.elect(ServerId(1), 1, START);
         for (id, ack) in [2, 4].into_iter().zip(acks) {
-            let link = leader.connected();
-            for message in [info(id), promise(START), ack.clone()].into_iter() {
-                leader.on_message(link, message);
-            }
+            leader.connected_with([info(id), promise(START), ack.clone()]);
         }
         let request = ReconfigRequest { joining, leaving: Some("3"), members: None, version: -1 };
         assert_eq!(leader.replica.zab().check_reconfig(&request).err().map(|refusal| refusal.code), expected);

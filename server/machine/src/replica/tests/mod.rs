@@ -35,11 +35,10 @@ use corral_engine::txnlog::group::PlacedBatch;
 use corral_engine::txnlog::{Log, LogOptions, Recovered, recover};
 use corral_net::put_frame;
 use corral_proto::request::{CreateRequest, PathVersion, SetDataRequest};
-use corral_proto::{AclList, Decoder, ErrorCode, Jute, ReplyHeader, Request, ServerId};
+use corral_proto::{AclList, Decoder, ErrorCode, Jute, ReplyHeader, Request, ServerId, TxnHeader};
 use corral_zab::LinkId;
 use corral_zab::message::Message;
 use slow_disk::SlowDisk;
-use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
 use tempfile::TempDir;
 
@@ -65,29 +64,38 @@ struct Rig {
     durable: Zxid,
     /// The records of every batch that was submitted to the disk.
     written: Vec<Vec<Vec<u8>>>,
+    /// The last field, so that the log is closed before its directory is deleted.
+    dir: TempDir,
 }
 
 impl Rig {
-    fn new(dir: &TempDir) -> Rig {
-        Rig::with(dir, USUAL)
+    fn new() -> Rig {
+        Rig::with(USUAL)
     }
 
-    fn with(dir: &TempDir, rig: RigOptions) -> Rig {
+    fn with(rig: RigOptions) -> Rig {
+        let dir = tempfile::tempdir().expect("there is space for temporary files");
         let recovered = recover(dir.path(), |_| ()).expect("the directory is empty");
-        Rig::on(dir.path(), rig, Tree::new(rig.seed), &recovered, 0, FIRST)
+        Rig::on(dir, rig, Tree::new(rig.seed), &recovered, 0, FIRST)
+    }
+
+    /// Drops everything except the files.
+    fn crash(self) -> TempDir {
+        self.dir
     }
 
     /// The same server after a restart. Only the contents of its files are left.
-    fn restarted(dir: &TempDir, first_session: SessionId) -> Rig {
+    fn restarted(self, first_session: SessionId) -> Rig {
+        let dir = self.crash();
         let mut tree = Tree::new(99);
         let recovered =
             recover(dir.path(), |record| drop(tree.apply(&record.entry, None))).expect("nothing is corrupt");
         // The uptime starts again.
-        Rig::on(dir.path(), USUAL, tree, &recovered, 500, first_session)
+        Rig::on(dir, USUAL, tree, &recovered, 500, first_session)
     }
 
     fn on(
-        dir: &Path,
+        dir: TempDir,
         rig: RigOptions,
         mut tree: Tree,
         recovered: &Recovered,
@@ -96,7 +104,7 @@ impl Rig {
     ) -> Rig {
         let options = LogOptions {
             files: corral_engine::disk::files::real(),
-            dir: dir.to_owned(),
+            dir: dir.path().to_owned(),
             mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block: BlockSize::DEFAULT, why: String::new() },
             segment_bytes: 1 << 16,
             pipeline_depth: rig.depth,
@@ -110,7 +118,7 @@ impl Rig {
         let now = Now { uptime: Duration::from_millis(at_ms), wall_ms: 1_000_000 + at_ms as i64 };
         let epochs = MemberEpochs { accepted: 0, current: 0, last: recovered.last };
         let replica = Replica::new(options, epochs, CommittedLog::new(), &mut tree, now.uptime);
-        Rig { durable: tree.last_applied(), tree, replica, log, segment_ready, now, written: Vec::new() }
+        Rig { durable: tree.last_applied(), tree, replica, log, segment_ready, now, written: Vec::new(), dir }
     }
 
     fn at(&mut self, ms: u64) {
@@ -267,8 +275,10 @@ fn lines(delivery: &Delivery) -> Vec<String> {
     delivery.items.iter().filter(|item| !matches!(item, Item::Lease { .. })).map(line).collect()
 }
 
-fn dir() -> TempDir {
-    tempfile::tempdir().expect("there is space for temporary files")
+/// The record of a transaction without a digest.
+fn txn_record(session: SessionId, cxid: Xid, zxid: Zxid, txn: Txn<'_>) -> Vec<u8> {
+    let header = TxnHeader { session, cxid, zxid, time_ms: 0 };
+    TxnEntry { header, txn, digest: None }.to_vec()
 }
 
 /// A write of a client without identities.
@@ -314,8 +324,7 @@ const NOTHING: [&str; 0] = [];
 
 #[test]
 fn a_write_is_answered_when_it_is_durable_and_applied() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     rig.open(1, TIMEOUT_MS);
     assert_eq!((rig.apply(), rig.tree.sessions().len()), (vec![], 0), "it is proposed, but not submitted");
     assert_eq!(rig.submit(), 1);
@@ -339,8 +348,7 @@ fn a_write_is_answered_when_it_is_durable_and_applied() {
 /// Group commit: requests that arrive during a write form one batch and one write.
 #[test]
 fn requests_during_a_write_are_committed_together() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     let writes = rig.written.len();
     rig.request(1, session, 1, create("/a", 0));
@@ -362,8 +370,7 @@ fn requests_during_a_write_are_committed_together() {
 /// The tree is locked meanwhile, and a large transaction can change thousands of nodes.
 #[test]
 fn large_transactions_are_applied_a_few_at_a_time() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     for xid in 1..=3 {
         rig.request(1, session, xid, create(&format!("/{}", "x".repeat(400 + xid as usize)), 0));
@@ -378,8 +385,7 @@ fn large_transactions_are_applied_a_few_at_a_time() {
 /// too.
 #[test]
 fn a_write_completed_out_of_order_sends_no_reply_yet() {
-    let dir = dir();
-    let mut rig = Rig::with(&dir, RigOptions { depth: 3, ..USUAL });
+    let mut rig = Rig::with(RigOptions { depth: 3, ..USUAL });
     let session = rig.opened(1);
     for xid in 1..=3 {
         rig.request(1, session, xid, create(&format!("/{xid}"), 0));
@@ -395,8 +401,7 @@ fn a_write_completed_out_of_order_sends_no_reply_yet() {
 
 #[test]
 fn a_failed_write_sends_no_reply() {
-    let dir = dir();
-    let mut rig = Rig::with(&dir, RigOptions { depth: 2, ..USUAL });
+    let mut rig = Rig::with(RigOptions { depth: 2, ..USUAL });
     let session = rig.opened(1);
     for xid in 1..=2 {
         rig.request(1, session, xid, create(&format!("/{xid}"), 0));
@@ -420,8 +425,7 @@ fn a_failed_write_sends_no_reply() {
 /// If a client was told by another client of a write, it can read that write after a `sync`.
 #[test]
 fn a_sync_is_answered_when_everything_that_was_ordered_before_is_applied() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let one = rig.opened(1);
     let two = rig.opened(2);
     rig.request(2, two, 1, Request::Sync(Some("/")));
@@ -448,8 +452,7 @@ fn a_sync_is_answered_when_everything_that_was_ordered_before_is_applied() {
 
 #[test]
 fn each_worker_gets_the_replies_of_its_connections() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let near = rig.opened(1);
     let far = rig.opened(11);
     rig.request(1, near, 1, create("/a", 0));
@@ -472,8 +475,7 @@ fn each_worker_gets_the_replies_of_its_connections() {
 
 #[test]
 fn session_ids_are_consecutive_before_the_sessions_are_created() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     rig.open(1, 4000);
     rig.open(2, 5000);
     rig.open(11, 6000);
@@ -490,8 +492,7 @@ fn session_ids_are_consecutive_before_the_sessions_are_created() {
 /// connection.
 #[test]
 fn a_session_can_send_requests_before_its_creation_is_applied() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     rig.open(1, TIMEOUT_MS);
     rig.request(1, FIRST, 1, create("/a", 1));
     assert_eq!(rig.settle(), ["1: session 0x100 9000ms", "1: 1 ok @2"]);
@@ -499,8 +500,7 @@ fn a_session_can_send_requests_before_its_creation_is_applied() {
 
 #[test]
 fn a_session_moves_to_a_connection_that_knows_its_password() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     let logged = rig.logged();
     for id in [None, Some(SessionId(0x777)), Some(SessionId::NONE)] {
@@ -518,8 +518,7 @@ fn a_session_moves_to_a_connection_that_knows_its_password() {
 
 #[test]
 fn only_the_newest_connection_can_use_a_session() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     let other = rig.opened(3);
     rig.request(1, session, 1, create("/a", 0));
@@ -551,8 +550,7 @@ fn only_the_newest_connection_can_use_a_session() {
 
 #[test]
 fn a_silent_session_is_closed_and_its_ephemeral_nodes_are_deleted() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     let other = rig.opened(12);
     rig.request(1, session, 1, create("/there", 1));
@@ -583,8 +581,7 @@ fn a_silent_session_is_closed_and_its_ephemeral_nodes_are_deleted() {
 
 #[test]
 fn an_expiring_session_also_deletes_ephemeral_nodes_still_in_flight() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     let other = rig.opened(2);
     rig.request(1, session, 1, create("/first", 1));
@@ -599,8 +596,7 @@ fn an_expiring_session_also_deletes_ephemeral_nodes_still_in_flight() {
 
 #[test]
 fn any_sign_of_a_client_keeps_its_session_alive() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     rig.at(9000);
     rig.request(1, session, 1, create("/a", 0));
@@ -622,8 +618,7 @@ fn any_sign_of_a_client_keeps_its_session_alive() {
 /// Sections 2.8 and 8.1 of the reference: the reply to `closeSession` is the last one on its connection.
 #[test]
 fn close_session_gets_the_last_reply_and_leaves_nothing() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     rig.request(1, session, 1, create("/mine", 1));
     rig.request(1, session, 2, create("/mine-too", 1));
@@ -640,8 +635,7 @@ fn close_session_gets_the_last_reply_and_leaves_nothing() {
 /// The connection was closed before its session was created. The session is created and expires as usual.
 #[test]
 fn a_session_without_a_connection_expires() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     rig.open(1, 4000);
     rig.at(1500);
     assert_eq!(rig.settle(), ["1: session 0x100 4000ms"]);
@@ -653,14 +647,11 @@ fn a_session_without_a_connection_expires() {
 /// R5, and section 2.5 of the reference: after a restart every session has its full timeout again.
 #[test]
 fn a_restart_keeps_what_was_answered_and_gives_sessions_a_full_timeout() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
-    let short = {
-        rig.open(2, 4000);
-        rig.settle();
-        SessionId(FIRST.0 + 1)
-    };
+    rig.open(2, 4000);
+    rig.settle();
+    let short = SessionId(FIRST.0 + 1);
     rig.request(1, session, 1, create("/mine", 1));
     rig.request(2, short, 1, create("/n-", 2));
     assert_eq!(rig.settle(), ["1: 1 ok @3", "2: 1 ok @4"]);
@@ -672,9 +663,8 @@ fn a_restart_keeps_what_was_answered_and_gives_sessions_a_full_timeout() {
     rig.submit();
     rig.request(3, session, 3, create("/lost-too", 0));
     assert_eq!(rig.apply(), NOTHING);
-    drop(rig);
 
-    let mut rig = Rig::restarted(&dir, SessionId(0x200));
+    let mut rig = rig.restarted(SessionId(0x200));
     assert!(rig.tree.find("/mine").is_some());
     assert!(rig.tree.find("/lost").is_none());
     assert_eq!((rig.replica.sessions(), rig.tree.last_applied()), (2, Zxid(4)));
@@ -695,7 +685,6 @@ fn a_restart_keeps_what_was_answered_and_gives_sessions_a_full_timeout() {
     assert!(rig.tree.find("/mine").is_none());
 
     // Restart again, with two segments.
-    drop(rig);
-    let rig = Rig::restarted(&dir, SessionId(0x300));
+    let rig = rig.restarted(SessionId(0x300));
     assert_eq!((rig.replica.sessions(), rig.tree.last_applied()), (0, Zxid(9)));
 }

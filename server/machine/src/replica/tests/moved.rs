@@ -5,51 +5,28 @@ use super::one_of_three::{START, TestMember};
 use super::*;
 use crate::clients::delivery::Item;
 use corral_proto::peer::PacketKind;
-use corral_proto::peer::learner::{ActiveSession, ForwardedRequest, Revalidated};
+use corral_proto::peer::learner::{ActiveSession, ForwardedRequest};
 use corral_proto::txn::CreateTxn;
-use corral_proto::{TxnEntry, TxnHeader};
 
 const SESSION: SessionId = SessionId(77);
 
-fn sent(member: &mut TestMember, kind: PacketKind) -> Vec<Message> {
-    let commands = member.replica.take_actions().into_iter();
-    let sent = commands.filter_map(|command| match command {
-        Action::Send(_, message) if message.kind == kind => Some(message),
-        _ => None,
-    });
-    sent.collect()
-}
-
-fn creation(zxid: Zxid, cxid: Xid, path: &str) -> Message {
-    let header = TxnHeader { session: SESSION, cxid, zxid, time_ms: 0 };
+fn creation(zxid: Zxid, cxid: Xid, path: &str) -> Vec<u8> {
     let create = CreateTxn { path, data: None, acl: AclList::OPEN, ephemeral: false, parent_cversion: 1 };
-    let record = TxnEntry { header, txn: Txn::Create(create), digest: None }.to_vec();
-    Message::with(PacketKind::Proposal, zxid, record)
-}
-
-fn request(path: &str) -> Vec<u8> {
-    Request::Create(CreateRequest { path, data: None, acl: AclList::OPEN, flags: 0 }).to_vec()
+    txn_record(SESSION, cxid, zxid, Txn::Create(create))
 }
 
 /// The client has sent its first request through another member.
 #[test]
 fn a_learner_does_not_take_an_earlier_request_for_its_own() {
     let (mut member, link) = hostile::follows(4);
-    let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
-    member.replica.renew_session(now, renewal(id(1), Some(SESSION), TIMEOUT_MS));
-    let valid = Revalidated { session: SESSION, valid: true }.to_vec();
-    member.on_message(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
-    let body = request("/second");
-    let tree = Tree::new(1);
-    let write = write_request(id(1), SESSION, 1, OpCode::Create, &body);
-    member.replica.request(&tree, &mut member.log, now, &write);
-    let message = sent(&mut member, PacketKind::Request).remove(0);
+    member.resume_session(link, SESSION, TIMEOUT_MS);
+    member.request(1, SESSION, 1, create("/second", 0));
+    let message = member.take_sends(link, PacketKind::Request).remove(0);
     let number = ForwardedRequest::decode(message.bytes()).unwrap().xid;
     member.replica.take_delivery(usize::from(id(1).core), None, Duration::ZERO);
     for (counter, cxid, path, replies) in [(1, Xid(1), "/first", 0), (2, number, "/second", 1)] {
         let zxid = Zxid::new(2, counter);
-        member.on_message(link, creation(zxid, cxid, path));
-        member.on_message(link, Message::about(PacketKind::Commit, zxid));
+        member.commit(link, zxid, creation(zxid, cxid, path));
         member.apply();
         let items = member.replica.take_delivery(usize::from(id(1).core), None, Duration::ZERO).items;
         assert_eq!(items.len(), replies, "{path}: {items:?}");
@@ -67,7 +44,7 @@ fn a_leader_confirms_a_session_after_its_move_is_committed() {
     member.replica.take_actions();
     let deliver =
         |member: &mut TestMember, message| member.replica.on_message(&member.tree, &mut member.log, now, link, message);
-    deliver(&mut member, hostile::forwarded(SESSION, OpCode::Create, &request("/first")));
+    deliver(&mut member, hostile::forwarded(SESSION, OpCode::Create, &create("/first", 0).to_vec()));
     let revalidation = ActiveSession { session: SESSION, timeout_ms: TIMEOUT_MS }.to_vec();
     deliver(&mut member, Message::with(PacketKind::Revalidate, Zxid(-1), revalidation));
     member.replica.order_resumptions(&member.tree, &mut member.log, now);

@@ -6,6 +6,7 @@ use corral_engine::disk::BlockSize;
 use corral_engine::snapshot::fuzzy_range::{FuzzyEnd, FuzzyRange};
 use corral_engine::tree::image::Builder;
 use corral_engine::txnlog::{Durable, GroupCommit, Position};
+use corral_proto::peer::learner::Revalidated;
 use corral_proto::peer::vote::VERSION;
 use corral_proto::peer::{Notification, PacketKind, PeerState, Vote};
 use corral_proto::{TreeDigest, TxnEntry, TxnHeader};
@@ -84,22 +85,26 @@ impl TestMember {
         }
     }
 
+    /// The member's uptime. Its wall clock stands still.
+    pub(super) fn clock(&self) -> Now {
+        Now { uptime: self.now, wall_ms: 0 }
+    }
+
+    /// A member that looks for a leader casts this vote.
+    fn on_vote(&mut self, from: ServerId, vote: Vote, round: i64) {
+        let now = self.now;
+        let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
+        self.replica.on_zab_event(now, |zab, out| {
+            zab.on_notification(now, from, UNKNOWN_ADDRESS, &notification, &VoteAnnex::default(), out)
+        });
+    }
+
     /// The other members cast this vote, which ends the election. Returns the member's commands.
     pub(super) fn elect(&mut self, leader: ServerId, epoch: u32, zxid: Zxid) -> Vec<Action> {
         let round = self.replica.zab().election().round();
         let vote = Vote { leader, zxid, epoch: epoch.into() };
         for other in [2, 3] {
-            let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
-            self.replica.on_zab_event(self.now, |zab, out| {
-                zab.on_notification(
-                    self.now,
-                    ServerId(other),
-                    UNKNOWN_ADDRESS,
-                    &notification,
-                    &VoteAnnex::default(),
-                    out,
-                )
-            });
+            self.on_vote(ServerId(other), vote, round);
         }
 
         self.now += Duration::from_millis(200);
@@ -143,6 +148,15 @@ impl TestMember {
         link
     }
 
+    /// As `connected`, and these packets arrive on the new link.
+    pub(super) fn connected_with(&mut self, packets: impl IntoIterator<Item = Message>) -> LinkId {
+        let link = self.connected();
+        for packet in packets {
+            self.on_message(link, packet);
+        }
+        link
+    }
+
     fn link(&mut self) -> LinkId {
         self.links += 1;
         self.open.insert(LinkId(self.links));
@@ -180,7 +194,7 @@ impl TestMember {
             return;
         }
 
-        let now = Now { uptime: self.now, wall_ms: 0 };
+        let now = self.clock();
         self.replica.on_message(&self.tree, &mut self.log, now, link, message);
 
         let at = Position { segment: 1, offset: 4096 };
@@ -193,6 +207,46 @@ impl TestMember {
         self.carry_out();
     }
 
+    /// The leader of `epoch` ends the synchronization.
+    pub(super) fn finish_sync(&mut self, link: LinkId, epoch: u32) {
+        self.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(epoch, 0)));
+        self.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+    }
+
+    /// The leader proposes and commits a transaction.
+    pub(super) fn commit(&mut self, link: LinkId, zxid: Zxid, record: Vec<u8>) {
+        self.on_message(link, Message::with(PacketKind::Proposal, zxid, record));
+        self.on_message(link, Message::about(PacketKind::Commit, zxid));
+    }
+
+    /// Connection 1 resumes a session, and the leader confirms it.
+    pub(super) fn resume_session(&mut self, link: LinkId, session: SessionId, timeout_ms: i32) {
+        self.replica.renew_session(self.clock(), renewal(id(1), Some(session), timeout_ms));
+        let valid = Revalidated { session, valid: true }.to_vec();
+        self.on_message(link, Message::with(PacketKind::Revalidate, Zxid(-1), valid));
+    }
+
+    pub(super) fn request(&mut self, conn: u32, session: SessionId, xid: i32, request: Request<'_>) {
+        let now = self.clock();
+        let body = request.to_vec();
+        let request = write_request(id(conn), session, xid, request.op(), &body);
+        self.replica.request(&self.tree, &mut self.log, now, &request);
+    }
+
+    pub(super) fn expire(&mut self) -> Vec<SessionId> {
+        let now = self.clock();
+        self.replica.expire(&self.tree, &mut self.log, now)
+    }
+
+    /// Discards the pending actions, and returns the packets of this kind that they would send on `link`.
+    pub(super) fn take_sends(&mut self, link: LinkId, kind: PacketKind) -> Vec<Message> {
+        let sends = self.replica.take_actions().into_iter().filter_map(|action| match action {
+            Action::Send(to, message) if to == link && message.kind == kind => Some(message),
+            _ => None,
+        });
+        sends.collect()
+    }
+
     pub(super) fn apply(&mut self) {
         self.replica.apply(&mut self.tree, ApplyLimits { txns: usize::MAX, bytes: usize::MAX }, self.now, None);
     }
@@ -202,7 +256,7 @@ impl TestMember {
             match command {
                 Action::Serve => {
                     if let Some(hold) = self.replica.serve(&mut self.tree, self.now) {
-                        let now = Now { uptime: self.now, wall_ms: 0 };
+                        let now = self.clock();
                         self.replica.resume_clients(hold, &self.tree, &mut self.log, now);
                     }
                 }
@@ -223,8 +277,7 @@ impl TestMember {
 }
 
 pub(super) fn record(zxid: Zxid) -> Vec<u8> {
-    let header = TxnHeader { session: SessionId(7), cxid: Xid(0), zxid, time_ms: 0 };
-    TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 4000 }, digest: None }.to_vec()
+    txn_record(SessionId(7), Xid(0), zxid, Txn::CreateSession { timeout_ms: 4000 })
 }
 
 /// A member that follows the leader of epoch 2. Its log has two proposals, and it does not know yet whether
@@ -232,8 +285,7 @@ pub(super) fn record(zxid: Zxid) -> Vec<u8> {
 fn with_proposals() -> (TestMember, LinkId) {
     let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Diff, START));
-    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
-    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+    member.finish_sync(link, 2);
     for zxid in PROPOSED {
         member.on_message(link, Message::with(PacketKind::Proposal, zxid, record(zxid)));
     }
@@ -303,8 +355,7 @@ fn zookeeper_2355_after_a_diff_that_breaks_off_the_log_ends_with_what_has_arrive
     let mut member = TestMember::new();
     let link = member.follow(2, Message::about(PacketKind::Diff, Zxid::new(1, 9)));
     let next = Zxid::new(1, 2);
-    member.on_message(link, Message::with(PacketKind::Proposal, next, record(next)));
-    member.on_message(link, Message::about(PacketKind::Commit, next));
+    member.commit(link, next, record(next));
     member.replica.lost(member.now, link, "the link broke");
     assert_eq!((member.replica.epochs().last, member.log.last()), (next, next));
     assert_eq!(member.replica.epochs().current, 1, "it has not adopted the new epoch");
@@ -320,10 +371,8 @@ fn zookeeper_3642_a_snapshot_that_breaks_off_leaves_the_member_where_it_was() {
     // The `DIFF` of the next leader continues from there.
     let link = member.follow(3, Message::about(PacketKind::Diff, Zxid::new(1, 2)));
     let next = Zxid::new(1, 2);
-    member.on_message(link, Message::with(PacketKind::Proposal, next, record(next)));
-    member.on_message(link, Message::about(PacketKind::Commit, next));
-    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(3, 0)));
-    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+    member.commit(link, next, record(next));
+    member.finish_sync(link, 3);
     assert_eq!(member.tree.last_applied(), Zxid::new(3, 0));
     assert_eq!(member.tree.sessions().len(), 1, "both transactions are in the tree");
 }
@@ -336,8 +385,7 @@ fn zookeeper_4925_what_came_as_a_diff_is_at_hand_for_others() {
     let came = [2, 3, 4].map(|counter| Zxid::new(1, counter));
     let link = member.follow(2, Message::about(PacketKind::Diff, came[2]));
     for zxid in came {
-        member.on_message(link, Message::with(PacketKind::Proposal, zxid, record(zxid)));
-        member.on_message(link, Message::about(PacketKind::Commit, zxid));
+        member.commit(link, zxid, record(zxid));
     }
     member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
     member.replica.lost(member.now, link, "the link broke");
@@ -367,11 +415,9 @@ fn record_with(zxid: Zxid, digest: TreeDigest) -> Vec<u8> {
 /// The packets of a leader to a learner that is up to date, and a transaction after which the leader's tree
 /// has a different digest.
 fn serve_a_difference(member: &mut TestMember, link: LinkId, zxid: Zxid) {
-    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
-    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+    member.finish_sync(link, 2);
     let other = TreeDigest(member.tree.digest().0 + 1);
-    member.on_message(link, Message::with(PacketKind::Proposal, zxid, record_with(zxid, other)));
-    member.on_message(link, Message::about(PacketKind::Commit, zxid));
+    member.commit(link, zxid, record_with(zxid, other));
     member.apply();
 }
 
@@ -421,15 +467,21 @@ fn a_new_leader_passes_on_the_digest_of_an_unapplied_proposal_only_if_corral_has
     }
 }
 
+/// The member loads a fuzzy snapshot from the leader of the epoch of `start`.
+fn load_fuzzy(member: &mut TestMember, start: Zxid) -> LinkId {
+    let link = member.follow(start.epoch(), Message::about(PacketKind::Snap, start));
+    member.tree = Builder::new(1).finish_fuzzy(start);
+    member.log = GroupCommit::new(start, BlockSize::DEFAULT, Duration::ZERO);
+    member.replica.loaded();
+    link
+}
+
 #[test]
 fn a_tree_from_zookeepers_snapshot_may_begin_with_a_skew_unlike_one_from_corral() {
     for is_corral in [true, false] {
         let mut member = TestMember::new();
         let start = Zxid::new(2, 1);
-        let link = member.follow(2, Message::about(PacketKind::Snap, start));
-        member.tree = Builder::new(1).finish_fuzzy(start);
-        member.log = GroupCommit::new(start, BlockSize::DEFAULT, Duration::ZERO);
-        member.replica.loaded();
+        let link = load_fuzzy(&mut member, start);
 
         let new_leader = Message::about(PacketKind::NewLeader, Zxid::new(2, 0));
         if is_corral {
@@ -450,10 +502,7 @@ fn a_tree_from_zookeepers_snapshot_may_begin_with_a_skew_unlike_one_from_corral(
 /// The member loads a snapshot without a named end from the leader of `epoch`.
 fn load_unnamed(member: &mut TestMember, epoch: u32) -> LinkId {
     let start = Zxid::new(epoch, 1);
-    let link = member.follow(epoch, Message::about(PacketKind::Snap, start));
-    member.tree = Builder::new(1).finish_fuzzy(start);
-    member.log = GroupCommit::new(start, BlockSize::DEFAULT, Duration::ZERO);
-    member.replica.loaded();
+    let link = load_fuzzy(member, start);
     member.replica.set_fuzzy_range(&[FuzzyRange { start, end: FuzzyEnd::InEpoch(epoch) }], &member.tree);
     link
 }
@@ -551,10 +600,7 @@ fn a_member_whose_log_is_full_does_not_vote() {
     assert!(votes(&member.replica.take_actions()));
     member.replica.on_log_state(member.now, full);
     let vote = Vote { leader: ServerId(1), zxid: START, epoch: 1 };
-    let notification = Notification { state: PeerState::Looking, vote, round: 1, version: VERSION, config: None };
-    member.replica.on_zab_event(member.now, |zab, out| {
-        zab.on_notification(member.now, ServerId(2), UNKNOWN_ADDRESS, &notification, &VoteAnnex::default(), out)
-    });
+    member.on_vote(ServerId(2), vote, 1);
     member.replica.tick(member.now + Duration::from_secs(60));
     assert_eq!(member.replica.take_actions(), []);
     member.replica.on_log_state(member.now, LogState::default());
@@ -644,7 +690,7 @@ fn a_leader_that_awaits_a_silent_replacement_takes_no_clients_and_keeps_their_se
     leader.replica.zab.identify(Credentials::new(1, None));
     leader.elect(ME, 1, START);
     let [follower, replacement] = [leader.connected(), leader.connected()];
-    for packet in hostile::follower().into_iter() {
+    for packet in hostile::follower() {
         leader.on_message(follower, packet);
     }
     leader.on_message(replacement, hostile::info(3));
@@ -654,7 +700,7 @@ fn a_leader_that_awaits_a_silent_replacement_takes_no_clients_and_keeps_their_se
         for _ in 0..2 * ticks {
             leader.pass(Duration::from_millis(TICK_MS / 2));
         }
-        let expired = leader.replica.expire(&leader.tree, &mut leader.log, Now { uptime: leader.now, wall_ms: 0 });
+        let expired = leader.expire();
         (leader.replica.takes_clients(), expired)
     };
     assert_eq!(after(&mut leader, 7), (false, vec![]));
@@ -710,10 +756,7 @@ fn a_learner_that_reads_its_data_is_not_late_and_gets_more_time_at_the_next_atte
     let (mut leader, _) = hostile::leads(4);
     let limit = Duration::from_millis(15 * TICK_MS);
     let joins = |leader: &mut TestMember, bytes: u64, silent: Duration| {
-        let link = leader.connected();
-        for message in [hostile::info(3), hostile::promise(Zxid::new(1, 0))] {
-            leader.on_message(link, message);
-        }
+        let link = leader.connected_with([hostile::info(3), hostile::promise(Zxid::new(1, 0))]);
         for _ in 0..10 {
             leader.pass_with_followers(limit - Duration::from_millis(TICK_MS));
             leader.replica.zab.sent(leader.now, link, None);
@@ -750,11 +793,7 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
     let round = member.replica.zab().election().round();
     let mut leads_after = |ms, from, round| {
         member.now += Duration::from_millis(ms);
-        let vote = Vote { leader: ServerId(from), zxid: START, epoch: 1 };
-        let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
-        member.replica.on_zab_event(member.now, |zab, out| {
-            zab.on_notification(member.now, ServerId(from), UNKNOWN_ADDRESS, &notification, &VoteAnnex::default(), out)
-        });
+        member.on_vote(ServerId(from), Vote { leader: ServerId(from), zxid: START, epoch: 1 }, round);
         matches!(member.replica.role, Role::Leading(_))
     };
     assert!(leads_after(900, 2, round + 1));
@@ -766,11 +805,8 @@ fn a_leader_without_a_quorum_gives_up_if_a_voter_looks_for_a_leader_again() {
     member.elect(ME, 1, START);
     let vote = Vote { leader: ServerId(2), zxid: START, epoch: 1 };
     let round = member.replica.zab().election().round() + 1;
-    let notification = Notification { state: PeerState::Looking, vote, round, version: VERSION, config: None };
     for leads in [true, false] {
-        member.replica.on_zab_event(member.now, |zab, out| {
-            zab.on_notification(member.now, ServerId(2), UNKNOWN_ADDRESS, &notification, &VoteAnnex::default(), out)
-        });
+        member.on_vote(ServerId(2), vote, round);
         assert_eq!(matches!(member.replica.role, Role::Leading(_)), leads, "by default it waits for half a tick");
         member.now += Duration::from_millis(TICK_MS / 2);
     }

@@ -14,11 +14,7 @@ const HALF_A_TICK: Duration = Duration::from_millis(TICK_MS / 2);
 
 /// Synchronizes a ZooKeeper learner.
 fn join(leader: &mut TestMember, info: Message) -> LinkId {
-    let link = leader.connected();
-    for packet in [info].into_iter().chain(hostile::follower().into_iter().skip(1)) {
-        leader.on_message(link, packet);
-    }
-    link
+    leader.connected_with([info].into_iter().chain(hostile::follower().into_iter().skip(1)))
 }
 
 fn observer(leader: &mut TestMember) -> LinkId {
@@ -37,7 +33,7 @@ fn newest_round(leader: &TestMember) -> Zxid {
 /// Lets half a tick pass, and returns the sessions that expire.
 fn expire_later(leader: &mut TestMember) -> Vec<SessionId> {
     leader.pass(HALF_A_TICK);
-    leader.replica.expire(&leader.tree, &mut leader.log, Now { uptime: leader.now, wall_ms: 0 })
+    leader.expire()
 }
 
 /// Returns how many half ticks pass until [`SESSION`] expires.

@@ -19,21 +19,14 @@ fn delivered(member: &mut TestMember) -> Vec<String> {
     (0..CORES).flat_map(|core| lines(&member.replica.take_delivery(core, None, Duration::ZERO))).collect()
 }
 
-fn now(member: &TestMember) -> Now {
-    Now { uptime: member.now, wall_ms: 0 }
-}
-
 fn open(member: &mut TestMember, conn: u32) -> Vec<String> {
-    let now = now(member);
+    let now = member.clock();
     member.replica.open_session(&member.tree, &mut member.log, now, id(conn), TIMEOUT_MS);
     delivered(member)
 }
 
 fn send_request(member: &mut TestMember, conn: u32, session: SessionId, xid: i32, request: Request<'_>) -> Vec<String> {
-    let now = now(member);
-    let body = request.to_vec();
-    let request = write_request(id(conn), session, xid, request.op(), &body);
-    member.replica.request(&member.tree, &mut member.log, now, &request);
+    member.request(conn, session, xid, request);
     delivered(member)
 }
 
@@ -76,11 +69,11 @@ fn writes_are_refused_and_a_session_belongs_to_its_last_connection() {
     let refused = |xid: i32| vec![format!("1: {xid} NotReadOnly @{applied}")];
     assert_eq!(send_request(&mut member, 1, session, 1, create("/a", 0)), refused(1));
     assert_eq!(send_request(&mut member, 1, session, 2, Request::Sync(Some("/"))), refused(2));
-    member.replica.renew_session(now(&member), renewal(id(11), Some(session), TIMEOUT_MS));
+    member.replica.renew_session(member.clock(), renewal(id(11), Some(session), TIMEOUT_MS));
     assert_eq!(delivered(&mut member), ["1: close", "11: session 0x100 9000ms"]);
     assert_eq!(send_request(&mut member, 1, session, 3, create("/a", 0)), NOTHING);
     assert_eq!(send_request(&mut member, 11, session, 1, Request::CloseSession), [format!("11: 1 ok @{applied} last")]);
-    member.replica.renew_session(now(&member), renewal(id(1), Some(session), TIMEOUT_MS));
+    member.replica.renew_session(member.clock(), renewal(id(1), Some(session), TIMEOUT_MS));
     assert_eq!(delivered(&mut member), ["1: no session"]);
     assert_eq!((member.log.last(), member.tree.sessions().len()), (START, 1), "only {START} is in the log");
 }
@@ -127,8 +120,7 @@ fn a_tree_that_clients_must_not_see_is_not_served() {
     assert!(!restarted.replica.clients().is_read_only());
     // A leader completes the tree.
     let link = member.follow(3, Message::about(PacketKind::Diff, Zxid::new(1, 9)));
-    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(3, 0)));
-    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+    member.finish_sync(link, 3);
     assert!(member.replica.is_serving());
     member.replica.lost(member.now, link, "the link broke");
     member.pass(READ_ONLY_AFTER - MS);

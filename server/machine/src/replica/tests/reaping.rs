@@ -7,8 +7,7 @@ use corral_proto::request::PathVersion;
 
 #[test]
 fn an_empty_container_is_deleted_without_a_session() {
-    let dir = dir();
-    let mut rig = Rig::new(&dir);
+    let mut rig = Rig::new();
     let session = rig.opened(1);
     let container = CreateRequest { path: "/c", data: None, acl: AclList::OPEN, flags: 4 };
     rig.request(1, session, 1, Request::CreateContainer(container));

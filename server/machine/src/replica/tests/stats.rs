@@ -20,8 +20,7 @@ fn a_follower_counts_its_pauses_and_the_steps_of_transactions() {
     let link = member.follow(2, Message::about(PacketKind::Diff, START));
     let begun = member.now;
     member.now += Duration::from_millis(300);
-    member.on_message(link, Message::about(PacketKind::NewLeader, Zxid::new(2, 0)));
-    member.on_message(link, Message::about(PacketKind::UpToDate, Zxid(-1)));
+    member.finish_sync(link, 2);
     let counters = &member.replica.stats().counters;
     let micros = |time: Duration| time.as_micros() as u64;
     assert_eq!((counters.unavailable.count, counters.unavailable.sum), (1, micros(member.now)));
