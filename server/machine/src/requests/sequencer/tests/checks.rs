@@ -108,8 +108,7 @@ fn the_flags_of_a_create_must_match_its_operation_and_ttl() {
         }
     });
     // If TTL nodes are off, this is checked before the TTL itself.
-    let mut rig =
-        Rig { sequencer: Sequencer::new(AccessOptions::default(), SequencerOptions::default()), ..Rig::new() };
+    let mut rig = Rig::with(SequencerOptions::default());
     for (op, flags) in [(CreateTtl, 5), (CreateTtl, 6), (Create, 5), (Create2, 6)] {
         assert_eq!(rig.request(create_request(op, flags, 0)), "Unimplemented", "{op:?} {flags}");
     }
@@ -395,7 +394,7 @@ fn expanded_acls_do_not_make_a_txn_too_large_for_apaches_learners() {
     assert!(rig.entry(US, OpCode::Multi, &request).len() <= 2 * TTL.removal_bytes_max);
 
     let lowered = SequencerOptions { removal_bytes_max: 256 << 10, ..TTL };
-    let mut rig = Rig { sequencer: Sequencer::new(AccessOptions::default(), lowered), who: rig.who, ..Rig::new() };
+    let mut rig = Rig { who: rig.who, ..Rig::with(lowered) };
     assert!(rig.multi(&ops[..800]).contains("InvalidAcl"));
 }
 
@@ -403,25 +402,13 @@ fn expanded_acls_do_not_make_a_txn_too_large_for_apaches_learners() {
 /// version.
 #[test]
 fn writes_over_a_hard_quota_fail_if_quotas_are_enforced() {
-    let quota = |rig: &mut Rig| {
-        rig.request(create("/q", 0));
-        for (path, data) in [
-            ("/zookeeper/quota/q", ""),
-            ("/zookeeper/quota/q/zookeeper_limits", "count=1,bytes=-1=;byteHardLimit=10;countHardLimit=3"),
-            ("/zookeeper/quota/q/zookeeper_stats", ""),
-        ] {
-            rig.request(Request::Create(CreateRequest {
-                data: Some(data.as_bytes()),
-                ..creation(path, AclList::OPEN, 0)
-            }));
-            rig.apply();
-        }
-    };
     let mut lenient = Rig::new();
-    quota(&mut lenient);
-    let rules = SequencerOptions { enforces_quotas: true, ..TTL };
-    let mut rig = Rig { sequencer: Sequencer::new(AccessOptions::default(), rules), ..Rig::new() };
-    quota(&mut rig);
+    let mut rig = enforcing();
+    for rig in [&mut lenient, &mut rig] {
+        rig.request(create("/q", 0));
+        set_quota(rig, "/q", "count=1,bytes=-1=;byteHardLimit=10;countHardLimit=3");
+        rig.apply();
+    }
     let data = |path, bytes, version| Request::SetData(SetDataRequest { path, data: Some(bytes), version });
     for (request, expected) in [
         (create("/q/a", 0), "create /q/a #1"),

@@ -133,8 +133,7 @@ fn a_removal_sees_outstanding_txns_and_the_earlier_operations_of_its_multi() {
 
 /// A sequencer with this bound for a txn, and a tree with the node `/a` and this number of children.
 fn with_children(removal_bytes_max: usize, children: usize) -> Rig {
-    let options = SequencerOptions { removal_bytes_max, ..TTL };
-    let mut rig = Rig { sequencer: Sequencer::new(AccessOptions::default(), options), ..Rig::new() };
+    let mut rig = Rig::with(SequencerOptions { removal_bytes_max, ..TTL });
     rig.request(create("/a", 0));
     for _ in 0..children {
         rig.request(create("/a/", 2));
@@ -183,19 +182,12 @@ fn checking_an_acl_counts_as_work() {
 
 #[test]
 fn quotas_limit_only_real_creations_and_count_removals() {
-    let options = SequencerOptions { enforces_quotas: true, ..TTL };
-    let mut rig = Rig { sequencer: Sequencer::new(AccessOptions::default(), options), ..Rig::new() };
-    for (path, data) in [
-        ("/q", ""),
-        ("/q/a", ""),
-        ("/q/a/b", ""),
-        ("/zookeeper/quota/q", ""),
-        ("/zookeeper/quota/q/zookeeper_limits", "count=-1,bytes=-1=;countHardLimit=3"),
-        ("/zookeeper/quota/q/zookeeper_stats", ""),
-    ] {
-        rig.request(Request::Create(CreateRequest { data: Some(data.as_bytes()), ..creation(path, AclList::OPEN, 0) }));
-        rig.apply();
+    let mut rig = enforcing();
+    for path in ["/q", "/q/a", "/q/a/b"] {
+        rig.request(with_data(path, b"", 0));
     }
+    set_quota(&mut rig, "/q", "count=-1,bytes=-1=;countHardLimit=3");
+    rig.apply();
     assert_eq!(rig.extended(&[ensure("/q/a", 0)]), "[check /]");
     assert_eq!(rig.extended(&[ensure("/q/c", 0)]), "[QuotaExceeded]");
     rig.extended(&[remove("/q/a", 2)]);
@@ -209,6 +201,6 @@ fn quotas_limit_only_real_creations_and_count_removals() {
 
 #[test]
 fn a_leader_without_the_extensions_cannot_decode_them() {
-    let sequencer = Sequencer::new(AccessOptions::default(), SequencerOptions { keeper_extensions: false, ..TTL });
-    assert_eq!(Rig { sequencer, ..Rig::new() }.extended(&[ensure("/a", 0)]), "MarshallingError");
+    let mut rig = Rig::with(SequencerOptions { keeper_extensions: false, ..TTL });
+    assert_eq!(rig.extended(&[ensure("/a", 0)]), "MarshallingError");
 }

@@ -51,9 +51,13 @@ struct Rig {
 
 impl Rig {
     fn new() -> Rig {
+        Rig::with(TTL)
+    }
+
+    fn with(options: SequencerOptions) -> Rig {
         Rig {
             tree: Tree::new(1),
-            sequencer: Sequencer::new(AccessOptions::default(), TTL),
+            sequencer: Sequencer::new(AccessOptions::default(), options),
             who: Identities::NOBODY,
             decided: 0,
             outstanding: VecDeque::new(),
@@ -122,6 +126,13 @@ impl Rig {
         while self.apply_one().is_some() {}
     }
 
+    /// Applies a txn that this sequencer has not made.
+    fn apply_foreign(&mut self, txn: Txn<'_>) {
+        self.decided += 1;
+        let header = TxnHeader { session: US, cxid: Xid(1), zxid: Zxid(self.decided), time_ms: 0 };
+        self.tree.apply(&TxnEntry { header, txn, digest: None }, None);
+    }
+
     fn stat(&self, path: &str) -> Stat {
         self.tree.stat(self.tree.find(path).unwrap())
     }
@@ -163,6 +174,17 @@ fn both_ways(row: impl Fn(&mut Rig)) {
     };
     rig.apply();
     assert_eq!(contents(&rig.tree), expected, "a refused request changes nothing");
+}
+
+fn enforcing() -> Rig {
+    Rig::with(SequencerOptions { enforces_quotas: true, ..TTL })
+}
+
+/// Creates the nodes of a quota, and leaves their txns outstanding.
+fn set_quota(rig: &mut Rig, path: &str, limits: &str) {
+    for (name, data) in [("", ""), ("/zookeeper_limits", limits), ("/zookeeper_stats", "")] {
+        rig.request(with_data(&format!("/zookeeper/quota{path}{name}"), data.as_bytes(), 0));
+    }
 }
 
 fn line(txn: &Txn<'_>) -> String {
@@ -210,6 +232,10 @@ fn create_with<'a>(path: &'a str, acl: AclList<'a>, flags: i32) -> Request<'a> {
 
 fn create(path: &str, flags: i32) -> Request<'_> {
     create_with(path, AclList::OPEN, flags)
+}
+
+fn with_data<'a>(path: &'a str, data: &'a [u8], flags: i32) -> Request<'a> {
+    Request::Create(CreateRequest { data: Some(data), ..creation(path, AclList::OPEN, flags) })
 }
 
 fn delete(path: &str, version: i32) -> Request<'_> {

@@ -78,9 +78,7 @@ fn sequential_creates_fail_after_the_last_number() {
             ephemeral: false,
             parent_cversion: i32::MAX - 1,
         };
-        rig.decided += 1;
-        let header = TxnHeader { session: US, cxid: Xid(1), zxid: Zxid(rig.decided), time_ms: 0 };
-        rig.tree.apply(&TxnEntry { header, txn: Txn::Create(many), digest: None }, None);
+        rig.apply_foreign(Txn::Create(many));
         assert_eq!(rig.request(create("/q/n-", 2)), "create /q/n-2147483646 #2147483647");
         if applied {
             rig.apply();
@@ -280,14 +278,8 @@ fn versions_wrap_and_skip_minus_one() {
         rig.request(create("/a", 0));
         rig.apply();
         for (version, next) in [(i32::MAX, i32::MIN), (-2, 0), (-1, 0)] {
-            rig.decided += 1;
-            let header = TxnHeader { session: US, cxid: Xid(1), zxid: Zxid(rig.decided), time_ms: 0 };
-            let txn = Txn::SetData { path: "/a", data: None, version };
-            rig.tree.apply(&TxnEntry { header, txn, digest: None }, None);
-            rig.decided += 1;
-            let header = TxnHeader { zxid: Zxid(rig.decided), ..header };
-            let txn = Txn::SetAcl { path: "/a", acl: AclList::OPEN, version };
-            rig.tree.apply(&TxnEntry { header, txn, digest: None }, None);
+            rig.apply_foreign(Txn::SetData { path: "/a", data: None, version });
+            rig.apply_foreign(Txn::SetAcl { path: "/a", acl: AclList::OPEN, version });
             assert_eq!((rig.stat("/a").version, rig.stat("/a").aversion), (version, version));
             assert_eq!(rig.request(set("/a", version.wrapping_sub(1))), "BadVersion");
             assert_eq!(rig.request(set_acl("/a", AclList::OPEN, version.wrapping_sub(1))), "BadVersion");

@@ -5,21 +5,6 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-fn with_data<'a>(path: &'a str, data: &'a [u8], flags: i32) -> Request<'a> {
-    Request::Create(CreateRequest { data: Some(data), ..creation(path, AclList::OPEN, flags) })
-}
-
-fn enforcing() -> Rig {
-    let options = SequencerOptions { enforces_quotas: true, ..TTL };
-    Rig { sequencer: Sequencer::new(AccessOptions::default(), options), ..Rig::new() }
-}
-
-fn set_quota(rig: &mut Rig, path: &str, limits: &str) {
-    for (name, data) in [("", ""), ("/zookeeper_limits", limits), ("/zookeeper_stats", "")] {
-        rig.request(with_data(&format!("/zookeeper/quota{path}{name}"), data.as_bytes(), 0));
-    }
-}
-
 /// Sequences 20 creates below `/q`, and returns how many succeed.
 fn accepted_creates(rig: &mut Rig) -> usize {
     let answers: Vec<String> = (0..20).map(|_| rig.request(create("/q/n", 2))).collect();
