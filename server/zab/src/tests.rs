@@ -10,7 +10,7 @@
 
 use crate::dialect::Dialect;
 use crate::election::{BootstrapPolicy, ElectionTimeouts};
-use crate::harness::{Cluster, End, Member, RECONFIG, Run, Step, TICK, configuration, designated, text};
+use crate::harness::{Cluster, End, Member, RECONFIG, Run, Step, TICK, configuration, designated, take, text};
 use crate::{Action, PeerOptions, PeerPort, Transition};
 use corral_proto::peer::PacketKind;
 use corral_proto::{ServerId, Zxid};
@@ -353,7 +353,6 @@ fn nobody_serves_for_long_without_a_write_that_was_committed_early() {
     let election_timeouts = ElectionTimeouts { finish: TICK / 10, repeat_min: TICK, repeat_max: TICK };
     let options = PeerOptions { election_timeouts, ..PeerOptions::new(ServerId(0), TICK) };
     let cluster = &mut Cluster::new(&[1, 2, 3], &[4, 5], &[], options);
-    let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
     let is_fast = |_: &Cluster, step| !matches!(step, Step::Flush(id, _) if id == slow);
 
     let starts = [early, slow, leader, observer].map(|id| Step::Start(id, 9));
@@ -406,7 +405,6 @@ fn early_commit_does_not_shorten_the_leases_on_slow_links() {
     // The delay begins at once, so the leader hears nobody for seven ticks.
     let options = PeerOptions { sync_limit: 10, suspicion_timeout: TICK * 10, ..PeerOptions::new(ServerId(0), TICK) };
     let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], options);
-    let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
     for id in 1..=3 {
         take(cluster, Step::Start(ServerId(id), 9));
     }
@@ -478,7 +476,6 @@ fn a_learner_gets_time_to_store_a_snapshot_when_its_stream_ends() {
     let [joiner, follower, leader] = [1, 2, 3].map(ServerId);
     let options = PeerOptions { newcomer: BootstrapPolicy::IsNew, ..PeerOptions::new(ServerId(0), TICK) };
     let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], options);
-    let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
     take(cluster, Step::Start(follower, 9));
     take(cluster, Step::Start(leader, 9));
     cluster.stabilize(TICK * 4, |_, _| true, take);
@@ -527,11 +524,11 @@ fn start_all(cluster: &mut Cluster) {
 
 /// Lets `duration` pass, and loses the votes between the servers for which `is_cut` is true.
 fn run_without(cluster: &mut Cluster, duration: Duration, is_cut: impl Fn(i64, i64) -> bool) {
-    let take = |cluster: &mut Cluster, step| match step {
+    let take_or_lose = |cluster: &mut Cluster, step| match step {
         Step::Vote(at) if is_cut(cluster.votes[at].from.0, cluster.votes[at].to.0) => _ = cluster.votes.remove(at),
-        _ => cluster.take(step, &mut Run::default()),
+        _ => take(cluster, step),
     };
-    cluster.stabilize(duration, |_, _| true, take);
+    cluster.stabilize(duration, |_, _| true, take_or_lose);
 }
 
 /// Regression: the leader had heard from all voters itself, so it waited for `initLimit`.

@@ -32,6 +32,16 @@ fn looking() -> Election {
     election
 }
 
+/// Member 1 of three, which has started an election with an empty history.
+fn without_data(is_declared_new: bool) -> Election {
+    let mut election = election_of(1, &ensemble(3));
+    if is_declared_new {
+        election.declare_new();
+    }
+    election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+    election
+}
+
 fn deliver(election: &mut Election, from: i64, message: Notification<'_>) -> (Option<Elected>, Vec<(i64, Vote)>) {
     let mut out = vec![];
     let ended = election.on_notification(NOW, ServerId(from), &message, &mut out);
@@ -138,11 +148,7 @@ fn members_without_data_elect_nobody_until_all_voters_take_part() {
     let finish = ElectionTimeouts::default().finish;
     let for_2 = Vote { leader: ServerId(2), zxid: Zxid(0), epoch: 0 };
     let empty = |is_declared_new: bool| {
-        let mut election = election_of(1, &ensemble(3));
-        if is_declared_new {
-            election.declare_new();
-        }
-        election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+        let mut election = without_data(is_declared_new);
         deliver(&mut election, 2, notification(Looking, for_2, 1));
         let ended = election.tick(NOW + finish, &mut vec![]);
         (election, ended)
@@ -174,11 +180,7 @@ fn members_without_data_elect_nobody_until_all_voters_take_part() {
 fn members_without_data_do_not_elect_each_other_beside_a_leader_with_data() {
     let for_3 = Vote { leader: ServerId(3), zxid: Zxid(7), epoch: 1 };
     for (is_declared_new, round) in [(false, 1), (false, 4), (true, 1), (true, 4)] {
-        let mut election = election_of(1, &ensemble(3));
-        if is_declared_new {
-            election.declare_new();
-        }
-        election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+        let mut election = without_data(is_declared_new);
         deliver(&mut election, 3, notification(Leading, for_3, round));
         deliver(&mut election, 2, notification(Looking, Vote { leader: ServerId(2), zxid: Zxid(0), epoch: 0 }, 1));
         let ended = election.tick(NOW + ElectionTimeouts::default().finish, &mut vec![]);
@@ -196,8 +198,7 @@ fn members_without_data_do_not_elect_each_other_beside_a_leader_with_data() {
 fn a_member_without_data_does_not_help_an_old_history_while_a_voter_is_missing() {
     let finish = ElectionTimeouts::default().finish;
     let elect = |found: Vote, third: Option<Vote>| {
-        let mut election = election_of(1, &ensemble(3));
-        election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+        let mut election = without_data(false);
         if let Some(vote) = third {
             deliver(&mut election, 3, notification(Looking, vote, 1));
         }
@@ -268,8 +269,7 @@ fn the_longest_standalone_history_wins_unless_an_epoch_is_established() {
 /// a sign that it had not.
 #[test]
 fn a_member_without_data_does_not_rely_on_a_follower() {
-    let mut newcomer = election_of(1, &ensemble(3));
-    newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+    let mut newcomer = without_data(false);
     let old = Vote { leader: ServerId(2), zxid: Zxid::new(4, 7), epoch: 4 };
     deliver(&mut newcomer, 3, notification(Following, old, 1));
     let (ended, _) = deliver(&mut newcomer, 2, notification(Leading, old, 1));
@@ -280,8 +280,7 @@ fn a_member_without_data_does_not_rely_on_a_follower() {
 /// Regression: the last of two new servers never counted, so the leader of an edit waited for it in every round.
 #[test]
 fn a_member_without_data_counts_for_a_leader_that_needs_all_voters() {
-    let mut newcomer = election_of(1, &ensemble(3));
-    newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+    let mut newcomer = without_data(false);
     let old = Vote { leader: ServerId(2), zxid: Zxid::new(4, 7), epoch: 4 };
     deliver(&mut newcomer, 3, notification(Following, old, 1));
     newcomer.set_needs_all(ServerId(2), true);
@@ -292,8 +291,7 @@ fn a_member_without_data_counts_for_a_leader_that_needs_all_voters() {
 /// Regression: an ensemble that needed a new server for its quorum lost this race in one round after the other.
 #[test]
 fn a_member_without_data_remembers_the_vote_of_one_that_follows_it_first() {
-    let mut newcomer = election_of(1, &ensemble(3));
-    newcomer.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+    let mut newcomer = without_data(false);
     let old = Vote { leader: ServerId(2), zxid: Zxid::new(4, 7), epoch: 4 };
     for state in [Looking, Following, Following] {
         _ = deliver(&mut newcomer, 3, notification(state, old, 1))
@@ -305,8 +303,7 @@ fn a_member_without_data_remembers_the_vote_of_one_that_follows_it_first() {
 /// Member 1 has a new disk. Member 3 has led since its vote of round 1, and member 2 was away then.
 #[test]
 fn a_member_without_data_does_not_rely_on_what_another_one_said_before_it_led() {
-    let mut election = election_of(1, &ensemble(3));
-    election.start(NOW, Zxid::ZERO, 0, &mut vec![]);
+    let mut election = without_data(false);
     deliver(&mut election, 3, notification(Looking, Vote { leader: ServerId(3), zxid: Zxid(10), epoch: 2 }, 1));
     deliver(&mut election, 3, notification(Leading, Vote { leader: ServerId(3), zxid: Zxid(10), epoch: 3 }, 5));
     let for_2 = Vote { leader: ServerId(2), zxid: Zxid(12), epoch: 2 };

@@ -710,6 +710,11 @@ impl Cluster {
     }
 }
 
+/// Takes a step under ordinary circumstances.
+pub(crate) fn take(cluster: &mut Cluster, step: Step) {
+    cluster.take(step, &mut Run::default());
+}
+
 pub(crate) fn is_transferring(peer: &ZabPeer) -> bool {
     peer.transfer_status() == TransferStatus::Running
 }

@@ -85,6 +85,13 @@ impl Rig {
         out
     }
 
+    /// Server 2 joins with the leader's history. Returns the reply to its acknowledgement of the epoch.
+    fn add_follower(&mut self, link: LinkId) -> Vec<LeaderAction> {
+        self.comes(link, PacketKind::FollowerInfo, 2, 2);
+        self.on_message(link, ack_epoch(Zxid::new(2, 3), 2));
+        self.on_message(link, about(PacketKind::Ack, Zxid::new(3, 0)))
+    }
+
     /// Server 1 follows on link A, and epoch 3 is established.
     fn established() -> Rig {
         let mut rig = Rig::new();
@@ -171,9 +178,7 @@ fn transactions_on_a_quorum_are_committed_in_order() {
 #[test]
 fn a_quorum_can_commit_before_the_leaders_own_disk() {
     let mut rig = Rig::established();
-    rig.comes(B, PacketKind::FollowerInfo, 2, 2);
-    rig.on_message(B, ack_epoch(Zxid::new(2, 3), 2));
-    assert_eq!(rig.on_message(B, about(PacketKind::Ack, Zxid::new(3, 0))), [Send(B, UP_TO_DATE)]);
+    assert_eq!(rig.add_follower(B), [Send(B, UP_TO_DATE)]);
     let one = Zxid::new(3, 1);
     rig.propose(one);
     rig.on_message(A, about(PacketKind::Ack, one));
@@ -283,9 +288,7 @@ fn a_learner_pauses_while_what_follows_its_snapshot_is_not_on_the_leaders_disk()
     let mut rig = Rig::established();
     let other = LinkId(5);
     let end = Zxid::new(3, 1500);
-    rig.comes(other, PacketKind::FollowerInfo, 2, 2);
-    rig.on_message(other, ack_epoch(Zxid::new(2, 3), 2));
-    rig.on_message(other, about(PacketKind::Ack, Zxid::new(3, 0)));
+    rig.add_follower(other);
     rig.0.history = CommittedLog::keeping(500, 60_000);
     rig.comes(B, PacketKind::ObserverInfo, 9, 2);
     assert_eq!(rig.on_message(B, ack_epoch(Zxid::ZERO, 0)), [Snapshot(B, Zxid::new(3, 0))]);
@@ -502,9 +505,7 @@ fn zookeeper_1277_an_epoch_that_is_used_up_ends() {
 #[test]
 fn an_acknowledgement_after_the_commit_is_still_recorded() {
     let mut rig = Rig::established();
-    rig.comes(B, PacketKind::FollowerInfo, 2, 2);
-    rig.on_message(B, ack_epoch(Zxid::new(2, 3), 2));
-    rig.on_message(B, about(PacketKind::Ack, Zxid::new(3, 0)));
+    rig.add_follower(B);
     let one = Zxid::new(3, 1);
     rig.propose(one);
     rig.durable(one);
@@ -560,10 +561,7 @@ fn an_invalid_packet_closes_the_link_and_has_no_other_effect() {
         about(PacketKind::UpToDate, Zxid::ZERO),
         info(PacketKind::FollowerInfo, 1, u32::MAX),
     ] {
-        rig.0.connected(B);
-        rig.on_message(B, info(PacketKind::FollowerInfo, 2, 2));
-        rig.on_message(B, ack_epoch(Zxid::new(2, 3), 2));
-        rig.on_message(B, about(PacketKind::Ack, Zxid::new(3, 0)));
+        rig.add_follower(B);
         let actions = rig.on_message(B, message.clone());
         assert!(matches!(&actions[..], [Drop(B, _)]), "{message:?}: {actions:?}");
         assert!(rig.0.is_established(), "the link is gone");

@@ -22,6 +22,10 @@ fn proposal(zxid: Zxid) -> Message {
     Message::with(PacketKind::Proposal, zxid, zxid.to_string().into_bytes())
 }
 
+fn inform(zxid: Zxid) -> Message {
+    Message { kind: PacketKind::Inform, ..proposal(zxid) }
+}
+
 fn append(zxid: Zxid) -> LearnerAction {
     Append(RecordRun::single(zxid, zxid.to_string().into()))
 }
@@ -189,16 +193,6 @@ fn serving() -> Rig {
     rig
 }
 
-#[test]
-fn each_transaction_gets_its_own_acknowledgement() {
-    let mut rig = serving();
-    for counter in 1..=3 {
-        rig.on_message(proposal(z(counter)));
-    }
-    assert_eq!(rig.durable(z(2)), [ack(z(1)), ack(z(2))]);
-    assert_eq!(rig.durable(z(3)), [ack(z(3))]);
-}
-
 /// ZOOKEEPER-4925 and others started with a gap in the history that a learner had adopted.
 #[test]
 fn a_learner_leaves_after_a_gap_or_a_commit_out_of_order() {
@@ -263,7 +257,6 @@ const LAST: &[Phase] = &[Phase::Broadcast];
 /// Apache's classes `Learner` and `Follower` ignore these packets too.
 #[test]
 fn harmless_unexpected_packets_are_ignored() {
-    let inform = |zxid| Message { kind: PacketKind::Inform, ..proposal(zxid) };
     let ignored = [
         (SYNC, about(PacketKind::Ping, z(2))),
         (SYNC, about(PacketKind::Revalidate, Zxid(-1))),
@@ -296,7 +289,6 @@ fn harmless_unexpected_packets_are_ignored() {
 #[test]
 fn an_unexpected_packet_that_could_lose_data_makes_the_learner_leave() {
     let later = |kind| about(kind, Zxid::new(EPOCH + 1, 0));
-    let inform = |zxid| Message { kind: PacketKind::Inform, ..proposal(zxid) };
     let refused = [
         // A transaction would be missing. In some of these cases, Apache's followers only warn.
         (ALL, proposal(z(4))),
@@ -337,7 +329,6 @@ fn an_early_uptodate_counts_when_the_history_is_durable() {
 /// Apache's observers ignore proposals and commits after `UPTODATE`, and take the transaction from the INFORM.
 #[test]
 fn an_observer_may_get_a_proposal_and_an_inform_of_the_same_transaction() {
-    let inform = |zxid| Message { kind: PacketKind::Inform, ..proposal(zxid) };
     for is_committed in [false, true] {
         let mut rig = Rig::new(true);
         rig.on_message(about(PacketKind::Diff, Zxid::new(4, 9)));
@@ -408,8 +399,7 @@ fn an_observer_logs_informs_without_acknowledging_them() {
         "it acknowledges only the epoch"
     );
     rig.on_message(about(PacketKind::UpToDate, Zxid(-1)));
-    let inform = Message { kind: PacketKind::Inform, ..proposal(z(1)) };
-    assert_eq!(rig.on_message(inform), [append(z(1))]);
+    assert_eq!(rig.on_message(inform(z(1))), [append(z(1))]);
     assert_eq!(rig.durable(z(1)), [Commit(z(1))]);
 }
 
@@ -499,6 +489,7 @@ fn a_leader_that_offers_no_runs_gets_and_owes_a_packet_for_each_proposal() {
     for counter in 1..=3 {
         rig.on_message(proposal(z(counter)));
     }
-    assert_eq!(rig.durable(z(3)), [ack(z(1)), ack(z(2)), ack(z(3))]);
+    assert_eq!(rig.durable(z(2)), [ack(z(1)), ack(z(2))]);
+    assert_eq!(rig.durable(z(3)), [ack(z(3))]);
     rig.leaves(about(PacketKind::Commit, z(2)));
 }

@@ -26,6 +26,25 @@ fn add_empty(cluster: &mut Cluster, voters: i64, id: i64) {
     cluster.identify(ServerId(EMPTY));
 }
 
+/// As [`Cluster::new`], but every server has credentials.
+fn identified(voters: &[i64], observers: &[i64], spares: &[i64], options: PeerOptions) -> Cluster {
+    let mut cluster = Cluster::new(voters, observers, spares, options);
+    for id in Vec::from_iter(cluster.members.keys().copied()) {
+        cluster.identify(id);
+    }
+    cluster
+}
+
+/// Adds `host`, which has the history of `original` and runs with `id`.
+fn add_copy(cluster: &mut Cluster, original: i64, host: i64, id: i64) {
+    cluster.duplicate(ServerId(original), ServerId(host));
+    cluster.member(ServerId(host)).options.me = ServerId(id);
+}
+
+fn stored_credentials(cluster: &Cluster, host: i64) -> &Credentials {
+    cluster.members[&ServerId(host)].disk.credentials.as_ref().unwrap()
+}
+
 fn take(cluster: &mut Cluster, step: Step) {
     cluster.take(step, &mut Run::default());
     cluster.check();
@@ -58,10 +77,7 @@ fn is_history(cluster: &Cluster, step: Step) -> bool {
 /// Stopped voters, of which only `current` have the last write. The highest id is among them.
 fn after_a_write(current: &[i64], behind: &[i64]) -> Cluster {
     let all = [current, behind].concat();
-    let mut cluster = Cluster::new(&all, &[], &[], PeerOptions::new(ServerId(0), TICK));
-    for id in all.iter() {
-        cluster.identify(ServerId(*id));
-    }
+    let mut cluster = identified(&all, &[], &[], PeerOptions::new(ServerId(0), TICK));
     start(&mut cluster, &all);
     assert_eq!(serving(&mut cluster), all.len());
     cluster.duplicate(ServerId(1), ServerId(RESTORED));
@@ -76,8 +92,7 @@ fn after_a_write(current: &[i64], behind: &[i64]) -> Cluster {
 fn a_new_holder_gives_no_quorum_before_it_is_synchronized() {
     let cluster = &mut after_a_write(&[1, 3], &[2]);
     start(cluster, &[3, 2, RESTORED]);
-    let is_holder =
-        |cluster: &Cluster| cluster.members[&ServerId(RESTORED)].disk.credentials.as_ref().unwrap().was_holder;
+    let is_holder = |cluster: &Cluster| stored_credentials(cluster, RESTORED).was_holder;
     cluster.stabilize(TICK * 40, |cluster, step| !is_holder(cluster) && !is_history(cluster, step), take);
     crash(cluster, &[3, 2, RESTORED]);
     assert!(is_holder(cluster));
@@ -91,25 +106,29 @@ fn a_new_holder_gives_no_quorum_before_it_is_synchronized() {
 #[test]
 fn a_server_that_has_lost_writes_does_not_witness_a_reassignment() {
     let cluster = &mut after_a_write(&[1, 4, 5], &[2, 3]);
-    cluster.duplicate(ServerId(2), ServerId(8));
-    cluster.member(ServerId(8)).options.me = ServerId(4);
+    add_copy(cluster, 2, 8, 4);
     start(cluster, &[2, 3, 8, RESTORED]);
     assert_eq!(serving(cluster), 0);
     start(cluster, &[5]);
     assert_eq!(serving(cluster), 5);
 }
 
+/// Three stopped voters. [`RESTORED`] has replaced server 1, and has then committed a second write with server 3 only.
+fn after_a_replacement_and_a_write() -> Cluster {
+    let mut cluster = after_a_write(&[1, 3], &[2]);
+    start(&mut cluster, &[3, 2, RESTORED]);
+    assert_eq!(serving(&mut cluster), 3);
+    crash(&mut cluster, &[2]);
+    take(&mut cluster, Step::Propose(ServerId(3)));
+    assert_eq!((serving(&mut cluster), cluster.committed.len()), (2, 2));
+    crash(&mut cluster, &[3, RESTORED]);
+    cluster
+}
+
 #[test]
 fn a_replaced_host_does_not_stand_for_its_successor_when_all_ids_are_connected() {
-    let cluster = &mut after_a_write(&[1, 3], &[2]);
-    start(cluster, &[3, 2, RESTORED]);
-    assert_eq!(serving(cluster), 3);
-    crash(cluster, &[2]);
-    take(cluster, Step::Propose(ServerId(3)));
-    assert_eq!((serving(cluster), cluster.committed.len()), (2, 2));
-    crash(cluster, &[3, RESTORED]);
-    cluster.duplicate(ServerId(2), ServerId(8));
-    cluster.member(ServerId(8)).options.me = ServerId(3);
+    let cluster = &mut after_a_replacement_and_a_write();
+    add_copy(cluster, 2, 8, 3);
     start(cluster, &[1, 2, 8]);
     assert_eq!(serving(cluster), 0);
 }
@@ -127,24 +146,17 @@ fn two_restored_members_join_after_an_interrupted_synchronization() {
 
 #[test]
 fn a_replaced_host_that_has_its_id_back_does_not_stand_for_writes_that_it_never_received() {
-    let cluster = &mut after_a_write(&[1, 3], &[2]);
-    start(cluster, &[3, 2, RESTORED]);
-    assert_eq!(serving(cluster), 3);
-    crash(cluster, &[2]);
-    take(cluster, Step::Propose(ServerId(3)));
-    assert_eq!((serving(cluster), cluster.committed.len()), (2, 2));
-    crash(cluster, &[3, RESTORED]);
+    let cluster = &mut after_a_replacement_and_a_write();
     start(cluster, &[3, 2, 1]);
     let is_holder = |cluster: &Cluster| {
-        let own = cluster.members[&ServerId(1)].disk.credentials.as_ref().unwrap();
+        let own = stored_credentials(cluster, 1);
         own.roster.is_holder(ServerId(1), own.incarnation)
             && own.roster.is_predecessor(ServerId(1), corral_proto::Zxid::new(2, 0))
     };
     cluster.stabilize(TICK * 40, |cluster, step| !is_holder(cluster) && !is_history(cluster, step), take);
     crash(cluster, &[3, 2, 1]);
     assert!(is_holder(cluster));
-    cluster.duplicate(ServerId(2), ServerId(8));
-    cluster.member(ServerId(8)).options.me = ServerId(3);
+    add_copy(cluster, 2, 8, 3);
     start(cluster, &[1, 2, 8]);
     assert_eq!(serving(cluster), 0);
 }
@@ -155,7 +167,7 @@ fn after_an_interrupted_reassignment(voters: i64, originals: &[i64], restored: &
     let mut cluster = after_a_write(&Vec::from_iter(1..=voters), &[]);
     for (original, host) in originals.iter().zip(restored) {
         cluster.duplicate(ServerId(*original), ServerId(*host));
-        let incarnation = cluster.members[&ServerId(*host)].disk.credentials.as_ref().unwrap().incarnation;
+        let incarnation = stored_credentials(&cluster, *host).incarnation;
 
         cluster.member(ServerId(voters)).disk.credentials.as_mut().unwrap().roster.appoint(
             ServerId(*original),
@@ -179,7 +191,7 @@ fn a_new_holder_needs_the_writes_up_to_its_confirmation() {
     start(cluster, &[2, 3, RESTORED]);
     cluster.stabilize(TICK * 5, |cluster, step| !is_history(cluster, step), take);
     crash(cluster, &[2, 3, RESTORED]);
-    assert!(cluster.members[&ServerId(RESTORED)].disk.credentials.as_ref().unwrap().was_holder);
+    assert!(stored_credentials(cluster, RESTORED).was_holder);
     start(cluster, &[3, RESTORED]);
     assert_eq!(serving(cluster), 0);
     start(cluster, &[2]);
@@ -207,9 +219,9 @@ fn two_replacements_are_not_confirmed_while_a_voter_has_stored_neither() {
         let reaches_3 =
             |cluster: &Cluster, step| matches!(step, Step::Deliver(..)) && cluster.parties(step).0 == ServerId(3);
         cluster.stabilize(TICK * 2, |cluster, step| !reaches_3(cluster, step), take);
-        let leaders = &cluster.members[&ServerId(5)].disk.credentials.as_ref().unwrap().roster;
+        let leaders = &stored_credentials(cluster, 5).roster;
         for (id, host) in [(ServerId(1), RESTORED), (ServerId(2), 8)] {
-            let new = cluster.members[&ServerId(host)].disk.credentials.as_ref().unwrap().incarnation;
+            let new = stored_credentials(cluster, host).incarnation;
             assert_eq!((leaders.appointed(id), leaders.is_holder(id, new)), (Some(new), false));
         }
         assert_eq!(serving(cluster), 5);
@@ -218,20 +230,14 @@ fn two_replacements_are_not_confirmed_while_a_voter_has_stored_neither() {
 
 #[test]
 fn an_empty_holder_does_not_trust_the_vote_of_a_replaced_host() {
-    let cluster = &mut after_a_write(&[1, 3], &[2]);
-    start(cluster, &[3, 2, RESTORED]);
-    assert_eq!(serving(cluster), 3);
-    crash(cluster, &[2]);
-    take(cluster, Step::Propose(ServerId(3)));
-    assert_eq!((serving(cluster), cluster.committed.len()), (2, 2));
-    crash(cluster, &[3, RESTORED]);
+    let cluster = &mut after_a_replacement_and_a_write();
     add_empty(cluster, 3, 3);
     start(cluster, &[RESTORED, 2, EMPTY]);
     // Server 2 connects last, so that it stores the reassignment before its synchronization begins.
     cluster.stabilize(TICK, |_, step| !matches!(step, Step::Connect(ServerId(2), _)), take);
     cluster.stabilize(TICK * 5, |cluster, step| !is_history(cluster, step), take);
     crash(cluster, &[RESTORED, 2, EMPTY]);
-    assert!(cluster.members[&ServerId(EMPTY)].disk.credentials.as_ref().unwrap().was_holder);
+    assert!(stored_credentials(cluster, EMPTY).was_holder);
     start(cluster, &[1, 2, EMPTY]);
     assert_eq!(serving(cluster), 0);
 }
@@ -240,10 +246,7 @@ fn an_empty_holder_does_not_trust_the_vote_of_a_replaced_host() {
 #[test]
 fn a_leader_that_is_cut_off_confirms_no_observer() {
     for first in [&[1, 2, 3, 4][..], &[1, 2, 3]] {
-        let cluster = &mut Cluster::new(&[1, 2, 3], &[4], &[], PeerOptions::new(ServerId(0), TICK));
-        for id in 1..=4 {
-            cluster.identify(ServerId(id));
-        }
+        let cluster = &mut identified(&[1, 2, 3], &[4], &[], PeerOptions::new(ServerId(0), TICK));
         start(cluster, first);
         assert_eq!(serving(cluster), first.len());
         crash(cluster, &first[3..]);
@@ -252,8 +255,7 @@ fn a_leader_that_is_cut_off_confirms_no_observer() {
         let is_cut =
             |cluster: &Cluster, step| matches!(step, Step::Deliver(..)) && cluster.parties(step).0 < ServerId(3);
         cluster.stabilize(TICK * 2, |cluster, step| !is_cut(cluster, step), take);
-        let is_holder =
-            |cluster: &Cluster| cluster.members[&ServerId(RESTORED)].disk.credentials.as_ref().unwrap().was_holder;
+        let is_holder = |cluster: &Cluster| stored_credentials(cluster, RESTORED).was_holder;
         assert!(cluster.peer(ServerId(RESTORED)).unwrap().serves());
         assert!(!is_holder(cluster));
         assert!(serving(cluster) == 4);
@@ -300,10 +302,7 @@ fn a_follower_stays_with_a_leader_that_awaits_a_replacement() {
     for has_observer_masters in [false, true] {
         let all = [1, 2, 3, 4, 5];
         let options = PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) };
-        let cluster = &mut Cluster::new(&all, &[], &[], PeerOptions { init_limit: 20, ..options });
-        for id in all.iter() {
-            cluster.identify(ServerId(*id));
-        }
+        let cluster = &mut identified(&all, &[], &[], PeerOptions { init_limit: 20, ..options });
         cluster.duplicate(ServerId(1), ServerId(EMPTY));
         cluster.identify(ServerId(EMPTY));
         start(cluster, &all);
@@ -322,10 +321,7 @@ fn a_follower_stays_with_a_leader_that_awaits_a_replacement() {
 /// weights. The host [`RESTORED`] is an earlier clone of `sole`.
 fn shrinking_to(sole: i64, by_weight: bool) -> Cluster {
     let options = PeerOptions { reconfig: Some(RECONFIG), ..PeerOptions::new(ServerId(0), TICK) };
-    let mut cluster = Cluster::new(&[1, 2, 3], &[], &[], options);
-    for id in 1..=3 {
-        cluster.identify(ServerId(id));
-    }
+    let mut cluster = identified(&[1, 2, 3], &[], &[], options);
     start(&mut cluster, &[1, 2, 3]);
     assert_eq!(serving(&mut cluster), 3);
     cluster.duplicate(ServerId(sole), ServerId(RESTORED));
@@ -381,10 +377,7 @@ fn an_id_is_not_reassigned_while_its_holder_may_have_become_the_only_voter() {
 /// Three voters and observer 4, which all serve.
 fn with_an_observer(has_observer_masters: bool) -> Cluster {
     let options = PeerOptions { has_observer_masters, ..PeerOptions::new(ServerId(0), TICK) };
-    let mut cluster = Cluster::new(&[1, 2, 3], &[4], &[], options);
-    for id in 1..=4 {
-        cluster.identify(ServerId(id));
-    }
+    let mut cluster = identified(&[1, 2, 3], &[4], &[], options);
     start(&mut cluster, &[1, 2, 3, 4]);
     assert_eq!(serving(&mut cluster), 4);
     cluster
@@ -426,10 +419,7 @@ fn the_survivors_of_a_lost_quorum_serve_after_an_edit() {
 /// Regression: server 2 was counted, lost its link, and elected a second leader with server 1.
 #[test]
 fn a_former_voter_counts_only_when_it_has_stored_the_edit() {
-    let cluster = &mut Cluster::new(&[1, 2, 3], &[4, 5], &[], PeerOptions::new(ServerId(0), TICK));
-    for id in 1..=5 {
-        cluster.identify(ServerId(id));
-    }
+    let cluster = &mut identified(&[1, 2, 3], &[4, 5], &[], PeerOptions::new(ServerId(0), TICK));
     start(cluster, &[1, 2, 3, 4, 5]);
     assert_eq!(serving(cluster), 5);
     crash(cluster, &[1, 2, 3, 4, 5]);
@@ -462,10 +452,7 @@ fn a_voter_whose_weight_was_edited_to_zero_is_needed_and_must_not_be_ahead() {
 
 #[test]
 fn an_edit_that_could_not_elect_a_leader_can_be_undone() {
-    let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[4, 5], PeerOptions::new(ServerId(0), TICK));
-    for id in 1..=5 {
-        cluster.identify(ServerId(id));
-    }
+    let cluster = &mut identified(&[1, 2, 3], &[], &[4, 5], PeerOptions::new(ServerId(0), TICK));
     for (voters, hosts, expected) in [(3, &[1, 2, 3][..], 3), (5, &[1, 3, 4, 5], 0), (3, &[1, 3], 2)] {
         edit(cluster, &configuration(&Vec::from_iter(1..=voters), &[]));
         start(cluster, hosts);
@@ -490,10 +477,7 @@ fn leader(cluster: &Cluster) -> Option<i64> {
 fn a_rolling_edit_replaces_a_dead_member_without_waiting_for_a_timeout() {
     for [first, second] in [[2, 3], [3, 2]] {
         let options = PeerOptions { init_limit: 100, connect_limit: 100, ..PeerOptions::new(ServerId(0), TICK) };
-        let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[4], options);
-        for id in 1..=4 {
-            cluster.identify(ServerId(id));
-        }
+        let cluster = &mut identified(&[1, 2, 3], &[], &[4], options);
         start(cluster, &[1, 2, 3]);
         assert_eq!(serving(cluster), 3);
         crash(cluster, &[1]);
@@ -539,8 +523,7 @@ fn a_list_that_shrinks_by_one_voter_at_a_time_always_has_a_leader() {
 fn a_copy_of_the_only_survivor_counts_when_the_operator_says_so() {
     for (survivor, seeded) in [(1, 2), (2, 1)] {
         let cluster = &mut after_a_write(&[1, 2, 3], &[]);
-        cluster.duplicate(ServerId(survivor), ServerId(RESTORED));
-        cluster.member(ServerId(RESTORED)).options.me = ServerId(seeded);
+        add_copy(cluster, survivor, RESTORED, seeded);
         for host in [survivor, RESTORED] {
             // The operator's step must not have to wait for this timeout.
             let options = &mut cluster.member(ServerId(host)).options;
@@ -560,7 +543,7 @@ fn a_copy_of_the_only_survivor_counts_when_the_operator_says_so() {
 fn all_voters_learn_the_holder_of_an_id_behind_an_observer_master() {
     let cluster = &mut with_an_observer(true);
     let is_known = |cluster: &Cluster, host| {
-        let stored = |id| cluster.members[&ServerId(id)].disk.credentials.as_ref().unwrap();
+        let stored = |id| stored_credentials(cluster, id);
         (1..=3).all(|voter| stored(voter).roster.is_holder(ServerId(4), stored(host).incarnation))
     };
     assert!(is_known(cluster, 4));
@@ -588,8 +571,7 @@ fn writes_are_never_lost_while_hosts_take_turns() {
         let voters = if seed % 4 < 2 { 5 } else { 3 };
         let cluster = &mut if voters == 5 { after_a_write(&[1, 4, 5], &[2, 3]) } else { after_a_write(&[1, 3], &[2]) };
         if voters == 5 {
-            cluster.duplicate(ServerId(2), ServerId(8));
-            cluster.member(ServerId(8)).options.me = ServerId(5);
+            add_copy(cluster, 2, 8, 5);
         }
         if seed % 3 == 0 {
             add_empty(cluster, voters, 1);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::dialect::Dialect;
-use crate::harness::{Cluster, End, Run, Step, TICK};
+use crate::harness::{Cluster, End, Step, TICK, take};
 use crate::peer::{Role, ZabPeer};
 
 const TARGET: ServerId = ServerId(1);
@@ -22,7 +22,6 @@ fn ensemble(zookeepers: &[ServerId]) -> Cluster {
 }
 
 fn play(cluster: &mut Cluster, steps: &[Step], duration: Duration) {
-    let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
     for step in steps {
         take(cluster, *step);
     }
@@ -93,7 +92,6 @@ fn a_transfer_completes_if_a_reset_discards_the_targets_answer() {
     let cluster = &mut ensemble(&[]);
     play(cluster, &[Step::Propose(LEADER)], Duration::ZERO);
 
-    let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
     let has_accepted = |cluster: &Cluster| cluster.peers().any(|(id, it)| id == TARGET && it.leader() == Some(id));
     let until_accepted = |cluster: &Cluster, _| !has_accepted(cluster);
     take(cluster, Step::Transfer(LEADER, TARGET));
@@ -114,7 +112,6 @@ fn a_target_whose_quorum_port_drops_connections_costs_less_than_half_a_tick() {
     let cluster = &mut Cluster::new(&[1, 2, 3], &[], &[], options);
     play(cluster, &[TARGET, OTHER, LEADER].map(|id| Step::Start(id, 9)), options.tick);
 
-    let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
     let is_possible = |cluster: &Cluster, step| match step {
         Step::Connect(..) => cluster.parties(step).1 != TARGET,
         _ => true,
@@ -130,7 +127,6 @@ fn a_target_whose_quorum_port_drops_connections_costs_less_than_half_a_tick() {
 #[test]
 fn the_first_member_to_give_up_the_target_does_not_join_it_again() {
     let cluster = &mut ensemble(&[]);
-    let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
     let is_no_dial = |_: &Cluster, step| !matches!(step, Step::Connect(..));
     for step in [Step::Transfer(LEADER, TARGET), Step::TimeOut(OTHER)] {
         take(cluster, step);
@@ -142,7 +138,6 @@ fn the_first_member_to_give_up_the_target_does_not_join_it_again() {
 #[test]
 fn a_member_stops_waiting_for_a_target_that_votes_again() {
     let cluster = &mut ensemble(&[]);
-    let take = |cluster: &mut Cluster, step| cluster.take(step, &mut Run::default());
     let is_no_dial = |_: &Cluster, step| !matches!(step, Step::Connect(..));
     take(cluster, Step::Transfer(LEADER, TARGET));
     cluster.stabilize(Duration::ZERO, is_no_dial, take);
