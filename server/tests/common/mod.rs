@@ -4,9 +4,18 @@
 
 use corral_net::client::BlockingClient;
 use corral_testkit::ensemble::{Ensemble, Implementation};
-use corral_testkit::{create, get};
+use corral_testkit::{Server, create, get};
+use std::net::SocketAddr;
+use std::path::Path;
 
 pub(crate) const CORRAL: Implementation = Implementation::Corral;
+
+/// Starts a standalone server with an admin server, and also returns the address of the latter.
+pub(crate) fn start_with_admin(dir: &Path, settings: &[&str]) -> (Server, SocketAddr) {
+    let server = Server::start(dir, &[&["admin.enableServer=true", "admin.serverPort=0"], settings].concat());
+    let admin = server.admin.expect("the banner has the address");
+    (server, admin)
+}
 
 /// Starts `voters` Corral members with these settings, and waits until all of them serve.
 pub(crate) fn start_ensemble(voters: usize, settings: &str) -> Ensemble {

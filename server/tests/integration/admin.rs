@@ -1,25 +1,18 @@
 //! The admin server: commands, metrics, and clients that do not behave.
 
-use crate::common::create_nodes;
+use crate::common::{create_nodes, start_with_admin};
 use corral_net::client::four_letter_word;
-use corral_proto::AclList;
-use corral_proto::request::{CreateRequest, PathWatch, Request};
+use corral_proto::request::{PathWatch, Request};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::http::{exchange, get};
+use corral_testkit::membership::create_with_flags;
+use corral_testkit::operator::{self, enable_admin};
 use corral_testkit::tls::Ca;
 use corral_testkit::{Server, WAIT_MAX, connect, create, eventually, free_address, temp_dir};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-
-const ON: [&str; 2] = ["admin.enableServer=true", "admin.serverPort=0"];
-
-fn start(dir: &std::path::Path, settings: &[&str]) -> (Server, SocketAddr) {
-    let server = Server::start(dir, &[&ON, settings].concat());
-    let admin = server.admin.expect("the banner has the address");
-    (server, admin)
-}
 
 fn command(admin: SocketAddr, name: &str) -> Value {
     let (status, body) = get(admin, &format!("/commands/{name}"));
@@ -30,11 +23,10 @@ fn command(admin: SocketAddr, name: &str) -> Value {
 #[test]
 fn commands_say_what_the_four_letter_words_say() {
     let dir = temp_dir();
-    let (server, admin) = start(dir.path(), &["coreThreads=2"]);
+    let (server, admin) = start_with_admin(dir.path(), &["coreThreads=2"]);
     let mut client = server.client();
     create(&mut client, "/a", b"data").unwrap();
-    let ephemeral = Request::Create(CreateRequest { path: "/e", data: None, acl: AclList::OPEN, flags: 1 });
-    client.request(&ephemeral).unwrap();
+    create_with_flags(&mut client, "/e", 1).unwrap();
     client.request(&Request::GetData(PathWatch { path: "/a", watch: true })).unwrap();
     let session = client.session().id.0;
 
@@ -74,7 +66,7 @@ fn commands_say_what_the_four_letter_words_say() {
 fn a_password_hash_in_the_configuration_is_not_shown() {
     let dir = temp_dir();
     let digest = "DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvst5y6rkB6HQs=";
-    let (_server, admin) = start(dir.path(), &[digest]);
+    let (_server, admin) = start_with_admin(dir.path(), &[digest]);
     let reply = command(admin, "system_properties");
     assert_eq!(reply["zookeeper.DigestAuthenticationProvider.superDigest"], "(hidden)", "{reply}");
     assert_eq!(reply["zookeeper.admin.serverPort"], "0");
@@ -83,7 +75,7 @@ fn a_password_hash_in_the_configuration_is_not_shown() {
 #[test]
 fn only_what_exists_can_be_read_and_nothing_can_be_changed() {
     let dir = temp_dir();
-    let (_server, admin) = start(dir.path(), &["admin.commandURL=/ops/"]);
+    let (_server, admin) = start_with_admin(dir.path(), &["admin.commandURL=/ops/"]);
     for (request, status) in [
         ("GET /ops/ruok?x=1 HTTP/1.1", 200),
         ("HEAD /ops HTTP/1.0", 200),
@@ -113,7 +105,7 @@ fn clients_are_served_although_the_port_is_in_use() {
 #[test]
 fn hostile_clients_do_not_stop_monitoring() {
     let dir = temp_dir();
-    let (server, admin) = start(dir.path(), &[]);
+    let (server, admin) = start_with_admin(dir.path(), &[]);
     let mut hostile: Vec<TcpStream> = Vec::new();
     for nth in 0..100 {
         let mut stream = TcpStream::connect(admin).unwrap();
@@ -143,7 +135,7 @@ fn hostile_clients_do_not_stop_monitoring() {
 #[test]
 fn an_idle_connection_is_closed() {
     let dir = temp_dir();
-    let (_server, admin) = start(dir.path(), &["admin.idleTimeout=50"]);
+    let (_server, admin) = start_with_admin(dir.path(), &["admin.idleTimeout=50"]);
     let mut idle = TcpStream::connect(admin).unwrap();
     idle.write_all(b"GET /").unwrap();
     idle.set_read_timeout(Some(WAIT_MAX)).unwrap();
@@ -224,7 +216,7 @@ fn metrics_follow_the_rules_of_prometheus() {
     let dir = temp_dir();
     let provider = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
     let (server, admin) =
-        start(dir.path(), &[provider, "metricsProvider.httpHost=127.0.0.1", "metricsProvider.httpPort=0"]);
+        start_with_admin(dir.path(), &[provider, "metricsProvider.httpHost=127.0.0.1", "metricsProvider.httpPort=0"]);
     let mut client = server.client();
     create_nodes(&mut client, "/", 50, b"");
     let metrics = eventually("all replies are counted", || {
@@ -257,11 +249,8 @@ fn series(admin: SocketAddr) -> Samples {
 #[test]
 fn a_member_has_its_series_before_it_has_a_leader_or_a_client() {
     let mut ensemble = Ensemble::new(3, 0);
-    let admins = [1, 2, 3].map(|id| SocketAddr::new(ensemble.address(id).ip(), 8080));
-    for (id, admin) in (1..).zip(&admins) {
-        ensemble.set_for_member(id, &format!("admin.enableServer=true\nadmin.serverAddress={}", admin.ip()));
-    }
-    let admin = admins[2];
+    enable_admin(&ensemble);
+    let admin = operator::admin(&ensemble, 3);
     ensemble.start(3, &Implementation::Corral);
     eventually("the admin server listens", || TcpStream::connect(admin).ok());
 
@@ -299,7 +288,7 @@ fn a_member_has_its_series_before_it_has_a_leader_or_a_client() {
 #[test]
 fn a_namespace_has_its_counters_before_their_first_event() {
     let dir = temp_dir();
-    let (server, admin) = start(dir.path(), &["enforceQuota=true"]);
+    let (server, admin) = start_with_admin(dir.path(), &["enforceQuota=true"]);
     let mut client = server.client();
     create(&mut client, "/app", b"").unwrap();
     create(&mut client, "/zookeeper/quota/app", b"").unwrap();
@@ -397,8 +386,7 @@ const APACHES_DASHBOARD: [&str; 32] = [
 #[test]
 fn the_dashboard_and_the_alerts_name_metrics_that_a_leader_has() {
     let mut ensemble = Ensemble::new(3, 0);
-    let admin = |id: usize| SocketAddr::new(ensemble.address(id).ip(), 8080);
-    let admins = [1, 2, 3].map(admin);
+    enable_admin(&ensemble);
     // Some of the metrics exist only with TLS.
     let dir = temp_dir();
     let ca = Ca::new(dir.path(), "ca");
@@ -408,11 +396,9 @@ fn the_dashboard_and_the_alerts_name_metrics_that_a_leader_has() {
         "secureClientPort=0\nssl.keyStore.location={own}\nssl.clientAuth=none\n\
          admin.portUnification=true\nssl.quorum.keyStore.location={own}\nssl.quorum.trustStore.location={ca}"
     );
-    for (id, admin) in (1..).zip(&admins) {
-        ensemble.set_for_member(id, &format!("admin.enableServer=true\nadmin.serverAddress={}\n{tls}", admin.ip()));
-    }
+    ensemble.set(&tls);
     ensemble.start_all(&Implementation::Corral);
-    let leader = admins[ensemble.leader() - 1];
+    let leader = operator::admin(&ensemble, ensemble.leader());
     let mut client = connect(&[ensemble.address(ensemble.leader())]);
     create(&mut client, "/namespace", b"").unwrap();
     client.request(&Request::Exists(PathWatch { path: "/namespace", watch: false })).unwrap();

@@ -3,6 +3,7 @@
 //! **Not here**: how a fuzzy image becomes exact (`admin/exact_snapshot.rs` has its own tests), and Apache's servers,
 //! which start from such a snapshot (`tools/tests/interop/apache.rs`).
 
+use crate::common::start_with_admin;
 use corral_engine::snapshot;
 use corral_machine::streaming::SnapshotDecoder;
 use corral_proto::Zxid;
@@ -16,12 +17,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 const NO_LIMIT: &str = "admin.rateLimiterIntervalInMS=0";
 
-fn start(dir: &std::path::Path, settings: &[&str]) -> (Server, SocketAddr) {
-    let server = Server::start(dir, &[&["admin.enableServer=true", "admin.serverPort=0"], settings].concat());
-    let admin = server.admin.expect("it is in the banner");
-    (server, admin)
-}
-
 /// Requests a command as a user who may do everything.
 fn authorized_request(admin: SocketAddr, request: &str) -> Answer {
     exchange(admin, &format!("{request} HTTP/1.1\r\nHost: {admin}\r\nAuthorization: digest u:p\r\n\r\n"))
@@ -30,7 +25,7 @@ fn authorized_request(admin: SocketAddr, request: &str) -> Answer {
 #[test]
 fn a_snapshot_of_a_busy_server_is_from_one_moment() {
     let dir = temp_dir();
-    let (server, admin) = start(dir.path(), &[NO_LIMIT, "coreThreads=2"]);
+    let (server, admin) = start_with_admin(dir.path(), &[NO_LIMIT, "coreThreads=2"]);
     let mut client = server.client();
     let pair = ["/first", "/last"];
     for path in pair.iter() {
@@ -85,7 +80,7 @@ fn a_snapshot_of_a_busy_server_is_from_one_moment() {
 #[test]
 fn a_snapshot_can_stay_on_the_server() {
     let dir = temp_dir();
-    let (server, admin) = start(dir.path(), &[NO_LIMIT]);
+    let (server, admin) = start_with_admin(dir.path(), &[NO_LIMIT]);
     create(&mut server.client(), "/a", b"data").unwrap();
     // The second request finds that the first snapshot has everything.
     for _ in 0..2 {
@@ -102,7 +97,7 @@ fn a_snapshot_can_stay_on_the_server() {
 #[test]
 fn a_refusal_has_apaches_status_and_says_why() {
     let dir = temp_dir();
-    let (_server, admin) = start(dir.path(), &["admin.rateLimiterIntervalInMS=600000"]);
+    let (_server, admin) = start_with_admin(dir.path(), &["admin.rateLimiterIntervalInMS=600000"]);
     let nobody = exchange(admin, "GET /commands/snapshot HTTP/1.1\r\n\r\n");
     assert_eq!((nobody.status, nobody.text().contains("Auth info is missing for the command")), (401, true));
     let restore = authorized_request(admin, "POST /commands/restore");
@@ -110,6 +105,6 @@ fn a_refusal_has_apaches_status_and_says_why() {
     assert_eq!(authorized_request(admin, "HEAD /commands/snapshot").status, 200);
     assert_eq!(authorized_request(admin, "GET /commands/snapshot").status, 429);
     let dir = temp_dir();
-    let (_server, admin) = start(dir.path(), &["admin.snapshot.enabled=false"]);
+    let (_server, admin) = start_with_admin(dir.path(), &["admin.snapshot.enabled=false"]);
     assert_eq!(authorized_request(admin, "GET /commands/snapshot").status, 503);
 }

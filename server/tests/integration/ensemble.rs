@@ -14,11 +14,11 @@ use corral_testkit::identities::{self, check_identities};
 use corral_testkit::sockets::has_connection;
 use corral_testkit::writers::Writers;
 use corral_testkit::{
-    WAIT_MAX, connect, create, dump, eventually, is_logged, metric, overwrite, segments, set, wait_until,
+    WAIT_MAX, connect, create, dump, eventually, external, get, is_logged, overwrite, segments, set, succeed,
+    wait_until,
 };
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
 use std::time::Duration;
 
 #[test]
@@ -155,27 +155,28 @@ fn a_client_is_heard_that_came_before_its_server_took_over_another_history() {
     assert!(reply.contains("Mode: follower"), "{reply}");
 }
 
-/// Regression: two members lost their data and reused the zxids of the third one, in the same epoch, for other
-/// txns. The leader told the third member that it lacked nothing, and it served its old nodes forever.
-#[test]
-fn a_history_whose_zxids_were_reused_is_noticed() {
-    let mut ensemble = start_ensemble(3, "");
-    let fill = |ensemble: &Ensemble, name: &str, count: usize| {
-        let mut client = connect(&[ensemble.address(2)]);
-        create_nodes(&mut client, &format!("/{name}"), count, b"");
-    };
-    fill(&ensemble, "first", 100);
-    ensemble.kill_members(1..=3);
+/// Stops all members. Members 2 and 3 lose their data, and form a new ensemble.
+fn start_over_without_the_first(ensemble: &mut Ensemble) {
+    ensemble.kill_members(ensemble.running());
     for id in 2..=3 {
         ensemble.wipe(id);
     }
     ensemble.set("db.autocreate=true");
     ensemble.start_members(2..=3, &CORRAL);
-    ensemble.await_serving(2);
-    fill(&ensemble, "second", 150);
+    ensemble.await_all();
+}
+
+/// Regression: two members lost their data and reused the zxids of the third one, in the same epoch, for other
+/// txns. The leader told the third member that it lacked nothing, and it served its old nodes forever.
+#[test]
+fn a_history_whose_zxids_were_reused_is_noticed() {
+    let mut ensemble = start_ensemble(3, "");
+    create_nodes(&mut connect(&[ensemble.address(2)]), "/first", 100, b"");
+    start_over_without_the_first(&mut ensemble);
+    create_nodes(&mut connect(&[ensemble.address(2)]), "/second", 150, b"");
     ensemble.start(1, &CORRAL);
     ensemble.await_serving(1);
-    fill(&ensemble, "third", 1);
+    create_nodes(&mut connect(&[ensemble.address(2)]), "/third", 1, b"");
     let own = dump(ensemble.address(1));
     let others = dump(ensemble.address(2));
     assert!(!own.contains_key("/first0"), "{:?}", own.keys());
@@ -191,13 +192,7 @@ fn a_history_that_the_leader_does_not_know_is_set_aside() {
     let mut client = connect(&ensemble.addresses());
     create_nodes(&mut client, "/n", 100, b"");
     drop(client);
-    ensemble.kill_members(1..=3);
-    for id in 2..=3 {
-        ensemble.wipe(id);
-    }
-    ensemble.set("db.autocreate=true");
-    ensemble.start_members(2..=3, &CORRAL);
-    ensemble.await_all();
+    start_over_without_the_first(&mut ensemble);
     ensemble.start(1, &CORRAL);
     ensemble.await_serving(1);
     let log_text = ensemble.log_text(1);
@@ -225,13 +220,7 @@ fn the_commit_point_outlives_a_failed_attempt_to_keep_the_history() {
     corral_testkit::signal(ensemble.pid(1), libc::SIGTERM);
     eventually("the member stops", || ensemble.try_wait(1));
 
-    for id in 2..=3 {
-        ensemble.kill(id);
-        ensemble.wipe(id);
-    }
-    ensemble.set("db.autocreate=true");
-    ensemble.start_members(2..=3, &CORRAL);
-    ensemble.await_serving(2);
+    start_over_without_the_first(&mut ensemble);
 
     // The name looks unused, but no directory can get it.
     std::os::unix::fs::symlink("nowhere", ensemble.dir(1).join("corral-snapshots.given-up-1")).unwrap();
@@ -253,24 +242,15 @@ fn committed_txns_that_are_truncated_are_kept_in_a_copy() {
     ensemble.set("log.io=pwrite\nlog.sync=dsync");
     ensemble.start_all(&CORRAL);
 
-    let fill = |ensemble: &Ensemble, name: &str| {
-        let mut client = connect(&[ensemble.address(1)]);
-        create_nodes(&mut client, &format!("/{name}"), 50, b"");
-    };
-    let copied = |from: &Path, to: &Path| {
-        let copy = std::process::Command::new("cp").arg("-a").args([from, to]).status();
-        assert!(copy.unwrap().success());
-    };
-
-    fill(&ensemble, "old");
+    create_nodes(&mut connect(&[ensemble.address(1)]), "/old", 50, b"");
     ensemble.kill_members(1..=3);
     for id in 2..=3 {
-        copied(ensemble.dir(id), &ensemble.dir(id).with_extension("old"));
+        succeed(external("cp").arg("-a").arg(ensemble.dir(id)).arg(ensemble.dir(id).with_extension("old")));
     }
 
     ensemble.start_members(1..=3, &CORRAL);
     ensemble.await_all();
-    fill(&ensemble, "new");
+    create_nodes(&mut connect(&[ensemble.address(1)]), "/new", 50, b"");
 
     ensemble.pause(1);
     for id in 2..=3 {
@@ -331,9 +311,6 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
     writers.await_more(300);
     let promised = writers.finish();
     ensemble.check(&promised);
-    let kill_all = |ensemble: &mut Ensemble| {
-        ensemble.kill_members(1..=3);
-    };
     let nobody_leads = |ensemble: &Ensemble, corrupted: &[usize]| {
         for id in corrupted {
             ensemble.await_log(*id, "does not vote: its data");
@@ -342,14 +319,14 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
         ensemble.assert_nobody_serves_for(Duration::from_secs(2));
     };
 
-    kill_all(&mut ensemble);
+    ensemble.kill_members(1..=3);
     ensemble.corrupt_log(1);
     ensemble.start_members([1, 3], &CORRAL);
     nobody_leads(&ensemble, &[1]);
     ensemble.start(2, &CORRAL);
     ensemble.check(&promised);
 
-    kill_all(&mut ensemble);
+    ensemble.kill_members(1..=3);
     ensemble.corrupt_log(2);
     ensemble.corrupt_log(3);
     ensemble.start_members(1..=3, &CORRAL);
@@ -488,38 +465,6 @@ fn a_deposed_leader_rejoins_a_later_epoch_without_a_snapshot() {
     }
 }
 
-/// A txn that only a leader has logged was never acknowledged. When that leader comes back, it truncates the txn.
-#[test]
-fn a_tail_that_no_quorum_has_is_truncated() {
-    let mut ensemble = start_ensemble(3, STABLE_LEADER);
-    let leader = ensemble.leader();
-    let mut client = connect(&[ensemble.address(leader)]);
-    create(&mut client, "/before", b"").unwrap();
-    let others: Vec<usize> = (1..=3).filter(|id| *id != leader).collect();
-    for id in others.iter() {
-        ensemble.pause(*id);
-    }
-    let before = metric(ensemble.address(leader), "zk_log_records");
-    std::thread::scope(|scope| {
-        scope.spawn(|| create(&mut client, "/never", b"").expect_err("no quorum has the write"));
-        let logged = || metric(ensemble.address(leader), "zk_log_records") > before;
-        eventually("the write is in the leader's log", || logged().then_some(()));
-        ensemble.kill(leader);
-    });
-    // The proposal may still be in their socket buffers. Killing them discards it.
-    ensemble.kill_members(others.iter().copied());
-    ensemble.start_members(others.iter().copied(), &CORRAL);
-    ensemble.await_all();
-    ensemble.start(leader, &CORRAL);
-    ensemble.await_serving(leader);
-    assert!(ensemble.log_text(leader).contains("the log was truncated to"), "{}", ensemble.log_text(leader));
-    for id in 1..=3 {
-        let tree = dump(ensemble.address(id));
-        assert!(tree.contains_key("/before"), "{id}: {:?}", tree.keys());
-        assert!(!tree.contains_key("/never"), "{id}: {:?}", tree.keys());
-    }
-}
-
 /// The power fails while a leader writes a txn that no other member has. Whatever part of it reached the disk,
 /// this txn disappears, and no other.
 #[test]
@@ -621,19 +566,13 @@ fn a_session_moves_between_servers_and_ends_everywhere() {
 fn a_read_after_a_sync_sees_writes_acknowledged_elsewhere() {
     let ensemble = start_ensemble(3, "");
     let mut clients: Vec<BlockingClient> = ensemble.addresses().iter().map(|address| connect(&[*address])).collect();
-    clients[0]
-        .request(&Request::Create(CreateRequest { path: "/n", data: None, acl: AclList::OPEN, flags: 0 }))
-        .unwrap();
+    create(&mut clients[0], "/n", b"").unwrap();
     for turn in 0..300 {
         let text = turn.to_string();
         let set = SetDataRequest { path: "/n", data: Some(text.as_bytes()), version: turn };
         clients[turn as usize % 3].request(&Request::SetData(set)).unwrap();
         let reader = &mut clients[(turn as usize + 1) % 3];
         reader.request(&Request::Sync(Some("/n"))).unwrap();
-        let Ok(Response::Data(data, _)) = reader.request(&Request::GetData(PathWatch { path: "/n", watch: false }))
-        else {
-            panic!("the node exists")
-        };
-        assert_eq!(data, Some(text.as_bytes()));
+        assert_eq!(get(reader, "/n").as_deref(), Some(text.as_bytes()));
     }
 }

@@ -5,7 +5,7 @@
 use crate::common::{CORRAL, EnsembleExt};
 use corral_testkit::ensemble::{Ensemble, TICK};
 use corral_testkit::membership::{NO_CHANGE, PARTICIPANT, remove};
-use corral_testkit::{connect, create, dump, eventually, metric};
+use corral_testkit::{connect, create, dump, eventually, metric, succeed};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
@@ -38,15 +38,7 @@ fn assert_refused(ensemble: &mut Ensemble, id: usize, why: &str) {
 
 fn revert(ensemble: &mut Ensemble, id: usize) {
     ensemble.kill(id);
-    assert!(
-        Command::new(&ensemble.corral)
-            .arg(ensemble.config(id))
-            .args(["--revert", "--end-sessions"])
-            .output()
-            .unwrap()
-            .status
-            .success()
-    );
+    succeed(Command::new(&ensemble.corral).arg(ensemble.config(id)).args(["--revert", "--end-sessions"]));
 }
 
 /// Regression: such members served, and after the correction their history could replace the majority's.
@@ -165,9 +157,7 @@ fn a_sole_voter_restarts_with_its_read_only_configuration() {
     ensemble.kill(2);
 
     for round in 0..2 {
-        ensemble.kill(1);
-        ensemble.start(1, &CORRAL);
-        ensemble.await_all();
+        ensemble.restart(1, &CORRAL);
         create(&mut connect(&[ensemble.address(1)]), &format!("/round-{round}"), b"").unwrap();
         assert_eq!(metric(ensemble.address(1), MISMATCH), 1.0);
     }

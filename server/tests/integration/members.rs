@@ -13,7 +13,8 @@ use corral_proto::request::{CreateRequest, Request};
 use corral_proto::{ErrorCode, Jute, ServerId, Zxid};
 use corral_testkit::ensemble::{Ensemble, three_members};
 use corral_testkit::{
-    Server, WAIT_MAX, command, connect, create, eventually, free_address, get, run_to_end, set, signal, temp_dir, wait,
+    Server, WAIT_MAX, assert_refused, command, connect, create, eventually, free_address, get, set, signal, temp_dir,
+    wait,
 };
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use std::fs;
@@ -134,14 +135,10 @@ fn the_data_of_another_member_is_refused() {
     set_id("1");
     Server::start(&data, &settings).kill();
     set_id("2");
-    let (code, stderr) = run_to_end(&data, &settings);
-    let last = stderr.lines().last().unwrap();
-    assert_eq!(code, Some(3), "{stderr}");
-    assert!(last.contains("this is the data of server 1"), "{stderr}");
-    assert!(last.contains("this is server 2"), "{stderr}");
     // The line says how to start with a copy of another member's data.
     let files = [data.join("epochs"), dir.path().join("log/epochs")];
-    assert!(files.iter().all(|file| last.contains(file.to_str().unwrap())), "{stderr}");
+    let [epochs, copy] = files.each_ref().map(|file| file.to_str().unwrap());
+    assert_refused(&data, &settings, 3, &["this is the data of server 1", "this is server 2", epochs, copy]);
     for file in files.iter() {
         fs::remove_file(file).unwrap();
     }
@@ -177,10 +174,7 @@ fn damaged_epochs_are_written_again_from_their_copy() {
     for file in files.iter() {
         fs::write(file, "").unwrap();
     }
-    let (code, stderr) = run_to_end(&data, &settings);
-    let last = stderr.lines().last().unwrap();
-    assert!(code == Some(3), "{stderr}");
-    assert!(last.contains(&format!("{} is corrupt", files[0].display())), "{stderr}");
+    assert_refused(&data, &settings, 3, &[&format!("{} is corrupt", files[0].display())]);
 }
 
 /// `corral-tool restore` leaves the marker. Regression: the restored state was gone without a word.

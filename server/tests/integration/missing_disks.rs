@@ -11,7 +11,9 @@ use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_testkit::ensemble::three_members;
 use corral_testkit::output::without_data_report;
-use corral_testkit::{Server, connect, create, eventually, get, run_to_end, temp_dir};
+use corral_testkit::{
+    Server, assert_refused, connect, create, eventually, external, get, run_to_end, succeed, temp_dir,
+};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -52,11 +54,7 @@ impl Dirs {
 
     /// Starts the server and expects it to refuse, with these words in its last line.
     fn refuses(&self, words: &[&str]) {
-        let stderr = self.refused_with(&[]);
-        let last = stderr.lines().last().unwrap_or_default();
-        for word in words {
-            assert!(last.contains(word), "{word:?} is missing: {stderr}");
-        }
+        assert_refused(&self.data, &[&self.log_setting(), "snapCount=100"], 3, words);
     }
 
     /// Runs a server that makes 300 nodes, takes a snapshot, makes one more node, and is killed.
@@ -85,8 +83,7 @@ fn move_away(path: &Path) -> PathBuf {
 }
 
 fn copy(from: &Path, to: &Path) {
-    let copied = std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap();
-    assert!(copied.success());
+    succeed(external("cp").arg("-a").args([from, to]));
 }
 
 fn put_back(away: &Path, path: &Path) {
@@ -154,7 +151,7 @@ fn a_log_moves_to_a_disk_of_its_own() {
         }
         let stderr = dirs.refused_with(&settings);
         let command = &stderr[stderr.find("mkdir ").expect("the message has a command")..];
-        assert!(std::process::Command::new("sh").args(["-c", command]).status().unwrap().success(), "{command}");
+        succeed(external("sh").args(["-c", command]));
         for _ in 0..2 {
             let server = dirs.start_with(&settings);
             let log = without_data_report(server.log_text().as_bytes());

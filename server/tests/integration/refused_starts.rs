@@ -1,7 +1,7 @@
 //! A refused start leaves the directories as they were, and `--check-config` predicts a start without changing them.
 
 use corral_testkit::volumes::Volumes;
-use corral_testkit::{Server, assert_refused, command, create, temp_dir};
+use corral_testkit::{Server, assert_refused, command, create, external, succeed, temp_dir};
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
@@ -123,10 +123,8 @@ fn a_copy_of_both_directories_can_be_reverted() {
     let volumes = Volumes::of_zookeeper(true);
     volumes.start().kill();
     let copy = temp_dir();
-    corral_testkit::succeed(
-        std::process::Command::new("cp").arg("-a").args([&volumes.data, &volumes.log]).arg(copy.path()),
-    );
+    succeed(external("cp").arg("-a").args([&volumes.data, &volumes.log]).arg(copy.path()));
 
     let log = format!("dataLogDir={}", copy.path().join("log").display());
-    corral_testkit::succeed(command(&copy.path().join("data"), &[&log]).arg("--revert"));
+    succeed(command(&copy.path().join("data"), &[&log]).arg("--revert"));
 }

@@ -7,7 +7,7 @@ use corral_proto::{Acl, ErrorCode};
 use corral_testkit::output::without_data_report;
 use corral_testkit::sasl::{bobs_sections, log_in, write_jaas};
 use corral_testkit::tls::who_am_i;
-use corral_testkit::{Server, create, eventually, get, high_water_mib, plain_temp_dir, run_to_end, temp_dir};
+use corral_testkit::{Server, assert_refused, create, eventually, get, high_water_mib, plain_temp_dir, temp_dir};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -73,9 +73,8 @@ fn the_users_of_a_java_server_are_taken_over() {
 fn what_is_wrong_with_a_jaas_file_is_one_line() {
     let dir = temp_dir();
     let jaas = write_jaas(dir.path(), "Server {\n  a.B required x=y;\n};");
-    let (code, stderr) = run_to_end(&dir.path().join("data"), &[&format!("sasl.jaasFile={}", jaas.display())]);
-    assert!(code == Some(1), "{stderr}");
-    assert!(stderr.contains("jaas.conf:1: section Server: it has no users"), "{stderr}");
+    let setting = format!("sasl.jaasFile={}", jaas.display());
+    assert_refused(&dir.path().join("data"), &[&setting], 1, &["jaas.conf:1: section Server: it has no users"]);
 }
 
 #[test]

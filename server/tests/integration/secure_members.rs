@@ -5,7 +5,7 @@ use crate::common::{CORRAL, EnsembleExt, create_nodes};
 use corral_testkit::ensemble::Ensemble;
 use corral_testkit::tls::{Ca, give_to_members, peer_stores};
 use corral_testkit::writers::Writers;
-use corral_testkit::{WAIT_MAX, connect, create, eventually, set, temp_dir, wait_until};
+use corral_testkit::{WAIT_MAX, connect, create, set, temp_dir};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
@@ -52,8 +52,7 @@ fn a_running_ensemble_changes_to_tls_and_sasl_without_losing_a_write() {
     ensemble.check(&promised);
     let leader = ensemble.leader();
     assert!(is_refused(&ensemble, leader, 2888, FOLLOWERINFO));
-    let leader_log = || ensemble.log_text(leader);
-    wait_until("the reason is in the log", || leader_log().contains("it does not use TLS; set sslQuorum=true"));
+    ensemble.await_log(leader, "it does not use TLS; set sslQuorum=true");
 }
 
 /// Snapshots are large, and a member with TLS takes them in pieces of any length.
@@ -125,16 +124,11 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
     for id in [1, 2] {
         ensemble.await_serving(id);
     }
-    let wait_for_log = |id: usize, words: &str| {
-        eventually(&format!("member {id} says {words:?}: {}", ensemble.log_text(id)), || {
-            ensemble.log_text(id).contains(words).then_some(())
-        });
-    };
-    wait_for_log(1, "its certificate is not signed by any CA in the trust store");
-    wait_for_log(3, "it does not accept this side's certificate");
+    ensemble.await_log(1, "its certificate is not signed by any CA in the trust store");
+    ensemble.await_log(3, "it does not accept this side's certificate");
     std::fs::copy(&of_another_host, &own).unwrap();
-    wait_for_log(3, "but the old ones stay in use");
-    wait_for_log(3, "other members would reject this one: its certificate is not valid for name");
+    ensemble.await_log(3, "but the old ones stay in use");
+    ensemble.await_log(3, "other members would reject this one: its certificate is not valid for name");
     assert_eq!(ensemble.mode(3), None);
     // A running member takes the right one, and joins.
     std::fs::write(&own, right).unwrap();
@@ -145,11 +139,8 @@ fn a_member_without_the_right_certificate_or_password_is_refused_and_told_why() 
     let wrong = std::fs::read_to_string(&jaas).unwrap().replace("secret", "guessed");
     std::fs::write(&jaas, wrong).unwrap();
     ensemble.start(3, &CORRAL);
-    let wait_for_log = |id: usize, words: &str| {
-        eventually(&format!("member {id} says {words:?}"), || ensemble.log_text(id).contains(words).then_some(()));
-    };
-    wait_for_log(3, "it does not accept the login of this member");
-    wait_for_log(1, "its login is refused: ");
+    ensemble.await_log(3, "it does not accept the login of this member");
+    ensemble.await_log(1, "its login is refused: ");
     assert_eq!(ensemble.mode(3), None);
     for id in 1..=3 {
         assert!(!ensemble.log_text(id).contains("secret"));
@@ -170,7 +161,7 @@ fn the_advice_about_a_certificate_for_another_host_works() {
     ensemble.start_members([1, 2], &CORRAL);
     let advice =
         "matches none of the members' hosts; add its host to it, or set ssl.quorum.clientHostnameVerification=false";
-    eventually("the log has advice", || ensemble.log_text(1).contains(advice).then_some(()));
+    ensemble.await_log(1, advice);
     ensemble.kill(1);
     ensemble.set_for_member(1, "ssl.quorum.hostnameVerification=false");
     ensemble.start(1, &CORRAL);

@@ -5,7 +5,7 @@
 
 use corral_net::client::four_letter_word;
 use corral_testkit::ensemble::three_members;
-use corral_testkit::output::without_data_report;
+use corral_testkit::output::{run, without_data_report};
 use corral_testkit::{Server, WAIT_MAX, command, create, eventually, plain_temp_dir, signal, temp_dir, wait};
 use std::fs;
 use std::os::unix::net::UnixDatagram;
@@ -110,13 +110,9 @@ fn the_configuration_can_be_checked_without_a_start() {
     let path = dir.path().join("zoo.cfg");
     let check = |text: &str| {
         fs::write(&path, text).unwrap();
-        let server = Command::new(env!("CARGO_BIN_EXE_corral-server"))
-            .arg("--config")
-            .arg(&path)
-            .arg("--check-config")
-            .output()
-            .unwrap();
-        (server.status.code(), without_data_report(&server.stdout))
+        let mut server = Command::new(env!("CARGO_BIN_EXE_corral-server"));
+        let checked = run(server.arg("--check-config").arg("--config").arg(&path));
+        (checked.code, without_data_report(checked.out.as_bytes()))
     };
     assert_eq!(check("dataDir=/absent\nclientPort=2181\n"), (Some(0), "ok\n".to_owned()));
     let (code, output) = check("dataDir=\nclientPrt=2181\ntickTime=soon\nskipACL=yes\nclientPort=1\n");

@@ -5,6 +5,7 @@ use corral_proto::request::{CreateRequest, Request};
 use corral_proto::{AclList, ErrorCode};
 use corral_testkit::ensemble::{Ensemble, Implementation};
 use corral_testkit::http::{Answer, exchange};
+use corral_testkit::operator::{self, enable_admin};
 use corral_testkit::{Server, WAIT_MAX, create, eventually, temp_dir};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -24,11 +25,8 @@ fn half(admin: SocketAddr) -> (u16, Value) {
 #[test]
 fn clients_go_to_other_members_with_their_sessions() {
     let mut ensemble = Ensemble::new(3, 0);
-    let admins = [1, 2, 3].map(|id| SocketAddr::new(ensemble.address(id).ip(), 8080));
-    for (id, admin) in (1..).zip(&admins) {
-        let settings = "admin.enableServer=true\ncoreThreads=2\nadmin.serverAddress=";
-        ensemble.set_for_member(id, &format!("{settings}{}", admin.ip()));
-    }
+    enable_admin(&ensemble);
+    let admins = [1, 2, 3].map(|id| operator::admin(&ensemble, id));
     ensemble.start_all(&Implementation::Corral);
     let crowded = ensemble.address(1);
     let other = ensemble.address(2);

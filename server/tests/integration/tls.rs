@@ -6,10 +6,10 @@ use corral_net::tls::{ClientConfig, ServerName, Stream};
 use corral_proto::acl::{AclList, encode_acls, perms};
 use corral_proto::request::{CreateRequest, PathWatch, Request, SetAclRequest};
 use corral_proto::{Acl, ErrorCode};
-use corral_testkit::output::without_data_report;
+use corral_testkit::output::{run, without_data_report};
 use corral_testkit::tls::{Ca, config, connect, options, peer_stores, settings, who_am_i};
 use corral_testkit::{
-    self, Server, WAIT_MAX, command, create, eventually, get, high_water_mib, http, run_to_end, set, temp_dir,
+    self, Server, WAIT_MAX, assert_refused, command, create, eventually, get, high_water_mib, http, set, temp_dir,
     wait_until,
 };
 use std::io::{Read, Write};
@@ -287,11 +287,7 @@ fn a_server_does_not_start_with_certificates_that_cannot_be_used() {
     let old = ca.issue_until("old", 2001);
     let refused = |own: &Path, trusted: &Path, words: &str| {
         let settings = settings(own, trusted);
-        let (code, output) = run_to_end(&data, &settings.iter().map(String::as_str).collect::<Vec<_>>());
-        let last = output.lines().last().unwrap_or_default();
-        assert!(code == Some(1), "{output}");
-        assert!(last.starts_with("corral-server: "), "{output}");
-        assert!(last.contains(words), "{output}");
+        assert_refused(&data, &settings.iter().map(String::as_str).collect::<Vec<_>>(), 1, &[words]);
     };
     refused(&missing, &ca.path, &format!("ssl.keyStore.location: {}: there is no such file", missing.display()));
     refused(&old, &ca.path, "old.pem: the certificate of CN=old,O=Lab expired on 2001-01-01; renew it");
@@ -299,11 +295,8 @@ fn a_server_does_not_start_with_certificates_that_cannot_be_used() {
     let check = |own: &Path| {
         let settings = settings(own, &ca.path);
         let mut command = command(&data, &settings.iter().map(String::as_str).collect::<Vec<_>>());
-        let mut child = command.arg("--check-config").spawn().unwrap();
-        let code = corral_testkit::wait(&mut child).code();
-        let mut output = String::new();
-        child.stdout.take().unwrap().read_to_string(&mut output).unwrap();
-        (code, without_data_report(output.as_bytes()))
+        let checked = run(command.arg("--check-config"));
+        (checked.code, without_data_report(checked.out.as_bytes()))
     };
     let (code, output) = check(&ca.issue("server"));
     assert!(code == Some(0), "{output}");

@@ -1,8 +1,8 @@
 //! The four-letter words of a running server, as monitoring tools and clients read them.
 
 use corral_net::client::{BlockingClient, Session, four_letter_word};
-use corral_proto::AclList;
-use corral_proto::request::{CreateRequest, PathWatch, Request};
+use corral_proto::request::{PathWatch, Request};
+use corral_testkit::membership::create_with_flags;
 use corral_testkit::{Server, WAIT_MAX, create, eventually, get, temp_dir};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -163,21 +163,17 @@ fn crst_closes_no_connection() {
         Server::start(dir.path(), &["tickTime=100", "maxSessionTimeout=5000", "nio.sessionlessCnxnTimeout=1000"]);
     let session = Session::new(Duration::from_secs(5));
     let mut client = BlockingClient::connect(server.address, session, WAIT_MAX).expect("the server serves");
-    let uptime_ms = || {
-        let reply = word(&server, "mntr");
-        let uptime = reply.lines().find_map(|line| line.strip_prefix("zk_uptime\t")).expect("the metric");
-        uptime.parse::<u64>().expect("a number")
-    };
+    let uptime_ms = || server.metric("zk_uptime");
     let began = uptime_ms();
     eventually("the connection is older than its timeout", || {
         get(&mut client, "/");
-        (uptime_ms() > began + 5200).then_some(())
+        (uptime_ms() > began + 5200.0).then_some(())
     });
     assert_eq!(word(&server, "crst"), "Connection stats reset.\n");
     let reset = uptime_ms();
     eventually("the server has looked at its connections twice", || {
         assert!(word(&server, "cons").contains("sid="), "the client was heard a moment ago");
-        (uptime_ms() > reset + 2500).then_some(())
+        (uptime_ms() > reset + 2500.0).then_some(())
     });
     get(&mut client, "/");
 }
@@ -187,8 +183,7 @@ fn sessions_their_nodes_and_connections_are_dumped() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &[]);
     let mut client = server.client();
-    let ephemeral = Request::Create(CreateRequest { path: "/e", data: None, acl: AclList::OPEN, flags: 1 });
-    client.request(&ephemeral).expect("the node is created");
+    create_with_flags(&mut client, "/e", 1).unwrap();
     let session = client.session().id;
     let reply = word(&server, "dump");
     let lines: Vec<&str> = reply.lines().collect();
@@ -240,10 +235,7 @@ fn hash_reports_the_tree_digest_of_every_128th_txn() {
     drop(server);
     let again = Server::start(dir.path(), &[]);
     assert_eq!(word(&again, "hash"), reply, "a restart computes the digests again from the log");
-    let differences = word(&again, "mntr")
-        .lines()
-        .find_map(|line| line.strip_prefix("zk_digest_mismatches_count\t").map(str::to_owned));
-    assert_eq!(differences.as_deref(), Some("0"));
+    assert_eq!(again.metric("zk_digest_mismatches_count"), 0.0);
 }
 
 /// Regression: Zabbix's template marked these items as unsupported.

@@ -11,7 +11,7 @@ use corral_proto::{AclList, ErrorCode, MultiOp, MultiRequest, Request};
 use corral_testkit::backups::assert_confirmed_backup_has;
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, ZOOKEEPER_3_8, rounds};
 use corral_testkit::identities::{self, check_identities};
-use corral_testkit::operator::{check_that_sessions_end, enable_admin};
+use corral_testkit::operator::{self, check_that_sessions_end, enable_admin};
 use corral_testkit::writers::Writers;
 use corral_testkit::{StopGuard, connect, create, dump, eventually, http, is_logged, set};
 use std::collections::BTreeSet;
@@ -71,10 +71,8 @@ fn a_backup_gets_its_commit_point_from_a_zookeeper_leader() {
 #[test]
 fn the_admin_servers_have_the_same_commands_and_fields() {
     let mut ensemble = Ensemble::new(3, 0);
-    let admins = [1, 2, 3].map(|id| SocketAddr::new(ensemble.address(id).ip(), 8080));
-    for (id, admin) in (1..).zip(&admins) {
-        ensemble.set_for_member(id, &format!("admin.enableServer=true\nadmin.serverAddress={}", admin.ip()));
-    }
+    enable_admin(&ensemble);
+    let admins = [1, 2, 3].map(|id| operator::admin(&ensemble, id));
     ensemble.start_each(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER]);
     // `hash` has one entry for every 128 txns.
     write_some(&ensemble, 1, "/some", 130);
@@ -314,24 +312,28 @@ fn each_follows_the_other_and_no_write_is_lost_with_3_8() {
     each_follows_the_other(&ZOOKEEPER_3_8);
 }
 
-/// A member comes back with its old data, and lacks either a few txns (DIFF) or many (SNAP).
+/// Member `id` comes back in this mode with its old data, and lacks either a few txns (DIFF) or many (SNAP).
+fn catch_up(ensemble: &mut Ensemble, kinds: [&Implementation; 3], id: usize, mode: &str) {
+    // With a txn of the current epoch in its log, the member can be sent a DIFF from the leader's memory.
+    write_some(ensemble, id, "/seen", 1);
+    for (missed, by) in [(50, SyncMode::Diff), (1500, SyncMode::Snap)] {
+        ensemble.kill(id);
+        write_some(ensemble, ensemble.leader(), &format!("/{by:?}"), missed);
+        let before = log_lengths(ensemble);
+        ensemble.start(id, kinds[id - 1]);
+        assert_eq!(ensemble.await_serving(id), mode);
+        assert_synced_by(ensemble, kinds, id, by, &before);
+    }
+}
+
 fn each_follows_the_other(apache: &Implementation) {
-    for (kinds, away) in [([apache, apache, &CORRAL], 1), ([&CORRAL, &CORRAL, apache], 1)] {
+    for kinds in [[apache, apache, &CORRAL], [&CORRAL, &CORRAL, apache]] {
         let mut ensemble = Ensemble::new(3, 0);
         // Our leader must not send its log from disk. Apache's leaders do not do so here either, and a snapshot
         // is expected.
         ensemble.set("snapshotSizeFactor=-1");
         ensemble.start_each(&kinds);
-        // With a txn of the current epoch in its log, the member can be sent a DIFF from the leader's memory.
-        write_some(&ensemble, away, "/seen", 1);
-        for (missed, by) in [(50, SyncMode::Diff), (1500, SyncMode::Snap)] {
-            ensemble.kill(away);
-            write_some(&ensemble, ensemble.leader(), &format!("/{by:?}"), missed);
-            let before = log_lengths(&ensemble);
-            ensemble.start(away, kinds[away - 1]);
-            ensemble.await_serving(away);
-            assert_synced_by(&ensemble, kinds, away, by, &before);
-        }
+        catch_up(&mut ensemble, kinds, 1, "follower");
         leader_dies_and_follows(&mut ensemble, kinds[2]);
     }
 }
@@ -389,16 +391,7 @@ fn each_observes_the_other() {
         }
         ensemble.await_all();
         assert_eq!(ensemble.mode(3).as_deref(), Some("observer"));
-        // Write through the observer, too.
-        write_some(&ensemble, 3, "/seen", 1);
-        for (missed, by) in [(50, SyncMode::Diff), (1500, SyncMode::Snap)] {
-            ensemble.kill(3);
-            write_some(&ensemble, ensemble.leader(), &format!("/{by:?}"), missed);
-            let before = log_lengths(&ensemble);
-            ensemble.start(3, kinds[2]);
-            assert_eq!(ensemble.await_serving(3), "observer");
-            assert_synced_by(&ensemble, kinds, 3, by, &before);
-        }
+        catch_up(&mut ensemble, kinds, 3, "observer");
         let writers = Writers::start(&ensemble.addresses(), 3);
         writers.await_more(300);
         let promised = writers.finish();

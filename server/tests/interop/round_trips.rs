@@ -122,9 +122,7 @@ fn round_trip(release: Release, settings: &str, role: Role, Files { has_log_dir,
     }
 
     let converted = ensemble.running();
-    for id in converted.iter() {
-        ensemble.kill(*id);
-    }
+    ensemble.kill_members(ensemble.running());
     for id in converted.iter() {
         succeed(Command::new(&ensemble.corral).arg(ensemble.config(*id)).args(["--revert", "--end-sessions"]));
     }

@@ -6,7 +6,7 @@
 use crate::common::{CORRAL, EnsembleExt};
 use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER, ZOOKEEPER_3_8};
 use corral_testkit::load::Load;
-use corral_testkit::{connect, create, dump, eventually, is_logged};
+use corral_testkit::{connect, create, dump, eventually, is_logged, succeed};
 use std::fs;
 use std::process::Command;
 
@@ -31,8 +31,7 @@ fn zookeeper_does_not_start_with_stale_data_with_3_8() {
 }
 
 fn revert(ensemble: &Ensemble, id: usize) {
-    let output = Command::new(&ensemble.corral).arg(ensemble.config(id)).arg("--revert").output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    succeed(Command::new(&ensemble.corral).arg(ensemble.config(id)).arg("--revert"));
 }
 
 /// Every member is killed, so its log may end with writes that were never committed. Member 2 has no separate log

@@ -3,12 +3,20 @@
 
 use corral_engine::disk::{LogSync, WriteMode, trial};
 use corral_net::client::four_letter_word;
-use corral_proto::request::{PathWatch, Request};
 use corral_testkit::output::without_data_report;
 use corral_testkit::{
-    Process, Server, WAIT_MAX, assert_refused, command, create, eventually, segments, temp_dir, wait,
+    Process, Server, WAIT_MAX, assert_refused, command, create, eventually, get, segments, temp_dir, wait,
 };
 use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+/// The server without any arguments.
+fn program() -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_corral-server"));
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
 
 #[test]
 fn the_banner_names_the_address_the_directories_and_the_log_mode() {
@@ -27,12 +35,7 @@ fn a_configuration_error_is_one_line_and_exit_code_2() {
     assert_refused(dir.path(), &["tickTime=soon"], 2, &["tickTime", "soon"]);
     assert_refused(dir.path(), &["log.io=paper"], 2, &["log.io", "uring-direct"]);
     let missing = dir.path().join("no.cfg");
-    let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server"))
-        .arg("--config")
-        .arg(&missing)
-        .stderr(std::process::Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut child = program().arg("--config").arg(&missing).spawn().unwrap();
     assert_eq!(wait(&mut child).code(), Some(2));
 }
 
@@ -44,8 +47,7 @@ fn the_configuration_file_may_stand_without_its_option() {
     fs::write(&config, format!("dataDir={}\nclientPort=2181\n", dir.path().display())).unwrap();
     let config = config.to_str().unwrap();
     let run = |arguments: &[&str]| {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server"));
-        let output = command.arg("--check-config").args(arguments).output().unwrap();
+        let output = program().arg("--check-config").args(arguments).output().unwrap();
         (output.status.code(), without_data_report(&[output.stdout, output.stderr].concat()))
     };
     for arguments in [&[config][..], &["-c", config], &["-o", "tickTime=1000", config]] {
@@ -75,22 +77,12 @@ fn apaches_sample_configuration_is_accepted_with_one_warning() {
         dir.path().join("data").display()
     );
     fs::write(&config, text).unwrap();
-    let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server"))
-        .arg("--config")
-        .arg(&config)
-        .stdout(std::process::Stdio::piped())
-        .stderr(std::process::Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut banner = std::io::BufReader::new(child.stdout.take().unwrap());
-    let mut first = String::new();
-    std::io::BufRead::read_line(&mut banner, &mut first).unwrap();
-    assert!(first.starts_with("Corral"), "{first}");
-    corral_testkit::signal(child.id(), libc::SIGTERM);
-    assert_eq!(wait(&mut child).code(), Some(0));
-    let mut stderr = String::new();
-    std::io::Read::read_to_string(&mut child.stderr.take().unwrap(), &mut stderr).unwrap();
-    let stderr = without_data_report(stderr.as_bytes());
+    let mut command = program();
+    command.arg("--config").arg(&config);
+    let mut server = Server::run(command);
+    assert!(server.banner.starts_with("Corral"), "{}", server.banner);
+    assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0));
+    let stderr = without_data_report(server.log_text().as_bytes());
     let warnings: Vec<_> = stderr.lines().filter(|line| line.contains("WARN")).collect();
     assert_eq!(warnings.len(), 1, "{stderr}");
     assert!(["ensembleAuthName", "emulate353TTLNodes"].iter().all(|key| warnings[0].contains(key)), "{stderr}");
@@ -121,10 +113,8 @@ fn a_server_whose_output_is_full_stops() {
 #[test]
 fn a_temporary_server_prints_its_addresses_and_leaves_nothing() {
     let dir = temp_dir();
-    let mut server = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server"));
-    server.args(["--temporary", "-o", "tickTime=100"]).env("TMPDIR", dir.path());
-    let mut server = Process::spawn(server.stdout(std::process::Stdio::piped()));
-    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(server.stdout.take().unwrap()));
+    let mut server = Process::spawn(program().args(["--temporary", "-o", "tickTime=100"]).env("TMPDIR", dir.path()));
+    let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
     let addresses: serde_json::Value = serde_json::from_str(&lines.next().unwrap().unwrap()).unwrap();
     let client: std::net::SocketAddr = addresses["client"].as_str().unwrap().parse().unwrap();
     assert!(four_letter_word(client, "conf", WAIT_MAX).unwrap().contains("tickTime=100\n"));
@@ -197,8 +187,7 @@ fn sigterm_keeps_acknowledged_writes_and_exits_with_0() {
         create(&mut client, "/kept", b"").unwrap();
         assert_eq!(server.terminate(signal).code(), Some(0));
         let server = Server::start(dir.path(), &[]);
-        let found = server.client().request(&Request::Exists(PathWatch { path: "/kept", watch: false })).is_ok();
-        assert!(found, "the acknowledged write must survive");
+        assert!(get(&mut server.client(), "/kept").is_some(), "the acknowledged write must survive");
     }
 }
 
@@ -241,7 +230,7 @@ fn a_four_letter_word_outside_the_whitelist_is_refused_as_by_apache() {
 
 #[test]
 fn help_names_the_options_and_an_unknown_option_is_one_line_and_exit_code_2() {
-    let output = std::process::Command::new(env!("CARGO_BIN_EXE_corral-server")).arg("--help").output().unwrap();
+    let output = program().arg("--help").output().unwrap();
     let help = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{help}");
     assert!(help.contains("--config"), "{help}");

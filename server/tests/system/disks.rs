@@ -11,8 +11,8 @@ use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
 use corral_testkit::writers::Writers;
 use corral_testkit::{
-    Process, Server, command_with_default_segments, connect, create, eventually, external, get, run_to_end, segments,
-    set, succeed, temp_dir, wait_until,
+    Process, Server, assert_refused, command_with_default_segments, connect, create, eventually, external, get,
+    run_to_end, segments, set, succeed, temp_dir, wait_until,
 };
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -75,6 +75,15 @@ fn value(client: &mut BlockingClient) -> u64 {
     value.split(' ').next().expect("a number and padding").parse().expect("a number")
 }
 
+/// Checks that a restarted server has the last acknowledged number, or the one that was in flight. The count goes on
+/// from the number that it has, which is returned.
+fn assert_recovered(client: &mut BlockingClient, acknowledged: &AtomicU64) -> u64 {
+    let found = value(client);
+    let promised = acknowledged.swap(found, Ordering::SeqCst);
+    assert!((promised..=promised + 1).contains(&found), "found {found}, but {promised} was acknowledged");
+    found
+}
+
 /// Keeps the running server from freeing its log: it takes no snapshots in a directory that was replaced.
 fn prevent_snapshots(data_dir: &Path) {
     let other = tempfile::tempdir_in(data_dir).unwrap().keep();
@@ -99,9 +108,7 @@ fn a_full_log_disk_delays_writes_and_loses_nothing() {
             eventually("writes are acknowledged", || (acknowledged.load(Ordering::SeqCst) > begun + 100).then_some(()));
             prevent_snapshots(data.path());
             let ballast = image.fill(1 << 20);
-            eventually("the server warns that the disk is almost full", || {
-                server.log_text().contains("KiB of space left").then_some(())
-            });
+            wait_until("the server warns of the full disk", || server.log_text().contains("KiB of space left"));
             eventually("writes wait", || {
                 (server.metric("zk_log_segment_waits") > 0.0 && server.log_text().contains("writes wait")).then_some(())
             });
@@ -125,10 +132,7 @@ fn a_full_log_disk_delays_writes_and_loses_nothing() {
         });
         let _ = std::fs::remove_file(image.path().join("ballast"));
         server = Server::start(data.path(), &settings);
-        let found = value(&mut server.client());
-        let promised = acknowledged.load(Ordering::SeqCst);
-        assert!((promised..=promised + 1).contains(&found), "found {found}, but {promised} was acknowledged");
-        acknowledged.store(found, Ordering::SeqCst);
+        assert_recovered(&mut server.client(), &acknowledged);
     }
 }
 
@@ -219,8 +223,7 @@ fn writes_through_the_page_cache_are_not_called_direct() {
     image.unmount();
     image.mount_with("loop,data=journal");
     let memory = temp_dir();
-    let mounted = external("mount").args(["-t", "tmpfs", "tmpfs"]).arg(memory.path()).status();
-    assert!(mounted.unwrap().success());
+    succeed(external("mount").args(["-t", "tmpfs", "tmpfs"]).arg(memory.path()));
     for location in [image.path(), memory.path()] {
         let server = Server::start(&location.join("auto"), &["preAllocSize=64"]);
         assert!(server.banner.contains("pwrite"), "{}", server.banner);
@@ -383,9 +386,7 @@ fn a_full_disk_delays_writes_to_blocks_that_a_copy_shares() {
         server.terminate(libc::SIGKILL);
     });
     let server = Server::start(data.path(), &settings);
-    let promised = acknowledged.load(Ordering::SeqCst);
-    let found = value(&mut server.client());
-    assert!((promised..=promised + 1).contains(&found), "found {found}, but {promised} was acknowledged");
+    assert_recovered(&mut server.client(), &acknowledged);
 }
 
 /// Segments and snapshot intervals have their default sizes. A snapshot must be due before the log fills the
@@ -412,9 +413,8 @@ fn blocks_too_small_for_direct_writes_are_refused() {
     let image = Image::new("ext4", 640);
     image.unmount();
     image.mount_with_sectors(4096);
-    let (code, stderr) = run_to_end(&image.path().join("small"), &["log.io=uring-direct", "log.blockBytes=512"]);
-    assert!(code == Some(3), "{stderr}");
-    assert!(stderr.contains("log.blockBytes=512 is too small: direct I/O needs 4096 B"), "{stderr}");
+    let reason = "log.blockBytes=512 is too small: direct I/O needs 4096 B";
+    assert_refused(&image.path().join("small"), &["log.io=uring-direct", "log.blockBytes=512"], 3, &[reason]);
     let server = Server::start(&image.path().join("auto"), &[]);
     assert!(server.banner.contains("blocks of 4096 B: "), "{}", server.banner);
 }
@@ -601,10 +601,7 @@ fn failing_disk(kind: &str, settings: &[&str; 2]) {
         if round == 1 {
             create(&mut client, "/value", b"0 ").unwrap();
         }
-        let found = value(&mut client);
-        let promised = acknowledged.load(Ordering::SeqCst);
-        assert!((promised..=promised + 1).contains(&found), "found {found}, but {promised} was acknowledged");
-        acknowledged.store(found, Ordering::SeqCst);
+        let found = assert_recovered(&mut client, &acknowledged);
 
         std::thread::scope(|scope| {
             scope.spawn(|| count_up(client, &acknowledged));

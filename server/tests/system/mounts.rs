@@ -7,7 +7,7 @@ use crate::common::{assert_nodes, create_nodes};
 use corral_net::client::BlockingClient;
 use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
-use corral_testkit::{Server, create, eventually, external, get, run_to_end, succeed, temp_dir};
+use corral_testkit::{Server, assert_refused, create, eventually, external, get, succeed, temp_dir};
 use std::fs::{self, File};
 use std::path::Path;
 
@@ -48,11 +48,9 @@ fn start(data: &Path, log: &Path) -> Server {
     Server::start(data, &settings(log).each_ref().map(String::as_str))
 }
 
-/// Starts a server that must refuse. Returns the last line of its log.
-fn refused(data: &Path, log: &Path) -> String {
-    let (code, stderr) = run_to_end(data, &settings(log).each_ref().map(String::as_str));
-    assert_eq!(code, Some(3), "{stderr}");
-    stderr.lines().last().expect("it says why").to_owned()
+/// Starts a server that must refuse, with these words in its last line.
+fn refuses(data: &Path, log: &Path, words: &[&str]) {
+    assert_refused(data, &settings(log).each_ref().map(String::as_str), 3, words);
 }
 
 /// Creates 200 nodes, so that a snapshot becomes due.
@@ -80,9 +78,7 @@ fn a_disk_mounted_over_the_log_stops_the_server_and_loses_nothing() {
     log.mount();
     assert_eq!(server.wait().code(), Some(1), "{}", server.log_text());
     assert!(server.log_text().lines().last().unwrap().contains("was a disk mounted over it"), "{}", server.log_text());
-    let stderr = refused(data.path(), log.path());
-    assert!(stderr.contains("the log is missing from this directory"), "{stderr}");
-    assert!(stderr.contains("up to 0x"), "{stderr}");
+    refuses(data.path(), log.path(), &["the log is missing from this directory", "up to 0x"]);
     log.unmount();
     assert!(get(&mut start(data.path(), log.path()).client(), "/a").is_some());
 }
@@ -129,9 +125,7 @@ fn a_read_only_disk_of_the_snapshots_does_not_stop_writes() {
     // A stop must not wait for that disk either.
     assert_eq!(server.terminate(libc::SIGTERM).code(), Some(0), "{}", server.log_text());
     drop(server);
-    let stderr = refused(data.path(), log.path());
-    assert!(stderr.contains(path), "{stderr}");
-    assert!(stderr.contains("os error 30"), "{stderr}");
+    refuses(data.path(), log.path(), &[path, "os error 30"]);
     data.unmount();
     data.mount();
     let server = start(data.path(), log.path());
