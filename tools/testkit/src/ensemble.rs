@@ -9,23 +9,18 @@ use crate::writers::AcknowledgedWrites;
 use crate::zookeeper::Release;
 use crate::{
     NO_TRIAL, Process, TWO_THREADS, WAIT_MAX, built, connect, create, dump, eventually, get, high_water_mib, overwrite,
-    own_net, pause, segments, signal, temp_dir,
+    own_net, pause, segments, signal, temp_dir, write_snapshot,
 };
 use corral_engine::history::restore::restore;
-use corral_engine::snapshot;
-use corral_engine::snapshot::format::Compression;
-use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_engine::tree::image::{Builder, NodeImage};
 use corral_engine::txnlog::segment;
 use corral_net::client::four_letter_word;
 use corral_net::srvr::Srvr;
-use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 /// Short ticks keep timeouts short.
@@ -341,17 +336,7 @@ impl Ensemble {
             altered.node(at, &NodeImage { data, ..image }).is_ok()
         });
         let last = tree.last_applied();
-        let altered = RwLock::new(altered.finish(last, last, None));
-
-        let options = SnapshotOptions {
-            files: corral_engine::disk::files::real(),
-            dir,
-            compression: Compression::None,
-            rate_limit: 0,
-        };
-        let taken =
-            snapshot::writer::take(&options, &altered, 0, &AtomicBool::new(false)).expect("the disk has free space");
-        assert!(taken.is_some());
+        write_snapshot(self.dir(id), altered.finish(last, last, None));
     }
 
     /// [Alters the tree](Ensemble::alter_tree) of a member, and checks that the member notices with the next

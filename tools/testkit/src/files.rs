@@ -1,5 +1,9 @@
 //! Where the sources, the built programs and the temporary files are, and access to the files of a server.
 
+use corral_engine::Tree;
+use corral_engine::disk::files::real;
+use corral_engine::snapshot::format::Compression;
+use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -57,6 +61,14 @@ pub fn segments(dir: &Path) -> Vec<PathBuf> {
         .collect();
     paths.sort();
     paths
+}
+
+/// Writes a snapshot of `tree` into the data directory of a server, and returns its path.
+pub fn write_snapshot(data_dir: &Path, tree: Tree) -> PathBuf {
+    let dir = data_dir.join("corral-snapshots");
+    let options = SnapshotOptions { files: real(), dir, compression: Compression::None, rate_limit: 0 };
+    let taken = take(&options, &tree.into(), 0, &false.into()).expect("the disk has free space");
+    taken.expect("it is not cancelled").path
 }
 
 /// Returns true if a log file of this server, ours or Apache's, contains these bytes.

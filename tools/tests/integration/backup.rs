@@ -1,12 +1,11 @@
 //! Backups of a server that is running, and restores to many moments. Each must equal what the server's log says.
 
-use crate::common::{self, corral_tool};
+use crate::common::{self, copy_dir, corral_tool, log_options, read_back};
 use corral_engine::disk::files::real;
 use corral_engine::disk::pwrite::Pwrite;
-use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
+use corral_engine::disk::{LogSync, WriteMode};
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::{DataLayout, from_backup, quarantine, restore};
-use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::tree::image::Builder;
 use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::txnlog::{LiveLogReader, Log, LogOptions, recover_after, segment};
@@ -15,11 +14,11 @@ use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_server::conversion::log_writer::Writer;
-use corral_server::process::embedded::{Embedded, EmbeddedOptions};
+use corral_server::process::embedded::Embedded;
 use corral_testkit::backups::{CAVEAT, back_up};
 use corral_testkit::ensemble::PUBLIC_PASSWORDS;
 use corral_testkit::output::{Run, run};
-use corral_testkit::{StopGuard, build_dir, succeed, temp_dir, wait_until};
+use corral_testkit::{StopGuard, WAIT_MAX, build_dir, succeed, temp_dir, wait_until, write_snapshot};
 use corral_tools::backup::manifest::Manifest;
 use std::fs;
 use std::io::Write;
@@ -29,12 +28,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
-
 fn start(dir: &Path, retained: usize) -> Embedded {
     let retained = format!("autopurge.snapRetainCount={retained}");
-    let settings = ["snapCount=300", "preAllocSize=64", "log.sync=none", &retained].map(str::to_owned).to_vec();
-    common::embedded(EmbeddedOptions { dir: dir.to_owned(), settings })
+    common::embedded(dir, &["snapCount=300", "preAllocSize=64", "log.sync=none", &retained])
 }
 
 /// Writes to the server while `during` runs. That gets a function which waits for this many more writes.
@@ -47,7 +43,7 @@ fn under_load(server: &Embedded, during: impl FnOnce(&dyn Fn(u64))) {
             let stop = &stop;
             let address = server.address();
             scope.spawn(move || {
-                let mut client = BlockingClient::connect(address, Session::new(TIMEOUT), TIMEOUT).unwrap();
+                let mut client = BlockingClient::connect(address, Session::new(WAIT_MAX), WAIT_MAX).unwrap();
                 for n in 0.. {
                     let path = format!("/{number}-{}-{n}", client.session().id);
                     let create = CreateRequest { path: &path, data: None, acl: AclList::OPEN, flags: n % 2 };
@@ -71,6 +67,11 @@ fn under_load(server: &Embedded, during: impl FnOnce(&dyn Fn(u64))) {
         let _stop = StopGuard(&stop);
         during(&more);
     });
+}
+
+fn write_and_stop(server: Embedded, writes: u64) {
+    under_load(&server, |more| more(writes));
+    server.stop().unwrap();
 }
 
 fn dump(tree: &Tree) -> (Vec<String>, String) {
@@ -111,8 +112,7 @@ fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time(
     assert!(back_up(&data, &backup).expect_success().contains(" added"));
     assert!(back_up(&data, &backup).expect_success().contains(" 0 transactions added"));
 
-    let mut log = Vec::new();
-    recover_after(&data.join("corral-log"), Zxid::ZERO, |record| log.push(record.bytes.to_vec())).unwrap();
+    let log = read_back(&data.join("corral-log"), 0);
     let [base] = &bases(&backup)[..] else { panic!("the server has deleted nothing") };
     let first = corral_tool(&["restore", "--zxid", "1"], &[&backup, &dir.path().join("early")]);
     first.expect_message(1, "the backup begins with transaction");
@@ -150,19 +150,20 @@ fn a_restore_gives_what_the_log_of_the_running_server_says_at_any_zxid_and_time(
     let new = dir.path().join("new");
     corral_tool(&["restore"], &[&backup, &new]).expect_success();
     assert_eq!(dump(&restored(&new)), dump(&tree));
-    let server = start(&new, 3);
-    under_load(&server, |more| more(10));
-    server.stop().unwrap();
+    write_and_stop(start(&new, 3), 10);
+}
+
+/// Creates the directories of a base, and begins its log after this transaction.
+fn new_base(base: &Path, after: Zxid) -> Writer {
+    for name in ["corral-snapshots", "corral-log"] {
+        fs::create_dir_all(base.join(name)).unwrap();
+    }
+    Writer::new(&base.join("corral-log"), 4 << 20, BatchRef::default(), after).unwrap()
 }
 
 /// Makes a backup of these transactions, each with its zxid and its time.
 fn write_backup(backup: &Path, txns: &[(i64, i64)]) {
-    let base = backup.join("base-000001-0000000000000000");
-    let log = base.join("corral-log");
-    for dir in [&base.join("corral-snapshots"), &log] {
-        fs::create_dir_all(dir).unwrap();
-    }
-    let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid::ZERO).unwrap();
+    let mut writer = new_base(&backup.join("base-000001-0000000000000000"), Zxid::ZERO);
     for (zxid, time_ms) in txns {
         let header = TxnHeader { session: SessionId(*zxid), cxid: Xid(0), zxid: Zxid(*zxid), time_ms: *time_ms };
         writer.append(&TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 1000 }, digest: None }).unwrap();
@@ -242,22 +243,10 @@ fn a_new_base_begins_when_the_server_has_deleted_what_comes_next() {
     }
 }
 
-/// Copies a directory with all its files.
-fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let from = entry.path();
-        let to = to.join(entry.file_name());
-        if from.is_dir() { copy_dir(&from, &to) } else { fs::copy(&from, &to).map(drop).unwrap() }
-    }
-}
-
 /// Makes a log of several segments, and records its end.
 fn write_some(data: &Path) {
-    let settings = ["preAllocSize=64", "autopurge.snapRetainCount=3", PUBLIC_PASSWORDS].map(str::to_owned).to_vec();
-    let server = common::embedded(EmbeddedOptions { dir: data.to_owned(), settings });
-    under_load(&server, |more| more(200));
-    server.stop().unwrap();
+    let server = common::embedded(data, &["preAllocSize=64", "autopurge.snapRetainCount=3", PUBLIC_PASSWORDS]);
+    write_and_stop(server, 200);
 }
 
 fn segments(data: &Path) -> Vec<PathBuf> {
@@ -316,9 +305,7 @@ fn a_later_snapshot_replaces_what_cannot_be_copied() {
     common::flip(&segment, 3 * 4096 + 80);
     back_up(&data, &copies).expect_exit(1);
     common::flip(&segment, 3 * 4096 + 80);
-    let server = start(&data, 1_000_000);
-    under_load(&server, |more| more(1000));
-    server.stop().unwrap();
+    write_and_stop(start(&data, 1_000_000), 1000);
     common::flip(&segment, 3 * 4096 + 80);
     let run = back_up(&data, &copies).expect_code(0);
     assert!(run.err.contains("starting a new base backup"), "{run:?}");
@@ -355,12 +342,7 @@ fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatche
     let dir = temp_dir();
     let [backup, new] = ["backup", "new"].map(|name| dir.path().join(name));
     let base = backup.join("base-000001-0000000000000001");
-    let snapshots = base.join("corral-snapshots");
-    let log = base.join("corral-log");
-    for dir in [&snapshots, &log] {
-        fs::create_dir_all(dir).unwrap();
-    }
-    let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid(1)).unwrap();
+    let mut writer = new_base(&base, Zxid(1));
     let mut leader = Tree::new(1);
     let mut image = Builder::new(1);
     // The image has transaction 4, but not 2 and 3.
@@ -376,16 +358,14 @@ fn the_fuzzy_range_of_a_leaders_snapshot_cannot_be_restored_and_has_no_mismatche
         }
     }
     writer.finish().unwrap();
-    let options = SnapshotOptions { files: real(), dir: snapshots, compression: Default::default(), rate_limit: 0 };
-    take(&options, &image.finish_fuzzy(Zxid(1)).into(), 0, &AtomicBool::new(false)).unwrap();
+    write_snapshot(&base, image.finish_fuzzy(Zxid(1)));
     Manifest::default().commit(&backup).unwrap();
 
     for zxid in ["1", "3"] {
         let run = corral_tool(&["restore", "--zxid", zxid], &[&backup, &new]);
         run.expect_message(1, "the backup begins with transaction 0x4");
     }
-    let run = corral_tool(&["restore", "--zxid", "4"], &[&backup, &new]).expect_code(0);
-    assert!(run.err.is_empty(), "{run:?}");
+    corral_tool(&["restore", "--zxid", "4"], &[&backup, &new]).expect_success();
     let tree = restored(&base);
     assert_eq!((tree.digest(), tree.differences()), (leader.digest(), 0));
 }
@@ -398,14 +378,8 @@ fn a_copy_during_the_repair_of_a_log_is_not_complete() {
     let [data, copies] = ["data", "backup"].map(|name| dir.path().join(name));
     write_some(&data);
     let last = segments(&data).into_iter().rfind(|path| common::has_batches(path)).unwrap();
-    let options = LogOptions {
-        files: real(),
-        dir: data.join("corral-log"),
-        mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::None, block: BlockSize::DEFAULT, why: String::new() },
-        segment_bytes: 64 << 10,
-        pipeline_depth: 1,
-        group_commit_delay: Duration::ZERO,
-    };
+    let mode = WriteMode { sync: LogSync::None, ..common::mode() };
+    let options = LogOptions { mode, ..log_options(&data.join("corral-log")) };
     let recovered = recover_after(&options.dir, Zxid::ZERO, |_| ()).unwrap();
     let mut log = Log::open(&options, Pwrite::new(LogSync::None), &recovered, Arc::new(|| ())).unwrap();
     log.renew();
@@ -433,9 +407,8 @@ fn only_the_log_that_the_server_writes_is_copied() {
     fs::create_dir(&fast).unwrap();
     copy_dir(&data.join("corral-log"), &fast.join("corral-log"));
     fs::copy(data.join("corral-identity"), fast.join("corral-identity")).unwrap();
-    let settings =
-        vec![format!("dataLogDir={}", fast.display()), "preAllocSize=64".to_owned(), PUBLIC_PASSWORDS.to_owned()];
-    let server = common::embedded(EmbeddedOptions { dir: data.clone(), settings });
+    let log_home = format!("dataLogDir={}", fast.display());
+    let server = common::embedded(&data, &[&log_home, "preAllocSize=64", PUBLIC_PASSWORDS]);
     under_load(&server, |more| more(100));
     let copied = back_up(&data, &copies).expect_success();
     server.stop().unwrap();
@@ -485,9 +458,7 @@ fn after_a_rollback_the_copies_follow_the_server() {
     copy_dir(&yesterday, &data);
     // It has fewer transactions than the copy, and writes others with the same numbers.
     for run in 0..3 {
-        let server = start(&data, 3);
-        under_load(&server, |more| more(20));
-        server.stop().unwrap();
+        write_and_stop(start(&data, 3), 20);
         let copied = back_up(&data, &copies);
         assert_eq!(copied.out.contains("a complete copy"), run == 0, "{copied:?}");
         assert_eq!((copied.code, bases(&copies).len()), (Some(0), 2), "{copied:?}");
@@ -547,8 +518,7 @@ fn a_history_that_a_leaders_snapshot_replaces_is_not_copied() {
 fn a_long_log_is_copied_with_few_open_files() {
     let dir = temp_dir();
     let [data, copies] = ["data", "backup"].map(|name| dir.path().join(name));
-    let settings = ["preAllocSize=64", "log.sync=none"].map(str::to_owned).to_vec();
-    let server = common::embedded(EmbeddedOptions { dir: data.clone(), settings });
+    let server = common::embedded(&data, &["preAllocSize=64", "log.sync=none"]);
     under_load(&server, |more| {
         while segments(&data).len() < 50 {
             more(100);
@@ -618,13 +588,9 @@ fn a_backup_of_an_earlier_version_is_continued() {
     write_some(&data);
     let base = copies.join("base-0000000000000000");
     let log = base.join("corral-log");
-    for dir in [&base.join("corral-snapshots"), &log] {
-        fs::create_dir_all(dir).unwrap();
-    }
+    let mut writer = new_base(&base, Zxid::ZERO);
     fs::copy(data.join("corral-identity"), copies.join("corral-identity")).unwrap();
-    let mut records = Vec::new();
-    recover_after(&data.join("corral-log"), Zxid::ZERO, |record| records.push(record.bytes.to_vec())).unwrap();
-    let mut writer = Writer::new(&log, 4 << 20, BatchRef::default(), Zxid::ZERO).unwrap();
+    let records = read_back(&data.join("corral-log"), 0);
     for part in records[..60].chunks(20) {
         for bytes in part.iter() {
             writer.append(&TxnEntry::decode(bytes).unwrap()).unwrap();
@@ -665,9 +631,7 @@ fn wrong_input_is_one_line_and_changes_nothing() {
     let dir = temp_dir();
     let [data, other, backup, new] = ["data", "other", "backup", "new"].map(|name| dir.path().join(name));
     for dir in [&data, &other] {
-        let server = start(dir, 3);
-        under_load(&server, |more| more(10));
-        server.stop().unwrap();
+        write_and_stop(start(dir, 3), 10);
     }
     back_up(&new, &backup).expect_message(2, "not the dataDir");
     corral_tool(&["backup"], &[&data, &data.join("below")]).expect_message(2, "is inside");

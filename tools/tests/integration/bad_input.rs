@@ -3,22 +3,16 @@
 
 use crate::common::{self, contents, corral_tool};
 use corral_net::client::{BlockingClient, Session};
-use corral_proto::AclList;
-use corral_proto::request::{CreateRequest, Request};
-use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::output::{Run, run};
-use corral_testkit::temp_dir;
+use corral_testkit::{WAIT_MAX, create, temp_dir};
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 const TOOL: &str = env!("CARGO_BIN_EXE_corral-tool");
-const TIMEOUT: Duration = Duration::from_secs(30);
-
 /// The commands. `IN` is the bad input, `NEW` a new directory, and `GOOD` a snapshot that can be read.
 const COMMANDS: [&str; 13] = [
     "backup IN NEW",
@@ -38,13 +32,10 @@ const COMMANDS: [&str; 13] = [
 
 /// Makes the data of a server with some nodes and a snapshot, and returns a snapshot and a segment.
 fn server(dir: &Path) -> [PathBuf; 2] {
-    let options = EmbeddedOptions { dir: dir.to_owned(), settings: vec!["preAllocSize=64".to_owned()] };
-    let server = common::embedded(options);
-    let mut client = BlockingClient::connect(server.address(), Session::new(TIMEOUT), TIMEOUT).unwrap();
+    let server = common::embedded(dir, &["preAllocSize=64"]);
+    let mut client = BlockingClient::connect(server.address(), Session::new(WAIT_MAX), WAIT_MAX).unwrap();
     for nth in 0..100 {
-        let path = format!("/{nth}");
-        let create = CreateRequest { path: &path, data: Some(&[7; 100]), acl: AclList::OPEN, flags: 0 };
-        client.request(&Request::Create(create)).unwrap();
+        create(&mut client, &format!("/{nth}"), &[7; 100]).unwrap();
     }
     server.stop().unwrap();
     let copy = dir.with_extension("copy");

@@ -16,7 +16,7 @@ use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, Jute, SessionId, SubTxns, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
 use corral_testkit::output::{Run, run};
-use corral_testkit::{TWO_THREADS, overwrite};
+use corral_testkit::{TWO_THREADS, overwrite, succeed, temp_dir};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs;
@@ -218,26 +218,26 @@ pub(crate) fn command() -> Command {
     command
 }
 
-/// Runs `corral-tool log` with these arguments.
-pub(crate) fn tool<S: AsRef<std::ffi::OsStr>>(args: impl IntoIterator<Item = S>) -> Run {
-    run(command().args(args))
-}
-
 /// Starts a server in this process, whose descriptors it shares with the other tests.
-pub(crate) fn embedded(mut options: EmbeddedOptions) -> Embedded {
-    options.settings.insert(0, TWO_THREADS.to_owned());
-    Embedded::start(&options).unwrap()
+pub(crate) fn embedded(dir: &Path, settings: &[&str]) -> Embedded {
+    let settings = [&[TWO_THREADS], settings].concat().into_iter().map(str::to_owned).collect();
+    Embedded::start(&EmbeddedOptions { dir: dir.to_owned(), settings }).unwrap()
 }
 
 /// Runs the `corral-tool log` command `what` on a directory.
 pub(crate) fn run_on_dir(what: &str, dir: &Path, more: &[&str]) -> Run {
-    tool([what, dir.to_str().unwrap()].iter().chain(more))
+    run(command().arg(what).arg(dir).args(more))
 }
 
 /// The contents of all files in a directory.
 pub(crate) fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     paths.map(|path| (path.clone(), fs::read(&path).unwrap())).collect()
+}
+
+/// Copies the contents of a directory into `to`, which need not exist.
+pub(crate) fn copy_dir(from: &Path, to: &Path) {
+    succeed(Command::new("cp").arg("-aT").args([from, to]));
 }
 
 /// Flips all bits of one byte.
@@ -258,10 +258,10 @@ pub(crate) fn has_batches(path: &Path) -> bool {
     OpenSegment::open(number, path.to_owned()).unwrap().batch(FIRST_BATCH).unwrap().is_ok()
 }
 
-/// Repairs `dir` into a new directory below `into`.
-pub(crate) fn repair(dir: &Path, into: &TempDir, more: &[&str]) -> (PathBuf, String) {
-    let new = into.path().join("new");
-    let out = run_on_dir("repair", dir, &[&["--to", new.to_str().unwrap()], more].concat()).expect_success();
+/// Repairs `dir` into a temporary directory. Returns that directory and the tool's output.
+pub(crate) fn repair(dir: &Path, more: &[&str]) -> (TempDir, String) {
+    let new = temp_dir();
+    let out = run_on_dir("repair", dir, &[&["--to", new.path().to_str().unwrap()], more].concat()).expect_success();
     (new, out)
 }
 

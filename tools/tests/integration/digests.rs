@@ -3,16 +3,14 @@
 //!
 //! **Not here**: foreign directories, which their identity reveals (`startup`).
 
-use crate::common::{flip, run_on_dir};
+use crate::common::{corral_tool, flip, run_on_dir};
 use corral_engine::disk::files::real;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::restore;
-use corral_engine::snapshot::format::Compression;
-use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::txnlog::segment;
 use corral_proto::Zxid;
 use corral_testkit::output::run;
-use corral_testkit::{Server, assert_refused, built, create, get, succeed, temp_dir};
+use corral_testkit::{Server, assert_refused, create, get, succeed, temp_dir, write_snapshot};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -33,14 +31,11 @@ fn write(dir: &Path, settings: &[&str], prefix: &str, count: usize) {
 
 /// Takes the snapshot that a server would take right after its start.
 fn take_snapshot(dir: &Path, has_digests: bool) -> PathBuf {
-    let snapshots = dir.join("corral-snapshots");
-    let mut tree = restore(&snapshots, &dir.join("corral-log"), 1, |_| ()).unwrap().tree;
+    let mut tree = restore(&dir.join("corral-snapshots"), &dir.join("corral-log"), 1, |_| ()).unwrap().tree;
     if !has_digests {
         tree.stop_digests();
     }
-
-    let options = SnapshotOptions { files: real(), dir: snapshots, compression: Compression::None, rate_limit: 0 };
-    take(&options, &tree.into(), 0, &false.into()).unwrap().unwrap().path
+    write_snapshot(dir, tree)
 }
 
 /// Corrupts the transaction that created `path`, and replaces the log by a salvaged one.
@@ -90,7 +85,7 @@ fn a_foreign_snapshot_at_the_end_of_the_log_is_reported_and_the_log_is_kept() {
     assert!(format!("{}{}", verify.out, verify.err).contains(MIXED), "{verify:#?}");
 
     let into = temp_dir();
-    let export = run(Command::new(built("corral-tool")).arg("export").arg(dir.path()).arg(into.path().join("zk")));
+    let export = corral_tool(&["export"], &[dir.path(), &into.path().join("zk")]);
     assert!(format!("{}{}", export.out, export.err).contains(MIXED), "{export:#?}");
 
     Server::start(dir.path(), &[]).kill();
@@ -128,13 +123,12 @@ fn a_tree_with_another_digest_fails_a_restore_and_a_verification() {
     let snapshot = take_snapshot(dir.path(), true);
     write(dir.path(), &[], "second", 9);
     salvage_without(dir.path(), "/second-4");
-    let tool = || Command::new(built("corral-tool"));
 
-    let verified = run(tool().args(["snapshot", "verify", "--log"]).arg(dir.path()).arg(snapshot));
+    let verified = corral_tool(&["snapshot", "verify", "--log"], &[dir.path(), &snapshot]);
     assert!(verified.code == Some(1) && verified.out.contains("the log's digests differ"), "{verified:?}");
 
-    succeed(tool().arg("backup").args([dir.path(), backup.path()]));
-    let restore = |options: &[&str]| run(tool().arg("restore").args([backup.path(), new.path()]).args(options));
+    corral_tool(&["backup"], &[dir.path(), backup.path()]).expect_code(0);
+    let restore = |options: &[&str]| corral_tool(&[&["restore"], options].concat(), &[backup.path(), new.path()]);
     restore(&[]).expect_message(1, "some data was corrupted");
     assert_eq!(restore(&["--allow-incomplete"]).code, Some(0));
 }

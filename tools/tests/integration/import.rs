@@ -1,12 +1,12 @@
 //! Imports files of Apache's servers, intact and corrupt. `golden/` has a snapshot and a log of a real server.
 //! `interop/apache.rs` does the same with running servers.
 
-use crate::common;
+use crate::common::{self, corral_tool};
 use corral_engine::tree::digest::number;
 use corral_proto::snapshot_file::{FileSum, HEADER, SEAL};
 use corral_proto::{Jute, SessionId, StatPersisted, TreeDigest, Txn, TxnEntry, Zxid};
 use corral_server::conversion::apache::log::{Progress, replay};
-use corral_testkit::output::{Run, run};
+use corral_testkit::output::run;
 use corral_testkit::temp_dir;
 use simd_adler32::adler32;
 use std::fs;
@@ -17,10 +17,6 @@ const SNAPSHOT: &[u8] = include_bytes!("../golden/snapshot.0");
 const LOG: &[u8] = include_bytes!("../golden/log.100000001");
 /// Where the last record of the log begins.
 const LAST: usize = 1511;
-
-fn tool(arguments: &[&str], from: &Path, to: &Path) -> Run {
-    run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(arguments).args([from, to]))
-}
 
 /// The zxids in a log with these contents, and the remarks about it.
 fn read(bytes: &[u8]) -> Result<(Vec<i64>, Vec<String>), String> {
@@ -98,11 +94,11 @@ fn an_imported_member_keeps_its_id_and_its_epochs_and_can_be_exported_again() {
     let dir = temp_dir();
     let [old, new, back] = ["old", "new", "back"].map(|name| dir.path().join(name));
     apache(&old, LOG);
-    let out = tool(&["import"], &old, &new).expect_success();
+    let out = corral_tool(&["import"], &[&old, &new]).expect_success();
     assert!(out.contains("up to transaction 0x100000010"), "{out}");
     assert!(out.contains("12809881777"), "{out}");
     assert!(fs::read_to_string(new.join("epochs")).unwrap().starts_with("accepted=2\ncurrent=1\n"));
-    tool(&["export"], &new, &back).expect_success();
+    corral_tool(&["export"], &[&new, &back]).expect_success();
     for file in ["myid", "version-2/acceptedEpoch", "version-2/currentEpoch"] {
         assert_eq!(fs::read(back.join(file)).unwrap().trim_ascii(), fs::read(old.join(file)).unwrap().trim_ascii());
     }
@@ -111,7 +107,7 @@ fn an_imported_member_keeps_its_id_and_its_epochs_and_can_be_exported_again() {
     for log in common::contents(&back.join("version-2")).into_keys().filter(|path| path.file_stem().unwrap() == "log") {
         fs::remove_file(log).unwrap();
     }
-    tool(&["import"], &back, &dir.path().join("again")).expect_message(2, "snapshots but no log");
+    corral_tool(&["import"], &[&back, &dir.path().join("again")]).expect_message(2, "snapshots but no log");
 }
 
 /// Some transactions of the log, each after an `edit`.
@@ -176,7 +172,7 @@ fn digests_that_are_wrong_since_before_the_newest_snapshot_need_an_older_one() {
     let [old, new] = ["old", "new"].map(|name| dir.path().join(name));
     apache(&old, &with_wrong_digests());
     fs::write(old.join("version-2/snapshot.10000000c"), snapshot).unwrap();
-    let refused = tool(&["import"], &old, &new);
+    let refused = corral_tool(&["import"], &[&old, &new]);
     refused.expect_message(1, "the tree has the digest 12809881777, but ZooKeeper's had");
     assert!(!refused.err.contains("--without-log"), "{refused:?}");
     assert!(!new.exists());
@@ -184,11 +180,11 @@ fn digests_that_are_wrong_since_before_the_newest_snapshot_need_an_older_one() {
     // The log ends with the snapshot's last transaction, a refused write, which has no digest.
     let log = old.join("version-2/log.100000001");
     fs::write(&log, edited(0..12, |entry| entry.digest = entry.digest.map(|digest| digest.exchange(0, 1)))).unwrap();
-    tool(&["import"], &old, &new).expect_message(1, "but ZooKeeper's had");
+    corral_tool(&["import"], &[&old, &new]).expect_message(1, "but ZooKeeper's had");
 
     fs::write(&log, with_wrong_digests()).unwrap();
     fs::write(old.join("version-2/snapshot.100000000"), SNAPSHOT).unwrap();
-    let imported = tool(&["import"], &old, &new).expect_code(0);
+    let imported = corral_tool(&["import"], &[&old, &new]).expect_code(0);
     assert!(imported.err.contains("trying again from"), "{imported:?}");
     assert!(imported.out.contains("up to transaction 0x100000010"), "{imported:?}");
 }
@@ -202,7 +198,7 @@ fn a_log_without_a_snapshot_is_imported_if_it_begins_with_the_first_transaction(
         apache(&old, log);
         fs::remove_file(old.join("version-2/snapshot.0")).unwrap();
         let _ = fs::remove_dir_all(&new);
-        tool(&["import"], &old, &new)
+        corral_tool(&["import"], &[&old, &new])
     };
     let whole = import(LOG).expect_success();
     assert!(whole.contains("there was no snapshot"), "{whole}");
@@ -224,10 +220,10 @@ fn a_log_without_a_snapshot_is_imported_if_it_begins_with_the_first_transaction(
 fn exported(dir: &Path, log: &[u8]) -> (PathBuf, PathBuf) {
     let [old, new, back] = ["old", "new", "back"].map(|name| dir.join(name));
     apache(&old, log);
-    tool(&["import"], &old, &new).expect_success();
+    corral_tool(&["import"], &[&old, &new]).expect_success();
     // The export of a member has a log, too.
     fs::remove_file(new.join("epochs")).unwrap();
-    tool(&["export"], &new, &back).expect_success();
+    corral_tool(&["export"], &[&new, &back]).expect_success();
     let snapshot = common::contents(&back.join("version-2")).into_keys().find(|path| path.extension().is_some());
     (back, snapshot.unwrap())
 }
@@ -247,7 +243,7 @@ fn an_exported_directory_is_complete_until_apaches_server_has_used_it() {
     let dir = temp_dir();
     let again = dir.path().join("again");
     let (back, snapshot) = exported(dir.path(), LOG);
-    let out = tool(&["import"], &back, &again).expect_success();
+    let out = corral_tool(&["import"], &[&back, &again]).expect_success();
     assert!(out.contains("up to transaction 0x100000010"), "{out}");
     fs::remove_dir_all(&again).unwrap();
 
@@ -255,7 +251,7 @@ fn an_exported_directory_is_complete_until_apaches_server_has_used_it() {
         // Regression: the empty mount point of a log disk counted as a log.
         let unmounted = temp_dir();
         for command in [&["import"][..], &["import", "--log-dir", unmounted.path().to_str().unwrap()]] {
-            let run = tool(command, &back, &again);
+            let run = corral_tool(command, &[&back, &again]);
             let stderr = run.expect_exit(2);
             let words = ["--log-dir", "--without-log", "after 0x100000010"];
             assert!(words.iter().all(|word| stderr.contains(word)), "{stderr}");
@@ -268,7 +264,7 @@ fn an_exported_directory_is_complete_until_apaches_server_has_used_it() {
     let written = fs::read(&snapshot).unwrap();
     fs::write(&snapshot, as_apaches(&written, Some((Zxid::new(1, 16), TreeDigest(12_809_881_777))))).unwrap();
     refused();
-    let out = tool(&["import", "--without-log"], &back, &again).expect_success();
+    let out = corral_tool(&["import", "--without-log"], &[&back, &again]).expect_success();
     assert!(out.contains("later writes are lost with the log; the tree has the digest"), "{out}");
 }
 
@@ -281,7 +277,7 @@ fn a_single_snapshot_says_what_it_is_worth() {
     let import = |arguments: &[&str], name: &str, bytes: &[u8]| {
         let _ = fs::remove_dir_all(&new);
         fs::write(dir.path().join(name), bytes).unwrap();
-        tool(&[&["import"][..], arguments].concat(), &dir.path().join(name), &new)
+        corral_tool(&[&["import"][..], arguments].concat(), &[&dir.path().join(name), &new])
     };
     let good = (Zxid::new(1, 16), TreeDigest(12_809_881_777));
     let out = import(&[], "snapshot.bin", &as_apaches(&written, Some(good))).expect_success();
@@ -316,7 +312,7 @@ fn sessions_that_only_their_nodes_show_are_opened_so_that_they_can_expire() {
     let without_sessions = [head, &[0; 4], &rest[4 + 12..]].concat();
     let file = dir.path().join("snapshot.100000006");
     fs::write(&file, as_apaches(&without_sessions, None)).unwrap();
-    let out = tool(&["import"], &file, &dir.path().join("again")).expect_success();
+    let out = corral_tool(&["import"], &[&file, &dir.path().join("again")]).expect_success();
     assert!(out.contains("and 1 session, up to transaction 0x100000007"), "{out}");
 }
 
@@ -327,7 +323,7 @@ fn a_member_that_stopped_while_it_joined_a_leader_keeps_its_epoch() {
     let [old, new] = ["old", "new"].map(|name| dir.path().join(name));
     apache(&old, LOG);
     fs::write(old.join("version-2/currentEpoch"), "0").unwrap();
-    let run = tool(&["import"], &old, &new).expect_code(0);
+    let run = corral_tool(&["import"], &[&old, &new]).expect_code(0);
     assert!(run.out.contains("up to transaction 0x100000010"), "{run:?}");
     assert!(run.err.lines().count() == 1, "{run:?}");
     assert!(run.err.contains("Another member may have more"), "{run:?}");
@@ -335,7 +331,7 @@ fn a_member_that_stopped_while_it_joined_a_leader_keeps_its_epoch() {
     fs::remove_dir_all(&new).unwrap();
     // It had everything, and only the name of the new file is missing.
     fs::write(old.join("version-2/currentEpoch.tmp"), "1").unwrap();
-    tool(&["import"], &old, &new).expect_success();
+    corral_tool(&["import"], &[&old, &new]).expect_success();
     assert!(fs::read_to_string(new.join("epochs")).unwrap().starts_with("accepted=2\ncurrent=1\n"));
 }
 
@@ -344,7 +340,7 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
     let dir = temp_dir();
     let [old, new] = ["old", "new"].map(|name| dir.path().join(name));
     let refused = |code: i32, words: &str| {
-        tool(&["import"], &old, &new).expect_message(code, words);
+        corral_tool(&["import"], &[&old, &new]).expect_message(code, words);
         assert!(!new.exists());
     };
     refused(2, "no such directory");
@@ -363,7 +359,7 @@ fn wrong_input_is_one_line_and_leaves_nothing_behind() {
     refused(1, "log.100000001 is corrupt at offset");
     apache(&old, LOG);
     fs::write(old.join("version-2/snapshot.0"), &SNAPSHOT[..300]).unwrap();
-    let run = tool(&["import"], &old, &new).expect_code(1);
+    let run = corral_tool(&["import"], &[&old, &new]).expect_code(1);
     assert!(run.err.lines().last().unwrap().contains("snapshot.0 is corrupt"), "{run:?}");
     assert!(!new.exists());
 }
@@ -375,12 +371,12 @@ fn unsuitable_directories_are_refused_and_left_unchanged() {
     apache(&old, LOG);
     let before = common::contents(&old.join("version-2"));
 
-    tool(&["import"], &old, &old.join("below")).expect_message(2, "is inside");
-    tool(&["import"], &old, Path::new("/proc/new")).expect_message(1, "/proc/new");
+    corral_tool(&["import"], &[&old, &old.join("below")]).expect_message(2, "is inside");
+    corral_tool(&["import"], &[&old, Path::new("/proc/new")]).expect_message(1, "/proc/new");
     fs::create_dir(&new).unwrap();
     fs::write(new.join("file"), "mine").unwrap();
-    tool(&["import"], &old, &new).expect_message(2, "is not empty");
-    tool(&["export"], &new, &dir.path().join("x")).expect_message(2, "not the dataDir");
+    corral_tool(&["import"], &[&old, &new]).expect_message(2, "is not empty");
+    corral_tool(&["export"], &[&new, &dir.path().join("x")]).expect_message(2, "not the dataDir");
     assert_eq!(common::contents(&new).len(), 1);
     assert_eq!(common::contents(&old.join("version-2")), before);
 }

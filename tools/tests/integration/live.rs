@@ -4,7 +4,6 @@
 use crate::common::{self, corral_tool, run_on_dir};
 use corral_engine::snapshot;
 use corral_engine::txnlog::segment;
-use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::writers::Writers;
 use corral_testkit::{temp_dir, wait_until};
 use std::path::Path;
@@ -17,8 +16,7 @@ const RUNS: usize = 10;
 fn with_running_server(retained: usize, check: impl FnOnce(&Path)) {
     let dir = temp_dir();
     let retained = format!("autopurge.snapRetainCount={retained}");
-    let settings = ["snapCount=400", "preAllocSize=64", "log.sync=none", &retained].map(str::to_owned).to_vec();
-    let server = common::embedded(EmbeddedOptions { dir: dir.path().to_owned(), settings });
+    let server = common::embedded(dir.path(), &["snapCount=400", "preAllocSize=64", "log.sync=none", &retained]);
 
     let writers = Writers::start(&[server.address()], 2);
 

@@ -270,9 +270,8 @@ fn dump_prints_single_segment_files() {
 #[test]
 fn dump_ends_quietly_when_its_output_is_closed() {
     let dir = temp_dir();
-    let mut batches = vec![];
     // Far more than fits into a pipe.
-    batches.extend((1..=3000).map(|zxid| set(zxid, 500)));
+    let batches = Vec::from_iter((1..=3000).map(|zxid| set(zxid, 500)));
     write_log(dir.path(), &batches.chunks(100).map(<[_]>::to_vec).collect::<Vec<_>>());
     let mut child = command()
         .args(["dump", "--data", dir.path().to_str().unwrap()])
@@ -313,7 +312,7 @@ fn wrong_input_is_one_line_and_exit_code_2() {
         (vec!["repair", path], "--to"),
         (vec!["list", path], "list"),
     ] {
-        let run = tool(&args);
+        let run = corral_tool(&[&["log"], &args[..]].concat(), &[]);
         assert!(run.expect_exit(2).contains(expected), "{args:?}: {run:?}");
         assert_eq!(run.out, "");
     }

@@ -12,20 +12,21 @@ use corral_engine::history::truncation::truncate;
 use corral_engine::snapshot;
 use corral_engine::txnlog::{Released, recover, recover_after, segment};
 use corral_proto::Zxid;
-use corral_testkit::{Server, built, create, overwrite, succeed, temp_dir};
+use corral_testkit::{Server, create, overwrite, temp_dir};
 use corral_tools::log::analysis::Analysis;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use tempfile::TempDir;
 
 const BLOCK: usize = BlockSize::DEFAULT.bytes();
 
 /// Writes 24 batches of five transactions. Each batch fills one block. Batch 15 (from 0) is the first of the
 /// second segment.
-fn sample(dir: &Path) -> Vec<Vec<u8>> {
+fn sample() -> (TempDir, Vec<Vec<u8>>) {
+    let dir = temp_dir();
     let batches: Vec<Vec<_>> = (0..24).map(|batch| (1..=5).map(|one| set(batch * 5 + one, 600)).collect()).collect();
-    write_log(dir, &batches);
-    batches.concat()
+    write_log(dir.path(), &batches);
+    (dir, batches.concat())
 }
 
 /// The offset in its segment of the sample's batch with this number (from 0).
@@ -42,21 +43,19 @@ fn record_at(number: u64) -> u64 {
 
 #[test]
 fn a_sound_log_verifies_and_repairs_to_a_copy() {
-    let dir = temp_dir();
-    let into = temp_dir();
-    let records = sample(dir.path());
+    let (dir, records) = sample();
     let before = contents(dir.path());
     let out = run_on_dir("verify", dir.path(), &[]).expect_success();
     assert!(out.contains("3 segments, 120 transactions can be read, 0x1..0x78, up to segment 2 offset 40960"), "{out}");
     assert!(out.ends_with("ok: a server recovers 120 transactions up to 0x78\n"), "{out}");
     assert_eq!(out.lines().count(), 3, "{out}");
     assert!(out.contains("only the log was read"), "{out}");
-    let (new, out) = repair(dir.path(), &into, &[]);
+    let (new, out) = repair(dir.path(), &[]);
     assert!(
         out.contains("no corruption was found; the new log is a copy\nwrote 120 transactions 0x1..0x78 to "),
         "{out}"
     );
-    assert_eq!(read_back(&new, 0), records);
+    assert_eq!(read_back(new.path(), 0), records);
     assert!(contents(dir.path()) == before);
 }
 
@@ -68,9 +67,7 @@ fn a_torn_tail_is_reported_and_is_not_damage() {
         (1000, 100, "left over: segment 2 offset 36864: 5 transactions 0x74..0x78 (the checksum of a record is wrong)"),
         (0, 4096, "torn tail: "),
     ] {
-        let dir = temp_dir();
-        let into = temp_dir();
-        let records = sample(dir.path());
+        let (dir, records) = sample();
         overwrite(&file(dir.path(), 2), batch_at(23) + at, &vec![0x5a; len]);
         let out = run_on_dir("verify", dir.path(), &[]).expect_success();
         assert!(out.contains(expected), "{out}");
@@ -81,17 +78,14 @@ fn a_torn_tail_is_reported_and_is_not_damage() {
         let run = run_on_dir("dump", dir.path(), &[]);
         assert_eq!(run.out.lines().count(), 115);
         run.expect_message(0, "torn tail: log-0000000002 offset 36864");
-        let (new, _) = repair(dir.path(), &into, &[]);
-        assert_eq!(read_back(&new, 0), records[..115]);
+        let (new, _) = repair(dir.path(), &[]);
+        assert_eq!(read_back(new.path(), 0), records[..115]);
     }
 }
 
 #[test]
 fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
-    let dir = temp_dir();
-    let into = temp_dir();
-    let all = temp_dir();
-    let records = sample(dir.path());
+    let (dir, records) = sample();
     let file = file(dir.path(), 1);
     // The third transaction of the fifth batch.
     let at = batch_at(4) + record_at(2);
@@ -111,17 +105,21 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
     assert_eq!(run.out.lines().count(), 20, "the same as recovery would replay");
     run.expect_message(1, "the last transaction before it is 0x14");
 
-    let (new, out) = repair(dir.path(), &into, &[]);
-    assert_eq!(read_back(&new, 0), records[..22], "exactly the transactions before the damage");
+    let (new, out) = repair(dir.path(), &[]);
+    assert_eq!(read_back(new.path(), 0), records[..22], "exactly the transactions before the damage");
     assert!(out.contains(&corruption), "{out}");
     assert!(out.contains("dropped: 0x17..0x19 of the batch at segment 1"), "{out}");
     assert!(out.contains("not copied: 97 transactions after the corruption, although readable (0x18..0x78)"), "{out}");
     assert!(out.contains("snapshots that hold transactions after 0x16 do not match the new log"), "{out}");
     assert!(out.contains("wrote 22 transactions 0x1..0x16 to "), "{out}");
-    run_on_dir("verify", &new, &[]).expect_success();
+    run_on_dir("verify", new.path(), &[]).expect_success();
 
-    let (new, out) = repair(dir.path(), &all, &["--salvage"]);
-    assert_eq!(read_back(&new, 0), [&records[..22], &records[23..]].concat(), "all transactions but the damaged one");
+    let (new, out) = repair(dir.path(), &["--salvage"]);
+    assert_eq!(
+        read_back(new.path(), 0),
+        [&records[..22], &records[23..]].concat(),
+        "all transactions but the damaged one"
+    );
     assert!(out.contains("dropped: 0x17 of the batch at segment 1 offset 20480"), "{out}");
     assert!(contents(dir.path()) == before, "the original was changed");
 }
@@ -137,10 +135,7 @@ fn a_destroyed_batch_is_reported_as_lost_transactions() {
     // One case in the middle of a segment, one at its beginning.
     let cases = [Case { batch: 4, segment: 1, count: 2 }, Case { batch: 15, segment: 2, count: 3 }];
     for Case { batch: number, segment, count } in cases {
-        let dir = temp_dir();
-        let into = temp_dir();
-        let all = temp_dir();
-        let records = sample(dir.path());
+        let (dir, records) = sample();
         overwrite(&file(dir.path(), segment), batch_at(number), &vec![0; BLOCK * count]);
         let lost = number as usize * 5;
         let next = (number as usize + count) * 5;
@@ -155,11 +150,11 @@ fn a_destroyed_batch_is_reported_as_lost_transactions() {
         );
         run.expect_exit(1);
         assert!(run.out.lines().any(|line| line == expected), "{expected}\n{run:?}");
-        let (new, out) = repair(dir.path(), &into, &[]);
-        assert_eq!(read_back(&new, 0), records[..lost]);
+        let (new, out) = repair(dir.path(), &[]);
+        assert_eq!(read_back(new.path(), 0), records[..lost]);
         assert!(out.contains(&expected), "{out}");
-        let (new, _) = repair(dir.path(), &all, &["--salvage"]);
-        assert_eq!(read_back(&new, 0), [&records[..lost], &records[next..]].concat());
+        let (new, _) = repair(dir.path(), &["--salvage"]);
+        assert_eq!(read_back(new.path(), 0), [&records[..lost], &records[next..]].concat());
     }
 }
 
@@ -201,9 +196,8 @@ fn a_repair_does_not_revive_what_a_lost_truncation_had_discarded() {
         }
 
         for (options, salvaged) in [(&[][..], &[][..]), (&["--salvage"], &new[lost_batches..])] {
-            let into = temp_dir();
-            let (repaired, out) = repair(&source, &into, options);
-            assert!(read_back(&repaired, 0) == [&old[..5], salvaged].concat().concat(), "{out}");
+            let (repaired, out) = repair(&source, options);
+            assert!(read_back(repaired.path(), 0) == [&old[..5], salvaged].concat().concat(), "{out}");
             assert!(out.contains("dropped: 0x100000006..0x100000008, which a truncation had discarded"), "{out}");
         }
     }
@@ -212,7 +206,6 @@ fn a_repair_does_not_revive_what_a_lost_truncation_had_discarded() {
 #[test]
 fn a_missing_segment_is_reported() {
     let dir = temp_dir();
-    let into = temp_dir();
     let batches: Vec<Vec<_>> = (1..=40).map(|zxid| vec![set(zxid, 3000)]).collect();
     write_log(dir.path(), &batches);
     fs::remove_file(file(dir.path(), 2)).unwrap();
@@ -221,22 +214,20 @@ fn a_missing_segment_is_reported() {
     let expected = "log-0000000002 offset 0, after transaction 0xf: this segment is missing, and the batch at segment 3 offset \
                 4096 continues from it; 15 transactions lost: 0x10..0x1e";
     assert!(run.out.contains(expected), "{run:?}");
-    let (new, _) = repair(dir.path(), &into, &["--salvage"]);
-    assert_eq!(read_back(&new, 0), [&batches[..15], &batches[30..]].concat().concat());
+    let (new, _) = repair(dir.path(), &["--salvage"]);
+    assert_eq!(read_back(new.path(), 0), [&batches[..15], &batches[30..]].concat().concat());
 }
 
 #[test]
 fn a_damaged_segment_header_loses_nothing_if_its_salt_is_intact() {
     for (at, kept) in [(9, 120), (20, 75)] {
-        let dir = temp_dir();
-        let into = temp_dir();
-        let records = sample(dir.path());
+        let (dir, records) = sample();
         flip(&file(dir.path(), 2), at);
         run_on_dir("verify", dir.path(), &[]).expect_message(1, "log-0000000002 offset 0");
         assert_eq!(state(dir.path(), 2), "corrupt");
         assert_eq!(run_on_dir("dump", dir.path(), &[]).out.lines().count(), kept);
-        let (new, _) = repair(dir.path(), &into, &[]);
-        assert_eq!(read_back(&new, 0), records[..kept]);
+        let (new, _) = repair(dir.path(), &[]);
+        assert_eq!(read_back(new.path(), 0), records[..kept]);
     }
 }
 
@@ -259,10 +250,9 @@ fn a_repair_loses_nothing_if_a_header_has_lost_its_block_size() {
         let records = read_back(&log, 0);
         assert!(records.len() > 40);
         for number in [2, 1] {
-            let into = temp_dir();
             overwrite(&file(&log, number), 32, &[0; 8]);
-            let (new, out) = repair(&log, &into, &[]);
-            assert!(read_back(&new, 0) == records, "blocks of {block_bytes} B, segment {number}: {out}");
+            let (new, out) = repair(&log, &[]);
+            assert!(read_back(new.path(), 0) == records, "blocks of {block_bytes} B, segment {number}: {out}");
         }
     }
 }
@@ -272,17 +262,15 @@ fn a_repair_loses_nothing_if_a_header_has_lost_its_block_size() {
 #[test]
 fn a_salvage_keeps_the_later_segments_if_a_segment_has_lost_its_block_size_and_most_batches() {
     for survivor in 0..15 {
-        let dir = temp_dir();
-        let into = temp_dir();
-        let records = sample(dir.path());
+        let (dir, records) = sample();
         overwrite(&file(dir.path(), 1), 32, &[0; 8]);
         for batch in (0..15).filter(|batch| *batch != survivor) {
             overwrite(&file(dir.path(), 1), batch_at(batch), &[0; BLOCK]);
         }
 
-        let (new, out) = repair(dir.path(), &into, &["--salvage"]);
+        let (new, out) = repair(dir.path(), &["--salvage"]);
         let kept = [&records[5 * survivor as usize..][..5], &records[75..]].concat();
-        assert!(read_back(&new, 0) == kept, "batch {survivor}: {out}");
+        assert!(read_back(new.path(), 0) == kept, "batch {survivor}: {out}");
     }
 }
 
@@ -290,24 +278,21 @@ fn a_salvage_keeps_the_later_segments_if_a_segment_has_lost_its_block_size_and_m
 #[test]
 fn a_repair_loses_nothing_if_a_header_names_another_block_size() {
     for (block_bytes, is_checksum_lost) in [(8192_u32, false), (8192, true), (512, false), (512, true)] {
-        let dir = temp_dir();
-        let into = temp_dir();
-        let records = sample(dir.path());
+        let (dir, records) = sample();
         overwrite(&file(dir.path(), 1), 32, &block_bytes.to_be_bytes());
         if is_checksum_lost {
             overwrite(&file(dir.path(), 1), 36, &[0; 4]);
         }
 
-        let (new, out) = repair(dir.path(), &into, &[]);
-        assert!(read_back(&new, 0) == records, "{block_bytes} B: {out}");
+        let (new, out) = repair(dir.path(), &[]);
+        assert!(read_back(new.path(), 0) == records, "{block_bytes} B: {out}");
     }
 }
 
 #[test]
 fn repair_writes_only_into_an_empty_directory_outside_the_log() {
-    let dir = temp_dir();
+    let (dir, _) = sample();
     let into = temp_dir();
-    sample(dir.path());
     fs::write(into.path().join("mine"), "").unwrap();
     let before = contents(dir.path());
     let inside = dir.path().join("a/new");
@@ -330,7 +315,6 @@ fn repair_writes_only_into_an_empty_directory_outside_the_log() {
 #[test]
 fn a_log_may_begin_after_a_snapshot() {
     let dir = temp_dir();
-    let into = temp_dir();
     let batches: Vec<Vec<_>> = (1..=100).map(|zxid| vec![set(zxid, 3000)]).collect();
     let mut life = life(dir.path());
     for (batch, zxid) in batches.iter().zip(1..) {
@@ -356,9 +340,9 @@ fn a_log_may_begin_after_a_snapshot() {
         "the prepared segment, recycled from an old file: {out}"
     );
     assert_eq!(run_on_dir("dump", dir.path(), &[]).expect_success().lines().count(), records.len());
-    let (new, _) = repair(dir.path(), &into, &[]);
-    assert_eq!(read_back(&new, after), records);
-    assert!(recover(&new, |_| ()).is_err(), "recovery must refuse this log without a snapshot");
+    let (new, _) = repair(dir.path(), &[]);
+    assert_eq!(read_back(new.path(), after), records);
+    assert!(recover(new.path(), |_| ()).is_err(), "recovery must refuse this log without a snapshot");
 
     // The corruption is in a part that a newer snapshot covers. A server with that snapshot starts.
     let first = recover_after(dir.path(), Zxid(after), |_| ()).unwrap().used[0].0.clone();
@@ -366,9 +350,8 @@ fn a_log_may_begin_after_a_snapshot() {
     run_on_dir("verify", dir.path(), &[]).expect_exit(1);
     run_on_dir("verify", dir.path(), &["--after", "99"]).expect_success();
     run_on_dir("verify", dir.path(), &["--after", "1"]).expect_message(1, "the log begins after transaction");
-    let into = temp_dir();
-    let (new, _) = repair(dir.path(), &into, &["--after", "99"]);
-    assert_eq!(read_back(&new, 99), records[records.len() - 1..]);
+    let (new, _) = repair(dir.path(), &["--after", "99"]);
+    assert_eq!(read_back(new.path(), 99), records[records.len() - 1..]);
 
     // Only the header of the first batch says where the log begins.
     flip(&first, 4096 + 8);
@@ -380,12 +363,11 @@ fn a_log_may_begin_after_a_snapshot() {
 #[test]
 fn a_log_may_begin_or_continue_after_a_snapshot() {
     let dir = temp_dir();
-    let into = temp_dir();
     let write_after = |snapshot| {
         Life::start(dir.path(), Device::open(&mode()).unwrap(), 1, snapshot).commit(&[set(snapshot + 1, 10)])
     };
     write_after(5);
-    for log in [dir.path(), &repair(dir.path(), &into, &[]).0] {
+    for log in [dir.path(), repair(dir.path(), &[]).0.path()] {
         let out = run_on_dir("verify", log, &[]).expect_success();
         assert!(out.contains("begins after transaction 0x5"), "{out}");
         assert!(out.ends_with("up to 0x6\n"), "{out}");
@@ -408,8 +390,8 @@ fn the_verdict_on_a_data_directory_includes_its_snapshot() {
         server.kill();
     };
     write(&first, "/a");
-    succeed(Command::new(built("corral-tool")).args(["export", "--end-sessions"]).args([&first, &exported]));
-    succeed(Command::new(built("corral-tool")).arg("import").arg(exported.join("version-2/snapshot.2")).arg(&data));
+    corral_tool(&["export", "--end-sessions"], &[&first, &exported]).expect_code(0);
+    corral_tool(&["import"], &[&exported.join("version-2/snapshot.2"), &data]).expect_code(0);
     assert!(run_on_dir("verify", &data, &[]).expect_success().ends_with(" up to 0x2\n"));
     write(&data, "/b");
     for (_, file) in snapshot::list(&data.join("corral-snapshots")).unwrap().iter() {

@@ -22,7 +22,6 @@ const SECTOR: usize = BlockSize::MIN.bytes();
 #[test]
 fn leftovers_of_a_crash_are_neither_history_nor_damage() {
     let dir = temp_dir();
-    let into = temp_dir();
     write_log(dir.path(), &[vec![set(1, 10)], vec![set(2, 10)]]);
     let disk = HeldDisk::default();
     let mut life = Life::start(dir.path(), disk.clone(), 3, 0);
@@ -48,11 +47,9 @@ fn leftovers_of_a_crash_are_neither_history_nor_damage() {
     let expected = [set(1, 10), set(2, 10), set(3, 30), set(4, 40)];
     assert_eq!(read_back(dir.path(), 0), expected);
     for more in [&[][..], &["--salvage"]] {
-        let into = temp_dir();
-        let (new, _) = repair(dir.path(), &into, more);
-        assert_eq!(read_back(&new, 0), expected, "{out}");
+        let (new, _) = repair(dir.path(), more);
+        assert_eq!(read_back(new.path(), 0), expected, "{out}");
     }
-    drop(into);
 }
 
 /// A killed process had handed writes to the kernel. They reach the file only after the next process has
@@ -60,7 +57,6 @@ fn leftovers_of_a_crash_are_neither_history_nor_damage() {
 #[test]
 fn late_writes_of_a_killed_process_are_not_history() {
     let dir = temp_dir();
-    let into = temp_dir();
     let disk = HeldDisk::default();
     let mut life = Life::start(dir.path(), disk.clone(), 3, 0);
     for zxid in 1..=3 {
@@ -77,8 +73,8 @@ fn late_writes_of_a_killed_process_are_not_history() {
     assert!(!out.contains("left over"), "{out}");
     assert_eq!((state(dir.path(), 1), state(dir.path(), 2)), ("intact".into(), "intact".into()));
     assert_eq!(run_on_dir("dump", dir.path(), &[]).expect_success().lines().count(), 3);
-    let (new, _) = repair(dir.path(), &into, &["--salvage"]);
-    assert_eq!(read_back(&new, 0), expected);
+    let (new, _) = repair(dir.path(), &["--salvage"]);
+    assert_eq!(read_back(new.path(), 0), expected);
 }
 
 /// A crash left batches over, and the next process cut them off. Corruption before that place must not bring them
@@ -86,7 +82,6 @@ fn late_writes_of_a_killed_process_are_not_history() {
 #[test]
 fn leftovers_of_a_crash_are_never_salvaged() {
     let dir = temp_dir();
-    let into = temp_dir();
     write_log(dir.path(), &[vec![set(1, 10)], vec![set(2, 10)], vec![set(3, 10)]]);
     let disk = HeldDisk::default();
     let mut life = Life::start(dir.path(), disk.clone(), 4, 0);
@@ -98,9 +93,9 @@ fn leftovers_of_a_crash_are_never_salvaged() {
     write_log(dir.path(), &[vec![set(5, 30)], vec![set(6, 30)], vec![set(7, 30)]]);
     flip(&file(dir.path(), 1), 8192 + 100);
     assert!(recover(dir.path(), |_| ()).is_err());
-    let (new, out) = repair(dir.path(), &into, &["--salvage"]);
+    let (new, out) = repair(dir.path(), &["--salvage"]);
     let expected = [set(1, 10), set(3, 10), set(4, 20), set(5, 30), set(6, 30), set(7, 30)];
-    assert_eq!(read_back(&new, 0), expected, "{out}");
+    assert_eq!(read_back(new.path(), 0), expected, "{out}");
     assert!(!out.contains("segment 3"), "the leftovers in segment 3 are gone: {out}");
 }
 
@@ -213,16 +208,14 @@ fn check(dir: &Path, records: &[Vec<u8>], known: bool, what: &str) {
     let history: Vec<_> = records.iter().filter(|bytes| zxid(bytes) > first).cloned().collect();
     assert!(!known || history.starts_with(&handed_on), "{what}");
 
-    let one = temp_dir();
-    let two = temp_dir();
-    let (cut, out) = repair(dir, &one, &[]);
-    let cut = read_back(&cut, first.0);
+    let (cut, out) = repair(dir, &[]);
+    let cut = read_back(cut.path(), first.0);
     assert!(!known || history.starts_with(&cut), "{what}: the repaired log has a gap\n{out}\n{run:?}");
     assert!(!known || cut.starts_with(&handed_on), "{what}: the repaired log has less than recovery can read");
     assert!(verdict.is_err() || cut == handed_on, "{what}: the repaired log differs from what recovery reads");
 
-    let (salvaged, out) = repair(dir, &two, &["--salvage"]);
-    let salvaged = read_back(&salvaged, first.0);
+    let (salvaged, out) = repair(dir, &["--salvage"]);
+    let salvaged = read_back(salvaged.path(), first.0);
     let made_up: Vec<_> = salvaged.iter().filter(|record| !history.contains(record)).map(|one| zxid(one)).collect();
     assert!(!known || made_up.is_empty(), "{what}: {made_up:?} were never written\n{out}\n{:#?}", analysis.history);
     assert!(salvaged.starts_with(&cut), "{what}: --salvage keeps less than a plain repair");

@@ -2,15 +2,14 @@
 //!
 //! **Not here**: what clients notice, which the server's tests check.
 
+use crate::common::corral_tool;
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::SetAclRequest;
 use corral_proto::{Acl, AclList, Request};
 use corral_testkit::local_ensemble::{Kind, LocalEnsemble};
-use corral_testkit::output::run;
-use corral_testkit::{built, connect, eventually};
+use corral_testkit::{connect, eventually};
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::process::Command;
 
 /// The target of a transfer has a quarter of a tick, which must be enough on a busy host.
 const LONG_TICK: &str = "tickTime=8000";
@@ -86,7 +85,7 @@ fn a_leader_that_runs_zookeeper_is_named() {
     let words = ["ensemble", "move-leader", "--hosts", &host, "--admin-via", "false"];
     let refused = std::thread::scope(|scope| {
         scope.spawn(answer_srvr);
-        run(Command::new(built("corral-tool")).args(words))
+        corral_tool(&words, &[])
     });
     let expected = format!("member {host}, runs ZooKeeper, which cannot hand over; restart it to cause an election\n");
     assert!(refused.expect_exit(1).ends_with(&expected), "{refused:?}");

@@ -1,13 +1,13 @@
 //! The notices for the packages name every linked crate, and have its licence.
 
-use corral_testkit::output::run;
-use std::path::Path;
+use crate::common::corral_tool;
+use corral_testkit::workspace;
 use std::process::Command;
 
 #[test]
 fn every_linked_crate_is_in_the_notices() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let notices = run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).arg("notices").arg(root)).expect_success();
+    let root = workspace();
+    let notices = corral_tool(&["notices"], &[root]).expect_success();
     let mut tree = Command::new(env!("CARGO"));
     tree.args(["tree", "--workspace", "--locked", "--edges", "normal,no-proc-macro", "--prefix", "none"]);
     let tree = tree.args(["--exclude", "corral-testkit"]).current_dir(root).output().unwrap();
@@ -36,7 +36,7 @@ fn every_linked_crate_is_in_the_notices() {
 
 #[test]
 fn without_sources_the_way_out_is_named() {
-    let output = run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(["notices", "/nowhere"]));
+    let output = corral_tool(&["notices", "/nowhere"], &[]);
     assert_eq!(
         output.expect_exit(2),
         "corral-tool: /nowhere/LICENSE: No such file or directory (os error 2); name the directory with the sources of Corral\n"

@@ -3,14 +3,13 @@
 //! **Not here**: the changes themselves ([`crate::members`]).
 
 use crate::common;
-use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::local_ensemble::{Kind, LocalEnsemble, copy};
 use corral_testkit::output::run;
+use corral_testkit::shell::shell;
 use std::fs;
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 #[test]
 fn a_restored_ensemble_ignores_the_old_members() {
@@ -28,11 +27,10 @@ fn a_restored_ensemble_ignores_the_old_members() {
     let peer_ports = (1..=3).flat_map(|id| [1000, 2000].map(|more| old.address(id).port() + more));
     let listeners: Vec<_> = peer_ports.map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap()).collect();
 
-    let options = EmbeddedOptions { dir: old.dir.join("alone"), settings: Vec::new() };
-    copy("restore", &backup, &options.dir);
-    let alone = common::embedded(options);
-    let mut shell = Command::new(env!("CARGO_BIN_EXE_corral-cli"));
-    assert_eq!(run(shell.args(["-server", &alone.address().to_string(), "config"])).expect_success(), "\n");
+    let restored = old.dir.join("alone");
+    copy("restore", &backup, &restored);
+    let alone = common::embedded(&restored, &[]);
+    assert_eq!(run(&mut shell(&alone.address().to_string(), &["config"])).expect_success(), "\n");
     alone.stop().unwrap();
 
     let new = LocalEnsemble::new(Kind::Corral);

@@ -10,15 +10,11 @@ use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
 use corral_proto::{SessionId, Zxid};
-use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::output::run;
-use corral_testkit::temp_dir;
+use corral_testkit::{WAIT_MAX, temp_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
-
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the clients of a server saw.
 #[derive(Debug)]
@@ -41,7 +37,7 @@ fn unpack(release: &str, dir: &Path) -> (PathBuf, Seen) {
                 id: SessionId(i64::from_str_radix(id, 16).unwrap()),
                 password: BASE64_STANDARD.decode(password).unwrap().try_into().unwrap(),
                 timeout_ms: timeout_ms.parse().unwrap(),
-                ..Session::new(TIMEOUT)
+                ..Session::new(WAIT_MAX)
             }),
             ["zxid", zxid] => seen.zxid = Zxid(i64::from_str_radix(&zxid[2..], 16).unwrap()),
             _ => seen.nodes.push(line.to_owned()),
@@ -78,11 +74,10 @@ fn describe(client: &mut BlockingClient, path: &str, lines: &mut Vec<String>) {
 
 /// The nodes of the server in `dir`, as the clients with these sessions see them.
 fn nodes(dir: &Path, sessions: &[Session]) -> Vec<String> {
-    let settings = ["preAllocSize=1024", "maxSessionTimeout=600000"].map(str::to_owned).to_vec();
-    let server = common::embedded(EmbeddedOptions { dir: dir.to_owned(), settings });
+    let server = common::embedded(dir, &["preAllocSize=1024", "maxSessionTimeout=600000"]);
     let mut lines = Vec::new();
     for session in sessions {
-        let mut client = BlockingClient::connect(server.address(), *session, TIMEOUT).unwrap();
+        let mut client = BlockingClient::connect(server.address(), *session, WAIT_MAX).unwrap();
         assert_eq!((client.session().id, client.session().timeout_ms), (session.id, 600_000));
         client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"user:secret") }).unwrap();
         lines.clear();
@@ -128,21 +123,9 @@ fn check(release: &str) {
 }
 
 #[test]
-fn data_of_zookeeper_3_4() {
-    check("3.4.14");
-}
-
-#[test]
-fn data_of_zookeeper_3_5() {
-    check("3.5.9");
-}
-
-#[test]
-fn data_of_zookeeper_3_6() {
-    check("3.6.3");
-}
-
-#[test]
-fn data_of_zookeeper_3_7() {
-    check("3.7.1");
+fn data_of_old_releases_is_imported() {
+    for release in ["3.4.14", "3.5.9", "3.6.3", "3.7.1"] {
+        println!("ZooKeeper {release}");
+        check(release);
+    }
 }

@@ -2,21 +2,21 @@
 
 use crate::common::*;
 use corral_engine::Tree;
+use corral_engine::disk::files::real;
 use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, Txn, TxnEntry};
-use corral_testkit::output::{Run, run};
+use corral_testkit::output::Run;
 use corral_testkit::temp_dir;
 use parking_lot::RwLock;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::atomic::AtomicBool;
 
 fn snapshot(arguments: &[&str]) -> Run {
-    run(Command::new(env!("CARGO_BIN_EXE_corral-tool")).arg("snapshot").args(arguments))
+    corral_tool(&[&["snapshot"], arguments].concat(), &[])
 }
 
 fn create(zxid: i64, path: &str, data: &[u8], ephemeral: bool, nth: i32) -> Vec<u8> {
@@ -45,8 +45,7 @@ fn tree(transactions: &[Vec<u8>]) -> Tree {
 }
 
 fn write(dir: &Path, transactions: &[Vec<u8>], compression: Compression) -> PathBuf {
-    let options =
-        SnapshotOptions { files: corral_engine::disk::files::real(), dir: dir.to_owned(), compression, rate_limit: 0 };
+    let options = SnapshotOptions { files: real(), dir: dir.to_owned(), compression, rate_limit: 0 };
     let tree = RwLock::new(tree(transactions));
     take(&options, &tree, EPOCH_MS, &AtomicBool::new(false)).unwrap().unwrap().path
 }

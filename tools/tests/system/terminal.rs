@@ -1,16 +1,11 @@
 //! Types into the shell on a terminal, which `script` (util-linux) emulates.
 
 use corral_net::client::{BlockingClient, Session};
-use corral_proto::AclList;
-use corral_proto::request::{CreateRequest, Request, SetDataRequest};
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
-use corral_testkit::{Process, external, temp_dir, wait};
+use corral_testkit::{Process, WAIT_MAX, create, external, set, temp_dir, wait};
 use std::io::{Read, Write};
 use std::process::Stdio;
 use std::sync::mpsc::{Receiver, channel};
-use std::time::Duration;
-
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What appears on the screen, with all control sequences.
 struct Screen {
@@ -25,11 +20,10 @@ impl Screen {
         loop {
             if let Some((before, after)) = self.rest.split_once(text) {
                 let before = before.to_owned();
-                let after = after.to_owned();
-                self.rest = after;
+                self.rest = after.to_owned();
                 return before;
             }
-            match self.parts.recv_timeout(TIMEOUT) {
+            match self.parts.recv_timeout(WAIT_MAX) {
                 Ok(part) => self.rest.push_str(&String::from_utf8_lossy(&part)),
                 Err(error) => panic!("no {text:?}: {error}; on the screen: {:?}", self.rest),
             }
@@ -41,9 +35,8 @@ impl Screen {
 fn events_do_not_disturb_the_edited_line() {
     let dir = temp_dir();
     let server = Embedded::start(&EmbeddedOptions { dir: dir.path().to_owned(), settings: Vec::new() }).unwrap();
-    let mut other = BlockingClient::connect(server.address(), Session::new(TIMEOUT), TIMEOUT).unwrap();
-    let node = CreateRequest { path: "/long-name", data: Some(b"found"), acl: AclList::OPEN, flags: 0 };
-    other.request(&Request::Create(node)).unwrap();
+    let mut other = BlockingClient::connect(server.address(), Session::new(WAIT_MAX), WAIT_MAX).unwrap();
+    create(&mut other, "/long-name", b"found").unwrap();
 
     let shell = format!("{} -server {}", env!("CARGO_BIN_EXE_corral-cli"), server.address());
     let mut script = external("script");
@@ -69,8 +62,7 @@ fn events_do_not_disturb_the_edited_line() {
     screen.until("CONNECTED");
     keys.write_all(b"get /long-").unwrap();
     screen.until("get /long-");
-    let set = SetDataRequest { path: "/long-name", data: Some(b"\x1bchanged"), version: -1 };
-    other.request(&Request::SetData(set)).unwrap();
+    set(&mut other, "/long-name", b"\x1bchanged").unwrap();
     screen.until("type:NodeDataChanged path:/long-name");
     // The line is there again, with what was typed.
     screen.until("get /long-");

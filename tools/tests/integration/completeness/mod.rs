@@ -176,7 +176,6 @@ fn a_snapshot_whose_log_was_deleted_is_not_complete() {
 #[test]
 fn missing_segments_are_no_loss_if_an_intact_snapshot_covers_them() {
     let rig = Rig::new();
-    let into = temp_dir();
     rig.write_log();
     fs::remove_file(file(&rig.log, 2)).unwrap();
     rig.take_snapshot(29);
@@ -187,7 +186,7 @@ fn missing_segments_are_no_loss_if_an_intact_snapshot_covers_them() {
         assert!(out.starts_with("gap: "), "{out}");
         assert!(out.contains("recovers 10 transactions up to 0x28"), "{out}");
     }
-    assert_eq!(read_back(&repair(&rig.data, &into, &[]).0, 30).len(), 10);
+    assert_eq!(read_back(repair(&rig.data, &[]).0.path(), 30).len(), 10);
     flip(&covering, 20);
     run_on_dir("verify", &rig.data, &[]).expect_exit(1);
 }
@@ -214,16 +213,15 @@ fn a_repair_loses_nothing_that_a_snapshot_covers() {
             [(&[5][..], 40), (&[1, 16], 40), (&[5, 38], 37), (&[18, 25], 24), (&[19, 20, 21], 20), (&[25], 24)]
         {
             let rig = Rig::new();
-            let into = temp_dir();
             rig.write_log();
             rig.take_snapshot(20);
             for zxid in corrupt.iter() {
                 rig.corrupt(*zxid, offset);
             }
-            let (new, out) = repair(&rig.data, &into, &[]);
+            let (new, out) = repair(&rig.data, &[]);
             assert!(!out.contains("move away:"), "{out}");
             assert!(!out.contains("no snapshot fits"), "{out}");
-            let restored = restore(&rig.snapshots.dir, &new, 1, |_| ()).expect(&out);
+            let restored = restore(&rig.snapshots.dir, new.path(), 1, |_| ()).expect(&out);
             assert_eq!(restored.tree.last_applied(), Zxid(last), "{out}");
         }
     }
@@ -232,13 +230,12 @@ fn a_repair_loses_nothing_that_a_snapshot_covers() {
 #[test]
 fn a_repair_keeps_the_intact_records_between_two_corrupt_batches() {
     let rig = Rig::new();
-    let into = temp_dir();
     write_log(&rig.log, &[1, 4, 7, 10].map(|first| (first..first + 3).map(|zxid| set(zxid, 1000)).collect()));
     rig.take_snapshot(3);
     for batch in [1, 2] {
         rig.corrupt(batch, 2800);
     }
-    assert_eq!(read_back(&repair(&rig.data, &into, &[]).0, 3), [set(4, 1000), set(5, 1000)]);
+    assert_eq!(read_back(repair(&rig.data, &[]).0.path(), 3), [set(4, 1000), set(5, 1000)]);
 }
 
 /// Regression: the server recommended a repair, which only copied the log.
@@ -248,10 +245,9 @@ fn a_repair_drops_a_log_that_ends_before_the_snapshot_and_fails_without_a_snapsh
     rig.write_log();
     let snapshot = rig.take_snapshot(45);
     for options in [&[][..], &["--salvage"], &["--after", "45"]] {
-        let into = temp_dir();
-        let (new, out) = repair(&rig.data, &into, options);
+        let (new, out) = repair(&rig.data, options);
         assert!(out.contains("but the server has logged 0x2d"), "{out}");
-        assert_eq!(restore(&rig.snapshots.dir, &new, 1, |_| ()).unwrap().tree.last_applied(), Zxid(45));
+        assert_eq!(restore(&rig.snapshots.dir, new.path(), 1, |_| ()).unwrap().tree.last_applied(), Zxid(45));
     }
     flip(&snapshot, 20);
     fs::remove_file(file(&rig.log, 1)).unwrap();
@@ -271,16 +267,15 @@ fn a_log_on_its_own_disk_verifies_through_either_directory() {
 #[test]
 fn a_repair_names_the_snapshots_that_are_ahead_of_the_new_log() {
     let rig = Rig::new();
-    let into = temp_dir();
     rig.write_log();
     let [_, ahead] = [20, 35].map(|zxid| rig.take_snapshot(zxid));
     flip(&ahead, 20);
     rig.corrupt(25, 200);
-    let (new, out) = repair(&rig.data, &into, &[]);
+    let (new, out) = repair(&rig.data, &[]);
     assert!(out.matches("move away:").count() == 1, "{out}");
     assert!(out.contains(ahead.to_str().unwrap()), "{out}");
     fs::remove_file(ahead).unwrap();
-    assert_eq!(restore(&rig.snapshots.dir, &new, 1, |_| ()).unwrap().tree.last_applied(), Zxid(24));
+    assert_eq!(restore(&rig.snapshots.dir, new.path(), 1, |_| ()).unwrap().tree.last_applied(), Zxid(24));
 }
 
 /// Regression: `verify` reported that the server starts.
@@ -436,8 +431,7 @@ fn a_repair_prints_the_setting_with_which_the_server_starts() {
     let rig = Rig::with_history();
     rig.corrupt(25, 200);
 
-    let into = temp_dir();
-    let (new, out) = repair(&rig.data, &into, &[]);
+    let (new, out) = repair(&rig.data, &[]);
     let setting = out.split_whitespace().find(|word| word.starts_with("log.acceptLoss=")).expect(&out);
 
     fs::remove_dir_all(&rig.log).unwrap();
@@ -459,7 +453,7 @@ fn a_repair_reads_each_snapshot_once() {
     let mask = inotify::WatchFlags::OPEN | inotify::WatchFlags::CLOSE_NOWRITE;
     inotify::add_watch(&watcher, &rig.snapshots.dir, mask).unwrap();
 
-    repair(&rig.data, &temp_dir(), &[]);
+    repair(&rig.data, &[]);
 
     let mut buffer = [MaybeUninit::uninit(); 4096];
     let mut events = inotify::Reader::new(&watcher, &mut buffer);

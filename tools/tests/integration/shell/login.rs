@@ -1,11 +1,10 @@
 //! Logs in with a password, using the settings that people have for `zkCli.sh`.
 
 use crate::common;
-use corral_server::process::embedded::EmbeddedOptions;
-use corral_testkit::output::{Run, run};
+use corral_testkit::output::run;
 use corral_testkit::shell::shell;
 use corral_testkit::{plain_temp_dir, temp_dir};
-use std::fs::{self};
+use std::fs;
 
 const USERS: &str = "\
 Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"secret\"; };
@@ -20,8 +19,7 @@ fn passwords_are_taken_from_a_jaas_file() {
     let [jaas, file] = ["jaas.conf", "client.cfg"].map(|name| dir.path().join(name));
     fs::write(&jaas, USERS).unwrap();
     let named = format!("java.security.auth.login.config={}", jaas.display());
-    let settings = vec![format!("sasl.jaasFile={}", jaas.display())];
-    let server = common::embedded(EmbeddedOptions { dir: data.path().to_owned(), settings });
+    let server = common::embedded(data.path(), &[&format!("sasl.jaasFile={}", jaas.display())]);
     let address = server.address().to_string();
     let bob = "Auth scheme: User\nip: 127.0.0.1\nsasl: bob\n";
     let by_flags = |flags: &str| run(shell(&address, &["whoami"]).env("JVMFLAGS", flags));
@@ -32,11 +30,9 @@ fn passwords_are_taken_from_a_jaas_file() {
         run(&mut shell(&address, &["-client-configuration", file.to_str().unwrap(), "whoami"]))
     };
     assert_eq!(by_file("").expect_success(), bob);
-    let Run { code, err, .. } = by_file("zookeeper.sasl.clientconfig=Eve");
-    assert!(code == Some(3), "{code:?} {err}");
-    assert!(err.contains("cannot log in: the server rejected the login: AuthFailed (-115)"), "{code:?} {err}");
-    let Run { code, err, .. } = by_file("zookeeper.sasl.clientconfig=Nobody");
-    assert!(code == Some(2), "{err}");
+    let err = by_file("zookeeper.sasl.clientconfig=Eve").expect_code(3).err;
+    assert!(err.contains("cannot log in: the server rejected the login: AuthFailed (-115)"), "{err}");
+    let err = by_file("zookeeper.sasl.clientconfig=Nobody").expect_code(2).err;
     assert!(err.contains("there is no section Nobody; it has Client, Eve, Server"), "{err}");
     server.stop().unwrap();
 }

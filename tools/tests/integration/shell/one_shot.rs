@@ -1,7 +1,6 @@
 //! Runs single commands, as scripts do.
 
 use crate::common;
-use corral_server::process::embedded::EmbeddedOptions;
 use corral_testkit::output::{Run, run};
 use corral_testkit::shell::Shell;
 use corral_testkit::{free_address, metric, temp_dir};
@@ -11,8 +10,7 @@ use std::process::{Command, Stdio};
 
 fn with_server(test: impl FnOnce(&str)) {
     let dir = temp_dir();
-    let options = EmbeddedOptions { dir: dir.path().to_owned(), settings: Vec::new() };
-    let server = common::embedded(options);
+    let server = common::embedded(dir.path(), &[]);
     test(&server.address().to_string());
     server.stop().unwrap();
 }
@@ -36,8 +34,7 @@ fn a_redo_of_a_failed_redo_is_an_error() {
         let script = dir.path().join("script");
         std::fs::write(&script, "redo 0\nredo 0\n").unwrap();
 
-        let output = command(&["-server", server]).stdin(std::fs::File::open(script).unwrap()).output().unwrap();
-        let errors = String::from_utf8_lossy(&output.stderr);
+        let errors = run(command(&["-server", server]).stdin(std::fs::File::open(script).unwrap())).err;
         assert!(errors.contains("redo 0: that command is a redo itself"), "{errors}");
     });
 }
@@ -68,9 +65,8 @@ fn commands_have_exit_codes() {
         assert_eq!(run(&mut command(wrong)).code, Some(2), "{wrong:?}");
     }
     let free = free_address().to_string();
-    let Run { code, err, .. } = run(&mut command(&["-server", &free, "ls", "/"]));
-    assert!(code == Some(3), "{code:?} {err}");
-    assert!(err.starts_with(&format!("corral-cli: {free}: cannot connect: ")), "{code:?} {err}");
+    let err = run(&mut command(&["-server", &free, "ls", "/"])).expect_code(3).err;
+    assert!(err.starts_with(&format!("corral-cli: {free}: cannot connect: ")), "{err}");
 }
 
 #[test]

@@ -1,16 +1,15 @@
 //! The restore finds the deletion, in a backup or in the files of a server.
 
 use super::site::Site;
+use crate::common::corral_tool;
 use corral_engine::shell::quoted_path;
 use corral_engine::snapshot;
 use corral_proto::request::PathVersion;
 use corral_proto::{Request, Zxid};
 use corral_testkit::backups::back_up;
 use corral_testkit::ensemble::{Ensemble, Implementation};
-use corral_testkit::output::run;
 use corral_testkit::sequences::{children, cli, fill, push, restore_path, stat};
-use corral_testkit::{built, connect, create, create_many, get, segments, set, temp_dir, wait_until};
-use std::process::Command;
+use corral_testkit::{connect, create, create_many, get, segments, set, temp_dir, wait_until};
 
 /// The server soon takes snapshots, and keeps only the last ten and their log.
 const PURGING: [&str; 4] =
@@ -214,8 +213,7 @@ fn the_files_of_a_running_or_stopped_member_are_read_across_epochs() {
 fn a_data_directory_is_no_backup_for_a_whole_server() {
     let site = Site::start(&[]);
     let to = temp_dir();
-    let refused = run(Command::new(built("corral-tool")).arg("restore").args([site.dir.path(), to.path()]));
-    refused.expect_message(2, "is the data directory of a server");
+    corral_tool(&["restore"], &[site.dir.path(), to.path()]).expect_message(2, "is the data directory of a server");
     restore_path(to.path(), "/app", site.server.address, "").expect_message(2, "not a dataDir either");
 }
 

@@ -1,14 +1,11 @@
 //! A server that is both the source and the target of a restore.
 
-use corral_engine::snapshot::format::Compression;
-use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::tree::image::{Builder, NodeImage};
 use corral_net::client::BlockingClient;
 use corral_proto::{AclList, Request, SessionId, StatPersisted, Zxid};
 use corral_testkit::output::Run;
 use corral_testkit::sequences::{cli, entry, fill, push, restore_path};
-use corral_testkit::{Server, connect, temp_dir};
-use std::sync::atomic::AtomicBool;
+use corral_testkit::{Server, connect, temp_dir, write_snapshot};
 use tempfile::TempDir;
 
 /// A server, and a client of it.
@@ -42,14 +39,7 @@ impl Site {
             tree.node(&entry("/queue", *number), &image(0)).unwrap();
         }
 
-        let files = corral_engine::disk::files::real();
-        let options = SnapshotOptions {
-            files,
-            dir: dir.path().join("corral-snapshots"),
-            compression: Compression::None,
-            rate_limit: 0,
-        };
-        take(&options, &tree.finish(Zxid(2), Zxid(2), None).into(), 0, &AtomicBool::new(false)).unwrap().unwrap();
+        write_snapshot(dir.path(), tree.finish(Zxid(2), Zxid(2), None));
         Site::start_in(dir, &[])
     }
 
