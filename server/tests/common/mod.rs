@@ -25,6 +25,14 @@ pub(crate) fn start_ensemble(voters: usize, settings: &str) -> Ensemble {
     ensemble
 }
 
+/// Starts one voter of each of these kinds with these settings, so that the last one leads.
+pub(crate) fn start_in_order(kinds: &[&Implementation], settings: &str) -> Ensemble {
+    let mut ensemble = Ensemble::new(kinds.len(), 0);
+    ensemble.set(settings);
+    ensemble.start_each(kinds);
+    ensemble
+}
+
 /// Operations on several members, in the given order.
 pub(crate) trait EnsembleExt {
     /// Does not wait until the members serve.

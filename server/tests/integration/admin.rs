@@ -1,9 +1,9 @@
 //! The admin server: commands, metrics, and clients that do not behave.
 
-use crate::common::{create_nodes, start_with_admin};
+use crate::common::{CORRAL, create_nodes, start_with_admin};
 use corral_net::client::four_letter_word;
 use corral_proto::request::{PathWatch, Request};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::http::{exchange, get};
 use corral_testkit::membership::create_with_flags;
 use corral_testkit::operator::{self, enable_admin};
@@ -251,7 +251,7 @@ fn a_member_has_its_series_before_it_has_a_leader_or_a_client() {
     let mut ensemble = Ensemble::new(3, 0);
     enable_admin(&ensemble);
     let admin = operator::admin(&ensemble, 3);
-    ensemble.start(3, &Implementation::Corral);
+    ensemble.start(3, &CORRAL);
     eventually("the admin server listens", || TcpStream::connect(admin).ok());
 
     let first = series(admin);
@@ -259,8 +259,8 @@ fn a_member_has_its_series_before_it_has_a_leader_or_a_client() {
     assert_eq!(first["ack_latency_count{key=\"1\"}"], 0.0);
     assert!(first["ack_latency{key=\"1\",quantile=\"0.5\"}"].is_nan());
 
-    ensemble.start(1, &Implementation::Corral);
-    ensemble.start(2, &Implementation::Corral);
+    ensemble.start(1, &CORRAL);
+    ensemble.start(2, &CORRAL);
     ensemble.await_all();
     assert_eq!(ensemble.leader(), 3);
     let mut client = connect(&[ensemble.address(3)]);
@@ -397,7 +397,7 @@ fn the_dashboard_and_the_alerts_name_metrics_that_a_leader_has() {
          admin.portUnification=true\nssl.quorum.keyStore.location={own}\nssl.quorum.trustStore.location={ca}"
     );
     ensemble.set(&tls);
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     let leader = operator::admin(&ensemble, ensemble.leader());
     let mut client = connect(&[ensemble.address(ensemble.leader())]);
     create(&mut client, "/namespace", b"").unwrap();

@@ -1,7 +1,7 @@
 //! Members of an ensemble that cannot do at once what they should: no free descriptor, a port in use, no data. And
 //! members that refuse a write before the leader sees it.
 
-use crate::common::{CORRAL, EnsembleExt, create_nodes, start_ensemble};
+use crate::common::{CORRAL, EnsembleExt, create_nodes, start_ensemble, start_in_order};
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::from_backup;
@@ -180,8 +180,7 @@ fn damaged_epochs_are_written_again_from_their_copy() {
 /// `corral-tool restore` leaves the marker. Regression: the restored state was gone without a word.
 #[test]
 fn a_member_that_was_restored_alone_says_that_the_others_undo_it() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_each(&[&CORRAL; 3]);
+    let mut ensemble = start_in_order(&[&CORRAL; 3], "");
     let mut client = connect(&[ensemble.address(3)]);
     create(&mut client, "/before", b"").unwrap();
     ensemble.kill(1);

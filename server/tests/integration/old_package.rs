@@ -12,11 +12,15 @@ use std::process::Command;
 
 const SETTINGS: &str = "dataDir=/d\nclientPort=2181\n";
 
-fn load(environment: &[u8]) -> (Config, Vec<String>) {
+/// Loads further settings beside the package's `environment`, and beside a `java.env` if there is a script.
+fn load(settings: &str, environment: impl AsRef<[u8]>, script: Option<&str>) -> (Config, Vec<String>) {
     let dir = temp_dir();
     let path = dir.path().join("zoo.cfg");
-    fs::write(&path, SETTINGS).unwrap();
+    fs::write(&path, format!("{SETTINGS}{settings}")).unwrap();
     fs::write(dir.path().join("environment"), environment).unwrap();
+    if let Some(script) = script {
+        fs::write(dir.path().join("java.env"), script).unwrap();
+    }
     config::load(Some(&path), &[], &Defaults { cores: 1 }).unwrap()
 }
 
@@ -26,7 +30,7 @@ fn the_flags_of_debian_and_puppet_are_applied() {
     let puppet = format!("{debian}SERVER_JVMFLAGS=$JAVA_OPTS\n");
     let of_jvm = debian.replace("JAVA_OPTS", "export JAVA_TOOL_OPTIONS");
     for bytes in [debian, &puppet, &of_jvm].into_iter().flat_map(editors::saved) {
-        let (config, warnings) = load(&bytes);
+        let (config, warnings) = load("", bytes, None);
         assert_eq!(config.frame_bytes_max, 4 << 20);
         assert_eq!(config.jaas.unwrap().path, Path::new("/jaas.conf"));
         assert_eq!(warnings, [""; 0]);
@@ -47,7 +51,7 @@ fn a_flag_that_cannot_be_applied_is_reported_and_the_others_count() {
         "JAVA_OPTS=-Dzookeeper.snapCount=1k",
         "JAVA_OPTS=-Dzookeeper.sessionRequireClientSaslAuth=true",
     ] {
-        let (config, warnings) = load(format!("{line}\nJVMFLAGS=-Djute.maxbuffer=0x400000").as_bytes());
+        let (config, warnings) = load("", format!("{line}\nJVMFLAGS=-Djute.maxbuffer=0x400000"), None);
         assert_eq!(config.frame_bytes_max, 4 << 20);
         assert!(warnings[0].ends_with("it is not applied)"), "{warnings:?}");
         assert!(!warnings.concat().contains("secret"), "{warnings:?}");
@@ -71,15 +75,10 @@ fn the_defaults_file_counts_only_for_the_packages_configuration() {
 
 #[test]
 fn a_leftover_displaces_no_other_source() {
-    let dir = temp_dir();
-    let path = dir.path().join("zoo.cfg");
-    fs::write(&path, format!("{SETTINGS}jute.maxbuffer=8000000\n")).unwrap();
     let leftover = "SERVER_JVMFLAGS='-Djute.maxbuffer=2000000 -Dzookeeper.skipACL=yes'";
-    fs::write(dir.path().join("environment"), leftover).unwrap();
     let script = "SERVER_JVMFLAGS=${SERVER_JVMFLAGS:--Djava.security.auth.login.config=/jaas.conf}";
-    fs::write(dir.path().join("java.env"), script).unwrap();
 
-    let (config, _) = config::load(Some(&path), &[], &Defaults { cores: 1 }).unwrap();
+    let (config, _) = load("jute.maxbuffer=8000000\n", leftover, Some(script));
     assert_eq!(config.frame_bytes_max, 8_000_000);
     assert!(config.settings.iter().all(|setting| setting.key != "skipACL"));
     assert_eq!(config.jaas.unwrap().path, Path::new("/jaas.conf"));
@@ -101,13 +100,8 @@ fn a_misspelt_security_flag_is_an_error_if_java_env_includes_the_file() {
 
 /// Loads further settings and a `java.env` beside a leftover that requires logins.
 fn load_beside_old_logins(settings: &str, script: &str) -> Config {
-    let dir = temp_dir();
-    let path = dir.path().join("zoo.cfg");
     let leftover = "JAVA_OPTS='-Dzookeeper.sessionRequireClientSASLAuth=true -Djava.security.auth.login.config=/old'";
-    fs::write(&path, format!("{SETTINGS}{settings}")).unwrap();
-    fs::write(dir.path().join("environment"), leftover).unwrap();
-    fs::write(dir.path().join("java.env"), script).unwrap();
-    config::load(Some(&path), &[], &Defaults { cores: 1 }).unwrap().0
+    load(settings, leftover, Some(script)).0
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! A bit flips on the disk of a running server. The server finds it, replaces the corrupt file, and goes on serving.
 //! Afterwards a restart works as if nothing had happened.
 
-use crate::common::EnsembleExt;
+use crate::common::{CORRAL, EnsembleExt};
 use corral_engine::snapshot;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::output::without_data_report;
 use corral_testkit::writers::Writers;
 use corral_testkit::{Server, dump, eventually, metric, overwrite, segments, temp_dir, wait_until};
@@ -96,7 +96,7 @@ fn a_standalone_server_replaces_damaged_files() {
 fn members_in_all_roles_replace_damaged_files() {
     let mut ensemble = Ensemble::new(4, 1);
     ensemble.set(&SETTINGS.join("\n"));
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     let writers = Writers::start(&ensemble.addresses(), 4);
     writers.await_more(500);
     let leader = ensemble.leader();
@@ -112,7 +112,7 @@ fn members_in_all_roles_replace_damaged_files() {
     // A leader that is killed under writes can have an uncommitted tail, which is rightly quarantined.
     let promised = writers.finish();
     ensemble.kill_members(roles);
-    ensemble.start_members(roles, &Implementation::Corral);
+    ensemble.start_members(roles, &CORRAL);
     ensemble.await_all();
     ensemble.check(&promised);
     for id in roles.iter() {

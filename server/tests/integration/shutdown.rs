@@ -2,11 +2,10 @@
 //!
 //! **Not here**: exit codes, and signals during a start (`smoke/start.rs`).
 
-use crate::common::start_ensemble;
+use crate::common::{CORRAL, start_ensemble};
 use corral_engine::proc::Stat;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{PathWatch, Request};
-use corral_testkit::ensemble::Implementation;
 use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::writers::Writers;
 use corral_testkit::{Server, WAIT_MAX, create, create_many, eventually, get, signal, temp_dir};
@@ -57,7 +56,7 @@ fn a_follower_and_a_leader_shut_down_while_the_clients_of_other_members_write() 
         eventually("the member has exited", || (Stat::of(ensemble.pid(id)).unwrap().state == 'Z').then_some(()));
         assert!(!ensemble.log_text(id).contains(TIMED_OUT), "{}", ensemble.log_text(id));
         ensemble.kill(id);
-        ensemble.start(id, &Implementation::Corral);
+        ensemble.start(id, &CORRAL);
         ensemble.await_all();
     }
     ensemble.check(&writers.finish());

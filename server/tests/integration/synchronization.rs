@@ -1,7 +1,7 @@
 //! Members that synchronize with a leader from an awkward state: they must end with the leader's tree, and must never
 //! hand on another one.
 
-use crate::common::{CORRAL, EnsembleExt};
+use crate::common::{CORRAL, EnsembleExt, start_in_order};
 use corral_engine::Tree;
 use corral_engine::disk::files;
 use corral_engine::history::adoption::adopt;
@@ -35,8 +35,7 @@ fn install_uncommitted_snapshot(ensemble: &Ensemble, id: usize, from: usize) {
 /// Regression: the member deleted its only snapshot, served an empty tree, and later handed that tree to the others.
 #[test]
 fn a_truncation_below_the_only_snapshot_loses_nothing() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_each(&[&CORRAL; 3]);
+    let mut ensemble = start_in_order(&[&CORRAL; 3], "");
     ensemble.kill(1);
     // The others go on in a later epoch, so that either of them wins an election against member 1.
     ensemble.kill(3);
@@ -59,8 +58,7 @@ fn a_truncation_below_the_only_snapshot_loses_nothing() {
 /// Stops a new ensemble, and leaves member 3 as a crash does after it has acknowledged a snapshot from ZooKeeper. A
 /// later deletion of `/kept`, which the others have lost, is part of it. `choose_start` gets their epoch and last zxid.
 fn with_partial_snapshot(choose_start: fn(u32, Zxid) -> Zxid) -> Ensemble {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_each(&[&CORRAL; 3]);
+    let mut ensemble = start_in_order(&[&CORRAL; 3], "");
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/kept", b"acknowledged").unwrap();
     ensemble.kill_members(1..=3);
@@ -110,8 +108,7 @@ fn a_snapshot_from_the_start_of_an_epoch_loses_against_any_member_in_that_epoch(
 /// Regression: the difference showed only at the next write, and until then the member served its own tree.
 #[test]
 fn a_wrong_tree_is_replaced_before_the_member_serves() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_each(&[&CORRAL; 3]);
+    let mut ensemble = start_in_order(&[&CORRAL; 3], "");
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/node", b"right").unwrap();
     ensemble.kill(1);
@@ -129,8 +126,7 @@ fn a_wrong_tree_is_replaced_before_the_member_serves() {
 /// Regression: the member was elected for its higher id, and the others took over its tree.
 #[test]
 fn a_member_that_knows_its_tree_is_wrong_votes_for_another_one() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_each(&[&CORRAL; 3]);
+    let mut ensemble = start_in_order(&[&CORRAL; 3], "");
     let mut client = connect(&[ensemble.address(3)]);
     create(&mut client, "/node", b"right").unwrap();
     ensemble.kill(1);

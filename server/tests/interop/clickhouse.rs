@@ -3,7 +3,7 @@
 //!
 //! **Not here**: replication between ClickHouse servers, for which chdb has no port.
 
-use crate::common::{CORRAL, EnsembleExt};
+use crate::common::{CORRAL, EnsembleExt, start_in_order};
 use corral_proto::AclList;
 use corral_proto::request::{Request, SetAclRequest};
 use corral_testkit::ensemble::{Ensemble, ZOOKEEPER};
@@ -70,9 +70,7 @@ fn create_replica(name: &str) -> String {
 #[test]
 fn two_engines_lose_and_repeat_nothing_when_the_leader_is_killed() {
     const INSERTS: usize = 40;
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set("audit.enable=true");
-    ensemble.start_each(&[&CORRAL; 3]);
+    let mut ensemble = start_in_order(&[&CORRAL; 3], "audit.enable=true");
     let mut engines = [(); 2].map(|()| Engine::start(&ensemble.addresses()));
     for engine in &mut engines {
         assert!(engine.sql("SELECT version()").starts_with("26."));

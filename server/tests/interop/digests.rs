@@ -3,7 +3,7 @@
 //!
 //! The clients here pipeline their writes, so the leader's error lasts through snapshots, imports and restarts.
 
-use crate::common::CORRAL;
+use crate::common::{CORRAL, start_in_order};
 use corral_net::client::BlockingClient;
 use corral_proto::request::{CreateRequest, PathVersion};
 use corral_proto::{AclList, Request};
@@ -156,8 +156,7 @@ fn a_member_finds_a_real_divergence_while_the_digests_are_wrong() {
 
 #[test]
 fn the_check_and_the_import_find_a_zookeeper_member_that_really_differs() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_each(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER]);
+    let mut ensemble = start_in_order(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER], "");
     create(&mut connect(&[ensemble.address(1)]), "/altered", b"as it was").unwrap();
     ensemble.kill(1);
     ensemble.alter_tree(1, "/altered");

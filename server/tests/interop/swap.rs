@@ -3,7 +3,7 @@
 //!
 //! **Not here**: crashes during a conversion (`system/in_place.rs`); new members that start empty ([`super::mixed`]).
 
-use crate::common::{CORRAL, EnsembleExt};
+use crate::common::{CORRAL, EnsembleExt, start_in_order};
 use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER, ZOOKEEPER_3_8};
 use corral_testkit::load::Load;
 use corral_testkit::{connect, create, dump, eventually, is_logged, succeed};
@@ -67,9 +67,7 @@ fn rolling_swap(apache: &Implementation) {
 #[test]
 fn an_uncommitted_tail_is_truncated_after_each_conversion() {
     for (before, after) in [(&CORRAL, &ZOOKEEPER), (&ZOOKEEPER, &CORRAL)] {
-        let mut ensemble = Ensemble::new(3, 0);
-        ensemble.set(PUBLIC_PASSWORDS);
-        ensemble.start_each(&[&CORRAL, &CORRAL, before]);
+        let mut ensemble = start_in_order(&[&CORRAL, &CORRAL, before], PUBLIC_PASSWORDS);
         let mut client = connect(&[ensemble.address(3)]);
         create(&mut client, "/committed", b"").unwrap();
         for id in [1, 2] {

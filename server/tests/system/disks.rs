@@ -2,11 +2,11 @@
 //!
 //! **Not here**: all the ways in which a disk may lose unsynced writes (the engine's simulated disk).
 
-use crate::common::{EnsembleExt, create_nodes};
+use crate::common::{CORRAL, EnsembleExt, create_nodes};
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::{LogIo, LogSync, WriteMode, in_place};
 use corral_net::client::BlockingClient;
-use corral_testkit::ensemble::{Ensemble, Implementation, three_members};
+use corral_testkit::ensemble::{Ensemble, three_members};
 use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
 use corral_testkit::writers::Writers;
@@ -146,7 +146,7 @@ fn on_small_disks(settings: &str) -> (Vec<Image>, Ensemble) {
     for (id, image) in (1..).zip(&images) {
         ensemble.set_for_member(id, &format!("dataLogDir={}", image.path().display()));
     }
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     (images, ensemble)
 }
 
@@ -171,7 +171,7 @@ fn a_leader_whose_log_disk_is_full_hands_over() {
     assert!(log_text.contains("syncLimit"), "{log_text}");
     // The member with the full disk must not be elected again after a restart of all members.
     ensemble.kill_members(1..=3);
-    ensemble.start_members(1..=3, &Implementation::Corral);
+    ensemble.start_members(1..=3, &CORRAL);
     writers.await_more(200);
     assert_ne!(ensemble.leader(), full);
     // It can take snapshots again, so it frees its log by itself.
@@ -463,13 +463,13 @@ fn a_learner_waits_for_room_for_its_snapshot() {
     ensemble.set("snapshotSizeFactor=-1\ncommitLogCount=1\nsnapCount=1000000\nsnapSizeLimitInKb=0");
     ensemble.set("snapshot.compression=none");
     ensemble.set_for_member(3, &format!("dataDir={}\ndataLogDir={}", data.display(), ensemble.dir(3).display()));
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     ensemble.await_all();
     ensemble.kill(3);
     let mut client = connect(&ensemble.addresses()[..2]);
     create_nodes(&mut client, "/n", 100, &[7; 50_000]);
     let ballast = image.fill(1 << 20);
-    ensemble.start(3, &Implementation::Corral);
+    ensemble.start(3, &CORRAL);
     eventually("it says what it waits for", || ensemble.log_text(3).contains("takes no part").then_some(()));
     let log_text = ensemble.log_text(3);
     assert!(log_text.contains("cannot write the snapshot"), "{log_text}");

@@ -1,9 +1,9 @@
 //! A server that purges keeps taking writes on a volume that its usual retention would fill.
 
-use crate::common::{EnsembleExt, create_nodes};
+use crate::common::{CORRAL, EnsembleExt, create_nodes};
 use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::snapshot;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
 use corral_testkit::{Server, connect, create, get, set, temp_dir, wait_until};
@@ -78,7 +78,7 @@ fn a_returning_member_makes_space_for_its_leaders_snapshot() {
     fs::write(image.path().join("myid"), "1").unwrap();
     ensemble.set("snapSizeLimitInKb=1000000\nsnapshot.compression=none\ncommitLogCount=1\nsnapshotSizeFactor=-1");
     ensemble.set_for_member(1, &format!("dataDir={}", image.path().display()));
-    ensemble.start_each(&[&Implementation::Corral; 3]);
+    ensemble.start_each(&[&CORRAL; 3]);
     let mut client = connect(&[ensemble.address(1)]);
     for n in 0..50 {
         set(&mut client, "/", &[n; 200_000]).unwrap();
@@ -87,7 +87,7 @@ fn a_returning_member_makes_space_for_its_leaders_snapshot() {
     image.fill(5 << 20);
     let mut client = connect(&[ensemble.address(3)]);
     create_nodes(&mut client, "/n", 40, &[0; 200_000]);
-    ensemble.start(1, &Implementation::Corral);
+    ensemble.start(1, &CORRAL);
     ensemble.await_all();
     assert!(ensemble.log_text(1).contains("is replaced by a snapshot"));
 }
@@ -121,7 +121,7 @@ fn a_deposed_leader_whose_writes_exceed_its_volume_serves_again() {
         fs::write(image.path().join("myid"), id.to_string()).unwrap();
         ensemble.set_for_member(id, &format!("dataDir={}", image.path().display()));
     }
-    ensemble.start_each(&[&Implementation::Corral; 3]);
+    ensemble.start_each(&[&CORRAL; 3]);
     assert_eq!(ensemble.leader(), 3);
 
     let clients: Vec<_> = (0..20).map(|_| connect(&[ensemble.address(3)])).collect();
@@ -137,7 +137,7 @@ fn a_deposed_leader_whose_writes_exceed_its_volume_serves_again() {
     // The next leader lacks those writes.
     ensemble.kill_members([1, 2]);
     ensemble.pause(3);
-    ensemble.start_members([1, 2], &Implementation::Corral);
+    ensemble.start_members([1, 2], &CORRAL);
     set(&mut connect(&[ensemble.address(1)]), "/", b"").unwrap();
     ensemble.resume(3);
     ensemble.await_all();
