@@ -1,25 +1,20 @@
 //! A history from the leader replaces the member's own history as a whole, or not at all.
 
-use crate::common::{LogRun, copy, mode, snapshots_in, tempdir};
+use crate::common::{LogRun, copy, mode, restored, snapshots_in, tempdir, tree_at, write_snapshot};
 use corral_engine::disk::files::RealFiles;
 use corral_engine::disk::{LogIo, LogSync};
 use corral_engine::history::adoption;
-use corral_engine::history::restore::{Restored, restore};
-use corral_engine::snapshot::writer::take;
 use corral_engine::txnlog::segment;
 use corral_engine::{Tree, snapshot};
-use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_proto::Zxid;
 use parking_lot::RwLock;
 use std::path::Path;
-use std::sync::atomic::AtomicBool;
 use tempfile::TempDir;
 
 /// The tree of the leader's history. Its only txn is older than the last txn of the member, but its epoch is
 /// later.
 fn theirs() -> RwLock<Tree> {
-    let mut tree = Tree::new(1);
-    let header = TxnHeader { session: SessionId(9), cxid: Xid(0), zxid: Zxid(3), time_ms: 1 };
-    tree.apply(&TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 9000 }, digest: None }, None);
+    let mut tree = tree_at(Zxid(3));
     tree.begin_epoch(Zxid::new(7, 0));
     RwLock::new(tree)
 }
@@ -38,18 +33,10 @@ fn own() -> (TempDir, TempDir) {
         drop(life);
         let restored = restored(snapshots.path(), log.path());
         if snapshot::list(snapshots.path()).unwrap().is_empty() {
-            snapshot_of(snapshots.path(), &RwLock::new(restored.tree));
+            write_snapshot(snapshots.path(), &RwLock::new(restored.tree));
         }
     }
     (snapshots, log)
-}
-
-fn snapshot_of(dir: &Path, tree: &RwLock<Tree>) {
-    take(&snapshots_in(dir), tree, 0, &AtomicBool::new(false)).unwrap();
-}
-
-fn restored(snapshots: &Path, log: &Path) -> Restored {
-    restore(snapshots, log, 1, |_| ()).unwrap()
 }
 
 #[track_caller]
@@ -95,16 +82,12 @@ fn zookeeper_2872_a_crash_leaves_the_old_history_or_the_new_one() {
     let (snapshots, log) = own();
     let staging = snapshots.path().join("adopted");
     std::fs::create_dir(&staging).unwrap();
-    snapshot_of(&staging, &theirs());
+    write_snapshot(&staging, &theirs());
     // First case: the new snapshot did not have its final name yet.
-    let unfinished = tempdir();
+    let unfinished = copy(snapshots.path());
     let their_log = copy(log.path());
-    for (_, path) in snapshot::list(snapshots.path()).unwrap() {
-        std::fs::copy(&path, unfinished.path().join(path.file_name().unwrap())).unwrap();
-    }
-    std::fs::create_dir(unfinished.path().join("adopted")).unwrap();
-    let (_, path) = snapshot::list(&staging).unwrap().remove(0);
-    std::fs::copy(&path, unfinished.path().join("adopted/half.new")).unwrap();
+    let (_, path) = snapshot::list(&unfinished.path().join("adopted")).unwrap().remove(0);
+    std::fs::rename(&path, path.with_file_name("half.new")).unwrap();
     assert_eq!(adoption::finish(&RealFiles, unfinished.path(), their_log.path()).unwrap(), None);
     assert_eq!(restored(unfinished.path(), their_log.path()).tree.last_applied(), Zxid(12));
     // Second case: a part of the old log was already deleted.
@@ -120,7 +103,7 @@ fn an_adoption_after_an_interrupted_one_leaves_nothing_staged() {
     let (snapshots, log) = own();
     let staging = snapshots.path().join("adopted");
     std::fs::create_dir(&staging).unwrap();
-    snapshot_of(&staging, &Tree::new(1).into());
+    write_snapshot(&staging, &Tree::new(1).into());
     adoption::adopt(&snapshots_in(snapshots.path()), log.path(), &theirs(), 0).unwrap();
     assert_eq!(adoption::finish(&RealFiles, snapshots.path(), log.path()).unwrap(), None);
 }

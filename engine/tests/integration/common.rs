@@ -11,17 +11,19 @@
 
 #![allow(dead_code, reason = "each test binary uses its part")]
 
-use corral_engine::StorageError;
-use corral_engine::disk::aligned::AlignedBuf;
 use corral_engine::disk::device::Device;
 use corral_engine::disk::files::real;
 use corral_engine::disk::{BlockSize, Completion, Disk, LogIo, LogSync, Write, WriteMode, WriteTimes};
+use corral_engine::history::restore::{Restored, restore};
 use corral_engine::snapshot::format::Compression;
-use corral_engine::snapshot::writer::SnapshotOptions;
+use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::txnlog::format::{Batch, BatchHeader, FIRST_BATCH, SegmentHeader};
+use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{Durable, GroupCommit, Log, LogOptions, Position, Recovered, recover_after, segment};
+use corral_engine::{StorageError, Tree};
 use corral_proto::{Jute, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use parking_lot::RwLock;
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
 use std::cell::RefCell;
@@ -32,6 +34,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -64,8 +67,8 @@ pub(crate) fn seeded() -> SmallRng {
     SmallRng::seed_from_u64(seed)
 }
 
-/// The mode of a log on [`ManualDisk`]. The test itself decides when a write is durable.
-pub(crate) fn held_mode() -> WriteMode {
+/// The mode that works everywhere. On [`ManualDisk`], the test itself decides when a write is durable.
+pub(crate) fn plain_mode() -> WriteMode {
     mode(LogIo::Pwrite, LogSync::Fdatasync)
 }
 
@@ -106,6 +109,56 @@ pub(crate) fn foreign_batch(
     let mut group = GroupCommit::new(Zxid(zxid - 1), BlockSize::DEFAULT, Duration::ZERO);
     with_entry(u32::MAX, 1, zxid, len, |entry| group.append(entry, NOW));
     group.take(NOW).unwrap().place(salt, at, prev.at, prev.crc, durable).bytes.to_vec()
+}
+
+/// A log in `dir` in [`plain_mode`], with one write in flight.
+pub(crate) fn log_options(dir: &Path, segment_bytes: u64) -> LogOptions {
+    LogOptions {
+        files: real(),
+        dir: dir.to_owned(),
+        mode: plain_mode(),
+        segment_bytes,
+        pipeline_depth: 1,
+        group_commit_delay: Duration::ZERO,
+    }
+}
+
+pub(crate) fn segment_factory(options: &LogOptions) -> SegmentFactory {
+    SegmentFactory::new(options, SmallRng::seed_from_u64(1))
+}
+
+/// Opens a log for appends. The receiver gets a message when a new segment is ready.
+pub(crate) fn open_log<D: Disk>(options: &LogOptions, disk: D, recovered: &Recovered) -> (Log<D>, Receiver<()>) {
+    let (wake, ready) = channel();
+    // The receiver is already gone if the last segment becomes ready after the log was dropped.
+    let wake = Arc::new(move || wake.send(()).unwrap_or(()));
+    (Log::open(options, disk, recovered, wake).unwrap(), ready)
+}
+
+/// Runs one life that commits `count` records with `len` bytes of data, each in its own batch. Returns the whole
+/// history.
+pub(crate) fn write_log(dir: &Path, segment_bytes: u64, count: usize, len: usize) -> Vec<Vec<u8>> {
+    let mut life = LogRun::on_device(dir, &plain_mode(), segment_bytes, 1);
+    life.commit_many(count, len);
+    life.end()
+}
+
+/// A tree that has applied one transaction, which opens a session.
+pub(crate) fn tree_at(zxid: Zxid) -> Tree {
+    let mut tree = Tree::new(1);
+    let header = TxnHeader { session: SessionId(9), cxid: Xid(0), zxid, time_ms: 1 };
+    tree.apply(&TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 9000 }, digest: None }, None);
+    tree
+}
+
+/// Writes a snapshot of `tree` to `dir`, and returns its path.
+pub(crate) fn write_snapshot(dir: &Path, tree: &RwLock<Tree>) -> PathBuf {
+    take(&snapshots_in(dir), tree, 0, &AtomicBool::new(false)).unwrap().unwrap().path
+}
+
+#[track_caller]
+pub(crate) fn restored(snapshots: &Path, log: &Path) -> Restored {
+    restore(snapshots, log, 1, |_| ()).unwrap()
 }
 
 /// Snapshots in `dir` without compression and as fast as possible.
@@ -176,18 +229,8 @@ impl<D: Disk> LogRun<D> {
     ) -> LogRun<D> {
         let (history, recovered) = read_back_after(dir, from).unwrap();
 
-        let (wake, ready) = channel();
-        let options = LogOptions {
-            files: corral_engine::disk::files::real(),
-            dir: dir.to_owned(),
-            mode: mode.clone(),
-            segment_bytes,
-            pipeline_depth: depth,
-            group_commit_delay: Duration::ZERO,
-        };
-        // The receiver is already gone if the last segment becomes ready after the log was dropped.
-        let wake = Arc::new(move || wake.send(()).unwrap_or(()));
-        let log = Log::open(&options, disk, &recovered, wake).unwrap();
+        let options = LogOptions { mode: mode.clone(), pipeline_depth: depth, ..log_options(dir, segment_bytes) };
+        let (log, ready) = open_log(&options, disk, &recovered);
 
         let durable = history.len();
         // This number is different in each life, because every start creates a segment.
@@ -231,6 +274,11 @@ impl<D: Disk> LogRun<D> {
         }
         Ok(durable)
     }
+
+    /// Drops the log without a shutdown, and returns the history.
+    pub(crate) fn end(self) -> Vec<Vec<u8>> {
+        self.history
+    }
 }
 
 impl LogRun<Device> {
@@ -262,6 +310,13 @@ impl LogRun<Device> {
     pub(crate) fn commit_one(&mut self, len: usize) {
         self.append(len);
         self.settle();
+    }
+
+    /// Commits `count` records, each in its own batch.
+    pub(crate) fn commit_many(&mut self, count: usize, len: usize) {
+        for _ in 0..count {
+            self.commit_one(len);
+        }
     }
 }
 
@@ -307,6 +362,13 @@ impl ManualDisk {
     /// Takes out all held writes. They are lost, as in a crash, unless the test writes them itself.
     pub(crate) fn take(&self) -> Vec<Write> {
         self.0.borrow_mut().writes.drain(..).collect()
+    }
+
+    /// Loses the first held write. The others reach their files, but are not reported.
+    pub(crate) fn lose_first(&self) {
+        for write in &self.take()[1..] {
+            land(write);
+        }
     }
 
     /// Writes the held write `at` to its file and reports success.
@@ -382,18 +444,32 @@ pub(crate) fn batches(dir: &Path) -> Vec<FoundBatch> {
     found
 }
 
+/// The files in `dir` and in the directories below it.
 pub(crate) fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    paths.map(|path| (path.clone(), fs::read(&path).unwrap())).collect()
+    let below = |path: PathBuf| {
+        if path.is_dir() { contents(&path) } else { BTreeMap::from([(path.clone(), fs::read(&path).unwrap())]) }
+    };
+    paths.flat_map(below).collect()
 }
 
 pub(crate) fn copy(dir: &Path) -> TempDir {
     let copy = memory_dir();
-    for entry in fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        fs::copy(&path, copy.path().join(path.file_name().unwrap())).unwrap();
-    }
+    copy_into(dir, copy.path());
     copy
+}
+
+fn copy_into(from: &Path, to: &Path) {
+    for entry in fs::read_dir(from).unwrap() {
+        let path = entry.unwrap().path();
+        let destination = moved(&path, to);
+        if path.is_dir() {
+            fs::create_dir(&destination).unwrap();
+            copy_into(&path, &destination);
+        } else {
+            fs::copy(&path, &destination).unwrap();
+        }
+    }
 }
 
 /// The path of the same file in another directory.
@@ -403,6 +479,12 @@ pub(crate) fn moved(path: &Path, dir: &Path) -> PathBuf {
 
 pub(crate) fn overwrite(path: &Path, at: usize, bytes: &[u8]) {
     fs::File::options().write(true).open(path).unwrap().write_all_at(bytes, at as u64).unwrap();
+}
+
+/// Flips the lowest bit of the byte at `at` in a file.
+pub(crate) fn flip_in_file(path: &Path, at: usize) {
+    let byte = fs::read(path).unwrap()[at];
+    overwrite(path, at, &[byte ^ 1]);
 }
 
 /// Random bytes. A disk may return such bytes for a torn block.
@@ -415,11 +497,4 @@ pub(crate) fn garbage(rng: &mut SmallRng, len: usize) -> Vec<u8> {
 /// Flips one random bit of the byte at `at`.
 pub(crate) fn flip(bytes: &mut [u8], at: usize, rng: &mut SmallRng) {
     bytes[at] ^= 1 << rng.random_range(0..8);
-}
-
-/// A copy of `bytes`, with the alignment that direct I/O needs.
-pub(crate) fn aligned(bytes: &[u8]) -> AlignedBuf {
-    let mut buf = AlignedBuf::zeroed(bytes.len());
-    buf.as_mut_slice()[..bytes.len()].copy_from_slice(bytes);
-    buf
 }

@@ -3,19 +3,18 @@
 //!
 //! **Not here**: a power loss during a compaction (`power_cut.rs`).
 
-use crate::common::{LogRun, assert_same, held_mode, memory_dir, read_back};
+use crate::common::{LogRun, assert_same, log_options, memory_dir, plain_mode, read_back};
 use corral_engine::StorageError;
 use corral_engine::disk::cold_read::Series;
-use corral_engine::disk::files::{RealFiles, real};
+use corral_engine::disk::files::RealFiles;
 use corral_engine::history::compaction::compact;
 use corral_engine::history::scrub::{Checked, check};
 use corral_engine::history::truncation::truncate;
 use corral_engine::txnlog::reader::OpenSegment;
-use corral_engine::txnlog::{DurablePart, LiveLogReader, LogOptions, segment};
+use corral_engine::txnlog::{DurablePart, LiveLogReader, segment};
 use corral_proto::Zxid;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// Two chunks and a part of a third.
 const SEGMENT_BYTES: u64 = 600 << 10;
@@ -27,7 +26,7 @@ fn series() -> Series {
 /// Appends records of these sizes, each in its own batch. Returns the whole history, and the segments that may be
 /// compacted.
 fn write(dir: &Path, sizes: impl IntoIterator<Item = usize>) -> (Vec<Vec<u8>>, Vec<DurablePart>) {
-    let mut run = LogRun::on_device(dir, &held_mode(), SEGMENT_BYTES, 1);
+    let mut run = LogRun::on_device(dir, &plain_mode(), SEGMENT_BYTES, 1);
     for len in sizes {
         run.commit_one(len);
     }
@@ -128,14 +127,7 @@ fn the_log_can_be_truncated_within_a_compacted_segment() {
     let snapshots = memory_dir();
     let (history, parts) = write(dir.path(), [100; 400]);
     compact_all(&parts);
-    let options = LogOptions {
-        files: real(),
-        dir: dir.path().to_owned(),
-        mode: held_mode(),
-        segment_bytes: SEGMENT_BYTES,
-        pipeline_depth: 1,
-        group_commit_delay: Duration::ZERO,
-    };
+    let options = log_options(dir.path(), SEGMENT_BYTES);
     assert_eq!(truncate(snapshots.path(), &options, Zxid(200)).unwrap().records, 200);
     let (continued, _) = write(dir.path(), [100; 5]);
     assert_same(&continued[..200], &history[..200], "the kept records");

@@ -1,14 +1,13 @@
 //! A process is killed while it adopts a snapshot, and the power fails after its successor has started.
 
-use crate::common::memory_dir;
+use crate::common::{memory_dir, snapshots_in, tree_at};
 use corral_engine::Tree;
 use corral_engine::disk::files::real;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::history::adoption;
 use corral_engine::history::restore::restore;
-use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::SnapshotOptions;
-use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_proto::Zxid;
 use parking_lot::RwLock;
 use std::fs;
 use std::sync::Arc;
@@ -24,9 +23,7 @@ fn an_adoption_that_a_restart_finds_complete_stays_complete() {
             let log = root.path().join("log");
             fs::create_dir(&snapshots).and_then(|()| fs::create_dir(&log)).unwrap();
             let disk = SimulatedDisk::new(root.path(), seed);
-            let files = Arc::new(disk.clone());
-            let dir = snapshots.clone();
-            let options = SnapshotOptions { files, dir, compression: Compression::None, rate_limit: 0 };
+            let options = SnapshotOptions { files: Arc::new(disk.clone()), ..snapshots_in(&snapshots) };
             disk.cut_power_after(Some(calls));
             if adoption::adopt(&options, &log, &RwLock::new(Tree::new(1)), 0).is_ok() {
                 return assert!(calls > 8, "an adoption has only {calls} file operations");
@@ -37,15 +34,6 @@ fn an_adoption_that_a_restart_finds_complete_stays_complete() {
             assert!(!adoption::is_unfinished(&snapshots), "killed after {calls} file operations, seed {seed}");
         }
     }
-}
-
-/// A tree that has applied one transaction.
-fn tree_at(zxid: Zxid) -> RwLock<Tree> {
-    let header = TxnHeader { session: SessionId(1), cxid: Xid(1), zxid, time_ms: 1 };
-    let mut tree = Tree::new(1);
-    let _ =
-        tree.apply(&TxnEntry { header, txn: Txn::SetData { path: "/", data: None, version: 1 }, digest: None }, None);
-    RwLock::new(tree)
 }
 
 /// Regression: the adopted snapshot's name was visible but not durable, and the next start deleted the old history. A
@@ -60,13 +48,12 @@ fn a_restart_deletes_the_old_history_only_when_the_adopted_one_is_durable() {
         let snapshots = root.path().join("snapshots");
         let log = root.path().join("log");
         fs::create_dir(&snapshots).and_then(|()| fs::create_dir(&log)).unwrap();
-        let options =
-            SnapshotOptions { files: real(), dir: snapshots.clone(), compression: Compression::None, rate_limit: 0 };
-        adoption::adopt(&options, &log, &tree_at(old), 0).unwrap();
+        let options = snapshots_in(&snapshots);
+        adoption::adopt(&options, &log, &RwLock::new(tree_at(old)), 0).unwrap();
         let disk = SimulatedDisk::new(root.path(), seed);
         disk.cut_power_after(Some(killed_after));
         let options = SnapshotOptions { files: Arc::new(disk.clone()), ..options };
-        let is_adopted = adoption::adopt(&options, &log, &tree_at(new), 0).is_ok();
+        let is_adopted = adoption::adopt(&options, &log, &RwLock::new(tree_at(new)), 0).is_ok();
         disk.kill();
         disk.cut_power_after(Some(power_lost_after));
         let is_finished = adoption::finish(&disk, &snapshots, &log).is_ok();

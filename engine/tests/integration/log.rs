@@ -7,18 +7,16 @@
 use crate::common::*;
 use corral_engine::StorageError;
 use corral_engine::disk::device::Device;
-use corral_engine::disk::files::real;
 use corral_engine::disk::simulated::SimulatedDisk;
-use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode, round_up};
+use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
 use corral_engine::txnlog::chain::BatchRef;
 use corral_engine::txnlog::format::SegmentHeader;
 use corral_engine::txnlog::group::BATCH_BYTES;
 use corral_engine::txnlog::segment::file_name;
-use corral_engine::txnlog::segment_factory::SegmentFactory;
-use corral_engine::txnlog::{LiveLogReader, Log, LogOptions, Position, Released, segment};
+use corral_engine::txnlog::{LiveLogReader, LogOptions, Position, Released, segment};
 use corral_proto::Zxid;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{RngExt, SeedableRng};
 use std::fs;
 use std::io;
 use std::os::fd::AsRawFd;
@@ -69,8 +67,7 @@ fn live_on(mode: &WriteMode, segment_bytes: u64, depth: usize, lives: usize, siz
         let written = log.history[history.len()..].iter();
         assert_eq!(counters.records, written.clone().count() as u64);
         assert_eq!(counters.record_bytes, written.map(|record| record.len() as u64).sum::<u64>());
-        history = log.history.clone();
-        drop(log);
+        history = log.end();
 
         let found = batches(dir.path());
         assert_eq!(counters.batches, (found.len() - before) as u64);
@@ -124,13 +121,11 @@ fn records_larger_than_a_segment_or_a_batch_are_recovered() {
             log.append(len);
         }
         log.settle();
-        let history = log.history.clone();
-        drop(log);
+        let history = log.end();
         let mut log = LogRun::on_device(dir.path(), &mode, 1 << 20, 2);
         assert_same(&log.history, &history, "after the first restart");
         log.commit_one(4 * BATCH_BYTES);
-        let history = log.history.clone();
-        drop(log);
+        let history = log.end();
         assert_same(&read_back(dir.path()).unwrap().0, &history, "after the second restart");
     }
 }
@@ -189,18 +184,10 @@ fn an_empty_directory_is_an_empty_log_and_a_missing_one_an_error() {
 #[test]
 fn restarts_without_writes_leave_no_segments_behind() {
     let dir = tempdir();
-    let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
-    let mut log = LogRun::on_device(dir.path(), &mode, SMALL, 1);
-    for _ in 0..10 {
-        log.commit_one(9000);
-    }
-    let wanted = log.history.clone();
-    drop(log);
+    let wanted = write_log(dir.path(), SMALL, 10, 9000);
     let held = batches(dir.path()).last().unwrap().segment;
     for _ in 0..5 {
-        let log = LogRun::on_device(dir.path(), &mode, SMALL, 1);
-        assert_same(&log.history, &wanted, "a restart without writes");
-        drop(log);
+        assert_same(&write_log(dir.path(), SMALL, 0, 0), &wanted, "a restart without writes");
         let unused = read_back(dir.path()).unwrap().1.unused;
         assert_eq!(unused.len(), 1, "the last life created one segment and did not use it");
         assert_eq!(segment::list(dir.path()).unwrap().len(), held as usize + 1);
@@ -208,25 +195,21 @@ fn restarts_without_writes_leave_no_segments_behind() {
 }
 
 /// A crash during the creation of a segment leaves a file without its final name. It can have any length and
-/// any content.
+/// any content (ZOOKEEPER-2332).
 #[test]
 fn an_unfinished_segment_is_ignored_and_replaced() {
     let dir = tempdir();
     let mut rng = seeded();
-    let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
     let mut wanted = Vec::new();
     for len in [0, 1, BLOCK, SMALL as usize, 3 * SMALL as usize] {
         let (_, recovered) = read_back(dir.path()).unwrap();
         let unnamed = dir.path().join(format!("{}.new", file_name(recovered.next_segment)));
         fs::write(&unnamed, garbage(&mut rng, len)).unwrap();
         assert_eq!(read_back(dir.path()).unwrap().1, recovered);
-        let mut log = LogRun::on_device(dir.path(), &mode, SMALL, 1);
+        let mut log = LogRun::on_device(dir.path(), &plain_mode(), SMALL, 1);
         assert_same(&log.history, &wanted, "with an unfinished segment");
-        for _ in 0..3 {
-            log.commit_one(9000);
-        }
-        wanted = log.history.clone();
-        drop(log);
+        log.commit_many(3, 9000);
+        wanted = log.end();
         assert!(!unnamed.exists(), "the new segment replaced it");
         for (_, path) in segment::list(dir.path()).unwrap() {
             let size = segment::parse_name(&path).and_then(|(_, end)| end).map_or(SMALL, u64::from);
@@ -240,9 +223,8 @@ fn an_unfinished_segment_is_ignored_and_replaced() {
 #[test]
 fn a_crash_while_unused_segments_are_deleted_changes_nothing() {
     let dir = tempdir();
-    let mode = held_mode();
     let held = ManualDisk::default();
-    let mut log = LogRun::start(dir.path(), held.clone(), &mode, SMALL, 4);
+    let mut log = LogRun::start(dir.path(), held.clone(), &plain_mode(), SMALL, 4);
     log.submit_one(data_len(1, 0));
     held.finish(0);
     log.complete().unwrap();
@@ -250,9 +232,7 @@ fn a_crash_while_unused_segments_are_deleted_changes_nothing() {
     for _ in 0..4 {
         log.submit_one(data_len(15, 0));
     }
-    for write in &held.take()[1..] {
-        land(write);
-    }
+    held.lose_first();
     let wanted = log.history[..1].to_vec();
     drop(log);
     let (_, recovered) = read_back(dir.path()).unwrap();
@@ -268,12 +248,7 @@ fn a_crash_while_unused_segments_are_deleted_changes_nothing() {
         assert_same(&records, &wanted, "after some deletions");
         assert_eq!((again.end, again.last), (recovered.end, recovered.last));
         if left % 5 == 0 {
-            let mut log = LogRun::on_device(crashed.path(), &mode, SMALL, 1);
-            for _ in 0..3 {
-                log.commit_one(data_len(15, 0));
-            }
-            let wanted = log.history.clone();
-            drop(log);
+            let wanted = write_log(crashed.path(), SMALL, 3, data_len(15, 0));
             assert_same(&read_back(crashed.path()).unwrap().0, &wanted, "after some deletions and new records");
         }
     }
@@ -285,13 +260,7 @@ fn a_crash_while_unused_segments_are_deleted_changes_nothing() {
 #[test]
 fn batches_from_an_earlier_use_of_a_segment_are_ignored() {
     let dir = tempdir();
-    let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
-    let mut log = LogRun::on_device(dir.path(), &mode, SMALL, 1);
-    for _ in 0..3 {
-        log.commit_one(100);
-    }
-    let mut wanted = log.history.clone();
-    drop(log);
+    let wanted = write_log(dir.path(), SMALL, 3, 100);
     let (_, recovered) = read_back(dir.path()).unwrap();
     let path = dir.path().join(file_name(recovered.end.segment));
     let salt = SegmentHeader::decode(&fs::read(&path).unwrap()).unwrap().salt;
@@ -319,29 +288,19 @@ fn batches_from_an_earlier_use_of_a_segment_are_ignored() {
         let (records, again) = read_back(stale.path()).unwrap();
         assert_same(&records, &wanted, "with stale batches");
         assert_eq!((again.end, again.torn), (end, Some((path, u64::from(end.offset)))));
-        let mut log = LogRun::on_device(stale.path(), &mode, SMALL, 1);
-        log.commit_one(100);
-        let wanted = log.history.clone();
-        drop(log);
+        let wanted = write_log(stale.path(), SMALL, 1, 100);
         assert_same(&read_back(stale.path()).unwrap().0, &wanted, "with stale batches and a new record");
     }
 
     // Now the rest of the file comes from another segment: everything behind the end of the log is stale.
     let other = tempdir();
-    let mut log = LogRun::on_device(other.path(), &mode, SMALL, 1);
-    for _ in 0..13 {
-        log.commit_one(100);
-    }
-    drop(log);
+    write_log(other.path(), SMALL, 13, 100);
     let mut bytes = fs::read(&path).unwrap();
     let end = end.offset as usize;
     bytes[end..].copy_from_slice(&fs::read(moved(&path, other.path())).unwrap()[end..]);
     fs::write(&path, bytes).unwrap();
     assert_same(&read_back(dir.path()).unwrap().0, &wanted, "in a file that was another segment before");
-    let mut log = LogRun::on_device(dir.path(), &mode, SMALL, 1);
-    log.commit_one(100);
-    wanted = log.history.clone();
-    drop(log);
+    let wanted = write_log(dir.path(), SMALL, 1, 100);
     assert_same(&read_back(dir.path()).unwrap().0, &wanted, "after a new record");
 }
 
@@ -361,15 +320,12 @@ fn a_recycled_segment_does_not_bring_its_old_records_back() {
             assert_same(&log.history[snapshot..], &history[snapshot..], "after the snapshot");
             log.history.splice(..snapshot, history[..snapshot].iter().cloned());
             for _ in 0..3 {
-                for _ in 0..records {
-                    log.commit_one(5000);
-                }
+                log.commit_many(records, 5000);
                 // The oldest snapshot that is kept ends 15 records before the log.
                 snapshot = log.history.len() - 15;
                 log.log.release(Zxid(snapshot as i64), Released::Reused);
             }
-            history = log.history.clone();
-            drop(log);
+            history = log.end();
             let segments = segment::list(dir.path()).unwrap();
             assert!(segments.len() < 20, "unneeded segments are released: {segments:?}");
             let bytes: Vec<u8> = segments.iter().flat_map(|(_, path)| fs::read(path).unwrap()).collect();
@@ -407,7 +363,7 @@ fn pages_not_on_disk(path: &Path) -> io::Result<u64> {
 fn recovered_records_are_synced_before_the_log_continues() {
     let dir = tempdir();
     let held = ManualDisk::default();
-    let mut life = LogRun::start(dir.path(), held.clone(), &held_mode(), SMALL, 1);
+    let mut life = LogRun::start(dir.path(), held.clone(), &plain_mode(), SMALL, 1);
     life.submit_one(10_000);
     for write in &held.take() {
         land(write);
@@ -415,8 +371,7 @@ fn recovered_records_are_synced_before_the_log_continues() {
     drop(life);
     let path = dir.path().join(file_name(1));
     assert!(pages_not_on_disk(&path).unwrap() > 0, "the record is only in the page cache");
-    let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
-    let life = LogRun::on_device(dir.path(), &mode, SMALL, 1);
+    let life = LogRun::on_device(dir.path(), &plain_mode(), SMALL, 1);
     assert_eq!(life.history.len(), 1, "recovery found the record");
     let (_, path) = segment::list(dir.path()).unwrap().remove(0);
     assert_eq!(pages_not_on_disk(&path).unwrap(), 0, "the record is on the disk now");
@@ -438,43 +393,15 @@ fn a_restart_with_one_write_takes_only_a_few_blocks() {
     }
 }
 
-fn options_on(dir: &Path, sim_disk: SimulatedDisk) -> LogOptions {
-    LogOptions {
-        files: Arc::new(sim_disk),
-        dir: dir.to_owned(),
-        mode: held_mode(),
-        segment_bytes: 1 << 16,
-        pipeline_depth: 1,
-        group_commit_delay: Duration::ZERO,
-    }
-}
-
 /// A server must start even if its disk is nearly full, because it can free space only while it runs.
 #[test]
 fn the_first_segment_of_a_life_is_smaller_if_the_disk_is_nearly_full() {
     let dir = tempdir();
     let sim_disk = SimulatedDisk::new(dir.path(), 1);
     sim_disk.set_free_space(1 << 20);
-    let mut factory = SegmentFactory::new(&options_on(dir.path(), sim_disk), SmallRng::seed_from_u64(1));
+    let mut factory = segment_factory(&LogOptions { files: Arc::new(sim_disk), ..log_options(dir.path(), SMALL) });
     assert_eq!(factory.make(1, 8 << 20).unwrap().header.size, 1 << 20);
     assert!(factory.make(2, 8 << 20).is_err(), "later segments always have the full size");
-}
-
-/// A segment gets its final name only when it is complete, with its header. So every file with such a name can
-/// be opened.
-#[test]
-fn a_new_segment_has_its_header_before_the_first_batch() {
-    let dir = tempdir();
-    for mode in main_modes(dir.path()) {
-        let dir = tempdir();
-        drop(LogRun::<Device>::on_device(dir.path(), &mode, SMALL + 1, 1));
-        let (number, path) = segment::list(dir.path()).unwrap().remove(0);
-        let bytes = fs::read(&path).unwrap();
-        let header = SegmentHeader::decode(&bytes).unwrap();
-        assert_eq!((number, header.number, header.size), (1, 1, round_up(SMALL as usize + 1) as u64));
-        assert_eq!(bytes.len() as u64, header.size);
-        assert!(bytes[BLOCK..].iter().all(|byte| *byte == 0));
-    }
 }
 
 /// Nothing frees space for a tool that writes a log. So the tool stops with an error, where a server waits and
@@ -483,12 +410,10 @@ fn a_new_segment_has_its_header_before_the_first_batch() {
 fn a_tool_that_writes_a_log_gets_an_error_if_the_disk_is_full() {
     let dir = tempdir();
     let recovered = read_back(dir.path()).unwrap().1;
-    let (wake, ready) = channel();
     let sim_disk = SimulatedDisk::new(dir.path(), 1);
     sim_disk.set_free_space(0);
-    let options = options_on(dir.path(), sim_disk);
-    let wake = Arc::new(move || wake.send(()).unwrap_or(()));
-    let mut log = Log::open(&options, Device::open(&options.mode).unwrap(), &recovered, wake).unwrap();
+    let options = LogOptions { files: Arc::new(sim_disk), ..log_options(dir.path(), SMALL) };
+    let (mut log, ready) = open_log(&options, Device::open(&options.mode).unwrap(), &recovered);
     log.group.append_encoded(Zxid(1), b"a transaction", NOW);
     let error = log.flush_blocking(&ready).unwrap_err();
     assert!(matches!(error, StorageError::Full { .. }), "{error}");
@@ -500,21 +425,12 @@ fn a_blocking_flush_writes_a_batch_that_is_not_due_yet() {
     for (group_commit_delay, appended_at) in [(Duration::from_secs(3600), Duration::ZERO), (Duration::ZERO, NOW)] {
         let dir = tempdir();
         let recovered = read_back(dir.path()).unwrap().1;
-        let options = LogOptions {
-            files: real(),
-            dir: dir.path().to_owned(),
-            mode: held_mode(),
-            segment_bytes: SMALL,
-            pipeline_depth: 1,
-            group_commit_delay,
-        };
+        let options = LogOptions { group_commit_delay, ..log_options(dir.path(), SMALL) };
 
         // The flush has its own thread, so that the test fails instead of hanging.
         let (done, flushed) = channel();
         let writer = std::thread::spawn(move || {
-            let (wake, ready) = channel();
-            let wake = Arc::new(move || wake.send(()).unwrap_or(()));
-            let mut log = Log::open(&options, Device::open(&options.mode).unwrap(), &recovered, wake).unwrap();
+            let (mut log, ready) = open_log(&options, Device::open(&options.mode).unwrap(), &recovered);
             log.group.append_encoded(Zxid(1), b"a transaction", appended_at);
             log.flush_blocking(&ready).unwrap();
             done.send(log.counters().records).unwrap();

@@ -10,7 +10,7 @@
 use crate::common::*;
 use corral_engine::StorageError;
 use corral_engine::disk::device::Device;
-use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
+use corral_engine::disk::{BlockSize, WriteMode};
 use corral_engine::txnlog::format::{BatchHeader, SegmentHeader};
 use corral_engine::txnlog::segment::{self, file_name};
 use rand::RngExt;
@@ -22,14 +22,14 @@ use tempfile::TempDir;
 const SEGMENT: u64 = 64 << 10;
 
 fn plain(block: BlockSize) -> WriteMode {
-    WriteMode { block, ..mode(LogIo::Pwrite, LogSync::Fdatasync) }
+    WriteMode { block, ..plain_mode() }
 }
 
 /// A log with two lives and at least four segments, and its records. `last` are the lengths of the records in
 /// the last batch.
 fn sample(rng: &mut SmallRng, block: BlockSize, last: &[usize]) -> (TempDir, Vec<Vec<u8>>) {
     let dir = memory_dir();
-    for life in 0..2 {
+    let mut live = || {
         let mut log = LogRun::on_device(dir.path(), &plain(block), SEGMENT, 1);
         for _ in 0..12 {
             log.append(rng.random_range(4000..9000));
@@ -38,18 +38,16 @@ fn sample(rng: &mut SmallRng, block: BlockSize, last: &[usize]) -> (TempDir, Vec
             }
             log.settle();
         }
+        log
+    };
+    drop(live());
 
-        if life == 1 {
-            for len in last.iter() {
-                log.append(*len);
-            }
-            log.settle();
-            let history = log.history.clone();
-            drop(log);
-            return (dir, history);
-        }
+    let mut log = live();
+    for len in last {
+        log.append(*len);
     }
-    unreachable!("the second life returns");
+    log.settle();
+    (dir, log.end())
 }
 
 /// Appends batches of several sizes, one of them with `len` bytes of data, and restarts twice. The log must
@@ -322,12 +320,11 @@ fn a_segment_file_with_the_wrong_length_is_corruption() {
             let cut = copy(dir.path());
             let path = moved(&path, cut.path());
             let closed = segment::parse_name(&path).and_then(|(_, end)| end);
+            fs::File::options().write(true).open(&path).unwrap().set_len(len).unwrap();
             if closed.is_some_and(|end| u64::from(end) <= len) {
-                fs::File::options().write(true).open(&path).unwrap().set_len(len).unwrap();
                 assert!(read_back(cut.path()).is_ok());
                 continue;
             }
-            fs::File::options().write(true).open(&path).unwrap().set_len(len).unwrap();
             let why = check_corrupt(cut.path(), &path, 0..1, "a file with the wrong length");
             assert!(why.contains(&format!("{len} bytes")) || len < 40, "{why}");
         }
@@ -373,11 +370,9 @@ fn batches_with_another_salt_than_their_segment_are_corruption() {
 fn a_segment_of_another_log_is_corruption() {
     let logs = [7, 8].map(|cxid| {
         let dir = memory_dir();
-        let mut log = LogRun::on_device(dir.path(), &plain(BlockSize::DEFAULT), SEGMENT, 1);
+        let mut log = LogRun::on_device(dir.path(), &plain_mode(), SEGMENT, 1);
         log.cxid = cxid;
-        for _ in 0..40 {
-            log.commit_one(5000);
-        }
+        log.commit_many(40, 5000);
         dir
     });
     let last = batches(logs[0].path()).last().unwrap().segment;
@@ -390,23 +385,16 @@ fn a_segment_of_another_log_is_corruption() {
     }
 }
 
-/// No later batch says that the last batches of a log were durable. But once the next life has closed their
-/// segment, the name of the segment says so.
 /// A server repairs corruption that its snapshot covers, but it may be restarted before it has done so.
 #[test]
 fn corruption_that_a_snapshot_covers_stays_covered_when_the_log_goes_on() {
     let dir = memory_dir();
     let mode = plain(BlockSize::MIN);
     let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    for _ in 0..6 {
-        log.commit_one(100);
-    }
-    let history = log.history.clone();
-    drop(log);
+    log.commit_many(6, 100);
+    let history = log.end();
     let first = batches(dir.path()).remove(0);
-    let mut bytes = fs::read(&first.path).unwrap();
-    bytes[first.at + 100] ^= 1;
-    fs::write(&first.path, bytes).unwrap();
+    flip_in_file(&first.path, first.at + 100);
     const SNAPSHOT: usize = 3;
     for life in 1..4 {
         let device = Device::open(&mode).unwrap();
@@ -418,6 +406,8 @@ fn corruption_that_a_snapshot_covers_stays_covered_when_the_log_goes_on() {
     }
 }
 
+/// No later batch says that the last batches of a log were durable. But once the next life has closed their
+/// segment, the name of the segment says so.
 #[test]
 fn corruption_at_the_end_of_a_closed_segment_is_not_a_torn_tail() {
     for batches in 1..=3 {
@@ -428,28 +418,16 @@ fn corruption_at_the_end_of_a_closed_segment_is_not_a_torn_tail() {
 /// The same for a log of this number of batches. With a single one, nothing of the log can be read.
 fn corrupt_the_last_of(batches: usize) {
     let dir = memory_dir();
-    let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
-    let mut life = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    for _ in 0..batches {
-        life.commit_one(100);
-    }
-    drop(life);
+    write_log(dir.path(), SEGMENT, batches, 100);
 
     let at = batches * BLOCK + 100;
-    let flip = |dir: &Path, path: &Path| {
-        let path = moved(path, dir);
-        let byte = fs::read(&path).unwrap()[at];
-        overwrite(&path, at, &[byte ^ 1]);
-        path
-    };
-
     let (_, open) = segment::list(dir.path()).unwrap().remove(0);
     let before = copy(dir.path());
-    flip(before.path(), &open);
+    flip_in_file(&moved(&open, before.path()), at);
     assert_eq!(read_back(before.path()).unwrap().0.len(), batches - 1, "the last batch looks like a torn tail");
 
-    drop(LogRun::on_device(dir.path(), &mode, SEGMENT, 1));
+    write_log(dir.path(), SEGMENT, 0, 0);
     let (_, closed) = segment::list(dir.path()).unwrap().remove(0);
-    let path = flip(dir.path(), &closed);
-    check_corrupt(dir.path(), &path, (batches * BLOCK) as u64..((batches + 1) * BLOCK) as u64, "a closed segment");
+    flip_in_file(&closed, at);
+    check_corrupt(dir.path(), &closed, (batches * BLOCK) as u64..((batches + 1) * BLOCK) as u64, "a closed segment");
 }

@@ -4,36 +4,17 @@
 //! tests of the allocator).
 
 use crate::common::*;
-use corral_engine::disk::files::real;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{LogIo, LogSync};
 use corral_engine::txnlog::format::SegmentHeader;
 use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{LogOptions, Released, segment};
 use corral_proto::Zxid;
-use rand::SeedableRng;
-use rand::rngs::SmallRng;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 const SEGMENT: u64 = 256 << 10;
-
-fn options(dir: &Path, segment_bytes: u64) -> LogOptions {
-    LogOptions {
-        files: real(),
-        dir: dir.to_owned(),
-        mode: mode(LogIo::Pwrite, LogSync::Fdatasync),
-        segment_bytes,
-        pipeline_depth: 1,
-        group_commit_delay: Duration::ZERO,
-    }
-}
-
-fn factory(dir: &Path, segment_bytes: u64) -> SegmentFactory {
-    SegmentFactory::new(&options(dir, segment_bytes), SmallRng::seed_from_u64(segment_bytes))
-}
 
 fn named(dir: &Path, start: &str) -> Vec<PathBuf> {
     contents(dir).into_keys().filter(|path| path.file_name().unwrap().to_str().unwrap().starts_with(start)).collect()
@@ -42,14 +23,14 @@ fn named(dir: &Path, start: &str) -> Vec<PathBuf> {
 #[test]
 fn a_released_file_becomes_a_segment_of_any_size() {
     let dir = tempdir();
-    let mut first = factory(dir.path(), SEGMENT);
+    let mut first = segment_factory(&log_options(dir.path(), SEGMENT));
     let old = first.make(1, SEGMENT).unwrap().path;
     overwrite(&old, BLOCK, &[7; 3 * BLOCK]);
     first.release(vec![old], Vec::new());
     while first.chore() {}
     for (number, size) in [(2, SEGMENT), (3, 2 * SEGMENT), (4, SEGMENT / 2)] {
         assert_eq!(named(dir.path(), "").len(), 1, "there is only the spare");
-        let mut factory = factory(dir.path(), size);
+        let mut factory = segment_factory(&log_options(dir.path(), size));
         let made = factory.make(number, size).unwrap().path;
         assert_eq!(named(dir.path(), ""), [made.as_path()]);
         let bytes = fs::read(&made).unwrap();
@@ -70,7 +51,7 @@ fn a_log_keeps_as_many_spares_as_it_needs_between_two_releases() {
     }
 
     let dir = tempdir();
-    let mut factory = factory(dir.path(), SEGMENT);
+    let mut factory = segment_factory(&log_options(dir.path(), SEGMENT));
     let mut next = 0;
     let mut make = |factory: &mut SegmentFactory, count: usize| -> Vec<PathBuf> {
         let make = |_| {
@@ -101,22 +82,13 @@ fn a_log_keeps_as_many_spares_as_it_needs_between_two_releases() {
 fn a_copy_made_with_hard_links_stays_as_it_is() {
     let dir = tempdir();
     let copy = tempdir();
-    let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
-    let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    for _ in 0..100 {
-        log.commit_one(9000);
-    }
-    let history = log.history.clone();
-    drop(log);
+    let history = write_log(dir.path(), SEGMENT, 100, 9000);
     for path in contents(dir.path()).keys() {
         fs::hard_link(path, moved(path, copy.path())).unwrap();
     }
     let before = contents(copy.path());
     for _ in 0..3 {
-        let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-        for _ in 0..100 {
-            log.commit_one(9000);
-        }
+        write_log(dir.path(), SEGMENT, 100, 9000);
     }
     assert!(contents(copy.path()) == before);
     assert_same(&read_back(copy.path()).unwrap().0, &history, "the copy");
@@ -126,15 +98,10 @@ fn a_copy_made_with_hard_links_stays_as_it_is() {
 #[test]
 fn a_restart_reuses_what_was_prepared() {
     let dir = tempdir();
-    let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
-    let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    log.commit_one(100);
-    drop(log);
+    write_log(dir.path(), SEGMENT, 1, 100);
     let spares = named(dir.path(), "spare-");
     assert_eq!(spares.len(), 1, "{spares:?}");
-    let log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    assert_eq!(log.history.len(), 1);
-    drop(log);
+    assert_eq!(write_log(dir.path(), SEGMENT, 0, 0).len(), 1);
     assert!(named(dir.path(), "spare-").is_empty());
     assert_eq!(segment::list(dir.path()).unwrap().len(), 2, "the closed segment and the new one");
 }
@@ -146,7 +113,7 @@ fn a_file_that_is_being_deleted_is_no_spare() {
     let dir = tempdir();
     let deleted = dir.path().join("spare-log-0000000001.old.new");
     fs::write(&deleted, [7; 4 * BLOCK]).unwrap();
-    factory(dir.path(), SEGMENT).make(2, SEGMENT).unwrap();
+    segment_factory(&log_options(dir.path(), SEGMENT)).make(2, SEGMENT).unwrap();
     assert_eq!(fs::read(&deleted).unwrap(), [7; 4 * BLOCK]);
 }
 
@@ -154,14 +121,10 @@ fn a_file_that_is_being_deleted_is_no_spare() {
 #[test]
 fn a_log_that_ends_during_a_release_loses_nothing() {
     let dir = tempdir();
-    let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
-    let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    for _ in 0..200 {
-        log.commit_one(9000);
-    }
+    let mut log = LogRun::on_device(dir.path(), &plain_mode(), SEGMENT, 1);
+    log.commit_many(200, 9000);
     log.log.release(Zxid(100), Released::Deleted);
-    let history = log.history.clone();
-    drop(log);
+    let history = log.end();
     let (records, _) = read_back_after(dir.path(), 100).unwrap();
     assert_same(&records[100..], &history[100..], "after the release");
 }
@@ -171,11 +134,8 @@ fn a_log_that_ends_during_a_release_loses_nothing() {
 #[test]
 fn a_snapshot_of_the_beginning_of_an_epoch_releases_the_log_before_it() {
     let dir = tempdir();
-    let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
-    let mut log = LogRun::on_device(dir.path(), &mode, SEGMENT, 1);
-    for _ in 0..100 {
-        log.commit_one(9000);
-    }
+    let mut log = LogRun::on_device(dir.path(), &plain_mode(), SEGMENT, 1);
+    log.commit_many(100, 9000);
     assert!(log.log.segment_numbers().len() > 1);
     log.log.release(Zxid::new(7, 0), Released::Reused);
     assert_eq!(log.log.segment_numbers().len(), 1);
@@ -187,15 +147,13 @@ fn a_start_does_not_sync_every_segment_of_a_long_log() {
     let dir = tempdir();
     let mode = mode(LogIo::Pwrite, LogSync::None);
     let mut log = LogRun::on_device(dir.path(), &mode, 3 * BLOCK as u64, 1);
-    for _ in 0..100 {
-        log.commit_one(6000);
-    }
+    log.commit_many(100, 6000);
     drop(log);
     let (_, mut recovered) = read_back(dir.path()).unwrap();
     assert!(recovered.used.len() >= 100);
     let disk = SimulatedDisk::new(dir.path(), 1);
-    let options = LogOptions { files: Arc::new(disk.clone()), ..options(dir.path(), BLOCK as u64) };
-    SegmentFactory::new(&options, SmallRng::seed_from_u64(1)).resume(&mut recovered).unwrap();
+    let options = LogOptions { files: Arc::new(disk.clone()), ..log_options(dir.path(), BLOCK as u64) };
+    segment_factory(&options).resume(&mut recovered).unwrap();
     assert!(disk.file_calls() < 20, "{} calls", disk.file_calls());
 }
 
@@ -206,8 +164,8 @@ fn a_failed_removal_keeps_all_later_segments_until_it_is_retried() {
     for steps in 0..12 {
         let dir = tempdir();
         let disk = SimulatedDisk::new(dir.path(), steps.into());
-        let options = LogOptions { files: Arc::new(disk.clone()), ..options(dir.path(), SEGMENT) };
-        let mut factory = SegmentFactory::new(&options, SmallRng::seed_from_u64(1));
+        let options = LogOptions { files: Arc::new(disk.clone()), ..log_options(dir.path(), SEGMENT) };
+        let mut factory = segment_factory(&options);
         let old: Vec<PathBuf> = (1..=6).map(|number| factory.make(number, 8192).unwrap().path).collect();
         disk.set_fault(Some((steps, std::io::ErrorKind::PermissionDenied)));
         factory.release(old[3..5].to_vec(), old[..3].to_vec());

@@ -26,7 +26,7 @@ fn start(dir: &Path, depth: usize) -> (LogRun<ManualDisk>, ManualDisk) {
 
 fn start_in(dir: &Path, block: BlockSize, depth: usize) -> (LogRun<ManualDisk>, ManualDisk) {
     let held = ManualDisk::default();
-    (LogRun::start(dir, held.clone(), &WriteMode { block, ..held_mode() }, SEGMENT, depth), held)
+    (LogRun::start(dir, held.clone(), &WriteMode { block, ..plain_mode() }, SEGMENT, depth), held)
 }
 
 /// Appends one record and makes it durable.
@@ -73,9 +73,7 @@ fn check_hole(dir: &Path, wanted: &[Vec<u8>], blocks: usize) {
         // Then the same crash again, in every life.
         life.submit_one(data_len(blocks, 10));
         life.submit_one(data_len(2, 10));
-        for write in &held.take()[1..] {
-            land(write);
-        }
+        held.lose_first();
     }
 
     assert_same(&read_back(dir).unwrap().0, &wanted, "at the end");
@@ -127,9 +125,7 @@ fn a_lost_first_batch_is_not_corruption_if_the_log_begins_in_a_later_segment() {
     let (mut life, held) = start(dir.path(), 2);
     life.submit_one(data_len(15, 10));
     life.submit_one(data_len(1, 10));
-    for write in &held.take()[1..] {
-        land(write);
-    }
+    held.lose_first();
     drop(life);
     check_hole(dir.path(), &[], 15);
 }
@@ -142,7 +138,7 @@ fn a_lost_first_batch_is_not_corruption_if_a_snapshot_holds_everything_before_th
         let dir = tempdir();
         let start = || {
             let held = ManualDisk::default();
-            (LogRun::after(dir.path(), 7, held.clone(), &held_mode(), SEGMENT, 2), held)
+            (LogRun::after(dir.path(), 7, held.clone(), &plain_mode(), SEGMENT, 2), held)
         };
         let (mut life, held) = start();
         life.submit_one(data_len(15, 10));
@@ -154,8 +150,7 @@ fn a_lost_first_batch_is_not_corruption_if_a_snapshot_holds_everything_before_th
         let (mut life, held) = start();
         assert_eq!(life.history.len(), 7, "neither was acknowledged");
         commit_one(&mut life, &held, 10);
-        let wanted = life.history.clone();
-        drop(life);
+        let wanted = life.end();
         assert_same(&read_back_after(dir.path(), 7).unwrap().0, &wanted, "after the next start");
     }
 }
@@ -199,8 +194,7 @@ fn records_become_durable_in_order_whatever_the_order_of_completions() {
             assert_eq!(life.durable, durable);
         }
         assert!(life.log.is_idle());
-        let wanted = life.history.clone();
-        drop(life);
+        let wanted = life.end();
         assert_same(&read_back(dir.path()).unwrap().0, &wanted, "all four records");
     }
 }
@@ -309,8 +303,7 @@ fn a_write_without_space_waits_and_is_repeated() {
         assert!(!life.log.is_full());
         assert!(life.log.shortage().is_none());
         commit_one(&mut life, &held, 10);
-        let wanted = life.history.clone();
-        drop(life);
+        let wanted = life.end();
         assert_same(&read_back(dir.path()).unwrap().0, &wanted, "after a full disk");
     }
 }

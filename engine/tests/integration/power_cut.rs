@@ -3,34 +3,32 @@
 //!
 //! **Not here**: appends to the log (`power_loss.rs`), long sequences of events (the simulator).
 
-use crate::common::{LogRun, memory_dir, mode};
+use crate::common::{
+    copy, log_options, memory_dir, plain_mode, restored, segment_factory, snapshots_in, tree_at, write_log,
+    write_snapshot,
+};
 use corral_engine::disk::cold_read::Series;
 use corral_engine::disk::files::{Files, RealFiles, real};
 use corral_engine::disk::removal;
 use corral_engine::disk::simulated::SimulatedDisk;
-use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
+use corral_engine::disk::{BlockSize, WriteMode};
 use corral_engine::history::adoption::{self, adopt};
 use corral_engine::history::base_snapshot::is_before;
 use corral_engine::history::compaction::compact;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::high_water_mark::HighWaterMark;
 use corral_engine::history::identity::Identity;
-use corral_engine::history::restore::restore;
 use corral_engine::history::retention::retain;
 use corral_engine::history::truncation::truncate;
-use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::txnlog::allocator::SegmentAllocator;
-use corral_engine::txnlog::segment_factory::SegmentFactory;
 use corral_engine::txnlog::{LogOptions, recover, recover_after, segment};
 use corral_engine::{StorageError, Tree, snapshot};
-use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_proto::Zxid;
 use parking_lot::RwLock;
-use rand::SeedableRng;
-use rand::rngs::SmallRng;
 use std::fs;
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -54,22 +52,17 @@ impl Home {
         self.0.path().join("snapshots")
     }
 
-    fn options(&self, files: Arc<dyn Files>) -> (SnapshotOptions, LogOptions) {
-        let snapshots = SnapshotOptions {
-            files: files.clone(),
-            dir: self.snapshots(),
-            compression: Compression::None,
-            rate_limit: 0,
-        };
-        let log = LogOptions {
-            files,
-            dir: self.log(),
-            mode: WriteMode { block: self.1, ..mode(LogIo::Pwrite, LogSync::Fdatasync) },
-            segment_bytes: SEGMENT_BYTES,
-            pipeline_depth: 1,
-            group_commit_delay: Duration::ZERO,
-        };
-        (snapshots, log)
+    fn snapshot_options(&self, files: Arc<dyn Files>) -> SnapshotOptions {
+        SnapshotOptions { files, ..snapshots_in(&self.snapshots()) }
+    }
+
+    fn log_options(&self, files: Arc<dyn Files>) -> LogOptions {
+        let mode = WriteMode { block: self.1, ..plain_mode() };
+        LogOptions { files, mode, ..log_options(&self.log(), SEGMENT_BYTES) }
+    }
+
+    fn tree(&self) -> RwLock<Tree> {
+        RwLock::new(restored(&self.snapshots(), &self.log()).tree)
     }
 
     /// Both directories without any files.
@@ -85,46 +78,23 @@ impl Home {
     /// 6.
     fn new() -> Home {
         let home = Home::empty();
-        let (snapshots, log) = home.options(real());
-        for (life, count) in [3, 3, 6].into_iter().enumerate() {
-            let mut life_of = LogRun::on_device(&home.log(), &log.mode, SEGMENT_BYTES, 1);
-            for _ in 0..count {
-                life_of.commit_one(6000);
-            }
-            drop(life_of);
-            if life < 2 {
-                let tree = restore(&home.snapshots(), &home.log(), 1, |_| ()).unwrap().tree;
-                take(&snapshots, &RwLock::new(tree), 0, &AtomicBool::new(false)).unwrap();
-            }
+        for _ in 0..2 {
+            write_log(&home.log(), SEGMENT_BYTES, 3, 6000);
+            write_snapshot(&home.snapshots(), &home.tree());
         }
+        write_log(&home.log(), SEGMENT_BYTES, 6, 6000);
         assert_eq!(home.end(), OLD);
         home
     }
 
     fn copy(&self) -> Home {
-        let home = Home(memory_dir(), BlockSize::DEFAULT);
-        copy(self.0.path(), home.0.path());
-        home
+        Home(copy(self.0.path()), BlockSize::DEFAULT)
     }
 
     /// Restores the history as the start of a server does, and returns its last zxid.
     fn end(&self) -> Zxid {
         adoption::finish(&RealFiles, &self.snapshots(), &self.log()).unwrap();
-        let restored = restore(&self.snapshots(), &self.log(), 1, |_| ());
-        restored.unwrap_or_else(|error| panic!("the restore failed: {error}")).tree.last_applied()
-    }
-}
-
-fn copy(from: &Path, to: &Path) {
-    for entry in fs::read_dir(from).unwrap() {
-        let path = entry.unwrap().path();
-        let destination = to.join(path.file_name().unwrap());
-        if path.is_dir() {
-            fs::create_dir(&destination).unwrap();
-            copy(&path, &destination);
-        } else {
-            fs::copy(&path, &destination).unwrap();
-        }
+        restored(&self.snapshots(), &self.log()).tree.last_applied()
     }
 }
 
@@ -202,27 +172,17 @@ fn changes(work: impl Fn(&Home, Arc<dyn Files>) -> Result<(), StorageError>, new
     });
 }
 
-fn tree_of(home: &Home) -> RwLock<Tree> {
-    RwLock::new(restore(&home.snapshots(), &home.log(), 1, |_| ()).unwrap().tree)
-}
-
 #[test]
 fn a_snapshot_does_not_change_the_history() {
-    let snapshot = |home: &Home, files| {
-        let tree = tree_of(home);
-        take(&home.options(files).0, &tree, 0, &AtomicBool::new(false)).map(drop)
-    };
+    let snapshot =
+        |home: &Home, files| take(&home.snapshot_options(files), &home.tree(), 0, &AtomicBool::new(false)).map(drop);
     changes(snapshot, OLD);
 }
 
 #[test]
 fn a_compaction_does_not_change_the_history() {
     let home = Home::empty();
-    let mut run = LogRun::on_device(&home.log(), &home.options(real()).1.mode, SEGMENT_BYTES, 1);
-    for _ in 0..OLD.0 {
-        run.commit_one(100);
-    }
-    drop(run);
+    write_log(&home.log(), SEGMENT_BYTES, OLD.0 as usize, 100);
     let oldest = |home: &Home| segment::list(&home.log()).unwrap().remove(0).1;
     let compaction = |home: &Home, files: Arc<dyn Files>| {
         compact(&*files, &oldest(home), &mut Series::new(0, Arc::default())).map(drop)
@@ -244,13 +204,12 @@ fn retention_does_not_change_the_history() {
         }
         let recovered = recover(&home.log(), |_| ())?;
         let release_log_upto = release_log_upto.expect("a snapshot is kept");
-        let (_, log) = home.options(files.clone());
         let segments =
             recovered.used.iter().filter(|(_, last)| *last <= release_log_upto).map(|(path, _)| path.clone());
         // `release` only logs a warning if a deletion fails. So the test looks at the files itself.
         let segments: Vec<PathBuf> = segments.collect();
         assert!(!segments.is_empty());
-        let mut factory = SegmentFactory::new(&log, SmallRng::seed_from_u64(1));
+        let mut factory = segment_factory(&home.log_options(files.clone()));
         factory.release(segments.clone(), Vec::new());
         while factory.chore() {}
         if !segments.iter().any(|path| path.exists()) {
@@ -266,8 +225,7 @@ fn retention_does_not_change_the_history() {
 fn opening_the_log_does_not_change_the_history() {
     let resume = |home: &Home, files| {
         let mut recovered = recover(&home.log(), |_| ())?;
-        let (_, log) = home.options(files);
-        let mut factory = SegmentFactory::new(&log, SmallRng::seed_from_u64(1));
+        let mut factory = segment_factory(&home.log_options(files));
         factory.resume(&mut recovered)?;
         factory.make(recovered.next_segment, SEGMENT_BYTES).map(drop)
     };
@@ -279,17 +237,15 @@ fn opening_the_log_does_not_change_the_history() {
 #[test]
 fn an_empty_log_is_never_without_a_segment() {
     let home = Home::empty();
-    let (snapshots, log) = home.options(real());
     let mut tree = Tree::new(1);
     tree.begin_epoch(Zxid::new(7, 0));
-    take(&snapshots, &RwLock::new(tree), 0, &AtomicBool::new(false)).unwrap();
-    SegmentFactory::new(&log, SmallRng::seed_from_u64(1)).make(1, SEGMENT_BYTES).unwrap();
+    write_snapshot(&home.snapshots(), &RwLock::new(tree));
+    segment_factory(&home.log_options(real())).make(1, SEGMENT_BYTES).unwrap();
     // On a full disk there is no next segment.
     for has_capacity in [true, false] {
         let resume = |home: &Home, files: Arc<dyn Files>| {
             let mut recovered = recover_after(&home.log(), Zxid::new(7, 0), |_| ())?;
-            let (_, log) = home.options(files.clone());
-            let mut factory = SegmentFactory::new(&log, SmallRng::seed_from_u64(1));
+            let mut factory = segment_factory(&home.log_options(files.clone()));
             factory.resume(&mut recovered)?;
             if has_capacity {
                 factory.make(recovered.next_segment, SEGMENT_BYTES)?;
@@ -311,8 +267,7 @@ fn an_empty_log_is_never_without_a_segment() {
 fn segments_that_come_and_go_do_not_change_the_history() {
     let run = |home: &Home, files: Arc<dyn Files>| {
         let mut recovered = recover(&home.log(), |_| ())?;
-        let (_, log) = home.options(files.clone());
-        let mut factory = SegmentFactory::new(&log, SmallRng::seed_from_u64(1));
+        let mut factory = segment_factory(&home.log_options(files.clone()));
         factory.resume(&mut recovered)?;
         let (mut supply, maker) = SegmentAllocator::new(4 * SEGMENT_BYTES, recovered.next_segment);
         for _ in 0..3 {
@@ -337,13 +292,11 @@ fn another_history_replaces_the_old_one_as_a_whole_or_not_at_all() {
     // epoch.
     for end in [Zxid(3), Zxid::new(7, 0)] {
         let take_over = |home: &Home, files| {
-            let mut tree = Tree::new(1);
-            let header = TxnHeader { session: SessionId(9), cxid: Xid(0), zxid: Zxid(3), time_ms: 1 };
-            tree.apply(&TxnEntry { header, txn: Txn::CreateSession { timeout_ms: 9000 }, digest: None }, None);
+            let mut tree = tree_at(Zxid(3));
             if end > Zxid(3) {
                 tree.begin_epoch(end);
             }
-            adopt(&home.options(files).0, &home.log(), &RwLock::new(tree), 0)
+            adopt(&home.snapshot_options(files), &home.log(), &RwLock::new(tree), 0)
         };
         changes(take_over, end);
     }
@@ -353,10 +306,7 @@ fn another_history_replaces_the_old_one_as_a_whole_or_not_at_all() {
 fn a_history_is_cut_back_or_stays_as_it_was() {
     // Zxid 9 is in the middle of the log, 6 is the end of a snapshot, and 2 is before all snapshots.
     for upto in [9, 6, 2] {
-        let cut = |home: &Home, files| {
-            let (snapshots, log) = home.options(files);
-            truncate(&snapshots.dir, &log, Zxid(upto)).map(drop)
-        };
+        let cut = |home: &Home, files| truncate(&home.snapshots(), &home.log_options(files), Zxid(upto)).map(drop);
         changes(cut, Zxid(upto));
     }
 }
@@ -370,8 +320,8 @@ fn a_cut_that_is_tried_again_leaves_nothing_for_the_next_start() {
         let home = whole.copy();
         let sim_disk = SimulatedDisk::new(home.0.path(), 1);
         sim_disk.set_fault(Some((step, ErrorKind::StorageFull)));
-        let (snapshots, log) = home.options(Arc::new(sim_disk.clone()));
-        let cut = || truncate(&snapshots.dir, &log, Zxid(6));
+        let log = home.log_options(Arc::new(sim_disk.clone()));
+        let cut = || truncate(&home.snapshots(), &log, Zxid(6));
         cut().or_else(|_| cut()).unwrap_or_else(|error| panic!("after a failure at step {step}: {error}"));
         let left = adoption::finish(&RealFiles, &home.snapshots(), &home.log()).unwrap();
         assert_eq!((left, home.end()), (None, Zxid(6)), "after a failure at step {step}");
@@ -379,23 +329,6 @@ fn a_cut_that_is_tried_again_leaves_nothing_for_the_next_start() {
             break;
         }
     }
-}
-
-#[test]
-fn a_promised_epoch_and_a_current_epoch_are_durable_or_unchanged() {
-    let home = Home(memory_dir(), BlockSize::DEFAULT);
-    let path = |home: &Home| home.0.path().to_owned();
-    Epochs::open(real(), &path(&home), Zxid::new(3, 1)).unwrap();
-    let work = |home: &Home, files| {
-        let mut epochs = Epochs::open(files, &path(home), Zxid::new(3, 1))?;
-        epochs.promise(5)?;
-        epochs.take_over(5)
-    };
-    at_every_step(&home, work, |home, is_done| {
-        let epochs = Epochs::open(real(), &path(home), Zxid::new(3, 1)).unwrap();
-        let found = (epochs.accepted(), epochs.current());
-        assert!(found == (5, 5) || (!is_done && [(3, 3), (5, 3)].contains(&found)), "{found:?}");
-    });
 }
 
 /// A full data disk must not keep a member out of an election. And a copy that was made with hard links before an
@@ -431,20 +364,25 @@ fn epochs_change_on_a_full_disk_and_never_in_a_copy() {
 }
 
 #[test]
-fn the_copy_of_the_epochs_never_takes_a_promise_back() {
-    let home = Home::empty();
-    let open = |home: &Home, files| Epochs::open_with_copy(files, home.0.path(), &home.log(), Zxid::new(3, 1));
-    open(&home, real()).unwrap();
-    let work = |home: &Home, files| {
-        let mut epochs = open(home, files)?;
-        epochs.promise(5)?;
-        epochs.take_over(5)
-    };
-    at_every_step(&home, work, |home, is_done| {
-        let epochs = open(home, real()).unwrap();
-        let found = (epochs.accepted(), epochs.current());
-        assert!(found == (5, 5) || (!is_done && [(3, 3), (5, 3)].contains(&found)), "{found:?}");
-    });
+fn a_promised_epoch_and_a_current_epoch_are_durable_or_unchanged_with_and_without_a_copy() {
+    for has_copy in [false, true] {
+        let home = Home::empty();
+        let open = |home: &Home, files: Arc<dyn Files>| {
+            let copy_dir = if has_copy { home.log() } else { home.0.path().to_owned() };
+            Epochs::open_with_copy(files, home.0.path(), &copy_dir, Zxid::new(3, 1))
+        };
+        open(&home, real()).unwrap();
+        let work = |home: &Home, files| {
+            let mut epochs = open(home, files)?;
+            epochs.promise(5)?;
+            epochs.take_over(5)
+        };
+        at_every_step(&home, work, |home, is_done| {
+            let epochs = open(home, real()).unwrap();
+            let found = (epochs.accepted(), epochs.current());
+            assert!(found == (5, 5) || (!is_done && [(3, 3), (5, 3)].contains(&found)), "{found:?}");
+        });
+    }
 }
 
 /// The high-water mark must never name more than the log has, whatever is left of the log.
@@ -454,8 +392,7 @@ fn the_high_water_mark_is_deleted_before_the_history_is_cut_back() {
     HighWaterMark { history: Identity(7), logged: OLD }.write(&RealFiles, home.0.path()).unwrap();
     let cut = |home: &Home, files: Arc<dyn Files>| {
         HighWaterMark::forget(&*files, home.0.path())?;
-        let (snapshots, log) = home.options(files.clone());
-        truncate(&snapshots.dir, &log, Zxid(9))?;
+        truncate(&home.snapshots(), &home.log_options(files.clone()), Zxid(9))?;
         HighWaterMark { history: Identity(7), logged: Zxid(9) }.write(&*files, home.0.path())
     };
     at_every_step(&home, cut, |home, _| {
@@ -480,15 +417,5 @@ fn a_history_gets_another_identity_without_two_that_differ() {
         let found = dirs(home).map(|dir| Identity::read(&dir).unwrap().map(|identity| identity.0));
         let is_old = found == [Some(7); 3];
         assert!(found == [Some(8); 3] || (!is_done && (is_old || found[0].is_none())), "{found:?}");
-    });
-}
-
-#[test]
-fn the_identity_of_a_directory_is_complete_or_missing() {
-    let home = Home(memory_dir(), BlockSize::DEFAULT);
-    let work = |home: &Home, files: Arc<dyn Files>| Identity(7).write(&*files, home.0.path());
-    at_every_step(&home, work, |home, is_done| {
-        let found = Identity::read(home.0.path()).unwrap();
-        assert!(found == Some(Identity(7)) || (!is_done && found.is_none()), "{found:?}");
     });
 }

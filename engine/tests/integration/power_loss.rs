@@ -8,7 +8,7 @@
 //! **Not here**: the simulated disk ([`corral_engine::disk::simulated`]), the same tests on real devices
 //! (`log.rs`).
 
-use crate::common::memory_dir;
+use crate::common::{BLOCK, NOW, memory_dir};
 use corral_engine::StorageError;
 use corral_engine::disk::simulated::SimulatedDisk;
 use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
@@ -25,10 +25,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-
-/// The unit for the random sizes in these tests, in bytes.
-const BLOCK: usize = BlockSize::DEFAULT.bytes();
-const NOW: Duration = Duration::from_secs(1);
 
 /// One log over all its lives, and the model of its records.
 struct Case {

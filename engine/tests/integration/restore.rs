@@ -4,12 +4,12 @@
 //! The tests create real snapshots and logs with the production code. Then they remove or corrupt files, as a disk or
 //! an operator might.
 
-use crate::common::{LogRun, mode, snapshots_in, tempdir};
+use crate::common::{LogRun, flip_in_file, mode, plain_mode, restored, snapshots_in, tempdir, write_snapshot};
 use corral_engine::disk::device::Device;
 use corral_engine::disk::{LogIo, LogSync};
 use corral_engine::history::restore::{NEWEST_BYTES, Progress, Restored, restore};
 use corral_engine::mutation::{self, Mutation};
-use corral_engine::snapshot::format::{Compression, Footer};
+use corral_engine::snapshot::format::Footer;
 use corral_engine::snapshot::writer::{Beginning, LogDependency, SnapshotOptions, take, write_from};
 use corral_engine::tree::image::Builder;
 use corral_engine::txnlog::SyncBarrier;
@@ -35,15 +35,13 @@ impl Store {
     fn new() -> Store {
         let snapshots = tempdir();
         let log = tempdir();
-        let life = LogRun::on_device(log.path(), &mode(LogIo::Pwrite, LogSync::Fdatasync), 16 << 10, 1);
+        let life = LogRun::on_device(log.path(), &plain_mode(), 16 << 10, 1);
         Store { snapshots, log, life, tree: RwLock::new(Tree::new(1)), applied: 0 }
     }
 
     /// Commits `count` txns. Each takes a block of its own, so that segments fill up soon.
     fn write(&mut self, count: usize) {
-        for _ in 0..count {
-            self.life.commit_one(3000);
-        }
+        self.life.commit_many(count, 3000);
         for bytes in &self.life.history[self.applied..] {
             self.tree.write().apply(&TxnEntry::decode(bytes).unwrap(), None);
         }
@@ -51,8 +49,7 @@ impl Store {
     }
 
     fn snapshot(&mut self) -> PathBuf {
-        let options = snapshots_in(self.snapshots.path());
-        take(&options, &self.tree, 0, &AtomicBool::new(false)).unwrap().unwrap().path
+        write_snapshot(self.snapshots.path(), &self.tree)
     }
 
     fn restore(&self) -> Result<Restored, StorageError> {
@@ -65,10 +62,7 @@ impl Store {
 }
 
 fn corrupt(path: &Path) {
-    let mut bytes = fs::read(path).unwrap();
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 0x10;
-    fs::write(path, bytes).unwrap();
+    flip_in_file(path, fs::metadata(path).unwrap().len() as usize / 2);
 }
 
 fn refused(result: Result<Restored, StorageError>, words: &[&str]) {
@@ -80,10 +74,11 @@ fn refused(result: Result<Restored, StorageError>, words: &[&str]) {
 fn empty_directories_give_an_empty_tree() {
     let snapshots = tempdir();
     let log = tempdir();
-    let restored = restore(snapshots.path(), log.path(), 1, |_| ()).unwrap();
+    let restored = restored(snapshots.path(), log.path());
     assert_eq!((restored.tree.last_applied(), restored.snapshot), (Zxid::ZERO, None));
 }
 
+/// A snapshot is named after the last txn before its walk, so all later ones are replayed (ZOOKEEPER-1090).
 #[test]
 fn a_restore_uses_the_newest_snapshot_and_the_log_after_it_and_reports_its_progress() {
     let mut store = Store::new();
@@ -145,9 +140,7 @@ fn a_corrupt_snapshot_leaves_nothing_in_the_tree() {
     }
     *store.tree.write() = other.finish(Zxid(6), Zxid(6), None);
     let newest = store.snapshot();
-    let mut bytes = fs::read(&newest).unwrap();
-    *bytes.last_mut().unwrap() ^= 1;
-    fs::write(&newest, bytes).unwrap();
+    flip_in_file(&newest, fs::metadata(&newest).unwrap().len() as usize - 1);
     let restored = store.restore().unwrap();
     assert!(restored.tree.sessions().is_empty());
     assert_eq!(restored.unusable.len(), 1);
@@ -211,12 +204,7 @@ fn a_snapshot_that_needs_more_txns_than_the_log_has_is_refused() {
     }
     *store.tree.write() = large.finish(Zxid(3), Zxid(3), None);
     let dir = store.snapshots.path().to_owned();
-    let options = SnapshotOptions {
-        files: corral_engine::disk::files::real(),
-        dir: dir.clone(),
-        compression: Compression::None,
-        rate_limit: 8 << 20,
-    };
+    let options = SnapshotOptions { rate_limit: 8 << 20, ..snapshots_in(&dir) };
     std::thread::scope(|scope| {
         let snapshot = scope.spawn(|| take(&options, &store.tree, 0, &AtomicBool::new(false)).unwrap().unwrap());
         while fs::read_dir(&dir).unwrap().next().is_none() {
@@ -229,24 +217,6 @@ fn a_snapshot_that_needs_more_txns_than_the_log_has_is_refused() {
         assert_eq!((footer.start, footer.end), (Zxid(3), Zxid(9)));
     });
     refused(store.restore(), &["snapshot-", "up to 0x9", "the log ends at 0x3"]);
-}
-
-#[test]
-fn zookeeper_1090_a_snapshot_is_named_after_the_last_txn_before_its_walk() {
-    let mut store = Store::new();
-    store.write(7);
-    let path = store.snapshot();
-    assert!(path.to_str().unwrap().ends_with("0000000000000007"));
-    store.write(1);
-    assert_eq!(store.restore().unwrap().recovered.records, 1, "the later txn is replayed");
-}
-
-#[test]
-fn zookeeper_2332_an_unfinished_segment_does_not_keep_the_server_down() {
-    let mut store = Store::new();
-    store.write(3);
-    fs::write(store.log.path().join("log-0000000099.new"), b"").unwrap();
-    assert_eq!(store.restore().unwrap().tree.last_applied(), Zxid(3));
 }
 
 /// Before, a server whose snapshots were all corrupt, and whose log was empty after a truncation, served an
@@ -309,11 +279,9 @@ fn the_txns_that_a_restore_keeps_in_memory_are_bounded_in_bytes() {
     let snapshots = tempdir();
     let log = tempdir();
     let mut life = LogRun::on_device(log.path(), &mode(LogIo::Pwrite, LogSync::None), 4 << 20, 1);
-    for _ in 0..80 {
-        life.commit_one(1 << 20);
-    }
+    life.commit_many(80, 1 << 20);
     drop(life);
-    let restored = restore(snapshots.path(), log.path(), 1, |_| ()).unwrap();
+    let restored = restored(snapshots.path(), log.path());
     let bytes: usize = restored.newest.iter().map(|(_, record)| record.len()).sum();
     assert!((NEWEST_BYTES - (2 << 20)..=NEWEST_BYTES).contains(&bytes), "{bytes}");
     assert_eq!(restored.newest.last().unwrap().0, restored.recovered.last);

@@ -4,28 +4,22 @@
 //! **Not here**: whole servers (`server/tests/integration/missing_disks.rs`); any sequence of such starts (the
 //! simulator).
 
-use crate::common::{LogRun, memory_dir, mode, snapshots_in};
+use crate::common::{contents, flip_in_file, memory_dir, restored, snapshots_in, write_log, write_snapshot};
 use corral_engine::disk::files::{Files, real};
 use corral_engine::disk::simulated::SimulatedDisk;
-use corral_engine::disk::{LogIo, LogSync};
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::high_water_mark::{self, HighWaterMark};
 use corral_engine::history::identity::{self, Identity};
 use corral_engine::history::layout::LOG_DIR;
-use corral_engine::history::restore::restore;
 use corral_engine::history::{DataLayout, Inventory, StartPlan, StoredHistory, adoption};
-use corral_engine::snapshot::format::Compression;
-use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_engine::txnlog::segment;
 use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::{ServerId, Zxid};
 use parking_lot::RwLock;
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use tempfile::TempDir;
 
 /// The high-water mark of [`member`], and the file in which earlier releases store it.
@@ -47,15 +41,24 @@ fn start(files: Arc<dyn Files>, layout: DataLayout) -> Result<(Zxid, bool), Stor
     Ok((last, history.epochs(last)?.is_lost()))
 }
 
-fn write(layout: &DataLayout, count: u32) {
-    let mut run = LogRun::on_device(&layout.log_dir(), &mode(LogIo::Pwrite, LogSync::Fdatasync), 32 << 10, 1);
-    for _ in 0..count {
-        run.commit_one(100);
-    }
+#[track_caller]
+fn assert_refused(layout: &DataLayout, reason: &str) {
+    let refused = start(real(), layout.clone()).unwrap_err().to_string();
+    assert!(refused.contains(reason), "{refused}");
+}
+
+fn write(layout: &DataLayout, count: usize) {
+    write_log(&layout.log_dir(), 32 << 10, count, 100);
+}
+
+/// Writes a snapshot of the whole history.
+fn take_snapshot(layout: &DataLayout) -> PathBuf {
+    let dir = layout.snapshot_dir();
+    write_snapshot(&dir, &RwLock::new(restored(&dir, &layout.log_dir()).tree))
 }
 
 /// A member with four transactions.
-fn member() -> TempDir {
+fn member() -> (TempDir, DataLayout) {
     let home = memory_dir();
     let layout = layout(home.path());
     for dir in layout.homes() {
@@ -63,24 +66,14 @@ fn member() -> TempDir {
     }
     start(real(), layout.clone()).unwrap();
     write(&layout, 4);
-    assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
-    home
-}
-
-fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    let below = |path: PathBuf| {
-        if path.is_dir() { contents(&path) } else { BTreeMap::from([(path.clone(), fs::read(&path).unwrap())]) }
-    };
-    entries.flat_map(below).collect()
+    assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid(4), false));
+    (home, layout)
 }
 
 /// Corrupts the first batch, so that the start of the member sets its history aside.
 fn lose_history(layout: &DataLayout) {
     let (_, path) = segment::list(&layout.log_dir()).unwrap().remove(0);
-    let mut bytes = fs::read(&path).unwrap();
-    bytes[4096 + 100] ^= 1;
-    fs::write(path, bytes).unwrap();
+    flip_in_file(&path, 4096 + 100);
     assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid::ZERO, true));
 }
 
@@ -89,13 +82,9 @@ fn lose_history(layout: &DataLayout) {
 #[test]
 fn a_start_makes_the_snapshot_that_it_loads_durable() {
     let survives = |seed: u64, restarts: bool| {
-        let home = member();
-        let layout = layout(home.path());
+        let (home, layout) = member();
         let dir = layout.snapshot_dir();
-        let tree = RwLock::new(restore(&dir, &layout.log_dir(), 1, |_| ()).unwrap().tree);
-        let options =
-            SnapshotOptions { files: real(), dir: dir.clone(), compression: Compression::None, rate_limit: 0 };
-        let path = take(&options, &tree, 0, &AtomicBool::new(false)).unwrap().unwrap().path;
+        let path = take_snapshot(&layout);
         let unnamed = path.with_extension("new");
         fs::rename(&path, &unnamed).unwrap();
         let sim_disk = SimulatedDisk::new(home.path(), seed);
@@ -114,17 +103,17 @@ fn a_start_makes_the_snapshot_that_it_loads_durable() {
 fn a_start_that_fails_at_any_step_takes_nothing_from_the_history() {
     for kind in [None, Some(ErrorKind::Other), Some(ErrorKind::StorageFull), Some(ErrorKind::PermissionDenied)] {
         for step in 0.. {
-            let home = member();
+            let (home, layout) = member();
             let sim_disk = SimulatedDisk::new(home.path(), step.into());
             match kind {
                 None => sim_disk.cut_power_after(Some(step)),
                 Some(kind) => sim_disk.set_fault(Some((step, kind))),
             }
-            let outcome = start(Arc::new(sim_disk.clone()), layout(home.path()));
+            let outcome = start(Arc::new(sim_disk.clone()), layout.clone());
             assert!(matches!(outcome, Ok((Zxid(4), false)) | Err(_)), "{kind:?} at step {step}: {outcome:?}");
             let was_met = if kind.is_none() { !sim_disk.has_power() } else { !sim_disk.has_fault() };
             sim_disk.lose_power();
-            assert_eq!(start(real(), layout(home.path())).unwrap(), (Zxid(4), false), "{kind:?} at step {step}");
+            assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid(4), false), "{kind:?} at step {step}");
             if !was_met {
                 assert!(step > 3, "a start has more steps");
                 break;
@@ -135,28 +124,25 @@ fn a_start_that_fails_at_any_step_takes_nothing_from_the_history() {
 
 #[test]
 fn the_data_of_another_member_is_refused_and_not_changed() {
-    let home = member();
+    let (home, layout) = member();
     // The copy beside the log is older, as after a full disk.
     fs::remove_file(home.path().join("log/epochs")).unwrap();
     let before = contents(home.path());
-    let other = DataLayout { member: Some(ServerId(2)), ..layout(home.path()) };
-    let refused = start(real(), other).unwrap_err().to_string();
-    assert!(refused.contains("this is the data of server 1, but myid says that this is server 2"), "{refused}");
+    let other = DataLayout { member: Some(ServerId(2)), ..layout.clone() };
+    assert_refused(&other, "this is the data of server 1, but myid says that this is server 2");
     assert!(before == contents(home.path()), "something was changed");
 }
 
 #[test]
 fn the_log_after_a_lost_history_can_be_moved_to_another_disk_too() {
-    let home = member();
-    let old = layout(home.path());
+    let (home, old) = member();
     lose_history(&old);
     // It takes over a leader's history.
     write(&old, 3);
     let mut epochs = old.epochs(&real(), Zxid(3)).unwrap();
     epochs.take_over(epochs.accepted()).unwrap();
     let new = DataLayout { log_home: old.data_dir.clone(), ..old.clone() };
-    let refused = start(real(), new.clone()).unwrap_err().to_string();
-    assert!(refused.contains("or was the directory corral-log moved?"), "{refused}");
+    assert_refused(&new, "or was the directory corral-log moved?");
     fs::rename(old.log_dir(), new.log_dir()).unwrap();
     assert_eq!(start(real(), new.clone()).unwrap().0, Zxid(3));
     fs::create_dir(home.path().join("third")).unwrap();
@@ -169,8 +155,7 @@ fn the_log_after_a_lost_history_can_be_moved_to_another_disk_too() {
 /// Regression: until its first segment was filled, the log of such a member counted as missing.
 #[test]
 fn a_member_that_stops_right_after_it_took_over_a_history_keeps_its_vote() {
-    let home = member();
-    let layout = layout(home.path());
+    let (_home, layout) = member();
     let theirs = Zxid::new(7, 0);
     lose_history(&layout);
     let mut epochs = layout.epochs(&real(), Zxid::ZERO).unwrap();
@@ -185,8 +170,7 @@ fn a_member_that_stops_right_after_it_took_over_a_history_keeps_its_vote() {
 /// A full disk does not even take the number of the history.
 #[test]
 fn a_member_without_a_history_needs_no_number_beside_its_log() {
-    let home = member();
-    let layout = layout(home.path());
+    let (_home, layout) = member();
     lose_history(&layout);
     for dir in [layout.log_home.clone(), layout.log_dir()] {
         fs::remove_file(dir.join(identity::FILE)).unwrap();
@@ -198,12 +182,10 @@ fn a_member_without_a_history_needs_no_number_beside_its_log() {
 /// Regression: only the identity in the parent directory was compared, so the server replayed another server's log.
 #[test]
 fn a_directory_of_segments_from_another_server_is_refused() {
-    let home = member();
-    let layout = layout(home.path());
+    let (_home, layout) = member();
     MARK.write(&*real(), &layout.data_dir).unwrap();
     Identity(8).write(&*real(), &layout.log_dir()).unwrap();
-    let error = start(real(), layout.clone()).unwrap_err().to_string();
-    assert!(error.contains("this log belongs to other data than"), "{error}");
+    assert_refused(&layout, "this log belongs to other data than");
     assert!(StoredHistory::locate(&layout.data_dir, Some(&layout.log_home)).is_err());
     fs::remove_file(layout.log_dir().join(identity::FILE)).unwrap();
     assert_eq!(start(real(), layout).unwrap(), (Zxid(4), false));
@@ -212,13 +194,11 @@ fn a_directory_of_segments_from_another_server_is_refused() {
 /// Regression: a mark of another identity was ignored, so the server replayed a foreign log onto its own snapshots.
 #[test]
 fn the_mark_reveals_a_log_that_was_swapped_together_with_all_identity_files() {
-    let home = member();
-    let layout = layout(home.path());
+    let (_home, layout) = member();
     MARK.write(&*real(), &layout.data_dir).unwrap();
     Identity(8).write_all(&*real(), &layout.data_dir, &[&layout.log_dir(), &layout.log_home]).unwrap();
 
-    let error = start(real(), layout.clone()).unwrap_err().to_string();
-    assert!(error.contains("was written for another log"), "{error}");
+    assert_refused(&layout, "was written for another log");
 
     // Version 0.1 kept its mark for a while after it had accepted a loss.
     fs::write(layout.data_dir.join(high_water_mark::FILE), RELEASED_MARK).unwrap();
@@ -227,19 +207,16 @@ fn the_mark_reveals_a_log_that_was_swapped_together_with_all_identity_files() {
 
 #[test]
 fn a_log_that_was_swapped_together_with_its_mark_is_refused() {
-    let home = member();
-    let layout = layout(home.path());
+    let (_home, layout) = member();
     HighWaterMark { history: Identity(8), ..MARK }.write(&*real(), &layout.data_dir).unwrap();
     Identity(8).write(&*real(), &layout.log_dir()).unwrap();
 
-    let error = start(real(), layout).unwrap_err().to_string();
-    assert!(error.contains("this log belongs to other data than"), "{error}");
+    assert_refused(&layout, "this log belongs to other data than");
 }
 
 #[test]
 fn a_log_that_was_copied_during_a_downgrade_is_accepted() {
-    let home = member();
-    let layout = layout(home.path());
+    let (_home, layout) = member();
     MARK.write(&*real(), &layout.data_dir).unwrap();
 
     Identity(8).write(&*real(), &layout.log_dir()).unwrap();
@@ -252,20 +229,18 @@ fn a_log_that_was_copied_during_a_downgrade_is_accepted() {
 }
 
 /// Version 0.1 served such a log, and gave the snapshots no identity.
-fn released_member_with_a_copied_log() -> TempDir {
-    let home = member();
-    let layout = layout(home.path());
+fn released_member_with_a_copied_log() -> (TempDir, DataLayout) {
+    let (home, layout) = member();
     Identity(8).write(&*real(), &layout.log_dir()).unwrap();
     fs::remove_file(layout.snapshot_dir().join(identity::FILE)).unwrap();
-    home
+    (home, layout)
 }
 
 #[test]
 fn a_copied_log_opens_after_a_power_loss_at_any_step_of_claiming_it() {
     for seed in 0..8 {
         for step in 0.. {
-            let home = released_member_with_a_copied_log();
-            let layout = layout(home.path());
+            let (home, layout) = released_member_with_a_copied_log();
 
             let disk = SimulatedDisk::new(home.path(), seed);
             disk.cut_power_after(Some(step));
@@ -283,8 +258,7 @@ fn a_copied_log_opens_after_a_power_loss_at_any_step_of_claiming_it() {
 
 #[test]
 fn a_copied_log_opens_on_a_full_disk() {
-    let home = released_member_with_a_copied_log();
-    let layout = layout(home.path());
+    let (home, layout) = released_member_with_a_copied_log();
 
     let disk = SimulatedDisk::new(home.path(), 1);
     disk.set_free_space(0);
@@ -307,15 +281,15 @@ fn a_member_of_which_only_the_epochs_remain_does_not_vote() {
     assert_eq!(start(real(), layout).unwrap(), (Zxid::ZERO, true));
 }
 
-fn standalone(home: &Path) -> DataLayout {
-    DataLayout { member: None, has_others: false, ..layout(home) }
+fn standalone(layout: &DataLayout) -> DataLayout {
+    DataLayout { member: None, has_others: false, ..layout.clone() }
 }
 
 /// Regression: the history got a new identity, so the mark no longer counted.
 #[test]
 fn the_mark_proves_a_loss_without_the_identity_file() {
-    let home = member();
-    let layout = standalone(home.path());
+    let (home, layout) = member();
+    let layout = standalone(&layout);
     HighWaterMark { logged: Zxid(9), ..MARK }.write(&*real(), &layout.data_dir).unwrap();
     fs::remove_file(layout.data_dir.join(identity::FILE)).unwrap();
     let before = contents(home.path());
@@ -331,22 +305,21 @@ fn the_mark_proves_a_loss_without_the_identity_file() {
 
 #[test]
 fn a_member_that_has_lost_its_history_does_not_serve_an_empty_tree_standalone() {
-    let home = member();
-    lose_history(&layout(home.path()));
+    let (_home, layout) = member();
+    lose_history(&layout);
 
-    let refused = start(real(), standalone(home.path())).unwrap_err().to_string();
-    assert!(refused.contains("has lost its history"), "{refused}");
+    assert_refused(&standalone(&layout), "has lost its history");
 }
 
 /// Regression: it started, and waited for ever for a leader.
 #[test]
 fn a_sole_voter_that_has_lost_its_history_is_refused_like_a_standalone_server() {
-    let home = member();
-    lose_history(&layout(home.path()));
+    let (_home, layout) = member();
+    lose_history(&layout);
 
-    let sole_voter = DataLayout { has_others: false, ..layout(home.path()) };
+    let sole_voter = DataLayout { has_others: false, ..layout.clone() };
     let refused = start(real(), sole_voter).unwrap_err().to_string();
-    assert_eq!(refused, start(real(), standalone(home.path())).unwrap_err().to_string());
+    assert_eq!(refused, start(real(), standalone(&layout)).unwrap_err().to_string());
 }
 
 #[test]
@@ -356,28 +329,24 @@ fn a_log_directory_that_is_yet_to_be_created_recovers_like_an_empty_one() {
     let plan = StartPlan::new(Inventory::read(&layout).unwrap(), layout).unwrap();
 
     let planned = plan.verify().unwrap().into_data().unwrap().recovered;
-    assert_eq!(planned, restore(home.path(), home.path(), 1, |_| ()).unwrap().recovered);
+    assert_eq!(planned, restored(home.path(), home.path()).recovered);
 }
 
 /// A member that has taken over an epoch, and has a snapshot of its four transactions.
-fn member_with_snapshot() -> TempDir {
-    let home = member();
-    let layout = layout(home.path());
+fn member_with_snapshot() -> (TempDir, DataLayout) {
+    let (home, layout) = member();
     let mut epochs = layout.epochs(&real(), Zxid(4)).unwrap();
     epochs.promise(2).unwrap();
     epochs.take_over(2).unwrap();
 
-    let dir = layout.snapshot_dir();
-    let tree = RwLock::new(restore(&dir, &layout.log_dir(), 1, |_| ()).unwrap().tree);
-    take(&snapshots_in(&dir), &tree, 0, &AtomicBool::new(false)).unwrap();
-    home
+    take_snapshot(&layout);
+    (home, layout)
 }
 
 /// Regression: it kept its vote, and as a leader replaced the complete data of the others.
 #[test]
 fn a_member_without_log_and_identity_neither_votes_nor_serves_standalone() {
-    let home = member_with_snapshot();
-    let layout = layout(home.path());
+    let (_home, layout) = member_with_snapshot();
     fs::remove_dir_all(layout.log_dir()).unwrap();
     for dir in layout.homes() {
         fs::remove_file(dir.join(identity::FILE)).unwrap();
@@ -387,19 +356,18 @@ fn a_member_without_log_and_identity_neither_votes_nor_serves_standalone() {
 
     // The member prepares an empty segment while it waits for a leader.
     write(&layout, 0);
-    assert!(start(real(), standalone(home.path())).is_err());
+    assert!(start(real(), standalone(&layout)).is_err());
 }
 
 /// Regression: it waited for ever for a leader, even after its log was put back.
 #[test]
 fn a_sole_voter_without_segments_is_refused_and_keeps_its_vote() {
-    let home = member_with_snapshot();
-    let layout = DataLayout { has_others: false, ..layout(home.path()) };
+    let (_home, layout) = member_with_snapshot();
+    let layout = DataLayout { has_others: false, ..layout };
     fs::remove_dir_all(layout.log_dir()).unwrap();
     fs::create_dir(layout.log_dir()).unwrap();
 
-    let refused = start(real(), layout.clone()).unwrap_err().to_string();
-    assert!(refused.contains("the log is missing"), "{refused}");
+    assert_refused(&layout, "the log is missing");
 
     let accepting = DataLayout { accept_loss: Some(Identity(7)), ..layout };
     assert_eq!(start(real(), accepting).unwrap(), (Zxid(4), false));
@@ -407,36 +375,30 @@ fn a_sole_voter_without_segments_is_refused_and_keeps_its_vote() {
 
 #[test]
 fn a_disowned_copy_of_the_log_is_not_taken_back() {
-    let home = member();
-    let moved = layout(home.path());
+    let (_home, moved) = member();
     let rolled_back = DataLayout { log_home: moved.data_dir.clone(), ..moved.clone() };
     fs::create_dir(rolled_back.log_dir()).unwrap();
     write(&rolled_back, 2);
     fs::write(moved.data_dir.join("corral.lock"), format!("log={}\n", moved.log_home.display())).unwrap();
 
-    let refused = start(real(), rolled_back).unwrap_err().to_string();
-    assert!(refused.contains("is not marked as the current one"), "{refused}");
+    assert_refused(&rolled_back, "is not marked as the current one");
 }
 
 #[test]
 fn swapped_settings_are_named() {
-    let home = member();
-    let layout = layout(home.path());
+    let (_home, layout) = member();
 
     let swapped = DataLayout { data_dir: layout.log_home.clone(), log_home: layout.data_dir.clone(), ..layout.clone() };
-    let refused = start(real(), swapped).unwrap_err().to_string();
-    assert!(refused.contains("Set dataDir to the parent of corral-snapshots"), "{refused}");
+    assert_refused(&swapped, "Set dataDir to the parent of corral-snapshots");
 }
 
 #[test]
 fn a_dangling_link_is_named() {
-    let home = member();
-    let layout = layout(home.path());
+    let (_home, layout) = member();
 
     fs::remove_dir_all(layout.snapshot_dir()).unwrap();
     std::os::unix::fs::symlink("unmounted", layout.snapshot_dir()).unwrap();
-    let refused = start(real(), layout).unwrap_err().to_string();
-    assert!(refused.contains("symbolic link whose target is missing"), "{refused}");
+    assert_refused(&layout, "symbolic link whose target is missing");
 }
 
 /// Regression: the tools took it for a `dataLogDir`, and passed a log that the server refuses.
@@ -451,12 +413,11 @@ fn a_data_directory_is_recognized_without_its_snapshots_and_its_mark() {
 #[test]
 fn without_a_mark_the_start_of_the_last_epoch_proves_a_loss() {
     for (previous, expected) in [(4, (Zxid(4), false)), (5, (Zxid::ZERO, true))] {
-        let home = member_with_snapshot();
-        let layout = layout(home.path());
+        let (_home, layout) = member_with_snapshot();
         let origin = Origin { cluster_id: None, lineage: format!("- 2:abc:{previous}") };
         layout.epochs(&real(), Zxid(4)).unwrap().set_identity("none", origin).unwrap();
 
-        assert_eq!(start(real(), standalone(home.path())).is_ok(), previous == 4);
+        assert_eq!(start(real(), standalone(&layout)).is_ok(), previous == 4);
         assert_eq!(start(real(), layout).unwrap(), expected);
     }
 }
@@ -464,8 +425,7 @@ fn without_a_mark_the_start_of_the_last_epoch_proves_a_loss() {
 /// Regression: the member renounced its vote only if `dataDir` had the epochs.
 #[test]
 fn the_copy_of_the_epochs_suffices_to_record_a_lost_log() {
-    let home = member_with_snapshot();
-    let layout = layout(home.path());
+    let (_home, layout) = member_with_snapshot();
     fs::remove_file(layout.data_dir.join("epochs")).unwrap();
     fs::remove_dir_all(layout.log_dir()).unwrap();
     fs::create_dir(layout.log_dir()).unwrap();
@@ -475,12 +435,10 @@ fn the_copy_of_the_epochs_suffices_to_record_a_lost_log() {
 
 #[test]
 fn snapshots_of_another_history_are_refused_except_after_a_downgrade() {
-    let home = member_with_snapshot();
-    let layout = layout(home.path());
+    let (_home, layout) = member_with_snapshot();
     Identity(8).write(&*real(), &layout.snapshot_dir()).unwrap();
 
-    let refused = start(real(), layout.clone()).unwrap_err().to_string();
-    assert!(refused.contains("these snapshots belong to another log"), "{refused}");
+    assert_refused(&layout, "these snapshots belong to another log");
 
     fs::write(layout.data_dir.join(high_water_mark::FILE), RELEASED_MARK).unwrap();
     assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid(4), false));
@@ -489,36 +447,33 @@ fn snapshots_of_another_history_are_refused_except_after_a_downgrade() {
 
 #[test]
 fn without_a_mark_the_snapshots_reveal_a_foreign_log() {
-    let home = member_with_snapshot();
-    let layout = layout(home.path());
+    let (_home, layout) = member_with_snapshot();
     Identity(8).write(&*real(), &layout.log_dir()).unwrap();
 
-    let refused = start(real(), layout).unwrap_err().to_string();
-    assert!(refused.contains("this log belongs to other data than"), "{refused}");
+    assert_refused(&layout, "this log belongs to other data than");
 }
 
 /// A former member whose epochs prove a fifth transaction, which its log lacks.
-fn rolled_back_after_a_standalone_start() -> TempDir {
-    let home = member_with_snapshot();
-    let mut epochs = layout(home.path()).epochs(&real(), Zxid(4)).unwrap();
+fn rolled_back_after_a_standalone_start() -> (TempDir, DataLayout) {
+    let (home, layout) = member_with_snapshot();
+    let mut epochs = layout.epochs(&real(), Zxid(4)).unwrap();
     epochs.set_identity("none", Origin { cluster_id: None, lineage: "- 2:abc:5".to_owned() }).unwrap();
     epochs.mark_standalone(Zxid(5)).unwrap();
-    home
+    (home, layout)
 }
 
 #[test]
 fn a_standalone_start_keeps_the_evidence_of_the_epochs() {
-    let home = rolled_back_after_a_standalone_start();
+    let (_home, layout) = rolled_back_after_a_standalone_start();
 
-    let refused = start(real(), standalone(home.path())).unwrap_err().to_string();
-    assert!(refused.contains("previously reached 0x5"), "{refused}");
-    assert_eq!(start(real(), layout(home.path())).unwrap(), (Zxid::ZERO, true));
+    assert_refused(&standalone(&layout), "previously reached 0x5");
+    assert_eq!(start(real(), layout.clone()).unwrap(), (Zxid::ZERO, true));
 }
 
 #[test]
 fn a_loss_that_only_the_copy_of_the_epochs_proves_is_accepted_once() {
-    let home = rolled_back_after_a_standalone_start();
-    let layout = standalone(home.path());
+    let (_home, layout) = rolled_back_after_a_standalone_start();
+    let layout = standalone(&layout);
     fs::remove_file(layout.data_dir.join("epochs")).unwrap();
 
     let accepting = DataLayout { accept_loss: Some(Identity(7)), ..layout.clone() };

@@ -2,24 +2,22 @@
 //! exact. Txns that were dropped must never come back, not even through a snapshot.
 
 use crate::common::{
-    LogRun, assert_same, contents, copy, is_closed_as_empty, memory_dir, mode, read_back_after, snapshots_in,
+    LogRun, assert_same, contents, flip_in_file, is_closed_as_empty, log_options, memory_dir, open_log, plain_mode,
+    read_back_after, restored, snapshots_in, write_snapshot,
 };
 use corral_engine::disk::device::Device;
 use corral_engine::disk::simulated::SimulatedDisk;
-use corral_engine::disk::{BlockSize, LogIo, LogSync, WriteMode};
+use corral_engine::disk::{BlockSize, WriteMode};
 use corral_engine::history::adoption::adopt;
-use corral_engine::history::restore::restore;
+use corral_engine::history::restore::Restored;
 use corral_engine::history::truncation::{truncate, truncate_unapplied};
-use corral_engine::snapshot::writer::take;
-use corral_engine::txnlog::{Log, LogOptions, recover_after, segment};
+use corral_engine::txnlog::{LogOptions, recover_after, segment};
 use corral_engine::{StorageError, Tree, snapshot};
 use corral_proto::txn::CreateTxn;
 use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use parking_lot::RwLock;
 use proptest::prelude::*;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::mpsc::channel;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -37,19 +35,11 @@ struct Store {
 
 impl Store {
     fn new() -> Store {
-        let mode = mode(LogIo::Pwrite, LogSync::Fdatasync);
-        Store { snapshots: memory_dir(), log: memory_dir(), history: Vec::new(), from: 0, mode }
+        Store { snapshots: memory_dir(), log: memory_dir(), history: Vec::new(), from: 0, mode: plain_mode() }
     }
 
     fn options(&self) -> LogOptions {
-        LogOptions {
-            files: corral_engine::disk::files::real(),
-            dir: self.log.path().to_owned(),
-            mode: self.mode.clone(),
-            segment_bytes: SEGMENT_BYTES,
-            pipeline_depth: 1,
-            group_commit_delay: Duration::ZERO,
-        }
+        LogOptions { mode: self.mode.clone(), ..log_options(self.log.path(), SEGMENT_BYTES) }
     }
 
     /// Runs one life that writes these batches. Each pair has the number of records and the bytes of data in
@@ -66,16 +56,33 @@ impl Store {
             }
             life.settle();
         }
-        self.history = std::mem::take(&mut life.history);
+        self.history = life.end();
     }
 
-    fn snapshot(&self) {
+    fn tree(&self) -> Tree {
         let mut tree = Tree::new(1);
         for bytes in &self.history {
             drop(tree.apply(&TxnEntry::decode(bytes).unwrap(), None));
         }
-        let options = snapshots_in(self.snapshots.path());
-        take(&options, &RwLock::new(tree), 0, &AtomicBool::new(false)).unwrap().unwrap();
+        tree
+    }
+
+    fn snapshot(&self) {
+        write_snapshot(self.snapshots.path(), &RwLock::new(self.tree()));
+    }
+
+    /// Replaces the snapshots and the log with a leader's tree.
+    fn adopt(&self, tree: Tree) {
+        adopt(&snapshots_in(self.snapshots.path()), self.log.path(), &RwLock::new(tree), 0).unwrap();
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, upto: Zxid) {
+        let before = (contents(self.log.path()), self.snapshots());
+        let refused = truncate(self.snapshots.path(), &self.options(), upto).unwrap_err();
+        let expected = format!("truncated to {upto}");
+        assert!(matches!(&refused, StorageError::Refused { why, .. } if why.contains(&expected)), "{refused}");
+        assert_eq!((contents(self.log.path()), self.snapshots()), before, "nothing was changed");
     }
 
     fn truncate(&mut self, upto: usize) {
@@ -96,6 +103,10 @@ impl Store {
         self.check();
     }
 
+    fn restore(&self) -> Restored {
+        restored(self.snapshots.path(), self.log.path())
+    }
+
     fn snapshots(&self) -> Vec<Zxid> {
         snapshot::list(self.snapshots.path()).unwrap().into_iter().map(|(start, _)| start).collect()
     }
@@ -104,8 +115,7 @@ impl Store {
     fn check(&self) {
         let (found, _) = read_back_after(self.log.path(), self.from).unwrap();
         assert_same(&found[self.from..], &self.history[self.from..], "the log");
-        let restored = restore(self.snapshots.path(), self.log.path(), 1, |_| ()).unwrap();
-        assert_eq!(restored.tree.last_applied(), Zxid(self.history.len() as i64));
+        assert_eq!(self.restore().tree.last_applied(), Zxid(self.history.len() as i64));
     }
 }
 
@@ -191,19 +201,13 @@ fn a_snapshot_of_the_beginning_of_an_epoch_covers_everything_before_it() {
     let mut store = Store::new();
     store.write(&[(1, 100); 4]);
     // The leader's history replaces the member's log. It has the same four txns, and then a new epoch without txns.
-    let mut tree = Tree::new(1);
-    for record in &store.history {
-        drop(tree.apply(&TxnEntry::decode(record).unwrap(), None));
-    }
+    let mut tree = store.tree();
     let beginning = Zxid::new(5, 0);
     tree.begin_epoch(beginning);
-    let options = snapshots_in(store.snapshots.path());
-    adopt(&options, store.log.path(), &RwLock::new(tree), 0).unwrap();
+    store.adopt(tree);
     let recovered = recover_after(store.log.path(), beginning, |_| ()).unwrap();
-    let (wake, ready) = channel();
     let device = Device::open(&store.mode).unwrap();
-    let mut log =
-        Log::open(&store.options(), device, &recovered, Arc::new(move || wake.send(()).unwrap_or(()))).unwrap();
+    let (mut log, ready) = open_log(&store.options(), device, &recovered);
     for counter in 1..=3 {
         let header = TxnHeader { session: SessionId(7), cxid: Xid(0), zxid: Zxid::new(5, counter), time_ms: 1 };
         log.group
@@ -216,7 +220,7 @@ fn a_snapshot_of_the_beginning_of_an_epoch_covers_everything_before_it() {
     {
         let cut = truncate(store.snapshots.path(), &store.options(), upto).unwrap();
         assert_eq!((cut.records, cut.snapshots, cut.base), (records, vec![], beginning));
-        let restored = restore(store.snapshots.path(), store.log.path(), 1, |_| ()).unwrap();
+        let restored = store.restore();
         assert_eq!((restored.tree.last_applied(), restored.recovered.last), (end, end));
     }
 }
@@ -229,12 +233,9 @@ fn a_log_without_its_beginning_is_cut_back_no_further_than_to_a_snapshot() {
     store.write(&[(1, 7000); 8]);
     store.snapshot();
     std::fs::remove_file(&segment::list(store.log.path()).unwrap()[0].1).unwrap();
-    let before = (contents(store.log.path()), store.snapshots());
-    let refused = truncate(store.snapshots.path(), &store.options(), Zxid(5)).unwrap_err();
-    assert!(matches!(&refused, StorageError::Refused { why, .. } if why.contains("truncated to 0x5")), "{refused}");
-    assert_eq!((contents(store.log.path()), store.snapshots()), before, "nothing was changed");
+    store.assert_refused(Zxid(5));
     truncate(store.snapshots.path(), &store.options(), Zxid(6)).unwrap();
-    let restored = restore(store.snapshots.path(), store.log.path(), 1, |_| ()).unwrap();
+    let restored = store.restore();
     assert_eq!((restored.tree.last_applied(), restored.recovered.records), (Zxid(6), 0));
 }
 
@@ -244,17 +245,9 @@ fn a_log_without_its_beginning_is_cut_back_no_further_than_to_a_snapshot() {
 fn a_leaders_snapshot_is_not_deleted_by_a_truncation_below_it() {
     let mut store = Store::new();
     store.write(&[(1, 100); 4]);
-    let mut tree = Tree::new(1);
-    for record in &store.history {
-        drop(tree.apply(&TxnEntry::decode(record).unwrap(), None));
-    }
-    adopt(&snapshots_in(store.snapshots.path()), store.log.path(), &RwLock::new(tree), 0).unwrap();
-    let before = (contents(store.log.path()), store.snapshots());
-    let refused = truncate(store.snapshots.path(), &store.options(), Zxid(3)).unwrap_err();
-    assert!(matches!(&refused, StorageError::Refused { why, .. } if why.contains("truncated to 0x3")), "{refused}");
-    assert_eq!((contents(store.log.path()), store.snapshots()), before, "nothing was changed");
-    let restored = restore(store.snapshots.path(), store.log.path(), 1, |_| ()).unwrap();
-    assert_eq!(restored.tree.last_applied(), Zxid(4));
+    store.adopt(store.tree());
+    store.assert_refused(Zxid(3));
+    assert_eq!(store.restore().tree.last_applied(), Zxid(4));
 }
 
 /// Regression: the log then ended before the corruption, and the server refused it: the snapshot held more.
@@ -266,15 +259,13 @@ fn a_cut_right_behind_corruption_that_a_snapshot_covers_keeps_the_snapshot() {
     store.snapshot();
     store.history.extend(later);
     let (_, path) = segment::list(store.log.path()).unwrap().remove(0);
-    let mut bytes = std::fs::read(&path).unwrap();
+    let bytes = std::fs::read(&path).unwrap();
     let corrupt = &store.history[4];
     let at = bytes.windows(corrupt.len()).position(|part| part == corrupt).expect("the segment has the record");
-    bytes[at] ^= 1;
-    std::fs::write(&path, bytes).unwrap();
+    flip_in_file(&path, at);
     let cut = truncate(store.snapshots.path(), &store.options(), Zxid(7)).unwrap();
     assert_eq!((cut.records, cut.base), (3, Zxid(7)));
-    let restored = restore(store.snapshots.path(), store.log.path(), 1, |_| ()).unwrap();
-    assert_eq!(restored.tree.last_applied(), Zxid(7));
+    assert_eq!(store.restore().tree.last_applied(), Zxid(7));
 }
 
 /// A server that continues after such an error would have a different history from its leader.
@@ -292,24 +283,6 @@ fn zookeeper_3701_a_cut_that_cannot_be_made_is_an_error_and_changes_nothing() {
     store.check();
     store.truncate(4);
     store.check();
-}
-
-#[test]
-fn a_crash_before_the_cut_is_durable_changes_nothing() {
-    let mut store = Store::new();
-    store.write(&[(3, 500); 4]);
-    let old = copy(store.log.path());
-    let segments = segment::list(store.log.path()).unwrap().len();
-    let whole = store.history.clone();
-    store.truncate(4);
-    // The new segment has its final name, but its batch never reached the disk.
-    let (_, path) = segment::list(store.log.path()).unwrap().remove(segments);
-    let mut bytes = std::fs::read(&path).unwrap();
-    bytes[4096..].fill(0);
-    let crashed = old.path().join(path.file_name().unwrap());
-    std::fs::write(&crashed, bytes).unwrap();
-    let (found, _) = read_back_after(old.path(), 0).unwrap();
-    assert_same(&found, &whole, "without the cut");
 }
 
 #[derive(Clone, Debug)]
@@ -358,7 +331,6 @@ fn a_cut_back_to_a_large_snapshot_keeps_the_snapshot_complete() {
     let store = Store::new();
     let snapshots = store.snapshots.path();
     let log = store.log.path();
-    let options = snapshots_in(snapshots);
     let mut tree = Tree::new(1);
     let data = vec![7; 8000];
     for zxid in 1..=1500 {
@@ -369,18 +341,16 @@ fn a_cut_back_to_a_large_snapshot_keeps_the_snapshot_complete() {
         tree.apply(&TxnEntry { header, txn: Txn::Create(txn), digest: None }, None);
     }
     let nodes = tree.len();
-    adopt(&options, log, &RwLock::new(tree), 0).unwrap();
+    store.adopt(tree);
     let path = snapshot::list(snapshots).unwrap()[0].1.clone();
     assert!(path.metadata().unwrap().len() > 10 << 20);
     let device = Device::open(&store.mode).unwrap();
     let mut life = LogRun::after(log, 1500, device, &store.mode, SEGMENT_BYTES, 1);
-    for _ in 0..3 {
-        life.commit_one(100);
-    }
+    life.commit_many(3, 100);
     drop(life);
     let cut = truncate(snapshots, &store.options(), Zxid(1500)).unwrap();
     assert_eq!(cut.records, 3);
-    let restored = restore(snapshots, log, 1, |_| ()).unwrap();
+    let restored = restored(snapshots, log);
     assert_eq!((restored.tree.last_applied(), restored.tree.len()), (Zxid(1500), nodes));
 }
 

@@ -12,9 +12,7 @@ use std::path::Path;
 /// A log with twenty batches in several segments.
 fn unsynced_log(dir: &Path) -> LogRun<Device> {
     let mut run = LogRun::on_device(dir, &mode(LogIo::Pwrite, LogSync::None), 32 << 10, 1);
-    for _ in 0..20 {
-        run.commit_one(10);
-    }
+    run.commit_many(20, 10);
     run
 }
 
@@ -29,9 +27,7 @@ fn a_hole_is_a_torn_tail_after_the_last_sync_and_corruption_before_it() {
     let dir = memory_dir();
     let mut run = unsynced_log(dir.path());
     run.log.barrier().sync().unwrap();
-    for _ in 0..20 {
-        run.commit_one(10);
-    }
+    run.commit_many(20, 10);
     drop(run);
 
     lose_batch(dir.path(), 22);
