@@ -11,16 +11,20 @@ use crate::tree::Tree;
 use crate::tree::image::SiblingWalk;
 use crate::txnlog::SyncBarrier;
 use corral_proto::txn::CreateTxn;
-use corral_proto::{AclList, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
+use corral_proto::{AclList, Jute, SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use parking_lot::RwLock;
 use std::fs;
 use std::io::Read;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::sync::atomic::AtomicBool;
 
-fn apply(tree: &mut Tree, zxid: i64, txn: Txn<'_>) {
+fn entry(zxid: i64, txn: Txn<'_>) -> TxnEntry<'_> {
     let header = TxnHeader { session: SessionId(7), cxid: Xid(1), zxid: Zxid(zxid), time_ms: 1000 + zxid };
-    tree.apply(&TxnEntry { header, txn, digest: None }, None);
+    TxnEntry { header, txn, digest: None }
+}
+
+fn apply(tree: &mut Tree, zxid: i64, txn: Txn<'_>) {
+    tree.apply(&entry(zxid, txn), None);
 }
 
 fn grown(nodes: i64) -> Tree {
@@ -144,23 +148,15 @@ fn transactions_go_on_while_a_snapshot_is_taken() {
             } else {
                 Txn::SetData { path: &path, data: Some(b"later"), version: zxid as i32 }
             };
-            use corral_proto::Jute;
-            log.push((zxid, txn.op(), txn.to_vec()));
+            log.push((zxid, entry(zxid, txn).to_vec()));
             apply(&mut tree.write(), zxid, txn);
         }
         writer.join().unwrap().unwrap().unwrap()
     });
     assert!(taken.footer.end > taken.footer.start, "something was applied meanwhile");
     let (mut back, _) = reader::load(&taken.path, 1, |_| ()).unwrap();
-    for (zxid, op, body) in log.iter().filter(|(zxid, ..)| *zxid > taken.footer.start.0) {
-        let mut bytes = Vec::new();
-        bytes.extend(7i64.to_be_bytes());
-        bytes.extend(1i32.to_be_bytes());
-        bytes.extend(zxid.to_be_bytes());
-        bytes.extend((1000 + zxid).to_be_bytes());
-        bytes.extend(op.code().to_be_bytes());
-        bytes.extend(body);
-        back.apply(&TxnEntry::decode(&bytes).unwrap(), None);
+    for (_, bytes) in log.iter().filter(|(zxid, _)| *zxid > taken.footer.start.0) {
+        back.apply(&TxnEntry::decode(bytes).unwrap(), None);
     }
     assert_eq!(back.check_whole(), Ok(()));
     assert_eq!(dump(&back), dump(&tree.read()));

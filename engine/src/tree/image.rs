@@ -249,10 +249,11 @@ impl SiblingWalk {
 #[cfg(test)]
 mod tests {
     use super::super::digest::number;
+    use super::super::tests::{apply, create, header};
     use super::*;
     use corral_proto::jute::put_string;
     use corral_proto::txn::CreateTxn;
-    use corral_proto::{Jute, SubTxns, TreeDigest, Txn, TxnEntry, TxnHeader, Xid};
+    use corral_proto::{Jute, SubTxns, TreeDigest, Txn, TxnEntry, TxnHeader};
     use proptest::prelude::*;
 
     /// Everything observable about a tree, in an order that does not depend on the slots.
@@ -321,10 +322,13 @@ mod tests {
     }
 
     /// Encodes the transaction for a request. `None` if the request would be refused.
-    fn decide(tree: &Tree, wish: &Wish) -> Option<(SessionId, Vec<u8>, corral_proto::OpCode)> {
+    fn decide(tree: &Tree, wish: &Wish) -> Option<Vec<u8>> {
         let all = paths(tree);
         let pick = |at: usize| all[at % all.len()].clone();
-        let encoded = |session: u8, txn: Txn<'_>| Some((SessionId(session.into()), txn.to_vec(), txn.op()));
+        let encoded = |session: u8, txn: Txn<'_>| {
+            let header = TxnHeader { session: SessionId(session.into()), ..header(tree.last_applied().0 + 1) };
+            Some(TxnEntry { header, txn, digest: None }.to_vec())
+        };
         match wish {
             Wish::Create { parent, name, ephemeral, session } => {
                 let parent = pick(*parent);
@@ -380,17 +384,6 @@ mod tests {
         }
     }
 
-    fn entry(zxid: i64, session: SessionId, op: corral_proto::OpCode, body: &[u8]) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        bytes.extend(session.0.to_be_bytes());
-        bytes.extend(0i32.to_be_bytes());
-        bytes.extend(zxid.to_be_bytes());
-        bytes.extend((1000 + zxid).to_be_bytes());
-        bytes.extend(op.code().to_be_bytes());
-        bytes.extend(body);
-        bytes
-    }
-
     /// An image in progress. The test advances it a few nodes at a time.
     struct Walk {
         start: Zxid,
@@ -438,8 +431,7 @@ mod tests {
             let mut tree = Tree::new(1);
             let mut log: Vec<Vec<u8>> = Vec::new();
             let mut walk: Option<Walk> = None;
-            let mut apply = |tree: &mut Tree, session, op, body: &[u8]| {
-                let bytes = entry(log.len() as i64 + 1, session, op, body);
+            let mut commit = |tree: &mut Tree, bytes: Vec<u8>| {
                 tree.apply(&TxnEntry::decode(&bytes).unwrap(), None);
                 log.push(bytes);
             };
@@ -453,22 +445,22 @@ mod tests {
                     Wish::Walk(limit) => { if let Some(walk) = &mut walk { walk.advance(&tree, *limit); } }
                     Wish::Both(one, two) => {
                         // Like a multi: the second request is decided on a tree that already has the first.
-                        if let Some((session, first, op)) = decide(&tree, one) {
-                            let mut raw = Vec::new();
-                            let bytes = entry(0, session, op, &first);
-                            SubTxns::push(&mut raw, &TxnEntry::decode(&bytes).unwrap().txn);
-                            let is_session = matches!(op, corral_proto::OpCode::CreateSession | corral_proto::OpCode::CloseSession);
-                            if !is_session {
-                                apply(&mut tree, session, corral_proto::OpCode::Multi, &Txn::Multi(SubTxns::from_encoded(1, &raw)).to_vec());
+                        if let Some(bytes) = decide(&tree, one) {
+                            let first = TxnEntry::decode(&bytes).unwrap();
+                            if !matches!(first.txn, Txn::CreateSession { .. } | Txn::CloseSession { .. }) {
+                                let mut raw = Vec::new();
+                                SubTxns::push(&mut raw, &first.txn);
+                                let txn = Txn::Multi(SubTxns::from_encoded(1, &raw));
+                                commit(&mut tree, TxnEntry { header: first.header, txn, digest: None }.to_vec());
                             }
                         }
-                        if let Some((session, body, op)) = decide(&tree, two) {
-                            apply(&mut tree, session, op, &body);
+                        if let Some(bytes) = decide(&tree, two) {
+                            commit(&mut tree, bytes);
                         }
                     }
                     wish => {
-                        if let Some((session, body, op)) = decide(&tree, wish) {
-                            apply(&mut tree, session, op, &body);
+                        if let Some(bytes) = decide(&tree, wish) {
+                            commit(&mut tree, bytes);
                         }
                     }
                 }
@@ -509,7 +501,7 @@ mod tests {
         let leaves = (0..100).flat_map(|leaf| ["a", "b", "c"].map(|parent| format!("/{parent}/{leaf:02}")));
         let mut tree = Tree::new(1);
         for (zxid, path) in (1..).zip(["/a", "/b", "/c"].map(String::from).into_iter().chain(leaves)) {
-            super::super::tests::apply(&mut tree, zxid, super::super::tests::create(&path, -1));
+            apply(&mut tree, zxid, create(&path, -1));
         }
         let mut walk = SiblingWalk::new(&tree);
         let mut passed = Vec::new();
@@ -527,8 +519,7 @@ mod tests {
         let mut tree = Builder::new(1).finish(Zxid(3), Zxid(5), None);
         assert!(tree.check_whole().unwrap_err().to_string().contains("0x5"));
         assert!(matches!(tree.check_whole(), Err(PartialTree::ShortLog { .. })));
-        let header = TxnHeader { session: SessionId(1), cxid: Xid(1), zxid: Zxid(5), time_ms: 0 };
-        tree.apply(&TxnEntry { header, txn: Txn::Error(-101), digest: None }, None);
+        apply(&mut tree, 5, Txn::Error(-101));
         assert_eq!(tree.check_whole(), Ok(()));
     }
 }

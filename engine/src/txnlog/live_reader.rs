@@ -394,6 +394,15 @@ mod tests {
         }
     }
 
+    /// Starts a log with `count` batches of two transactions each. All but the last batch are known to be durable.
+    fn with_batches(dir: &Path, count: i64) -> Rig {
+        let mut rig = open(dir, Zxid::ZERO);
+        for batch in 0..count {
+            rig.append(2 * batch + 1..2 * batch + 3);
+        }
+        rig
+    }
+
     /// Returns the zxid before the first transaction, and the zxids of all transactions after it.
     fn read(dir: &Path, from: i64) -> Result<(i64, Vec<i64>), StorageError> {
         let mut excerpt = LiveLogReader::open(dir, Zxid(from))?;
@@ -407,11 +416,7 @@ mod tests {
     #[test]
     fn reading_begins_at_the_last_segment_that_is_early_enough() {
         let dir = crate::temp_dir();
-        let mut rig = open(dir.path(), Zxid::ZERO);
-        for zxids in [1..3, 3..5, 5..7, 7..9].into_iter() {
-            rig.append(zxids);
-        }
-        drop(rig);
+        drop(with_batches(dir.path(), 4));
         let mut rig = open(dir.path(), Zxid::ZERO);
         rig.append(9..11);
         for (from, before) in [(0, 0), (3, 0), (4, 4), (7, 4), (8, 8), (10, 8), (99, 8)] {
@@ -422,10 +427,7 @@ mod tests {
     #[test]
     fn an_open_reader_sees_new_batches_and_deleted_segments() {
         let dir = crate::temp_dir();
-        let mut rig = open(dir.path(), Zxid::ZERO);
-        for zxids in [1..3, 3..5, 5..7, 7..9].into_iter() {
-            rig.append(zxids);
-        }
+        let mut rig = with_batches(dir.path(), 4);
         let mut excerpt = LiveLogReader::open(dir.path(), Zxid(1)).unwrap();
         rig.release(6);
         let mut zxids = Vec::new();
@@ -444,11 +446,7 @@ mod tests {
     fn a_reused_segment_is_neither_the_end_nor_corruption() {
         for after in [[0; 2 * BLOCK], [7; 2 * BLOCK]] {
             let dir = crate::temp_dir();
-            let mut rig = open(dir.path(), Zxid::ZERO);
-            for zxids in [1..3, 3..5, 5..7].into_iter() {
-                rig.append(zxids);
-            }
-            drop(rig);
+            drop(with_batches(dir.path(), 3));
             let mut reader = LiveLogReader::open(dir.path(), Zxid::ZERO).unwrap();
             assert!(reader.next_batch(|_| ()).unwrap().is_continue());
             for (number, path) in segment::list(dir.path()).unwrap() {
@@ -510,15 +508,6 @@ mod tests {
         }
     }
 
-    /// Writes segments of two batches with two transactions each. All but the last batch are known to be durable.
-    fn five_batches(dir: &Path) -> Rig {
-        let mut rig = open(dir, Zxid::ZERO);
-        for zxids in [1..3, 3..5, 5..7, 7..9, 9..11] {
-            rig.append(zxids);
-        }
-        rig
-    }
-
     #[test]
     fn an_empty_directory_is_the_end_of_the_log() {
         let dir = crate::temp_dir();
@@ -528,7 +517,7 @@ mod tests {
     #[test]
     fn a_corrupt_batch_is_told_from_the_end_of_the_log_wherever_it_is() {
         let dir = crate::temp_dir();
-        let _rig = five_batches(dir.path());
+        let _rig = with_batches(dir.path(), 5);
         let segment_path = |number| dir.path().join(segment::file_name(number));
         assert_eq!(stop(dir.path()), (Zxid(10), Stop::End(segment_path(3), 2 * BLOCK as u64)));
 
@@ -563,7 +552,7 @@ mod tests {
         }
 
         let dir = crate::temp_dir();
-        let _rig = five_batches(dir.path());
+        let _rig = with_batches(dir.path(), 5);
         let segment_path = |number| dir.path().join(segment::file_name(number));
 
         // Without its salt, nothing in a segment can be read.
@@ -594,7 +583,7 @@ mod tests {
     #[test]
     fn a_missing_segment_is_reported_as_corruption() {
         let dir = crate::temp_dir();
-        let _rig = five_batches(dir.path());
+        let _rig = with_batches(dir.path(), 5);
         let segment_path = |number| dir.path().join(segment::file_name(number));
 
         std::fs::rename(segment_path(2), dir.path().join("elsewhere")).unwrap();
@@ -605,10 +594,7 @@ mod tests {
     #[test]
     fn a_long_log_is_read_with_few_open_files() {
         let dir = crate::temp_dir();
-        let mut rig = open(dir.path(), Zxid::ZERO);
-        for batch in 0..100 {
-            rig.append(2 * batch + 1..2 * batch + 3);
-        }
+        let _rig = with_batches(dir.path(), 100);
         let own = dir.path().canonicalize().unwrap();
         let open_files = || {
             let links = std::fs::read_dir("/proc/self/fd").unwrap().flatten();

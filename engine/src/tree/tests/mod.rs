@@ -187,15 +187,6 @@ fn create_over_an_existing_node_takes_the_acl_and_never_lowers_the_parent() {
 }
 
 #[test]
-fn zookeeper_3125_deleting_a_missing_node_still_raises_the_parents_pzxid() {
-    let mut tree = Tree::new(1);
-    apply(&mut tree, 1, create("/a", 1));
-    assert_eq!(apply(&mut tree, 9, Txn::Delete { path: "/a/gone" }), Applied::Nothing);
-    assert_eq!(stat(&tree, "/a").pzxid, Zxid(9));
-    assert_eq!(apply(&mut tree, 10, Txn::Delete { path: "/no/parent" }), Applied::Nothing);
-}
-
-#[test]
 fn zookeeper_3145_closing_a_session_raises_pzxid_for_paths_that_are_gone() {
     let mut tree = Tree::new(1);
     apply(&mut tree, 1, create("/a", 1));

@@ -51,11 +51,11 @@ fn zookeeper_3249_a_create_that_is_in_the_image_does_not_lower_its_parent() {
 }
 
 #[test]
-fn a_delete_that_is_in_the_image_keeps_the_larger_pzxid() {
+fn zookeeper_3125_a_delete_that_is_in_the_image_keeps_the_larger_pzxid() {
     let mut tree = fuzzy(&[("/p", image(15))]);
     apply(&mut tree, 11, Txn::Delete { path: "/p/a" });
     assert_eq!(stat(&tree, "/p").pzxid, Zxid(15));
-    apply(&mut tree, 16, Txn::Delete { path: "/p/a" });
+    assert_eq!(apply(&mut tree, 16, Txn::Delete { path: "/p/a" }), Applied::Nothing);
     assert_eq!(stat(&tree, "/p").pzxid, Zxid(16));
 }
 
