@@ -12,6 +12,15 @@ fn kind(result: io::Result<usize>) -> ErrorKind {
     result.unwrap_err().kind()
 }
 
+/// The number of bytes that a call has moved, which is 0 if it would block.
+#[track_caller]
+fn progress(result: io::Result<usize>) -> usize {
+    if let Err(error) = &result {
+        assert_eq!(error.kind(), ErrorKind::WouldBlock);
+    }
+    result.unwrap_or(0)
+}
+
 #[test]
 fn a_short_read_has_emptied_the_socket() {
     let (mut server, mut client) = connected();
@@ -38,14 +47,9 @@ fn bytes_count_as_written_when_the_socket_has_them() {
     let mut received = Vec::<u8>::new();
     let mut buffer = [0; 777];
     while received.len() < bytes.len() {
-        match server.write(&bytes[written..]) {
-            Ok(size) => written += size,
-            Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
-        }
-        match client.read(&mut buffer) {
-            Ok(size) => received.extend(&buffer[..size]),
-            Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
-        }
+        written += progress(server.write(&bytes[written..]));
+        let size = progress(client.read(&mut buffer));
+        received.extend(&buffer[..size]);
         // Records have up to 16 kB, so what is received may be ahead by no more than what is encrypted at once.
         assert!(received.len() <= written + (64 << 10));
     }
@@ -73,10 +77,7 @@ fn parts_are_written_together_and_go_on_where_they_stopped() {
             before -= skipped;
             (skipped < part.len()).then(|| IoSlice::new(&part[skipped..]))
         });
-        match server.write_vectored(&rest.collect::<Vec<_>>()) {
-            Ok(size) => written += size,
-            Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
-        }
+        written += progress(server.write_vectored(&rest.collect::<Vec<_>>()));
         if let Ok(size) = client.read(&mut buffer) {
             received.extend(&buffer[..size]);
         }
@@ -126,14 +127,9 @@ fn frames_reach_a_client_that_reads_slowly() {
     while received.len() < frames.len() {
         // Later frames join those that wait.
         let end = if written < first / 2 { first } else { frames.len() };
-        match server.write_frames(&frames[written..end]) {
-            Ok(size) => written += size,
-            Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
-        }
-        match client.read(&mut buffer) {
-            Ok(size) => received.extend(&buffer[..size]),
-            Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
-        }
+        written += progress(server.write_frames(&frames[written..end]));
+        let size = progress(client.read(&mut buffer));
+        received.extend(&buffer[..size]);
     }
     assert!(received == frames, "the bytes are the same");
 }
@@ -224,13 +220,14 @@ fn a_plain_stream_is_its_socket() {
 
 /// With another key exchange, a handshake takes several times as long.
 #[test]
-fn the_fastest_methods_are_chosen() {
+fn the_fastest_methods_are_chosen_without_another_round_trip() {
     let (server, _client) = connected();
     let Stream::Secure(server) = &server else { panic!("it is encrypted") };
     let group = server.connection.negotiated_key_exchange_group().expect("the handshake is over");
     assert_eq!(group.name(), rustls::NamedGroup::X25519);
     let suite = server.connection.negotiated_cipher_suite().expect("the handshake is over");
     assert_eq!(suite.suite(), rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);
+    assert_eq!(server.connection.handshake_kind(), Some(rustls::HandshakeKind::Full));
 }
 
 fn secure(stream: &mut Stream<End>) -> &mut Secure<End> {
@@ -255,15 +252,4 @@ fn tls_12_is_limited_by_its_bytes_and_says_so() {
     secure(&mut server).encrypted = TLS12_BYTES_MAX - 2;
     assert_eq!(server.write(b"ab").unwrap(), 2);
     assert!(server.write(b"c").unwrap_err().to_string().contains("the limit for one TLS 1.2 key"));
-}
-
-#[test]
-fn a_client_with_a_fast_group_gets_it_without_another_round_trip() {
-    let (mut server, _) = connected();
-    let connection = &secure(&mut server).connection;
-    let group = connection.negotiated_key_exchange_group().map(|group| group.name());
-    assert_eq!(
-        (group, connection.handshake_kind()),
-        (Some(rustls::NamedGroup::X25519), Some(rustls::HandshakeKind::Full))
-    );
 }
