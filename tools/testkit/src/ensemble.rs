@@ -76,6 +76,14 @@ impl Ensemble {
         Ensemble::in_net(own_net(), None, count, observers)
     }
 
+    /// Starts an ensemble of Corral servers with these further settings, and waits until all of them serve.
+    pub fn started(count: usize, observers: usize, settings: &str) -> Ensemble {
+        let mut ensemble = Ensemble::new(count, observers);
+        ensemble.set(settings);
+        ensemble.start_all(&Implementation::Corral);
+        ensemble
+    }
+
     /// An ensemble of `count` voters, between which the network can be cut. It needs root.
     pub fn with_cuttable_network(count: usize) -> Ensemble {
         Ensemble::with_cuttable_network_and_observers(count, 0)
@@ -286,6 +294,12 @@ impl Ensemble {
         let mut child = self.members[id - 1].child.take().expect("the member runs");
         child.kill().expect("the test owns this process");
         child.wait().expect("the test owns this process");
+    }
+
+    pub fn kill_all(&mut self) {
+        for id in self.running() {
+            self.kill(id);
+        }
     }
 
     /// The exit status of a member that has exited by itself.

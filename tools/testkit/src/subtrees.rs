@@ -1,7 +1,7 @@
 //! A backup with every kind of node, for tests that put a subtree back into a running server.
 
 use crate::backups::back_up;
-use crate::ensemble::{Ensemble, Implementation};
+use crate::ensemble::Ensemble;
 use crate::output::{Run, run};
 use crate::sequences::restore_command;
 use crate::{connect, create_many, temp_dir};
@@ -51,10 +51,7 @@ impl Sample {
 
     /// `change` is applied to the source before the backup.
     pub fn changed(change: impl FnOnce(&mut BlockingClient)) -> Sample {
-        let mut source = Ensemble::new(1, 0);
-        source.set("forceSync=no\nsnapCount=10000000");
-        source.start_all(&Implementation::Corral);
-
+        let source = Ensemble::started(1, 0, "forceSync=no\nsnapCount=10000000");
         let mut client = owner(source.address(1));
         for (path, data, acl) in NODES {
             let acl = encode_acls(acl.iter().copied());

@@ -1,37 +1,32 @@
 //! Members that are given a backup or a copy: of another ensemble, of a clone, of the only survivor, or of their own
 //! past.
 
+use crate::common::copy_dir;
 use corral_engine::history::restore::restore;
 use corral_proto::ServerId;
 use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::local_ensemble::copy;
 use corral_testkit::{connect, create, dump, metric, temp_dir, wait_until};
 use corral_zab::floors::Floors;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 const CORRAL: Implementation = Implementation::Corral;
 
-fn tool(command: &[&str], from: &Path, to: &Path) {
-    let output = Command::new(env!("CARGO_BIN_EXE_corral-tool")).args(command).args([from, to]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-}
-
 /// Replaces the data of the stopped member `id` by a backup of `source`.
-fn restore_member(ensemble: &mut Ensemble, id: usize, source: &Path, command: &[&str]) {
+fn restore_member(ensemble: &mut Ensemble, id: usize, source: &Path, command: &str) {
     let scratch = temp_dir();
     let backup = scratch.path().join("backup");
     let restored = scratch.path().join("restored");
-    tool(&["backup", "--require-confirmed=false"], source, &backup);
-    tool(command, &backup, &restored);
-
-    ensemble.wipe(id);
-    copy(&restored, ensemble.dir(id));
+    copy("backup --require-confirmed=false", source, &backup);
+    copy(command, &backup, &restored);
+    replace_data(ensemble, id, &restored);
 }
 
-fn copy(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
+fn replace_data(ensemble: &mut Ensemble, id: usize, from: &Path) {
+    ensemble.wipe(id);
+    copy_dir(from, ensemble.dir(id));
 }
 
 /// Writes a node, and waits until the `members` have stored floors that include it.
@@ -51,23 +46,14 @@ fn commit(ensemble: &Ensemble, members: &[usize], path: &str) {
 
 /// Starts all members, and creates a node that member 1 has.
 fn start_and_write(ensemble: &mut Ensemble, path: &str) {
-    for id in 1..=3 {
-        ensemble.start(id, &CORRAL);
-    }
-    ensemble.await_all();
+    ensemble.start_all(&CORRAL);
     ensemble.await_log(1, "the cluster id is");
     create(&mut connect(&[ensemble.address(1)]), path, b"").unwrap();
 }
 
-fn stop(ensemble: &mut Ensemble) {
-    for id in ensemble.running() {
-        ensemble.kill(id);
-    }
-}
-
 /// An ensemble in which server 3 leads, and refuses server 1. That one has the backup of a staging copy, which
 /// `command` has made before the write `/production`.
-fn with_a_backup_from_staging(command: &[&str]) -> Ensemble {
+fn with_a_backup_from_staging(command: &str) -> Ensemble {
     let mut production = Ensemble::new(3, 0);
     start_and_write(&mut production, "/shared");
     let mut staging = Ensemble::new(3, 0);
@@ -80,7 +66,7 @@ fn with_a_backup_from_staging(command: &[&str]) -> Ensemble {
     assert_eq!(production.leader(), 3);
     let elections = metric(production.address(3), "zk_looking_count");
     production.kill(1);
-    restore_member(&mut production, 1, staging.dir(1), &["restore"]);
+    restore_member(&mut production, 1, staging.dir(1), "restore");
     production.start(1, &CORRAL);
     wait_until("the leader refuses it", || metric(production.address(3), "zk_foreign_server_count") > 0.0);
     assert_eq!(metric(production.address(3), "zk_looking_count"), elections);
@@ -95,7 +81,7 @@ fn copy_has_production(ensemble: &Ensemble, id: usize) -> bool {
 
 #[test]
 fn the_backup_of_another_ensemble_wins_no_election() {
-    let mut ensemble = with_a_backup_from_staging(&["restore", "--new-cluster-id"]);
+    let mut ensemble = with_a_backup_from_staging("restore --new-cluster-id");
     ensemble.await_log(1, "it has the data of another ensemble");
 
     ensemble.restart(3, &CORRAL);
@@ -106,7 +92,7 @@ fn the_backup_of_another_ensemble_wins_no_election() {
 /// Regression: the clone won the next rolling restart.
 #[test]
 fn a_clone_wins_no_election_even_after_the_other_members_have_restarted() {
-    let mut ensemble = with_a_backup_from_staging(&["restore"]);
+    let mut ensemble = with_a_backup_from_staging("restore");
     ensemble.kill(2);
     ensemble.kill(3);
     ensemble.start(2, &CORRAL);
@@ -125,16 +111,15 @@ fn a_member_that_has_gone_back_in_time_counts_like_an_empty_one() {
     start_and_write(&mut ensemble, "/early");
     let old_volume = temp_dir();
     ensemble.kill(2);
-    copy(ensemble.dir(2), old_volume.path());
+    copy_dir(ensemble.dir(2), old_volume.path());
     ensemble.start(2, &CORRAL);
     ensemble.await_all();
     commit(&ensemble, &[1, 2], "/seen-by-all");
     ensemble.kill(1);
     create(&mut connect(&[ensemble.address(3)]), "/production", b"").unwrap();
-    stop(&mut ensemble);
+    ensemble.kill_all();
 
-    ensemble.wipe(2);
-    copy(old_volume.path(), ensemble.dir(2));
+    replace_data(&mut ensemble, 2, old_volume.path());
     ensemble.start(1, &CORRAL);
     ensemble.start(2, &CORRAL);
     ensemble.await_log(1, "server 2 has gone back in time");
@@ -152,7 +137,7 @@ fn each_rollback_to_the_same_copy_is_counted() {
     start_and_write(&mut ensemble, "/early");
     let old_volume = temp_dir();
     ensemble.kill(1);
-    copy(ensemble.dir(1), old_volume.path());
+    copy_dir(ensemble.dir(1), old_volume.path());
     ensemble.start(1, &CORRAL);
 
     for count in [1.0, 2.0] {
@@ -160,8 +145,7 @@ fn each_rollback_to_the_same_copy_is_counted() {
         let leader = ensemble.leader();
         commit(&ensemble, &[leader, 1], &format!("/before-{count}"));
         ensemble.kill(1);
-        ensemble.wipe(1);
-        copy(old_volume.path(), ensemble.dir(1));
+        replace_data(&mut ensemble, 1, old_volume.path());
         ensemble.start(1, &CORRAL);
         ensemble.await_all();
         assert_eq!(metric(ensemble.address(leader), "zk_rolled_back_member_count"), count);
@@ -172,22 +156,21 @@ fn each_rollback_to_the_same_copy_is_counted() {
 fn a_member_keeps_the_writes_that_a_quorum_of_old_volumes_lacks() {
     let mut ensemble = Ensemble::new(3, 0);
     start_and_write(&mut ensemble, "/early");
-    stop(&mut ensemble);
+    ensemble.kill_all();
     let old_volumes = [1, 2].map(|id| (id, temp_dir()));
     for (id, volume) in &old_volumes {
-        copy(ensemble.dir(*id), volume.path());
+        copy_dir(ensemble.dir(*id), volume.path());
     }
     start_and_write(&mut ensemble, "/later");
     commit(&ensemble, &[3], "/production");
-    stop(&mut ensemble);
+    ensemble.kill_all();
 
     for (id, volume) in &old_volumes {
-        ensemble.wipe(*id);
-        copy(volume.path(), ensemble.dir(*id));
+        replace_data(&mut ensemble, *id, volume.path());
     }
     // They pass the epoch of the third.
     for _ in 0..2 {
-        stop(&mut ensemble);
+        ensemble.kill_all();
         ensemble.start(1, &CORRAL);
         ensemble.start(2, &CORRAL);
         ensemble.await_all();
@@ -202,9 +185,9 @@ fn a_member_keeps_the_writes_that_a_quorum_of_old_volumes_lacks() {
 fn the_step_in_the_message_lets_a_survivor_and_its_copy_serve() {
     let mut ensemble = Ensemble::new(3, 0);
     start_and_write(&mut ensemble, "/kept");
-    stop(&mut ensemble);
+    ensemble.kill_all();
     let survivor = ensemble.dir(1).to_owned();
-    restore_member(&mut ensemble, 2, &survivor, &["restore"]);
+    restore_member(&mut ensemble, 2, &survivor, "restore");
     ensemble.start(1, &CORRAL);
     ensemble.start(2, &CORRAL);
     ensemble.await_log(2, "create a file named initialize in the dataDir of server 2");
@@ -220,13 +203,13 @@ fn a_backup_without_a_cluster_id_wins_no_election() {
     let mut other = Ensemble::new(3, 0);
     for path in ["/first", "/second"] {
         start_and_write(&mut other, path);
-        stop(&mut other);
+        other.kill_all();
     }
     let mut ensemble = Ensemble::new(3, 0);
     start_and_write(&mut ensemble, "/production");
-    stop(&mut ensemble);
+    ensemble.kill_all();
 
-    restore_member(&mut ensemble, 2, other.dir(1), &["restore", "--new-cluster-id"]);
+    restore_member(&mut ensemble, 2, other.dir(1), "restore --new-cluster-id");
     ensemble.start(2, &CORRAL);
     ensemble.start(1, &CORRAL);
     ensemble.await_log(1, "server 2 at");

@@ -2,6 +2,7 @@
 //!
 //! **Not here**: the failover to a second site, and the return of the first (`server/tests/interop/operations`).
 
+use crate::common::corral_tool;
 use corral_engine::disk::files::real;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::snapshot;
@@ -9,32 +10,29 @@ use corral_net::client::{BlockingClient, ClientError, Session};
 use corral_proto::{Request, Zxid};
 use corral_testkit::backups::back_up;
 use corral_testkit::ensemble::{Ensemble, Implementation};
-use corral_testkit::output::{Run, run};
+use corral_testkit::output::Run;
 use corral_testkit::{WAIT_MAX, connect, create, create_many, eventually, get, temp_dir, wait_until};
 use std::fs;
-use std::process::Command;
 
 const CORRAL: Implementation = Implementation::Corral;
 const EPHEMERAL: i32 = 1;
 
-fn tool() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_corral-tool"))
+fn recover(ensemble: &Ensemble, id: usize, options: &str) -> Run {
+    let line = format!("ensemble recover {options} --config");
+    corral_tool(&Vec::from_iter(line.split(' ')), &[&ensemble.config(id)])
 }
 
-fn recover(ensemble: &Ensemble, id: usize, options: &str) -> Run {
-    run(tool().args(["ensemble", "recover", "--config"]).arg(ensemble.config(id)).args(options.split(' ')))
+/// Recovers the members `ids` with this list of survivors.
+fn apply(ensemble: &Ensemble, ids: &[usize], survivors: &str) {
+    for id in ids {
+        recover(ensemble, *id, &format!("--survivors {survivors} --apply")).expect_success();
+    }
 }
 
 fn refusal(ensemble: &Ensemble, id: usize, options: &str) -> String {
     let run = recover(ensemble, id, options);
     assert!(run.code != Some(0) && run.err.lines().count() == 1, "{run:?}");
     run.err
-}
-
-fn kill_all(ensemble: &mut Ensemble) {
-    for id in ensemble.running() {
-        ensemble.kill(id);
-    }
 }
 
 /// A client whose session lasts longer than a test waits, and that owns the ephemeral node `path`.
@@ -66,9 +64,7 @@ fn assert_resumes(ensemble: &Ensemble, id: usize, session: Session, path: &str) 
 
 #[test]
 fn one_survivor_goes_on_alone_and_keeps_what_is_replaced() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set("reconfigEnabled=true");
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, "reconfigEnabled=true");
     create(&mut connect(&[ensemble.address(1)]), "/node", b"kept").unwrap();
     let before = fs::read(ensemble.config(1)).unwrap();
 
@@ -83,7 +79,7 @@ fn one_survivor_goes_on_alone_and_keeps_what_is_replaced() {
     assert!(plan.contains("Dropped members: 2, 3.") && plan.contains("All later writes are lost"), "{plan}");
     assert_eq!(fs::read(ensemble.config(1)).unwrap(), before);
 
-    recover(&ensemble, 1, "--survivors 1 --apply").expect_success();
+    apply(&ensemble, &[1], "1");
     let kept = ensemble.dir(1).join("before-recovery-1");
     assert_eq!(fs::read(kept.join(ensemble.config(1).file_name().unwrap())).unwrap(), before);
     assert!(kept.join("epochs").is_file() && kept.join("membership").is_dir());
@@ -97,10 +93,9 @@ fn one_survivor_goes_on_alone_and_keeps_what_is_replaced() {
 /// Regression: the server started with the old members, but without the cluster id that protected its data.
 #[test]
 fn a_server_does_not_start_until_an_interrupted_recovery_is_repeated() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, "");
     create(&mut connect(&[ensemble.address(1)]), "/node", b"kept").unwrap();
-    kill_all(&mut ensemble);
+    ensemble.kill_all();
     let epochs = fs::read(ensemble.dir(1).join("epochs")).unwrap();
 
     // A directory cannot replace a link that leads nowhere, so the last step fails.
@@ -112,7 +107,7 @@ fn a_server_does_not_start_until_an_interrupted_recovery_is_repeated() {
     assert!(ensemble.log_text(1).contains("a recovery of this server was interrupted"));
 
     fs::remove_file(&obstacle).unwrap();
-    recover(&ensemble, 1, "--survivors 1 --apply").expect_success();
+    apply(&ensemble, &[1], "1");
     assert_eq!(fs::read(ensemble.dir(1).join("before-recovery-1/epochs")).unwrap(), epochs);
     ensemble.start(1, &CORRAL);
     assert_eq!(get(&mut connect(&[ensemble.address(1)]), "/node").unwrap(), b"kept");
@@ -120,16 +115,13 @@ fn a_server_does_not_start_until_an_interrupted_recovery_is_repeated() {
 
 #[test]
 fn the_survivor_with_the_latest_history_leads() {
-    let mut ensemble = Ensemble::new(5, 2);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(5, 2, "");
     ensemble.kill(5);
     ensemble.kill(3);
     create(&mut connect(&[ensemble.address(4)]), "/node", b"kept").unwrap();
-    kill_all(&mut ensemble);
+    ensemble.kill_all();
 
-    for id in [3, 4, 5] {
-        recover(&ensemble, id, "--survivors 3,4,5 --apply").expect_success();
-    }
+    apply(&ensemble, &[3, 4, 5], "3,4,5");
     for id in [3, 5] {
         ensemble.start(id, &CORRAL);
     }
@@ -147,13 +139,11 @@ fn the_survivor_with_the_latest_history_leads() {
 /// Regression: with `reconfigEnabled=false`, the log advised starting servers that were running.
 #[test]
 fn survivors_with_different_lists_say_so_and_elect_nobody_until_that_is_corrected() {
-    let mut ensemble = Ensemble::new(6, 3);
-    ensemble.start_all(&CORRAL);
-    kill_all(&mut ensemble);
+    let mut ensemble = Ensemble::started(6, 3, "");
+    ensemble.kill_all();
 
-    for (id, survivors) in [(4, "4,5"), (5, "4,5,6"), (6, "4,5,6")] {
-        recover(&ensemble, id, &format!("--survivors {survivors} --apply")).expect_success();
-    }
+    apply(&ensemble, &[4], "4,5");
+    apply(&ensemble, &[5, 6], "4,5,6");
     for id in 4..=6 {
         ensemble.start(id, &CORRAL);
     }
@@ -163,21 +153,18 @@ fn survivors_with_different_lists_say_so_and_elect_nobody_until_that_is_correcte
     assert!(ensemble.running().into_iter().all(|id| ensemble.mode(id).is_none()));
 
     ensemble.kill(4);
-    recover(&ensemble, 4, "--survivors 4,5,6 --apply").expect_success();
+    apply(&ensemble, &[4], "4,5,6");
     ensemble.start(4, &CORRAL);
     ensemble.await_all();
 }
 
 #[test]
 fn a_survivor_that_is_lost_before_the_first_election_can_be_dropped() {
-    let mut ensemble = Ensemble::new(6, 3);
-    ensemble.start_all(&CORRAL);
-    kill_all(&mut ensemble);
+    let mut ensemble = Ensemble::started(6, 3, "");
+    ensemble.kill_all();
 
     for survivors in ["4,5,6", "4,5"] {
-        for id in [4, 5] {
-            recover(&ensemble, id, &format!("--survivors {survivors} --apply")).expect_success();
-        }
+        apply(&ensemble, &[4, 5], survivors);
     }
     for id in [4, 5] {
         ensemble.start(id, &CORRAL);
@@ -188,16 +175,15 @@ fn a_survivor_that_is_lost_before_the_first_election_can_be_dropped() {
 /// A member whose volume is full may have put uncommitted writes into a snapshot, which it records like this.
 #[test]
 fn a_survivor_whose_snapshot_may_hold_uncommitted_writes_goes_on_alone() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, "");
     create(&mut connect(&[ensemble.address(3)]), "/node", b"kept").unwrap();
     create_many(&mut connect(&[ensemble.address(3)]), &Vec::from_iter((0..3000).map(|n| format!("/n{n}"))), 0);
     let snapshots = ensemble.dir(3).join("corral-snapshots");
     wait_until("it has a snapshot", || !snapshot::list(&snapshots).unwrap().is_empty());
-    kill_all(&mut ensemble);
+    ensemble.kill_all();
     Epochs::open(real(), ensemble.dir(3), Zxid::ZERO).unwrap().set_incomplete(true).unwrap();
 
-    recover(&ensemble, 3, "--survivors 3 --apply").expect_success();
+    apply(&ensemble, &[3], "3");
     ensemble.start(3, &CORRAL);
     assert_eq!(get(&mut connect(&[ensemble.address(3)]), "/node").unwrap(), b"kept");
 }
@@ -205,8 +191,7 @@ fn a_survivor_whose_snapshot_may_hold_uncommitted_writes_goes_on_alone() {
 /// Regression: two ensembles accepted writes.
 #[test]
 fn a_recovery_is_refused_while_a_dropped_member_answers() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, "");
     ensemble.kill(3);
     ensemble.kill(1);
     let epochs = fs::read(ensemble.dir(3).join("epochs")).unwrap();
@@ -222,18 +207,16 @@ fn a_recovery_is_refused_while_a_dropped_member_answers() {
 #[test]
 fn a_recovery_needs_only_the_data_directory() {
     for (has_config, settings) in [(true, ""), (false, ""), (false, "reconfigEnabled=true")] {
-        let mut ensemble = Ensemble::new(3, 0);
-        ensemble.set(settings);
-        ensemble.start_all(&CORRAL);
+        let mut ensemble = Ensemble::started(3, 0, settings);
         create(&mut connect(&[ensemble.address(3)]), "/node", b"kept").unwrap();
-        kill_all(&mut ensemble);
+        ensemble.kill_all();
 
         let report = if has_config {
             // A directory in place of the temporary file keeps the file from being replaced.
             fs::create_dir(ensemble.config(3).with_added_extension("tmp")).unwrap();
             recover(&ensemble, 3, "--survivors 3 --apply")
         } else {
-            run(tool().args(["ensemble", "recover", "--survivors", "3", "--apply", "--data-dir"]).arg(ensemble.dir(3)))
+            corral_tool(&["ensemble", "recover", "--survivors", "3", "--apply", "--data-dir"], &[ensemble.dir(3)])
         };
         let report = report.expect_success();
         assert!(report.contains("Server 1 does not answer."), "{report}");
@@ -259,9 +242,7 @@ fn a_recovery_needs_only_the_data_directory() {
 /// Regression: such a client resumed its session, and held a lock that another client then took, too.
 #[test]
 fn a_session_expires_if_its_client_has_seen_a_write_that_the_survivors_lack() {
-    let mut ensemble = Ensemble::new(5, 2);
-    ensemble.set(&format!("maxSessionTimeout={}", 2 * WAIT_MAX.as_millis()));
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(5, 2, &format!("maxSessionTimeout={}", 2 * WAIT_MAX.as_millis()));
     let unaffected = owner_of(&ensemble, 1, "/unaffected").session();
     let mut holders = ["/on-4", "/on-5"].map(|path| owner_of(&ensemble, 1, path));
     for id in [4, 5] {
@@ -271,10 +252,10 @@ fn a_session_expires_if_its_client_has_seen_a_write_that_the_survivors_lack() {
 
     create_many(&mut holders[0], &["/lock".to_owned()], EPHEMERAL);
     assert!(get(&mut holders[1], "/lock").is_some());
-    kill_all(&mut ensemble);
+    ensemble.kill_all();
 
     for id in [4, 5] {
-        recover(&ensemble, id, "--survivors 4,5 --apply").expect_success();
+        apply(&ensemble, &[id], "4,5");
         ensemble.start(id, &CORRAL);
     }
     ensemble.await_all();
@@ -288,9 +269,7 @@ fn a_session_expires_if_its_client_has_seen_a_write_that_the_survivors_lack() {
 /// Regression: the new leader used the lost zxids again, so the client resumed its session without its lock.
 #[test]
 fn a_session_expires_if_its_client_has_seen_a_write_that_only_two_replaced_volumes_had() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set(&format!("maxSessionTimeout={}", 2 * WAIT_MAX.as_millis()));
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, &format!("maxSessionTimeout={}", 2 * WAIT_MAX.as_millis()));
     let unaffected = owner_of(&ensemble, 1, "/unaffected").session();
     let holder = owner_of(&ensemble, 1, "/holder").session();
     ensemble.kill(1);
@@ -298,7 +277,7 @@ fn a_session_expires_if_its_client_has_seen_a_write_that_only_two_replaced_volum
     ensemble.await_all();
     let mut holder = BlockingClient::connect(ensemble.address(3), holder, WAIT_MAX).unwrap();
     create_many(&mut holder, &["/lock".to_owned()], EPHEMERAL);
-    kill_all(&mut ensemble);
+    ensemble.kill_all();
 
     ensemble.wipe(2);
     ensemble.wipe(3);
@@ -317,11 +296,10 @@ fn assert_retires(ensemble: &mut Ensemble, id: usize) {
 /// Regression: they served as a second ensemble.
 #[test]
 fn dropped_members_stop_when_they_return_and_do_not_start_again() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, "");
     create(&mut connect(&[ensemble.address(2)]), "/node", b"kept").unwrap();
-    kill_all(&mut ensemble);
-    recover(&ensemble, 2, "--survivors 2 --apply").expect_success();
+    ensemble.kill_all();
+    apply(&ensemble, &[2], "2");
     ensemble.start(2, &CORRAL);
     ensemble.await_all();
 
@@ -335,12 +313,9 @@ fn dropped_members_stop_when_they_return_and_do_not_start_again() {
 /// Regression: it had an open connection, so it never asked again.
 #[test]
 fn a_dropped_member_that_connects_before_the_survivors_have_a_leader_stops_afterwards() {
-    let mut ensemble = Ensemble::new(5, 0);
-    ensemble.start_all(&CORRAL);
-    kill_all(&mut ensemble);
-    for id in [1, 2] {
-        recover(&ensemble, id, "--survivors 1,2 --apply").expect_success();
-    }
+    let mut ensemble = Ensemble::started(5, 0, "");
+    ensemble.kill_all();
+    apply(&ensemble, &[1, 2], "1,2");
     // Server 3 can reach only server 1.
     ensemble.unset(3, &["server.2"]);
     ensemble.set_for_member(3, &ensemble.line_with_ports(2, "participant", [2889, 3889, 2182]));
@@ -356,8 +331,7 @@ fn a_dropped_member_that_connects_before_the_survivors_have_a_leader_stops_after
 /// Regression: it served an empty tree beside its ensemble.
 #[test]
 fn the_first_server_of_a_grown_ensemble_stops_if_it_returns_empty_with_its_old_configuration() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, "");
     create(&mut connect(&[ensemble.address(2)]), "/node", b"kept").unwrap();
     ensemble.kill(1);
     ensemble.wipe(1);
@@ -384,7 +358,7 @@ fn a_restore_ends_every_session() {
         let backup = temp_dir();
         back_up(ensemble.dir(1), backup.path()).expect_success();
         create_many(&mut holder, &Vec::from_iter((0..100).map(|number| format!("/later-{number}"))), EPHEMERAL);
-        kill_all(&mut ensemble);
+        ensemble.kill_all();
 
         for id in 1..=count {
             if id <= restored { ensemble.restore(id, backup.path()) } else { ensemble.wipe(id) }
@@ -401,7 +375,7 @@ fn a_restore_ends_every_session() {
                 assert_expires(&ensemble, id, holder.session(), "/holder");
                 new = assert_resumes(&ensemble, id, new, "/new");
             }
-            kill_all(&mut ensemble);
+            ensemble.kill_all();
             ensemble.start_all(&CORRAL);
         }
     }
@@ -410,9 +384,7 @@ fn a_restore_ends_every_session() {
 /// No transaction follows the backup, so only its leader can tell the member that the ensemble was not restored.
 #[test]
 fn a_restored_member_that_joins_a_running_ensemble_ends_no_session() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set(&format!("maxSessionTimeout={}", 2 * WAIT_MAX.as_millis()));
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, &format!("maxSessionTimeout={}", 2 * WAIT_MAX.as_millis()));
     let holder = owner_of(&ensemble, 1, "/holder").session();
     let backup = temp_dir();
     back_up(ensemble.dir(3), backup.path()).expect_success();
@@ -431,18 +403,16 @@ fn a_restored_member_that_joins_a_running_ensemble_ends_no_session() {
 /// Regression: the recovered survivor adopted the old members from the other's vote, which undid its recovery.
 #[test]
 fn a_survivor_that_was_forgotten_can_be_recovered_later() {
-    let mut ensemble = Ensemble::new(5, 2);
-    ensemble.set("reconfigEnabled=true");
-    ensemble.start_all(&CORRAL);
-    kill_all(&mut ensemble);
+    let mut ensemble = Ensemble::started(5, 2, "reconfigEnabled=true");
+    ensemble.kill_all();
 
-    recover(&ensemble, 4, "--survivors 4,5 --apply").expect_success();
+    apply(&ensemble, &[4], "4,5");
     ensemble.start(4, &CORRAL);
     ensemble.start(5, &CORRAL);
     wait_until("a warning names the remedy", || ensemble.log_text(4).contains("server 5 has other members than"));
 
     ensemble.kill(5);
-    recover(&ensemble, 5, "--survivors 4,5 --apply").expect_success();
+    apply(&ensemble, &[5], "4,5");
     ensemble.start(5, &CORRAL);
     create(&mut connect(&[ensemble.address(4)]), "/later", b"").unwrap();
 }

@@ -3,7 +3,7 @@
 
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::acl::{Acl, encode_acls, perms};
-use corral_proto::request::{CreateRequest, PathVersion, PathWatch, Request, SetDataRequest};
+use corral_proto::request::{CreateRequest, PathVersion, PathWatch, Request};
 use corral_proto::response::Response;
 use corral_proto::{AclList, Stat};
 use corral_server::process::embedded::{Embedded, EmbeddedOptions};
@@ -11,7 +11,7 @@ use corral_testkit::output::{Run, run};
 use corral_testkit::ports::Ports;
 use corral_testkit::subtrees::Sample;
 use corral_testkit::zookeeper::{Release, Standalone};
-use corral_testkit::{Server, WAIT_MAX, http, temp_dir};
+use corral_testkit::{Server, WAIT_MAX, create, http, set, temp_dir};
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs;
@@ -93,11 +93,8 @@ fn fill(client: &mut BlockingClient) {
 
     for n in 0..60 {
         let path = format!("/a/gone-{n}");
-        let create = CreateRequest { path: &path, data: Some(b"x"), acl: AclList::OPEN, flags: 0 };
-        client.request(&Request::Create(create)).unwrap();
-        client
-            .request(&Request::SetData(SetDataRequest { path: "/a", data: Some(path.as_bytes()), version: -1 }))
-            .unwrap();
+        create(client, &path, b"x").unwrap();
+        set(client, "/a", path.as_bytes()).unwrap();
         client.request(&Request::Delete(PathVersion { path: &path, version: 0 })).unwrap();
     }
 }
@@ -216,12 +213,8 @@ fn a_check_finds_what_must_change() {
     connect(server.address, Session::new(WAIT_MAX)).request(&Request::Create(create)).unwrap();
     let found = tool([&"migrate", &"--check", &address, &"--admin-port", &port]);
     found.expect_exit(1);
-    assert!(
-        found.out.contains("key identities, which Corral does not support, have permissions on 1 node: "),
-        "{}",
-        found.out
-    );
-    for part in ["misspelt.key: unknown key", "add snapCount=20 to zoo.cfg"] {
+    let unsupported = "key identities, which Corral does not support, have permissions on 1 node: ";
+    for part in [unsupported, "misspelt.key: unknown key", "add snapCount=20 to zoo.cfg"] {
         assert!(found.out.contains(part), "{part}: {}", found.out);
     }
     let closed = ports.last.to_string();
@@ -271,8 +264,7 @@ fn a_subtree_is_restored_into_zookeeper() {
     let target = Standalone::start(Release::V3_9, &dir.path().join("data"), "", &[]);
     let sample = Sample::new(1_000);
 
-    assert!(
-        sample.restore(target.address, "--apply --auth operator:x").expect_success().contains("Restored 1007 nodes.")
-    );
+    let done = sample.restore(target.address, "--apply --auth operator:x").expect_success();
+    assert!(done.contains("Restored 1007 nodes."), "{done}");
     sample.assert_restored(target.address);
 }

@@ -17,8 +17,7 @@ const APPLICATIONS: [(Library, &str); 2] = [(Library::Kazoo, "/kazoo"), (Library
 
 #[test]
 fn holders_of_lost_locks_lose_their_sessions_and_queues_keep_their_order() {
-    let mut ensemble = Ensemble::new(5, 2);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(5, 2, "");
     let servers = [1, 4].map(|id| ensemble.address(id));
 
     let mut holders = APPLICATIONS.map(|(library, path)| Application::start(library, &servers, path));
@@ -39,9 +38,7 @@ fn holders_of_lost_locks_lose_their_sessions_and_queues_keep_their_order() {
         assert_eq!(holder.lost_sessions(), 0);
     }
 
-    for id in VOTERS {
-        ensemble.kill(id);
-    }
+    ensemble.kill_all();
     for id in OBSERVERS {
         let mut recover = Command::new(built("corral-tool"));
         recover.args(["ensemble", "recover", "--survivors", "4,5", "--apply", "--config"]).arg(ensemble.config(id));
@@ -70,9 +67,7 @@ fn holders_of_lost_locks_lose_their_sessions_and_queues_keep_their_order() {
 #[test]
 fn a_lock_has_one_holder_after_a_restore_and_every_client_recovers() {
     for restarts in [false, true] {
-        let mut ensemble = Ensemble::new(3, 0);
-        ensemble.set("maxSessionTimeout=60000");
-        ensemble.start_all(&CORRAL);
+        let mut ensemble = Ensemble::started(3, 0, "maxSessionTimeout=60000");
         let start = |(library, path)| Application::start(library, &ensemble.addresses(), path);
 
         // The backup has the sessions of the holders, but not those of their rivals. All have seen later writes.
@@ -88,17 +83,13 @@ fn a_lock_has_one_holder_after_a_restore_and_every_client_recovers() {
             application.put(&items(5..20));
         }
 
-        for id in VOTERS {
-            ensemble.kill(id);
-        }
+        ensemble.kill_all();
         for id in VOTERS {
             ensemble.restore(id, backup.path());
         }
         ensemble.start_all(&CORRAL);
         if restarts {
-            for id in VOTERS {
-                ensemble.kill(id);
-            }
+            ensemble.kill_all();
             ensemble.start_all(&CORRAL);
         }
 

@@ -19,9 +19,7 @@ fn the_first_election_waits_for_the_survivor_with_the_latest_history() {
     ensemble.kill(4);
     ensemble.kill(5);
     create(&mut connect(&[ensemble.address(3)]), "/node", b"kept").unwrap();
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_all();
 
     // A server need not own its `dataDir`, and others cannot read what root writes there.
     chown(ensemble.dir(3).join("corral-log"), Some(1001), None).unwrap();

@@ -33,9 +33,8 @@ fn logged_at(data_dir: &Path, path: &str) -> Option<i64> {
 
 #[test]
 fn every_role_confirms_a_commit_point_without_a_login() {
-    let mut ensemble = Ensemble::new(4, 1);
-    ensemble.set("enforce.auth.enabled=true\nenforce.auth.schemes=digest\nlocalSessionsEnabled=true");
-    ensemble.start_all(&CORRAL);
+    let settings = "enforce.auth.enabled=true\nenforce.auth.schemes=digest\nlocalSessionsEnabled=true";
+    let ensemble = Ensemble::started(4, 1, settings);
     let mut client = BlockingClient::connect(ensemble.address(1), Session::new(WAIT_MAX), WAIT_MAX).unwrap();
     client.request(&Request::Auth { scheme: Some("digest"), auth: Some(b"u:p") }).unwrap();
 
@@ -57,8 +56,7 @@ fn every_role_confirms_a_commit_point_without_a_login() {
 
 #[test]
 fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, "");
     let deposed = ensemble.leader();
     let others: Vec<usize> = (1..=3).filter(|id| *id != deposed).collect();
     let data = ensemble.dir(deposed).to_owned();
@@ -79,9 +77,7 @@ fn the_uncommitted_end_of_a_stopped_member_is_named_and_a_later_backup_drops_it(
             scope.spawn(move || create(client, path, b"").expect_err("there is no quorum"));
             lost_ms.push(eventually("the leader has logged it", || logged_at(&data, path)));
         }
-        for id in 1..=3 {
-            ensemble.kill(id);
-        }
+        ensemble.kill_all();
     });
 
     let stopped = back_up(&data, &backup);

@@ -51,16 +51,20 @@ fn clients_are_spread_over_the_members_again() {
         }
         assert_eq!(writer.client.session().id, session);
     };
-    let (runs, counts) = std::thread::scope(|scope| {
+    let is_even = |clients: &[usize]| clients.iter().all(|count| *count >= FEWEST);
+    std::thread::scope(|scope| {
         let _stop = StopGuard(&is_over);
         for (client, writer) in writers.into_iter().enumerate() {
             scope.spawn(move || write(client, writer));
         }
         let spread = |admin: [&str; 2]| ensemble.remote(&["spread"], &admin);
-        let rolled = ensemble.tool(&["roll"]);
+        let rolled = ensemble.tool(&["roll"]).unwrap();
         let after_roll = clients(&ensemble);
-        let left = ensemble.tool(&["roll", "--no-spread"]);
+        assert!(is_even(&after_roll), "{rolled}{after_roll:?}");
+        assert!(rolled.contains("  clients of 1, 2, 3: "), "{rolled}");
+        assert!(rolled.contains(" before the restarts, "), "{rolled}");
 
+        let left = ensemble.tool(&["roll", "--no-spread"]).unwrap();
         // A member that restarts quickly gets its clients back by itself, so this one stays down until they have moved.
         ensemble.tool(&["stop", "3"]).unwrap();
         eventually("the others have all clients", || {
@@ -69,29 +73,19 @@ fn clients_are_spread_over_the_members_again() {
         });
         ensemble.tool(&["start", "3"]).unwrap();
         let after_left = clients(&ensemble);
+        assert!(!is_even(&after_left), "{left}{after_left:?}");
+        assert!(!left.contains("clients of"), "{left}{after_left:?}");
 
         // No admin server is at that port.
-        let refused = spread(["--admin-port", &ensemble.address(1).port().to_string()]);
+        let refused = spread(["--admin-port", &ensemble.address(1).port().to_string()]).expect_success();
+        assert!(refused.contains("the clients were not rebalanced, because member 127.0.0.1:"), "{refused}");
+        assert!(refused.contains("--admin-via 'ssh -W localhost:"), "{refused}");
+
         let via = "-c 'exec 3<>/dev/tcp/{host}/$(({port} + 3000)) 4<&0; cat <&4 >&3 & exec cat <&3'";
-        let over_command = spread(["--admin-via", &format!("{} {via}", bash.get_program().display())]);
+        let over_command = spread(["--admin-via", &format!("{} {via}", bash.get_program().display())]).expect_success();
         let after_spread = clients(&ensemble);
-        ((rolled, left, refused, over_command), (after_roll, after_left, after_spread))
+        assert!(is_even(&after_spread), "{over_command}{after_spread:?}");
     });
-    let (rolled, left, refused, over_command) = runs;
-    let (after_roll, after_left, after_spread) = counts;
-    let is_even = |clients: &[usize]| clients.iter().all(|count| *count >= FEWEST);
-    let rolled = rolled.unwrap();
-    let left = left.unwrap();
-    assert!(is_even(&after_roll), "{rolled}{after_roll:?}");
-    assert!(rolled.contains("  clients of 1, 2, 3: "), "{rolled}");
-    assert!(rolled.contains(" before the restarts, "), "{rolled}");
-    assert!(!is_even(&after_left), "{left}{after_left:?}");
-    assert!(!left.contains("clients of"), "{left}{after_left:?}");
-    let refused = refused.expect_success();
-    assert!(refused.contains("the clients were not rebalanced, because member 127.0.0.1:"), "{refused}");
-    assert!(refused.contains("--admin-via 'ssh -W localhost:"), "{refused}");
-    let over_command = over_command.expect_success();
-    assert!(is_even(&after_spread), "{over_command}{after_spread:?}");
 }
 
 /// Regression: every leader without clients was taken for one with `leaderServes=no`.

@@ -94,6 +94,11 @@ impl Rig {
         rig
     }
 
+    fn add_zookeeper_log(&self) {
+        fs::create_dir(self.data.join("version-2")).unwrap();
+        fs::write(self.data.join("version-2/log.100000001"), include_bytes!("../../golden/log.100000001")).unwrap();
+    }
+
     fn make_member(&self) {
         Epochs::open(real(), &self.data, Zxid(40)).unwrap();
     }
@@ -327,12 +332,7 @@ fn every_tool_accepts_damage_that_the_server_survives() {
         let rig = Rig::with_history();
         fault(&rig);
 
-        let runs = rig.verdicts();
-        for run in &runs {
-            assert_eq!(run.code, Some(0), "{run:?}");
-        }
-
-        let [log, snapshot, backup, export] = runs;
+        let [log, snapshot, backup, export] = rig.verdicts().map(|run| run.expect_code(0));
         assert!(log.out.contains("the server starts"), "{log:?}");
         assert!(snapshot.out.contains("the server starts"), "{snapshot:?}");
         assert!(backup.out.contains("up to transaction 0x28"), "{backup:?}");
@@ -356,10 +356,7 @@ fn every_tool_reports_a_refusal_with_its_remedy() {
     fails("log.acceptLoss=0000000000000007", |rig| rig.mark(41));
     fails("log.acceptLoss=0000000000000007", |rig| fs::remove_dir_all(&rig.log).unwrap());
     fails("log repair", |rig| rig.corrupt(25, 200));
-    fails("ZooKeeper", |rig| {
-        fs::create_dir(rig.data.join("version-2")).unwrap();
-        fs::write(rig.data.join("version-2/log.100000001"), include_bytes!("../../golden/log.100000001")).unwrap();
-    });
+    fails("ZooKeeper", Rig::add_zookeeper_log);
 }
 
 /// Regression: a backup with the wrong `--log-dir` advised `log.acceptLoss` for a healthy member.
@@ -370,10 +367,7 @@ fn no_tool_advises_discarding_the_data_of_a_running_server() {
         |rig| rig.mark(41),
         |rig| fs::remove_dir_all(&rig.log).unwrap(),
         |rig| rig.corrupt(25, 200),
-        |rig| {
-            fs::create_dir(rig.data.join("version-2")).unwrap();
-            fs::write(rig.data.join("version-2/log.100000001"), include_bytes!("../../golden/log.100000001")).unwrap();
-        },
+        Rig::add_zookeeper_log,
     ];
 
     for (fault, is_member) in faults.into_iter().flat_map(|fault| [(fault, false), (fault, true)]) {

@@ -191,12 +191,10 @@ fn the_files_of_a_running_or_stopped_member_are_read_across_epochs() {
     let restore = |ensemble: &Ensemble, options: &str| restore_path(ensemble.dir(1), "/queue", target, options);
     let plan = restore(&ensemble, &format!("--log-dir {}", quoted_path(log_dir.path()))).expect_success();
     assert!(plan.contains("deleted /queue (6 nodes)"), "{plan}");
-    assert!(restore(&ensemble, "--zxid 0x1ffffffff").expect_success().contains("/queue as of transaction 0x1000000"));
-    assert!(
-        restore(&ensemble, &format!("--time {filled_ms}"))
-            .expect_success()
-            .contains("/queue as of transaction 0x1000000")
-    );
+    for point in ["--zxid 0x1ffffffff", &format!("--time {filled_ms}")] {
+        let plan = restore(&ensemble, point).expect_success();
+        assert!(plan.contains("/queue as of transaction 0x1000000"), "{plan}");
+    }
     restore(&ensemble, "--time 1").expect_message(1, "no longer has the state");
     restore(&ensemble, "--zxid 0xff00000000").expect_message(1, "the history ends with");
 

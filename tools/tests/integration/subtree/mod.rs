@@ -12,20 +12,14 @@ use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::{CreateRequest, PathVersion, SetAclRequest};
 use corral_proto::response::Response;
 use corral_proto::{Acl, AclList, Request};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::Ensemble;
+use corral_testkit::sequences::cli;
 use corral_testkit::subtrees::{NODES, OWNER, Sample, owner};
-use corral_testkit::{connect, create, create_many, get, set, succeed, wait_until};
+use corral_testkit::{connect, create, create_many, get, set, wait_until};
 use std::net::SocketAddr;
-use std::process::Command;
 
 const CONFIG: &str = "/apps/a/config";
 const PRIVATE: &str = "/apps/a/private";
-
-/// Gives everybody these permissions on a node.
-fn permit(server: SocketAddr, path: &str, permissions: &str) {
-    let arguments = ["-server", &server.to_string(), "setAcl", path, &format!("world:anyone:{permissions}")];
-    succeed(Command::new(env!("CARGO_BIN_EXE_corral-cli")).args(arguments));
-}
 
 /// Gives a node the ACL that an interrupted run leaves, with these permissions for everybody.
 fn mark_unfinished(server: SocketAddr, path: &str, permissions: i32) {
@@ -36,18 +30,16 @@ fn mark_unfinished(server: SocketAddr, path: &str, permissions: i32) {
     connect(&[server]).request(&Request::SetAcl(request)).unwrap();
 }
 
-fn target() -> Ensemble {
-    let mut target = Ensemble::new(1, 0);
-    target.set("forceSync=no\nsnapCount=10000000");
-    target.start_all(&Implementation::Corral);
-    target
+fn target() -> (Ensemble, SocketAddr) {
+    let target = Ensemble::started(1, 0, "forceSync=no\nsnapCount=10000000");
+    let address = target.address(1);
+    (target, address)
 }
 
 #[test]
 fn the_plan_comes_first_and_the_restore_keeps_bytes_and_acls() {
     let sample = Sample::new(0);
-    let target = target();
-    let address = target.address(1);
+    let (_target, address) = target();
 
     let plan = sample.restore(address, "--auth operator:x").expect_success();
     for words in ["ephemeral at the restore point", "Versions, zxids", "Add --apply"] {
@@ -66,8 +58,7 @@ fn the_plan_comes_first_and_the_restore_keeps_bytes_and_acls() {
 #[test]
 fn nodes_that_exist_are_replaced_only_on_request() {
     let sample = Sample::new(0);
-    let target = target();
-    let address = target.address(1);
+    let (_target, address) = target();
     let apply = format!("--apply --auth {OWNER}");
     sample.restore(address, &apply).expect_success();
 
@@ -86,8 +77,7 @@ fn nodes_that_exist_are_replaced_only_on_request() {
 #[test]
 fn a_restore_that_was_interrupted_is_finished_by_the_next() {
     let sample = Sample::new(1);
-    let target = target();
-    let address = target.address(1);
+    let (_target, address) = target();
     let mut client = owner(address);
     for (path, data, _) in &NODES[..3] {
         client.request(&Request::Create(CreateRequest { path, data: *data, acl: AclList::OPEN, flags: 0 })).unwrap();
@@ -95,7 +85,7 @@ fn a_restore_that_was_interrupted_is_finished_by_the_next() {
 
     // One write is refused, so the private directory is left with its temporary ACL.
     create(&mut client, "/apps/a/empty", b"other").unwrap();
-    permit(address, "/apps/a/empty", "cdrw");
+    cli(address, "setAcl /apps/a/empty world:anyone:cdrw");
     let failed = sample.restore(address, "--apply --overwrite --auth operator:x");
     for words in ["the restore is incomplete", "repeat the command", "temporary ACLs may lock clients out"] {
         failed.expect_message(1, words);
@@ -112,8 +102,7 @@ fn a_restore_that_was_interrupted_is_finished_by_the_next() {
 fn an_ancestor_whose_marker_cannot_be_read_is_reported() {
     let sample = Sample::new(0);
     for permissions in [perms::CREATE, perms::CREATE | perms::READ] {
-        let target = target();
-        let address = target.address(1);
+        let (_target, address) = target();
         create(&mut connect(&[address]), "/apps", b"").unwrap();
         mark_unfinished(address, "/apps", permissions);
 
@@ -130,14 +119,13 @@ fn an_ancestor_whose_marker_cannot_be_read_is_reported() {
 #[test]
 fn a_parent_that_refuses_children_fails_the_restore_before_it_writes() {
     let sample = Sample::new(1);
-    let target = target();
-    let address = target.address(1);
+    let (_target, address) = target();
     let mut client = connect(&[address]);
     for path in ["/apps", "/apps/a", CONFIG] {
         create(&mut client, path, b"").unwrap();
     }
 
-    permit(address, CONFIG, "ra");
+    cli(address, &format!("setAcl {CONFIG} world:anyone:ra"));
     for options in ["", "--apply --auth operator:x"] {
         sample.restore(address, options).expect_message(1, "may not create children in /apps/a/config;");
     }
@@ -148,10 +136,9 @@ fn a_parent_that_refuses_children_fails_the_restore_before_it_writes() {
 fn an_ancestor_that_differs_is_listed() {
     let sample = Sample::new(0);
     for (data, permissions, differs) in [("above", "cdrwa", false), ("other", "cdrwa", true), ("above", "cdra", true)] {
-        let target = target();
-        let address = target.address(1);
+        let (_target, address) = target();
         create(&mut connect(&[address]), "/apps", data.as_bytes()).unwrap();
-        permit(address, "/apps", permissions);
+        cli(address, &format!("setAcl /apps world:anyone:{permissions}"));
 
         let plan = sample.restore(address, "--auth operator:x").expect_success();
         assert_eq!(plan.contains("The ancestor /apps has other data or another ACL"), differs, "{plan}");
@@ -162,8 +149,7 @@ fn an_ancestor_that_differs_is_listed() {
 #[test]
 fn an_unfinished_node_gets_its_acl_although_a_client_writes_it() {
     let sample = Sample::new(20_000);
-    let target = target();
-    let address = target.address(1);
+    let (_target, address) = target();
     let mut client = owner(address);
     for path in ["/apps", "/apps/a", PRIVATE] {
         create(&mut client, path, b"above").unwrap();
@@ -185,15 +171,14 @@ fn an_unfinished_node_gets_its_acl_although_a_client_writes_it() {
 #[test]
 fn protected_data_is_never_written_into_an_open_node() {
     let sample = Sample::new(0);
-    let target = target();
-    let address = target.address(1);
+    let (_target, address) = target();
     let mut client = connect(&[address]);
     for path in ["/apps", "/apps/a", PRIVATE] {
         create(&mut client, path, b"open").unwrap();
     }
     let overwrite = format!("--apply --overwrite --auth {OWNER}");
 
-    permit(address, PRIVATE, "cdrw");
+    cli(address, &format!("setAcl {PRIVATE} world:anyone:cdrw"));
     sample.restore(address, &overwrite).expect_message(1, "/apps/a/private was refused with NoAuth");
     assert_eq!(get(&mut client, PRIVATE).unwrap(), b"open");
 
@@ -212,21 +197,21 @@ fn protected_data_is_never_written_into_an_open_node() {
 fn a_value_that_just_fits_into_a_request_is_restored() {
     let value = vec![7; 0xf_ffff - 36];
     let sample = Sample::changed(|client| set(client, CONFIG, &value).unwrap());
-    let target = target();
-    sample.restore(target.address(1), "--apply --auth operator:x").expect_success();
-    sample.assert_restored(target.address(1));
+    let (_target, address) = target();
+    sample.restore(address, "--apply --auth operator:x").expect_success();
+    sample.assert_restored(address);
 }
 
 #[test]
 fn an_ephemeral_node_of_a_client_is_left_alone() {
     let sample = Sample::new(1);
-    let target = target();
-    let mut client = owner(target.address(1));
+    let (_target, address) = target();
+    let mut client = owner(address);
     create(&mut client, "/apps", b"").unwrap();
     create(&mut client, "/apps/a", b"").unwrap();
     create_many(&mut client, &[CONFIG.to_owned()], 1);
 
-    let done = sample.restore(target.address(1), &format!("--apply --overwrite --auth {OWNER}")).expect_success();
+    let done = sample.restore(address, &format!("--apply --overwrite --auth {OWNER}")).expect_success();
     assert!(done.contains("ephemeral now"), "{done}");
     assert_eq!(get(&mut client, CONFIG).unwrap(), b"x");
     assert_eq!(get(&mut client, "/apps").unwrap(), b"", "an ancestor is never overwritten");
@@ -236,11 +221,11 @@ fn an_ephemeral_node_of_a_client_is_left_alone() {
 #[ignore = "slow; `.ci/full scale` runs it"]
 fn a_million_nodes_are_restored_with_progress() {
     let sample = Sample::new(1_000_000);
-    let target = target();
-    let run = sample.restore(target.address(1), &format!("--apply --auth {OWNER}"));
+    let (_target, address) = target();
+    let run = sample.restore(address, &format!("--apply --auth {OWNER}"));
     assert!(run.code == Some(0) && run.err.contains("wrote 500000 of 1000007 nodes"), "{run:?}");
 
-    let mut client = owner(target.address(1));
+    let mut client = owner(address);
     let count = client.request(&Request::GetAllChildrenNumber(CONFIG)).unwrap();
     assert!(matches!(count, Response::Number(1_000_000)), "{count:?}");
 }
