@@ -126,15 +126,8 @@ fn a_damaged_record_ends_a_repaired_log_or_is_skipped_by_salvage() {
 
 #[test]
 fn a_destroyed_batch_is_reported_as_lost_transactions() {
-    struct Case {
-        batch: u64,
-        segment: u32,
-        count: usize,
-    }
-
     // One case in the middle of a segment, one at its beginning.
-    let cases = [Case { batch: 4, segment: 1, count: 2 }, Case { batch: 15, segment: 2, count: 3 }];
-    for Case { batch: number, segment, count } in cases {
+    for (number, segment, count) in [(4_u64, 1, 2), (15, 2, 3)] {
         let (dir, records) = sample();
         overwrite(&file(dir.path(), segment), batch_at(number), &vec![0; BLOCK * count]);
         let lost = number as usize * 5;

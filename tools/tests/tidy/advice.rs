@@ -1,10 +1,9 @@
 //! Every configuration key that a message of any program names exists. The messages are the string literals of the
 //! sources.
 
-use crate::rules::rust_files;
+use crate::rules::sources;
 use corral_server::config::keys::{self, KEYS};
-use std::fs;
-use std::path::Path;
+use corral_testkit::workspace;
 
 /// What looks like a key of a server and is none: properties of Java's clients, names of files, and fields of
 /// transactions.
@@ -37,15 +36,13 @@ fn named_keys(message: &str) -> Vec<&str> {
 
 #[test]
 fn every_key_that_a_message_names_exists() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut count = 0;
     let mut unknown = Vec::new();
-    for path in rust_files(root).unwrap() {
-        let name = path.strip_prefix(root).unwrap().display().to_string();
+    for (name, text) in sources(workspace()) {
         if name.contains("tests") || name.starts_with("tools/testkit/") || name.ends_with("config/keys.rs") {
             continue;
         }
-        let mut messages = messages(&fs::read_to_string(&path).unwrap());
+        let mut messages = messages(&text);
         if name.starts_with("net/src/tls/") {
             // The same texts are logged for the ports of members.
             let for_each_port =

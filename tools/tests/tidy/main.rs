@@ -8,31 +8,21 @@ mod docs;
 mod released;
 mod rules;
 
+use corral_testkit::workspace;
 use std::fs;
-use std::path::Path;
 
 #[test]
 fn the_source_tree_follows_its_rules() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let root = workspace();
     let mut complaints = Vec::new();
-    let files = rules::rust_files(root).unwrap();
+    let files = rules::sources(root);
     assert!(files.len() > 50, "found only {} files below the root", files.len());
-    let files = files.into_iter().map(|path| {
-        let name = path.strip_prefix(root).unwrap().to_string_lossy().replace('\\', "/");
-        (name, fs::read_to_string(&path).unwrap())
-    });
-    let files: Vec<(String, String)> = files.collect();
     complaints.extend(files.iter().flat_map(|(name, text)| rules::violations(name, text)));
     complaints.extend(rules::unknown_names(&files));
     for (krate, _) in rules::ALLOWED_DEPENDENCIES {
         let manifest = fs::read_to_string(root.join(krate).join("Cargo.toml")).unwrap();
         complaints.extend(rules::forbidden_imports(krate, &manifest));
-        let source = root.join(krate).join("src");
-        let files = rules::rust_files(&source).unwrap().into_iter().map(|path| {
-            let name = path.strip_prefix(&source).unwrap().to_string_lossy().replace('\\', "/");
-            (name, fs::read_to_string(&path).unwrap())
-        });
-        let files: Vec<(String, String)> = files.collect();
+        let files = rules::sources(&root.join(krate).join("src"));
         complaints.extend(files.iter().flat_map(|(name, text)| rules::uses_above(krate, name, text)));
         let circles = rules::import_cycles(&files);
         complaints.extend(circles.iter().map(|circle| format!("{krate}: import cycle: {circle}")));
@@ -43,11 +33,10 @@ fn the_source_tree_follows_its_rules() {
 /// Most invariants of the engine, ZAB and the replica are checked only by debug assertions.
 #[test]
 fn debug_assertions_are_off_only_in_the_test_tools() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let allowed = ["corral-lab.debug-assertions = false", "corral-sim.debug-assertions = false"];
 
     for file in ["Cargo.toml", ".cargo/config.toml", ".ci/run", ".ci/full"] {
-        for line in fs::read_to_string(root.join(file)).unwrap().lines() {
+        for line in fs::read_to_string(workspace().join(file)).unwrap().lines() {
             let is_setting = line.contains("debug-assertions") || line.contains("DEBUG_ASSERTIONS");
             assert!(!is_setting || line.contains("true") || allowed.contains(&line), "{file}: {line}");
         }

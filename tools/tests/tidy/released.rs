@@ -1,6 +1,6 @@
 //! Pins the targets of log messages. They are read from the sources, because no run reaches every message.
 
-use crate::rules::{ALLOWED_DEPENDENCIES, module, rust_files};
+use crate::rules::{ALLOWED_DEPENDENCIES, module, sources};
 use corral_testkit::pinned::{Names, assert_pinned};
 use corral_testkit::workspace;
 use std::fs;
@@ -43,11 +43,9 @@ fn log_targets_are_pinned() {
 
         let package = manifest.lines().find_map(|line| line.strip_prefix("name = ")).unwrap();
         let krate = package.trim_matches('"').replace('-', "_");
-        let sources = workspace().join(dir).join("src");
-        for file in rust_files(&sources).unwrap() {
-            let name = file.strip_prefix(&sources).unwrap().to_str().unwrap();
-            let path = [vec![krate.as_str()], module(name)].concat().join("::");
-            current.extend(targets_in(&path, &fs::read_to_string(&file).unwrap()));
+        for (name, text) in sources(&workspace().join(dir).join("src")) {
+            let path = [vec![krate.as_str()], module(&name)].concat().join("::");
+            current.extend(targets_in(&path, &text));
         }
     }
 

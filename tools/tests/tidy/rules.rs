@@ -206,6 +206,15 @@ pub(crate) fn rust_files(root: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
+/// The path from `root` and the text of each Rust file below it.
+pub(crate) fn sources(root: &Path) -> Vec<(String, String)> {
+    let read = |path: PathBuf| {
+        let name = path.strip_prefix(root).unwrap().display().to_string();
+        (name, fs::read_to_string(&path).unwrap())
+    };
+    rust_files(root).unwrap().into_iter().map(read).collect()
+}
+
 /// Checks one file and returns a message for each broken rule. `name` is its path from the repository's root,
 /// with forward slashes.
 pub(crate) fn violations(name: &str, text: &str) -> Vec<String> {
@@ -471,6 +480,8 @@ mod tests {
         assert_eq!(violations("net/src/a.rs", "fn a() {}\n").len(), 1);
         assert_eq!(violations("net/src/a.rs", &format!("//! Head.\n{} {{}}\n", "unsafe")).len(), 1);
         assert!(violations("engine/src/disk/a.rs", &format!("//! Head.\n{} {{}}\n", "unsafe")).is_empty());
+        assert_eq!(violations("net/src/a.rs", "//! Head.\nfn a() { tempdir_in(\".\") }\n").len(), 1);
+        assert_eq!(violations("net/src/a.rs", "//! Head.\nfn a(c: char) { c.is_control() }\n").len(), 1);
     }
 
     #[test]
@@ -485,16 +496,6 @@ mod tests {
         ] {
             assert_eq!(violations(name, &format!("//! Head.\n{before}{call}")).len(), expected, "{name}: {before}");
         }
-    }
-
-    #[test]
-    fn temporary_files_among_the_sources_are_reported() {
-        assert_eq!(violations("net/src/a.rs", "//! Head.\nfn a() { tempdir_in(\".\") }\n").len(), 1);
-    }
-
-    #[test]
-    fn another_filter_for_control_characters_is_reported() {
-        assert_eq!(violations("net/src/a.rs", "//! Head.\nfn a(c: char) { c.is_control() }\n").len(), 1);
     }
 
     #[test]
