@@ -294,7 +294,7 @@ fn print(record: &Record<'_>, options: &Options, out: &mut dyn Write) -> Result<
 
     let view = View::new(record, options.data);
     let has_wanted_path = (options.path.is_empty() && options.subtree.is_empty())
-        || options.path.iter().any(|prefix| view.names(prefix))
+        || options.path.iter().any(|prefix| view.has_path(|path| path.starts_with(prefix)))
         || options.subtree.iter().any(|root| view.has_path(|path| is_within(path, root)));
     if !has_wanted_path || (!options.op.is_empty() && !view.is_one_of(&options.op)) {
         return Ok(());

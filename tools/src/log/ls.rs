@@ -32,30 +32,23 @@ pub fn run(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
 
     let mut rows = vec![HEADERS.map(str::to_owned)];
     for (segment, stats) in segments.iter().zip(&analysis.tallies) {
-        rows.push(row(segment, stats, state(segment, stats, &analysis)));
+        let salt = format!("{:016x}", segment.open.header().salt);
+        let labels = [segment.number().to_string(), segment.name(), segment.open.file_len().to_string(), salt];
+        rows.push(row(labels, stats, state(segment, stats, &analysis)));
     }
     rows.push(total(&segments, &analysis.tallies));
 
     Ok(write!(out, "{}", Table::of_text(&rows).align_left(&LEFT))?)
 }
 
-fn row(segment: &Segment, stats: &SegmentStats, state: &str) -> Row {
-    let [first, last] = zxids(stats);
-    let [from, to] = times(stats);
-    [
-        segment.number().to_string(),
-        segment.name(),
-        segment.open.file_len().to_string(),
-        format!("{:016x}", segment.open.header().salt),
-        stats.batches.to_string(),
-        stats.records.to_string(),
-        first,
-        last,
-        from,
-        to,
-        stats.used.to_string(),
-        state.to_owned(),
-    ]
+/// `labels` are the first four columns, which do not come from `stats`.
+fn row(labels: [String; 4], stats: &SegmentStats, state: &str) -> Row {
+    let [number, file, size, salt] = labels;
+    let [first, last] = bounds(stats.zxids, |zxid| zxid.to_string());
+    let [from, to] = bounds(stats.times_ms, time::format_ms);
+    let batches = stats.batches.to_string();
+    let records = stats.records.to_string();
+    [number, file, size, salt, batches, records, first, last, from, to, stats.used.to_string(), state.to_owned()]
 }
 
 fn total(segments: &[Segment], segment_stats: &[SegmentStats]) -> Row {
@@ -72,35 +65,14 @@ fn total(segments: &[Segment], segment_stats: &[SegmentStats]) -> Row {
         }
     }
 
-    let [first, last] = zxids(&sum);
-    let [from, to] = times(&sum);
+    let count = counted(segments.len() as u64, "segment");
     let size: u64 = segments.iter().map(|segment| segment.open.file_len()).sum();
-    [
-        "total".to_owned(),
-        counted(segments.len() as u64, "segment"),
-        size.to_string(),
-        String::new(),
-        sum.batches.to_string(),
-        sum.records.to_string(),
-        first,
-        last,
-        from,
-        to,
-        sum.used.to_string(),
-        String::new(),
-    ]
+    row(["total".to_owned(), count, size.to_string(), String::new()], &sum, "")
 }
 
-fn zxids(stats: &SegmentStats) -> [String; 2] {
-    match stats.zxids {
-        Some((low, high)) => [low.to_string(), high.to_string()],
-        None => ["-".to_owned(), "-".to_owned()],
-    }
-}
-
-fn times(stats: &SegmentStats) -> [String; 2] {
-    match stats.times_ms {
-        Some((low, high)) => [time::format_ms(low), time::format_ms(high)],
+fn bounds<T>(range: Option<(T, T)>, format: impl Fn(T) -> String) -> [String; 2] {
+    match range {
+        Some((low, high)) => [format(low), format(high)],
         None => ["-".to_owned(), "-".to_owned()],
     }
 }

@@ -134,11 +134,6 @@ impl<'a> View<'a> {
         self.change.any(&mut |change| ops.contains(&change.op))
     }
 
-    /// True if the transaction, or a part of a multi, has a path that begins with `prefix`.
-    pub fn names(&self, prefix: &str) -> bool {
-        self.has_path(|path| path.starts_with(prefix))
-    }
-
     /// True if the transaction, or a part of a multi, has a path that `matches`.
     pub(super) fn has_path(&self, matches: impl Fn(&str) -> bool) -> bool {
         self.change.any(&mut |change| match &change.details {

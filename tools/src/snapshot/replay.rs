@@ -13,12 +13,8 @@ use std::path::Path;
 const ATTEMPTS_MAX: usize = 5;
 
 /// Applies the log in `dir` to the tree: up to transaction `upto`, or all that was durable when the replay began.
-pub fn replay(tree: &mut Tree, dir: &Path, upto: Option<Zxid>) -> Result<(), StorageError> {
-    replay_and_find_end(tree, dir, upto).map(drop)
-}
-
-/// Like [`replay`]. Returns the last transaction that was read, or zero if the log is empty.
-pub(super) fn replay_and_find_end(tree: &mut Tree, dir: &Path, upto: Option<Zxid>) -> Result<Zxid, StorageError> {
+/// Returns the last transaction that was read, or zero if the log is empty.
+pub fn replay(tree: &mut Tree, dir: &Path, upto: Option<Zxid>) -> Result<Zxid, StorageError> {
     let mut attempts = 0;
     loop {
         attempts += 1;

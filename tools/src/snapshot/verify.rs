@@ -5,7 +5,7 @@
 //! the verdict on the snapshot and the log together. A snapshot that a running server deletes meanwhile has no
 //! verdict. For a `dataDir` with `--log`, the exit code is 0 only if the server starts with all its data.
 
-use super::replay::replay_and_find_end;
+use super::replay::replay;
 use super::source;
 use crate::failure::{Failure, KEEP_RUNNING, is_in_use};
 use crate::log::source::log_dir;
@@ -156,7 +156,7 @@ fn check(path: &Path, log: Option<&Path>) -> Result<String, StorageError> {
         return Ok(text);
     };
 
-    let last = replay_and_find_end(&mut tree, log, None)?;
+    let last = replay(&mut tree, log, None)?;
     let is_complete = if log_ends_before(footer.start, last, footer.start) {
         Err(format!("the log ends with transaction {last}, before the snapshot"))
     } else if tree.differences() > 0 {
