@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const TOOL: &str = env!("CARGO_BIN_EXE_corral-tool");
+
 /// The commands. `IN` is the bad input, `NEW` a new directory, and `GOOD` a snapshot that can be read.
 const COMMANDS: [&str; 13] = [
     "backup IN NEW",
