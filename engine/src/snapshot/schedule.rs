@@ -224,17 +224,13 @@ mod tests {
     fn a_failed_snapshot_is_retried_after_growing_pauses() {
         let mut schedule = Schedule::new(1_000_000, 0, 1);
         let mut now = NOW;
-        let pauses: Vec<u64> = (0..11)
-            .map(|_| {
-                schedule.restart();
-                let pause = schedule.failed(now);
-                assert!(!schedule.is_due(now));
-                assert!(schedule.is_due(now + pause));
-                now += pause;
-                pause.as_secs()
-            })
-            .collect();
-        assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
+        for pause in [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300].map(Duration::from_secs) {
+            schedule.restart();
+            assert_eq!(schedule.failed(now), pause);
+            assert!(!schedule.is_due(now));
+            assert!(schedule.is_due(now + pause));
+            now += pause;
+        }
         schedule.restart();
         schedule.taken();
         assert_eq!((schedule.is_due(now), schedule.deadline()), (false, None));

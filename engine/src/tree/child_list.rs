@@ -133,11 +133,9 @@ impl ChildList {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{apply, create, header};
+    use super::super::tests::{toggle, with_children};
     use super::*;
-    use crate::tree::Change;
     use corral_proto::jute::StrList;
-    use corral_proto::{Txn, TxnEntry};
     use rand::rngs::SmallRng;
     use rand::{RngExt, SeedableRng};
 
@@ -147,18 +145,6 @@ mod tests {
         names
     }
 
-    /// Creates the node, or deletes it if it exists. Does nothing if neither is possible.
-    fn toggle(tree: &mut Tree, path: &str) -> Vec<Change> {
-        let txn = match tree.find(path) {
-            Some(id) if tree.num_children(id) > 0 => return Vec::new(),
-            Some(_) => Txn::Delete { path },
-            None => create(path, -1),
-        };
-        let mut changes = Vec::new();
-        tree.apply(&TxnEntry { header: header(tree.last_applied().0 + 1), txn, digest: None }, Some(&mut changes));
-        changes
-    }
-
     #[test]
     fn a_list_has_the_children_of_its_first_moment_whatever_happens_later() {
         for seed in 0..2000 {
@@ -166,9 +152,8 @@ mod tests {
             let (parent, above) = if seed % 4 == 0 { ("/", "") } else { ("/p", "/p") };
             let names = random.random_range(1..100);
             let mut tree = Tree::new(seed);
-            for path in ["/p", "/pp"].into_iter() {
-                drop(toggle(&mut tree, path));
-            }
+            toggle(&mut tree, "/p");
+            toggle(&mut tree, "/pp");
             let any = |random: &mut SmallRng| match (random.random_range(0..8), random.random_range(0..names)) {
                 (0, name) => format!("/pp/{name}"),
                 (1, name) => format!("{above}/{name}/below"),
@@ -201,11 +186,7 @@ mod tests {
     #[test]
     fn children_are_listed_oldest_first_in_steps_at_once_and_from_the_cache() {
         let created = ["c", "a", "d", "b", "j", "e", "i", "f", "h", "g"];
-        let mut tree = Tree::new(1);
-        toggle(&mut tree, "/p");
-        for name in created {
-            toggle(&mut tree, &format!("/p/{name}"));
-        }
+        let mut tree = with_children(created);
         let id = tree.find("/p").unwrap();
 
         let mut at_once = Vec::new();
@@ -223,11 +204,7 @@ mod tests {
 
     #[test]
     fn a_completed_list_leaves_the_current_names_in_the_cache() {
-        let mut tree = Tree::new(1);
-        toggle(&mut tree, "/p");
-        for number in 10..30 {
-            toggle(&mut tree, &format!("/p/{number}"));
-        }
+        let mut tree = with_children(10..30);
         let id = tree.find("/p").unwrap();
         let mut list = ChildList::new(&tree, id);
         let mut names = Vec::new();
@@ -241,11 +218,7 @@ mod tests {
 
     #[test]
     fn a_step_lists_fewer_children_if_their_names_are_long() {
-        let mut tree = Tree::new(1);
-        toggle(&mut tree, "/p");
-        for number in 0..5 {
-            toggle(&mut tree, &format!("/p/{number}{}", "n".repeat(STEP_BYTES / 2)));
-        }
+        let tree = with_children((0..5).map(|number| format!("{number}{}", "n".repeat(STEP_BYTES / 2))));
         let mut list = ChildList::new(&tree, tree.find("/p").unwrap());
         let mut names = Vec::new();
         let steps = [(); 3].map(|()| (list.step(&tree, 9, &mut names), names.len() / (STEP_BYTES / 2)));
@@ -254,13 +227,10 @@ mod tests {
 
     #[test]
     fn a_list_is_lost_with_its_tree_or_with_a_change() {
-        let mut tree = Tree::new(1);
-        for path in ["/p", "/p/a", "/p/b"].into_iter() {
-            drop(toggle(&mut tree, path));
-        }
+        let mut tree = with_children(["a", "b"]);
         let [mut one, mut other] = [(); 2].map(|()| ChildList::new(&tree, tree.find("/p").unwrap()));
         assert_eq!(one.step(&Tree::new(2), 9, &mut Vec::new()), Progress::Lost);
-        apply(&mut tree, 4, Txn::Delete { path: "/p/b" });
+        toggle(&mut tree, "/p/b");
         assert_eq!(other.step(&tree, 9, &mut Vec::new()), Progress::Lost);
     }
 }

@@ -122,7 +122,7 @@ impl TopDownWalk {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{apply, create};
+    use super::super::tests::{apply, create, toggle, with_children};
     use super::*;
     use corral_proto::Txn;
     use rand::rngs::SmallRng;
@@ -134,19 +134,7 @@ mod tests {
     fn children_that_stay_are_visited_once_whatever_is_created_and_deleted_meanwhile() {
         for seed in 0..200 {
             let mut random = SmallRng::seed_from_u64(seed);
-            let mut tree = Tree::new(seed);
-            let mut zxid = 0;
-            let mut created = 0;
-            let mut change = |tree: &mut Tree, txn: &dyn Fn(i32) -> Txn<'static>| {
-                zxid += 1;
-                created += 1;
-                apply(tree, zxid, txn(created));
-            };
-            let name = |number: usize| -> &'static str { format!("/p/{number}").leak() };
-            change(&mut tree, &|_| create("/p", 1));
-            for number in 0..30 {
-                change(&mut tree, &|created| create(name(number), created));
-            }
+            let mut tree = with_children(0..30);
             let mut here: BTreeSet<usize> = (0..30).collect();
             let mut stayed: BTreeSet<usize> = (0..30).collect();
             let mut walk = ChildWalk::new(&tree, tree.find("/p").unwrap());
@@ -157,13 +145,13 @@ mod tests {
                 for _ in 0..random.random_range(0..4) {
                     if random.random_bool(0.8) {
                         let Some(gone) = here.iter().copied().choose(&mut random) else { break };
-                        change(&mut tree, &|_| Txn::Delete { path: name(gone) });
+                        toggle(&mut tree, &format!("/p/{gone}"));
                         here.remove(&gone);
                         stayed.remove(&gone);
                     } else {
                         let new = random.random_range(0..60);
                         if here.insert(new) {
-                            change(&mut tree, &|created| create(name(new), created));
+                            toggle(&mut tree, &format!("/p/{new}"));
                         }
                     }
                 }

@@ -338,17 +338,11 @@ mod tests {
                     return None;
                 }
                 let parent_cversion = tree.persisted(id).created + 1;
-                let txn = CreateTxn {
-                    path: &path,
-                    data: Some(b"new"),
-                    acl: AclList::OPEN,
-                    ephemeral: *ephemeral,
-                    parent_cversion,
-                };
-                let is_forever = CreateTxn { ephemeral: false, ..txn };
+                let acl = AclList::OPEN;
+                let txn = CreateTxn { path: &path, data: Some(b"new"), acl, ephemeral: *ephemeral, parent_cversion };
                 match (ephemeral, session) {
-                    (false, 2) => encoded(2, Txn::CreateContainer(is_forever)),
-                    (false, 3) => encoded(3, Txn::CreateTtl(is_forever, 1000)),
+                    (false, 2) => encoded(2, Txn::CreateContainer(txn)),
+                    (false, 3) => encoded(3, Txn::CreateTtl(txn, 1000)),
                     _ => encoded(*session, Txn::Create(txn)),
                 }
             }
@@ -365,10 +359,8 @@ mod tests {
             Wish::SetAcl(at, open) => {
                 let path = pick(*at);
                 let version = tree.stat(tree.find(&path).unwrap()).aversion + 1;
-                encoded(
-                    9,
-                    Txn::SetAcl { path: &path, acl: if *open { AclList::OPEN } else { AclList::READ_ONLY }, version },
-                )
+                let acl = if *open { AclList::OPEN } else { AclList::READ_ONLY };
+                encoded(9, Txn::SetAcl { path: &path, acl, version })
             }
             Wish::Close(session) => {
                 let mut raw = Vec::new();
@@ -399,7 +391,8 @@ mod tests {
             let Some(from) = self.next else { return };
             let nodes = &mut self.nodes;
             let each = |path: &str, image: NodeImage<'_>| {
-                nodes.push((path.to_owned(), own(image)));
+                let data = image.data.map(<[u8]>::to_vec);
+                nodes.push((path.to_owned(), OwnedImage { data, acl: image.acl.encoded().to_vec(), stat: image.stat }));
                 true
             };
             self.next = match &mut self.siblings {
@@ -412,12 +405,7 @@ mod tests {
     struct OwnedImage {
         data: Option<Vec<u8>>,
         acl: Vec<u8>,
-        image: NodeImage<'static>,
-    }
-
-    fn own(image: NodeImage<'_>) -> OwnedImage {
-        let kept = NodeImage { data: None, acl: AclList::OPEN, stat: image.stat };
-        OwnedImage { data: image.data.map(<[u8]>::to_vec), acl: image.acl.encoded().to_vec(), image: kept }
+        stat: StatPersisted,
     }
 
     proptest! {
@@ -474,7 +462,7 @@ mod tests {
             let mut batch = NodeBatch::new(2);
             for (path, owned) in &walk.nodes {
                 let acl = AclList::from_encoded(&owned.acl).unwrap();
-                let image = NodeImage { data: owned.data.as_deref(), acl, ..owned.image };
+                let image = NodeImage { data: owned.data.as_deref(), acl, stat: owned.stat };
                 if batch_len == 0 {
                     restored.node(path, &image).unwrap();
                 } else {

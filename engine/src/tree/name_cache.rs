@@ -267,18 +267,11 @@ fn free_if_empty(page: &mut OnceLock<Page>) {
 #[cfg(test)]
 mod tests {
     use super::super::Tree;
-    use super::super::tests::{apply, create};
+    use super::super::tests::{toggle, with_children};
     use super::*;
-    use corral_proto::Txn;
     use corral_proto::jute::put_string;
     use rand::rngs::SmallRng;
     use rand::{RngExt, SeedableRng};
-
-    /// Creates the node, or deletes it if it exists.
-    fn toggle(tree: &mut Tree, path: &str) {
-        let txn = if tree.find(path).is_some() { Txn::Delete { path } } else { create(path, -1) };
-        apply(tree, tree.last_applied().0 + 1, txn);
-    }
 
     /// Compares the list of `/p` with a walk. Returns true if it came from the cache.
     fn check_list(tree: &Tree) -> bool {
@@ -322,12 +315,9 @@ mod tests {
 
     #[test]
     fn a_long_queue_stays_cached_through_many_updates_but_not_through_many_searches() {
-        let path = |number: usize| format!("/p/entry-{number:010}{}", "n".repeat(number % 7));
-        let mut tree = Tree::new(1);
-        toggle(&mut tree, "/p");
-        for number in 0..10_000 {
-            toggle(&mut tree, &path(number));
-        }
+        let name = |number: usize| format!("entry-{number:010}{}", "n".repeat(number % 7));
+        let path = |number: usize| format!("/p/{}", name(number));
+        let mut tree = with_children((0..10_000).map(name));
         assert!(!check_list(&tree));
 
         // Ten consumers delete the oldest entries, out of order.
@@ -374,11 +364,7 @@ mod tests {
 
     #[test]
     fn only_names_that_are_read_stay_cached() {
-        let mut tree = Tree::new(1);
-        toggle(&mut tree, "/p");
-        for number in 0..20 {
-            toggle(&mut tree, &format!("/p/{number}"));
-        }
+        let mut tree = with_children(0..20);
         let mut is_cached_after = |updates: u8| {
             for _ in 0..updates {
                 toggle(&mut tree, "/p/3");

@@ -291,7 +291,7 @@ impl Tree {
 #[cfg(test)]
 mod tests {
     use super::super::image::Builder;
-    use super::super::tests::apply;
+    use super::super::tests::{apply, apply_next};
     use super::*;
     use corral_proto::txn::CreateTxn;
     use corral_proto::{AclList, Txn};
@@ -306,7 +306,7 @@ mod tests {
     /// Creates nodes one after the other.
     fn grow(tree: &mut Tree, nodes: &[(&str, &[u8])]) {
         for (path, data) in nodes {
-            apply(tree, tree.last_applied().0 + 1, with_data(path, data));
+            apply_next(tree, with_data(path, data));
         }
     }
 
@@ -338,10 +338,9 @@ mod tests {
         let before = tree.stat(tree.find(STATS_OF_A).unwrap());
         grow(&mut tree, &[("/a/c", b"6"), ("/ab", b"no part of it")]);
         assert_eq!(data_text(&tree, STATS_OF_A), "count=3,bytes=6");
-        let next = tree.last_applied().0 + 1;
-        apply(&mut tree, next, Txn::SetData { path: "/a", data: None, version: 1 });
+        apply_next(&mut tree, Txn::SetData { path: "/a", data: None, version: 1 });
         assert_eq!(data_text(&tree, STATS_OF_A), "count=3,bytes=4");
-        apply(&mut tree, next + 1, Txn::Delete { path: "/a/b" });
+        apply_next(&mut tree, Txn::Delete { path: "/a/b" });
         assert_eq!(data_text(&tree, STATS_OF_A), "count=2,bytes=1");
         let quota = tree.quota("/a/x/y").unwrap();
         assert_eq!((quota.path, quota.limits), ("/a", QuotaNumbers { count: 5, count_hard: 9, ..QuotaNumbers::ANY }));
@@ -369,8 +368,7 @@ mod tests {
         assert_eq!(data_text(&tree, "/zookeeper/quota/a/b/zookeeper_stats"), "count=2,bytes=4");
         assert_eq!(data_text(&tree, STATS_OF_A), "count=3,bytes=6");
         assert_eq!(tree.quota("/a/b/c").map(|quota| quota.path), Some("/a/b"));
-        let next = tree.last_applied().0 + 1;
-        apply(&mut tree, next, Txn::Delete { path: "/zookeeper/quota/a/b/zookeeper_limits" });
+        apply_next(&mut tree, Txn::Delete { path: "/zookeeper/quota/a/b/zookeeper_limits" });
         grow(&mut tree, &[("/a/b/d", b"y")]);
         assert_eq!(data_text(&tree, STATS_OF_A), "count=4,bytes=7");
         assert_eq!(tree.quota("/a/b").map(|quota| quota.path), Some("/a"));
@@ -392,19 +390,17 @@ mod tests {
         );
         assert_eq!((tree.quota("/b"), tree.quota("/a")), (None, None));
         assert_eq!(data_text(&tree, STATS_OF_A), "count=1,bytes=2");
-        let next = tree.last_applied().0 + 1;
-        apply(&mut tree, next, Txn::SetData { path: STATS_OF_A, data: Some(b"count=one"), version: 1 });
+        apply_next(&mut tree, Txn::SetData { path: STATS_OF_A, data: Some(b"count=one"), version: 1 });
         grow(&mut tree, &[("/a/b", b"3")]);
         assert_eq!(data_text(&tree, STATS_OF_A), "count=2,bytes=3");
-        apply(&mut tree, next + 2, Txn::Delete { path: STATS_OF_A });
+        apply_next(&mut tree, Txn::Delete { path: STATS_OF_A });
         grow(&mut tree, &[("/a/c", b"3")]);
     }
 
     #[test]
     fn quotas_are_recounted_after_a_restore() {
         let mut tree = with_quota();
-        let next = tree.last_applied().0 + 1;
-        apply(&mut tree, next, Txn::SetData { path: STATS_OF_A, data: Some(b"count=77,bytes=77"), version: 1 });
+        apply_next(&mut tree, Txn::SetData { path: STATS_OF_A, data: Some(b"count=77,bytes=77"), version: 1 });
         let mut restored = Builder::new(2);
         tree.walk(0, usize::MAX, |path, image| restored.node(path, &image).is_ok());
         let mut restored = restored.finish(tree.last_applied(), tree.last_applied(), Some(tree.digest()));
@@ -423,10 +419,7 @@ mod tests {
             nodes.map(|node| tree.data(node?).map(<[u8]>::to_vec))
         };
         let random = &mut SmallRng::seed_from_u64(1);
-        let mut tree = Tree::new(1);
-        for subtree in subtrees {
-            grow(&mut tree, &[(&format!("{ROOT}{subtree}"), b"")]);
-        }
+        let mut tree = with_quota_directories(&subtrees);
 
         for zxid in 100..1000 {
             change_at_random(&mut tree, zxid, &subtrees, random);
@@ -435,6 +428,14 @@ mod tests {
             let restored = image.finish(tree.last_applied(), tree.last_applied(), None);
             assert_eq!(stats(&restored), stats(&tree), "after {zxid}");
         }
+    }
+
+    fn with_quota_directories(subtrees: &[&str]) -> Tree {
+        let mut tree = Tree::new(1);
+        for subtree in subtrees {
+            apply_next(&mut tree, with_data(&format!("{ROOT}{subtree}"), b""));
+        }
+        tree
     }
 
     /// Creates, changes or deletes one of the `subtrees`, or a node of its quota.
@@ -457,10 +458,7 @@ mod tests {
     fn the_numbers_are_those_of_the_deepest_quotas_nodes_after_any_changes() {
         let subtrees = ["/a", "/a-", "/a-/b", "/a/b", "/a/b-", "/a/b/c", "/a/é", "/a/è", "/ab"];
         let random = &mut SmallRng::seed_from_u64(1);
-        let mut tree = Tree::new(1);
-        for subtree in subtrees {
-            grow(&mut tree, &[(&format!("{ROOT}{subtree}"), b"")]);
-        }
+        let mut tree = with_quota_directories(&subtrees);
 
         let mut found = 0;
         for zxid in 100..5000 {

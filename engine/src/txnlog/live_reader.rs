@@ -354,15 +354,11 @@ mod tests {
 
     /// Continues the log after `recover_after(from)`, in segments of three blocks. Each takes two batches.
     fn open(dir: &Path, from: Zxid) -> Rig {
+        let block = BlockSize::DEFAULT;
         let options = LogOptions {
             files: crate::disk::files::real(),
             dir: dir.to_owned(),
-            mode: WriteMode {
-                io: LogIo::Pwrite,
-                sync: LogSync::Fdatasync,
-                block: BlockSize::DEFAULT,
-                why: String::new(),
-            },
+            mode: WriteMode { io: LogIo::Pwrite, sync: LogSync::Fdatasync, block, why: String::new() },
             segment_bytes: 3 * BLOCK as u64,
             pipeline_depth: 1,
             group_commit_delay: Duration::ZERO,

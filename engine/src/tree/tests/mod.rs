@@ -18,6 +18,31 @@ pub(super) fn apply(tree: &mut Tree, zxid: i64, txn: Txn<'_>) -> Applied {
     tree.apply(&TxnEntry { header: header(zxid), txn, digest: None }, None)
 }
 
+pub(super) fn apply_next(tree: &mut Tree, txn: Txn<'_>) -> Vec<Change> {
+    let mut changes = Vec::new();
+    tree.apply(&TxnEntry { header: header(tree.last_applied().0 + 1), txn, digest: None }, Some(&mut changes));
+    changes
+}
+
+/// Creates the node, or deletes it if it exists. Does nothing if it has children.
+pub(super) fn toggle(tree: &mut Tree, path: &str) -> Vec<Change> {
+    match tree.find(path) {
+        Some(id) if tree.num_children(id) > 0 => Vec::new(),
+        Some(_) => apply_next(tree, Txn::Delete { path }),
+        None => apply_next(tree, create(path, -1)),
+    }
+}
+
+/// A tree with the node `/p`, whose children have these names.
+pub(super) fn with_children(names: impl IntoIterator<Item = impl std::fmt::Display>) -> Tree {
+    let mut tree = Tree::new(1);
+    apply_next(&mut tree, create("/p", -1));
+    for name in names {
+        apply_next(&mut tree, create(&format!("/p/{name}"), -1));
+    }
+    tree
+}
+
 pub(super) fn create(path: &str, parent_cversion: i32) -> Txn<'_> {
     Txn::Create(CreateTxn { path, data: Some(b"x"), acl: AclList::OPEN, ephemeral: false, parent_cversion })
 }
@@ -213,13 +238,10 @@ fn a_failed_multi_changes_nothing_but_the_zxid() {
 #[test]
 fn changes_come_in_the_order_that_watchers_expect() {
     let mut tree = Tree::new(1);
+    let txns = [create("/a", 1), Txn::SetData { path: "/a", data: None, version: 1 }, Txn::Delete { path: "/a" }];
     let mut changes = Vec::new();
-    for (zxid, txn) in [
-        (1, create("/a", 1)),
-        (2, Txn::SetData { path: "/a", data: None, version: 1 }),
-        (3, Txn::Delete { path: "/a" }),
-    ] {
-        tree.apply(&TxnEntry { header: header(zxid), txn, digest: None }, Some(&mut changes));
+    for txn in txns {
+        changes.extend(apply_next(&mut tree, txn));
     }
     let seen: Vec<_> = changes.iter().map(|change| (change.zxid.0, change.kind, &*change.path)).collect();
     use EventType::*;
