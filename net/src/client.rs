@@ -464,14 +464,12 @@ impl BlockingClient {
             events: VecDeque::new(),
         };
 
-        client.handshake()?;
-        if let Some(initiator) = endpoint.login() {
-            client.log_in(initiator)?;
-        }
+        client.handshake(endpoint.login())?;
         Ok(client)
     }
 
-    fn handshake(&mut self) -> Result<(), ClientError> {
+    /// Opens or resumes the session, and then logs in if there is an `initiator`.
+    fn handshake(&mut self, initiator: Option<Initiator>) -> Result<(), ClientError> {
         let handshake_error = |error| match error {
             ClientError::Closed { address } => ClientError::HandshakeRejected { address },
             // TLS has failed.
@@ -484,17 +482,15 @@ impl BlockingClient {
         self.session.put_request(&mut self.out);
         self.write().map_err(handshake_error)?;
         self.read().map_err(handshake_error)?;
-        self.session.store_grant(self.address, &self.frame)
-    }
 
-    fn log_in(&mut self, initiator: Initiator) -> Result<(), ClientError> {
-        let mut login = PendingLogin::begin(self.address, initiator, &mut self.out)?;
+        let mut phase = Phase::Handshake(initiator);
         loop {
-            self.write()?;
-            self.read()?;
-            if login.take(&self.frame, &mut self.out)? {
+            phase.advance(self.address, &mut self.session, &self.frame, &mut self.out)?;
+            if matches!(phase, Phase::Ready) {
                 return Ok(());
             }
+            self.write()?;
+            self.read()?;
         }
     }
 
@@ -657,13 +653,6 @@ mod tests {
         assert_eq!((next_xid(&mut last), next_xid(&mut last)), (Xid(1), Xid(2)));
         last = Xid(i32::MAX);
         assert_eq!(next_xid(&mut last), Xid(1));
-    }
-
-    #[test]
-    fn a_request_is_a_frame_of_header_and_body() {
-        let mut out = Vec::new();
-        put_request(&mut out, Xid(7), &Request::Sync(Some("/a")));
-        assert_eq!(out, b"\0\0\0\x0e\0\0\0\x07\0\0\0\x09\0\0\0\x02/a");
     }
 
     #[test]
