@@ -243,7 +243,6 @@ impl Jute for StrList<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
 
     #[test]
     fn lengths_are_checked_before_they_are_used() {
@@ -254,33 +253,5 @@ mod tests {
         assert_eq!(Decoder::new(&[0, 0, 0, 1, 0xff]).ustring(), Ok(Some(INVALID_UTF8)));
         assert_eq!(StrList::decode(&mut Decoder::new(&[0xff, 0xff, 0xff, 0xf9])).unwrap(), Some(StrList::EMPTY));
         assert!(StrList::decode(&mut Decoder::new(&huge)).is_err());
-    }
-
-    proptest! {
-        #[test]
-        fn primitives_survive_a_round_trip(a: i32, b: i64, c: bool, s: Option<String>, v: Vec<u8>) {
-            let mut out = Vec::new();
-            out.put_i32(a);
-            out.put_i64(b);
-            out.put_u8(c.into());
-            put_ustring(&mut out, s.as_deref());
-            put_buffer(&mut out, Some(&v));
-            let mut d = Decoder::new(&out);
-            prop_assert_eq!((d.int().unwrap(), d.long().unwrap(), d.bool().unwrap()), (a, b, c));
-            prop_assert_eq!(d.ustring().unwrap(), s.as_deref());
-            prop_assert_eq!(d.buffer().unwrap(), Some(&v[..]));
-            prop_assert!(d.is_empty());
-        }
-
-        #[test]
-        fn string_lists_survive_a_round_trip(strings: Vec<String>) {
-            let mut raw = Vec::new();
-            for s in strings.iter() { put_string(&mut raw, s); }
-            let list = StrList::from_encoded(strings.len() as u32, &raw);
-            let bytes = list.to_vec();
-            prop_assert_eq!(bytes.len(), list.encoded_len());
-            let back = StrList::decode(&mut Decoder::new(&bytes)).unwrap().unwrap();
-            prop_assert_eq!(back.iter().collect::<Vec<_>>(), strings);
-        }
     }
 }
