@@ -3,7 +3,7 @@
 use corral_net::client::four_letter_word;
 use corral_testkit::WAIT_MAX;
 use corral_testkit::bench::{finish, interrupt, load_at, outcome};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::{Process, signal, succeed, temp_dir, wait_until};
 use std::fs;
 use std::process::Command;
@@ -30,7 +30,7 @@ fn await_writes(ensemble: &Ensemble, id: usize) {
 #[test]
 fn a_change_of_leader_is_reported_and_loses_no_write() {
     let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     let leader = ensemble.leader();
     let follower = leader % 3 + 1;
 
@@ -51,7 +51,7 @@ fn a_change_of_leader_is_reported_and_loses_no_write() {
 #[test]
 fn a_lost_write_fails_the_run_and_is_named() {
     let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     let load = Process::spawn(&mut load_at(&ensemble.addresses(), LOAD));
     await_writes(&ensemble, 1);
 
@@ -63,7 +63,7 @@ fn a_lost_write_fails_the_run_and_is_named() {
     for id in 1..=3 {
         succeed(Command::new("cp").arg("-a").arg(ensemble.dir(id)).arg(copy(id)));
     }
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     await_writes(&ensemble, 1);
 
     for id in 1..=3 {
@@ -73,7 +73,7 @@ fn a_lost_write_fails_the_run_and_is_named() {
         fs::remove_dir_all(ensemble.dir(id)).unwrap();
         succeed(Command::new("cp").arg("-a").arg(copy(id)).arg(ensemble.dir(id)));
     }
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     // They refuse the load's clients, which have seen later zxids.
     ensemble.await_all();
 

@@ -1,14 +1,13 @@
 //! The admin server: commands, metrics, and clients that do not behave.
 
-use crate::common::{CORRAL, create_nodes, start_with_admin};
 use corral_net::client::four_letter_word;
 use corral_proto::request::{PathWatch, Request};
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::http::{exchange, get};
 use corral_testkit::membership::create_with_flags;
 use corral_testkit::operator::{self, enable_admin};
 use corral_testkit::tls::Ca;
-use corral_testkit::{Server, WAIT_MAX, connect, create, eventually, free_address, temp_dir};
+use corral_testkit::{Server, WAIT_MAX, connect, create, create_nodes, eventually, free_address, temp_dir};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -23,7 +22,7 @@ fn command(admin: SocketAddr, name: &str) -> Value {
 #[test]
 fn commands_say_what_the_four_letter_words_say() {
     let dir = temp_dir();
-    let (server, admin) = start_with_admin(dir.path(), &["coreThreads=2"]);
+    let (server, admin) = Server::start_with_admin(dir.path(), &["coreThreads=2"]);
     let mut client = server.client();
     create(&mut client, "/a", b"data").unwrap();
     create_with_flags(&mut client, "/e", 1).unwrap();
@@ -66,7 +65,7 @@ fn commands_say_what_the_four_letter_words_say() {
 fn a_password_hash_in_the_configuration_is_not_shown() {
     let dir = temp_dir();
     let digest = "DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvst5y6rkB6HQs=";
-    let (_server, admin) = start_with_admin(dir.path(), &[digest]);
+    let (_server, admin) = Server::start_with_admin(dir.path(), &[digest]);
     let reply = command(admin, "system_properties");
     assert_eq!(reply["zookeeper.DigestAuthenticationProvider.superDigest"], "(hidden)", "{reply}");
     assert_eq!(reply["zookeeper.admin.serverPort"], "0");
@@ -75,7 +74,7 @@ fn a_password_hash_in_the_configuration_is_not_shown() {
 #[test]
 fn only_what_exists_can_be_read_and_nothing_can_be_changed() {
     let dir = temp_dir();
-    let (_server, admin) = start_with_admin(dir.path(), &["admin.commandURL=/ops/"]);
+    let (_server, admin) = Server::start_with_admin(dir.path(), &["admin.commandURL=/ops/"]);
     for (request, status) in [
         ("GET /ops/ruok?x=1 HTTP/1.1", 200),
         ("HEAD /ops HTTP/1.0", 200),
@@ -105,7 +104,7 @@ fn clients_are_served_although_the_port_is_in_use() {
 #[test]
 fn hostile_clients_do_not_stop_monitoring() {
     let dir = temp_dir();
-    let (server, admin) = start_with_admin(dir.path(), &[]);
+    let (server, admin) = Server::start_with_admin(dir.path(), &[]);
     let mut hostile: Vec<TcpStream> = Vec::new();
     for nth in 0..100 {
         let mut stream = TcpStream::connect(admin).unwrap();
@@ -135,7 +134,7 @@ fn hostile_clients_do_not_stop_monitoring() {
 #[test]
 fn an_idle_connection_is_closed() {
     let dir = temp_dir();
-    let (_server, admin) = start_with_admin(dir.path(), &["admin.idleTimeout=50"]);
+    let (_server, admin) = Server::start_with_admin(dir.path(), &["admin.idleTimeout=50"]);
     let mut idle = TcpStream::connect(admin).unwrap();
     idle.write_all(b"GET /").unwrap();
     idle.set_read_timeout(Some(WAIT_MAX)).unwrap();
@@ -215,8 +214,10 @@ fn check_histogram(name: &str, samples: &Samples) {
 fn metrics_follow_the_rules_of_prometheus() {
     let dir = temp_dir();
     let provider = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
-    let (server, admin) =
-        start_with_admin(dir.path(), &[provider, "metricsProvider.httpHost=127.0.0.1", "metricsProvider.httpPort=0"]);
+    let (server, admin) = Server::start_with_admin(
+        dir.path(),
+        &[provider, "metricsProvider.httpHost=127.0.0.1", "metricsProvider.httpPort=0"],
+    );
     let mut client = server.client();
     create_nodes(&mut client, "/", 50, b"");
     let metrics = eventually("all replies are counted", || {
@@ -288,7 +289,7 @@ fn a_member_has_its_series_before_it_has_a_leader_or_a_client() {
 #[test]
 fn a_namespace_has_its_counters_before_their_first_event() {
     let dir = temp_dir();
-    let (server, admin) = start_with_admin(dir.path(), &["enforceQuota=true"]);
+    let (server, admin) = Server::start_with_admin(dir.path(), &["enforceQuota=true"]);
     let mut client = server.client();
     create(&mut client, "/app", b"").unwrap();
     create(&mut client, "/zookeeper/quota/app", b"").unwrap();

@@ -1,11 +1,10 @@
 //! The memory of members whose clients write more than the ensemble can commit, and of members that replace their tree.
 
-use crate::common::{CORRAL, start_in_order};
 use corral_machine::budget::Bounds;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::AclList;
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::{WAIT_MAX, connect, create, eventually, get, metric, set};
 use std::io::{ErrorKind, Write};
@@ -15,7 +14,7 @@ const VALUE: usize = 1_000_000;
 
 /// Three members, of which the last leads, and which wait for a paused one as long as a test takes.
 fn ensemble_with_long_timeouts() -> Ensemble {
-    let ensemble = start_in_order(&[&CORRAL; 3], "syncLimit=1000");
+    let ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 0, "syncLimit=1000");
     create(&mut connect(&[ensemble.address(3)]), "/large", b"").unwrap();
     ensemble
 }
@@ -107,7 +106,8 @@ pub(crate) fn create_numbered(client: &mut BlockingClient, count: u64, data: &[u
 #[ignore = "large; `.ci/full scale` runs it"]
 fn a_member_that_takes_a_snapshot_holds_one_tree() {
     const TREE_MIB: u64 = 120;
-    let mut ensemble = start_in_order(&[&CORRAL; 3], "snapshotSizeFactor=-1\ncommitLogCount=10\nforceSync=no");
+    let mut ensemble =
+        Ensemble::started_in_order(&[&CORRAL; 3], 0, "snapshotSizeFactor=-1\ncommitLogCount=10\nforceSync=no");
     let mut writer = client(ensemble.address(1));
     create_numbered(&mut writer, TREE_MIB * 16, &[7; 64 << 10]);
     let mut restart = |missed: usize| {

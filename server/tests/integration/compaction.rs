@@ -3,7 +3,7 @@
 use corral_engine::snapshot;
 use corral_engine::txnlog::{recover, recover_after};
 use corral_proto::Zxid;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::{Server, connect, create, eventually, get, segments, set, temp_dir};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -47,18 +47,18 @@ fn single_writes_are_kept_in_less_than_twice_zookeepers_space() {
 fn a_history_that_a_snapshot_replaces_is_kept_until_it_is_purged() {
     let mut ensemble = Ensemble::new(3, 0);
     ensemble.set("autopurge.purgeInterval=0\ncommitLogCount=1\nsnapshotSizeFactor=-1");
-    ensemble.start_each(&[&Implementation::Corral; 3]);
+    ensemble.start_each(&[&CORRAL; 3]);
     create(&mut connect(&[ensemble.address(1)]), "/early", b"").unwrap();
     ensemble.kill(1);
     for n in 0..3 {
         create(&mut connect(&[ensemble.address(2)]), &format!("/n{n}"), b"").unwrap();
     }
-    ensemble.start(1, &Implementation::Corral);
+    ensemble.start(1, &CORRAL);
     create(&mut connect(&[ensemble.address(1)]), "/late", b"").unwrap();
     let kept = ensemble.dir(1).join("corral-log.superseded-1");
     assert_eq!(recover_after(&kept, Zxid::new(1, 0), |_| ()).unwrap().records, 2);
     ensemble.set("autopurge.purgeInterval=1\nsnapCount=10");
-    ensemble.restart(1, &Implementation::Corral);
+    ensemble.restart(1, &CORRAL);
     assert!(kept.exists(), "only one snapshot is newer");
 
     let mut client = connect(&[ensemble.address(1)]);

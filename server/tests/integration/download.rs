@@ -3,7 +3,6 @@
 //! **Not here**: how a fuzzy image becomes exact (`admin/exact_snapshot.rs` has its own tests), and Apache's servers,
 //! which start from such a snapshot (`tools/tests/interop/apache.rs`).
 
-use crate::common::start_with_admin;
 use corral_engine::snapshot;
 use corral_machine::streaming::SnapshotDecoder;
 use corral_proto::Zxid;
@@ -25,7 +24,7 @@ fn authorized_request(admin: SocketAddr, request: &str) -> Answer {
 #[test]
 fn a_snapshot_of_a_busy_server_is_from_one_moment() {
     let dir = temp_dir();
-    let (server, admin) = start_with_admin(dir.path(), &[NO_LIMIT, "coreThreads=2"]);
+    let (server, admin) = Server::start_with_admin(dir.path(), &[NO_LIMIT, "coreThreads=2"]);
     let mut client = server.client();
     let pair = ["/first", "/last"];
     for path in pair.iter() {
@@ -80,7 +79,7 @@ fn a_snapshot_of_a_busy_server_is_from_one_moment() {
 #[test]
 fn a_snapshot_can_stay_on_the_server() {
     let dir = temp_dir();
-    let (server, admin) = start_with_admin(dir.path(), &[NO_LIMIT]);
+    let (server, admin) = Server::start_with_admin(dir.path(), &[NO_LIMIT]);
     create(&mut server.client(), "/a", b"data").unwrap();
     // The second request finds that the first snapshot has everything.
     for _ in 0..2 {
@@ -97,7 +96,7 @@ fn a_snapshot_can_stay_on_the_server() {
 #[test]
 fn a_refusal_has_apaches_status_and_says_why() {
     let dir = temp_dir();
-    let (_server, admin) = start_with_admin(dir.path(), &["admin.rateLimiterIntervalInMS=600000"]);
+    let (_server, admin) = Server::start_with_admin(dir.path(), &["admin.rateLimiterIntervalInMS=600000"]);
     let nobody = exchange(admin, "GET /commands/snapshot HTTP/1.1\r\n\r\n");
     assert_eq!((nobody.status, nobody.text().contains("Auth info is missing for the command")), (401, true));
     let restore = authorized_request(admin, "POST /commands/restore");
@@ -105,6 +104,6 @@ fn a_refusal_has_apaches_status_and_says_why() {
     assert_eq!(authorized_request(admin, "HEAD /commands/snapshot").status, 200);
     assert_eq!(authorized_request(admin, "GET /commands/snapshot").status, 429);
     let dir = temp_dir();
-    let (_server, admin) = start_with_admin(dir.path(), &["admin.snapshot.enabled=false"]);
+    let (_server, admin) = Server::start_with_admin(dir.path(), &["admin.snapshot.enabled=false"]);
     assert_eq!(authorized_request(admin, "GET /commands/snapshot").status, 503);
 }

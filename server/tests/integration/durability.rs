@@ -3,10 +3,11 @@
 //! **Not here**: a power loss that keeps any part of the unsynced blocks. The engine's own tests cover that
 //! without a process.
 
-use crate::common::{assert_nodes, create_nodes};
 use corral_proto::request::{PathWatch, Request, SetDataRequest};
 use corral_testkit::raw::RawClient;
-use corral_testkit::{Server, WAIT_MAX, create, eventually, get, segments, set, temp_dir, wait_until};
+use corral_testkit::{
+    Server, WAIT_MAX, assert_nodes, create, create_nodes, eventually, get, segments, set, temp_dir, wait_until,
+};
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -2,8 +2,7 @@
 //!
 //! **Not here**: networks that drop packets (`system/partition.rs`).
 
-use crate::common::{CORRAL, EnsembleExt};
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::membership::{OBSERVER, PARTICIPANT, add, bulk, reconfig};
 use corral_testkit::{connect, create, is_logged, wait_until};
 

@@ -3,19 +3,18 @@
 //!
 //! `CORRAL_ENSEMBLE_ROUNDS` sets the number of rounds.
 
-use crate::common::{CORRAL, EnsembleExt, create_nodes, start_ensemble};
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::acl::AclList;
 use corral_proto::request::{CreateRequest, PathWatch, Request, SetDataRequest};
 use corral_proto::response::Response;
 use corral_proto::{ErrorCode, EventType};
-use corral_testkit::ensemble::{Ensemble, rounds};
+use corral_testkit::ensemble::{CORRAL, Ensemble, rounds};
 use corral_testkit::identities::{self, check_identities};
 use corral_testkit::sockets::has_connection;
 use corral_testkit::writers::Writers;
 use corral_testkit::{
-    WAIT_MAX, connect, create, dump, eventually, external, get, is_logged, overwrite, segments, set, succeed,
-    wait_until,
+    WAIT_MAX, connect, create, create_nodes, dump, eventually, external, get, is_logged, overwrite, segments, set,
+    succeed, wait_until,
 };
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -23,7 +22,7 @@ use std::time::Duration;
 
 #[test]
 fn killed_members_come_back_and_no_acknowledged_write_is_lost() {
-    let mut ensemble = start_ensemble(3, "");
+    let mut ensemble = Ensemble::started(3, 0, "");
     let writers = Writers::start(&ensemble.addresses(), 3);
     for round in 0..rounds(3) {
         writers.await_more(200);
@@ -59,7 +58,7 @@ fn client_credentials_count_at_every_member() {
 /// connection for as long as the session lives.
 #[test]
 fn a_dead_connection_is_closed_although_its_session_goes_on_elsewhere() {
-    let ensemble = start_ensemble(2, "nio.sessionlessCnxnTimeout=1000");
+    let ensemble = Ensemble::started(2, 0, "nio.sessionlessCnxnTimeout=1000");
     let first = connect(&[ensemble.address(1)]);
     first.close().expect("the ensemble serves");
     let [here, there] = [1, 2].map(|id| ensemble.address(id));
@@ -74,7 +73,7 @@ fn a_dead_connection_is_closed_although_its_session_goes_on_elsewhere() {
 
 #[test]
 fn an_ensemble_recovers_after_all_members_are_killed() {
-    let mut ensemble = start_ensemble(3, "");
+    let mut ensemble = Ensemble::started(3, 0, "");
     let writers = Writers::start(&ensemble.addresses(), 3);
     for _ in 0..rounds(2) {
         writers.await_more(500);
@@ -136,7 +135,7 @@ fn five_voters_survive_two_losses_and_one_comes_back_with_an_empty_disk() {
 /// The log of a member that takes over another history is opened anew, and with it the ring in which its thread sleeps.
 #[test]
 fn a_client_is_heard_that_came_before_its_server_took_over_another_history() {
-    let mut ensemble = start_ensemble(3, "");
+    let mut ensemble = Ensemble::started(3, 0, "");
     create(&mut connect(&ensemble.addresses()), "/node", b"").unwrap();
     ensemble.kill_members(1..=3);
     ensemble.wipe(1);
@@ -157,7 +156,7 @@ fn a_client_is_heard_that_came_before_its_server_took_over_another_history() {
 
 /// Stops all members. Members 2 and 3 lose their data, and form a new ensemble.
 fn start_over_without_the_first(ensemble: &mut Ensemble) {
-    ensemble.kill_members(ensemble.running());
+    ensemble.kill_all();
     for id in 2..=3 {
         ensemble.wipe(id);
     }
@@ -170,7 +169,7 @@ fn start_over_without_the_first(ensemble: &mut Ensemble) {
 /// txns. The leader told the third member that it lacked nothing, and it served its old nodes forever.
 #[test]
 fn a_history_whose_zxids_were_reused_is_noticed() {
-    let mut ensemble = start_ensemble(3, "");
+    let mut ensemble = Ensemble::started(3, 0, "");
     create_nodes(&mut connect(&[ensemble.address(2)]), "/first", 100, b"");
     start_over_without_the_first(&mut ensemble);
     create_nodes(&mut connect(&[ensemble.address(2)]), "/second", 150, b"");
@@ -188,7 +187,7 @@ fn a_history_whose_zxids_were_reused_is_noticed() {
 /// Regression: the nodes of this member were deleted silently.
 #[test]
 fn a_history_that_the_leader_does_not_know_is_set_aside() {
-    let mut ensemble = start_ensemble(3, "");
+    let mut ensemble = Ensemble::started(3, 0, "");
     let mut client = connect(&ensemble.addresses());
     create_nodes(&mut client, "/n", 100, b"");
     drop(client);
@@ -214,7 +213,7 @@ fn a_history_that_the_leader_does_not_know_is_set_aside() {
 /// Regression: the commit point was deleted first, so the next attempt did not know that the history had to be kept.
 #[test]
 fn the_commit_point_outlives_a_failed_attempt_to_keep_the_history() {
-    let mut ensemble = start_ensemble(3, "");
+    let mut ensemble = Ensemble::started(3, 0, "");
     let mut client = connect(&[ensemble.address(1)]);
     create_nodes(&mut client, "/n", 100, b"");
     corral_testkit::signal(ensemble.pid(1), libc::SIGTERM);
@@ -279,7 +278,7 @@ fn committed_txns_that_are_truncated_are_kept_in_a_copy() {
 /// the leader's history.
 #[test]
 fn a_member_sets_its_damaged_log_aside_and_takes_the_leaders_history() {
-    let mut ensemble = start_ensemble(3, "snapCount=1000000");
+    let mut ensemble = Ensemble::started(3, 0, "snapCount=1000000");
     let writers = Writers::start(&ensemble.addresses(), 3);
     writers.await_more(300);
     let corrupted = ensemble.leader() % 3 + 1;
@@ -306,7 +305,7 @@ fn a_member_sets_its_damaged_log_aside_and_takes_the_leaders_history() {
 /// it could form a quorum with the third one, which lacks that write.
 #[test]
 fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_operator() {
-    let mut ensemble = start_ensemble(3, "snapCount=1000000");
+    let mut ensemble = Ensemble::started(3, 0, "snapCount=1000000");
     let writers = Writers::start(&ensemble.addresses(), 3);
     writers.await_more(300);
     let promised = writers.finish();
@@ -343,7 +342,7 @@ fn members_without_their_history_do_not_vote_and_a_quorum_of_them_needs_an_opera
 /// Kills a follower, writes three times as many txns as a leader keeps in memory, and starts the follower
 /// again. No snapshot is taken. Returns what the leader and the follower have logged since the kill.
 fn comes_back_after_long(meanwhile: impl FnOnce(&Ensemble, usize)) -> (String, String) {
-    let mut ensemble = start_ensemble(3, "snapCount=1000000");
+    let mut ensemble = Ensemble::started(3, 0, "snapCount=1000000");
     let writers = Writers::start(&ensemble.addresses(), 4);
     writers.await_more(200);
 
@@ -383,7 +382,7 @@ fn a_learner_that_is_far_behind_is_sent_the_log_on_disk() {
 /// Regression test: each small write counted with the 4 KiB that it takes on the disk, so the whole tree was sent.
 #[test]
 fn a_learner_that_lacks_little_is_not_sent_a_large_tree() {
-    let mut ensemble = start_ensemble(3, "commitLogCount=1\nsnapCount=50\nautopurge.purgeInterval=0");
+    let mut ensemble = Ensemble::started(3, 0, "commitLogCount=1\nsnapCount=50\nautopurge.purgeInterval=0");
     let mut client = connect(&ensemble.addresses());
     create_nodes(&mut client, "/n", 60, &[7; 50_000]);
     let leader = ensemble.leader();
@@ -474,7 +473,7 @@ fn a_torn_write_that_no_other_member_has_disappears_and_no_other() {
     let first_block = |_| (0, vec![0xa5; 4096]);
     let ways: [&dyn Fn(u64) -> (u64, Vec<u8>); 3] = [&all, &second_half, &first_block];
     for lost in ways {
-        let mut ensemble = start_ensemble(3, STABLE_LEADER);
+        let mut ensemble = Ensemble::started(3, 0, STABLE_LEADER);
         let writers = Writers::start(&ensemble.addresses(), 3);
         writers.await_more(200);
         let promised = writers.finish();
@@ -518,7 +517,7 @@ fn a_torn_write_that_no_other_member_has_disappears_and_no_other() {
 /// Sessions belong to the ensemble, not to the member that opened them.
 #[test]
 fn a_session_moves_between_servers_and_ends_everywhere() {
-    let ensemble = start_ensemble(3, STABLE_LEADER);
+    let ensemble = Ensemble::started(3, 0, STABLE_LEADER);
     let leader = ensemble.leader();
     let here = leader % 3 + 1;
     let there = (leader + 1) % 3 + 1;
@@ -564,7 +563,7 @@ fn a_session_moves_between_servers_and_ends_everywhere() {
 /// After a `sync`, a client reads on any member what was acknowledged to another client before.
 #[test]
 fn a_read_after_a_sync_sees_writes_acknowledged_elsewhere() {
-    let ensemble = start_ensemble(3, "");
+    let ensemble = Ensemble::started(3, 0, "");
     let mut clients: Vec<BlockingClient> = ensemble.addresses().iter().map(|address| connect(&[*address])).collect();
     create(&mut clients[0], "/n", b"").unwrap();
     for turn in 0..300 {

@@ -2,12 +2,11 @@
 //!
 //! **Not here**: members without any data (`members.rs`).
 
-use crate::common::{CORRAL, EnsembleExt};
 use corral_engine::disk::files::real;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::txnlog::recover;
 use corral_proto::Zxid;
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::{Server, connect, create, eventually, external, get, succeed, wait_until};
 use std::fs;
 

@@ -1,6 +1,5 @@
 //! A leader's snapshot that holds parts of later transactions never becomes a state of its own.
 
-use crate::common::{CORRAL, start_in_order};
 use corral_engine::disk::files::real;
 use corral_engine::history::adoption::adopt;
 use corral_engine::history::epochs::Epochs;
@@ -10,6 +9,7 @@ use corral_engine::snapshot::{self, fuzzy_range, reader};
 use corral_engine::tree::image::{Builder, NodeImage};
 use corral_proto::request::{Request, SetAclRequest};
 use corral_proto::{AclList, Zxid};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::{Server, assert_refused, connect, create, dump, eventually, temp_dir};
 use std::fs;
 use std::path::Path;
@@ -32,7 +32,7 @@ fn receive_snapshot(dir: &Path) {
 
 #[test]
 fn a_member_serves_only_once_the_acl_is_known_and_then_records_the_range() {
-    let mut ensemble = start_in_order(&[&CORRAL; 3], "digest.enabled=false");
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 0, "digest.enabled=false");
     create(&mut connect(&[ensemble.address(1)]), "/secret", b"").unwrap();
     ensemble.kill(1);
     let dir = ensemble.dir(1).to_owned();

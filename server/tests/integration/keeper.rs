@@ -3,7 +3,6 @@
 //!
 //! **Not here**: each error of a write (the sequencer's tests), ClickHouse itself and Apache's members (`interop`).
 
-use crate::common::CORRAL;
 use corral_proto::keeper::ListFilter::{All, Ephemeral, Persistent};
 use corral_proto::keeper::ReadKind::{DetailedList, Exists, GetChildren, GetChildren2, GetData};
 use corral_proto::keeper::{
@@ -11,7 +10,7 @@ use corral_proto::keeper::{
 };
 use corral_proto::request::{CreateRequest, PathVersion, SetAclRequest, SetDataRequest};
 use corral_proto::{Acl, AclList, MultiOp, Request};
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::keeper::{
     ALL_FLAGS, EncodedRequest, KeeperClient, absent, check_only_reads, check_writes, encoded, ensure, list, read,
     remove, try_remove,

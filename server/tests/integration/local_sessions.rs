@@ -1,9 +1,8 @@
 //! Local sessions in an ensemble of Corral's servers: at the leader, at followers and at observers.
 
-use crate::common::CORRAL;
 use corral_net::client::{BlockingClient, ClientError, Session};
 use corral_proto::Request;
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::local_sessions::{WITH_UPGRADE, check_with_upgrade, check_without_upgrade, owner, resume};
 use corral_testkit::membership::create_with_flags;
 use corral_testkit::{WAIT_MAX, connect, create, eventually, metric};

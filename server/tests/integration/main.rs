@@ -1,9 +1,6 @@
 //! The server as its clients, its operators and the other members of its ensemble see it. These tests need only this
 //! workspace, and assert nothing about speed.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod admin;
 mod audit;
 mod backpressure;

@@ -2,8 +2,7 @@
 //!
 //! **Not here**: how the files are written (`membership_files.rs`).
 
-use crate::common::{CORRAL, EnsembleExt};
-use corral_testkit::ensemble::{Ensemble, TICK};
+use corral_testkit::ensemble::{CORRAL, Ensemble, TICK};
 use corral_testkit::membership::{NO_CHANGE, PARTICIPANT, remove};
 use corral_testkit::{connect, create, dump, eventually, metric, succeed};
 use std::fs::{self, Permissions};
@@ -22,7 +21,7 @@ fn generate(ensemble: &Ensemble, id: usize, count: usize) {
 
 /// Stops all servers, and starts the first `count` with generated files.
 fn restart_all(ensemble: &mut Ensemble, count: usize) {
-    ensemble.kill_members(ensemble.running());
+    ensemble.kill_all();
     for id in 1..=count {
         generate(ensemble, id, count);
         ensemble.start(id, &CORRAL);

@@ -1,7 +1,6 @@
 //! Members of an ensemble that cannot do at once what they should: no free descriptor, a port in use, no data. And
 //! members that refuse a write before the leader sees it.
 
-use crate::common::{CORRAL, EnsembleExt, create_nodes, start_ensemble, start_in_order};
 use corral_engine::disk::files::RealFiles;
 use corral_engine::history::cluster_id::Origin;
 use corral_engine::history::from_backup;
@@ -11,10 +10,10 @@ use corral_proto::peer::learner::{LearnerInfo, PROTOCOL};
 use corral_proto::peer::{Hello, Notification, Packet, PacketKind, PeerState, Vote};
 use corral_proto::request::{CreateRequest, Request};
 use corral_proto::{ErrorCode, Jute, ServerId, Zxid};
-use corral_testkit::ensemble::{Ensemble, three_members};
+use corral_testkit::ensemble::{CORRAL, Ensemble, three_members};
 use corral_testkit::{
-    Server, WAIT_MAX, assert_refused, command, connect, create, eventually, free_address, get, set, signal, temp_dir,
-    wait,
+    Server, WAIT_MAX, assert_refused, command, connect, create, create_nodes, eventually, free_address, get, set,
+    signal, temp_dir, wait,
 };
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use std::fs;
@@ -40,7 +39,7 @@ fn next_descriptor(pid: u32) -> u64 {
 /// waiting until one more connected.
 #[test]
 fn other_members_are_accepted_when_there_are_free_descriptors_again() {
-    let ensemble = start_ensemble(3, "");
+    let ensemble = Ensemble::started(3, 0, "");
     let leader = ensemble.leader();
     let pid = ensemble.pid(leader);
     let host = ensemble.address(leader).ip();
@@ -180,7 +179,7 @@ fn damaged_epochs_are_written_again_from_their_copy() {
 /// `corral-tool restore` leaves the marker. Regression: the restored state was gone without a word.
 #[test]
 fn a_member_that_was_restored_alone_says_that_the_others_undo_it() {
-    let mut ensemble = start_in_order(&[&CORRAL; 3], "");
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 0, "");
     let mut client = connect(&[ensemble.address(3)]);
     create(&mut client, "/before", b"").unwrap();
     ensemble.kill(1);
@@ -229,7 +228,7 @@ fn a_member_waits_for_its_port_and_can_be_stopped_meanwhile() {
 /// `enableEagerACLCheck`: the refused write is no transaction.
 #[test]
 fn a_write_without_access_does_not_reach_the_leader_if_configured() {
-    let ensemble = start_ensemble(3, "enableEagerACLCheck=true");
+    let ensemble = Ensemble::started(3, 0, "enableEagerACLCheck=true");
     for id in 1..=3 {
         let mut client = connect(&[ensemble.address(id)]);
         let path = format!("/{id}");

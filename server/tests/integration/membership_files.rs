@@ -2,8 +2,7 @@
 //!
 //! **Not here**: a read-only directory, which needs a mount, and files that Apache's servers write or read (`interop`).
 
-use crate::common::{CORRAL, EnsembleExt};
-use corral_testkit::ensemble::{Ensemble, TICK};
+use corral_testkit::ensemble::{CORRAL, Ensemble, TICK};
 use corral_testkit::membership::{NO_CHANGE, OBSERVER, PARTICIPANT, WAS_REMOVED, add, reconfig, remove};
 use corral_testkit::{connect, create, eventually, is_logged};
 use std::fs;

@@ -1,7 +1,6 @@
 //! Directories that are missing or wrong: a disk that is not mounted, swapped disks, a disk that is mounted too
 //! late. The server must never lose acknowledged writes silently.
 
-use crate::common::{assert_nodes, create_nodes};
 use corral_engine::disk::files::real;
 use corral_engine::history::high_water_mark::{self, HighWaterMark};
 use corral_engine::history::identity::Identity;
@@ -12,7 +11,8 @@ use corral_engine::snapshot::writer::{SnapshotOptions, take};
 use corral_testkit::ensemble::three_members;
 use corral_testkit::output::without_data_report;
 use corral_testkit::{
-    Server, assert_refused, connect, create, eventually, external, get, run_to_end, succeed, temp_dir,
+    Server, assert_nodes, assert_refused, connect, create, create_nodes, eventually, external, get, run_to_end,
+    succeed, temp_dir,
 };
 use std::fs;
 use std::path::{Path, PathBuf};

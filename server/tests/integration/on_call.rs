@@ -5,7 +5,7 @@ use corral_proto::acl::{encode_acls, perms};
 use corral_proto::multi::{MultiReadRequest, ReadOp};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch, SetAclRequest, SetDataRequest};
 use corral_proto::{Acl, AclList, ErrorCode, MultiOp, MultiRequest, Request, SessionId};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::operator::{
     admin, assert_expired, await_disconnection, check_that_sessions_end, enable_admin, order, query,
 };
@@ -27,7 +27,7 @@ fn ensemble_with(settings: &str) -> Ensemble {
     let mut ensemble = Ensemble::new(4, 1);
     enable_admin(&ensemble);
     ensemble.set(settings);
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     for id in 1..=4 {
         let knows_all =
             || rows(&query(admin(&ensemble, id), "top")["members"]).all(|member| member["clients"].is_u64());

@@ -1,11 +1,10 @@
 //! Other ways from a learner to its leader than the one quorum port: observer masters, and members with several
 //! addresses.
 
-use crate::common::CORRAL;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::PathVersion;
 use corral_proto::{Jute, Request};
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::load::Load;
 use corral_testkit::local_sessions::{owner, resume};
 use corral_testkit::membership::{NO_CHANGE, OBSERVER, PARTICIPANT, add, bulk, create_with_flags, remove};

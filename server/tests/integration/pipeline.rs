@@ -3,11 +3,11 @@
 //!
 //! The servers' ticks are long: a reply that waits for a tick comes too late and fails the test.
 
-use crate::common::start_ensemble;
 use corral_proto::acl::AclList;
 use corral_proto::multi::{MultiReadRequest, ReadOp};
 use corral_proto::request::{CreateRequest, PathVersion, PathWatch, Request, SetDataRequest};
 use corral_proto::{Decoder, ErrorCode, Jute, ReplyHeader, RequestHeader, Xid};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::raw::RawClient;
 use corral_testkit::{Server, WAIT_MAX, high_water_mib, temp_dir, wait_until};
 use std::io::ErrorKind;
@@ -74,7 +74,7 @@ fn everywhere(test: impl Fn(SocketAddr)) {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &[LONG_TICK]);
     test(server.address);
-    let ensemble = start_ensemble(3, LONG_TICK);
+    let ensemble = Ensemble::started(3, 0, LONG_TICK);
     test(ensemble.address(ensemble.leader() % 3 + 1));
 }
 

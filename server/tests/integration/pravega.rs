@@ -5,9 +5,8 @@
 //! The pods share one host here, so the client part of their lines has an address. Where a script sleeps, the test
 //! waits for what the script expects to happen meanwhile.
 
-use crate::common::CORRAL;
 use corral_net::client::{BlockingClient, four_letter_word};
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::load::Load;
 use corral_testkit::membership::{OBSERVER, PARTICIPANT, add, reconfig, remove};
 use corral_testkit::{WAIT_MAX, connect, create, eventually, get, set};

@@ -1,12 +1,11 @@
 //! Real ensembles that lose their quorum: the last member serves reads to clients that accept a read-only
 //! server, until there is a quorum again.
 
-use crate::common::{CORRAL, EnsembleExt};
 use corral_net::client::{BlockingClient, ClientError, Session, four_letter_word};
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
 use corral_proto::{ConnectRequest, ErrorCode, Jute, SessionId, Zxid};
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::raw::RawClient;
 use corral_testkit::{WAIT_MAX, connect, create, eventually, get, set};
 use std::io::Read;

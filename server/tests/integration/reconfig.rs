@@ -3,12 +3,11 @@
 //! **Not here**: the files (`membership_files.rs`), ensembles with Apache's members and the comparison with them
 //! (`interop`).
 
-use crate::common::{CORRAL, EnsembleExt, start_ensemble};
 use corral_net::client::{BlockingClient, ClientError};
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::{AddWatchMode, PathWatch, ReconfigRequest, Request, SetAclRequest};
 use corral_proto::{Acl, AclList, EventType};
-use corral_testkit::ensemble::{Ensemble, rounds};
+use corral_testkit::ensemble::{CORRAL, Ensemble, rounds};
 use corral_testkit::load::Load;
 use corral_testkit::membership::{
     CONFIG_NODE, NO_CHANGE, OBSERVER, PARTICIPANT, WAS_REMOVED, add, bulk, code_of, read_configuration, reconfig,
@@ -257,7 +256,7 @@ fn the_settings_limit_what_a_request_may_do() {
     for (settings, code, version) in
         [("skipACL=yes", RECONFIG_DISABLED, 0), ("skipACL=yes\nreconfigEnabled=true", BAD_ARGUMENTS, 1 << 32)]
     {
-        let ensemble = start_ensemble(2, settings);
+        let ensemble = Ensemble::started(2, 0, settings);
         for id in [1, 2] {
             // With `standaloneEnabled`, which is the default, two voters must remain.
             assert_eq!(code_of(reconfig(&mut connect(&[ensemble.address(id)]), remove("1"))), code, "{settings}");
@@ -269,7 +268,7 @@ fn the_settings_limit_what_a_request_may_do() {
 
 #[test]
 fn only_the_super_user_and_whom_it_allows_may_reconfigure() {
-    let ensemble = start_ensemble(2, &format!("reconfigEnabled=true\n{}", identities::SETTINGS));
+    let ensemble = Ensemble::started(2, 0, &format!("reconfigEnabled=true\n{}", identities::SETTINGS));
     let logged_in = |at: usize, credentials: &str| {
         let mut client = connect(&[ensemble.address(at)]);
         client.request(&Request::Auth { scheme: Some("digest"), auth: Some(credentials.as_bytes()) }).unwrap();

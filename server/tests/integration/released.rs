@@ -12,7 +12,7 @@ use corral_net::client::BlockingClient;
 use corral_proto::request::PathWatch;
 use corral_proto::response::Response;
 use corral_proto::{Decoder, Request};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::{Server, connect, create, get, temp_dir};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -138,10 +138,10 @@ fn a_member_brings_its_history_into_an_ensemble() {
         ensemble.set_for_member(1, &format!("dataDir={0}/data\ndataLogDir={0}/log", old.display()));
 
         // Two empty members could form a new ensemble by themselves, so the third waits for the first election.
-        ensemble.start(1, &Implementation::Corral);
-        ensemble.start(2, &Implementation::Corral);
+        ensemble.start(1, &CORRAL);
+        ensemble.start(2, &CORRAL);
         ensemble.await_serving(2);
-        ensemble.start(3, &Implementation::Corral);
+        ensemble.start(3, &CORRAL);
         ensemble.await_all();
 
         for id in 1..=3 {

@@ -1,9 +1,8 @@
 //! A bit flips on the disk of a running server. The server finds it, replaces the corrupt file, and goes on serving.
 //! Afterwards a restart works as if nothing had happened.
 
-use crate::common::{CORRAL, EnsembleExt};
 use corral_engine::snapshot;
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::output::without_data_report;
 use corral_testkit::writers::Writers;
 use corral_testkit::{Server, dump, eventually, metric, overwrite, segments, temp_dir, wait_until};

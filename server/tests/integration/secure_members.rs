@@ -1,11 +1,10 @@
 //! Ensembles whose members talk to each other with TLS, and log in with SASL: how a running one changes to that, and
 //! who is kept out.
 
-use crate::common::{CORRAL, EnsembleExt, create_nodes};
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::tls::{Ca, give_to_members, peer_stores};
 use corral_testkit::writers::Writers;
-use corral_testkit::{WAIT_MAX, connect, create, set, temp_dir};
+use corral_testkit::{WAIT_MAX, connect, create, create_nodes, set, temp_dir};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 

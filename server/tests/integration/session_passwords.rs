@@ -1,11 +1,10 @@
 //! Session secrets: only the owner can resume a session, and rolling restarts change the secret without losing it.
 
-use crate::common::{CORRAL, start_ensemble};
 use corral_engine::history::session_secret::SessionSecret;
 use corral_machine::clients::session_passwords::SessionPasswords;
 use corral_net::client::{BlockingClient, ClientError, Session, four_letter_word};
 use corral_proto::{Request, Zxid};
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::local_sessions::{WITH_UPGRADE, owner, resume};
 use corral_testkit::membership::create_with_flags;
 use corral_testkit::operator::{admin, enable_admin};
@@ -88,7 +87,7 @@ fn failed_attempts_do_not_keep_a_session_alive() {
 }
 
 fn expire_despite_attempts(settings: &str) {
-    let ensemble = start_ensemble(3, settings);
+    let ensemble = Ensemble::started(3, 0, settings);
     await_secret(&ensemble);
     let mut client = connect(&[ensemble.address(1)]);
     create_with_flags(&mut client, "/lock", EPHEMERAL).unwrap();
@@ -105,7 +104,7 @@ fn expire_despite_attempts(settings: &str) {
 
 #[test]
 fn a_read_only_session_is_protected() {
-    let mut ensemble = start_ensemble(2, &format!("{}\nreadonlymode.enabled=true", secrets(&[FIRST])));
+    let mut ensemble = Ensemble::started(2, 0, &format!("{}\nreadonlymode.enabled=true", secrets(&[FIRST])));
     ensemble.kill(2);
     wait_until("it has no quorum", || ensemble.mode(1).as_deref() == Some("read-only"));
 

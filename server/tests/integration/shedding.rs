@@ -3,7 +3,7 @@
 use corral_net::client::{BlockingClient, Session, four_letter_word};
 use corral_proto::request::{CreateRequest, Request};
 use corral_proto::{AclList, ErrorCode};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::http::{Answer, exchange};
 use corral_testkit::operator::{self, enable_admin};
 use corral_testkit::{Server, WAIT_MAX, create, eventually, temp_dir};
@@ -27,7 +27,7 @@ fn clients_go_to_other_members_with_their_sessions() {
     let mut ensemble = Ensemble::new(3, 0);
     enable_admin(&ensemble);
     let admins = [1, 2, 3].map(|id| operator::admin(&ensemble, id));
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     let crowded = ensemble.address(1);
     let other = ensemble.address(2);
     let connect = |address, session| BlockingClient::connect(address, session, WAIT_MAX).expect("the session lives");

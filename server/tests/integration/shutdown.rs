@@ -2,10 +2,10 @@
 //!
 //! **Not here**: exit codes, and signals during a start (`smoke/start.rs`).
 
-use crate::common::{CORRAL, start_ensemble};
 use corral_engine::proc::Stat;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::{PathWatch, Request};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::writers::Writers;
 use corral_testkit::{Server, WAIT_MAX, create, create_many, eventually, get, signal, temp_dir};
@@ -47,7 +47,7 @@ fn a_stalled_client_delays_the_shutdown_but_no_session_expires_and_other_clients
 
 #[test]
 fn a_follower_and_a_leader_shut_down_while_the_clients_of_other_members_write() {
-    let mut ensemble = start_ensemble(3, "coreThreads=2\n");
+    let mut ensemble = Ensemble::started(3, 0, "coreThreads=2\n");
     let writers = Writers::start(&ensemble.addresses(), 12);
     for is_leader in [false, true] {
         writers.await_more(100);

@@ -1,15 +1,15 @@
 //! The memory of a leader whose followers are paused, or take a snapshot while clients write.
 
 use crate::backpressure::create_numbered;
-use crate::common::{CORRAL, start_ensemble};
 use corral_testkit::connect;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::writers::Writers;
 
 /// Regression: each record that waited for the follower kept the whole buffer of its batch alive, a megabyte
 /// for a few bytes.
 #[test]
 fn a_paused_follower_does_not_use_up_its_leaders_memory() {
-    let ensemble = start_ensemble(3, "syncLimit=1000");
+    let ensemble = Ensemble::started(3, 0, "syncLimit=1000");
     let leader = ensemble.leader();
     let stopped = leader % 3 + 1;
     ensemble.pause(stopped);
@@ -28,7 +28,7 @@ fn a_paused_follower_does_not_use_up_its_leaders_memory() {
 #[test]
 #[ignore = "large; `.ci/full scale` runs it"]
 fn learners_that_join_under_load_do_not_use_up_their_leaders_memory() {
-    let mut ensemble = start_ensemble(3, "syncLimit=1000");
+    let mut ensemble = Ensemble::started(3, 0, "syncLimit=1000");
     let leader = ensemble.leader();
     let joins = leader % 3 + 1;
     let mut client = connect(&[ensemble.address(leader)]);

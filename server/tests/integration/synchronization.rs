@@ -1,7 +1,6 @@
 //! Members that synchronize with a leader from an awkward state: they must end with the leader's tree, and must never
 //! hand on another one.
 
-use crate::common::{CORRAL, EnsembleExt, start_in_order};
 use corral_engine::Tree;
 use corral_engine::disk::files;
 use corral_engine::history::adoption::adopt;
@@ -11,7 +10,7 @@ use corral_engine::snapshot::format::Compression;
 use corral_engine::snapshot::fuzzy_range::{FuzzyEnd, FuzzyRange};
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::{connect, create, eventually, get};
 use parking_lot::RwLock;
 
@@ -35,7 +34,7 @@ fn install_uncommitted_snapshot(ensemble: &Ensemble, id: usize, from: usize) {
 /// Regression: the member deleted its only snapshot, served an empty tree, and later handed that tree to the others.
 #[test]
 fn a_truncation_below_the_only_snapshot_loses_nothing() {
-    let mut ensemble = start_in_order(&[&CORRAL; 3], "");
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 0, "");
     ensemble.kill(1);
     // The others go on in a later epoch, so that either of them wins an election against member 1.
     ensemble.kill(3);
@@ -58,7 +57,7 @@ fn a_truncation_below_the_only_snapshot_loses_nothing() {
 /// Stops a new ensemble, and leaves member 3 as a crash does after it has acknowledged a snapshot from ZooKeeper. A
 /// later deletion of `/kept`, which the others have lost, is part of it. `choose_start` gets their epoch and last zxid.
 fn with_partial_snapshot(choose_start: fn(u32, Zxid) -> Zxid) -> Ensemble {
-    let mut ensemble = start_in_order(&[&CORRAL; 3], "");
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 0, "");
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/kept", b"acknowledged").unwrap();
     ensemble.kill_members(1..=3);
@@ -108,7 +107,7 @@ fn a_snapshot_from_the_start_of_an_epoch_loses_against_any_member_in_that_epoch(
 /// Regression: the difference showed only at the next write, and until then the member served its own tree.
 #[test]
 fn a_wrong_tree_is_replaced_before_the_member_serves() {
-    let mut ensemble = start_in_order(&[&CORRAL; 3], "");
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 0, "");
     let mut client = connect(&[ensemble.address(1)]);
     create(&mut client, "/node", b"right").unwrap();
     ensemble.kill(1);
@@ -126,7 +125,7 @@ fn a_wrong_tree_is_replaced_before_the_member_serves() {
 /// Regression: the member was elected for its higher id, and the others took over its tree.
 #[test]
 fn a_member_that_knows_its_tree_is_wrong_votes_for_another_one() {
-    let mut ensemble = start_in_order(&[&CORRAL; 3], "");
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 0, "");
     let mut client = connect(&[ensemble.address(3)]);
     create(&mut client, "/node", b"right").unwrap();
     ensemble.kill(1);

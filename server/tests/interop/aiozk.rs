@@ -3,11 +3,10 @@
 //! Its `ensure_path` sends create2 with the container flag. ZooKeeper creates a persistent node, but logs a digest that
 //! matches no tree. Corral must not take that for a divergence, whether it checks, imports or follows ZooKeeper.
 
-use crate::common::CORRAL;
 use corral_net::srvr::Srvr;
 use corral_proto::request::{PathWatch, Request};
 use corral_proto::response::Response;
-use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER};
+use corral_testkit::ensemble::{CORRAL, Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER};
 use corral_testkit::membership::read_at;
 use corral_testkit::output::run;
 use corral_testkit::suites::{run_suite, script};

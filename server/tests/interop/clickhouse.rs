@@ -3,10 +3,9 @@
 //!
 //! **Not here**: replication between ClickHouse servers, for which chdb has no port.
 
-use crate::common::{CORRAL, EnsembleExt, start_in_order};
 use corral_proto::AclList;
 use corral_proto::request::{Request, SetAclRequest};
-use corral_testkit::ensemble::{Ensemble, ZOOKEEPER};
+use corral_testkit::ensemble::{CORRAL, Ensemble, ZOOKEEPER};
 use corral_testkit::keeper::{KeeperClient, check_only_reads, check_writes, remove};
 use corral_testkit::suites::script;
 use corral_testkit::{
@@ -70,7 +69,7 @@ fn create_replica(name: &str) -> String {
 #[test]
 fn two_engines_lose_and_repeat_nothing_when_the_leader_is_killed() {
     const INSERTS: usize = 40;
-    let mut ensemble = start_in_order(&[&CORRAL; 3], "audit.enable=true");
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 0, "audit.enable=true");
     let mut engines = [(); 2].map(|()| Engine::start(&ensemble.addresses()));
     for engine in &mut engines {
         assert!(engine.sql("SELECT version()").starts_with("26."));

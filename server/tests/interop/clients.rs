@@ -7,7 +7,7 @@
 //! **Not here**: how soon timeouts fire, and Patroni (`timing/clients.rs`); [`super::aiozk`] and
 //! [`super::zookeeper_crate`].
 
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::suites::{kazoo_suite, python, raw_suite, run_suite, script};
 use corral_testkit::tls::{self, Ca};
 use corral_testkit::zookeeper::{Release, java};
@@ -105,7 +105,7 @@ fn curators_recipes() {
         ensemble.set_for_member(id, &tls::settings_at(address, &own, &ca.path).join("\n"));
         servers.push(address.to_string());
     }
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     let options = [
         "-Dzookeeper.client.secure=true".to_owned(),
         "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty".to_owned(),

@@ -3,11 +3,10 @@
 //!
 //! The clients here pipeline their writes, so the leader's error lasts through snapshots, imports and restarts.
 
-use crate::common::{CORRAL, start_in_order};
 use corral_net::client::BlockingClient;
 use corral_proto::request::{CreateRequest, PathVersion};
 use corral_proto::{AclList, Request};
-use corral_testkit::ensemble::{Ensemble, ZOOKEEPER};
+use corral_testkit::ensemble::{CORRAL, Ensemble, ZOOKEEPER};
 use corral_testkit::output::{Run, run};
 use corral_testkit::{
     Server, StopGuard, built, connect, create, create_many, get, metric, succeed, temp_dir, wait_until,
@@ -156,7 +155,7 @@ fn a_member_finds_a_real_divergence_while_the_digests_are_wrong() {
 
 #[test]
 fn the_check_and_the_import_find_a_zookeeper_member_that_really_differs() {
-    let mut ensemble = start_in_order(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER], "");
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER], 0, "");
     create(&mut connect(&[ensemble.address(1)]), "/altered", b"as it was").unwrap();
     ensemble.kill(1);
     ensemble.alter_tree(1, "/altered");

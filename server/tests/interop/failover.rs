@@ -8,7 +8,7 @@
 
 use crate::clickhouse::Engine;
 use corral_net::client::four_letter_word;
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, rounds};
+use corral_testkit::ensemble::{CORRAL, Ensemble, Implementation, ZOOKEEPER, rounds};
 use corral_testkit::suites::{python, script};
 use corral_testkit::zookeeper::{Release, java};
 use corral_testkit::{Process, StopGuard, WAIT_MAX, eventually, eventually_within, installed, signal, wait_until};
@@ -206,8 +206,8 @@ fn measure_silences(implementation: &Implementation) -> [u64; 5] {
 #[test]
 #[ignore = "takes several minutes; part of `.ci/full interop`"]
 fn clients_stay_connected_where_zookeeper_disconnects_them() {
-    let mut corral = measure(&Implementation::Corral, &[Change::Kill, Change::Stop, Change::Move], rounds(10));
-    corral.push(measure_silences(&Implementation::Corral));
+    let mut corral = measure(&CORRAL, &[Change::Kill, Change::Stop, Change::Move], rounds(10));
+    corral.push(measure_silences(&CORRAL));
     let mut zookeeper = measure(&ZOOKEEPER, &[Change::Kill, Change::Stop], rounds(10));
     zookeeper.push(measure_silences(&ZOOKEEPER));
 

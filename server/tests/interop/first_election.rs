@@ -1,9 +1,8 @@
 //! Standalone servers of both kinds become an ensemble.
 
-use crate::common::{CORRAL, EnsembleExt};
 use corral_proto::Request;
 use corral_proto::request::PathVersion;
-use corral_testkit::ensemble::{Ensemble, ZOOKEEPER};
+use corral_testkit::ensemble::{CORRAL, Ensemble, ZOOKEEPER};
 use corral_testkit::{Server, connect, create, eventually, external, get, succeed};
 use std::process::Command;
 

@@ -1,10 +1,9 @@
 //! Members that log in at each other with Kerberos, with a KDC on this machine. Apache's take part, too.
 
-use crate::common::CORRAL;
 use crate::mixed::leader_dies_and_follows;
 use crate::tls::SASL;
 use corral_net::client::four_letter_word;
-use corral_testkit::ensemble::{Ensemble, ZOOKEEPER};
+use corral_testkit::ensemble::{CORRAL, Ensemble, ZOOKEEPER};
 use corral_testkit::kdc::Kdc;
 use corral_testkit::sasl::write_jaas;
 use corral_testkit::writers::Writers;

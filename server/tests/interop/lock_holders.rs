@@ -6,7 +6,7 @@
 
 use corral_net::client::Session;
 use corral_proto::Jute;
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
+use corral_testkit::ensemble::{CORRAL, Ensemble, Implementation, ZOOKEEPER};
 use corral_testkit::raw::RawClient;
 use corral_testkit::zookeeper::{Release, java};
 use corral_testkit::{Process, WAIT_MAX, installed};
@@ -155,7 +155,7 @@ fn measure(implementation: &Implementation) -> [Outcome; CASES.len()] {
 #[test]
 #[ignore = "takes two minutes; part of `.ci/full interop`"]
 fn the_holder_stops_before_its_rival_gets_the_lock() {
-    let corral = measure(&Implementation::Corral);
+    let corral = measure(&CORRAL);
     let zookeeper = measure(&ZOOKEEPER);
 
     println!(

@@ -1,9 +1,6 @@
 //! The server with programs of other projects: ZooKeeper's servers, clients in several languages, ClickHouse, Helm and
 //! a browser. `.ci/install` installs them.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod aiozk;
 mod certificates;
 mod clickhouse;

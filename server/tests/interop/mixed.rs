@@ -4,12 +4,11 @@
 //! ZooKeeper 3.8.0 takes part where it behaves differently: it acknowledges the end of a synchronization before that is
 //! logged, and its snapshots have no last zxid at their end.
 
-use crate::common::{CORRAL, EnsembleExt, start_in_order};
 use corral_net::Endpoint;
 use corral_proto::request::{CreateRequest, SetDataRequest};
 use corral_proto::{AclList, ErrorCode, MultiOp, MultiRequest, Request};
 use corral_testkit::backups::assert_confirmed_backup_has;
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER, ZOOKEEPER_3_8, rounds};
+use corral_testkit::ensemble::{CORRAL, Ensemble, Implementation, ZOOKEEPER, ZOOKEEPER_3_8, rounds};
 use corral_testkit::identities::{self, check_identities};
 use corral_testkit::operator::{self, check_that_sessions_end, enable_admin};
 use corral_testkit::writers::Writers;
@@ -355,7 +354,7 @@ pub(crate) fn leader_dies_and_follows(ensemble: &mut Ensemble, kind: &Implementa
 #[test]
 fn a_tail_that_no_quorum_has_is_truncated_by_either_leader() {
     for (old, new) in [(&ZOOKEEPER, &CORRAL), (&CORRAL, &ZOOKEEPER)] {
-        let mut ensemble = start_in_order(&[new, new, old], "");
+        let mut ensemble = Ensemble::started_in_order(&[new, new, old], 0, "");
         let mut client = connect(&[ensemble.address(3)]);
         create(&mut client, "/before", b"").unwrap();
         for id in [1, 2] {
@@ -402,7 +401,7 @@ fn each_observes_the_other() {
 #[test]
 fn client_credentials_count_with_every_leader() {
     for kinds in [[&CORRAL, &ZOOKEEPER, &ZOOKEEPER], [&ZOOKEEPER, &CORRAL, &CORRAL]] {
-        let ensemble = start_in_order(&kinds, identities::SETTINGS);
+        let ensemble = Ensemble::started_in_order(&kinds, 0, identities::SETTINGS);
         check_identities(&ensemble);
     }
 }
@@ -410,7 +409,7 @@ fn client_credentials_count_with_every_leader() {
 /// To Apache's leader, our corrupt member looks like a server that does not trust its empty disk.
 #[test]
 fn a_corral_member_that_lost_its_history_is_sent_apaches() {
-    let mut ensemble = start_in_order(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER], "");
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER], 0, "");
     let writers = Writers::start(&ensemble.addresses(), 3);
     writers.await_more(200);
     ensemble.kill(1);
@@ -427,7 +426,7 @@ fn a_corral_member_that_lost_its_history_is_sent_apaches() {
 
 #[test]
 fn a_corral_member_whose_tree_differs_takes_apaches_tree() {
-    let mut ensemble = start_in_order(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER], "");
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER], 0, "");
     ensemble.check_that_an_altered_tree_is_replaced(1, &CORRAL);
 }
 
@@ -463,7 +462,7 @@ fn an_apache_learner_that_is_far_behind_is_sent_our_log() {
 /// Apache's learners accept in one packet, and they disconnected with "Unreasonable length".
 #[test]
 fn a_session_with_many_ephemerals_ends_under_a_corral_leader() {
-    let ensemble = start_in_order(&[&ZOOKEEPER, &ZOOKEEPER, &CORRAL], "");
+    let ensemble = Ensemble::started_in_order(&[&ZOOKEEPER, &ZOOKEEPER, &CORRAL], 0, "");
     for id in [3, 1] {
         end_a_session_with_many_ephemerals(&ensemble, id);
     }

@@ -2,8 +2,7 @@
 //! Apache's servers, with either kind leading. A JVM takes long to start, so each test takes one ensemble through many
 //! steps.
 
-use crate::common::{CORRAL, start_in_order};
-use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER, rounds};
+use corral_testkit::ensemble::{CORRAL, Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER, rounds};
 use corral_testkit::load::Load;
 use corral_testkit::local_sessions::{WITH_UPGRADE, check_with_upgrade, check_without_upgrade};
 use corral_testkit::membership::{NO_CHANGE, OBSERVER, PARTICIPANT, add, bulk, remove};
@@ -133,7 +132,7 @@ fn relayed(kinds: [&Implementation; 3]) {
 #[test]
 fn local_sessions_without_upgrading() {
     for kinds in [[&CORRAL, &ZOOKEEPER], [&ZOOKEEPER, &CORRAL]] {
-        let ensemble = start_in_order(&kinds, "localSessionsEnabled=true");
+        let ensemble = Ensemble::started_in_order(&kinds, 0, "localSessionsEnabled=true");
         for (at, other) in [(1, 2), (2, 1)] {
             check_without_upgrade(&ensemble, at, other);
         }

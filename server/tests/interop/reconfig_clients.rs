@@ -3,8 +3,7 @@
 //! its suite.
 
 use crate::clients::run_java;
-use crate::common::CORRAL;
-use corral_testkit::ensemble::{Ensemble, ZOOKEEPER};
+use corral_testkit::ensemble::{CORRAL, Ensemble, ZOOKEEPER};
 use corral_testkit::membership::PARTICIPANT;
 use corral_testkit::succeed;
 use corral_testkit::suites::{python, script};

@@ -16,7 +16,7 @@
 use corral_net::client::BlockingClient;
 use corral_proto::request::ReconfigRequest;
 use corral_proto::{Request, Stat};
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
+use corral_testkit::ensemble::{CORRAL, Ensemble, Implementation, ZOOKEEPER};
 use corral_testkit::membership::{
     Configuration, NO_CHANGE, OBSERVER, PARTICIPANT, add, bulk, code_of, read_configuration, reconfig, remove,
 };
@@ -224,7 +224,7 @@ fn transcript(kind: &Implementation) -> Vec<String> {
 #[test]
 fn replies_and_files_are_those_of_apaches_server() {
     let [theirs, ours] = std::thread::scope(|scope| {
-        let threads = [&ZOOKEEPER, &Implementation::Corral].map(|kind| scope.spawn(|| transcript(kind)));
+        let threads = [&ZOOKEEPER, &CORRAL].map(|kind| scope.spawn(|| transcript(kind)));
         threads.map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     });
     let differences = theirs.iter().zip(&ours).filter(|(theirs, ours)| theirs != ours);

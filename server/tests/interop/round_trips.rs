@@ -3,10 +3,9 @@
 //!
 //! **Not here**: rolling swaps under load ([`super::swap`]).
 
-use crate::common::{CORRAL, EnsembleExt, create_nodes};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble, Implementation};
 use corral_testkit::zookeeper::Release;
-use corral_testkit::{connect, create, create_many, dump, is_logged, succeed, wait_until};
+use corral_testkit::{connect, create, create_many, create_nodes, dump, is_logged, succeed, wait_until};
 use std::fs;
 use std::process::Command;
 
@@ -122,7 +121,7 @@ fn round_trip(release: Release, settings: &str, role: Role, Files { has_log_dir,
     }
 
     let converted = ensemble.running();
-    ensemble.kill_members(ensemble.running());
+    ensemble.kill_all();
     for id in converted.iter() {
         succeed(Command::new(&ensemble.corral).arg(ensemble.config(*id)).args(["--revert", "--end-sessions"]));
     }

@@ -3,8 +3,7 @@
 //!
 //! **Not here**: crashes during a conversion (`system/in_place.rs`); new members that start empty ([`super::mixed`]).
 
-use crate::common::{CORRAL, EnsembleExt, start_in_order};
-use corral_testkit::ensemble::{Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER, ZOOKEEPER_3_8};
+use corral_testkit::ensemble::{CORRAL, Ensemble, Implementation, PUBLIC_PASSWORDS, ZOOKEEPER, ZOOKEEPER_3_8};
 use corral_testkit::load::Load;
 use corral_testkit::{connect, create, dump, eventually, is_logged, succeed};
 use std::fs;
@@ -67,7 +66,7 @@ fn rolling_swap(apache: &Implementation) {
 #[test]
 fn an_uncommitted_tail_is_truncated_after_each_conversion() {
     for (before, after) in [(&CORRAL, &ZOOKEEPER), (&ZOOKEEPER, &CORRAL)] {
-        let mut ensemble = start_in_order(&[&CORRAL, &CORRAL, before], PUBLIC_PASSWORDS);
+        let mut ensemble = Ensemble::started_in_order(&[&CORRAL, &CORRAL, before], 0, PUBLIC_PASSWORDS);
         let mut client = connect(&[ensemble.address(3)]);
         create(&mut client, "/committed", b"").unwrap();
         for id in [1, 2] {

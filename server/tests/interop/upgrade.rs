@@ -1,11 +1,10 @@
 //! Rolling upgrades from the last release, and downgrades to it. `.ci/full upgrade` builds that release and runs these
 //! tests.
 
-use crate::common::{CORRAL, EnsembleExt};
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::Zxid;
 use corral_testkit::backups::assert_confirmed_backup_has;
-use corral_testkit::ensemble::{Ensemble, PUBLIC_PASSWORDS};
+use corral_testkit::ensemble::{CORRAL, Ensemble, PUBLIC_PASSWORDS};
 use corral_testkit::load::Load;
 use corral_testkit::membership::NO_CHANGE;
 use corral_testkit::{WAIT_MAX, built, connect, create};

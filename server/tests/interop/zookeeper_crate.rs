@@ -4,7 +4,7 @@
 //! Each of them runs a Java program to get its servers. `tests/clients/zookeeper_crate/java` stands in for that
 //! program, and asks this test to run the servers.
 
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
+use corral_testkit::ensemble::{CORRAL, Ensemble, Implementation, ZOOKEEPER};
 use corral_testkit::suites::script;
 use corral_testkit::{Process, WAIT_MAX, eventually, installed, search_path, wait};
 use std::io::{self, BufRead, BufReader, Write};
@@ -16,7 +16,7 @@ const TESTS: usize = 13;
 
 #[test]
 fn own_tests() {
-    run_own_tests(&Implementation::Corral);
+    run_own_tests(&CORRAL);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use corral_net::client::four_letter_word;
 use corral_proto::acl::{encode_acls, perms};
 use corral_proto::request::{SetAclRequest, SetDataRequest};
 use corral_proto::{Acl, AclList, Decoder, ReplyHeader, Request, Xid};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::operator::{admin, await_disconnection, enable_admin, query};
 use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::{Server, StopGuard, WAIT_MAX, connect, create, http, signal, temp_dir, timed, wait_until};
@@ -22,7 +22,7 @@ fn start(settings: &str) -> Ensemble {
     let mut ensemble = Ensemble::new(3, 0);
     enable_admin(&ensemble);
     ensemble.set(&format!("tickTime=8000\nfailover.holdTimeoutMs=10000\n{settings}"));
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     ensemble
 }
 
@@ -151,7 +151,7 @@ fn the_clients_of_the_followers_write_on_when_the_leader_is_killed_or_stopped() 
 
         let has_handed_over = ensemble.log_text(leader).contains("is the designated leader");
         assert_eq!(has_handed_over, how == libc::SIGTERM);
-        ensemble.start(leader, &Implementation::Corral);
+        ensemble.start(leader, &CORRAL);
         ensemble.await_all();
     }
     ensemble.check_digests();
@@ -187,7 +187,7 @@ fn a_member_closes_its_clients_if_it_has_no_quorum_or_no_hold() {
         ensemble.kill(leader);
         await_disconnection(&mut client);
 
-        ensemble.start(leader, &Implementation::Corral);
+        ensemble.start(leader, &CORRAL);
         ensemble.await_serving(survivor);
         let metrics = query(admin(&ensemble, survivor), "monitor");
         assert_eq!(metrics["failover_resumed_connections"], 0);

@@ -3,11 +3,10 @@
 //!
 //! `CORRAL_ENSEMBLE_ROUNDS` sets the number of rounds.
 
-use crate::common::CORRAL;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::Zxid;
 use corral_testkit::backups::{CAVEAT, back_up, restore};
-use corral_testkit::ensemble::{Ensemble, rounds};
+use corral_testkit::ensemble::{CORRAL, Ensemble, rounds};
 use corral_testkit::{StopGuard, connect, create, dump, eventually, poll, temp_dir, wait_until};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,9 +1,8 @@
 //! Dedicated hosts: processors, polling and locked memory, as the kernel shows them, and hosts that refuse them.
 
-use crate::common::create_nodes;
 use corral_engine::proc::{field, memory_bytes};
 use corral_net::client::four_letter_word;
-use corral_testkit::{Server, WAIT_MAX, command, create, eventually, external, temp_dir};
+use corral_testkit::{Server, WAIT_MAX, command, create, create_nodes, eventually, external, temp_dir};
 use rustix::thread::{CpuSet, sched_getaffinity};
 use std::fs;
 use std::process::Stdio;

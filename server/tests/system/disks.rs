@@ -2,17 +2,16 @@
 //!
 //! **Not here**: all the ways in which a disk may lose unsynced writes (the engine's simulated disk).
 
-use crate::common::{CORRAL, EnsembleExt, create_nodes};
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::{LogIo, LogSync, WriteMode, in_place};
 use corral_net::client::BlockingClient;
-use corral_testkit::ensemble::{Ensemble, three_members};
+use corral_testkit::ensemble::{CORRAL, Ensemble, three_members};
 use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
 use corral_testkit::writers::Writers;
 use corral_testkit::{
-    Process, Server, assert_refused, command_with_default_segments, connect, create, eventually, external, get,
-    run_to_end, segments, set, succeed, temp_dir, wait_until,
+    Process, Server, assert_refused, command_with_default_segments, connect, create, create_nodes, eventually,
+    external, get, run_to_end, segments, set, succeed, temp_dir, wait_until,
 };
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@
 use corral_net::client::BlockingClient;
 use corral_proto::request::CreateRequest;
 use corral_proto::{AclList, ConnectRequest, Decoder, Jute, ReplyHeader, Request, SessionId, Zxid};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::raw::{RawClient, payload};
 use corral_testkit::{WAIT_MAX, connect, eventually, get};
 
@@ -30,7 +30,7 @@ fn propose_unheard(ensemble: &Ensemble, leader: usize, followers: [usize; 2]) ->
 fn started() -> (Ensemble, usize, [usize; 2]) {
     let mut ensemble = Ensemble::with_cuttable_network(3);
     ensemble.set("replica.earlyCommit=true");
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     let leader = ensemble.leader();
     (ensemble, leader, [leader % 3 + 1, (leader + 1) % 3 + 1])
 }
@@ -40,7 +40,7 @@ fn a_follower_commits_without_the_leader_unless_that_is_turned_off() {
     let (mut ensemble, leader, [early, classic]) = started();
     ensemble.kill(classic);
     ensemble.set_for_member(classic, "replica.earlyCommit=false");
-    ensemble.start(classic, &Implementation::Corral);
+    ensemble.start(classic, &CORRAL);
     ensemble.await_all();
     let (_, [mut first, mut second]) = propose_unheard(&ensemble, leader, [early, classic]);
     eventually("the follower applies the write", || get(&mut first, "/early"));

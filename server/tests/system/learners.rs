@@ -1,13 +1,12 @@
 //! Learners that cannot keep up, with real file systems that fill: they must not take the ensemble down, nor serve
 //! stale data.
 
-use crate::common::{CORRAL, create_nodes};
 use corral_proto::peer::learner::{LearnerInfo, PROTOCOL};
 use corral_proto::peer::{Packet, PacketKind};
 use corral_proto::{Jute, ServerId, Zxid};
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::image::Image;
-use corral_testkit::{connect, eventually, metric, set};
+use corral_testkit::{connect, create_nodes, eventually, metric, set};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 

@@ -1,9 +1,6 @@
 //! The server under faults that need root or Linux tools: full and failing disks, network partitions, and system calls
 //! that fail.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod addresses;
 mod backups;
 mod dedicated;

@@ -1,11 +1,10 @@
 //! A server in a cgroup with a memory limit.
 
-use crate::common::create_nodes;
 use corral_proto::ErrorCode;
 use corral_proto::keeper::ReadKind;
 use corral_testkit::keeper::{KeeperClient, encoded, read};
 use corral_testkit::membership::{code_of, create_with_flags};
-use corral_testkit::{Server, command, create, eventually, succeed, temp_dir, wait_until};
+use corral_testkit::{Server, command, create, create_nodes, eventually, succeed, temp_dir, wait_until};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

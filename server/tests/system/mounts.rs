@@ -3,11 +3,12 @@
 //!
 //! **Not here**: unmounted and swapped disks, which need no root (`missing_disks.rs`); full disks (`disks.rs`).
 
-use crate::common::{assert_nodes, create_nodes};
 use corral_net::client::BlockingClient;
 use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
-use corral_testkit::{Server, assert_refused, create, eventually, external, get, succeed, temp_dir};
+use corral_testkit::{
+    Server, assert_nodes, assert_refused, create, create_nodes, eventually, external, get, succeed, temp_dir,
+};
 use std::fs::{self, File};
 use std::path::Path;
 

@@ -4,9 +4,8 @@
 //!
 //! `CORRAL_ENSEMBLE_ROUNDS` sets the number of rounds.
 
-use crate::common::CORRAL;
 use corral_net::client::{BlockingClient, Session};
-use corral_testkit::ensemble::{Ensemble, SHORT_SYNC_LIMIT, rounds};
+use corral_testkit::ensemble::{CORRAL, Ensemble, SHORT_SYNC_LIMIT, rounds};
 use corral_testkit::writers::Writers;
 use corral_testkit::{WAIT_MAX, connect, create, dump, eventually, metric, wait_until};
 

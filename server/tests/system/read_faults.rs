@@ -4,13 +4,12 @@
 //!
 //! `strace --inject` makes the system calls fail, so this is the unmodified server.
 
-use crate::common::{assert_nodes, create_nodes};
 use corral_engine::disk::files;
 use corral_engine::history::epochs::Epochs;
 use corral_engine::history::restore::restore;
 use corral_proto::Zxid;
 use corral_testkit::ensemble::three_members;
-use corral_testkit::{Server, command, eventually, external, temp_dir, wait};
+use corral_testkit::{Server, assert_nodes, command, create_nodes, eventually, external, temp_dir, wait};
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,6 @@
 //! Reconfiguration of a member whose configuration directory is read-only.
 
-use crate::common::{CORRAL, EnsembleExt};
-use corral_testkit::ensemble::{Ensemble, TICK};
+use corral_testkit::ensemble::{CORRAL, Ensemble, TICK};
 use corral_testkit::membership::{PARTICIPANT, add, reconfig};
 use corral_testkit::namespaces::ReadOnlyMount;
 use corral_testkit::{connect, eventually};

@@ -1,7 +1,6 @@
 //! Two hosts with one server id: a replaced host that boots again, and a clone. Host 4 is the second one.
 
-use crate::common::{CORRAL, EnsembleExt};
-use corral_testkit::ensemble::{Ensemble, TICK};
+use corral_testkit::ensemble::{CORRAL, Ensemble, TICK};
 use corral_testkit::membership::{OBSERVER, PARTICIPANT, add, remove};
 use corral_testkit::{connect, create, dump, eventually, external, metric, wait_until};
 use std::fs;

@@ -1,12 +1,11 @@
 //! A server that purges keeps taking writes on a volume that its usual retention would fill.
 
-use crate::common::{CORRAL, EnsembleExt, create_nodes};
 use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::snapshot;
-use corral_testkit::ensemble::Ensemble;
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
-use corral_testkit::{Server, connect, create, get, set, temp_dir, wait_until};
+use corral_testkit::{Server, connect, create, create_nodes, get, set, temp_dir, wait_until};
 use std::fs;
 
 /// Regression: three snapshot intervals did not fit, and writes blocked for good.

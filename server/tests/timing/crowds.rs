@@ -13,7 +13,7 @@ use corral_net::client::{BlockingClient, Session, four_letter_word};
 use corral_proto::acl::AclList;
 use corral_proto::request::{CreateRequest, Request, SetDataRequest};
 use corral_testkit::crowd::{BATCH, Crowd, SPARE_DESCRIPTORS, open_connection, raise_descriptor_limit};
-use corral_testkit::ensemble::{Ensemble, Implementation, SHORT_SYNC_LIMIT};
+use corral_testkit::ensemble::{CORRAL, Ensemble, SHORT_SYNC_LIMIT};
 use corral_testkit::raw::RawClient;
 use corral_testkit::tls::{self, Ca};
 use corral_testkit::{
@@ -26,7 +26,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-const CORRAL: Implementation = Implementation::Corral;
 /// Ids in an ensemble of three: the leader, and the member that joins later.
 const LEADER: usize = 3;
 const JOINS: usize = 1;

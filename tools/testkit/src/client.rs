@@ -34,6 +34,23 @@ pub fn create(client: &mut BlockingClient, path: &str, data: &[u8]) -> Result<()
     client.request(&Request::Create(create)).map(drop)
 }
 
+/// Creates the nodes `{prefix}0`, `{prefix}1` and so on. Each write waits for the previous one.
+#[track_caller]
+pub fn create_nodes(client: &mut BlockingClient, prefix: &str, count: usize, data: &[u8]) {
+    for number in 0..count {
+        create(client, &format!("{prefix}{number}"), data).expect("the node is created");
+    }
+}
+
+/// Checks that the nodes of [`create_nodes`] exist.
+#[track_caller]
+pub fn assert_nodes(client: &mut BlockingClient, prefix: &str, count: usize) {
+    for number in 0..count {
+        let path = format!("{prefix}{number}");
+        assert!(get(client, &path).is_some(), "{path} is lost");
+    }
+}
+
 /// Creates many nodes, with up to 1000 requests in flight on one connection.
 pub fn create_many(client: &mut BlockingClient, paths: &[String], flags: i32) {
     for some in paths.chunks(1000) {

@@ -34,6 +34,7 @@ pub enum Implementation {
     Apache(Release),
 }
 
+pub const CORRAL: Implementation = Implementation::Corral;
 /// The release of ZooKeeper whose behaviour Corral has.
 pub const ZOOKEEPER: Implementation = Implementation::Apache(Release::V3_9);
 pub const ZOOKEEPER_3_8: Implementation = Implementation::Apache(Release::V3_8);
@@ -80,7 +81,15 @@ impl Ensemble {
     pub fn started(count: usize, observers: usize, settings: &str) -> Ensemble {
         let mut ensemble = Ensemble::new(count, observers);
         ensemble.set(settings);
-        ensemble.start_all(&Implementation::Corral);
+        ensemble.start_all(&CORRAL);
+        ensemble
+    }
+
+    /// The same with one member of each of these kinds, started so that the last voter leads.
+    pub fn started_in_order(kinds: &[&Implementation], observers: usize, settings: &str) -> Ensemble {
+        let mut ensemble = Ensemble::new(kinds.len(), observers);
+        ensemble.set(settings);
+        ensemble.start_each(kinds);
         ensemble
     }
 
@@ -282,10 +291,15 @@ impl Ensemble {
         assert_eq!(self.leader(), voters);
     }
 
-    pub fn start_all(&mut self, kind: &Implementation) {
-        for id in 1..=self.count() {
+    /// Starts these members in the given order, and does not wait until they serve.
+    pub fn start_members(&mut self, ids: impl IntoIterator<Item = usize>, kind: &Implementation) {
+        for id in ids {
             self.start(id, kind);
         }
+    }
+
+    pub fn start_all(&mut self, kind: &Implementation) {
+        self.start_members(1..=self.count(), kind);
         self.await_all();
     }
 
@@ -296,10 +310,15 @@ impl Ensemble {
         child.wait().expect("the test owns this process");
     }
 
-    pub fn kill_all(&mut self) {
-        for id in self.running() {
+    /// Kills these members in the given order.
+    pub fn kill_members(&mut self, ids: impl IntoIterator<Item = usize>) {
+        for id in ids {
             self.kill(id);
         }
+    }
+
+    pub fn kill_all(&mut self) {
+        self.kill_members(self.running());
     }
 
     /// The exit status of a member that has exited by itself.

@@ -67,6 +67,13 @@ impl Server {
         Server::run(command(dir, settings))
     }
 
+    /// The same with an admin server, whose address is returned too.
+    pub fn start_with_admin(dir: &Path, settings: &[&str]) -> (Server, SocketAddr) {
+        let server = Server::start(dir, &[&["admin.enableServer=true", "admin.serverPort=0"], settings].concat());
+        let admin = server.admin.expect("the banner has the address");
+        (server, admin)
+    }
+
     /// Starts a server with this command and waits until it serves.
     pub fn run(mut command: Command) -> Server {
         let log = tempfile::NamedTempFile::new_in(temp_root()).expect("the build directory is writable");

@@ -4,15 +4,13 @@
 use crate::common::copy_dir;
 use corral_engine::history::restore::restore;
 use corral_proto::ServerId;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::local_ensemble::copy;
 use corral_testkit::{connect, create, dump, metric, temp_dir, wait_until};
 use corral_zab::floors::Floors;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// Replaces the data of the stopped member `id` by a backup of `source`.
 fn restore_member(ensemble: &mut Ensemble, id: usize, source: &Path, command: &str) {

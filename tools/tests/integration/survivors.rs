@@ -9,12 +9,11 @@ use corral_engine::snapshot;
 use corral_net::client::{BlockingClient, ClientError, Session};
 use corral_proto::{Request, Zxid};
 use corral_testkit::backups::back_up;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::output::Run;
 use corral_testkit::{WAIT_MAX, connect, create, create_many, eventually, get, temp_dir, wait_until};
 use std::fs;
 
-const CORRAL: Implementation = Implementation::Corral;
 const EPHEMERAL: i32 = 1;
 
 fn recover(ensemble: &Ensemble, id: usize, options: &str) -> Run {

@@ -1,7 +1,7 @@
 //! `corral-tool top` with real servers. `tests/interop/incidents.rs` uses it during incidents.
 
 use corral_proto::Request;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::operator::{assert_expired, enable_admin};
 use corral_testkit::output::{Run, run};
 use corral_testkit::{Server, connect, create, eventually, get, temp_dir};
@@ -17,7 +17,7 @@ fn the_members_are_merged_and_their_clients_text_stays_text() {
     let mut ensemble = Ensemble::new(3, 0);
     enable_admin(&ensemble);
     ensemble.set_for_member(2, "4lw.commands.whitelist=srvr");
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     ensemble.kill(1);
     ensemble.await_all();
     let hosts = [1, 2, 3].map(|id| ensemble.address(id).to_string()).join(",");
@@ -56,7 +56,7 @@ fn the_members_are_merged_and_their_clients_text_stays_text() {
 fn the_last_change_of_leader_is_shown_with_its_cause_and_its_pause() {
     let mut ensemble = Ensemble::new(3, 0);
     enable_admin(&ensemble);
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     let hosts = [1, 2, 3].map(|id| ensemble.address(id).to_string()).join(",");
     ensemble.kill(ensemble.leader());
 

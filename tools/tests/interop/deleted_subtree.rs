@@ -2,14 +2,13 @@
 //! on ZooKeeper. The history comes from a Corral follower.
 
 use corral_testkit::applications::{Application, Library, items};
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
+use corral_testkit::ensemble::{CORRAL, Ensemble, Implementation, ZOOKEEPER};
 use corral_testkit::operator::enable_admin;
 use corral_testkit::output::run;
 use corral_testkit::sequences::{SETTINGS, check_that_numbers_go_on, cli, restore_path};
 use corral_testkit::{built, wait_until};
 use std::process::Command;
 
-const CORRAL: Implementation = Implementation::Corral;
 /// The member whose files are read.
 const SOURCE: usize = 1;
 /// The leader, to which all clients are connected.

@@ -7,7 +7,7 @@ use corral_net::client::BlockingClient;
 use corral_proto::Request;
 use corral_proto::request::PathWatch;
 use corral_testkit::browser::Browser;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::operator::{admin, assert_expired, enable_admin, query};
 use corral_testkit::output::{Run, run};
 use corral_testkit::pages::parse;
@@ -92,7 +92,7 @@ fn the_operator_finds_and_ends_three_incidents() {
     enable_admin(&ensemble);
     ensemble.set("4lw.commands.whitelist=srvr\nsnapCount=1000000");
     ensemble.set_for_member(1, &format!("dataLogDir={}", disk.path().join("log").display()));
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     check_page(&mut browser, &ensemble, 2, "healthy", &["All 3 members are healthy."]);
 
     let mut innocent = client(&ensemble, 1, "search");

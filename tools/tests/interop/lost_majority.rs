@@ -4,12 +4,11 @@
 use corral_proto::Request;
 use corral_testkit::applications::{Application, Library, items};
 use corral_testkit::backups::back_up;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::output::run;
 use corral_testkit::{built, connect, eventually, signal, temp_dir, wait_until};
 use std::process::Command;
 
-const CORRAL: Implementation = Implementation::Corral;
 const VOTERS: [usize; 3] = [1, 2, 3];
 const OBSERVERS: [usize; 2] = [4, 5];
 const SIGTERM: i32 = 15;

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: ensembles that Corral has led (the integration tests).
 
-use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
+use corral_testkit::ensemble::{CORRAL, Ensemble, ZOOKEEPER};
 use corral_testkit::{built, connect, create, get, succeed, wait_until};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::process::Command;
@@ -12,7 +12,7 @@ use std::process::Command;
 fn the_first_election_waits_for_the_survivor_with_the_latest_history() {
     let mut ensemble = Ensemble::new(5, 3);
     for id in 1..=5 {
-        ensemble.start(id, if id <= 2 { &ZOOKEEPER } else { &Implementation::Corral });
+        ensemble.start(id, if id <= 2 { &ZOOKEEPER } else { &CORRAL });
     }
     ensemble.await_all();
 
@@ -30,10 +30,10 @@ fn the_first_election_waits_for_the_survivor_with_the_latest_history() {
     assert_eq!(ensemble.dir(3).join("epochs").metadata().unwrap().uid(), 1001);
 
     for id in [4, 5] {
-        ensemble.start(id, &Implementation::Corral);
+        ensemble.start(id, &CORRAL);
     }
     wait_until("the election is held back", || ensemble.log_text(5).contains("server 3 does not take part"));
 
-    ensemble.start(3, &Implementation::Corral);
+    ensemble.start(3, &CORRAL);
     assert_eq!(get(&mut connect(&[ensemble.address(5)]), "/node").unwrap(), b"kept");
 }

@@ -6,14 +6,12 @@ use corral_engine::txnlog::LiveLogReader;
 use corral_net::client::{BlockingClient, Session};
 use corral_proto::{Request, Txn, Zxid};
 use corral_testkit::backups::{CAVEAT, assert_confirmed_backup_has, back_up, restore};
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::output::run;
 use corral_testkit::{Server, WAIT_MAX, connect, create, eventually, temp_dir};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-
-const CORRAL: Implementation = Implementation::Corral;
 
 /// The time of the transaction that creates `path`, if the member has logged it.
 fn logged_at(data_dir: &Path, path: &str) -> Option<i64> {

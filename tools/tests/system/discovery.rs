@@ -2,7 +2,7 @@
 //! admin server listens only on loopback there, as it does by default.
 
 use corral_net::srvr::Srvr;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::local_ensemble::{Kind, LocalEnsemble};
 use corral_testkit::namespaces::isolate_network;
 use corral_testkit::output::{Run, run};
@@ -13,7 +13,7 @@ fn start(settings: &str) -> Ensemble {
     let mut ensemble = Ensemble::with_cuttable_network(3);
     // The target of a transfer has a quarter of a tick, which must be enough on a busy host.
     ensemble.set(&format!("clientPortAddress=0.0.0.0\nadmin.enableServer=true\ntickTime=8000\n{settings}"));
-    ensemble.start_all(&Implementation::Corral);
+    ensemble.start_all(&CORRAL);
     ensemble
 }
 

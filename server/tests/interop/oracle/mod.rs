@@ -18,7 +18,7 @@ mod script;
 mod transcript;
 mod values;
 
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble, Implementation};
 use corral_testkit::zookeeper::Release;
 use script::{Script, authentication};
 use std::thread;
@@ -116,7 +116,7 @@ fn compare(scenario: Scenario) {
         for number in scripts {
             // Half-way, a server that is alone is killed. It must find everything in its log.
             if scenario.are_ours.len() == 1 && *number == scripts[scripts.len() / 2] {
-                for (ensemble, kind) in ensembles.iter_mut().zip([apache, &Implementation::Corral]) {
+                for (ensemble, kind) in ensembles.iter_mut().zip([apache, &CORRAL]) {
                     ensemble.kill(1);
                     ensemble.start_all(kind);
                 }
@@ -135,7 +135,7 @@ fn compare(scenario: Scenario) {
 /// Starts both ensembles. The last member leads.
 fn start(apache: &Implementation, scenario: Scenario) -> [Ensemble; 2] {
     let count = scenario.are_ours.len();
-    let ours = scenario.are_ours.iter().map(|is_ours| if *is_ours { &Implementation::Corral } else { apache });
+    let ours = scenario.are_ours.iter().map(|is_ours| if *is_ours { &CORRAL } else { apache });
     [vec![apache; count], ours.collect()].map(|kinds| {
         let mut ensemble = Ensemble::new(count, 0);
         ensemble.set(SETTINGS);

@@ -7,7 +7,7 @@ use corral_engine::snapshot;
 use corral_proto::request::PathVersion;
 use corral_proto::{Request, Zxid};
 use corral_testkit::backups::back_up;
-use corral_testkit::ensemble::{Ensemble, Implementation};
+use corral_testkit::ensemble::{CORRAL, Ensemble};
 use corral_testkit::sequences::{children, cli, fill, push, restore_path, stat};
 use corral_testkit::{connect, create, create_many, get, segments, set, temp_dir, wait_until};
 
@@ -175,7 +175,7 @@ fn the_files_of_a_running_or_stopped_member_are_read_across_epochs() {
     let mut ensemble = Ensemble::new(3, 0);
     let log_dir = temp_dir();
     ensemble.set_for_member(1, &format!("dataLogDir={}", log_dir.path().display()));
-    ensemble.start_each(&[&Implementation::Corral; 3]);
+    ensemble.start_each(&[&CORRAL; 3]);
     let target = ensemble.address(2);
     let mut client = connect(&[target]);
     create(&mut client, "/queue", b"").unwrap();
@@ -184,7 +184,7 @@ fn the_files_of_a_running_or_stopped_member_are_read_across_epochs() {
 
     ensemble.kill(3);
     ensemble.leader();
-    ensemble.start(3, &Implementation::Corral);
+    ensemble.start(3, &CORRAL);
     ensemble.await_all();
     cli(target, "deleteall /queue");
 
