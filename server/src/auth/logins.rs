@@ -77,7 +77,7 @@ pub(crate) fn try_replay_cache(config: &Config) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config;
+    use crate::config::tests::from_arguments;
 
     #[test]
     fn the_users_are_those_of_the_section_for_clients() {
@@ -86,10 +86,7 @@ mod tests {
         let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
         std::fs::write(&path, format!("Other {{ {module} user_a=b; }};\nEmpty {{ {module}; }};")).unwrap();
         let load_summary = |more: &str| {
-            let settings: Vec<String> =
-                format!("sasl.jaasFile={}\n{more}", path.display()).lines().map(str::to_owned).collect();
-            let loaded = config::load(None, &settings, &config::Defaults { cores: 1 });
-            let (config, _) = loaded.map_err(|error| error.to_string())?;
+            let (config, _) = from_arguments(format!("sasl.jaasFile={}\n{more}", path.display()).lines())?;
             load(&config, &mut Vec::new()).map(|logins| logins.map(|logins| logins.acceptors.to_string()))
         };
         assert_eq!(load_summary(""), Ok(None));

@@ -54,13 +54,13 @@ fn read(path: &str) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{self, Defaults};
+    use crate::config::tests::from_arguments;
     use corral_testkit::editors;
 
     const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
     fn config(settings: &[String]) -> Config {
-        config::load(None, settings, &Defaults { cores: 1 }).unwrap().0
+        from_arguments(settings).unwrap().0
     }
 
     #[test]

@@ -86,19 +86,11 @@ fn enforced(given: &EffectiveSettings, has_digest: bool, has_sasl: bool) -> Resu
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Defaults, file, resolve};
+    use super::super::tests::standalone;
     use super::*;
-    use std::io;
-    use std::path::Path;
 
-    /// Resolves a file with `dataDir` and `clientPort`, followed by `text`. Returns the result and the
-    /// warnings.
     fn with(text: &str) -> Result<(AccessOptions, Vec<String>), String> {
-        let path = Path::new("zoo.cfg");
-        let settings = file::parse(path, &format!("dataDir=/d\nclientPort=2181\n{text}")).unwrap();
-        let none = |_: &Path| Err(io::ErrorKind::NotFound.into());
-        let resolved = resolve::resolve(settings, Some(path), &Defaults { cores: 1 }, none);
-        resolved.map(|(config, warnings)| (config.access, warnings)).map_err(|error| error.to_string())
+        standalone(text).map(|(config, warnings)| (config.access, warnings))
     }
 
     #[test]

@@ -65,12 +65,11 @@ pub(super) fn host(given: &EffectiveSettings, defaults: &Defaults) -> Result<Hos
 
 #[cfg(test)]
 mod tests {
-    use super::super::load;
+    use super::super::tests::from_arguments;
     use super::*;
 
     fn with(settings: &[&str]) -> Result<HostConfig, String> {
-        let settings: Vec<String> = settings.iter().map(|setting| (*setting).to_owned()).collect();
-        load(None, &settings, &Defaults { cores: 4 }).map(|(config, _)| config.host).map_err(|error| error.to_string())
+        from_arguments(settings).map(|(config, _)| config.host)
     }
 
     #[test]

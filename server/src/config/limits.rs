@@ -53,19 +53,13 @@ pub(super) fn throttle(given: &EffectiveSettings) -> Option<ThrottleOptions> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Defaults, file, resolve};
+    use super::super::tests::standalone;
     use super::*;
-    use std::io;
-    use std::path::Path;
 
     /// The throttle that these settings, each without `connection_throttle_`, lead to.
     fn with(settings: &str) -> Option<ThrottleOptions> {
-        let path = Path::new("zoo.cfg");
         let lines = settings.split_whitespace().map(|setting| format!("connection_throttle_{setting}\n"));
-        let text = format!("dataDir=/d\nclientPort=2181\n{}", lines.collect::<String>());
-        let none = |_: &Path| Err(io::ErrorKind::NotFound.into());
-        let settings = file::parse(path, &text).unwrap();
-        resolve::resolve(settings, Some(path), &Defaults { cores: 1 }, none).unwrap().0.throttle
+        standalone(&lines.collect::<String>()).unwrap().0.throttle
     }
 
     #[test]

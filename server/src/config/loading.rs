@@ -141,13 +141,16 @@ pub fn review_settings(
 #[cfg(test)]
 mod tests {
     use super::super::FourLetterWords;
+    use super::super::tests::DEFAULTS;
     use super::*;
+    use crate::membership_store::MembershipStore;
+    use corral_engine::disk::files::{self, RealFiles};
+    use corral_engine::history::identity::Identity;
     use corral_proto::ServerId;
     use corral_testkit::editors;
+    use corral_zab::{Configuration, Membership};
     use std::collections::BTreeSet;
     use std::path::PathBuf;
-
-    const DEFAULTS: Defaults = Defaults { cores: 4 };
 
     fn write(dir: &Path, name: &str, text: impl AsRef<[u8]>) -> PathBuf {
         let path = dir.join(name);
@@ -277,33 +280,28 @@ mod tests {
     fn the_stored_members_override_older_ones_unless_they_are_another_ensembles() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("zoo.cfg");
-        let defaults = Defaults { cores: 1 };
         let start_with = |line: &str| {
             let text =
                 format!("dataDir={}\nreconfigEnabled=true\nstandaloneEnabled=false\n{line}", dir.path().display());
             std::fs::write(&file, text).unwrap();
-            load(Some(&file), &[], &defaults).map(|(config, _)| config)
+            load(Some(&file), &[], &DEFAULTS).map(|(config, _)| config)
         };
-        std::fs::write(dir.path().join("myid"), "1").unwrap();
-        corral_engine::history::identity::Identity(1)
-            .write(&corral_engine::disk::files::RealFiles, dir.path())
-            .unwrap();
+        write(dir.path(), "myid", "1");
+        Identity(1).write(&RealFiles, dir.path()).unwrap();
         let first = start_with("server.1=a:1:2;3").unwrap().members.unwrap();
         // The new line of this server has no client port, and a group names a server that has left.
-        let grown =
-            corral_zab::Configuration::parse("server.1=a:1:2\nserver.2=b:1:2\ngroup.1=1:2:7\nversion=5").unwrap();
-        let grown = corral_zab::Membership::new(grown.into(), None);
-        let mut files =
-            crate::membership_store::MembershipStore::new(corral_engine::disk::files::real(), &first, dir.path());
-        files.store(&first.changed_to(&grown)).unwrap();
-        let rewritten = load(Some(&file), &[], &defaults).unwrap().0;
+        let grown = Configuration::parse("server.1=a:1:2\nserver.2=b:1:2\ngroup.1=1:2:7\nversion=5").unwrap();
+        let grown = Membership::new(grown.into(), None);
+        let mut store = MembershipStore::new(files::real(), &first, dir.path());
+        store.store(&first.changed_to(&grown)).unwrap();
+        let rewritten = load(Some(&file), &[], &DEFAULTS).unwrap().0;
         for config in [rewritten, start_with("server.1=a:1:2;3").unwrap()] {
             assert_eq!((config.members.unwrap().membership, config.client_port), (grown.clone(), Some(3)));
         }
         // The operator may have copied any of the lines that the server has had.
         for (host, version) in [("c", 6), ("d", 7)] {
-            let moved = corral_zab::Configuration::parse(&format!("server.1={host}:1:2;3\nversion={version}")).unwrap();
-            files.store(&first.changed_to(&corral_zab::Membership::new(moved.into(), None))).unwrap();
+            let moved = Configuration::parse(&format!("server.1={host}:1:2;3\nversion={version}")).unwrap();
+            store.store(&first.changed_to(&Membership::new(moved.into(), None))).unwrap();
         }
         for line in ["server.1=a:1:2;3", "server.1=c:1:2;3"] {
             assert_eq!(start_with(line).unwrap().members.unwrap().own.addresses[0].quorum.host, "d");

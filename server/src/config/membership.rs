@@ -35,7 +35,8 @@ pub fn retire_foreign_members(files: &dyn Files, config: &Config) -> Result<(), 
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Defaults, file, load, resolve};
+    use super::super::tests::{DEFAULTS, from_arguments};
+    use super::super::{file, resolve};
     use super::*;
     use corral_engine::disk::files::RealFiles;
     use corral_engine::history::high_water_mark::HighWaterMark;
@@ -62,7 +63,7 @@ mod tests {
             None if path == Path::new("/d/myid") => Ok("1".to_owned()),
             None => Err(io::ErrorKind::NotFound.into()),
         };
-        let resolved = resolve::resolve(settings, Some(path), &Defaults { cores: 1 }, read);
+        let resolved = resolve::resolve(settings, Some(path), &DEFAULTS, read);
         let (config, warnings) = resolved.map_err(|error| error.to_string())?;
         Ok((config.members.map(|members| members.membership), warnings))
     }
@@ -108,7 +109,7 @@ mod tests {
 
             let mut settings = vec![format!("dataDir={}", data_dir.display())];
             settings.extend(MEMBERS.lines().map(str::to_owned));
-            let (config, _) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
+            let (config, _) = from_arguments(settings).unwrap();
             assert_eq!(config.members.as_ref().unwrap().membership.version() > Zxid::ZERO, is_used, "{case}");
 
             let plan = MembershipStore::plan(&read_inventory(data_dir, data_dir).unwrap(), &config).unwrap();

@@ -38,7 +38,7 @@ mod security;
 mod server_lines;
 mod shell;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tls;
 mod unknown_keys;
 

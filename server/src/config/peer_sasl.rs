@@ -60,17 +60,12 @@ pub(super) fn peer_sasl(
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Defaults, file, resolve};
+    use super::super::tests::member;
     use super::*;
-    use std::path::Path;
 
     fn with(text: &str) -> Result<Option<PeerSaslConfig>, String> {
-        let text = format!("dataDir=/d\nclientPort=1\nserver.1=zk1:1:2\nserver.2=zk2:1:2\nsasl.jaasFile=/j\n{text}");
-        let settings = file::parse(Path::new("zoo.cfg"), &text).unwrap();
-        let resolved = resolve::resolve(settings, None, &Defaults { cores: 1 }, |path: &Path| {
-            if path.ends_with("myid") { Ok("1".into()) } else { Err(std::io::ErrorKind::NotFound.into()) }
-        });
-        resolved.map(|(config, _)| config.peer_sasl).map_err(|error| error.to_string())
+        let text = format!("clientPort=1\nserver.1=zk1:1:2\nserver.2=zk2:1:2\nsasl.jaasFile=/j\n{text}");
+        member("1", &text).map(|(config, _)| config.peer_sasl)
     }
 
     #[test]

@@ -122,22 +122,15 @@ pub(super) fn https(given: &EffectiveSettings) -> Https {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Config, Defaults, file, resolve};
+    use super::super::tests::{Resolved, member};
     use super::*;
     use corral_net::tls::Password;
-    use std::io;
-    use std::path::Path;
 
     const STORES: &str = "ssl.quorum.keyStore.location=/k.p12\nssl.quorum.trustStore.location=/t.jks\n";
     const MEMBERS: &str = "server.1=zk1:1:2\nserver.2=zk2:1:2\nserver.3=10.0.0.3:1:2\n";
 
-    fn with(text: &str) -> Result<(Config, Vec<String>), String> {
-        let path = Path::new("zoo.cfg");
-        let settings = file::parse(path, &format!("dataDir=/d\nclientPort=1\n{text}")).unwrap();
-        let my_id = |path: &Path| {
-            if path.ends_with("myid") { Ok("1".to_owned()) } else { Err(io::ErrorKind::NotFound.into()) }
-        };
-        resolve::resolve(settings, Some(path), &Defaults { cores: 1 }, my_id).map_err(|error| error.to_string())
+    fn with(text: &str) -> Resolved {
+        member("1", &format!("clientPort=1\n{text}"))
     }
 
     /// The part for TLS between servers, without warnings.

@@ -89,27 +89,18 @@ pub(super) fn sasl(given: &EffectiveSettings, jaas: Option<&JaasFile>) -> Result
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Config, Defaults, file, resolve};
-    use std::io::ErrorKind;
-    use std::path::Path;
-
-    fn with(text: &str) -> Result<(Config, Vec<String>), String> {
-        let path = Path::new("/conf/zoo.cfg");
-        let settings = file::parse(path, &format!("dataDir=/d\nclientPort=2181\n{text}")).unwrap();
-        let none = |_: &Path| Err(ErrorKind::NotFound.into());
-        resolve::resolve(settings, Some(path), &Defaults { cores: 1 }, none).map_err(|error| error.to_string())
-    }
+    use super::super::tests::standalone;
 
     #[test]
     fn a_server_that_wants_logins_needs_users() {
-        let error = with("sessionRequireClientSASLAuth=true").unwrap_err();
+        let error = standalone("sessionRequireClientSASLAuth=true").unwrap_err();
         let why =
             "no client could log in, because there is no JAAS file with users; allowed: true only with sasl.jaasFile";
-        assert_eq!(error, format!("/conf/zoo.cfg:3: sessionRequireClientSASLAuth: {why}"));
-        let (config, _) = with("sessionRequireClientSASLAuth=true\nsasl.jaasFile=/j").unwrap();
+        assert_eq!(error, format!("zoo.cfg:3: sessionRequireClientSASLAuth: {why}"));
+        let (config, _) = standalone("sessionRequireClientSASLAuth=true\nsasl.jaasFile=/j").unwrap();
         assert!(config.sasl.is_needed);
         assert!(config.sasl.section == "Server");
-        let (config, _) = with("sasl.serverconfig=Mine\nallowSaslFailedClients=true").unwrap();
+        let (config, _) = standalone("sasl.serverconfig=Mine\nallowSaslFailedClients=true").unwrap();
         assert!(config.sasl.is_needed);
         assert!(config.sasl.section == "Mine");
         assert!(config.sasl.tolerates_failures);
@@ -118,9 +109,9 @@ mod tests {
     #[test]
     fn names_of_principals_follow_the_settings() {
         let text = "sasl.jaasFile=/j\nsecurity.auth_to_local=RULE:[2:$1]\nkerberos.removeHostFromPrincipal=true";
-        let (config, warnings) = with(text).unwrap();
+        let (config, warnings) = standalone(text).unwrap();
         assert_eq!((config.sasl.rules.name("a/b@C", "D"), warnings), ("a@C".to_owned(), vec![]));
-        let error = with("security.auth_to_local=RULE").unwrap_err();
+        let error = standalone("security.auth_to_local=RULE").unwrap_err();
         assert!(
             error.contains("security.auth_to_local: \"RULE\" does not begin with a rule; allowed: DEFAULT"),
             "{error}"

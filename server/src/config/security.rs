@@ -146,13 +146,12 @@ pub(super) fn without_effect(given: &EffectiveSettings, config: &Config) -> Vec<
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Defaults, load};
+    use super::super::tests::from_arguments;
 
     fn warnings(settings: &str) -> Vec<String> {
         let settings = format!("clientPort=1 {settings}").replace("TLS", "secureClientPort=2 ssl.keyStore.location=/k");
         let settings = settings.replace("STORES", "ssl.quorum.keyStore.location=/k ssl.quorum.trustStore.location=/t");
-        let settings: Vec<String> = settings.split(' ').map(str::to_owned).collect();
-        load(None, &settings, &Defaults { cores: 1 }).unwrap().1
+        from_arguments(settings.split(' ')).unwrap().1
     }
 
     /// The first key of each row is the one without effect.
@@ -186,8 +185,8 @@ mod tests {
                 "{settings}: {reported:?}"
             );
         }
-        let settings = ["secureClientPort=2", "ssl.keyStore.location=/k", "ssl.clientAuth=none"].map(str::to_owned);
-        let (_, reported) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
+        let settings = ["secureClientPort=2", "ssl.keyStore.location=/k", "ssl.clientAuth=none"];
+        let (_, reported) = from_arguments(settings).unwrap();
         assert!(reported[0].contains("does not close the plain port 2181"), "{reported:?}");
     }
 
@@ -202,9 +201,8 @@ mod tests {
             ("httpsPort=-1", Some(7000)),
         ] {
             let settings = format!("className={} {settings}", super::keys::PROMETHEUS);
-            let settings: Vec<String> =
-                settings.split(' ').map(|setting| format!("metricsProvider.{setting}")).collect();
-            let (config, warnings) = load(None, &settings, &Defaults { cores: 1 }).unwrap();
+            let arguments = settings.split(' ').map(|setting| format!("metricsProvider.{setting}"));
+            let (config, warnings) = from_arguments(arguments).unwrap();
 
             assert_eq!(config.http.metrics.map(|(_, port)| port), expected, "{settings:?}");
             let is_reported = warnings.iter().any(|warning| warning.contains("the metrics port stays closed"));

@@ -359,35 +359,28 @@ pub(super) fn client(
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Choice, Config, Defaults, file, resolve};
+    use super::super::Choice;
+    use super::super::tests::{from_arguments, from_file, member, with_data_dir};
     use super::*;
     use corral_engine::disk::LogSync;
     use corral_zab::election::ElectionTimeouts;
     use corral_zab::leadership::SyncLimits;
-    use std::io;
     use std::time::Duration;
 
-    /// Resolves a file with `dataDir`, followed by `text`, or no file at all, and the arguments of `-o`.
-    fn with(text: Option<&str>, overrides: &[&str]) -> Result<(Config, Vec<String>), String> {
-        let path = text.map(|_| Path::new("zoo.cfg"));
-        let mut settings = match text {
-            Some(text) => file::parse(Path::new("zoo.cfg"), &format!("dataDir=/d\n{text}")).unwrap(),
-            None => vec![],
-        };
-        settings.extend(overrides.iter().map(|argument| file::parse_override(argument).unwrap()));
-        let none = |_: &Path| Err(io::ErrorKind::NotFound.into());
-        resolve::resolve(settings, path, &Defaults { cores: 1 }, none).map_err(|error| error.to_string())
-    }
-
+    /// `text` follows `dataDir` in the file. With `None` there is no file.
     #[track_caller]
     fn serves(text: Option<&str>, overrides: &[&str], address: Option<&str>, port: u16) {
-        let (config, _) = with(text, overrides).unwrap();
+        let resolved = match text {
+            Some(text) => from_file(&format!("dataDir=/d\n{text}"), overrides, None),
+            None => from_arguments(overrides),
+        };
+        let (config, _) = resolved.unwrap();
         assert_eq!((config.client_address.as_deref(), config.client_port), (address, Some(port)));
     }
 
     #[track_caller]
     fn refused(text: &str, error: &str) {
-        assert_eq!(with(Some(text), &[]).unwrap_err(), error);
+        assert_eq!(with_data_dir(text).unwrap_err(), error);
     }
 
     #[test]
@@ -406,7 +399,7 @@ mod tests {
 
     #[test]
     fn one_server_is_standalone() {
-        let (config, warnings) = with(Some("server.3=localhost:2888:3888;2181"), &[]).unwrap();
+        let (config, warnings) = with_data_dir("server.3=localhost:2888:3888;2181").unwrap();
         assert_eq!((config.client_address, config.client_port, config.server_id), (None, Some(2181), ServerId(0)));
         assert_eq!(warnings, ["only one server is configured (server.3): running standalone, without an ensemble"]);
         for line in ["h:2888:3888", "[::1]:2888:3888:participant", "10.0.0.1:2888:3888|10.0.0.2:2889:3889"] {
@@ -429,16 +422,6 @@ mod tests {
     }
 
     const THREE: &str = "clientPort=2181\nserver.1=a:2888:3888\nserver.2=b:2888:3888;2182\nserver.3=[::1]:2888:3888";
-
-    /// Resolves a file with `dataDir`, followed by `text`, for the server with this `myid`.
-    fn member(id: &str, text: &str) -> Result<(Config, Vec<String>), String> {
-        let settings = file::parse(Path::new("zoo.cfg"), &format!("dataDir=/d\n{text}")).unwrap();
-        let read = |path: &Path| {
-            if path == Path::new("/d/myid") { Ok(id.to_owned()) } else { Err(io::ErrorKind::NotFound.into()) }
-        };
-        let path = Some(Path::new("zoo.cfg"));
-        resolve::resolve(settings, path, &Defaults { cores: 1 }, read).map_err(|error| error.to_string())
-    }
 
     #[test]
     fn the_members_of_an_ensemble_and_which_of_them_this_is() {
@@ -495,7 +478,7 @@ mod tests {
     #[test]
     fn without_standalone_mode_one_participant_is_required_and_sufficient() {
         assert!(member("1", "server.1=a:1:2;2181\nstandaloneEnabled=false").unwrap().0.members.is_some());
-        let nobody = with(Some("clientPort=2181\nstandaloneEnabled=false"), &[]).unwrap_err();
+        let nobody = with_data_dir("clientPort=2181\nstandaloneEnabled=false").unwrap_err();
         assert!(nobody.contains("there is no participant"), "{nobody}");
     }
 
@@ -539,7 +522,7 @@ mod tests {
 
     #[test]
     fn invalid_ensembles_are_refused() {
-        let none = with(Some(THREE), &[]).unwrap_err();
+        let none = with_data_dir(THREE).unwrap_err();
         assert_eq!(
             none,
             "/d/myid:1: myid: the file is missing, it must contain the number of this server; allowed: 1, 2, 3"
@@ -582,7 +565,7 @@ mod tests {
     #[test]
     fn ignored_ensemble_keys_are_reported_only_in_an_ensemble() {
         let text = "clientPort=2181\noraclePath=/o\nmultiAddress.enabled=false";
-        assert_eq!(with(Some(text), &[]).unwrap().1, [""; 0]);
+        assert_eq!(with_data_dir(text).unwrap().1, [""; 0]);
         let (_, warnings) = member("1", &format!("{THREE}\noraclePath=/o")).unwrap();
         assert_eq!(warnings, ["not supported yet, ignored: oraclePath"]);
         let off = format!("{THREE}\nreconfigEnabled=false\nmultiAddress.enabled=False\nlocalSessionsEnabled=false");
@@ -616,14 +599,14 @@ mod tests {
         for line in
             ["", "h", "h:1", ":1:2", "h:1:2:leader", "h:1:2:observer:3", "h:0:2", "h:1:2;x", "h:1:2;:5", "::1:2:3"]
         {
-            let error = with(Some(&format!("server.1={line}")), &[]).unwrap_err();
+            let error = with_data_dir(&format!("server.1={line}")).unwrap_err();
             assert!(
                 error.starts_with(&format!("zoo.cfg:2: server.1: {line:?} is not a valid server line; allowed: ")),
                 "{error}"
             );
         }
         for id in ["x", "1.5", "-1", "9223372036854775807"] {
-            let error = with(Some(&format!("server.{id}=h:1:2")), &[]).unwrap_err();
+            let error = with_data_dir(&format!("server.{id}=h:1:2")).unwrap_err();
             assert!(error.starts_with(&format!("zoo.cfg:2: server.{id}: is not a server number")), "{error}");
         }
     }

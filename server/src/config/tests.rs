@@ -1,13 +1,51 @@
 //! Tests with typical configuration files from ZooKeeper, its container image and other projects' guides: what they
-//! mean here, and what the operator is told.
+//! mean here, and what the operator is told. The other unit tests share the helpers that build a [`Config`].
 //!
 //! **Not here**: encodings and line ends (`text`), each key by itself (`keys`, `resolve`).
 
-use super::file::parse;
-use super::{Config, Defaults, resolve};
+use super::{Config, Defaults, file, load, resolve};
 use corral_proto::ServerId;
 use std::io;
 use std::path::Path;
+
+pub(crate) const DEFAULTS: Defaults = Defaults { cores: 4 };
+
+/// A configuration with its warnings, or the error message.
+pub(crate) type Resolved = Result<(Config, Vec<String>), String>;
+
+/// Resolves these arguments of `-o`, without a file.
+pub(crate) fn from_arguments(arguments: impl IntoIterator<Item = impl ToString>) -> Resolved {
+    let arguments: Vec<String> = arguments.into_iter().map(|argument| argument.to_string()).collect();
+    load(None, &arguments, &DEFAULTS).map_err(|error| error.to_string())
+}
+
+/// Resolves a `zoo.cfg` with this text, and the arguments of `-o`. No other file exists, except perhaps `/d/myid`.
+pub(super) fn from_file(text: &str, overrides: &[&str], my_id: Option<&str>) -> Resolved {
+    let path = Path::new("zoo.cfg");
+    let mut settings = file::parse(path, text).unwrap();
+    settings.extend(overrides.iter().map(|argument| file::parse_override(argument).unwrap()));
+
+    let read = |path: &Path| match my_id {
+        Some(id) if path == Path::new("/d/myid") => Ok(id.to_owned()),
+        _ => Err(io::ErrorKind::NotFound.into()),
+    };
+    resolve::resolve(settings, Some(path), &DEFAULTS, read).map_err(|error| error.to_string())
+}
+
+/// Resolves a file with `dataDir`, followed by `lines`.
+pub(super) fn with_data_dir(lines: &str) -> Resolved {
+    from_file(&format!("dataDir=/d\n{lines}"), &[], None)
+}
+
+/// Resolves a file with `dataDir` and `clientPort`, followed by `lines`.
+pub(super) fn standalone(lines: &str) -> Resolved {
+    with_data_dir(&format!("clientPort=2181\n{lines}"))
+}
+
+/// Resolves a file with `dataDir`, followed by `lines`, for the server with this `myid`.
+pub(super) fn member(id: &str, lines: &str) -> Resolved {
+    from_file(&format!("dataDir=/d\n{lines}"), &[], Some(id))
+}
 
 /// The lines of a file besides `dataDir`, what must hold, and the warnings. A word of each warning is enough.
 type Row = (&'static str, fn(&Config) -> bool, &'static [&'static str]);
@@ -92,18 +130,11 @@ const REFUSED: &[(&str, &[&str])] = &[
     ("<two>\nsslQuorum=true", &["sslQuorum", "only with ssl.quorum.keyStore.location"]),
 ];
 
-fn read(lines: &str) -> Result<(Config, Vec<String>), String> {
-    let path = Path::new("zoo.cfg");
-    let settings = parse(path, &format!("dataDir=/d\n{}", lines.replace("<two>", TWO))).unwrap();
-    let my_id =
-        |path: &Path| if path.ends_with("myid") { Ok("1\n".to_owned()) } else { Err(io::ErrorKind::NotFound.into()) };
-    resolve::resolve(settings, Some(path), &Defaults { cores: 1 }, my_id).map_err(|error| error.to_string())
-}
-
 #[test]
 fn ordinary_files_are_taken_as_apaches_server_takes_them() {
     for (lines, holds, warnings) in TAKEN {
-        let (config, reported) = read(lines).unwrap_or_else(|error| panic!("{lines}\n{error}"));
+        let (config, reported) =
+            member("1\n", &lines.replace("<two>", TWO)).unwrap_or_else(|error| panic!("{lines}\n{error}"));
         assert!(holds(&config), "{lines}");
         let is_reported = reported.len() == warnings.len()
             && reported.iter().zip(*warnings).all(|(reported, word)| reported.contains(word));
@@ -114,7 +145,7 @@ fn ordinary_files_are_taken_as_apaches_server_takes_them() {
 #[test]
 fn what_cannot_be_taken_is_explained() {
     for (lines, words) in REFUSED {
-        let error = read(lines).unwrap_err();
+        let error = member("1\n", &lines.replace("<two>", TWO)).unwrap_err();
         assert!(words.iter().all(|word| error.contains(word)), "{lines}\n{error}");
     }
 }

@@ -197,10 +197,8 @@ fn check_offer(
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Config, Defaults, file, resolve};
+    use super::super::tests::with_data_dir;
     use super::*;
-    use std::io;
-    use std::path::Path;
 
     const STORES: &str = "ssl.keyStore.location=/k.p12\nssl.trustStore.location=/t.jks";
 
@@ -208,29 +206,23 @@ mod tests {
     fn the_trust_store_of_the_server_role_counts_unless_it_is_empty() {
         for (value, expected) in [("/clients.pem", "/clients.pem"), ("", "/t.jks")] {
             let (config, _) =
-                with(&format!("secureClientPort=1\n{STORES}\nssl.server.trustStore.location={value}")).unwrap();
+                with_data_dir(&format!("secureClientPort=1\n{STORES}\nssl.server.trustStore.location={value}"))
+                    .unwrap();
             assert_eq!(config.tls.unwrap().options.trust_store.unwrap().path, std::path::Path::new(expected));
         }
-    }
-
-    fn with(text: &str) -> Result<(Config, Vec<String>), String> {
-        let path = Path::new("zoo.cfg");
-        let settings = file::parse(path, &format!("dataDir=/d\n{text}")).unwrap();
-        let none = |_: &Path| Err(io::ErrorKind::NotFound.into());
-        resolve::resolve(settings, Some(path), &Defaults { cores: 1 }, none).map_err(|error| error.to_string())
     }
 
     /// The part for TLS, without warnings.
     #[track_caller]
     fn ok(text: &str) -> TlsConfig {
-        let (config, warnings) = with(&format!("{STORES}\n{text}")).unwrap();
+        let (config, warnings) = with_data_dir(&format!("{STORES}\n{text}")).unwrap();
         assert_eq!(warnings, [""; 0]);
         config.tls.unwrap()
     }
 
     #[track_caller]
     fn refused(text: &str, error: &str) {
-        assert_eq!(with(text).unwrap_err(), error);
+        assert_eq!(with_data_dir(text).unwrap_err(), error);
     }
 
     #[test]
@@ -249,7 +241,7 @@ mod tests {
         assert_eq!((options.key_store, options.trust_store), (key_store, Some(trust_store)));
         assert_eq!((options.client_auth, options.revoked), (ClientAuth::Need, None));
         // Nobody needs a port without TLS.
-        assert_eq!(with(&format!("{STORES}\n{text}")).unwrap().0.client_port, None);
+        assert_eq!(with_data_dir(&format!("{STORES}\n{text}")).unwrap().0.client_port, None);
     }
 
     #[test]
@@ -265,10 +257,10 @@ mod tests {
     #[test]
     fn a_server_line_may_name_the_port() {
         let line = "server.1=h:1:2;;10.0.0.1:2281";
-        let (config, warnings) = with(&format!("{STORES}\n{line}")).unwrap();
+        let (config, warnings) = with_data_dir(&format!("{STORES}\n{line}")).unwrap();
         assert_eq!(config.tls.unwrap().port, Some((Some("10.0.0.1".into()), 2281)));
         assert_eq!((config.client_port, warnings.len()), (None, 1));
-        let (config, warnings) = with(&format!("{line}\nclientPort=2181")).unwrap();
+        let (config, warnings) = with_data_dir(&format!("{line}\nclientPort=2181")).unwrap();
         let warning = "server.1: TLS clients are not served, because ssl.keyStore.location is not set";
         assert!(config.tls.is_none(), "{warnings:?}");
         assert!(warnings.iter().any(|reported| reported == warning), "{warnings:?}");
@@ -301,17 +293,18 @@ mod tests {
             "zoo.cfg:5: ssl.crl: certificate revocation lists are not downloaded; \
              allowed: true only with ssl.crl.location, a file with such lists",
         );
-        let (config, warnings) = with("clientPort=1\nssl.keyStore.location=/k.pem").unwrap();
+        let (config, warnings) = with_data_dir("clientPort=1\nssl.keyStore.location=/k.pem").unwrap();
         assert!(config.tls.is_none());
         assert_eq!(warnings, ["ignored, because secureClientPort is not set: ssl.keyStore.location"]);
-        let (config, warnings) = with("secureClientPort=1\nssl.keyStore.location=/k.pem\nssl.clientAuth=want").unwrap();
+        let (config, warnings) =
+            with_data_dir("secureClientPort=1\nssl.keyStore.location=/k.pem\nssl.clientAuth=want").unwrap();
         assert_eq!((config.tls.unwrap().options.client_auth, warnings.len()), (ClientAuth::None, 1));
     }
 
     #[test]
     fn versions_and_suites_that_do_not_exist_here_are_left_out() {
         let warnings_for =
-            |text: &str| with(&format!("secureClientPort=1\n{STORES}\n{text}")).map(|(_, warnings)| warnings);
+            |text: &str| with_data_dir(&format!("secureClientPort=1\n{STORES}\n{text}")).map(|(_, warnings)| warnings);
         assert_eq!(warnings_for("ssl.protocol=TLS\nssl.enabledProtocols=TLSv1.2,TLSv1.3"), Ok(vec![]));
         let left_out = "ssl.enabledProtocols: not supported, ignored: TLSv1.1";
         assert_eq!(warnings_for("ssl.enabledProtocols=TLSv1.1,TLSv1.2"), Ok(vec![left_out.into()]));

@@ -80,7 +80,7 @@ pub(super) fn record(config: &Config) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Defaults, load};
+    use crate::config::tests::from_arguments;
 
     #[test]
     fn a_mounted_file_must_say_whether_logins_are_required() {
@@ -91,7 +91,7 @@ mod tests {
             (&["ALLOW_EMPTY_PASSWORD"], "tickTime=1", true),
         ] {
             let environment = variables.iter().map(|name| (name.to_string(), "yes".to_owned())).collect();
-            let (config, _) = load(None, &[setting.to_owned()], &Defaults { cores: 1 }).unwrap();
+            let (config, _) = from_arguments([setting]).unwrap();
             assert_eq!(check_own_file(&environment, &config).is_ok(), starts, "{variables:?} {setting}");
         }
     }

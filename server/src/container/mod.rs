@@ -440,7 +440,7 @@ mod tests {
             ("admin.snapshot.enabled=true", "0.0.0.0", true),
             ("admin.serverAddress=::", "::", true),
         ] {
-            let (mut config, _) = config::load(None, &[setting.to_owned()], &config::Defaults { cores: 1 }).unwrap();
+            let (mut config, _) = config::tests::from_arguments([setting]).unwrap();
             Launch { exposes_admin: true, ..Launch::default() }.apply_defaults(&mut config);
 
             assert_eq!(config.http.admin, Some((host.to_owned(), 8080)), "{setting}");

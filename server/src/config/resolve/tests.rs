@@ -1,32 +1,24 @@
 //! Tests of the checks, the defaults and the warnings of all settings.
 
-use super::super::file;
+use super::super::tests::{from_file, standalone};
 use super::*;
 use std::fmt;
 
 const BASE: &str = "dataDir=/d\nclientPort=2181\n";
 
-/// Resolves a file with this text, and the arguments of `-o`.
-fn with(text: &str, overrides: &[&str]) -> Result<(Config, Vec<String>), ConfigError> {
-    let path = Path::new("zoo.cfg");
-    let mut settings = file::parse(path, text)?;
-    settings.extend(overrides.iter().map(|argument| file::parse_override(argument).unwrap()));
-    resolve(settings, Some(path), &Defaults { cores: 4 }, |_| Err(io::ErrorKind::NotFound.into()))
-}
-
 /// The configuration from a file with `dataDir` and `clientPort`, followed by `text`.
 fn ok(text: &str) -> Config {
-    with(&format!("{BASE}{text}"), &[]).unwrap().0
+    standalone(text).unwrap().0
 }
 
 fn warnings(text: &str) -> Vec<String> {
-    with(&format!("{BASE}{text}"), &[]).unwrap().1
+    standalone(text).unwrap().1
 }
 
 /// Checks that `text`, on the lines after `dataDir` and `clientPort`, leads to this error.
 #[track_caller]
 fn refused(text: &str, error: &str) {
-    assert_eq!(with(&format!("{BASE}{text}"), &[]).unwrap_err().to_string(), error);
+    assert_eq!(standalone(text).unwrap_err(), error);
 }
 
 #[test]
@@ -51,7 +43,7 @@ clientPort=2181
 # https://prometheus.io Metrics Exporter
 #metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
 ";
-    let (config, warnings) = with(sample, &[]).unwrap();
+    let (config, warnings) = from_file(sample, &[], None).unwrap();
     assert_eq!(warnings, [""; 0]);
     assert_eq!((config.init_limit, config.sync_limit, config.members.is_none()), (10, 5, true));
     assert_eq!((config.tick_ms, config.min_session_timeout_ms, config.max_session_timeout_ms), (2000, 4000, 40_000));
@@ -94,11 +86,11 @@ fn every_class_of_error() {
         "zoo.cfg:3: log.sync: \"async\" is invalid; allowed: auto, dsync, fdatasync, fsync, none",
     );
     refused("dataDir=", "zoo.cfg:3: dataDir: \"\" is invalid; allowed: a path");
-    let error = with("clientPort=1", &[]).unwrap_err().to_string();
+    let error = from_file("clientPort=1", &[], None).unwrap_err();
     assert_eq!(error, "zoo.cfg: dataDir: is not set; allowed: a path");
-    let error = with("dataDir=/d", &[]).unwrap_err().to_string();
+    let error = from_file("dataDir=/d", &[], None).unwrap_err();
     assert_eq!(error, "zoo.cfg: clientPort: is not set; allowed: a whole number from 0 to 65535");
-    let error = with(BASE, &["log.pipelinDepth=2"]).unwrap_err().to_string();
+    let error = from_file(BASE, &["log.pipelinDepth=2"], None).unwrap_err();
     assert_eq!(error, "-o: log.pipelinDepth: unknown key; did you mean log.pipelineDepth?");
 }
 
@@ -126,7 +118,7 @@ fn one_warning_lists_all_keys_without_effect() {
 #[test]
 fn apaches_compression_methods_are_replaced_by_similar_ones() {
     let of = |text: &str, overrides: &[&str]| {
-        with(&format!("{BASE}{text}"), overrides).map(|(config, _)| config.snapshots.compression)
+        from_file(&format!("{BASE}{text}"), overrides, None).map(|(config, _)| config.snapshots.compression)
     };
     for (text, overrides, expected) in [
         ("", &[][..], Compression::Zstd),
@@ -189,7 +181,7 @@ fn read_only_service_begins_after_a_tick_and_at_least_two_seconds() {
 #[test]
 fn force_sync_and_log_sync() {
     let sync = |text: &str, overrides: &[&str]| {
-        with(&format!("{BASE}{text}"), overrides).map(|(config, _)| config.log.sync).ok()
+        from_file(&format!("{BASE}{text}"), overrides, None).map(|(config, _)| config.log.sync).ok()
     };
     for (text, overrides, expected) in [
         ("forceSync=no", &[][..], Some(NO_SYNC)),
@@ -266,7 +258,7 @@ fn quotes_around_a_value_are_pointed_out() {
             &format!("zoo.cfg:3: dataLogDir: {shown} is invalid {hint}; allowed: a path"),
         );
     }
-    let error = with(&format!("{BASE}tickTime='2000'"), &[]).unwrap_err().to_string();
+    let error = standalone("tickTime='2000'").unwrap_err();
     assert!(error.contains(&format!("\"'2000'\" is not a whole number {hint}")), "{error}");
 }
 
@@ -324,7 +316,7 @@ fn four_letter_words_and_relative_paths() {
     let warning = "4lw.commands.whitelist: unknown four-letter word \"rouk\"";
     assert_eq!(warnings("4lw.commands.whitelist=rouk,stat"), [warning]);
     let warning = "dataLogDir: \"logs\" is relative. Prepend ./ to indicate that you're sure!";
-    assert_eq!(with("dataDir=./data\ndataLogDir=logs\nclientPort=2181", &[]).unwrap().1, [warning]);
+    assert_eq!(from_file("dataDir=./data\ndataLogDir=logs\nclientPort=2181", &[], None).unwrap().1, [warning]);
 }
 
 #[test]
