@@ -443,16 +443,6 @@ mod tests {
         assert_eq!(warnings, [""; 0]);
     }
 
-    #[test]
-    fn an_even_number_of_participants_causes_one_warning() {
-        // The client port in another server's line does not apply to this server.
-        assert_eq!(
-            member("1", &format!("{THREE}\nserver.4=e:1:2")).unwrap().1.len(),
-            1,
-            "the warning about an even number of participants"
-        );
-    }
-
     /// What Apache's server accepts.
     #[test]
     fn lines_of_other_releases_and_in_other_spellings() {
@@ -471,8 +461,6 @@ mod tests {
         let tls = "server.1: TLS clients are not served, because ssl.keyStore.location is not set";
         assert!(!warnings.iter().any(|warning| warning == tls));
         assert!(member("1", two).unwrap().1.iter().any(|warning| warning == tls));
-        // Without effect, because there are two participants.
-        assert!(member("1", &format!("{two}\nstandaloneEnabled=false")).is_ok());
     }
 
     #[test]

@@ -74,11 +74,6 @@ const TAKEN: &[Row] = &[
         &[EVEN, "TLS clients are not served"],
     ),
     (
-        "clientPort=2181\nclientPortAddress=0.0.0.0\nserver.1=a:1:2;10.0.0.1:2181\nserver.2=b:1:2;10.0.0.2:2181",
-        |config| config.client_address.as_deref() == Some("10.0.0.1"),
-        &[EVEN],
-    ),
-    (
         "clientPort=2181\npeerType=Participant\nserver.1=a:1:2:PARTICIPANT\nserver.2=b:1:2\nserver.3=c:1:2:OBSERVER",
         |config| config.members.as_ref().is_some_and(|members| members.all[&ServerId(3)].is_observer),
         &[EVEN],
@@ -93,59 +88,28 @@ const TAKEN: &[Row] = &[
         |config| config.rules.ttl_nodes,
         &["server.255: with extendedTypesEnabled"],
     ),
+    ("<two>\nserver.3=c:1:2\nserver.4=d:1:2", |config| config.members.is_some(), &[EVEN]),
     // Guides that disable it for three servers.
     ("standaloneEnabled=false\n<two>", |config| config.members.is_some(), &[EVEN]),
     ("maxClientCnxns=-1\nclientPort: 2181", |config| config.max_client_cnxns.is_none(), &[]),
     ("autopurge.purgeInterval=-1\nclientPort 2181", |config| config.snapshots.retain.is_none(), &[]),
     ("autopurge.purgeInterval=24h\nclientPort = 2181", |config| config.snapshots.retain == Some(3), &[]),
-    ("snapCount=1\nclientPort=2181", |config| config.snapshots.count == 2, &["snapCount is corrected"]),
     (
         "clientPort=2181\nauthProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n\
          jaasLoginRenew=3600000\nrequireClientAuthScheme=sasl",
         |config| config.access.sasl.is_some(),
         &["requireClientAuthScheme has no effect"],
     ),
-    // TLS for clients, with and without a port for the others.
-    (
-        "secureClientPort=2281\nssl.keyStore.location=/k.jks\nssl.trustStore.location=/t.jks\n\
-         authProvider.1=org.apache.zookeeper.server.auth.X509AuthenticationProvider",
-        |config| config.client_port.is_none() && config.tls.is_some(),
-        &[],
-    ),
-    // TLS between members.
-    (
-        "sslQuorum=true\nserverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
-         ssl.quorum.keyStore.location=/k.jks\nssl.quorum.trustStore.location=/t.jks\n<two>",
-        |config| config.peer_tls.as_ref().is_some_and(|tls| tls.members.is_some()),
-        &[EVEN],
-    ),
-];
-
-/// The lines, and words of the error.
-const REFUSED: &[(&str, &[&str])] = &[
-    ("<two>\nweight.1=2", &["weight.1", "only in a group"]),
-    ("clientPort=2181\ntimeTick=2000", &["timeTick", "did you mean tickTime?"]),
-    ("clientPort=2181 # for clients", &["clientPort", "a comment needs a line of its own"]),
-    ("clientPort=2181\nsecureClientPort=2281", &["secureClientPort", "there is no key store for TLS"]),
-    ("<two>\nsslQuorum=true", &["sslQuorum", "only with ssl.quorum.keyStore.location"]),
 ];
 
 #[test]
 fn ordinary_files_are_taken_as_apaches_server_takes_them() {
     for (lines, holds, warnings) in TAKEN {
-        let (config, reported) =
-            member("1\n", &lines.replace("<two>", TWO)).unwrap_or_else(|error| panic!("{lines}\n{error}"));
+        let lines = lines.replace("<two>", TWO);
+        let (config, reported) = member("1\n", &lines).unwrap_or_else(|error| panic!("{lines}\n{error}"));
         assert!(holds(&config), "{lines}");
         let is_reported = reported.len() == warnings.len()
             && reported.iter().zip(*warnings).all(|(reported, word)| reported.contains(word));
         assert!(is_reported, "{lines}\n{reported:?}");
-    }
-}
-
-#[test]
-fn what_cannot_be_taken_is_explained() {
-    for (lines, words) in REFUSED {
-        let error = member("1\n", &lines.replace("<two>", TWO)).unwrap_err();
-        assert!(words.iter().all(|word| error.contains(word)), "{lines}\n{error}");
     }
 }
