@@ -259,10 +259,10 @@ const CONTENT: &str = "the format of a store is detected from its content";
 /// Apache's providers of authentication that are always there.
 const PROVIDERS: &str = "org.apache.zookeeper.server.auth.";
 /// The one for SASL.
-pub(super) const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+pub(crate) const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 
 /// Apache's metrics provider that opens a port for Prometheus.
-pub(super) const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+pub(crate) const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 const NO_PROVIDER: &str = "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider";
 
 const INT: Kind = Kind::Int(i64::MIN, i64::MAX);

@@ -210,7 +210,7 @@ pub struct Config {
 impl Config {
     /// Whether this member takes part in early commits (`replica.earlyCommit`).
     pub fn early_commit(&self) -> bool {
-        effective::EffectiveSettings::new(self.settings.clone()).flag("replica.earlyCommit")
+        self.is_on("replica.earlyCommit")
     }
 
     /// How long this member holds its clients through a change of leader (`failover.holdTimeoutMs`).
@@ -249,8 +249,7 @@ impl Config {
 
     /// Returns true if this server may use the data of an ensemble's member.
     pub(crate) fn may_use_member_data(&self) -> bool {
-        self.members.is_some()
-            || effective::EffectiveSettings::new(self.settings.clone()).flag("datadir.allowStandalone")
+        self.members.is_some() || self.is_on("datadir.allowStandalone")
     }
 }
 

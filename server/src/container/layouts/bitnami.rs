@@ -3,7 +3,7 @@
 use super::plan::{FirstAcl, Layout, MyId, Plan, Properties, Source};
 use super::variables::{Mapping, Variables};
 use crate::admin::command_table::data_keys;
-use crate::config::keys::parse_bool;
+use crate::config::keys::{PROMETHEUS, SASL_PROVIDER, parse_bool};
 use crate::config::{self, Environment, Setting};
 use crate::container::volumes::Container;
 use std::path::Path;
@@ -101,8 +101,7 @@ fn generate_files(
     let mut jaas = String::new();
 
     if let Some(users) = users {
-        let provider = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
-        properties.set("authProvider.1", provider, ENABLE_AUTH);
+        properties.set("authProvider.1", SASL_PROVIDER, ENABLE_AUTH);
         jaas += &accepting("Server", users);
         // Only the shell needs this login.
         client_login(variables)?;
@@ -179,8 +178,7 @@ fn properties(variables: &mut Variables<'_>) -> Result<Properties, String> {
     }
 
     if variables.is_on("ZOO_ENABLE_PROMETHEUS_METRICS")? {
-        let provider = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
-        properties.set("metricsProvider.className", provider, "ZOO_ENABLE_PROMETHEUS_METRICS");
+        properties.set("metricsProvider.className", PROMETHEUS, "ZOO_ENABLE_PROMETHEUS_METRICS");
         variables
             .map(&[("ZOO_PROMETHEUS_METRICS_PORT_NUMBER", "metricsProvider.httpPort", "7000")], &mut properties)?;
     }
