@@ -3,7 +3,7 @@
 use crate::plans::{
     SIZE, with_changes_of_leader, with_gray_failures, with_short_sessions, with_slow_links, with_unequal_ticks,
 };
-use crate::{number, scratch, threads};
+use crate::{assert_reached, number, run_plans, scratch, threads};
 use corral_sim::plan::Size;
 use corral_sim::{in_parallel, simulate};
 
@@ -23,10 +23,8 @@ fn every_request_of_a_held_connection_is_answered() {
     };
 
     let (_, coverage) = in_parallel(0..number("CORRAL_SIM_SEEDS", 12), threads(), run);
-    for probe in ["AnsweredFromHistory", "RequestForwardedAgain", "ForwardedRequestSequenced", "LeadershipTransferred"]
-    {
-        assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
-    }
+    let probes = ["AnsweredFromHistory", "RequestForwardedAgain", "ForwardedRequestSequenced", "LeadershipTransferred"];
+    assert_reached(&coverage, &probes);
 
     // Regression: without Keeper's extensions, a member that became the leader closed its connections.
     assert!(coverage.unreached().contains(&"ReleasedAsIncompatible"), "all members have the same settings");
@@ -35,17 +33,12 @@ fn every_request_of_a_held_connection_is_answered() {
 /// R7, R8 and the rules of expiry, where they are hardest to keep. Every third run has ZooKeeper members.
 #[test]
 fn a_lock_has_one_holder_although_members_without_contact_still_serve() {
-    let scratch = scratch();
-    let run = |seed: u64| {
+    let (_, coverage) = run_plans(0..number("CORRAL_SIM_SEEDS", 36), |seed| {
         let mut plan = if seed % 6 == 5 { with_unequal_ticks(seed) } else { with_short_sessions(seed) };
         plan.settings.has_zookeeper_members = seed.is_multiple_of(3);
-        simulate(plan, scratch.path(), false)
-    };
-
-    let (_, coverage) = in_parallel(0..number("CORRAL_SIM_SEEDS", 36), threads(), run);
-    for probe in ["OutputWaitsForLease", "ReleasedWithoutContact", "ExpiryWaitsForZooKeeper"] {
-        assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
-    }
+        plan
+    });
+    assert_reached(&coverage, &["OutputWaitsForLease", "ReleasedWithoutContact", "ExpiryWaitsForZooKeeper"]);
 }
 
 #[test]
@@ -60,11 +53,6 @@ fn no_load_on_a_slow_link_costs_a_client_its_connection() {
 
 #[test]
 fn a_failed_leader_is_replaced_within_a_second_and_a_minority_replaces_none() {
-    let scratch = scratch();
-    let run = |seed: u64| simulate(with_gray_failures(seed), scratch.path(), false);
-
-    let (_, coverage) = in_parallel(0..number("CORRAL_SIM_SEEDS", 30), threads(), run);
-    for probe in ["SuspicionWithdrawn", "LeaderDeposed", "LaterEpochSeen"] {
-        assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
-    }
+    let (_, coverage) = run_plans(0..number("CORRAL_SIM_SEEDS", 30), with_gray_failures);
+    assert_reached(&coverage, &["SuspicionWithdrawn", "LeaderDeposed", "LaterEpochSeen"]);
 }

@@ -15,10 +15,12 @@ mod plans;
 mod probes;
 
 use corral_engine::disk::metered::Metered;
+use corral_sim::coverage::Coverage;
 use corral_sim::plan::Plan;
 use corral_sim::settings::{Drill, KEEPER_SEEDS};
 use corral_sim::{Counts, enumeration, in_parallel, journal, simulate};
 use plans::{AT_ONCE, HAND_OVER, SIZE, after_an_outage, default_plan, with_small_volumes, without_a_disk};
+use std::ops::Range;
 use std::panic::catch_unwind;
 use std::path::Path;
 use std::thread::available_parallelism;
@@ -51,6 +53,22 @@ fn run_seed(seed: u64, scratch: &Path) -> Counts {
         .unwrap_or_else(|_| panic!("seed {seed} fails; reproduce it with: corral-tool sim --seed {seed} --trace"))
 }
 
+/// Runs the plan of each seed, on several threads.
+fn run_plans(seeds: Range<u64>, plan: impl Fn(u64) -> Plan + Sync) -> (Counts, Coverage) {
+    let scratch = scratch();
+    in_parallel(seeds, threads(), |seed| {
+        let plan = plan(seed);
+        catch_unwind(|| simulate(plan, scratch.path(), false)).unwrap_or_else(|_| panic!("seed {seed} fails"))
+    })
+}
+
+#[track_caller]
+fn assert_reached(coverage: &Coverage, probes: &[&str]) {
+    for probe in probes {
+        assert!(!coverage.unreached().contains(probe), "no run has reached {probe}");
+    }
+}
+
 #[test]
 fn ensembles_with_the_extensions_of_clickhouse_keeper_survive_random_faults() {
     let scratch = scratch();
@@ -63,26 +81,19 @@ fn ensembles_with_the_extensions_of_clickhouse_keeper_survive_random_faults() {
 /// ZooKeeper members take one transaction per packet, and the others take runs.
 #[test]
 fn ensembles_with_both_kinds_of_link_survive_random_faults() {
-    let scratch = scratch();
-    let run = |seed| {
+    let (_, coverage) = run_plans(1..1 + number("CORRAL_SIM_SEEDS", 12), |seed| {
         let mut plan = default_plan(seed);
         // That drill checks how soon members suspect their leader, which ZooKeeper does not do.
         plan.settings.has_zookeeper_members = plan.settings.drill != Some(Drill::GrayFailures);
-        simulate(plan, scratch.path(), false)
-    };
-
-    let (_, coverage) = in_parallel(1..1 + number("CORRAL_SIM_SEEDS", 12), threads(), run);
-    for probe in ["RunSent", "RunExpanded"] {
-        assert!(!coverage.unreached().contains(&probe), "{probe} is not reached");
-    }
+        plan
+    });
+    assert_reached(&coverage, &["RunSent", "RunExpanded"]);
 }
 
 #[test]
 fn ensembles_with_production_timeouts_survive_random_faults() {
-    let scratch = scratch();
     let seeds = number("CORRAL_SIM_SEEDS", 4);
-    let run = |seed| simulate(default_plan(seed).with_production_timeouts(), scratch.path(), false);
-    let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
+    let (counts, _) = run_plans(1..1 + seeds, |seed| default_plan(seed).with_production_timeouts());
     assert!(counts.time > Duration::from_secs(20 * seeds), "{counts:?}");
     assert!(counts.faults > seeds, "{counts:?}");
 }
@@ -90,24 +101,15 @@ fn ensembles_with_production_timeouts_survive_random_faults() {
 /// Every run ends with the check that all members serve and commit again.
 #[test]
 fn writes_never_block_for_good_on_the_smallest_volume() {
-    let scratch = scratch();
     let seeds = number("CORRAL_SIM_SEEDS", 6);
-    let run = |seed| {
-        catch_unwind(|| simulate(with_small_volumes(seed), scratch.path(), false))
-            .unwrap_or_else(|_| panic!("seed {seed} fails"))
-    };
-    let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
+    let (counts, _) = run_plans(1..1 + seeds, with_small_volumes);
     assert!(counts.commits > 300 * seeds, "{counts:?}");
 }
 
 /// Runs the first seeds of a plan, of which one at least must reach the probe.
 fn assert_reaches(probe: &str, few: u64, plan: fn(u64) -> Plan) {
-    let scratch = scratch();
-    let run = |seed| {
-        catch_unwind(|| simulate(plan(seed), scratch.path(), false)).unwrap_or_else(|_| panic!("seed {seed} fails"))
-    };
-    let (_, coverage) = in_parallel(1..1 + number("CORRAL_SIM_SEEDS", few), threads(), run);
-    assert!(!coverage.unreached().contains(&probe), "no run has reached {probe}");
+    let (_, coverage) = run_plans(1..1 + number("CORRAL_SIM_SEEDS", few), plan);
+    assert_reached(&coverage, &[probe]);
 }
 
 #[test]
@@ -140,15 +142,12 @@ fn seed_115_requests_a_snapshot_on_a_full_volume() {
 
 #[test]
 fn power_cuts_without_syncs_cost_only_the_last_writes() {
-    let scratch = scratch();
-    let run = |seed| {
+    assert_reaches("UnsyncedCommitsLost", 12, |seed| {
         let mut plan = default_plan(seed);
         plan.size.steps = 500;
         plan.settings.drill = Some(Drill::PowerCuts);
-        catch_unwind(|| simulate(plan, scratch.path(), false)).unwrap_or_else(|_| panic!("seed {seed} fails"))
-    };
-    let (_, coverage) = in_parallel(1..1 + number("CORRAL_SIM_SEEDS", 12), threads(), run);
-    assert!(!coverage.unreached().contains(&"UnsyncedCommitsLost"));
+        plan
+    });
 }
 
 #[test]
@@ -184,54 +183,40 @@ fn seed_1299_moves_an_observer_to_a_master_that_answers() {
 /// Regression: a member led with a snapshot that held parts of transactions which no log had any more.
 #[test]
 fn a_snapshot_whose_fuzzy_range_a_power_cut_has_taken_is_replaced() {
-    let scratch = scratch();
-    let run = |seed| {
-        catch_unwind(|| simulate(plans::with_power_cuts_after_snapshots(seed), scratch.path(), false))
-            .unwrap_or_else(|_| panic!("seed {seed} fails"))
-    };
     let seeds = number("CORRAL_SIM_SEEDS", 12);
-    let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
+    let (counts, _) = run_plans(1..1 + seeds, plans::with_power_cuts_after_snapshots);
     assert!(counts.snapshots > seeds, "{counts:?}");
 }
 
 #[test]
 fn a_slow_snapshot_never_reaches_beyond_the_durable_log() {
-    let scratch = scratch();
-    let run = |seed| {
-        catch_unwind(|| simulate(plans::with_slow_snapshots(seed), scratch.path(), false))
-            .unwrap_or_else(|_| panic!("seed {seed} fails"))
-    };
     let seeds = number("CORRAL_SIM_SEEDS", 8);
-    let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
+    let (counts, _) = run_plans(1..1 + seeds, plans::with_slow_snapshots);
     assert!(counts.commits > 50 * seeds, "{counts:?}");
 }
 
 #[test]
 fn snapshots_without_a_named_end_cost_neither_data_nor_service() {
-    let scratch = scratch();
-    let run = |seed| {
+    let seeds = number("CORRAL_SIM_SEEDS", 8);
+    let (counts, _) = run_plans(1..1 + seeds, |seed| {
         let mut plan = if seed % 2 == 0 { plans::with_power_cuts_after_snapshots(seed) } else { default_plan(seed) };
         plan.settings.names_fuzzy_ends = false;
-        catch_unwind(|| simulate(plan, scratch.path(), false)).unwrap_or_else(|_| panic!("seed {seed} fails"))
-    };
-    let seeds = number("CORRAL_SIM_SEEDS", 8);
-    let (counts, _) = in_parallel(1..1 + seeds, threads(), run);
+        plan
+    });
     assert!(counts.snapshots > seeds, "{counts:?}");
-}
-
-/// Runs `count` of the enumerated cases, evenly spread.
-fn enumerate(count: u64, scratch: &Path) -> (u64, Counts) {
-    let cases = enumeration::cases(1, scratch);
-    let all = cases.len() as u64;
-    let count = count.min(cases.len() as u64);
-    let run = |number| cases[(number * all / count) as usize].run(scratch, false);
-    (count, in_parallel(0..count, threads(), run).0)
 }
 
 #[test]
 fn three_members_survive_crashes_at_every_step_of_a_synchronization() {
-    let (cases, counts) = enumerate(number("CORRAL_SIM_CASES", 97), scratch().path());
-    assert_eq!(counts.aimed_crashes, cases);
+    let scratch = scratch();
+    let cases = enumeration::cases(1, scratch.path());
+    let all = cases.len() as u64;
+    let count = number("CORRAL_SIM_CASES", 97).min(all);
+    // The selected cases are evenly spread.
+    let run = |index: u64| cases[(index * all / count) as usize].run(scratch.path(), false);
+
+    let (counts, _) = in_parallel(0..count, threads(), run);
+    assert_eq!(counts.aimed_crashes, count);
     assert!(counts.truncations > 0, "{counts:?}");
     assert!(counts.snapshots > 0, "{counts:?}");
     assert!(counts.log_ranges > 0, "{counts:?}");

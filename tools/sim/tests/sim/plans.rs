@@ -40,10 +40,7 @@ pub(crate) const HAND_OVER: Duration = Duration::from_millis(1500);
 /// vote could wait. Then there are no more faults.
 pub(crate) fn after_an_outage(seed: u64) -> Plan {
     let ms = Duration::from_millis;
-    let cut = |member: usize| {
-        let kind = Kind::Partition((0..SIZE.servers).map(|other| other == member).collect());
-        Fault { number: member, at: ms(300), kind, lasts: ms(60_000) }
-    };
+    let cut = |member| Fault { number: member, at: ms(300), kind: isolating(member, SIZE.servers), lasts: ms(60_000) };
     let restart = Fault { number: 2, at: ms(600), kind: Kind::Blackout, lasts: ms(5) };
     let size = Size { steps: 40_000, ..SIZE };
     Plan { seed, size, grows: false, settings: Settings::PLAIN, faults: vec![cut(0), cut(1), restart] }
@@ -51,6 +48,17 @@ pub(crate) fn after_an_outage(seed: u64) -> Plan {
 
 /// The longest election after an outage.
 pub(crate) const AT_ONCE: Duration = Duration::from_millis(200);
+
+/// A partition between one of the `members` and the others.
+fn isolating(member: usize, members: usize) -> Kind {
+    Kind::Partition((0..members).map(|other| other == member).collect())
+}
+
+/// All members lose power right after one has taken this step.
+fn crash(step: Step, restart: Restart) -> Crash {
+    let trigger = Trigger::After(step);
+    Crash { trigger, skip: 0, delay: Duration::ZERO, victims: Victims::All, power: true, corrupts: false, restart }
+}
 
 /// A plan in which the faults that `round` returns, each with its duration in ms, happen every `every_ms`.
 fn in_rounds(seed: u64, size: Size, every_ms: u64, round: impl Fn(usize) -> Vec<(Kind, u64)>) -> Plan {
@@ -67,7 +75,7 @@ pub(crate) fn with_small_volumes(seed: u64) -> Plan {
     let servers = if seed.is_multiple_of(4) { 1 } else { 3 };
     let round = |count: usize| {
         let member = (seed as usize + count) % servers;
-        let alone = Kind::Partition((0..servers).map(|other| other == member).collect());
+        let alone = isolating(member, servers);
         let kinds = [Kind::Death(member), Kind::SlowDisk(member), alone, Kind::Blackout, Kind::Burst(16)];
         vec![(kinds[(seed as usize / 4 + count) % kinds.len()].clone(), 20 + seed % 7 * 50)]
     };
@@ -86,8 +94,7 @@ pub(crate) fn with_large_writes_on_small_volumes(seed: u64) -> Plan {
 pub(crate) fn with_deposed_leaders_on_small_volumes(seed: u64) -> Plan {
     let round = |count: usize| {
         let member = (seed as usize + count) % SIZE.servers;
-        let alone = Kind::Partition((0..SIZE.servers).map(|other| other == member).collect());
-        vec![(alone, 400), (Kind::Burst(48), 0)]
+        vec![(isolating(member, SIZE.servers), 400), (Kind::Burst(48), 0)]
     };
     let settings = with_least_volume(Settings { value_max: 4 << 10, snapshot_after: 1_000_000, ..Settings::PLAIN });
     Plan { settings, ..in_rounds(seed, Size { clients: 6, steps: 16_000, ..SIZE }, 600, round) }
@@ -111,7 +118,7 @@ pub(crate) fn with_memory_limits(seed: u64) -> Plan {
     ];
     let round = |count: usize| {
         let member = (seed as usize / 3 + count) % SIZE.servers;
-        let alone = Kind::Partition((0..4).map(|other| other == member).collect());
+        let alone = isolating(member, 4);
         let kinds = [Kind::Transfer(member), Kind::Death(member), Kind::Transfer(member), alone, Kind::Burst(16)];
         vec![(Kind::Growth(8), 0), (kinds[(seed as usize / 9 + count) % kinds.len()].clone(), 20 + seed % 7 * 40)]
     };
@@ -138,13 +145,8 @@ fn with_changes(seed: u64, changes: &[Change], round: impl Fn(usize) -> Vec<(Kin
 pub(crate) fn with_drill(seed: u64, drill: Drill) -> Plan {
     let reconfig = Some(Reconfig { spares: 2, is_standalone_enabled: false, keeps_redundancy: true });
     let size = Size { observers: 1, clients: 2, steps: 1000, ..SIZE };
-    Plan {
-        seed,
-        size,
-        grows: false,
-        settings: Settings { reconfig, drill: Some(drill), ..Settings::PLAIN },
-        faults: Vec::new(),
-    }
+    let settings = Settings { reconfig, drill: Some(drill), ..Settings::PLAIN };
+    Plan { seed, size, grows: false, settings, faults: Vec::new() }
 }
 
 /// The same without reconfiguration, and with five voters for every third seed.
@@ -166,55 +168,6 @@ pub(crate) fn with_power_cuts_after_snapshots(seed: u64) -> Plan {
 pub(crate) fn with_slow_snapshots(seed: u64) -> Plan {
     let plan = default_plan(seed);
     Plan { settings: Settings { has_slow_snapshots: true, ..plan.settings }, ..plan }
-}
-
-/// The plan of a seed for a mutation. Random plans notice some mutations only once in hundreds of seeds, which would
-/// make this test slow, so these get only the kinds of faults that they need.
-pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
-    match mutation {
-        Mutation::HeldWritesAreSentTwice
-        | Mutation::HeldWritesAreReordered
-        | Mutation::HeldPingsAreAnswered
-        | Mutation::HeldWatchesMissChanges => with_changes_of_leader(seed, SIZE),
-        Mutation::RoundsNeedNoQuorum
-        | Mutation::SessionsExpireWithoutAQuorum
-        | Mutation::ReportsAreConfirmedAtOnce
-        | Mutation::SessionLeasesNeverEnd => with_short_sessions(seed),
-        Mutation::OneSuspicionDeposes
-        | Mutation::SuspicionsNeverLapse
-        | Mutation::DepositionsAreIgnored
-        | Mutation::LaterEpochsAreIgnored
-        | Mutation::DeafLeadersAreNotSuspected
-        | Mutation::OwnPausesCountAsSilence
-        | Mutation::ElectionsWaitForTheSuspect
-        | Mutation::TransfersWaitForASilentTarget
-        | Mutation::SilentSynchronizationsLast
-        | Mutation::SilentMastersAreKept
-        | Mutation::PausedLeadersOrderWrites
-        | Mutation::ObserversDialTheFormerLeader => with_gray_failures(seed),
-        Mutation::LinksHaveNoWindow | Mutation::OnlyTheQuorumSlowsWriters | Mutation::MastersIgnoreTheirObservers => {
-            with_slow_links(seed)
-        }
-        Mutation::LeasesDependOnTheTick => with_unequal_ticks(seed),
-        Mutation::SyncsAskNoQuorum => with_readers_on_a_deposed_leader(seed),
-        Mutation::ExpiriesAreToldEarly => with_expiries_on_slow_disks(seed),
-        Mutation::ExpiredSessionsAreConfirmed => with_reports_of_expired_sessions(seed),
-        Mutation::ZooKeeperMembersAreIgnored => with_zookeeper_left_behind(seed),
-        Mutation::MovedSessionsAreResumed => with_clients_that_leave_a_slow_member(seed, 0),
-        Mutation::MovesAreNotLogged => with_clients_that_leave_a_slow_member(seed, 60),
-        Mutation::OnlyNamesAreDialed | Mutation::MisdirectedVotesAreCounted => with_stale_names(seed),
-        Mutation::TheReserveIgnoresWaitingWrites => with_large_writes_on_small_volumes(seed),
-        Mutation::UncommittedWritesTakeTheReserve => with_deposed_leaders_on_small_volumes(seed),
-        Mutation::FullTreesGrow
-        | Mutation::OutstandingGrowthIsIgnored
-        | Mutation::OnlyTheLeadersMemoryCounts
-        | Mutation::FullTreesRefuseEveryWrite
-        | Mutation::LocksHaveNoReserve
-        | Mutation::OneSessionTakesTheReserve
-        | Mutation::ObserversOutgrowTheirMemory => with_memory_limits(seed),
-        Mutation::SnapshotsEndWithAnEpoch => with_slow_snapshots(seed),
-        _ => plan_for_core(mutation, seed),
-    }
 }
 
 /// Three to five voters and up to two observers, whose leader goes silent, freezes, or loses one direction.
@@ -259,7 +212,7 @@ pub(crate) fn with_short_sessions(seed: u64) -> Plan {
     let round = |count: usize| {
         let member = (seed as usize / 2 + count) % members;
         let other = (member + 1 + count / members % 2) % members;
-        let alone = Kind::Partition((0..members).map(|other| other == member).collect());
+        let alone = isolating(member, members);
         let broken = (0..6).map(|number| (Kind::BrokenConnection((seed as usize + count * 7 + number) as u32), 0));
         match (seed as usize / 8 + count) % 6 {
             0 => vec![(alone, 500)],
@@ -284,7 +237,7 @@ pub(crate) fn with_short_sessions(seed: u64) -> Plan {
 /// A member with long ticks is cut off, and freezes when the leases of its readers are about to end.
 pub(crate) fn with_unequal_ticks(seed: u64) -> Plan {
     let round = |count: usize| match count % 5 {
-        1 => vec![(isolating(0), 1400)],
+        1 => vec![(isolating(0, 3), 1400)],
         2 => vec![(Kind::Pause(0), 1000)],
         _ => Vec::new(),
     };
@@ -323,13 +276,9 @@ pub(crate) fn with_slow_links(seed: u64) -> Plan {
     Plan { settings, ..in_rounds(seed, size, 100, round) }.with_production_timeouts()
 }
 
-fn isolating(member: usize) -> Kind {
-    Kind::Partition((0..3).map(|other| other == member).collect())
-}
-
 /// Each member is cut off for longer than `syncLimit`. The clients write nothing, and their leases outlast that.
 fn with_readers_on_a_deposed_leader(seed: u64) -> Plan {
-    let round = |count: usize| vec![(isolating((seed as usize + count) % 3), 400)];
+    let round = |count: usize| vec![(isolating((seed as usize + count) % 3, 3), 400)];
     let settings = Settings {
         session_ticks: 60,
         reads_first: u32::MAX,
@@ -365,7 +314,7 @@ fn with_reports_of_expired_sessions(seed: u64) -> Plan {
 fn with_zookeeper_left_behind(seed: u64) -> Plan {
     let round = |count: usize| {
         let member = (seed as usize + count) % 3;
-        vec![(isolating(member), 500), (Kind::Death((member + 1 + count / 3 % 2) % 3), 20)]
+        vec![(isolating(member, 3), 500), (Kind::Death((member + 1 + count / 3 % 2) % 3), 20)]
     };
     let settings =
         Settings { reads_first: u32::MAX, has_zookeeper_members: true, ..with_short_sessions(seed).settings };
@@ -387,19 +336,11 @@ fn with_clients_that_leave_a_slow_member(seed: u64, reads_first: u32) -> Plan {
     Plan { settings, ..in_rounds(seed, Size { clients: 6, ..SIZE }, 70, round) }
 }
 
-/// The plan for a mutation of the protocol, the storage or the clients' requests.
+/// The plan of a seed for a mutation. Random plans notice some mutations only once in hundreds of seeds, which would
+/// make this test slow, so these get only the kinds of faults that they need.
 #[expect(clippy::too_many_lines, reason = "it is a table with one arm for each mutation")]
-fn plan_for_core(mutation: Mutation, seed: u64) -> Plan {
+pub(crate) fn plan_for(mutation: Mutation, seed: u64) -> Plan {
     let member = |offset: usize| (seed as usize + offset) % 3;
-    let crash = |step, restart| Crash {
-        trigger: Trigger::After(step),
-        skip: 0,
-        delay: Duration::ZERO,
-        victims: Victims::All,
-        power: true,
-        corrupts: false,
-        restart,
-    };
 
     // With small bounds, the formulas for memory and disk space leave little margin.
     let small = |value_max: usize| {
@@ -410,6 +351,47 @@ fn plan_for_core(mutation: Mutation, seed: u64) -> Plan {
     let observed = Size { observers: 1, clients: 8, steps: 30_000, ..SIZE };
 
     match mutation {
+        Mutation::HeldWritesAreSentTwice
+        | Mutation::HeldWritesAreReordered
+        | Mutation::HeldPingsAreAnswered
+        | Mutation::HeldWatchesMissChanges => with_changes_of_leader(seed, SIZE),
+        Mutation::RoundsNeedNoQuorum
+        | Mutation::SessionsExpireWithoutAQuorum
+        | Mutation::ReportsAreConfirmedAtOnce
+        | Mutation::SessionLeasesNeverEnd => with_short_sessions(seed),
+        Mutation::OneSuspicionDeposes
+        | Mutation::SuspicionsNeverLapse
+        | Mutation::DepositionsAreIgnored
+        | Mutation::LaterEpochsAreIgnored
+        | Mutation::DeafLeadersAreNotSuspected
+        | Mutation::OwnPausesCountAsSilence
+        | Mutation::ElectionsWaitForTheSuspect
+        | Mutation::TransfersWaitForASilentTarget
+        | Mutation::SilentSynchronizationsLast
+        | Mutation::SilentMastersAreKept
+        | Mutation::PausedLeadersOrderWrites
+        | Mutation::ObserversDialTheFormerLeader => with_gray_failures(seed),
+        Mutation::LinksHaveNoWindow | Mutation::OnlyTheQuorumSlowsWriters | Mutation::MastersIgnoreTheirObservers => {
+            with_slow_links(seed)
+        }
+        Mutation::LeasesDependOnTheTick => with_unequal_ticks(seed),
+        Mutation::SyncsAskNoQuorum => with_readers_on_a_deposed_leader(seed),
+        Mutation::ExpiriesAreToldEarly => with_expiries_on_slow_disks(seed),
+        Mutation::ExpiredSessionsAreConfirmed => with_reports_of_expired_sessions(seed),
+        Mutation::ZooKeeperMembersAreIgnored => with_zookeeper_left_behind(seed),
+        Mutation::MovedSessionsAreResumed => with_clients_that_leave_a_slow_member(seed, 0),
+        Mutation::MovesAreNotLogged => with_clients_that_leave_a_slow_member(seed, 60),
+        Mutation::OnlyNamesAreDialed | Mutation::MisdirectedVotesAreCounted => with_stale_names(seed),
+        Mutation::TheReserveIgnoresWaitingWrites => with_large_writes_on_small_volumes(seed),
+        Mutation::UncommittedWritesTakeTheReserve => with_deposed_leaders_on_small_volumes(seed),
+        Mutation::FullTreesGrow
+        | Mutation::OutstandingGrowthIsIgnored
+        | Mutation::OnlyTheLeadersMemoryCounts
+        | Mutation::FullTreesRefuseEveryWrite
+        | Mutation::LocksHaveNoReserve
+        | Mutation::OneSessionTakesTheReserve
+        | Mutation::ObserversOutgrowTheirMemory => with_memory_limits(seed),
+        Mutation::SnapshotsEndWithAnEpoch => with_slow_snapshots(seed),
         // Clients reconnect all the time, and the requests of their old connections reach the leader late.
         Mutation::RequestsKeepTheirClientsNumbers => {
             // While the leader's disk hangs, a proposal leaves long after the revalidation that came behind its
@@ -459,7 +441,7 @@ fn plan_for_core(mutation: Mutation, seed: u64) -> Plan {
         }
         // The only member with data is cut off when the others join it.
         Mutation::NewcomersElectEachOther => {
-            Plan { grows: true, ..in_rounds(seed, SIZE, 100 + 50 * (seed % 6), |_| vec![(isolating(0), 400)]) }
+            Plan { grows: true, ..in_rounds(seed, SIZE, 100 + 50 * (seed % 6), |_| vec![(isolating(0, 3), 400)]) }
         }
         Mutation::WritesPileUpOnAFullDisk => {
             let settings =
@@ -530,10 +512,8 @@ fn plan_for_core(mutation: Mutation, seed: u64) -> Plan {
             let settings = Settings { snapshot_after: 40, ..Settings::PLAIN };
             // One snapshot must release segments of the previous process and of the running one.
             let size = Size { steps: 16_000, ..SIZE };
-            Plan {
-                settings,
-                ..in_rounds(seed, size, 20 + 15 * (seed % 8), |count| vec![(Kind::Shutdown(member(count)), 5)])
-            }
+            let round = |count| vec![(Kind::Shutdown(member(count)), 5)];
+            Plan { settings, ..in_rounds(seed, size, 20 + 15 * (seed % 8), round) }
         }
         Mutation::ChangesNeedOnlyTheOldQuorum
         | Mutation::ChangesNeedOnlyTheNewQuorum
@@ -631,30 +611,14 @@ pub(crate) fn targeted_plan(probe: &str, seed: u64) -> Option<Plan> {
         }
         // A new leader loses power right after its promise, several times in a row.
         "LaterEpochPromised" => {
-            let crash = |restart| Crash {
-                trigger: Trigger::After(Step::Promised),
-                skip: 0,
-                delay: Duration::ZERO,
-                victims: Victims::Subject,
-                power: true,
-                corrupts: false,
-                restart,
-            };
+            let crash = |restart| Crash { victims: Victims::Subject, ..crash(Step::Promised, restart) };
             let chain = [Restart::Last(0), Restart::Last(0), Restart::LeaderLast].map(crash).to_vec();
             let round = |count| vec![(Kind::Aimed(chain.clone()), 100), (Kind::Death(count % 3), 1)];
             Some(in_rounds(seed, SIZE, 250, round))
         }
         // A leader crashes with a transaction that only it has, and again while it truncates that.
         "InterruptedTruncationCompleted" => {
-            let first = Crash {
-                trigger: Trigger::After(Step::Proposed),
-                skip: 0,
-                delay: Duration::ZERO,
-                victims: Victims::All,
-                power: false,
-                corrupts: false,
-                restart: Restart::LeaderLast,
-            };
+            let first = Crash { power: false, ..crash(Step::Proposed, Restart::LeaderLast) };
             let second = |count| Crash {
                 trigger: Trigger::During(Operation::Replacement),
                 skip: (seed as u32 + 7 * count as u32) % 60,
