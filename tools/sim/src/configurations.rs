@@ -184,12 +184,8 @@ mod tests {
     fn with_two_changes() -> (Configurations, [Arc<Configuration>; 2]) {
         let first = voters(&[1, 2, 3], Zxid::new(1, 0));
         let changes = [voters(&[3, 4, 5], Zxid::new(1, 5)), voters(&[1, 2], Zxid::new(2, 1))];
-        let mut all = Configurations {
-            chain: vec![voters(&[1, 2, 3], Zxid::ZERO), first.clone()],
-            proposed: BTreeMap::new(),
-            edit: None,
-            before_edit: Zxid::ZERO,
-        };
+        let mut all = Configurations::new(Configuration::clone(&voters(&[1, 2, 3], Zxid::ZERO)));
+        all.chain.push(first.clone());
         for next in &changes {
             assert!(all.record_pending(&Membership::new(first.clone(), Some(next.clone()))));
         }

@@ -62,6 +62,7 @@ pub(super) enum Purpose {
 }
 
 /// One direction of a wire: the bytes for one end.
+#[derive(Default)]
 struct Lane {
     sent: VecDeque<u8>,
     arrived: VecDeque<u8>,
@@ -82,25 +83,6 @@ struct Lane {
     is_planned: bool,
     /// Nothing has passed since then.
     stuck_since: Option<Duration>,
-}
-
-impl Lane {
-    fn new(capacity: usize) -> Lane {
-        Lane {
-            sent: VecDeque::new(),
-            arrived: VecDeque::new(),
-            capacity,
-            is_full: false,
-            is_blocked: false,
-            is_reset: false,
-            busy_until: Duration::ZERO,
-            touched_at: Duration::ZERO,
-            is_closed: false,
-            has_end: false,
-            is_planned: false,
-            stuck_since: None,
-        }
-    }
 }
 
 /// A connection between two members.
@@ -230,7 +212,7 @@ impl Wires {
             purposes: [None; 2],
             is_open: [false, true],
             is_silent: false,
-            lanes: capacities.map(Lane::new),
+            lanes: capacities.map(|capacity| Lane { capacity, ..Lane::default() }),
             snapshot: None,
             head: Vec::new(),
             sync_order: None,

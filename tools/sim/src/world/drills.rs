@@ -52,10 +52,14 @@ impl World {
         is_done(self)
     }
 
+    pub(super) fn run_for(&mut self, time: Duration) {
+        self.wait_for(time, |_| false);
+    }
+
     pub(super) fn run_for_ticks(&mut self, choices: &[u32]) {
         let time = self.plan.settings.tick() * pick(&mut self.random, choices);
         let until = self.within(20_000) + time;
-        self.wait_for(until - self.now, |_| false);
+        self.run_for(until - self.now);
     }
 
     pub(super) fn peer(&self, index: usize) -> Option<&ZabPeer> {
@@ -103,7 +107,7 @@ impl World {
             }
         }
 
-        let has_leader = self.wait_for(limit, |world| world.members.iter().any(SimulatedMember::leads));
+        let has_leader = self.wait_for(limit, World::has_leader);
         Probe::LeaderElectedDuringOutage.hit_if(has_leader && !cut_off.is_empty());
         assert!(
             has_leader || !self.has_healthy_quorum(&cut_off),

@@ -44,10 +44,6 @@ impl World {
         }
     }
 
-    fn run_for(&mut self, time: Duration) {
-        self.wait_for(time, |_| false);
-    }
-
     fn cut(&mut self, one: usize, others: &[usize], lasts: Duration) {
         for &other in others {
             self.inject_in_drill(Kind::OneWay(one, other), lasts);

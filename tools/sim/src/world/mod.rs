@@ -420,10 +420,7 @@ impl World {
             assert!(self.now < deadline, "repair: a file is still damaged after {} s", timeout.as_secs());
 
             // To read all files after every step would take long.
-            let next = self.now + self.plan.settings.tick();
-            while self.now < next {
-                self.step();
-            }
+            self.run_for(self.plan.settings.tick());
         }
     }
 
@@ -458,7 +455,7 @@ impl World {
             world.now - began
         };
 
-        let leader = until(self, LEADER, "nobody leads", &|world| world.members.iter().any(SimulatedMember::leads));
+        let leader = until(self, LEADER, "nobody leads", &World::has_leader);
         let members = until(self, MEMBERS, "a member does not serve", &World::is_complete);
         until(
             self,
@@ -491,6 +488,10 @@ impl World {
     /// A random moment within the next `us` microseconds.
     fn within(&mut self, us: u64) -> Duration {
         self.now + Duration::from_micros(self.random.random_range(0..us))
+    }
+
+    fn has_leader(&self) -> bool {
+        self.members.iter().any(SimulatedMember::leads)
     }
 
     fn is_alive(&self, life: LifeId) -> bool {

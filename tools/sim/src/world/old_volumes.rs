@@ -57,7 +57,7 @@ impl World {
 
     fn pause_clients(&mut self, ticks: u32) {
         self.quiet_until = Duration::MAX;
-        self.wait_for(ticks * self.plan.settings.tick(), |_| false);
+        self.run_for(ticks * self.plan.settings.tick());
     }
 
     pub(super) fn keep_down(&mut self, index: usize) {
@@ -75,10 +75,6 @@ impl World {
         host.is_decommissioned = true;
         self.members.push(host);
         twin
-    }
-
-    pub(super) fn has_leader(&self) -> bool {
-        self.members.iter().any(SimulatedMember::leads)
     }
 
     /// Rolls a voter back, and restarts it with those that have missed the last writes.

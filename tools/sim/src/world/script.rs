@@ -139,7 +139,7 @@ impl World {
         self.network.heal();
 
         self.run_until(|world| world.members.iter().filter(|member| member.serves()).count() == 2)?;
-        self.run_until(|world| world.members.iter().any(SimulatedMember::leads))?;
+        self.run_until(World::has_leader)?;
         let leader = self.members.iter().position(SimulatedMember::leads)?;
         if !truncates {
             self.quiet_until = Duration::ZERO;
@@ -161,7 +161,7 @@ impl World {
     fn depose(&mut self, learner: usize, setup: Setup) -> Option<usize> {
         self.isolate(learner, FOREVER);
         self.run_until(|world| world.is_alone_ahead(learner))?;
-        self.run_until(|world| !world.members[learner].serves() && world.members.iter().any(SimulatedMember::leads))?;
+        self.run_until(|world| !world.members[learner].serves() && world.has_leader())?;
         let committed = self.history.committed.len();
         self.run_until(|world| world.history.committed.len() >= committed + 3)?;
 
@@ -183,13 +183,6 @@ impl World {
 
     /// Runs until a condition holds. `None` if it does not hold in time.
     fn run_until(&mut self, condition: impl Fn(&World) -> bool) -> Option<()> {
-        let deadline = self.now + WAIT_MAX;
-        while !condition(self) {
-            if self.now >= deadline {
-                return None;
-            }
-            self.step();
-        }
-        Some(())
+        self.wait_for(WAIT_MAX, condition).then_some(())
     }
 }
