@@ -38,6 +38,7 @@ pub(crate) enum Operation {
 }
 
 /// A client. It sends its requests without waiting for the replies.
+#[derive(Default)]
 pub(crate) struct Client {
     pub(crate) to_send: VecDeque<Operation>,
     sent: VecDeque<(Xid, OpCode, Operation)>,
@@ -53,15 +54,7 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new() -> Client {
-        Client {
-            to_send: VecDeque::from([Operation::Connect]),
-            sent: VecDeque::new(),
-            last_xid: 0,
-            last_zxid: Zxid::ZERO,
-            sets: BTreeMap::new(),
-            versions: BTreeMap::new(),
-            watches: BTreeMap::new(),
-        }
+        Client { to_send: VecDeque::from([Operation::Connect]), ..Client::default() }
     }
 
     /// True if it has all replies, and all events that must come.

@@ -32,7 +32,7 @@ use corral_machine::{
 use libtest_mimic::{Arguments, Failed, Trial};
 use loom::sync::atomic::AtomicBool;
 use loom::thread;
-use server::{serve, serve_contended, serve_through_a_hold, serve_with_backpressure};
+use server::Setup::{self, Backpressure, Contended, Hold, Usual};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ static CASES: [Case; 26] = [
     passes("a_polling_thread_with_a_message_does_not_sleep", messages::<true>),
     passes("events_come_first_and_multis_are_whole", one_multi),
     passes("requests_of_several_cores_are_not_lost", many_requests),
-    passes("requests_that_share_a_batch_keep_their_order", || explore(Some(1), || serve(PIPELINE))),
+    passes("requests_that_share_a_batch_keep_their_order", || explore_server(1, Usual, PIPELINE)),
     passes("requests_are_not_lost_when_the_replica_has_no_room", full_mailbox),
     passes("events_come_before_the_zxid_in_a_ping", ping),
     passes("a_piggybacked_watch_loses_no_event", piggybacked_watch),
@@ -134,12 +134,16 @@ impl Case {
 }
 
 /// Runs a scenario in every order, or in every order with up to this many preemptions.
-fn explore(preemptions: Option<usize>, scenario: fn()) {
+fn explore(preemptions: Option<usize>, scenario: impl Fn() + Copy + Send + std::marker::Sync + 'static) {
     let more = std::env::var("CORRAL_PREEMPTIONS").map_or(0, |more| more.parse().expect("a number"));
     let mut model = loom::model::Builder::new();
     model.preemption_bound = preemptions.map(|few| few + more);
     model.max_branches = 100_000;
     model.check(move || _ = thread::Builder::new().stack_size(server::STACK).spawn(scenario));
+}
+
+fn explore_server(preemptions: usize, setup: Setup, plan: server::Plan) {
+    explore(Some(preemptions), move || server::serve(setup, plan));
 }
 
 /// A thread sends two messages to another one, which perhaps busy-polls before it sleeps.
@@ -177,29 +181,27 @@ fn messages<const POLLS: bool>() {
 
 /// A client of one core changes what a client of another core watches and reads.
 fn one_multi() {
-    explore(Some(2), || serve(&[&[&[SetAll]], &[&[Watch("/left"), GetAll]]]));
+    explore_server(2, Usual, &[&[&[SetAll]], &[&[Watch("/left"), GetAll]]]);
 }
 
 /// The same without a multi.
 fn two_writes() {
-    explore(Some(2), || serve(&[&[&[Set("/left")]], &[&[Set("/right")], &[GetAll]]]));
+    explore_server(2, Usual, &[&[&[Set("/left")]], &[&[Set("/right")], &[GetAll]]]);
 }
 
 /// Reads that waited behind a write release the lock one by one, while another core changes the node that they watch.
 fn yielding_reads() {
-    explore(Some(1), || serve_contended(&[&[&[Set("/left")]], &[&[Set("/right"), Watch("/left"), Get("/left")]]]));
+    explore_server(1, Contended, &[&[&[Set("/left")]], &[&[Set("/right"), Watch("/left"), Get("/left")]]]);
 }
 
 /// A core that the filter excludes from a change adds a watch for it, before or after the change is applied.
 fn filtered_watch() {
-    explore(Some(1), || {
-        serve(&[&[&[Set("/left"), Set("/right")]], &[&[Watch("/right"), Watch("/left"), Get("/left")]]])
-    });
+    explore_server(1, Usual, &[&[&[Set("/left"), Set("/right")]], &[&[Watch("/right"), Watch("/left"), Get("/left")]]]);
 }
 
 /// A multi can be applied between the slices of a multiRead.
 fn sliced_multi_read(preemptions: usize) {
-    explore(Some(preemptions), || serve_contended(&[&[&[SetAll]], &[&[GetAll]]]));
+    explore_server(preemptions, Contended, &[&[&[SetAll]], &[&[GetAll]]]);
 }
 
 /// The client of another core sends two writes and a read.
@@ -207,22 +209,22 @@ const PIPELINE: server::Plan = &[&[&[]], &[&[Set("/left"), Set("/right"), Get("/
 
 /// A core has more requests than its mailbox has capacity for.
 fn full_mailbox() {
-    explore(Some(1), || serve_with_backpressure(PIPELINE));
+    explore_server(1, Backpressure, PIPELINE);
 }
 
 /// A ping is answered without the lock, while the watched node changes.
 fn ping() {
-    explore(Some(2), || serve(&[&[&[Set("/left")]], &[&[Watch("/left"), Ping]]]));
+    explore_server(2, Usual, &[&[&[Set("/left")]], &[&[Watch("/left"), Ping]]]);
 }
 
 /// A watch arrives in a delivery, while its node changes.
 fn piggybacked_watch() {
-    explore(Some(1), || serve(&[&[&[Sync, Set("/left")]], &[&[Set("/right"), Watch("/left"), Set("/right")]]]));
+    explore_server(1, Usual, &[&[&[Sync, Set("/left")]], &[&[Set("/right"), Watch("/left"), Set("/right")]]]);
 }
 
 /// A write is applied tentatively during a hold, while the client of another core watches its node, writes and reads.
 fn hold() {
-    explore(Some(1), || serve_through_a_hold(&[&[&[Set("/left")]], &[&[Watch("/left"), Set("/right"), Get("/left")]]]));
+    explore_server(1, Hold, &[&[&[Set("/left")]], &[&[Watch("/left"), Set("/right"), Get("/left")]]]);
 }
 
 /// Two readers meet a writer that takes the lock twice.
@@ -244,11 +246,11 @@ fn waiting_readers() {
 
 /// Two cores send requests to the replica.
 fn many_requests() {
-    explore(Some(0), || serve(&[&[&[]], &[&[Set("/left"), Get("/left")]], &[&[Set("/right")]]]));
+    explore_server(0, Usual, &[&[&[]], &[&[Set("/left"), Get("/left")]], &[&[Set("/right")]]]);
 }
 
 /// The second write of `core-0` has to wait until the other core has taken its delivery. The `sync` can be answered
 /// only late in a turn.
 fn many_deliveries() {
-    explore(Some(2), || serve(&[&[&[Set("/left"), Set("/right"), Get("/right"), Sync]], &[&[Watch("/left")]]]));
+    explore_server(2, Usual, &[&[&[Set("/left"), Set("/right"), Get("/right"), Sync]], &[&[Watch("/left")]]]);
 }

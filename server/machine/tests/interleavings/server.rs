@@ -90,37 +90,23 @@ struct Surroundings {
     now: Now,
 }
 
-#[derive(Clone, Copy)]
-struct Setup {
-    is_contended: bool,
-    bounds: Bounds,
-    has_election: bool,
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Setup {
+    Usual,
+    /// Readers release the tree's lock after every node.
+    Contended,
+    /// Mailboxes have capacity for one request.
+    Backpressure,
+    /// A sole voter loses its leadership right after it has sequenced the first request of `core-0`. It holds its
+    /// clients until it is elected again.
+    Hold,
 }
-
-const USUAL: Setup = Setup { is_contended: false, bounds: Bounds::PRODUCTION, has_election: false };
 
 /// Runs a server until all clients have what they wait for.
-pub(crate) fn serve(plan: Plan) {
-    run(plan, USUAL);
-}
+pub(crate) fn serve(setup: Setup, plan: Plan) {
+    let is_contended = setup == Setup::Contended;
+    let has_election = setup == Setup::Hold;
 
-/// The same with readers that release the tree's lock after every node.
-pub(crate) fn serve_contended(plan: Plan) {
-    run(plan, Setup { is_contended: true, ..USUAL });
-}
-
-/// The same with mailboxes for one request.
-pub(crate) fn serve_with_backpressure(plan: Plan) {
-    run(plan, Setup { bounds: Bounds { request_batch: 1, ..Bounds::PRODUCTION }, ..USUAL });
-}
-
-/// The same with a sole voter that loses its leadership right after it has sequenced the first request of `core-0`. It
-/// holds its clients until it is elected again.
-pub(crate) fn serve_through_a_hold(plan: Plan) {
-    run(plan, Setup { has_election: true, ..USUAL });
-}
-
-fn run(plan: Plan, Setup { is_contended, bounds, has_election }: Setup) {
     let dir = tempfile::tempdir().expect("each case has its own TMPDIR");
     let sleeper = |_| {
         let poll = Poll::default();
@@ -135,8 +121,7 @@ fn run(plan: Plan, Setup { is_contended, bounds, has_election }: Setup) {
 
     let mut member = Some(member(&exchange, dir.path(), !has_election));
     let core = |index: usize| {
-        let mut machine =
-            CoreMachine::new(exchange.clone(), WorkerOptions { bounds, ..worker_options(index) }, member.take(), TICK);
+        let mut machine = CoreMachine::new(exchange.clone(), worker_options(index, setup), member.take(), TICK);
         if is_contended {
             machine.clients.worker.set_slice_limits(SliceLimits::MIN);
         }
@@ -254,7 +239,8 @@ impl Surroundings {
     }
 }
 
-fn worker_options(core: usize) -> WorkerOptions {
+fn worker_options(core: usize, setup: Setup) -> WorkerOptions {
+    let request_batch = if setup == Setup::Backpressure { 1 } else { Bounds::PRODUCTION.request_batch };
     WorkerOptions {
         core: core as u16,
         seed: 1,
@@ -263,7 +249,7 @@ fn worker_options(core: usize) -> WorkerOptions {
         outstanding_max: 1000,
         throttled_after: None,
         request_bytes_max: usize::MAX,
-        bounds: Bounds::PRODUCTION,
+        bounds: Bounds { request_batch, ..Bounds::PRODUCTION },
         large_requests: LargeRequests::none(),
         access: AccessOptions::default(),
         login: None,
