@@ -46,7 +46,7 @@ use corral_server::conversion::log_writer;
 use manifest::{Manifest, MemberEnd};
 use rand::RngExt;
 use rand::rngs::SmallRng;
-use source::{End, Extended, Source};
+use source::{End, Source};
 use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -191,11 +191,7 @@ fn copy_history(
         return Ok(outcome);
     }
 
-    let copied = source.copy(to, warn)?;
-    match copied.incomplete_reason {
-        Some(why) => Err(incomplete(&copied.dir, copied.last, &why)),
-        None => Ok(Outcome { base: Base { dir: copied.dir }, last: copied.last, added: None }),
-    }
+    source.copy(to, warn)
 }
 
 /// The cluster id is only a safeguard, so a corrupt file must not prevent the backup.
@@ -239,10 +235,10 @@ fn extend_base(
         Err(error) => return Err(error.into()),
     };
 
-    let Extended { added, end } = source.extend(&base, &mut log, upto)?;
+    let end = source.extend(&base, &mut log, upto)?;
     let last = log.last();
     match end {
-        End::Complete => Ok(Some(Outcome { base, last, added: Some(added) })),
+        End::Complete => Ok(Some(Outcome { base, last, added: Some(log.added()) })),
         End::Gone => {
             warn("the server no longer has the transactions after the last backup; starting a new base backup");
             Ok(None)

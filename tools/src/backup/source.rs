@@ -15,6 +15,7 @@
 
 use super::base::{self, Base};
 use super::copied_log::CopiedLog;
+use super::{Outcome, incomplete};
 use crate::failure::Failure;
 use corral_engine::disk::files::{Files, RealFiles};
 use corral_engine::disk::replace_file::{make_dir, sync_dir};
@@ -31,7 +32,7 @@ use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Seek, SeekFrom};
 use std::ops::ControlFlow::{Break, Continue};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 /// The most attempts to copy a snapshot and its log while a server deletes old ones.
@@ -60,19 +61,6 @@ pub(super) enum End {
     Gone,
     /// The log should go on, but does not. The text says where and why, and what to do.
     Incomplete(String),
-}
-
-/// What a run has added to a base.
-pub(super) struct Extended {
-    pub(super) added: u64,
-    pub(super) end: End,
-}
-
-pub(super) struct Copied {
-    pub(super) dir: PathBuf,
-    pub(super) last: Zxid,
-    /// What it lacks of the server's history.
-    pub(super) incomplete_reason: Option<String>,
 }
 
 /// What was copied into a base that does not have its final name yet.
@@ -130,14 +118,14 @@ impl Source<'_> {
 
     /// Adds the transactions after its end to `log`, which is that of `base`. It ends at the commit point `upto`, or
     /// where the server's log cannot be read on.
-    pub(super) fn extend(&self, base: &Base, log: &mut CopiedLog, upto: Option<Zxid>) -> Result<Extended, Failure> {
+    pub(super) fn extend(&self, base: &Base, log: &mut CopiedLog, upto: Option<Zxid>) -> Result<End, Failure> {
         let last = log.last();
         // The server may have dropped a write that it had not acknowledged, or may be an older copy of itself, and have
         // used the zxid again. So the last transaction must be the same on both sides.
         let copied = log.last_bytes().map(<[u8]>::to_vec);
         let mut continues = copied.is_none() && self.has_snapshot(base.snapshot()?.as_deref())?;
         if copied.is_none() && !continues {
-            return Ok(Extended { added: 0, end: End::Gone });
+            return Ok(End::Gone);
         }
 
         let after = if copied.is_some() { Zxid(last.0 - 1) } else { last };
@@ -153,8 +141,7 @@ impl Source<'_> {
         })?;
         log.finish()?;
 
-        let end = if continues || matches!(end, End::Incomplete(_)) { end } else { End::Gone };
-        Ok(Extended { added: log.added(), end })
+        Ok(if continues || matches!(end, End::Incomplete(_)) { end } else { End::Gone })
     }
 
     /// Returns true if the server still has this snapshot of a base.
@@ -182,8 +169,9 @@ impl Source<'_> {
         }
     }
 
-    /// Copies the newest whole snapshot and the log after it into a new base.
-    pub(super) fn copy(&self, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<Copied, Failure> {
+    /// Copies the newest whole snapshot and the log after it into a new base. An incomplete base is kept, but is an
+    /// error.
+    pub(super) fn copy(&self, to: &Path, warn: &mut dyn FnMut(&str)) -> Result<Outcome, Failure> {
         let unfinished = to.join(UNFINISHED);
         for _ in 0..ATTEMPTS_MAX {
             if unfinished.exists() {
@@ -198,7 +186,10 @@ impl Source<'_> {
             RealFiles.rename(&unfinished, &base_dir).map_err(StorageError::io("rename the backup to", &base_dir))?;
             sync_dir(&RealFiles, to)?;
             dir.keep();
-            return Ok(Copied { dir: base_dir, last, incomplete_reason });
+            return match incomplete_reason {
+                Some(why) => Err(incomplete(&base_dir, last, &why)),
+                None => Ok(Outcome { base: Base { dir: base_dir }, last, added: None }),
+            };
         }
 
         let log = self.files.log.display();

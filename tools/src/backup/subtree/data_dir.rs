@@ -126,10 +126,6 @@ impl<'a> DataDir<'a> {
 }
 
 impl History for DataDir<'_> {
-    fn name(&self) -> &'static str {
-        "the server"
-    }
-
     fn data_dir(&self) -> Option<&Path> {
         Some(&self.source.files.layout().data_dir)
     }

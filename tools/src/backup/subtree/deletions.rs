@@ -8,6 +8,7 @@
 //!
 //! **Not here**: the deletions before that run (`recent`).
 
+use super::sequel::for_each_part;
 use crate::backup::restore_point::Timed;
 use crate::notation::is_within;
 use corral_proto::{SessionId, Txn, TxnEntry, Zxid};
@@ -79,8 +80,7 @@ pub(super) struct Finder<'a> {
     /// The number of changes in the subtree so far.
     changes: u64,
     open: BTreeMap<SessionId, OpenRun>,
-    removal: Option<Run>,
-    is_recreated: bool,
+    found: Deletions,
 }
 
 impl<'a> Finder<'a> {
@@ -94,8 +94,7 @@ impl<'a> Finder<'a> {
             new_sessions: BTreeSet::new(),
             changes: 0,
             open: BTreeMap::new(),
-            removal: None,
-            is_recreated: false,
+            found: Deletions::default(),
         }
     }
 
@@ -106,26 +105,18 @@ impl<'a> Finder<'a> {
             self.cut_ms = Some(at.time_ms);
         }
 
-        match entry.txn {
-            Txn::Multi(parts) if parts.failed() => {}
-            Txn::Multi(parts) => {
-                for part in parts.iter() {
-                    self.add_part(session, at, &part);
-                }
-            }
-            txn => self.add_part(session, at, &txn),
-        }
+        for_each_part(entry, |txn| self.add_part(session, at, txn));
         self.previous = at.zxid;
     }
 
     pub(super) fn finish(self) -> Deletions {
-        Deletions { removal: self.removal, is_recreated: self.is_recreated, precedes_gap: false }
+        self.found
     }
 
     fn add_part(&mut self, session: SessionId, at: Timed, txn: &Txn<'_>) {
         match *txn {
             Txn::Create(node) | Txn::Create2(node) | Txn::CreateContainer(node) | Txn::CreateTtl(node, _) => {
-                self.is_recreated |= node.path == self.top;
+                self.found.is_recreated |= node.path == self.top;
                 self.write(session, node.path);
             }
             Txn::SetData { path, .. } | Txn::SetAcl { path, .. } => self.write(session, path),
@@ -189,8 +180,7 @@ impl<'a> Finder<'a> {
         open.run.concurrent_changes = self.changes - open.changes_before - open.run.nodes;
 
         if path == self.top {
-            self.removal = Some(open.run);
-            self.is_recreated = false;
+            self.found = Deletions { removal: Some(open.run), ..Deletions::default() };
             self.open.clear();
         }
     }

@@ -28,9 +28,6 @@ pub(in crate::backup) struct State {
 
 /// A restore calls the methods in this order.
 pub(in crate::backup) trait History {
-    /// What messages call it.
-    fn name(&self) -> &'static str;
-
     /// The directory that is read, if it is that of a server, which may purge it.
     fn data_dir(&self) -> Option<&Path>;
 
@@ -70,10 +67,6 @@ impl<'a> Backup<'a> {
 
 /// Only [`History::state_at`] judges damage. It verifies the base that it uses and all later ones.
 impl History for Backup<'_> {
-    fn name(&self) -> &'static str {
-        "the backup"
-    }
-
     fn data_dir(&self) -> Option<&Path> {
         None
     }

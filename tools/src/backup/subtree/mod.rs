@@ -152,7 +152,8 @@ pub(super) fn run(
     let zxid = tree.last_applied();
     if tree.find(top).is_none() {
         let point = format!("transaction {zxid}{time}");
-        return Err(Failure::Failed(report::missing_node(history.name(), top, &point, &deletions)));
+        let source = if history.data_dir().is_some() { "the server" } else { "the backup" };
+        return Err(Failure::Failed(report::missing_node(source, top, &point, &deletions)));
     }
 
     let mut sequel = Sequel::new(&tree, top);

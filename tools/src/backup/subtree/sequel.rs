@@ -131,7 +131,8 @@ impl<'a> Sequel<'a> {
     }
 }
 
-fn for_each_part(entry: &TxnEntry<'_>, mut each: impl FnMut(&Txn<'_>)) {
+/// Passes the transaction to `each`, or its parts if it is a multi. A failed multi has none.
+pub(super) fn for_each_part(entry: &TxnEntry<'_>, mut each: impl FnMut(&Txn<'_>)) {
     match entry.txn {
         Txn::Multi(parts) if parts.failed() => {}
         Txn::Multi(parts) => {
