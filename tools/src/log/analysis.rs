@@ -44,9 +44,9 @@ pub struct SegmentStats {
     /// Number of transactions that can be read.
     pub records: u64,
     /// The smallest and the largest zxid.
-    pub zxids: Option<(Zxid, Zxid)>,
+    pub zxids: Option<[Zxid; 2]>,
     /// The earliest and the latest time, in ms since 1970.
-    pub times_ms: Option<(i64, i64)>,
+    pub times_ms: Option<[i64; 2]>,
     /// Bytes from the beginning of the file to the end of the last batch.
     pub used: u64,
     /// True if a torn or corrupt write follows the last batch.
@@ -275,17 +275,17 @@ impl SegmentStats {
         self.claim = self.claim.max(found.header.durable);
 
         for record in &contents.records {
-            self.widen_zxids(record.zxid(), record.zxid());
-            self.widen_times(record.entry.header.time_ms, record.entry.header.time_ms);
+            widen(&mut self.zxids, [record.zxid()]);
+            widen(&mut self.times_ms, [record.entry.header.time_ms]);
         }
     }
+}
 
-    pub(crate) fn widen_zxids(&mut self, low: Zxid, high: Zxid) {
-        self.zxids = Some(self.zxids.map_or((low, high), |(first, last)| (first.min(low), last.max(high))));
-    }
-
-    pub(crate) fn widen_times(&mut self, low: i64, high: i64) {
-        self.times_ms = Some(self.times_ms.map_or((low, high), |(first, last)| (first.min(low), last.max(high))));
+/// Extends `range` so that it includes `values`.
+pub(super) fn widen<T: Copy + Ord>(range: &mut Option<[T; 2]>, values: impl IntoIterator<Item = T>) {
+    for value in values {
+        let [low, high] = range.unwrap_or([value; 2]);
+        *range = Some([low.min(value), high.max(value)]);
     }
 }
 

@@ -7,7 +7,7 @@
 //!
 //! **Invariants**: a dump prints while it reads, and stops reading when the reader of its output is gone.
 
-use super::source::{self, Segment, file_name};
+use super::source::{self, Segment};
 use super::transaction::{Op, View};
 use super::walk::{Flaw, FoundBatch, LogStart, Record, Scan, Walk};
 use super::{counted, session, zxid};
@@ -99,7 +99,7 @@ fn dump_chain(
     });
 
     let beginning = LogStart::of(segments)?;
-    let mut walk = Walk::new(segments, &beginning)?;
+    let mut walk = Walk::from(segments, beginning.at, beginning.prev)?;
     let mut last = beginning.after;
     loop {
         while let Some(found) = walk.next_batch()? {
@@ -238,7 +238,7 @@ fn dump_segment(
     out: &mut dyn Write,
     warn: &mut dyn FnMut(&str),
 ) -> Result<Option<String>, Failure> {
-    let name = file_name(segment.open.path());
+    let name = segment.name();
     if let Some(why) = &segment.wrong {
         warn(&format!("{name}: {why}; dumping the readable part"));
     }

@@ -8,7 +8,7 @@
 //! - **empty**: prepared, but not used yet;
 //! - **unused**: written to, but nothing in it was acknowledged.
 
-use super::analysis::{Analysis, SegmentStats};
+use super::analysis::{Analysis, SegmentStats, widen};
 use super::counted;
 use super::extent::Extent;
 use super::source::{Segment, log_dir};
@@ -57,12 +57,8 @@ fn total(segments: &[Segment], segment_stats: &[SegmentStats]) -> Row {
         sum.batches += stats.batches;
         sum.records += stats.records;
         sum.used += stats.used;
-        if let Some((low, high)) = stats.zxids {
-            sum.widen_zxids(low, high);
-        }
-        if let Some((low, high)) = stats.times_ms {
-            sum.widen_times(low, high);
-        }
+        widen(&mut sum.zxids, stats.zxids.into_iter().flatten());
+        widen(&mut sum.times_ms, stats.times_ms.into_iter().flatten());
     }
 
     let count = counted(segments.len() as u64, "segment");
@@ -70,11 +66,8 @@ fn total(segments: &[Segment], segment_stats: &[SegmentStats]) -> Row {
     row(["total".to_owned(), count, size.to_string(), String::new()], &sum, "")
 }
 
-fn bounds<T>(range: Option<(T, T)>, format: impl Fn(T) -> String) -> [String; 2] {
-    match range {
-        Some((low, high)) => [format(low), format(high)],
-        None => ["-".to_owned(), "-".to_owned()],
-    }
+fn bounds<T>(range: Option<[T; 2]>, format: impl Fn(T) -> String) -> [String; 2] {
+    range.map_or_else(|| ["-"; 2].map(str::to_owned), |range| range.map(format))
 }
 
 fn state(segment: &Segment, stats: &SegmentStats, analysis: &Analysis) -> &'static str {

@@ -43,7 +43,11 @@ pub struct Options {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// List the segments of a log, with the contents and the state of each
-    Ls(Dir),
+    Ls {
+        /// The directory with the segments, or the server's dataDir or dataLogDir
+        #[arg(value_name = "DIR")]
+        dir: PathBuf,
+    },
     /// Print transactions, one per line
     Dump(Box<dump::Options>),
     /// Verify a whole log as a server does at startup, and list every problem; exits with 1 if the log is
@@ -51,14 +55,6 @@ enum Command {
     Verify(verify::Options),
     /// Write the readable transactions into a new log; the original stays unchanged
     Repair(repair::Options),
-}
-
-/// The log to list.
-#[derive(Debug, clap::Args)]
-struct Dir {
-    /// The directory with the segments, or the server's dataDir or dataLogDir
-    #[arg(value_name = "DIR")]
-    dir: PathBuf,
 }
 
 /// Parses a hexadecimal number with 0x in front, which may use all 64 bits, or a signed decimal number.
@@ -91,7 +87,7 @@ fn range(first: Zxid, last: Zxid) -> String {
 /// Runs one command. Its output goes to `out`, warnings about the output to `warn`.
 pub fn run(options: &Options, out: &mut dyn Write, warn: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     match &options.command {
-        Command::Ls(Dir { dir }) => ls::run(dir, out),
+        Command::Ls { dir } => ls::run(dir, out),
         Command::Dump(options) => dump::run(options, out, warn),
         Command::Verify(options) => verify::run(options, out),
         Command::Repair(options) => repair::run(options, out),

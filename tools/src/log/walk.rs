@@ -212,11 +212,6 @@ pub(super) fn find_batch(segments: &[Segment], at: Position) -> Result<Option<Fo
 }
 
 impl<'a> Walk<'a> {
-    /// Starts at the beginning of the log.
-    pub fn new(segments: &'a [Segment], beginning: &LogStart) -> Result<Walk<'a>, StorageError> {
-        Walk::from(segments, beginning.at, beginning.prev)
-    }
-
     /// Starts with the batch at `at`, which follows `prev`.
     pub fn from(segments: &'a [Segment], at: Position, prev: BatchRef) -> Result<Walk<'a>, StorageError> {
         let index = segments.iter().position(|segment| segment.number() == at.segment).unwrap_or(segments.len());

@@ -63,7 +63,7 @@ pub(super) fn of_server(server: &ServerView, members: &str, file: Option<&str>) 
         }
     }
 
-    let check = |text, server| of_config(Path::new("zoo.cfg"), text, server, members);
+    let check = |text, server| of_settings(Path::new("zoo.cfg"), text, server, members, None);
     match (&server.config, file) {
         (Some(text), _) => findings.extend(check(text, server)),
         (None, Some(text)) => {
@@ -119,18 +119,13 @@ fn of_health(server: &ServerView) -> Vec<Finding> {
     findings
 }
 
-/// Checks the configuration of a running server. Its Java properties count as settings, too.
-fn of_config(path: &Path, text: &str, server: &ServerView, members: &str) -> Vec<Finding> {
-    of_settings(path, text, server, members, None)
-}
-
 /// Checks a configuration file on this machine, with the flags of Java that a server would find beside it and in
 /// `environment`.
 pub(super) fn of_file(path: &Path, text: &str, members: &str, environment: &Environment) -> Vec<Finding> {
     of_settings(path, text, &ServerView::default(), members, Some(environment))
 }
 
-/// `local` is the environment, if the file is on this machine.
+/// The Java properties of `server` count as settings, too. `local` is the environment, if the file is on this machine.
 fn of_settings(
     path: &Path,
     text: &str,
@@ -207,8 +202,7 @@ fn of_admin_address(settings: &[Setting]) -> Option<Finding> {
 
 /// A host that turns purging off usually leaves it to a cron job, which does not find Corral's files.
 fn of_cleanup(settings: &[Setting]) -> Option<Finding> {
-    let interval = settings.iter().rfind(|setting| setting.key == "autopurge.purgeInterval")?;
-    if keys::is_interval_on(&interval.value) {
+    if keys::is_interval_on(last_value(settings, "autopurge.purgeInterval")?) {
         return None;
     }
     let what = "purging is off, and zkCleanup.sh does not delete Corral's snapshots and logs, so the disk will fill";
@@ -423,7 +417,7 @@ mod tests {
         let properties = properties.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let server = ServerView { properties, ..ServerView::default() };
         let text = format!("dataDir=/d\nclientPort=2181\nadmin.serverAddress=0.0.0.0\n{text}");
-        let found = of_config(Path::new("zoo.cfg"), &text, &server, members);
+        let found = of_settings(Path::new("zoo.cfg"), &text, &server, members, None);
         found.into_iter().map(|finding| (finding.weight, finding.what, finding.action)).collect()
     }
 
