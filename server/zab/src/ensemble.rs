@@ -153,17 +153,9 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    struct GroupedVoter {
-        id: i64,
-        weight: u32,
-        group: u32,
-    }
-
-    fn grouped(voters: &[GroupedVoter]) -> Result<Ensemble, EnsembleError> {
-        Ensemble::new(
-            voters.iter().map(|GroupedVoter { id, weight, group }| (ServerId(*id), voter(*weight, Some(*group)))),
-            [],
-        )
+    /// An ensemble whose voters have the ids from 1 on.
+    fn numbered(voters: impl IntoIterator<Item = Voter>) -> Result<Ensemble, EnsembleError> {
+        Ensemble::new((1..).map(ServerId).zip(voters), [])
     }
 
     fn voter(weight: u32, group: Option<u32>) -> Voter {
@@ -205,17 +197,11 @@ mod tests {
     /// The example in Apache's documentation of hierarchical quorums: three groups of three voters.
     #[test]
     fn with_groups_a_quorum_wins_most_groups_by_most_of_their_weight() {
-        let nine: Vec<_> = (1..=9).map(|id| GroupedVoter { id, weight: 1, group: (id as u32 - 1) / 3 }).collect();
-        let ensemble = grouped(&nine).unwrap();
+        let ensemble = numbered((0..9).map(|index| voter(1, Some(index / 3)))).unwrap();
         check(&ensemble, &[1, 2, 4, 5], true);
         check(&ensemble, &[1, 2, 3, 4, 7], false);
         // A group with weight zero does not count, and its members never lead.
-        let ensemble = grouped(&[
-            GroupedVoter { id: 1, weight: 1, group: 1 },
-            GroupedVoter { id: 2, weight: 3, group: 1 },
-            GroupedVoter { id: 3, weight: 0, group: 2 },
-        ])
-        .unwrap();
+        let ensemble = numbered([voter(1, Some(1)), voter(3, Some(1)), voter(0, Some(2))]).unwrap();
         check(&ensemble, &[2], true);
         check(&ensemble, &[1, 3], false);
         assert!(!ensemble.may_lead(ServerId(3)));
@@ -226,7 +212,7 @@ mod tests {
     /// that could. No leader was ever elected.
     #[test]
     fn weights_are_ignored_without_groups() {
-        let ensemble = Ensemble::new((1..=3).map(|id| (ServerId(id), voter(u32::from(id == 1), None))), []).unwrap();
+        let ensemble = numbered([1, 0, 0].map(|weight| voter(weight, None))).unwrap();
         check(&ensemble, &[2, 3], true);
         assert!((1..=3).all(|id| ensemble.may_lead(ServerId(id))));
     }
@@ -234,7 +220,7 @@ mod tests {
     #[test]
     fn invalid_ensembles_are_refused() {
         assert_eq!(Ensemble::new([], [ServerId(1)]), Err(EnsembleError::NobodyVotes));
-        assert_eq!(grouped(&[GroupedVoter { id: 1, weight: 0, group: 1 }]), Err(EnsembleError::NobodyVotes));
+        assert_eq!(numbered([voter(0, Some(1))]), Err(EnsembleError::NobodyVotes));
         let voters = [(ServerId(1), voter(1, Some(1))), (ServerId(2), voter(1, None))];
         assert_eq!(Ensemble::new(voters, []), Err(EnsembleError::Ungrouped(ServerId(2))));
         assert_eq!(Ensemble::new(voters, [ServerId(1)]), Err(EnsembleError::Twice(ServerId(1))));

@@ -815,17 +815,13 @@ mod tests {
             let kind = if random.random() { WatchKind::Data } else { WatchKind::Child };
             match random.random_range(0..8) {
                 0 => {
-                    let (event, gone) = match kind {
-                        WatchKind::Data => (EventType::NodeDataChanged, kind),
-                        WatchKind::Child => (EventType::NodeChildrenChanged, kind),
+                    let event = match kind {
+                        WatchKind::Data => EventType::NodeDataChanged,
+                        WatchKind::Child => EventType::NodeChildrenChanged,
                     };
-                    let expected: Vec<u32> = list
-                        .iter()
-                        .filter(|watch| (watch.1, watch.2) == (path, gone))
-                        .map(|(slot, ..)| *slot)
-                        .collect();
+                    let fired = list.extract_if(.., |watch| (watch.1, watch.2) == (path, kind));
+                    let expected: Vec<u32> = fired.map(|(slot, ..)| slot).collect();
                     assert_eq!(watches.fire(event, path).as_slice(), expected);
-                    list.retain(|watch| (watch.1, watch.2) != (path, gone));
                 }
                 1 => {
                     assert!(watches.close(slot, usize::MAX));

@@ -35,10 +35,6 @@ impl Tally {
         self.add(micros(took));
     }
 
-    fn add_n(&mut self, value: u64, count: u64) {
-        *self = self.plus(&Tally { count, sum: value.saturating_mul(count), min: value, max: value });
-    }
-
     pub fn plus(&self, other: &Tally) -> Tally {
         match (self.count, other.count) {
             (0, _) => *other,
@@ -69,7 +65,7 @@ impl Default for Distribution {
 impl Distribution {
     pub fn record_n(&mut self, value: u64, count: u64) {
         if count > 0 {
-            self.all.add_n(value, count);
+            self.all = self.all.plus(&Tally { count, sum: value.saturating_mul(count), min: value, max: value });
             self.counts.record_n(value.min(HIGHEST), count).expect("the buckets grow as needed");
         }
     }

@@ -316,18 +316,16 @@ mod tests {
     }
 
     /// A write that was sequenced at `until`.
-    fn write(zxid: Zxid, queue: Duration, sequence: Duration, until: Duration) -> TimedWrite {
+    pub(super) fn write(zxid: Zxid, queue: Duration, sequence: Duration, until: Duration) -> TimedWrite {
         let received = until - queue - sequence;
         let mut times = [Duration::ZERO; 7];
         (times[Stage::Queue as usize], times[Stage::Sequence as usize]) = (queue, sequence);
-        let op = OpCode::SetData;
-        let batch = LoggedBatch::default();
         TimedWrite {
             zxid,
-            op,
+            op: OpCode::SetData,
             bytes: 100,
             core: 0,
-            batch,
+            batch: LoggedBatch::default(),
             times,
             received,
             until,
@@ -373,21 +371,10 @@ mod tests {
 
     #[test]
     fn the_slowest_write_of_each_core_is_found() {
-        struct Queued {
-            zxid: i64,
-            core: u16,
-            queue_us: u64,
-        }
-
         let mut timeline = Timeline::default();
-        let writes = [
-            Queued { zxid: 1, core: 0, queue_us: 1 },
-            Queued { zxid: 2, core: 1, queue_us: 2 },
-            Queued { zxid: 3, core: 0, queue_us: 5 },
-            Queued { zxid: 4, core: 1, queue_us: 9 },
-        ];
-        for Queued { zxid, core, queue_us: queue } in writes {
-            timeline.sequenced(TimedWrite { core, ..write(Zxid(zxid), us(queue), us(1), us(10)) });
+        for (zxid, core, queue) in [(Zxid(1), 0, us(1)), (Zxid(2), 1, us(2)), (Zxid(3), 0, us(5)), (Zxid(4), 1, us(9))]
+        {
+            timeline.sequenced(TimedWrite { core, ..write(zxid, queue, us(1), us(10)) });
         }
         for (last, txns) in [(2, 2), (4, 2)] {
             timeline.submitted(LoggedBatch { last: Zxid(last), txns, bytes: 4096 }, us(10 + last as u64));

@@ -90,9 +90,8 @@ pub fn condense(writes: &mut Vec<TimedWrite>, now: Duration) {
 #[cfg(test)]
 mod tests {
     use super::super::LoggedBatch;
-    use super::super::background_work::SideWorks;
     use super::*;
-    use corral_proto::{OpCode, Zxid};
+    use corral_proto::Zxid;
 
     const fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
@@ -100,18 +99,8 @@ mod tests {
 
     /// A write of batch `batch` that was answered at `until` after `total`.
     fn write(batch: i64, until: Duration, total: Duration) -> TimedWrite {
-        TimedWrite {
-            zxid: Zxid(batch),
-            op: OpCode::SetData,
-            bytes: 100,
-            core: 0,
-            batch: LoggedBatch { last: Zxid(batch), txns: 1, bytes: 4096 },
-            times: [Duration::ZERO; 7],
-            received: until.saturating_sub(total),
-            until,
-            beside: SideWorks::default(),
-            origin: None,
-        }
+        let write = crate::stages::tests::write(Zxid(batch), total.min(until), Duration::ZERO, until);
+        TimedWrite { batch: LoggedBatch { last: Zxid(batch), txns: 1, bytes: 4096 }, ..write }
     }
 
     /// Latencies without an order: each number up to 10,006 once, in µs.

@@ -228,9 +228,10 @@ mod tests {
     use crate::budget::{Bounds, LargeRequests};
     use crate::clients::delivery::Item;
     use crate::clients::worker::Port;
-    use crate::event_loop::Host;
+    use crate::event_loop::cores::inbox::tests::Woken;
     use crate::options::AccessOptions;
     use crate::requests::prepared::PreparedWrites;
+    use crate::requests::session::ConnId;
     use corral_engine::Tree;
     use corral_proto::jute::{StrList, put_string};
     use corral_proto::request::{SetDataRequest, SetWatchesRequest};
@@ -241,18 +242,18 @@ mod tests {
         fn with_queue<R>(&mut self, now: Now, work: impl FnOnce(&mut Worker, &Tree, &mut ReplicaPort<'_>) -> R) -> R {
             self.run(now, None, |run| run.with_tree(work))
         }
-    }
 
-    struct Nowhere;
-
-    impl Host for Nowhere {
-        fn uptime(&self) -> Duration {
-            Duration::ZERO
+        /// Opens a connection, and grants it this session.
+        fn connect(&mut self, session: SessionId) -> ConnId {
+            let conn = self.worker.open(Ipv4Addr::LOCALHOST.into());
+            let _ = self.run(START, None, |run| run.frame(conn.slot, &HELLO.to_vec(), |_, _| ()));
+            let items = vec![Item::Session { conn, opened: Some((session, 4000)) }];
+            self.worker.deliver(START.uptime, &Delivery { items, ..Delivery::default() });
+            conn
         }
-
-        fn wake(&self, _: usize) {}
     }
 
+    const START: Now = Now { uptime: Duration::ZERO, wall_ms: 0 };
     const HELLO: ConnectRequest<'static> = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid::ZERO,
@@ -264,7 +265,7 @@ mod tests {
 
     /// The clients of a core without the replica, which takes nothing by itself.
     fn second_core(bounds: Bounds) -> (Arc<CoreExchange>, Clients) {
-        let exchange = Arc::new(CoreExchange::new(Box::new(Nowhere), Tree::new(1), 2, None));
+        let exchange = Arc::new(CoreExchange::new(Box::new(Woken::default()), Tree::new(1), 2, None));
         let options = WorkerOptions {
             core: 1,
             seed: 1,
@@ -291,7 +292,7 @@ mod tests {
         fill(&mut clients);
         clients.report_activity(Duration::ZERO);
         assert!(clients.owes_report, "the replica takes nothing");
-        exchange.session_inbox.pop(&Nowhere);
+        exchange.session_inbox.pop(&*exchange.host);
         clients.report_activity(Duration::ZERO);
         assert!(!clients.owes_report);
     }
@@ -299,9 +300,8 @@ mod tests {
     #[test]
     fn a_reader_yields_as_soon_as_a_writer_waits_for_the_lock() {
         let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
-        let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
         std::thread::scope(|scope| {
-            clients.with_queue(now, |_, _, port| {
+            clients.with_queue(START, |_, _, port| {
                 assert!(!port.blocks_writer());
                 scope.spawn(|| drop(exchange.tree.write()));
                 // This fails as soon as the writer has queued for the lock.
@@ -311,15 +311,14 @@ mod tests {
                 assert!(port.blocks_writer());
             });
         });
-        assert!(!clients.with_queue(now, |_, _, port| port.blocks_writer()));
+        assert!(!clients.with_queue(START, |_, _, port| port.blocks_writer()));
     }
 
     #[test]
     fn pings_writes_and_replies_do_not_take_the_lock() {
         let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
-        let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
         let conn = clients.worker.open(Ipv4Addr::LOCALHOST.into());
-        let _ = clients.run(now, None, |run| run.frame(conn.slot, &HELLO.to_vec(), |_, _| ()));
+        let _ = clients.run(START, None, |run| run.frame(conn.slot, &HELLO.to_vec(), |_, _| ()));
         let items = vec![Item::Session { conn, opened: Some((SessionId(7), 4000)) }];
         let delivery = Delivery { items, ..Delivery::default() };
         exchange.deliver_upto(Zxid(5), || exchange.queues[1].deliveries.push(delivery).unwrap());
@@ -327,7 +326,7 @@ mod tests {
         let ping = RequestHeader { xid: Xid::PING, op: OpCode::Ping.code() }.to_vec();
         let mut set = RequestHeader { xid: Xid(1), op: OpCode::SetData.code() }.to_vec();
         Request::SetData(SetDataRequest { path: "/a", data: None, version: -1 }).encode(&mut set);
-        clients.run(now, None, |run| {
+        clients.run(START, None, |run| {
             run.catch_up();
             for frame in [&ping, &set, &set] {
                 assert!(run.frame(conn.slot, frame, |_, _| ()).is_continue());
@@ -337,7 +336,7 @@ mod tests {
 
         let reply = ReplyHeader { xid: Xid::PING, zxid: Zxid(5), error: 0 }.to_vec();
         assert!(clients.worker.output(conn.slot, Duration::ZERO).unwrap().0.rest().ends_with(&reply));
-        assert_eq!(exchange.inbox.pop(&Nowhere).unwrap().messages.len(), 3, "the new session and both writes");
+        assert_eq!(exchange.inbox.pop(&*exchange.host).unwrap().messages.len(), 3, "the new session and both writes");
     }
 
     #[test]
@@ -368,7 +367,7 @@ mod tests {
         let delivery = Delivery { changes: Some(Arc::default()), ..Delivery::default() };
         exchange.queues[1].deliveries.push(delivery).unwrap();
 
-        clients.run(Now { uptime: Duration::ZERO, wall_ms: 0 }, None, |run| {
+        clients.run(START, None, |run| {
             run.catch_up();
             assert!(exchange.tree.try_write().is_none());
         });
@@ -379,7 +378,6 @@ mod tests {
     #[test]
     fn a_core_catches_up_with_set_watches_before_it_reads_further_requests() {
         let (_, mut clients) = second_core(Bounds::PRODUCTION);
-        let now = Now { uptime: Duration::ZERO, wall_ms: 0 };
         let mut paths = Vec::new();
         for number in 0..3000 {
             put_string(&mut paths, &format!("/{number:099}"));
@@ -398,11 +396,8 @@ mod tests {
         Request::SetWatches(watches).encode(&mut request);
 
         for session in 1..=20 {
-            let conn = clients.worker.open(Ipv4Addr::LOCALHOST.into());
-            let _ = clients.run(now, None, |run| run.frame(conn.slot, &HELLO.to_vec(), |_, _| ()));
-            let items = vec![Item::Session { conn, opened: Some((SessionId(session), 4000)) }];
-            clients.worker.deliver(now.uptime, &Delivery { items, ..Delivery::default() });
-            let _ = clients.run(now, None, |run| run.frame(conn.slot, &request, |_, _| ()));
+            let conn = clients.connect(SessionId(session));
+            let _ = clients.run(START, None, |run| run.frame(conn.slot, &request, |_, _| ()));
         }
 
         // Three requests fit into the bound. The oldest and the newest do not count.
@@ -415,12 +410,7 @@ mod tests {
         let (exchange, mut clients) = second_core(Bounds::PRODUCTION);
         let at = |ms| Now { uptime: Duration::from_millis(ms), wall_ms: 0 };
         exchange.set_lease_end(Some(at(2000).uptime));
-        let conn = clients.worker.open(Ipv4Addr::LOCALHOST.into());
-        let hello = HELLO.to_vec();
-        let _ =
-            clients.with_queue(at(0), |worker, tree, port| worker.frame(tree, port, Duration::ZERO, conn.slot, &hello));
-        let items = vec![Item::Session { conn, opened: Some((SessionId(7), 4000)) }];
-        clients.worker.deliver(Duration::ZERO, &Delivery { items, ..Delivery::default() });
+        let conn = clients.connect(SessionId(7));
         let mut is_closing =
             |ms| clients.with_queue(at(ms), |worker, _, _| worker.output(conn.slot, at(ms).uptime).unwrap().1);
         assert_eq!([is_closing(1999), is_closing(2001)], [false, true]);
@@ -438,7 +428,7 @@ mod tests {
             let items = opened.map(|_| Item::Session { conn, opened }).into_iter().collect();
             clients.worker.deliver(now.uptime, &Delivery { items, ..Delivery::default() });
             clients.report_activity(now.uptime);
-            let batches = std::iter::from_fn(|| exchange.session_inbox.pop(&Nowhere));
+            let batches = std::iter::from_fn(|| exchange.session_inbox.pop(&*exchange.host));
             let active = batches.flat_map(|batch| batch.messages).filter_map(|message| match message {
                 ReplicaRequest::ActiveSessions(report) => Some(report.sessions),
                 _ => None,

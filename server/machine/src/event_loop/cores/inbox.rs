@@ -202,12 +202,12 @@ pub(super) enum ReplicaRequest {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// Records the cores that are woken.
     #[derive(Default)]
-    struct Woken(parking_lot::Mutex<Vec<usize>>);
+    pub(crate) struct Woken(parking_lot::Mutex<Vec<usize>>);
 
     impl Host for Woken {
         fn uptime(&self) -> Duration {

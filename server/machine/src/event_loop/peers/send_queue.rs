@@ -318,9 +318,8 @@ mod tests {
         for (last, is_whole) in
             [(Some(StreamChunk::End), true), (Some(StreamChunk::Broken("gone".to_owned())), false), (None, false)]
         {
-            let ours = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let mut ours = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             ours.set_nonblocking(true).unwrap();
-            let mut ours = ours;
             let mut theirs = listener.accept().unwrap().0;
             let (chunks, stream) = crossbeam::channel::bounded(2);
             chunks.send(StreamChunk::Bytes(Bytes::from_static(b"part"))).unwrap();
