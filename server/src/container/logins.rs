@@ -4,13 +4,14 @@
 
 use super::RealContainer;
 use super::layouts::bitnami::{ENABLE_AUTH, REQUIRE_LOGIN, lacks_choice_of_logins};
-use super::probes::{any, resolve, session};
+use super::probes::{TIMEOUT, any, resolve};
 use super::runtime_dir::write_durably;
 use super::volumes::Container;
 use crate::config::{Config, Environment};
 use crate::conversion::apache::directory::LEVEL;
 use corral_machine::options::Scheme;
 use corral_net::ClientSecurity;
+use corral_net::client::{BlockingClient, Session};
 use corral_proto::request::Request;
 use corral_zab::server_spec::Endpoint;
 use std::{fs, io};
@@ -57,8 +58,11 @@ pub(super) fn check_own_file(environment: &Environment, config: &Config) -> Resu
 
 fn serves_anonymous_client(peer: Endpoint) -> Result<Endpoint, String> {
     any(resolve(&peer.to_string(), &ClientSecurity::default())?, |address| {
+        let client = BlockingClient::connect(address, Session::new(TIMEOUT), TIMEOUT);
+        let mut client = client.map_err(|error| error.to_string())?;
         // No ACL applies to this request.
-        session(address, |client| client.request(&Request::Sync(Some("/"))).map(drop))?;
+        client.request(&Request::Sync(Some("/"))).map_err(|error| error.to_string())?;
+        _ = client.close();
         Ok(peer.clone())
     })
 }

@@ -10,7 +10,7 @@ use super::layouts::plan::Properties;
 use super::runtime_dir::{LOADING, REVERTED, RuntimeDir};
 use crate::cli::client_security::{client_security, client_security_in};
 use crate::config::{self, Config, Environment};
-use corral_net::client::{BlockingClient, ClientError, Session, endpoints};
+use corral_net::client::endpoints;
 use corral_net::srvr::Srvr;
 use corral_net::{ClientSecurity, Endpoint};
 use corral_zab::server_spec;
@@ -142,18 +142,6 @@ fn check_serving(endpoint: Endpoint) -> Result<(), String> {
 
 pub(super) fn resolve(host: &str, security: &ClientSecurity) -> Result<Vec<Endpoint>, String> {
     endpoints(host.trim(), security).map_err(|error| error.to_string())
-}
-
-/// Runs requests in a new session.
-pub(super) fn session<T>(
-    endpoint: Endpoint,
-    requests: impl FnOnce(&mut BlockingClient) -> Result<T, ClientError>,
-) -> Result<T, String> {
-    let mut client =
-        BlockingClient::connect(endpoint, Session::new(TIMEOUT), TIMEOUT).map_err(|error| error.to_string())?;
-    let result = requests(&mut client).map_err(|error| error.to_string());
-    _ = client.close();
-    result
 }
 
 /// The first success among the candidates, or else the last error.

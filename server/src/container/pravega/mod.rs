@@ -7,10 +7,10 @@ mod pod;
 
 pub(super) use pod::Script;
 
-use super::probes::{TIMEOUT, any, is_reverted, local_server, resolve, retry, session};
+use super::probes::{TIMEOUT, any, is_reverted, local_server, resolve, retry};
 use super::runtime_dir::{hostname, write_durably};
 use crate::config::text;
-use corral_net::client::{BlockingClient, ClientError, four_letter_word};
+use corral_net::client::{BlockingClient, ClientError, Session, four_letter_word};
 use corral_net::{ClientSecurity, Endpoint};
 use corral_proto::ErrorCode;
 use corral_proto::request::{PathWatch, ReconfigRequest, Request};
@@ -140,6 +140,18 @@ pub(super) fn tear_down() -> Result<(), String> {
         Ok(())
     };
     retry(2 * TIMEOUT, || session(server.clone(), leave))
+}
+
+/// Runs requests in a new session.
+fn session<T>(
+    endpoint: Endpoint,
+    requests: impl FnOnce(&mut BlockingClient) -> Result<T, ClientError>,
+) -> Result<T, String> {
+    let mut client =
+        BlockingClient::connect(endpoint, Session::new(TIMEOUT), TIMEOUT).map_err(|error| error.to_string())?;
+    let result = requests(&mut client).map_err(|error| error.to_string());
+    _ = client.close();
+    result
 }
 
 fn text_of(response: Response<'_>) -> String {
