@@ -98,7 +98,7 @@ pub(super) fn answer(requested: &str, info: &ServerInfo, report: &ServerReport) 
     let Some(mode) = replica.mode() else {
         return outcome(&[], requested, Some(NOT_SERVING.trim_end()));
     };
-    match answer_in(mode, name, info, report, replica) {
+    match answer_in(mode, name, info, report) {
         Ok(fields) => success(name, fields),
         Err(error) => outcome(&[], name, Some(&error)),
     }
@@ -129,13 +129,8 @@ fn answer_always(name: &str, info: &ServerInfo, replica: &ReplicaReport) -> Opti
 }
 
 /// The response to a command while the server serves clients. `mode` is its role.
-fn answer_in(
-    mode: &str,
-    name: &str,
-    info: &ServerInfo,
-    report: &ServerReport,
-    replica: &ReplicaReport,
-) -> Result<Fields, String> {
+fn answer_in(mode: &str, name: &str, info: &ServerInfo, report: &ServerReport) -> Result<Fields, String> {
+    let replica = report.replica();
     Ok(match name {
         "configuration" => {
             let conf = |key: &str| info.conf.iter().find(|(known, _)| *known == key).map_or("", |(_, value)| value);

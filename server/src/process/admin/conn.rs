@@ -62,7 +62,6 @@ enum State {
     },
     /// The snapshot that was requested is being made.
     Making {
-        command: Protected,
         is_head: bool,
         download: Download,
     },
@@ -114,14 +113,14 @@ impl Conn {
     }
 
     /// Begins to receive the request, if it is clear whether the connection uses TLS. `None` if it is to be closed.
-    pub(super) fn detect_tls(mut self, shared: &ServerState, https: Https) -> Option<Conn> {
+    pub(super) fn detect_tls(mut self, shared: &ServerState) -> Option<Conn> {
         let State::Arriving = self.state else { return Some(self) };
         let Stream::Plain(socket) = &self.stream else { return Some(self) };
 
         let mut start = [0; 5];
         let is_tls = match socket.peek(&mut start) {
             Ok(0) => return None,
-            Ok(_) if https == Https::Only => Some(true),
+            Ok(_) if shared.config.http.https == Https::Only => Some(true),
             Ok(size) => begins_tls(&start[..size]),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => None,
             Err(_) => return None,
@@ -193,10 +192,10 @@ impl Conn {
         &mut self,
         now: Duration,
         shared: &Arc<ServerState>,
-        config: &HttpConfig,
         readings: &Readings,
         downloads: &mut Downloads,
     ) -> bool {
+        let config = &shared.config.http;
         loop {
             let is_late = now >= self.deadline(config);
             let progress = match &mut self.state {
@@ -208,7 +207,7 @@ impl Conn {
                         bytes.extend_from_slice(&chunk[..len]);
                         match Request::parse(bytes) {
                             Ok(None) => {}
-                            Ok(Some(request)) => self.on_request(&request, shared, config, downloads),
+                            Ok(Some(request)) => self.on_request(&request, shared, downloads),
                             Err(response) => self.state = sending(response, false, config),
                         }
                     }
@@ -226,10 +225,9 @@ impl Conn {
                     self.state = sending(response, *is_head, config);
                     continue;
                 }
-                State::Making { command, is_head, download } => {
+                State::Making { is_head, download } => {
                     let Some(result) = download.take() else { return !has_disconnected(&mut self.stream) };
-                    let next = send_download(shared, result, *command, *is_head, &download.permit, config);
-                    let Some(next) = next else { return false };
+                    let Some(next) = send_download(shared, result, *is_head, &download.permit) else { return false };
                     self.last_activity = now;
                     self.state = next;
                     continue;
@@ -244,7 +242,7 @@ impl Conn {
                 State::Awaiting(reply, _) => {
                     let Some(chunk) = reply.take().or(is_late.then_some(Chunk::Failed)) else { return true };
                     self.last_activity = now;
-                    if !self.on_chunk(chunk, shared, config) {
+                    if !self.on_chunk(chunk, shared) {
                         return false;
                     }
                     continue;
@@ -292,7 +290,8 @@ impl Conn {
     }
 
     /// Continues with the chunk that this connection has awaited. Returns false if the connection is to be closed.
-    fn on_chunk(&mut self, chunk: Chunk, shared: &ServerState, config: &HttpConfig) -> bool {
+    fn on_chunk(&mut self, chunk: Chunk, shared: &ServerState) -> bool {
+        let config = &shared.config.http;
         let State::Awaiting(reply, output) = std::mem::replace(&mut self.state, State::Draining) else { return false };
         let (bytes, is_last) = match (chunk, output) {
             (Chunk::More(bytes), _) => (bytes, false),
@@ -334,16 +333,10 @@ impl Conn {
         self.streaming = framing;
     }
 
-    fn on_request(
-        &mut self,
-        request: &Request,
-        shared: &Arc<ServerState>,
-        config: &HttpConfig,
-        downloads: &mut Downloads,
-    ) {
-        self.state = match self.route(request, shared, config, downloads) {
+    fn on_request(&mut self, request: &Request, shared: &Arc<ServerState>, downloads: &mut Downloads) {
+        self.state = match self.route(request, shared, downloads) {
             Ok(state) => state,
-            Err(response) => sending(response, request.method == Method::Head, config),
+            Err(response) => sending(response, request.method == Method::Head, &shared.config.http),
         };
     }
 
@@ -353,20 +346,20 @@ impl Conn {
         &self,
         request: &Request,
         shared: &Arc<ServerState>,
-        config: &HttpConfig,
         downloads: &mut Downloads,
     ) -> Result<State, Response> {
+        let command_path = &shared.config.http.command_path;
         if !self.only_metrics
-            && let Some(command) = Protected::find(request, &config.command_path)
+            && let Some(command) = Protected::find(request, command_path)
         {
             let operator = self.authorize(command, request, shared)?;
-            return begin_command(command, request, operator, self.remote, shared, config, downloads);
+            return begin_command(command, request, operator, self.remote, shared, downloads);
         }
         if request.method == Method::Post {
             return Err(Response::not_allowed());
         }
 
-        let page = match Page::find(&request.path, &config.command_path) {
+        let page = match Page::find(&request.path, command_path) {
             Some(page) if !self.only_metrics || page == Page::Metrics => page,
             _ => return Err(Response::text("404 Not Found", "there is no such page\n")),
         };
@@ -497,7 +490,6 @@ fn begin_command(
     operator: Identities,
     remote: IpAddr,
     shared: &Arc<ServerState>,
-    config: &HttpConfig,
     downloads: &mut Downloads,
 ) -> Result<State, Response> {
     let recipient = match command {
@@ -508,24 +500,24 @@ fn begin_command(
         }
         Protected::Intervene(what) => {
             let order = Order { what, session: command.session(request)?, operator, remote };
-            return Ok(begin_intervention(shared, config, move |shared| order.execute(shared)));
+            return Ok(begin_intervention(shared, move |shared| order.execute(shared)));
         }
         Protected::TransferLeadership => {
             let target = admin::leadership::target(request)?;
-            return Ok(begin_intervention(shared, config, move |shared| {
+            return Ok(begin_intervention(shared, move |shared| {
                 admin::leadership::response(leadership::transfer(shared, target, &operator, remote))
             }));
         }
         Protected::Restore => return Err(command.failed("501 Not Implemented", NO_RESTORE)),
     };
-    let Some(interval) = config.snapshot_interval else {
+    let Some(interval) = shared.config.http.snapshot_interval else {
         return Err(command.failed("503 Service Unavailable", "admin.snapshot.enabled is false"));
     };
 
     let is_head = request.method == Method::Head;
     match downloads.start(shared, interval, recipient) {
-        Some(Ok(download)) => Ok(State::Making { command, is_head, download }),
-        Some(Err(why)) => Err(report_failure(shared, command, &why)),
+        Some(Ok(download)) => Ok(State::Making { is_head, download }),
+        Some(Err(why)) => Err(report_failure(shared, &why)),
         None => {
             shared.downloads_failed[1].fetch_add(1, Ordering::Relaxed);
             Err(command.failed("429 Too Many Requests", "it is too early for another snapshot"))
@@ -534,14 +526,10 @@ fn begin_command(
 }
 
 /// Queues a command that blocks until it has its response.
-fn begin_intervention(
-    shared: &ServerState,
-    config: &HttpConfig,
-    execute: impl FnOnce(&ServerState) -> Response + Send + 'static,
-) -> State {
-    let config = config.clone();
-    let reply = Lane::Interventions
-        .run(shared, own_wake_up(shared), move |shared, out| out.write_all(&encoded(execute(shared), false, &config)));
+fn begin_intervention(shared: &ServerState, execute: impl FnOnce(&ServerState) -> Response + Send + 'static) -> State {
+    let reply = Lane::Interventions.run(shared, own_wake_up(shared), move |shared, out| {
+        out.write_all(&encoded(execute(shared), false, &shared.config.http))
+    });
     State::Awaiting(reply, JobOutput::Response)
 }
 
@@ -549,11 +537,10 @@ fn begin_intervention(
 fn send_download(
     shared: &ServerState,
     result: Result<FinishedSnapshot, DownloadError>,
-    command: Protected,
     is_head: bool,
     permit: &Arc<()>,
-    config: &HttpConfig,
 ) -> Option<State> {
+    let config = &shared.config.http;
     let response = match result {
         Ok(FinishedSnapshot { zxid, bytes, file }) => {
             let response = Protected::snapshot(zxid, bytes, file.is_some());
@@ -563,16 +550,16 @@ fn send_download(
             };
             return Some(State::Sending(encoded(response, is_head, config), 0, rest));
         }
-        Err(DownloadError::NotServing) => command.not_serving(),
-        Err(DownloadError::Error(why)) => report_failure(shared, command, &why),
+        Err(DownloadError::NotServing) => Protected::Snapshot.not_serving(),
+        Err(DownloadError::Error(why)) => report_failure(shared, &why),
         Err(DownloadError::Cancelled) => return None,
     };
     Some(sending(response, is_head, config))
 }
 
 /// Logs and counts a failed request for a snapshot. Returns the response.
-fn report_failure(shared: &ServerState, command: Protected, why: &str) -> Response {
+fn report_failure(shared: &ServerState, why: &str) -> Response {
     shared.downloads_failed[0].fetch_add(1, Ordering::Relaxed);
     tracing::warn!("a request for a snapshot over HTTP has failed: {why}");
-    command.failed("500 Internal Server Error", why)
+    Protected::Snapshot.failed("500 Internal Server Error", why)
 }

@@ -13,7 +13,7 @@
 use super::conn::Conn;
 use super::downloads::Downloads;
 use crate::admin::{Readings, SAMPLE_EVERY};
-use crate::config::HttpConfig;
+use crate::config::{HttpConfig, Https};
 use crate::os::spawn;
 use crate::process::state::reports::Wanted;
 use crate::process::state::{ServerState, WAKE_UP};
@@ -33,7 +33,6 @@ const SPARED_LISTINGS: usize = CONNS_MAX / 2;
 const UNSENT_MAX: usize = 64 << 20;
 
 pub(crate) struct Http {
-    config: HttpConfig,
     poll: Poll,
     wake_up: Arc<WakeUp>,
     listeners: Vec<Listener>,
@@ -91,7 +90,6 @@ impl Http {
         let has_page = listeners.iter().any(|listener| !listener.only_metrics);
         let sampling = if has_page { Sampling::Due(SAMPLE_EVERY) } else { Sampling::Off };
         Ok(Some(Http {
-            config: config.clone(),
             poll,
             wake_up,
             listeners,
@@ -135,9 +133,9 @@ impl Http {
 
             let now = shared.uptime();
             self.sample(now, shared);
-            self.accept(now);
+            self.accept(now, shared.config.http.https);
             self.detect_protocol(shared);
-            self.conns.retain_mut(|conn| conn.proceed(now, shared, &self.config, &self.readings, &mut self.downloads));
+            self.conns.retain_mut(|conn| conn.proceed(now, shared, &self.readings, &mut self.downloads));
             self.limit_memory(shared.exchange.memory.shares().scaled(UNSENT_MAX));
         }
         Ok(())
@@ -151,7 +149,7 @@ impl Http {
         }
 
         let next_sample = if let Sampling::Due(at) = self.sampling { Some(at) } else { None };
-        let deadline = self.conns.iter().map(|conn| conn.deadline(&self.config)).chain(next_sample).min()?;
+        let deadline = self.conns.iter().map(|conn| conn.deadline(&shared.config.http)).chain(next_sample).min()?;
         Some(deadline.saturating_sub(shared.uptime()))
     }
 
@@ -170,7 +168,7 @@ impl Http {
         }
     }
 
-    fn accept(&mut self, now: Duration) {
+    fn accept(&mut self, now: Duration, https: Https) {
         for listener in &self.listeners {
             loop {
                 let accepted = listener.socket.accept().and_then(|(mut stream, remote)| {
@@ -182,7 +180,7 @@ impl Http {
                     Ok((stream, remote)) => {
                         let only_metrics = listener.only_metrics;
                         evict_if_full(&mut self.conns, only_metrics);
-                        self.conns.push(Conn::new(stream, remote.ip(), only_metrics, self.config.https, now));
+                        self.conns.push(Conn::new(stream, remote.ip(), only_metrics, https, now));
                     }
                     Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                     Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
@@ -199,7 +197,7 @@ impl Http {
     fn detect_protocol(&mut self, shared: &ServerState) {
         if self.conns.iter().any(Conn::is_arriving) {
             let conns = std::mem::take(&mut self.conns).into_iter();
-            self.conns = conns.filter_map(|conn| conn.detect_tls(shared, self.config.https)).collect();
+            self.conns = conns.filter_map(|conn| conn.detect_tls(shared)).collect();
         }
     }
 
