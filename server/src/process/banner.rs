@@ -7,15 +7,14 @@ use crate::admin::authorization;
 use crate::config::processors::listed;
 use crate::config::{Config, HostConfig, Https};
 use crate::storage::store::Store;
-use corral_engine::Tree;
 use corral_engine::disk::durability::Durability;
 use corral_engine::disk::filesystem::FileSystem;
-use corral_engine::txnlog::Recovered;
+use corral_engine::history::restore::Restored;
 use std::fmt::Write;
 use std::path::Path;
 
 /// The text of the banner, without a final newline.
-pub(crate) fn banner(config: &Config, server: &Server, store: &Described, tree: &TreeSize) -> String {
+pub(crate) fn banner(config: &Config, server: &Server, store: &Described) -> String {
     let mut out = format!("Corral {} (pid {})\n", env!("CARGO_PKG_VERSION"), std::process::id());
     let mut line = |what: &str, value: String| {
         let _ = writeln!(out, "  {what:<9} {value}");
@@ -28,23 +27,24 @@ pub(crate) fn banner(config: &Config, server: &Server, store: &Described, tree: 
     };
     line("serving", format!("{}, {what}, {} core threads", server.address(), config.host.core_threads));
 
-    if let Some((address, certificate)) = server.secure_address().zip(server.certificate()) {
-        line("tls", format!("{address}, {certificate}"));
+    let shared = &server.shared;
+    if let Some((address, tls)) = server.secure_address().zip(shared.tls.as_ref()) {
+        line("tls", format!("{address}, {}", tls.certificates.describe()));
     }
-    if let Some(logins) = server.logins() {
-        line("sasl", logins);
+    if let Some(logins) = &shared.logins.options {
+        line("sasl", logins.acceptors.to_string());
     }
-    if let Some((tls, certificate)) =
-        config.peer_tls.as_ref().and_then(|tls| tls.members).zip(server.peer_certificate())
+    if let Some(tls) = config.peer_tls.as_ref().and_then(|tls| tls.members)
+        && let Some(certificates) = &shared.peer_certificates
     {
         let plain = if tls.takes_plain { "TLS or plaintext" } else { "TLS" };
-        line("members", format!("{plain}, {certificate}"));
+        line("members", format!("{plain}, {}", certificates.describe()));
     }
     if let Some(address) = server.admin_address() {
         let scheme = if config.http.https == Https::Only { "https" } else { "http" };
         line("admin", format!("{scheme}://{address}/"));
     }
-    line("access", security::access(config, &server.shared.session_passwords, Some(is_root_open(config, server))));
+    line("access", security::access(config, &shared.session_passwords, Some(is_root_open(config, server))));
 
     line("data", store.data.clone());
     line("log", store.log.clone());
@@ -58,13 +58,7 @@ pub(crate) fn banner(config: &Config, server: &Server, store: &Described, tree: 
     let depth = config.log.pipeline_depth;
     let plural = if depth == 1 { "" } else { "s" };
     line("segments", format!("{} MiB each, {depth} write{plural} in flight", store.segment_bytes >> 20));
-    line(
-        "tree",
-        format!(
-            "{} nodes, {} sessions, last zxid {} ({} transactions replayed)",
-            tree.nodes, tree.sessions, tree.zxid, tree.replayed
-        ),
-    );
+    line("tree", store.tree.clone());
     out.trim_end().to_owned()
 }
 
@@ -88,46 +82,33 @@ pub(super) fn is_root_open(config: &Config, server: &Server) -> bool {
     authorization::is_root_open(&config.access, &server.shared.exchange.tree.read())
 }
 
-/// The store's directories, log mode and segment size as text.
+/// The store's directories, log mode and segment size, and the tree that was recovered from it.
 #[derive(Clone, Debug)]
 pub(crate) struct Described {
     data: String,
     log: String,
     mode: String,
     segment_bytes: u64,
+    tree: String,
 }
 
 impl Described {
     /// Reads the file systems of the directories.
-    pub(crate) fn new(config: &Config, store: &Store) -> Described {
+    pub(crate) fn new(config: &Config, store: &Store, restored: &Restored) -> Described {
+        let Restored { tree, recovered, .. } = restored;
+        // As `srvr` counts them.
+        let nodes = tree.len() + 1;
+        let sessions = tree.sessions().len();
+        let zxid = tree.last_applied();
+        let replayed = recovered.records;
+
         let mode = &store.mode;
         Described {
             data: describe_dir(&config.data_dir),
             log: describe_dir(&store.history.layout().log_dir()),
             mode: format!("{} / {} ({})", mode.io, mode.sync, mode.why),
             segment_bytes: store.segment_bytes,
-        }
-    }
-}
-
-/// The size of the recovered tree, and how much of the log was replayed.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct TreeSize {
-    nodes: usize,
-    sessions: usize,
-    zxid: corral_proto::Zxid,
-    replayed: u64,
-}
-
-impl TreeSize {
-    /// Reads the sizes of `tree`, and the number of replayed transactions from `recovered`.
-    pub(crate) fn new(tree: &Tree, recovered: &Recovered) -> TreeSize {
-        TreeSize {
-            // As `srvr` counts them.
-            nodes: tree.len() + 1,
-            sessions: tree.sessions().len(),
-            zxid: tree.last_applied(),
-            replayed: recovered.records,
+            tree: format!("{nodes} nodes, {sessions} sessions, last zxid {zxid} ({replayed} transactions replayed)"),
         }
     }
 }

@@ -342,21 +342,6 @@ impl Server {
         self.secure_address
     }
 
-    /// The server's certificate and how long it is valid, as text. `None` without TLS.
-    pub fn certificate(&self) -> Option<String> {
-        self.shared.tls.as_ref().map(|tls| tls.certificates.describe())
-    }
-
-    /// The same for the certificate that other servers and operators see.
-    pub fn peer_certificate(&self) -> Option<String> {
-        self.shared.peer_certificates.as_ref().map(|certificates| certificates.describe())
-    }
-
-    /// How clients log in with SASL, as text. `None` if they cannot.
-    pub fn logins(&self) -> Option<String> {
-        self.shared.logins.options.as_ref().map(|options| options.acceptors.to_string())
-    }
-
     /// The address of the admin server. `None` if there is none.
     pub fn admin_address(&self) -> Option<SocketAddr> {
         self.admin_address
@@ -372,12 +357,6 @@ impl Server {
         is_alive
     }
 
-    fn audit(&self, operation: &str, result: &str) {
-        if let Some(user) = &self.shared.config.access.audited_by {
-            log_server(user, operation, result);
-        }
-    }
-
     /// Receives the result of each thread that ends. While the server runs, only a failed thread ends.
     pub fn ended(&self) -> &Receiver<Result<(), String>> {
         &self.ended
@@ -386,7 +365,10 @@ impl Server {
     /// Stops the server: refuses new connections, finishes requests in flight, closes all connections, and waits for
     /// the threads. Returns the first failure since the start.
     pub fn stop(mut self) -> Result<(), String> {
-        self.audit("serverStop", "invoked");
+        if let Some(user) = &self.shared.config.access.audited_by {
+            log_server(user, "serverStop", "invoked");
+        }
+
         self.shared.stop();
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {

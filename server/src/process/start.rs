@@ -6,7 +6,7 @@
 //!
 //! **Not here**: the checks of the data (`storage`); the threads (`super::server::Server`).
 
-use super::banner::{self, Described, TreeSize};
+use super::banner::{self, Described};
 use super::client_ports::listening::Listeners;
 use super::dedicated;
 use super::peers::handshake::PeerHandshake;
@@ -238,8 +238,7 @@ fn serve(
     let Credentials { certificates, peer_certificates, logins, session_passwords, handshake } = credentials;
     let OpenedData { store, restored, epochs, times } = data;
 
-    let described = Described::new(config, &store);
-    let size = TreeSize::new(&restored.tree, &restored.recovered);
+    let described = Described::new(config, &store, &restored);
     let (unclean_ends, follows_unclean_end) = unclean_shutdowns::begin(&config.data_dir);
     let info = ServerInfo {
         restored_ms: times.total.as_millis() as u64,
@@ -277,7 +276,7 @@ fn serve(
         logging::warn_of_settings(&[warning]);
     }
 
-    let banner = banner::banner(config, &server, &described, &size);
+    let banner = banner::banner(config, &server, &described);
     Ok((server, banner))
 }
 
