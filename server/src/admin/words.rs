@@ -290,18 +290,7 @@ mod tests {
             let state = Some((corral_proto::peer::PeerState::Leading, (2, 0)));
             let replica = ReplicaReport { state, takes_clients, ..ReplicaReport::default() };
             let cores = vec![CoreReport { replica: Some(replica), ..CoreReport::default() }];
-            let (storage, downloads_failed) = Default::default();
-            let report = ServerReport {
-                cores,
-                uptime_ms: 0,
-                wall_ms: 0,
-                storage,
-                open_descriptors: 0,
-                descriptors_max: 0,
-                downloads_failed,
-                tls: None,
-                ..ServerReport::default()
-            };
+            let report = ServerReport { cores, ..ServerReport::default() };
             answer("isro", &ServerInfo::default(), &report)
         };
         assert_eq!([isro(true), isro(false)], ["rw", "null"]);

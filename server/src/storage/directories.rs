@@ -203,12 +203,16 @@ mod tests {
     use super::*;
     use corral_engine::history::layout::LOG_DIR;
 
+    fn standalone(data_dir: &Path, log_home: &Path) -> DataLayout {
+        let [data_dir, log_home] = [data_dir, log_home].map(Path::to_owned);
+        DataLayout { data_dir, log_home, member: None, has_others: false, accept_loss: None }
+    }
+
     #[test]
     fn a_new_log_home_inside_a_new_data_dir_is_not_taken_for_data() {
         let root = tempfile::tempdir().unwrap();
         let data_dir = root.path().join("data");
-        let log_home = data_dir.join("corral-log");
-        let layout = DataLayout { data_dir, log_home, member: None, has_others: false, accept_loss: None };
+        let layout = standalone(&data_dir, &data_dir.join("corral-log"));
 
         let mut directories = Directories::lock(layout).unwrap();
         directories.claim().unwrap();
@@ -230,13 +234,7 @@ mod tests {
     fn only_one_of_two_servers_that_found_no_directory_applies_its_plan() {
         let parent = tempfile::tempdir().unwrap();
         let dir = parent.path().join("data");
-        let layout = DataLayout {
-            data_dir: dir.clone(),
-            log_home: dir.clone(),
-            member: None,
-            has_others: false,
-            accept_loss: None,
-        };
+        let layout = standalone(&dir, &dir);
         let mut first = Directories::lock(layout.clone()).unwrap();
         let mut second = Directories::lock(layout).unwrap();
 

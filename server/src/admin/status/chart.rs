@@ -211,19 +211,12 @@ fn span(ms: u64) -> String {
 mod tests {
     use super::*;
 
-    fn sample(from_ms: u64, p99_us: Option<u64>) -> Sample {
-        let until_ms = from_ms + 5000;
-        let has_election = false;
-        Sample { from_ms, until_ms, rate: 0.0, p99_us, has_election, snapshot_ms: 0, stall_ms: 0 }
-    }
-
     #[test]
     fn a_line_has_steps_and_gaps() {
-        let uptime_ms = 3_620_000;
-        let wall_ms = 3_620_000;
-        let report = ServerReport { uptime_ms, wall_ms, ..ServerReport::default() };
+        let report = ServerReport { uptime_ms: 3_620_000, wall_ms: 3_620_000, ..ServerReport::default() };
         let axis = Axis::new(&report);
-        let samples: Vec<Sample> = (0..6).map(|nth| sample(15_000 + nth * 5000, None)).collect();
+        let sample = |from_ms| Sample { from_ms, until_ms: from_ms + 5000, ..Sample::default() };
+        let samples: Vec<Sample> = (0..6).map(|nth| sample(15_000 + nth * 5000)).collect();
         let heights = [Some(90.2), Some(89.8), Some(10.0), None, Some(50.0), Some(0.0)];
         assert_eq!(axis.line(samples.iter().zip(heights)), "M0 90H0H5V10H10M15 50H20V0H25");
         let event = |from_ms, until_ms, label: &str| Event { from_ms, until_ms, label: label.to_owned() };

@@ -20,7 +20,7 @@ const SAMPLES_MAX: usize = 750;
 pub(super) const STALL_MS: u64 = 100;
 
 /// What happened between two reports. Times count from the server's start.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Sample {
     pub(super) from_ms: u64,
     pub(super) until_ms: u64,
@@ -125,9 +125,7 @@ mod tests {
     use std::time::Duration;
 
     fn report(uptime_ms: u64, core: CoreReport) -> ServerReport {
-        let storage = Default::default();
-        let cores = vec![core];
-        ServerReport { cores, uptime_ms, storage, ..ServerReport::default() }
+        ServerReport { cores: vec![core], uptime_ms, ..ServerReport::default() }
     }
 
     #[test]
@@ -138,15 +136,7 @@ mod tests {
         let replica = |core: &mut CoreReport, change: fn(&mut ReplicaReport)| change(core.replica.as_mut().unwrap());
         core.workers.reads.count = 100;
         time_series.add(&report(10_000, core.clone()));
-        let quiet = Sample {
-            from_ms: 0,
-            until_ms: 10_000,
-            rate: 10.0,
-            p99_us: None,
-            has_election: false,
-            snapshot_ms: 0,
-            stall_ms: 0,
-        };
+        let quiet = Sample { from_ms: 0, until_ms: 10_000, rate: 10.0, ..Sample::default() };
         assert_eq!(time_series.samples().back(), Some(&quiet));
 
         core.workers.writes.count = 50;
