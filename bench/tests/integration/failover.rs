@@ -29,8 +29,7 @@ fn await_writes(ensemble: &Ensemble, id: usize) {
 
 #[test]
 fn a_change_of_leader_is_reported_and_loses_no_write() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, "");
     let leader = ensemble.leader();
     let follower = leader % 3 + 1;
 
@@ -50,25 +49,20 @@ fn a_change_of_leader_is_reported_and_loses_no_write() {
 /// All members go back to an earlier state, as after a power cut with `forceSync=no`.
 #[test]
 fn a_lost_write_fails_the_run_and_is_named() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, "");
     let load = Process::spawn(&mut load_at(&ensemble.addresses(), LOAD));
     await_writes(&ensemble, 1);
 
     let copies = temp_dir();
     let copy = |id: usize| copies.path().join(id.to_string());
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
     for id in 1..=3 {
         succeed(Command::new("cp").arg("-a").arg(ensemble.dir(id)).arg(copy(id)));
     }
     ensemble.start_all(&CORRAL);
     await_writes(&ensemble, 1);
 
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
     for id in 1..=3 {
         fs::remove_dir_all(ensemble.dir(id)).unwrap();
         succeed(Command::new("cp").arg("-a").arg(copy(id)).arg(ensemble.dir(id)));

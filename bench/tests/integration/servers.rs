@@ -3,7 +3,7 @@
 use crate::{expire, page};
 use corral_engine::disk::filesystem::FileSystem;
 use corral_testkit::bench::{children, finish, interrupt, load_at, measure, outcome, server, text};
-use corral_testkit::ensemble::{CORRAL, Ensemble};
+use corral_testkit::ensemble::Ensemble;
 use corral_testkit::stub::Stub;
 use corral_testkit::{Process, eventually, temp_root, wait_until};
 use std::io::{BufRead, BufReader};
@@ -114,9 +114,7 @@ fn a_sweep_whose_server_dies_reports_the_steps_so_far() {
 
 #[test]
 fn a_load_needs_no_ephemeral_node() {
-    let mut ensemble = Ensemble::new(2, 0);
-    ensemble.set("localSessionsEnabled=true");
-    ensemble.start_all(&CORRAL);
+    let ensemble = Ensemble::started(2, 0, "localSessionsEnabled=true");
     let (_, report, table) = outcome(&load_at(&[ensemble.address(1)], "--duration 200ms --json -").output().unwrap());
     assert!(report["errors"]["total"] == 0, "{table}");
     assert!(table.contains("localSessionsUpgradingEnabled"), "{table}");

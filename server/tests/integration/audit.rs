@@ -4,7 +4,7 @@ use corral_net::client::BlockingClient;
 use corral_proto::AclList;
 use corral_proto::request::{CreateRequest, PathVersion, Request, SetAclRequest, SetDataRequest};
 use corral_proto::{MultiOp, MultiRequest};
-use corral_testkit::{Server, create, eventually, set, temp_dir};
+use corral_testkit::{Server, create, set, temp_dir};
 
 fn new(path: &str, flags: i32) -> CreateRequest<'_> {
     CreateRequest { path, data: Some(b"x"), acl: AclList::OPEN, flags }
@@ -41,8 +41,7 @@ fn each_change_is_logged_as_by_apache() {
     client.request(&Request::Delete(PathVersion { path: "/a", version: -1 })).unwrap();
     let session = client.session().id;
     client.request(&Request::CloseSession).unwrap();
-    let log =
-        eventually("the session is closed", || Some(server.log_text()).filter(|log| log.contains("OnSessionClose")));
+    let log = server.await_log("OnSessionClose");
 
     let lines = log.lines().filter_map(|line| line.split_once(" audit: "));
     let lines: Vec<(bool, &str)> = lines.map(|(before, line)| (before.ends_with("ERROR"), line)).collect();

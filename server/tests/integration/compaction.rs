@@ -45,9 +45,8 @@ fn single_writes_are_kept_in_less_than_twice_zookeepers_space() {
 /// Regression: a member that received a snapshot deleted all its snapshots and segments.
 #[test]
 fn a_history_that_a_snapshot_replaces_is_kept_until_it_is_purged() {
-    let mut ensemble = Ensemble::new(3, 0);
-    ensemble.set("autopurge.purgeInterval=0\ncommitLogCount=1\nsnapshotSizeFactor=-1");
-    ensemble.start_each(&[&CORRAL; 3]);
+    let settings = "autopurge.purgeInterval=0\ncommitLogCount=1\nsnapshotSizeFactor=-1";
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 0, settings);
     create(&mut connect(&[ensemble.address(1)]), "/early", b"").unwrap();
     ensemble.kill(1);
     for n in 0..3 {

@@ -48,9 +48,7 @@ fn killed_members_come_back_and_no_acknowledged_write_is_lost() {
 /// The ensemble has an observer, too.
 #[test]
 fn client_credentials_count_at_every_member() {
-    let mut ensemble = Ensemble::new(3, 1);
-    ensemble.set(identities::SETTINGS);
-    ensemble.start_all(&CORRAL);
+    let ensemble = Ensemble::started(3, 1, identities::SETTINGS);
     check_identities(&ensemble);
 }
 
@@ -104,7 +102,7 @@ fn a_paused_leader_is_replaced_and_follows_when_it_resumes() {
         eventually("another leads", || others.iter().find(|id| ensemble.mode(**id).as_deref() == Some("leader")));
         writers.await_more(200);
         ensemble.resume(leader);
-        eventually("the old leader follows", || (ensemble.mode(leader).as_deref() == Some("follower")).then_some(()));
+        ensemble.await_mode(leader, "follower");
     }
     writers.await_more(200);
     let promised = writers.finish();
@@ -113,8 +111,7 @@ fn a_paused_leader_is_replaced_and_follows_when_it_resumes() {
 
 #[test]
 fn five_voters_survive_two_losses_and_one_comes_back_with_an_empty_disk() {
-    let mut ensemble = Ensemble::new(6, 1);
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(6, 1, "");
     assert_eq!(ensemble.mode(6).as_deref(), Some("observer"));
     let writers = Writers::start(&ensemble.addresses(), 4);
     writers.await_more(300);
@@ -236,10 +233,8 @@ fn the_commit_point_outlives_a_failed_attempt_to_keep_the_history() {
 /// Regression: a member voted with the last zxid of its snapshot, although its log had more.
 #[test]
 fn committed_txns_that_are_truncated_are_kept_in_a_copy() {
-    let mut ensemble = Ensemble::new(3, 0);
     // In this mode, a truncation also stops the thread that writes the log, and starts another one.
-    ensemble.set("log.io=pwrite\nlog.sync=dsync");
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, "log.io=pwrite\nlog.sync=dsync");
 
     create_nodes(&mut connect(&[ensemble.address(1)]), "/old", 50, b"");
     ensemble.kill_members(1..=3);
@@ -262,7 +257,7 @@ fn committed_txns_that_are_truncated_are_kept_in_a_copy() {
 
     ensemble.resume(1);
     let aside = ensemble.dir(1).join("corral-log.given-up-1");
-    eventually("the member keeps a copy", || ensemble.log_text(1).contains(aside.to_str().unwrap()).then_some(()));
+    ensemble.await_log(1, aside.to_str().unwrap());
     assert!(ensemble.log_text(1).contains("was committed: the other members have lost it"), "{}", ensemble.log_text(1));
     ensemble.await_serving(1);
     let tree = dump(ensemble.address(1));
@@ -422,16 +417,14 @@ const STABLE_LEADER: &str = "syncLimit=120";
 /// The others restart, so the common prefix ends with a segment, which their leader must read for its checksum.
 #[test]
 fn a_deposed_leader_rejoins_a_later_epoch_without_a_snapshot() {
-    let mut ensemble = Ensemble::new(3, 0);
     // A member that joins last gets a snapshot of the empty tree, and any range of its log is larger than that.
-    ensemble.set(&format!("{STABLE_LEADER}\ncommitLogCount=1\nsnapshotSizeFactor=0"));
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(3, 0, &format!("{STABLE_LEADER}\ncommitLogCount=1\nsnapshotSizeFactor=0"));
     let deposed = ensemble.leader();
     let others = [deposed % 3 + 1, (deposed + 1) % 3 + 1];
     let mut client = connect(&[ensemble.address(deposed)]);
     create(&mut client, "/before", b"").unwrap();
     for id in 1..=3 {
-        eventually("it has a cluster id", || ensemble.log_text(id).contains("the cluster id is").then_some(()));
+        ensemble.await_log(id, "the cluster id is");
     }
 
     for id in others {

@@ -159,9 +159,7 @@ fn sessions_after_the_last_write_are_not_defended() {
 
 /// Like [`with_older_copies`], but the zxids have an epoch, as after the restore of a backup.
 fn with_older_copies_from_an_ensemble() -> Ensemble {
-    let mut former = Ensemble::new(1, 0);
-    former.set("standaloneEnabled=false");
-    former.start_all(&CORRAL);
+    let mut former = Ensemble::started(1, 0, "standaloneEnabled=false");
     create(&mut connect(&former.addresses()), "/former", b"").unwrap();
     former.kill(1);
 

@@ -271,7 +271,7 @@ fn the_audit_log_has_the_changes_and_the_failures() {
     client.single(remove("/a", 1));
     client.multi(&[remove("/a", 2), absent("/")]);
     client.single(remove("/a", 2));
-    let log = eventually("the removal is logged", || Some(server.log_text()).filter(|log| log.contains("nodes=2")));
+    let log = server.await_log("nodes=2");
     let lines: Vec<&str> = log.lines().filter_map(|line| Some(line.split_once("\toperation=")?.1)).collect();
     let expected = [
         "serverStart\tresult=success",

@@ -58,11 +58,10 @@ fn a_large_request_is_refused_while_others_fill_the_budget() {
 fn the_log_says_why_a_client_is_sent_away() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &["jute.maxbuffer=2000"]);
-    let wait_for_log = |words: &str| eventually(words, || server.log_text().contains(words).then_some(()));
     set(&mut server.client(), "/", &[b'x'; 3000]).expect_err("the request is too long");
-    wait_for_log("at most 2000 bytes are allowed (jute.maxbuffer)");
+    server.await_log("at most 2000 bytes are allowed (jute.maxbuffer)");
     assert_closed_silently(&server, Zxid(0x7777));
-    wait_for_log("a client has seen 0x7777, but this server has only 0x");
+    server.await_log("a client has seen 0x7777, but this server has only 0x");
 }
 
 #[test]

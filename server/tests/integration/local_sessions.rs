@@ -10,10 +10,7 @@ use std::time::Duration;
 
 /// Member 3 leads, and member 4 observes.
 fn start(settings: &str) -> Ensemble {
-    let mut ensemble = Ensemble::new(4, 1);
-    ensemble.set(settings);
-    ensemble.start_each(&[&CORRAL; 4]);
-    ensemble
+    Ensemble::started_in_order(&[&CORRAL; 4], 1, settings)
 }
 
 fn assert_expired(ensemble: &Ensemble, at: usize, session: Session) {

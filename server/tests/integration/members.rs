@@ -79,7 +79,7 @@ fn a_member_without_data_votes_only_if_it_is_declared_new() {
     ensemble.set("db.autocreate=false");
     ensemble.start_members(1..=3, &CORRAL);
     for id in 1..=3 {
-        eventually("it says why", || ensemble.log_text(id).find("db.autocreate is false"));
+        ensemble.await_log(id, "db.autocreate is false");
     }
     ensemble.assert_nobody_serves_for(Duration::from_secs(1));
     for id in 1..=3 {
@@ -110,7 +110,7 @@ fn new_members_do_not_outvote_the_one_with_data() {
     }
     ensemble.start_members(2..=3, &CORRAL);
     for id in 2..=3 {
-        eventually("it says what it waits for", || ensemble.log_text(id).find("and server 1 may have it"));
+        ensemble.await_log(id, "and server 1 may have it");
     }
     ensemble.assert_nobody_serves_for(Duration::from_secs(1));
     assert_eq!(alone.terminate(libc::SIGTERM).code(), Some(0));

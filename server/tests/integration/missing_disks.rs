@@ -462,7 +462,7 @@ fn a_server_that_is_seeded_with_snapshots_warns_of_the_missing_log() {
     take(&options, &restored.tree.into(), 0, &false.into()).unwrap();
 
     let server = seeded.start();
-    eventually("the server warns", || server.log_text().contains("snapshots are here without their log").then_some(()));
+    server.await_log("snapshots are here without their log");
 }
 
 #[test]

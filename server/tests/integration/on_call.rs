@@ -257,7 +257,7 @@ fn an_open_acl_lets_only_local_programs_end_the_sessions_of_a_secured_server() {
     let server = start(dir.path(), &[&format!("sessionPassword.secrets={}", "s".repeat(32))]);
     let admin = server.admin.unwrap();
     let warning = "anyone that reaches 127.0.0.1 can use the admin commands close_connection, end_session";
-    eventually("the start warns", || server.log_text().contains(warning).then_some(()));
+    server.await_log(warning);
 
     let mut client = server.client();
     let body = format!("{{\"session\": \"{}\"}}", client.session().id);
@@ -345,7 +345,7 @@ fn only_the_owner_of_the_root_ends_a_session_and_that_is_audited() {
     assert_expired(client);
     for (user, result) in [("127.0.0.1", "failure"), ("127.0.0.1,root", "success")] {
         let line = format!("session={session}\tuser={user}\tip=127.0.0.1\toperation=endSession\tresult={result}");
-        eventually(&line, || server.log_text().contains(&line).then_some(()));
+        server.await_log(&line);
     }
 }
 
@@ -442,7 +442,7 @@ fn a_hard_quota_is_enforced_and_counted_or_else_reported() {
         } else {
             assert!(get(&mut client, "/app/more").is_some());
             assert_eq!(server.metric("zk_app_quota_count_usage_per_namespace"), 2.0);
-            eventually("the warning", || server.log_text().contains("set enforceQuota=true").then_some(()));
+            server.await_log("set enforceQuota=true");
         }
     }
 }

@@ -82,9 +82,7 @@ fn an_observer_learns_from_a_follower_and_fails_over_to_another() {
 /// Regression: the master accepted its own client when the leader's first reply came, so both connections could write.
 #[test]
 fn only_the_later_of_two_pending_connections_of_a_session_can_write() {
-    let mut ensemble = Ensemble::new(3, 1);
-    ensemble.set(&format!("observerMasterPort={MASTER_PORT}"));
-    ensemble.start_each(&[&CORRAL; 3]);
+    let ensemble = Ensemble::started_in_order(&[&CORRAL; 3], 1, &format!("observerMasterPort={MASTER_PORT}"));
     let session = connect(&[ensemble.address(1)]).session();
     ensemble.pause(2);
     let [mut earlier, mut later] = [1, 3].map(|id| {

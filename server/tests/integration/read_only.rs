@@ -23,7 +23,7 @@ fn without_quorum(settings: &str) -> (Ensemble, Session) {
     create(&mut client, "/a", b"data").unwrap();
     assert_eq!(word(&ensemble, "isro"), "rw");
     ensemble.kill_members(2..=3);
-    eventually("it has no quorum", || (ensemble.mode(1).as_deref() == Some("read-only")).then_some(()));
+    ensemble.await_mode(1, "read-only");
     (ensemble, client.session())
 }
 

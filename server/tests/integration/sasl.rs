@@ -7,7 +7,7 @@ use corral_proto::{Acl, ErrorCode};
 use corral_testkit::output::without_data_report;
 use corral_testkit::sasl::{bobs_sections, log_in, write_jaas};
 use corral_testkit::tls::who_am_i;
-use corral_testkit::{Server, assert_refused, create, eventually, get, high_water_mib, plain_temp_dir, temp_dir};
+use corral_testkit::{Server, assert_refused, create, get, high_water_mib, plain_temp_dir, temp_dir};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -92,7 +92,7 @@ fn a_jaas_file_without_a_section_for_clients_gets_a_warning() {
     let dir = temp_dir();
     let jaas = write_jaas(dir.path(), &bobs_sections().replace("Server", "Other"));
     let server = Server::start(&dir.path().join("data"), &[&format!("sasl.jaasFile={}", jaas.display())]);
-    eventually("it is in the log", || server.log_text().contains("no client can log in: ").then_some(()));
+    server.await_log("no client can log in: ");
 }
 
 /// Wrong passwords, long tokens and noise cost nobody else anything, and the log says what happened without a secret.

@@ -93,9 +93,7 @@ fn a_standalone_server_replaces_damaged_files() {
 /// The leader, a follower and the observer are corrupted at the same time.
 #[test]
 fn members_in_all_roles_replace_damaged_files() {
-    let mut ensemble = Ensemble::new(4, 1);
-    ensemble.set(&SETTINGS.join("\n"));
-    ensemble.start_all(&CORRAL);
+    let mut ensemble = Ensemble::started(4, 1, &SETTINGS.join("\n"));
     let writers = Writers::start(&ensemble.addresses(), 4);
     writers.await_more(500);
     let leader = ensemble.leader();

@@ -17,7 +17,7 @@ fn sighup_is_reported_and_changes_nothing() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &[]);
     signal(server.pid(), libc::SIGHUP);
-    eventually("it is reported", || server.log_text().find("SIGHUP is ignored"));
+    server.await_log("SIGHUP is ignored");
     create(&mut server.client(), "/a", b"").unwrap();
 }
 

@@ -59,9 +59,7 @@ fn assert_protected(ensemble: &Ensemble, client: &mut BlockingClient) {
 fn a_failed_attempt_on_any_member_does_not_disturb_a_local_or_global_session() {
     let with_masters = "coreThreads=2\nreplica.ownCore=true\nobserverMasterPort=2191";
     for (secrets, settings) in [(secrets(&[FIRST]), "coreThreads=1"), (String::new(), with_masters)] {
-        let mut ensemble = Ensemble::new(4, 1);
-        ensemble.set(&format!("{secrets}\n{WITH_UPGRADE}\n{settings}"));
-        ensemble.start_each(&[&CORRAL; 4]);
+        let ensemble = Ensemble::started_in_order(&[&CORRAL; 4], 1, &format!("{secrets}\n{WITH_UPGRADE}\n{settings}"));
         await_secret(&ensemble);
 
         for at in 1..=4 {
@@ -213,7 +211,7 @@ fn no_output_contains_the_secret() {
     let server = Server::run(launch());
     assert!(server.banner.contains("; sessions: only their owners (secrets "), "{}", server.banner);
     assert_rejected(server.address, with_public_password(server.client().session()));
-    wait_until("the attempt is logged", || server.log_text().contains("wrong password for session"));
+    server.await_log("wrong password for session");
 
     let mut outputs = vec![checked, server.banner.clone(), server.log_text()];
     for word in ["conf", "envi", "cons", "dump", "mntr"] {

@@ -61,8 +61,7 @@ fn clients_go_to_other_members_with_their_sessions() {
 #[test]
 fn a_server_alone_keeps_its_clients() {
     let dir = temp_dir();
-    let server = Server::start(dir.path(), &["admin.enableServer=true", "admin.serverPort=0"]);
-    let admin = server.admin.expect("the banner has the address");
+    let (server, admin) = Server::start_with_admin(dir.path(), &[]);
     let mut client = server.client();
     let (status, reply) = half(admin);
     assert!(status == 409, "{status} {reply}");

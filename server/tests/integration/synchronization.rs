@@ -11,7 +11,7 @@ use corral_engine::snapshot::fuzzy_range::{FuzzyEnd, FuzzyRange};
 use corral_engine::snapshot::writer::SnapshotOptions;
 use corral_proto::{SessionId, Txn, TxnEntry, TxnHeader, Xid, Zxid};
 use corral_testkit::ensemble::{CORRAL, Ensemble};
-use corral_testkit::{connect, create, eventually, get};
+use corral_testkit::{connect, create, get};
 use parking_lot::RwLock;
 
 /// Leaves member `id` as a crash does right after it has installed a snapshot from a leader that was never established.
@@ -85,7 +85,7 @@ fn a_member_that_may_have_a_partial_tree_is_no_candidate() {
     let mut ensemble = with_partial_snapshot(|epoch, _| Zxid::new(epoch, 100));
     ensemble.start(3, &CORRAL);
     ensemble.start(1, &CORRAL);
-    eventually("the warning", || ensemble.log_text(3).contains("is no candidate").then_some(()));
+    ensemble.await_log(3, "is no candidate");
 
     ensemble.start(2, &CORRAL);
     ensemble.await_all();
@@ -139,7 +139,7 @@ fn a_member_that_knows_its_tree_is_wrong_votes_for_another_one() {
     let (_, snapshot) = corral_engine::snapshot::list(&older).unwrap().remove(0);
     std::fs::copy(&snapshot, own.join(snapshot.file_name().unwrap())).unwrap();
     ensemble.start(3, &CORRAL);
-    eventually("the member notices", || ensemble.log_text(3).contains("This server will not lead").then_some(()));
+    ensemble.await_log(3, "This server will not lead");
     ensemble.start(2, &CORRAL);
     ensemble.await_all();
     assert_eq!(ensemble.leader(), 2);

@@ -191,9 +191,8 @@ fn a_table_of_80_mb_below_a_read_only_root_is_created_and_read() {
 /// follower.
 #[test]
 fn the_flags_follow_the_leader_of_a_mixed_ensemble() {
-    let mut ensemble = Ensemble::new(4, 1);
-    ensemble.set("observerMasterPort=2191");
-    ensemble.start_each(&[&ZOOKEEPER, &CORRAL, &CORRAL, &CORRAL]);
+    let mut ensemble =
+        Ensemble::started_in_order(&[&ZOOKEEPER, &CORRAL, &CORRAL, &CORRAL], 1, "observerMasterPort=2191");
     assert_eq!(KeeperClient::connect(ensemble.address(1)).flags(), b"");
     let elections = |ensemble: &Ensemble| ensemble.log_text(1).matches("LEADER ELECTION TOOK").count();
     let elections_before = elections(&ensemble);

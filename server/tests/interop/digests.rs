@@ -134,10 +134,8 @@ fn data_whose_last_digest_is_wrong_is_imported_and_starts() {
 
 #[test]
 fn a_member_finds_a_real_divergence_while_the_digests_are_wrong() {
-    let mut ensemble = Ensemble::new(3, 0);
     // The leader must not send a snapshot unasked.
-    ensemble.set("commitLogCount=1000000");
-    ensemble.start_each(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER]);
+    let mut ensemble = Ensemble::started_in_order(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER], 0, "commitLogCount=1000000");
 
     under_load(ensemble.address(LEADER), || {
         await_more_mismatches(&ensemble);
@@ -147,7 +145,7 @@ fn a_member_finds_a_real_divergence_while_the_digests_are_wrong() {
         ensemble.alter_tree(1, "/altered");
         ensemble.start(1, &CORRAL);
 
-        wait_until("the member replaces its tree", || ensemble.log_text(1).contains("tree had diverged"));
+        ensemble.await_log(1, "tree had diverged");
         ensemble.await_all();
         assert_eq!(get(&mut connect(&[ensemble.address(1)]), "/altered").as_deref(), Some(&b"as it was"[..]));
     });

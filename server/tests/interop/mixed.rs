@@ -53,8 +53,7 @@ fn a_corral_member_ends_any_session_under_a_zookeeper_leader() {
 
 #[test]
 fn a_backup_gets_its_commit_point_from_a_zookeeper_leader() {
-    let mut ensemble = Ensemble::new(4, 1);
-    ensemble.start_each(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER, &CORRAL]);
+    let ensemble = Ensemble::started_in_order(&[&CORRAL, &ZOOKEEPER, &ZOOKEEPER, &CORRAL], 1, "");
     assert_ne!(ensemble.leader(), 1);
 
     let mut client = connect(&[ensemble.address(2)]);
@@ -206,10 +205,8 @@ const AT_ONCE: usize = 500;
 /// Regression: the member left its leader then, because "transactions are missing".
 #[test]
 fn empty_corral_members_join_a_busy_apache_leader() {
-    let mut ensemble = Ensemble::new(3, 0);
     // Nothing holds these leaders up.
-    ensemble.set("forceSync=no\nsnapCount=10000000");
-    ensemble.start_each(&[&ZOOKEEPER; 3]);
+    let mut ensemble = Ensemble::started_in_order(&[&ZOOKEEPER; 3], 0, "forceSync=no\nsnapCount=10000000");
     let busy = ensemble.address(3);
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -434,9 +431,7 @@ fn a_corral_member_whose_tree_differs_takes_apaches_tree() {
 /// they must accept it.
 #[test]
 fn an_apache_learner_that_is_far_behind_is_sent_our_log() {
-    let mut ensemble = Ensemble::new(4, 1);
-    ensemble.set("snapCount=1000000");
-    ensemble.start_each(&[&ZOOKEEPER, &CORRAL, &CORRAL, &ZOOKEEPER]);
+    let mut ensemble = Ensemble::started_in_order(&[&ZOOKEEPER, &CORRAL, &CORRAL, &ZOOKEEPER], 1, "snapCount=1000000");
     let writers = Writers::start(&ensemble.addresses()[1..3], 4);
     writers.await_more(200);
     ensemble.kill_members([1, 4]);

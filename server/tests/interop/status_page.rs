@@ -8,8 +8,7 @@ use corral_testkit::{Server, create, eventually, temp_dir};
 fn the_page_fits_every_screen_and_follows_the_server() {
     let mut browser = Browser::start();
     let dir = temp_dir();
-    let server = Server::start(dir.path(), &["admin.enableServer=true", "admin.serverPort=0"]);
-    let admin = server.admin.expect("the banner has the address");
+    let (server, admin) = Server::start_with_admin(dir.path(), &[]);
     let url = format!("http://{admin}/");
     let mut client = server.client();
     eventually("there is a sample for the chart", || get(admin, "/").1.contains("id=\"hour\"").then_some(()));

@@ -5,7 +5,7 @@ use corral_engine::disk::{LogSync, WriteMode, trial};
 use corral_net::client::four_letter_word;
 use corral_testkit::output::without_data_report;
 use corral_testkit::{
-    Process, Server, WAIT_MAX, assert_refused, command, create, eventually, get, segments, temp_dir, wait,
+    Process, Server, WAIT_MAX, assert_refused, command, create, create_nodes, eventually, get, segments, temp_dir, wait,
 };
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -167,9 +167,7 @@ fn a_damaged_log_is_named_and_the_server_does_not_start() {
     let dir = temp_dir();
     let server = Server::start(dir.path(), &[]);
     let mut client = server.client();
-    for n in 0..20 {
-        create(&mut client, &format!("/n{n}"), b"x").unwrap();
-    }
+    create_nodes(&mut client, "/n", 20, b"x");
     server.kill();
     let segment = segments(dir.path()).remove(0);
     let mut bytes = fs::read(&segment).unwrap();
@@ -208,9 +206,7 @@ fn restarts_do_not_postpone_a_snapshot() {
     for life in 0..8 {
         let server = Server::start(dir.path(), &settings);
         let mut client = server.client();
-        for n in 0..4 {
-            create(&mut client, &format!("/{life}-{n}"), &[7; 5000]).unwrap();
-        }
+        create_nodes(&mut client, &format!("/{life}-"), 4, &[7; 5000]);
         if life < 7 {
             server.kill();
         } else {

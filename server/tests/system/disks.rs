@@ -107,7 +107,7 @@ fn a_full_log_disk_delays_writes_and_loses_nothing() {
             eventually("writes are acknowledged", || (acknowledged.load(Ordering::SeqCst) > begun + 100).then_some(()));
             prevent_snapshots(data.path());
             let ballast = image.fill(1 << 20);
-            wait_until("the server warns of the full disk", || server.log_text().contains("KiB of space left"));
+            server.await_log("KiB of space left");
             eventually("writes wait", || {
                 (server.metric("zk_log_segment_waits") > 0.0 && server.log_text().contains("writes wait")).then_some(())
             });
@@ -118,9 +118,7 @@ fn a_full_log_disk_delays_writes_and_loses_nothing() {
             if life == 0 {
                 std::fs::remove_file(&ballast).unwrap();
                 wait_until("writes continue without a restart", || acknowledged.load(Ordering::SeqCst) > stuck + 1000);
-                eventually("the server reports that it can make segments again", || {
-                    server.log_text().contains("can be created again").then_some(())
-                });
+                server.await_log("can be created again");
                 assert!(
                     server.log_text().matches("writes wait").count() == 1,
                     "the message must come once, not every second: {}",
@@ -469,7 +467,7 @@ fn a_learner_waits_for_room_for_its_snapshot() {
     create_nodes(&mut client, "/n", 100, &[7; 50_000]);
     let ballast = image.fill(1 << 20);
     ensemble.start(3, &CORRAL);
-    eventually("it says what it waits for", || ensemble.log_text(3).contains("takes no part").then_some(()));
+    ensemble.await_log(3, "takes no part");
     let log_text = ensemble.log_text(3);
     assert!(log_text.contains("cannot write the snapshot"), "{log_text}");
     assert!(log_text.contains("free up space on that disk"), "{log_text}");
@@ -516,7 +514,7 @@ fn a_member_with_a_full_data_disk_is_elected() {
     let settings: Vec<&str> =
         members.iter().map(String::as_str).chain(["group.1=1:2:3", "weight.1=3", "tickTime=200", &log_dir]).collect();
     let serves = |server: &Server| {
-        eventually("the member leads", || server.log_text().contains("serving in epoch").then_some(()));
+        server.await_log("serving in epoch");
         create(&mut server.client(), "/n", b"")
     };
     let server = Server::start(&data, &settings);
@@ -530,7 +528,7 @@ fn a_member_with_a_full_data_disk_is_elected() {
     std::fs::remove_file(ballast).unwrap();
     let ballast = image.fill(0);
     let server = Server::start(&data, &settings);
-    eventually("it says what it waits for", || server.log_text().contains("takes no part").then_some(()));
+    server.await_log("takes no part");
     let log_text = server.log_text();
     assert!(log_text.contains(data.to_str().unwrap()), "{log_text}");
     assert!(log_text.contains("free up space on that disk"), "{log_text}");

@@ -77,7 +77,7 @@ fn the_server_warns_of_its_limit_but_not_of_the_page_cache() {
     let lowered = (used() * 100 / 83).next_multiple_of(MIB);
     group.set_limit(lowered);
     assert_eq!(server.metric("zk_cgroup_memory_limit_bytes") as u64, lowered);
-    let log = eventually("the server warns", || Some(server.log_text()).filter(|log| log.contains(WARNING)));
+    let log = server.await_log(WARNING);
     assert!(log.contains(&format!("of {} MiB cannot be reclaimed", lowered / MIB)), "{log}");
 }
 
@@ -92,7 +92,7 @@ fn a_server_survives_a_leak_and_clients_that_do_not_read_and_follows_its_limit()
     let mut client = server.client();
     let mut codes = (0..200).map(|node| code_of(create(&mut client, &format!("/{node}"), &value)));
     assert_eq!(codes.find(|code| *code != 0), Some(ErrorCode::QuotaExceeded.code()));
-    wait_until("the refusal is logged", || server.log_text().contains("the tree is full"));
+    server.await_log("the tree is full");
 
     let mut crowd = Vec::from_iter((0..300).map(|_| KeeperClient::connect(server.address)));
     for reader in &mut crowd {
@@ -100,7 +100,7 @@ fn a_server_survives_a_leak_and_clients_that_do_not_read_and_follows_its_limit()
             reader.send(&encoded(&read(ReadKind::GetData, "/0")));
         }
     }
-    wait_until("a stalled client is closed", || server.log_text().contains("holds memory that others need"));
+    server.await_log("holds memory that others need");
     create_with_flags(&mut client, "/lock", 1).unwrap();
 
     server.kill();

@@ -179,7 +179,7 @@ fn a_hanging_file_system_of_the_snapshots_does_not_stop_writes() {
     }
     assert!(server.metric("zk_directory_waits_ms") >= 3000.0);
     drop(hanging);
-    eventually("the server says that it is over", || server.log_text().contains("is responding again").then_some(()));
+    server.await_log("is responding again");
     eventually("a snapshot is taken", || (server.metric("zk_cnt_snapshottime") > 0.0).then_some(()));
 
     let hanging = Hanging::over(data.path());

@@ -1,6 +1,6 @@
 //! A server that may start no more threads, so that the kernel cannot start a worker for io_uring.
 
-use corral_testkit::{Server, command, create, eventually, external, get, succeed, temp_dir};
+use corral_testkit::{Server, command, create, external, get, succeed, temp_dir};
 use std::process::{Command, Stdio};
 
 /// Runs `program` as another user, because root is exempt from the thread limit. It keeps its access to files.
@@ -26,7 +26,7 @@ fn writes_and_syncs_that_io_uring_cancels_are_repeated() {
         for path in ["/a", "/b", "/c"] {
             create(&mut client, path, b"").unwrap();
         }
-        let log = eventually("the server warns", || Some(server.log_text()).filter(|log| log.contains("thread limit")));
+        let log = server.await_log("thread limit");
         assert_eq!(log.matches("thread limit").count(), 1, "{log}");
 
         server.kill();

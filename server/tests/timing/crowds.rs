@@ -157,9 +157,7 @@ fn sessions_that_expire_at_once_do_not_block_other_clients() {
     let owned = count / BATCH * (BATCH / 4);
     let opened = began.elapsed();
     // A new leader restarts all session timeouts. So all sessions will expire at the same time.
-    for id in 1..=3 {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members(1..=3);
     ensemble.start_all(&CORRAL);
     let before = leader_and_epoch(&ensemble);
     let leader = before.0;
@@ -274,9 +272,7 @@ fn with_history(paths: &[String], init_limit: u32) -> Ensemble {
         "tickTime=500\ninitLimit={init_limit}\nsyncLimit={SHORT_SYNC_LIMIT}\nsnapCount=1000000\n\
          preAllocSize=16384\ndb.autocreate=true"
     ));
-    for id in [2, LEADER] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([2, LEADER], &CORRAL);
     ensemble.await_all();
     assert_eq!(ensemble.leader(), LEADER);
     let mut client = connect(&[ensemble.address(LEADER)]);
@@ -315,9 +311,7 @@ fn a_member_with_a_fifth_of_a_cpu_joins_under_load() {
         let writers =
             paths[..WRITERS].iter().map(|path| scope.spawn(move || write_at(address, path, VALUE, pace, rush, stop)));
         let writers: Vec<_> = writers.collect();
-        eventually("the leader sends the snapshot", || {
-            ensemble.log_text(JOINS).contains("receiving a snapshot").then_some(())
-        });
+        ensemble.await_log(JOINS, "receiving a snapshot");
         let taking = Instant::now();
         eventually_within(4 * WAIT_MAX, "the member joins", || ensemble.mode(JOINS));
         let joined = taking.elapsed();
@@ -377,11 +371,9 @@ fn open_handshakes_keep_nobody_out() {
 fn an_aborted_snapshot_transfer_is_explained_in_both_logs() {
     let mut ensemble = with_history(&numbered(200_000), 4);
     ensemble.start(JOINS, &CORRAL);
-    eventually("the leader sends a snapshot", || ensemble.log_text(LEADER).contains("SNAP of").then_some(()));
+    ensemble.await_log(LEADER, "SNAP of");
     ensemble.pause(JOINS);
-    eventually("the leader closes the connection", || {
-        ensemble.log_text(LEADER).contains("closing the link").then_some(())
-    });
+    ensemble.await_log(LEADER, "closing the link");
     ensemble.resume(JOINS);
     eventually("the member joins", || ensemble.mode(JOINS));
     for id in [LEADER, JOINS] {

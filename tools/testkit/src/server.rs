@@ -1,6 +1,6 @@
 //! A standalone `corral-server` process, on a free loopback port.
 
-use crate::{Process, WAIT_MAX, built, metric, pause, signal, temp_root, wait};
+use crate::{Process, WAIT_MAX, built, eventually, metric, pause, signal, temp_root, wait};
 use corral_net::client::{BlockingClient, Session};
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -121,6 +121,12 @@ impl Server {
 
     pub fn log_text(&self) -> String {
         std::fs::read_to_string(self.log.path()).expect("the log is UTF-8")
+    }
+
+    /// Waits until the log contains `words`, and returns the whole log.
+    #[track_caller]
+    pub fn await_log(&self, words: &str) -> String {
+        eventually(&format!("the server logs {words:?}"), || Some(self.log_text()).filter(|log| log.contains(words)))
     }
 
     pub fn metric(&self, name: &str) -> f64 {

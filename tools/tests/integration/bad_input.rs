@@ -4,7 +4,7 @@
 use crate::common::{self, contents, corral_tool};
 use corral_net::client::{BlockingClient, Session};
 use corral_testkit::output::{Run, run};
-use corral_testkit::{WAIT_MAX, create, temp_dir};
+use corral_testkit::{WAIT_MAX, create_nodes, temp_dir};
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 use std::collections::BTreeMap;
 use std::fs;
@@ -35,9 +35,7 @@ const COMMANDS: [&str; 13] = [
 fn server(dir: &Path) -> [PathBuf; 2] {
     let server = common::embedded(dir, &["preAllocSize=64"]);
     let mut client = BlockingClient::connect(server.address(), Session::new(WAIT_MAX), WAIT_MAX).unwrap();
-    for nth in 0..100 {
-        create(&mut client, &format!("/{nth}"), &[7; 100]).unwrap();
-    }
+    create_nodes(&mut client, "/", 100, &[7; 100]);
     server.stop().unwrap();
     let copy = dir.with_extension("copy");
     let backup = dir.with_extension("backup");

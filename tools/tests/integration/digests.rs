@@ -10,7 +10,7 @@ use corral_engine::history::restore::restore;
 use corral_engine::txnlog::segment;
 use corral_proto::Zxid;
 use corral_testkit::output::run;
-use corral_testkit::{Server, assert_refused, create, get, succeed, temp_dir, write_snapshot};
+use corral_testkit::{Server, assert_refused, create_nodes, get, succeed, temp_dir, write_snapshot};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -23,9 +23,7 @@ const MIXED: &str = "the tree differs from the log's digests";
 fn write(dir: &Path, settings: &[&str], prefix: &str, count: usize) {
     let server = Server::start(dir, settings);
     let mut client = server.client();
-    for number in 0..count {
-        create(&mut client, &format!("/{prefix}-{number}"), b"").unwrap();
-    }
+    create_nodes(&mut client, &format!("/{prefix}-"), count, b"");
     server.kill();
 }
 

@@ -68,9 +68,7 @@ fn one_survivor_goes_on_alone_and_keeps_what_is_replaced() {
     let before = fs::read(ensemble.config(1)).unwrap();
 
     assert!(refusal(&ensemble, 1, "--survivors 1 --apply").contains("another"), "the server still runs");
-    for id in [2, 3, 1] {
-        ensemble.kill(id);
-    }
+    ensemble.kill_members([2, 3, 1]);
     for (survivors, why) in [("2", "run it on the survivors"), ("1,9", "is not a member"), ("1,2", "are a quorum")] {
         assert!(refusal(&ensemble, 1, &format!("--survivors {survivors} --apply")).contains(why), "{survivors}");
     }
@@ -121,9 +119,7 @@ fn the_survivor_with_the_latest_history_leads() {
     ensemble.kill_all();
 
     apply(&ensemble, &[3, 4, 5], "3,4,5");
-    for id in [3, 5] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([3, 5], &CORRAL);
     ensemble.await_log(5, "needs all survivors, and server 4 does not take part");
 
     ensemble.start(4, &CORRAL);
@@ -143,9 +139,7 @@ fn survivors_with_different_lists_say_so_and_elect_nobody_until_that_is_correcte
 
     apply(&ensemble, &[4], "4,5");
     apply(&ensemble, &[5, 6], "4,5,6");
-    for id in 4..=6 {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(4..=6, &CORRAL);
     ensemble.await_log(4, "has other members than the survivors 4, 5 with which this server was recovered");
     ensemble.await_log(5, "its voters are 4, 5. Stop it");
     ensemble.await_log(6, "server 4 does not take part");
@@ -165,9 +159,7 @@ fn a_survivor_that_is_lost_before_the_first_election_can_be_dropped() {
     for survivors in ["4,5,6", "4,5"] {
         apply(&ensemble, &[4, 5], survivors);
     }
-    for id in [4, 5] {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members([4, 5], &CORRAL);
     ensemble.await_all();
 }
 
@@ -408,7 +400,7 @@ fn a_survivor_that_was_forgotten_can_be_recovered_later() {
     apply(&ensemble, &[4], "4,5");
     ensemble.start(4, &CORRAL);
     ensemble.start(5, &CORRAL);
-    wait_until("a warning names the remedy", || ensemble.log_text(4).contains("server 5 has other members than"));
+    ensemble.await_log(4, "server 5 has other members than");
 
     ensemble.kill(5);
     apply(&ensemble, &[5], "4,5");

@@ -43,9 +43,7 @@ fn holders_of_lost_locks_lose_their_sessions_and_queues_keep_their_order() {
         recover.args(["ensemble", "recover", "--survivors", "4,5", "--apply", "--config"]).arg(ensemble.config(id));
         run(&mut recover).expect_success();
     }
-    for id in OBSERVERS {
-        ensemble.start(id, &CORRAL);
-    }
+    ensemble.start_members(OBSERVERS, &CORRAL);
     ensemble.await_all();
 
     for ((library, path), mut holder) in APPLICATIONS.into_iter().zip(holders) {

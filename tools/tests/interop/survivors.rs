@@ -3,7 +3,7 @@
 //! **Not here**: ensembles that Corral has led (the integration tests).
 
 use corral_testkit::ensemble::{CORRAL, Ensemble, ZOOKEEPER};
-use corral_testkit::{built, connect, create, get, succeed, wait_until};
+use corral_testkit::{built, connect, create, get, succeed};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::process::Command;
 
@@ -29,10 +29,8 @@ fn the_first_election_waits_for_the_survivor_with_the_latest_history() {
     }
     assert_eq!(ensemble.dir(3).join("epochs").metadata().unwrap().uid(), 1001);
 
-    for id in [4, 5] {
-        ensemble.start(id, &CORRAL);
-    }
-    wait_until("the election is held back", || ensemble.log_text(5).contains("server 3 does not take part"));
+    ensemble.start_members([4, 5], &CORRAL);
+    ensemble.await_log(5, "server 3 does not take part");
 
     ensemble.start(3, &CORRAL);
     assert_eq!(get(&mut connect(&[ensemble.address(5)]), "/node").unwrap(), b"kept");

@@ -2,7 +2,7 @@
 //!
 //! **Not here**: the list of targets, which `tidy` compares with the sources.
 
-use corral_testkit::{Server, command, create_many, eventually, temp_dir};
+use corral_testkit::{Server, command, create_many, temp_dir};
 
 #[test]
 fn a_target_selects_its_messages_and_an_unknown_one_is_reported() {
@@ -13,7 +13,7 @@ fn a_target_selects_its_messages_and_an_unknown_one_is_reported() {
     let paths: Vec<String> = (0..300).map(|number| format!("/{number}")).collect();
     create_many(&mut server.client(), &paths, 0);
 
-    let log = eventually("the message", || Some(server.log_text()).filter(|log| log.contains("Snapshotting")));
+    let log = server.await_log("Snapshotting");
     let others: Vec<&str> = log.lines().filter(|line| !line.contains("Snapshotting")).collect();
     let expected = "WARN --log: \"corral_server::konfig\" selects no messages; use a level, or the beginning of a \
                     target such as corral_server::config";
