@@ -5,8 +5,8 @@ use crate::{assert_contains, assert_exit, assert_refused, read_json, run_in};
 use corral_engine::disk::filesystem::free_bytes;
 use corral_engine::disk::{LogIo, WriteMode};
 use corral_testkit::bench::{finish, servers_below};
-use corral_testkit::disks::{TINY, compare, disks, is_durable, left_in, list, text};
-use corral_testkit::output::run;
+use corral_testkit::disks::{TINY, compare, disks, is_durable, left_in, list};
+use corral_testkit::output::{Run, run};
 use corral_testkit::{Process, WAIT_MAX, eventually_within, signal, temp_dir, wait_until};
 use serde_json::Value;
 use std::fs;
@@ -164,9 +164,7 @@ fn an_interrupt_leaves_no_server_and_no_directory_and_runs_the_teardown() {
     for _ in 0..2 {
         signal(run.id(), libc::SIGINT);
     }
-    let output = finish(run);
-    let (table, stderr) = text(&output);
-    assert_eq!(output.status.code(), Some(1), "{table}{stderr}");
+    let stderr = Run::from(finish(run)).expect_code(1).err;
     assert!(stderr.lines().last().unwrap().contains("interrupted"), "{stderr}");
     assert_eq!(servers_below(dir.path(), CORRAL), 0);
     assert_eq!(fs::read_to_string(dir.path().join("count")).unwrap(), "\n\n", "after the trial and the interrupt");
@@ -186,9 +184,7 @@ fn on_a_disk_an_interrupt_after_the_first_verdict_has_a_report() {
     signal(run.id(), libc::SIGINT);
     // Drain the pipe, so that the process does not block on it.
     for _ in verdicts {}
-    let output = finish(run);
-    let (table, _) = text(&output);
-    assert!(output.status.success(), "{table}");
+    let table = Run::from(finish(run)).expect_code(0).out;
     assert!(table.contains("interrupted: some rounds are missing (received SIGINT)"), "{table}");
     assert!(table.starts_with("This disk ("), "{table}");
     assert!(table.contains("\n1 client "), "{table}");

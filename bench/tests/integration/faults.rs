@@ -4,8 +4,8 @@
 
 use crate::{assert_contains, assert_exit, run_in};
 use corral_proto::ErrorCode;
-use corral_testkit::bench::{load, measure, outcome, problems, text};
-use corral_testkit::output::run;
+use corral_testkit::bench::{load, measure, outcome, problems};
+use corral_testkit::output::{Run, run};
 use corral_testkit::stub::{Fault, Stub};
 use serde_json::json;
 use std::fs;
@@ -124,8 +124,6 @@ fn connections_are_limited_by_the_hard_limit_of_open_files_only() {
     };
     let (_, report, table) = outcome(&limited("-Sn 120"));
     assert_eq!(report["requests"]["answered"], 150, "each connection sends one request: {table}");
-    let output = limited("-n 120");
-    let stderr = text(&output.stderr);
-    assert!(output.status.code() == Some(1), "{stderr}");
+    let stderr = Run::from(limited("-n 120")).expect_code(1).err;
     assert!(stderr.contains("only 56 connections are possible"), "{stderr}");
 }

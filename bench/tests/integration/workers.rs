@@ -2,6 +2,7 @@
 
 use crate::expire;
 use corral_testkit::bench::{children, finish, outcome, problems, ready_workers, server, text, worker};
+use corral_testkit::output::Run;
 use corral_testkit::{get, signal};
 
 #[test]
@@ -32,20 +33,17 @@ fn workers_with_different_settings_refuse_to_run() {
     let (server, _dir) = server(&[]);
     let workers = ["100ms", "200ms"].map(|time| worker(&server, &format!("--workers 2 --duration {time}")));
     for worker in workers {
-        let output = finish(worker);
-        let stderr = text(&output.stderr);
+        let stderr = Run::from(finish(worker)).expect_code(1).err;
         assert!(stderr.contains("different settings: duration_s is 0."), "{stderr}");
-        assert_eq!(output.status.code(), Some(1));
     }
 }
 
 #[test]
 fn a_missing_worker_is_an_error_after_a_while() {
     let (server, _dir) = server(&[]);
-    let output = finish(worker(&server, "--workers 2 --join-within 300ms"));
-    let stderr = text(&output.stderr);
+    let stderr = Run::from(finish(worker(&server, "--workers 2 --join-within 300ms"))).expect_code(1).err;
     assert!(stderr.contains("only 1 of 2 workers joined within 300ms (--join-within): "), "{stderr}");
-    assert_eq!((output.status.code(), children(&server, "/")), (Some(1), vec!["zookeeper".to_owned()]));
+    assert_eq!(children(&server, "/"), ["zookeeper"]);
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Runs `corral-bench doctor` on file systems with bad settings.
 
-use corral_testkit::bench::{bench, doctor, outcome};
+use corral_testkit::bench::{bench, outcome};
 use corral_testkit::disks::{left_in, list};
 use corral_testkit::image::Image;
 use corral_testkit::namespaces::isolate_mounts;
+use corral_testkit::output::run;
 use corral_testkit::{external, succeed, temp_dir};
 use serde_json::Value;
 use std::fs;
@@ -21,9 +22,7 @@ fn bad_mount_options_are_found() {
     let config = dir.path().join("zoo.cfg");
     fs::write(&config, format!("clientPort=2181\nforceSync=no\ndataDir={}\n", image.path().display())).unwrap();
     let json = dir.path().join("report.json");
-    let (output, stderr) = doctor(&["--config", config.to_str().unwrap(), "--json", json.to_str().unwrap()]);
-    let table = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(output.status.code(), Some(1), "{table}{stderr}");
+    let table = run(bench("doctor --config").arg(&config).arg("--json").arg(&json)).expect_code(1).out;
     let report: Value = serde_json::from_str(&fs::read_to_string(&json).unwrap()).unwrap();
     let found = ids(&report);
     for id in ["no-barriers", "no-sync", "journaled-data", "loop-device"] {

@@ -2,13 +2,13 @@
 //!
 //! **Not here**: crashes (`system/in_place.rs`), running ZooKeeper servers (`interop/swap.rs`).
 
+use corral_testkit::output::run;
 use corral_testkit::volumes::{LOG, Volumes};
 use corral_testkit::{Server, assert_refused, command, create, dump, temp_dir};
 use std::fs::{self, Permissions};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Output;
 
 /// The offset of the last record in the log.
 const LAST_RECORD: usize = 1511;
@@ -18,10 +18,6 @@ fn names(dir: &Path) -> Vec<String> {
         fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     names.sort();
     names
-}
-
-fn stderr(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 #[test]
@@ -37,10 +33,10 @@ fn the_data_moves_to_corral_and_back_any_number_of_times() {
             assert_eq!(dump(server.address), tree);
             create(&mut server.client(), &format!("/round-{round}"), b"").unwrap();
             tree = dump(server.address);
-            assert!(stderr(&volumes.revert()).contains("another server is using"));
+            assert!(volumes.revert().err.contains("another server is using"));
             server.kill();
             for _ in 0..2 {
-                assert!(volumes.revert().status.success());
+                volumes.revert().expect_code(0);
             }
             assert!(volumes.log.join("version-2").is_dir());
             assert!(!volumes.log.join("corral-log").exists());
@@ -60,7 +56,7 @@ fn data_that_zookeeper_has_written_in_between_stops_the_start_and_the_revert() {
     }
     volumes.write_zookeepers_files();
     volumes.refuses(&["each may have writes that the other lacks", "move version-2 away"]);
-    assert!(stderr(&volumes.revert()).contains("each may have writes that the other lacks"));
+    assert!(volumes.revert().err.contains("each may have writes that the other lacks"));
     assert!(volumes.has_zookeepers_files("version-2"));
 
     for dir in fences.iter() {
@@ -81,7 +77,7 @@ fn writes_of_a_zookeeper_that_was_still_running_stop_the_next_start() {
     volumes.start();
     fs::write(log, LOG).unwrap();
     volumes.refuses(&["ZooKeeper was still running", "0x100000010", "delete corral-imported"]);
-    assert!(stderr(&volumes.revert()).contains("ZooKeeper was still running"));
+    assert!(volumes.revert().err.contains("ZooKeeper was still running"));
     fs::remove_file(volumes.data.join("corral-imported")).unwrap();
     volumes.start();
 }
@@ -104,7 +100,7 @@ fn new_directories_are_fenced_and_can_be_given_to_zookeeper() {
     assert!(theirs.is_file());
     // ZooKeeper may run as another member of the group.
     fs::set_permissions(dir.path().join("corral-snapshots"), Permissions::from_mode(0o2775)).unwrap();
-    assert!(command(dir.path(), &[]).arg("--revert").output().unwrap().status.success());
+    run(command(dir.path(), &[]).arg("--revert")).expect_code(0);
     let modes = [theirs.join("snapshot.0"), theirs].map(|path| path.metadata().unwrap().permissions().mode() & 0o777);
     assert_eq!(modes, [0o660, 0o770]);
 }
@@ -147,9 +143,8 @@ fn input_that_cannot_be_imported_stops_the_start_and_changes_nothing() {
     assert!(volumes.has_zookeepers_files("version-2"));
 
     let empty = temp_dir();
-    let output = command(empty.path(), &[]).arg("--revert").output().unwrap();
-    assert!(output.status.code() == Some(3), "{}", stderr(&output));
-    assert!(stderr(&output).contains("no data to convert"), "{}", stderr(&output));
+    let stderr = run(command(empty.path(), &[]).arg("--revert")).expect_code(3).err;
+    assert!(stderr.contains("no data to convert"), "{stderr}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! A refused start leaves the directories as they were, and `--check-config` predicts a start without changing them.
 
+use corral_testkit::output::run;
 use corral_testkit::volumes::Volumes;
 use corral_testkit::{Server, assert_refused, command, create, external, succeed, temp_dir};
 use std::collections::BTreeMap;
@@ -32,10 +33,7 @@ fn assert_unchanged<T>(dir: &Path, action: impl FnOnce() -> T) -> T {
 }
 
 fn assert_predicted(dir: &Path, settings: &[&str], expected: &str) {
-    let output = command(dir, settings).arg("--check-config").output().unwrap();
-    let stdout = String::from_utf8(output.stdout).unwrap();
-
-    assert_eq!(output.status.code(), Some(0), "{stdout}");
+    let stdout = succeed(command(dir, settings).arg("--check-config"));
     assert!(stdout.contains(expected), "{stdout}");
 }
 
@@ -93,9 +91,7 @@ fn an_import_is_not_committed_if_a_port_is_in_use_or_voters_were_dropped() {
     assert_unchanged(root, || assert_refused(&volumes.data, &settings, 14, &["election port"]));
 
     let mut container = command(&volumes.data, &settings);
-    let output = assert_unchanged(root, || container.env("CORRAL_IMAGE", "").output().unwrap());
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(3), "{stderr}");
+    let stderr = assert_unchanged(root, || run(container.env("CORRAL_IMAGE", ""))).expect_code(3).err;
     assert!(stderr.contains("CORRAL_DROP_VOTERS"), "{stderr}");
 }
 

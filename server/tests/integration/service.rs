@@ -131,8 +131,7 @@ fn a_data_directory_that_may_not_survive_a_restart_is_reported() {
     assert!(!unit.contains("\nPrivateTmp="));
     assert!(!unit.contains("\nProtectHome=yes"));
     for (dir, why) in [("/tmp/zookeeper", "is temporary"), ("./data", "is relative"), ("/dev/shm/zk", "is in memory")] {
-        let output = command(dir.as_ref(), &[]).arg("--check-config").output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        assert!(String::from_utf8_lossy(&output.stdout).contains(why), "{output:?}");
+        let stdout = run(command(dir.as_ref(), &[]).arg("--check-config")).expect_code(0).out;
+        assert!(stdout.contains(why), "{stdout}");
     }
 }

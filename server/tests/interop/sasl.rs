@@ -7,6 +7,7 @@ use corral_proto::request::{CreateRequest, PathWatch, Request};
 use corral_proto::{Acl, ErrorCode};
 use corral_testkit::ensemble::{Ensemble, Implementation, ZOOKEEPER};
 use corral_testkit::kdc::Kdc;
+use corral_testkit::output::run;
 use corral_testkit::sasl::{PROVIDER, bobs_sections, log_in, write_jaas};
 use corral_testkit::suites::{python, script};
 use corral_testkit::zookeeper::Release;
@@ -45,9 +46,7 @@ fn what_kerberos_needs_is_tried_at_the_start() {
 
     let jaas = format!("sasl.jaasFile={}", dir.path().join("jaas.conf").display());
     let mut command = corral_testkit::command(&dir.path().join("data"), &[&jaas]);
-    let output = command.envs(kdc.environment()).stderr(std::process::Stdio::piped()).output().unwrap();
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(1), "{stderr}");
+    let stderr = run(command.envs(kdc.environment())).expect_code(1).err;
     assert!(stderr.contains("cannot write the replay cache"), "{stderr}");
 }
 

@@ -3,7 +3,7 @@
 
 use corral_engine::disk::{LogSync, WriteMode, trial};
 use corral_net::client::four_letter_word;
-use corral_testkit::output::without_data_report;
+use corral_testkit::output::{run, without_data_report};
 use corral_testkit::{
     Process, Server, WAIT_MAX, assert_refused, command, create, create_nodes, eventually, get, segments, temp_dir, wait,
 };
@@ -226,15 +226,12 @@ fn a_four_letter_word_outside_the_whitelist_is_refused_as_by_apache() {
 
 #[test]
 fn help_names_the_options_and_an_unknown_option_is_one_line_and_exit_code_2() {
-    let output = program().arg("--help").output().unwrap();
-    let help = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success(), "{help}");
+    let help = run(program().arg("--help")).expect_code(0).out;
     assert!(help.contains("--config"), "{help}");
     assert!(help.contains("key=value"), "{help}");
     let dir = temp_dir();
-    let output = command(dir.path(), &[]).arg("--nonsense").output().unwrap();
-    let stderr = String::from_utf8(output.stderr).unwrap();
-    assert_eq!((output.status.code(), stderr.lines().count()), (Some(2), 1), "{stderr}");
+    let stderr = run(command(dir.path(), &[]).arg("--nonsense")).expect_code(2).err;
+    assert_eq!(stderr.lines().count(), 1, "{stderr}");
     assert!(stderr.starts_with("corral-server: "), "{stderr}");
     assert!(stderr.contains("--nonsense"), "{stderr}");
 }

@@ -67,8 +67,7 @@ fn a_revert_that_is_killed_at_any_step_loses_nothing() {
         assert!(!is_reverted || volumes.log.join("version-2").is_dir(), "{step} {nth}");
         // The operator tries again, or stays with Corral.
         if nth % 2 == 0 {
-            let output = volumes.revert();
-            assert!(output.status.success(), "{output:?}");
+            let output = volumes.revert().expect_code(0);
             assert!(volumes.data.join("version-2").is_dir(), "{output:?}");
         }
         assert_eq!(volumes.tree(), tree, "{step} {nth}");
@@ -111,7 +110,7 @@ fn a_directory_that_cannot_be_renamed_stops_a_conversion_before_its_commit_point
     let tree = volumes.tree();
     let log = volumes.log.join("corral-log");
     let refuses = |mounted: &Path, why: &str| {
-        assert!(String::from_utf8_lossy(&volumes.revert().stderr).contains(why));
+        assert!(volumes.revert().err.contains(why));
         assert_eq!(volumes.tree(), tree);
         succeed(external("umount").arg("--lazy").arg(mounted));
     };

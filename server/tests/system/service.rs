@@ -1,5 +1,6 @@
 //! The server as a service: on hosts that refuse system calls, as process 1, and in a unit of systemd.
 
+use corral_testkit::output::run;
 use corral_testkit::{
     Server, command, command_with_ulimit, create, eventually, external, signal, temp_dir, wait, workspace,
 };
@@ -137,8 +138,7 @@ fn as_process_1_the_server_obeys_signals_and_waits_for_orphans() {
 #[test]
 fn systemd_accepts_the_unit() {
     let unit = workspace().join("server/packaging/debian/corral-server.corral.service");
-    let stderr =
-        String::from_utf8(external("systemd-analyze").arg("verify").arg(unit).output().unwrap().stderr).unwrap();
+    let stderr = run(external("systemd-analyze").arg("verify").arg(unit)).err;
     let is_expected = |line: &str| line.contains("/usr/bin/corral-server is not executable");
     assert!(stderr.lines().all(is_expected), "{stderr}");
 }

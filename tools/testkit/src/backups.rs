@@ -36,8 +36,7 @@ pub struct Restored {
 pub fn restore(backup: &Path, options: &[&str]) -> Restored {
     let dir = temp_dir();
     let data = dir.path().join("data");
-    let run = run(Command::new(built("corral-tool")).arg("restore").args([backup, &data]).args(options));
-    assert_eq!(run.code, Some(0), "{run:#?}");
+    let run = run(Command::new(built("corral-tool")).arg("restore").args([backup, &data]).args(options)).expect_code(0);
 
     let restored = restore::restore(&data.join("corral-snapshots"), &data.join("corral-log"), 1, |_| ());
     let tree = restored.expect("restored data opens").tree;

@@ -33,14 +33,6 @@ pub fn relative(path: &Path) -> String {
     path.strip_prefix(temp_root()).unwrap_or(path).display().to_string()
 }
 
-/// Runs `doctor`. Returns its output, and its stderr as text.
-pub fn doctor(arguments: &[&str]) -> (Output, String) {
-    let output =
-        Command::new(built("corral-bench")).arg("doctor").args(arguments).output().expect("the program starts");
-    let stderr = String::from_utf8(output.stderr.clone()).expect("messages are UTF-8");
-    (output, stderr)
-}
-
 /// A load on ten keys without a warm-up, unless the `arguments` say otherwise.
 pub fn load(hosts: &[&Stub], arguments: &str) -> Command {
     load_at(&hosts.iter().map(|stub| stub.address).collect::<Vec<_>>(), arguments)

@@ -2,12 +2,12 @@
 //!
 //! **Invariant**: nothing here depends on the speed of the machine.
 
-use crate::built;
+use crate::{built, succeed};
 use corral_engine::disk::durability::Durability;
 use serde_json::Value;
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
 /// A load with too few writes is extended to ten times this duration, so a pause of the machine leaves no cell empty.
 pub const TINY: [&str; 7] = ["--duration", "200ms", "--warmup", "10ms", "--load", "4x8", "--no-html"];
@@ -22,19 +22,11 @@ pub fn left_in(dir: &Path) -> Vec<String> {
     fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
 }
 
-pub fn text(output: &Output) -> (String, String) {
-    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-    (text(&output.stdout), text(&output.stderr))
-}
-
 /// Runs a comparison that measures something. Returns its full text and its JSON.
 pub fn compare(dir: &Path, arguments: &[&str]) -> (String, Value) {
     let json = dir.join("report.json");
-    let output = disks(dir, &[&TINY[..], arguments, &["--verbose", "--json", json.to_str().unwrap()]].concat())
-        .output()
-        .unwrap();
-    let (table, stderr) = text(&output);
-    assert!(output.status.success(), "{table}{stderr}");
+    let arguments = [&TINY[..], arguments, &["--verbose", "--json", json.to_str().unwrap()]].concat();
+    let table = succeed(&mut disks(dir, &arguments));
     let report = serde_json::from_str(&fs::read_to_string(&json).unwrap()).unwrap();
     fs::remove_file(json).unwrap();
     (table, report)

@@ -7,6 +7,7 @@
 use crate::load::Writer;
 use crate::output::{Run, run};
 use crate::ports::Ports;
+use crate::shell::shell;
 use crate::zookeeper::Release;
 use crate::{WAIT_MAX, built, temp_dir};
 use corral_net::client::{BlockingClient, Session};
@@ -103,8 +104,7 @@ impl LocalEnsemble {
 
     /// `/zookeeper/config` of the server that has the ports of member `place`.
     pub fn config(&self, place: u16) -> String {
-        let mut shell = Command::new(built("corral-cli"));
-        run(shell.args(["-server", &self.address(place).to_string(), "config"])).expect_success()
+        run(&mut shell(&self.address(place).to_string(), &["config"])).expect_success()
     }
 
     /// `user:password` of its superuser.

@@ -91,14 +91,14 @@ pub fn members_on_other_hosts_are_replaced(kind: Kind) {
     };
     let refused = |words: &[&str]| -> Run { run(&mut command(words)) };
 
-    assert_has(refused(&["remove", old]).expect_exit(1), "needs write permission on /zookeeper/config");
-    assert_has(refused(&["add", "4"]).expect_exit(2), "give its line");
-    assert_has(refused(&["add", &ensemble.line(old, 4)]).expect_exit(2), "choose another id");
-    assert_has(refused(&["replace", old, old]).expect_exit(1), "stop it first");
+    refused(&["remove", old]).expect_message(1, "needs write permission on /zookeeper/config");
+    refused(&["add", "4"]).expect_message(2, "give its line");
+    refused(&["add", &ensemble.line(old, 4)]).expect_message(2, "choose another id");
+    refused(&["replace", old, old]).expect_message(1, "stop it first");
     let absent = refused(&["add", &ensemble.line("4", 4), "--timeout", "100ms"]);
-    assert_has(absent.expect_exit(1), "until server 4 has caught up: it does not answer");
+    absent.expect_message(1, "until server 4 has caught up: it does not answer");
     let wrong = refused(&["add", &ensemble.line("4", 4), "--new-host", &host, "--timeout", "100ms"]);
-    assert_has(wrong.expect_exit(1), &format!("a server with myid {kept} answers"));
+    wrong.expect_message(1, &format!("a server with myid {kept} answers"));
 
     let others = ensemble.dir.with_file_name("others");
     let _guard = KillGuard(&others);

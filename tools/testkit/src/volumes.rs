@@ -1,11 +1,11 @@
 //! Data directories as ZooKeeper leaves them, for tests of the conversion. They hold a snapshot and a log of a real
 //! ZooKeeper.
 
+use crate::output::{Run, run};
 use crate::{Node, Server, assert_refused, command, dump, temp_dir};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
-use std::process::Output;
 
 pub const SNAPSHOT: &[u8] = include_bytes!("../../tests/golden/snapshot.0");
 
@@ -64,7 +64,7 @@ impl Volumes {
         assert_refused(&self.data, &self.settings(), 3, words);
     }
 
-    pub fn revert(&self) -> Output {
-        command(&self.data, &self.settings()).args(["--revert", "--end-sessions"]).output().unwrap()
+    pub fn revert(&self) -> Run {
+        run(command(&self.data, &self.settings()).args(["--revert", "--end-sessions"]))
     }
 }
